@@ -74,7 +74,7 @@ export function nodeOf(parts: Parts): Node {
     operations: createOperations(parts),
     health: () => ({
       isStarted,
-      checks: isRescue ? [RESCUE_CHECK] : [...healthChecks(checked), ...accounts.checks()],
+      checks: isRescue ? [RESCUE_CHECK] : [...healthChecks(checked), ...accounts.checks(), ...parts.isolation.checks()],
       catchUp: parts.startCatchUp.check(),
       traffic: trafficChecks({ newNode, impairments }),
     }),

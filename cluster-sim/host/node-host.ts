@@ -6,7 +6,7 @@
  * A dead process must do nothing more, not even finish what it was doing: its timers never fire, its links are closed,
  * and its calls to the store never settle.
  */
-import { createNode, type Node } from "../../nodes/node.ts";
+import { type Advertised, createNode, type Node } from "../../nodes/node.ts";
 import type { Kv, KvWrite } from "../../nodes/ports/kv.ts";
 import type { NodeReport } from "../../nodes/ports/peers.ts";
 import type { Random } from "../../nodes/ports/random.ts";
@@ -42,7 +42,7 @@ export class ProcessGoneError extends Error {
 export type HostDeps = {
   readonly world: World;
   readonly upstreams?: SimUpstreams;
-  readonly network: Pick<SimNetwork, "peers" | "listen" | "kill" | "silence" | "openBy">;
+  readonly network: Pick<SimNetwork, "peers" | "registries" | "listen" | "kill" | "silence" | "openBy">;
   readonly note: (subject: string, event: string) => void;
   readonly probes: Probes;
   readonly bounds: Pick<Bounds, "watching">;
@@ -149,6 +149,7 @@ export class NodeHost {
     this.name = place.name;
     this.#deps = deps;
     this.#address = address;
+    deps.network.registries.listen(this.#advertised().registry, () => (this.isPaused ? undefined : this.node));
     this.clock = new SimClock(deps.world, place.aheadMs);
     const prng = deps.world.prngFor(`disk of ${place.name}`);
     const pause = async (): Promise<void> => {
@@ -245,13 +246,13 @@ export class NodeHost {
     // Callers that wait for it get the rejection. When there are none, it must not count as unhandled.
     life.gone.promise.catch(() => undefined);
     this.#life = life;
-    const advertise = { registry: `http://${this.name}:5000`, peer: this.#address };
     const ports = {
       clock: this.clock,
       timers: life.timers,
       random: world.prngFor(`${this.#address} life ${this.#lives}`),
       disk: this.#disk.ofProcess(),
       peers: network.peers,
+      askRegistry: network.registries.ask,
       ...(upstreams === undefined ? {} : { upstreams: upstreams.portOf(this.name) }),
       telemetry: life.telemetry,
     };
@@ -267,7 +268,7 @@ export class NodeHost {
     };
     const open = async (): Promise<Node> => {
       const kv = await this.#kvOf(life, ports.random.branch("store"));
-      return await createNode(this.#config, advertise, { ...ports, kv }, tunables);
+      return await createNode(this.#config, this.#advertised(), { ...ports, kv }, tunables);
     };
     const node = await this.#openOn(life, open());
     if (node === undefined) return await this.start();
@@ -296,6 +297,10 @@ export class NodeHost {
     node.start();
     this.#runs = build;
     note(this.name, `started, boot ${node.self.boot} of ${node.self.origin}`);
+  }
+
+  #advertised(): Advertised {
+    return { registry: `http://${this.name}:5000`, peer: this.#address };
   }
 
   /** Resolves to `undefined`, after a pause, when a faulty store has kept the process from starting. */

@@ -23,6 +23,7 @@ import {
 import { type Carry, type LineQuality, SimLine } from "./sim-line.ts";
 import { linkOver, PLANES, type Plane, type Route } from "./sim-link.ts";
 import { COPYING, type Wire } from "./sim-message.ts";
+import { SimRegistries } from "./sim-registries.ts";
 
 /** How long a call survives on a cut line, and how long a caller waits for a host that does not answer. */
 const BREAK_AFTER_MS = 15_000;
@@ -55,6 +56,7 @@ export type NetworkOptions = {
 };
 
 export class SimNetwork {
+  readonly registries: SimRegistries;
   readonly #world: World;
   readonly #wire: Wire;
   readonly #listeners = new Map<PeerAddress, Listener>();
@@ -73,6 +75,7 @@ export class SimNetwork {
   readonly #witness: ((message: Message) => void) | undefined;
 
   constructor(world: World, { wire = COPYING, witness }: NetworkOptions = {}) {
+    this.registries = new SimRegistries(world);
     this.#world = world;
     this.#wire = wire;
     this.#witness = witness;

@@ -122,6 +122,7 @@ class SpreadRun {
       kill: (node) => real.kill(node),
       silence: (node) => real.silence(node),
       openBy: (self) => real.openBy(self),
+      registries: real.registries,
       peers: (self) => this.#tally.counted(real.peers(self)),
     };
     const deps = {

@@ -1,3 +1,4 @@
+import type { AskRegistry } from "./ask-registry.ts";
 import type { BlobStore } from "./blob-store.ts";
 import type { Clock } from "./clock.ts";
 import type { Disk } from "./disk.ts";
@@ -29,6 +30,8 @@ export type Ports = {
   readonly kv: Kv;
   /** Called once the node knows who it is; every call carries `ownInfo()`, of which only the origin may change. */
   readonly peers: (ownInfo: () => NodeInfo) => Peers;
+  /** Without it, an isolated node stays green. */
+  readonly askRegistry?: AskRegistry | undefined;
   /** Needed only if webhooks are configured. */
   readonly sendWebhook?: SendWebhook | undefined;
   /** Needed only if a scanner is configured. */

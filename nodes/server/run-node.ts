@@ -21,6 +21,7 @@ import { openBlobStore } from "../platform/data-directory/open-blob-store.ts";
 import { DataDirectoryError } from "../platform/files/data-directory-error.ts";
 import { watchMetadata } from "../platform/level/watch-metadata.ts";
 import { type WatchTablesDeps, watchTables } from "../platform/level/watch-tables.ts";
+import { askRegistry } from "../platform/outbound/ask-registry.ts";
 import { HttpClient } from "../platform/outbound/http-client.ts";
 import {
   type OtherConnections,
@@ -162,6 +163,7 @@ async function start(config: RunConfig, others: OtherConnections, log: Log, undo
     upstreams,
     exportTargets,
     peers: hasPeers(config) ? grpc.peers : NO_PEERS,
+    askRegistry,
     telemetry,
   };
 

@@ -173,6 +173,7 @@ function clusterOperations(parts: Parts) {
     placement: parts.placement,
     copies: parts.copies,
     drain: parts.drain,
+    isolation: parts.isolation,
     refusedPulls: new RefusedPulls({ ...members, lists: storage.lists, policy: parts.policy, drain: parts.drain }),
     newNode: parts.newNode,
     changeMember: new ChangeMember({ ...members, accounts, departures }),

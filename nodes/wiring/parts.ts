@@ -23,6 +23,7 @@ import { StartCatchUp } from "../cluster/health/start-catch-up.ts";
 import { WatchClock } from "../cluster/health/watch-clock.ts";
 import { DISK_WATCH_MS, WatchDisk } from "../cluster/health/watch-disk.ts";
 import { WatchImpairments } from "../cluster/health/watch-impairments.ts";
+import { WatchIsolation } from "../cluster/health/watch-isolation.ts";
 import { WatchParked } from "../cluster/health/watch-parked.ts";
 import { ImageFeed } from "../cluster/images/image-feed.ts";
 import { Departures } from "../cluster/leaving/departures.ts";
@@ -215,6 +216,7 @@ async function openReplication(below: Awaited<ReturnType<typeof openStorage>>, a
     watchParked: new WatchParked({ ...runtime, metadata }),
     watchDisk: new WatchDisk({ ...runtime, metadata, reserve: storage.disk.reserve }),
     watchClock: new WatchClock({ ...runtime, writeGate, membership }),
+    isolation: new WatchIsolation({ ...runtime, ...members, metadata, askRegistry: ports.askRegistry }),
     fetchContent: new FetchContent({ ...runtime, metadata, directory }),
     copyHistories: new CopyHistories({ ...runtime, metadata, directory }),
     verifyState: new VerifyState({ ...runtime, ...members, metadata, audit }),

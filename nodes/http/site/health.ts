@@ -6,15 +6,17 @@
  * *Serving*: should it get pulls? A node that cannot write still should, and one that has not caught up should not.
  */
 
+import { REACH_CHECK_PATH, REACHES_MEMBER_HEADER } from "../../../shared/cluster/reach-check.ts";
 import { allowsReadiness, allowsServing, type Health, type HealthCheck } from "../../cluster/health/health-checks.ts";
 import { type Call, getAndHead, type HandlerDeps, type Route } from "../request/call.ts";
-import { type Reply, textReply } from "../response/reply.ts";
+import { type Reply, textReply, withHeaders } from "../response/reply.ts";
 
 /** For the registry listener, which anybody can reach. Omits the reasons: they name paths, addresses and nodes. */
 export const PROBE_ROUTES: readonly Route[] = [
   ...getAndHead({ path: "/livez", access: "none", handle: livez }),
   ...getAndHead({ path: "/readyz", access: "none", handle: publicReadyz }),
   ...getAndHead({ path: "/healthz/region", access: "none", handle: (call, deps) => bare(regionHealth(call, deps)) }),
+  { method: "GET", path: REACH_CHECK_PATH, access: "none", handle: reachCheck },
 ];
 
 export const PROBE_PATHS: ReadonlySet<string> = new Set(PROBE_ROUTES.map(({ path }) => path));
@@ -30,6 +32,11 @@ export const OPS_ROUTES: readonly Route[] = [
 
 function livez(): Reply {
   return textReply(200, "ok\n");
+}
+
+function reachCheck(_call: Call, { operations, health }: HandlerDeps): Reply {
+  const answer = String(operations.isolation.answer(health()));
+  return withHeaders(textReply(200, `${answer}\n`), { [REACHES_MEMBER_HEADER]: answer, "Cache-Control": "no-store" });
 }
 
 function startupz(_call: Call, deps: HandlerDeps): Reply {

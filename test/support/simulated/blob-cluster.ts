@@ -33,6 +33,8 @@ type Settings = {
   readonly tunables?: Tunables;
   readonly scanner?: Scanner;
   readonly exportTargets?: ExportTargets;
+  /** The URL of a load balancer, to advertise in place of the node's own. */
+  readonly registry?: string;
 };
 
 /** Returns a manifest with the first blob as its config, and the others as layers. */
@@ -135,6 +137,7 @@ export class Member {
   #node: Node | undefined;
   #timers: SimTimers | undefined;
   #crashes = 0;
+  #isListening = false;
 
   constructor(cluster: BlobCluster, name: string) {
     this.#cluster = cluster;
@@ -148,6 +151,11 @@ export class Member {
     return this.#node;
   }
 
+  /** `undefined` while it is down. */
+  get listening(): Node | undefined {
+    return this.#isListening ? this.#node : undefined;
+  }
+
   get timersFired(): number {
     return this.#timers?.fired ?? 0;
   }
@@ -155,6 +163,8 @@ export class Member {
   async start(settings = this.#settings): Promise<void> {
     await this.open(settings);
     this.#cluster.network.listen(this.node.self, this.node.peerService);
+    this.#cluster.network.registries.listen(`http://${this.name}.test:5000`, () => this.listening);
+    this.#isListening = true;
     this.node.start();
   }
 
@@ -173,7 +183,7 @@ export class Member {
     const random = world.prngFor(`${name} ${world.nowMs}`);
     this.#timers = new SimTimers(world);
     const ports = { clock, disk, kv, telemetry, random, timers: this.#timers, peers: network.peers };
-    const advertise = { registry: `http://${name}.test:5000`, peer: `${name}.test:7000` };
+    const advertise = { registry: settings.registry ?? `http://${name}.test:5000`, peer: `${name}.test:7000` };
     this.#settings = settings;
     const crashes = this.#crashes;
     this.#node = await world.run(
@@ -182,6 +192,7 @@ export class Member {
         advertise,
         {
           ...ports,
+          askRegistry: network.registries.ask,
           scanner: settings.scanner,
           upstreams: upstreams.portOf(name, () => this.#crashes > crashes),
           exportTargets: settings.exportTargets ?? target.portOf(name, () => this.#crashes > crashes),
@@ -192,6 +203,7 @@ export class Member {
   }
 
   async stop(): Promise<void> {
+    this.#isListening = false;
     this.#cluster.network.kill(this.name);
     await this.#cluster.world.run(this.node.stop());
     this.kv.reopen();
@@ -201,6 +213,7 @@ export class Member {
   async crash(): Promise<void> {
     this.#timers?.stop();
     this.#crashes += 1;
+    this.#isListening = false;
     this.#cluster.network.kill(this.name);
     // What the broken calls set off must not run beside the next process.
     await this.#cluster.world.runFor(1);

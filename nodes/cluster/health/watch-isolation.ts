@@ -1,0 +1,144 @@
+/**
+ * Turns a node red that reaches no member while another node of its region does: it would serve old tags beside a node
+ * that has the new ones.
+ *
+ * The peer port cannot tell a node whether it is isolated or all others are down, and only the first may turn it red.
+ * So it asks the others of its region at their registry address. That may be a load balancer, which leads to any node,
+ * also to this one or to another that is isolated. An answer therefore counts only for the node that gave it, and for a
+ * limited time.
+ */
+
+import type { NodeId } from "../../../shared/cluster/identity.ts";
+import { isOfCluster } from "../../../shared/cluster/member.ts";
+import type { AskRegistry, RegistryAnswer } from "../../ports/ask-registry.ts";
+import type { Ports } from "../../ports/ports.ts";
+import type { Metadata } from "../../storage/metadata/metadata.ts";
+import type { Membership } from "../membership/membership.ts";
+import { goneMembers } from "../membership/other-members.ts";
+import type { PeerDirectory } from "../membership/peer-directory.ts";
+import { pause, within } from "../runtime/deadline.ts";
+import { Notifier } from "../runtime/notifier.ts";
+import type { Workers } from "../runtime/worker.ts";
+import { allowsServing, type Health, type HealthCheck } from "./health-checks.ts";
+
+const PERIOD_MS = 1_000;
+const ASK_TIMEOUT_MS = 2_000;
+/** Requests in one round. The next round goes on with other addresses. */
+const ASKED_MAX = 4;
+/** How long the answer must have been yes: two nodes do not notice a common partition, or its end, at the same time. */
+const CONFIRMED_MS = 3_000;
+/** How long a yes counts. After that its node may be down, and old tags are better than no node in the region. */
+export const ANSWER_KEPT_MS = 15_000;
+
+type WatchIsolationDeps = Pick<Ports, "clock" | "timers" | "telemetry" | "askRegistry"> & {
+  readonly metadata: Pick<Metadata, "self">;
+  readonly directory: Pick<PeerDirectory, "reachable" | "onChanged">;
+  readonly membership: Pick<Membership, "members" | "onChanged">;
+  readonly workers: Pick<Workers, "add">;
+};
+
+/** Another node of the region that says it reaches a member: where, since when, and when last. */
+type Witness = { readonly url: string; readonly firstMs: number; readonly lastMs: number };
+
+export class WatchIsolation {
+  readonly #deps: WatchIsolationDeps;
+  readonly #changed = new Notifier();
+  readonly #witnesses = new Map<NodeId, Witness>();
+  #reason: string | undefined;
+  #turn = 0;
+
+  constructor(deps: WatchIsolationDeps) {
+    this.#deps = deps;
+    const { askRegistry, directory, membership, workers, timers } = deps;
+    if (askRegistry === undefined) return;
+    for (const source of [directory, membership]) source.onChanged(() => this.#onChanged());
+    workers.add({
+      name: "watch-isolation",
+      startDelayMs: PERIOD_MS,
+      work: async (signal) => await this.#round(askRegistry, signal),
+      waitForWork: async (signal) => {
+        while (!signal.aborted && this.#addresses().length === 0) await this.#changed.next(signal);
+        await pause(timers, PERIOD_MS, signal);
+      },
+    });
+  }
+
+  /** Empty unless the node is red. It stays ready, because readiness never depends on another node. */
+  checks(): readonly HealthCheck[] {
+    const reason = this.#reason;
+    return reason === undefined ? [] : [{ name: "isolation", isPassing: false, reason, isTrafficOnly: true }];
+  }
+
+  /** This node's answer to an isolated one. It is no while this node cannot take the other's clients. */
+  answer({ isStarted, checks, catchUp }: Health): boolean {
+    return isStarted && [...checks, catchUp].every(allowsServing) && this.#reachesMember();
+  }
+
+  #reachesMember(): boolean {
+    const gone = goneMembers(this.#deps.membership);
+    return this.#deps.directory.reachable().some(({ nodeInfo }) => !gone.has(nodeInfo.node));
+  }
+
+  #onChanged(): void {
+    if (this.#witnesses.size > 0 && this.#reachesMember()) {
+      this.#witnesses.clear();
+      this.#decide();
+    }
+    this.#changed.notify();
+  }
+
+  /** Empty while there is nothing to ask. A load balancer is listed once for each node behind it. */
+  #addresses(): readonly string[] {
+    if (this.#reachesMember()) return [];
+    const { membership, metadata } = this.#deps;
+    const region = membership.members().filter((member) => member.region === metadata.self.region);
+    const others = region.flatMap(({ isSelf, status, registry }) => (isSelf || !isOfCluster(status) ? [] : registry));
+    return [
+      ...others,
+      ...region.flatMap(({ isSelf, registry }) => (isSelf && others.includes(registry) ? registry : [])),
+    ];
+  }
+
+  async #round(askRegistry: AskRegistry, signal: AbortSignal): Promise<"idle"> {
+    const all = this.#addresses();
+    this.#turn = this.#turn + ASKED_MAX < all.length ? this.#turn + ASKED_MAX : 0;
+    const next = all.slice(this.#turn, this.#turn + ASKED_MAX);
+    const [witness] = this.#witnesses.values();
+    const urls = witness === undefined || next.includes(witness.url) ? next : [...next, witness.url];
+    const ask = async (url: string): Promise<void> => {
+      const answer = await within(
+        this.#deps.timers,
+        ASK_TIMEOUT_MS,
+        async (limit) => await askRegistry(url, limit),
+        signal,
+      );
+      if (answer !== undefined && !this.#reachesMember()) this.#note(answer, url);
+      this.#decide();
+    };
+    if (all.length === 0) this.#witnesses.clear();
+    else await Promise.all(urls.map(ask));
+    this.#decide();
+    return "idle";
+  }
+
+  #note({ node, region, reachesMember }: RegistryAnswer, url: string): void {
+    const { metadata, clock } = this.#deps;
+    if (node === metadata.self.node || region !== metadata.self.region) return;
+    const lastMs = clock.monotonicMs();
+    const firstMs = this.#witnesses.get(node)?.firstMs ?? lastMs;
+    if (reachesMember) this.#witnesses.set(node, { url, firstMs, lastMs });
+    else this.#witnesses.delete(node);
+  }
+
+  #decide(): void {
+    const { clock, telemetry } = this.#deps;
+    const nowMs = clock.monotonicMs();
+    for (const [node, { lastMs }] of this.#witnesses) if (nowMs - lastMs > ANSWER_KEPT_MS) this.#witnesses.delete(node);
+    const [node] = this.#witnesses.entries().find(([, { firstMs, lastMs }]) => lastMs - firstMs >= CONFIRMED_MS) ?? [];
+    const wasRed = this.#reason !== undefined;
+    this.#reason = node && `it reaches no member, but ${node} does; check the peer port and the peer certificate`;
+    if (wasRed === (node !== undefined)) return;
+    if (wasRed) telemetry.log("info", "this node no longer turns clients away for its isolation");
+    else telemetry.log("warn", "this node is isolated, and turns clients away", { reason: this.#reason });
+  }
+}

@@ -1,0 +1,40 @@
+/**
+ * Asks another node's registry port whether it reaches a member.
+ *
+ * The certificate is not verified, as in the kubelet's probes. The request holds no secret, and a forged answer can only
+ * turn a node red that is isolated already. Verifying would switch the check off unnoticed wherever the node does not
+ * know the clients' CA, or the certificate names only the public host and not the pod.
+ */
+import { get as httpGet, type IncomingMessage } from "node:http";
+import { get as httpsGet } from "node:https";
+import { isNodeId, isRegion } from "../../../shared/cluster/identity.ts";
+import { REACH_CHECK_PATH, REACHES_MEMBER_HEADER } from "../../../shared/cluster/reach-check.ts";
+import { VERSION } from "../../../shared/version.ts";
+import type { AskRegistry, RegistryAnswer } from "../../ports/ask-registry.ts";
+import { linkLocalAddresses } from "./link-local.ts";
+
+export const askRegistry: AskRegistry = async (registry, signal) => {
+  try {
+    const { protocol, origin } = new URL(registry);
+    const headers = { "user-agent": `meridian/${VERSION}` };
+    // Without an agent each request has its own connection, so a load balancer chooses a node anew.
+    const options = { headers, signal, agent: false, rejectUnauthorized: false, blockList: linkLocalAddresses() };
+    const get = protocol === "https:" ? httpsGet : httpGet;
+    const { promise, resolve } = Promise.withResolvers<RegistryAnswer | undefined>();
+    const request = get(`${origin}${REACH_CHECK_PATH}`, options, (response) => {
+      resolve(answerIn(response));
+      request.destroy();
+    });
+    for (const event of ["error", "close"]) request.on(event, () => resolve(undefined));
+    return await promise;
+  } catch {
+    return undefined;
+  }
+};
+
+function answerIn({ statusCode, headers }: IncomingMessage): RegistryAnswer | undefined {
+  const header = (name: string): string => headers[name.toLowerCase()]?.toString() ?? "";
+  const [node, region, said] = [header("Meridian-Node"), header("Meridian-Region"), header(REACHES_MEMBER_HEADER)];
+  if (statusCode !== 200 || !isNodeId(node) || !isRegion(region) || said === "") return undefined;
+  return { node, region, reachesMember: said === "true" };
+}
