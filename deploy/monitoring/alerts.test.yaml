@@ -129,7 +129,7 @@ tests:
             exp_annotations: { summary: "eu-1 gave up rejected events for webhook 2." }
       - { alertname: MeridianWebhookEventsUndelivered, eval_time: 80m, exp_alerts: [] }
 
-  - name: a certificate has 13 days left, another 15
+  - name: an earlier release has a certificate with 13 days left, and another with 15
     interval: 1m
     input_series:
       - {
@@ -146,7 +146,23 @@ tests:
         eval_time: 15m
         exp_alerts:
           - exp_labels: { instance: eu-1, listener: peer, severity: warning }
-            exp_annotations: { summary: "The peer certificate of eu-1 has under 14 days left." }
+            exp_annotations: { summary: "The peer certificate of eu-1 is due for renewal, or one of its CAs is." }
+
+  - name: a certificate for a day is not due yet, and a CA with 60 days left is
+    interval: 1m
+    input_series:
+      - { series: 'meridian_certificate_expiry_timestamp_seconds{instance="a", listener="registry"}', values: "43200x20" }
+      - series: 'meridian_certificate_renewal_due_timestamp_seconds{instance="a", listener="registry"}'
+        values: "21600x20"
+      - { series: 'meridian_certificate_expiry_timestamp_seconds{instance="a", listener="peer"}', values: "5184000x20" }
+      - series: 'meridian_certificate_renewal_due_timestamp_seconds{instance="a", listener="peer"}'
+        values: "-2592000x20"
+    alert_rule_test:
+      - alertname: MeridianCertificateExpiring
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: { instance: a, listener: peer, severity: warning }
+            exp_annotations: { summary: "The peer certificate of a is due for renewal, or one of its CAs is." }
 
   - name: a robot has 13 days left, and another expired 15 days ago
     interval: 1m

@@ -8,6 +8,7 @@
  */
 
 import type { UnadmittedJson } from "../../shared/api/admission.ts";
+import type { CertificateJson } from "../../shared/api/cluster.ts";
 import type { LateEventsJson, WebhookStatusJson } from "../../shared/api/events.ts";
 import type { GcAction, GcReport } from "../../shared/api/gc.ts";
 import type { SyncReport } from "../../shared/api/sync.ts";
@@ -299,6 +300,8 @@ export type NodeReport = {
   readonly webhooks?: readonly WebhookStatusJson[];
   /** Absent if none are late, and before protocol version 4. */
   readonly lateEvents?: readonly LateEventsJson[];
+  /** Absent without TLS, in a brief report, and before protocol version 5. */
+  readonly certificates?: readonly CertificateJson[];
   /** Absent if it has used none, and before protocol version 3. */
   readonly upstreams?: readonly UpstreamReport[];
   /** The follow and export rules that it works on. Absent if there are none, and before protocol version 4. */

@@ -1,3 +1,4 @@
+import type { CertificateJson } from "../../shared/api/cluster.ts";
 import type { AskRegistry } from "./ask-registry.ts";
 import type { BlobStore } from "./blob-store.ts";
 import type { Clock } from "./clock.ts";
@@ -27,6 +28,8 @@ export type Ports = {
   readonly diskCache?: DiskCache | undefined;
   /** Says why the bucket or the registry's certificate fails clients; `undefined` while neither does. */
   readonly findOutage?: (() => string | undefined) | undefined;
+  /** Lists the certificates in use; needed only with TLS. */
+  readonly certificates?: (() => readonly CertificateJson[]) | undefined;
   readonly kv: Kv;
   /** Called once the node knows who it is; every call carries `ownInfo()`, of which only the origin may change. */
   readonly peers: (ownInfo: () => NodeInfo) => Peers;

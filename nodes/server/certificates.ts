@@ -1,3 +1,4 @@
+import type { CertificateJson } from "../../shared/api/cluster.ts";
 import type { NodeConfig } from "../../shared/config/config.ts";
 import { messageOf } from "../../shared/oci/errors.ts";
 import type { MutualTls } from "../http/request/forwarder.ts";
@@ -14,6 +15,7 @@ export type Certificates = {
   readonly peer: PeerTls | undefined;
   /** Says why clients refuse the registry's certificate at this time; `undefined` while they do not. */
   readonly findOutage: () => string | undefined;
+  readonly list: () => readonly CertificateJson[];
   readonly close: () => void;
 };
 
@@ -52,7 +54,8 @@ export async function openCertificates(config: NodeConfig, telemetry: Telemetry)
     const problem = registry?.whyInvalid();
     return problem === undefined ? undefined : `its certificate ${problem}`;
   };
-  return { registry, peer: peer === undefined ? undefined : new PeerTls(peer, telemetry), findOutage, close };
+  const list: Certificates["list"] = () => [...(registry?.list() ?? []), ...(peer?.list() ?? [])];
+  return { registry, list, peer: peer === undefined ? undefined : new PeerTls(peer, telemetry), findOutage, close };
 }
 
 export function httpTlsOf(

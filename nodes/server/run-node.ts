@@ -157,6 +157,7 @@ async function start(config: RunConfig, others: OtherConnections, log: Log, undo
     blobStore: store.blobStore,
     diskCache: store.diskCache,
     findOutage: config.tls === undefined ? store.findOutage : () => certificates.findOutage() ?? store.findOutage?.(),
+    certificates: certificates.list,
     kv: data.kv,
     sendWebhook: await openWebhooks(config, telemetry),
     scanner: config.scanner && (await Trivy.open(config.scanner.trivy, config.data, telemetry)),

@@ -280,7 +280,15 @@ async function openRegistry(below: Awaited<ReturnType<typeof openCluster>>) {
   const signatures = new SignatureGuard({ ...runtime, ...storage, policy, verifier: security.verifier });
   const reported = { replicate, newNode, impairments, pushes, watchDisk, placement, events, upstreamAccess, gate };
   const lateEvents = new LateEvents(runtime);
-  const clusterView = new ClusterView({ ...core, ...reported, ownInfo, sync, pools, lateEvents });
+  const clusterView = new ClusterView({
+    ...core,
+    certificates: ports.certificates,
+    ...reported,
+    ownInfo,
+    sync,
+    pools,
+    lateEvents,
+  });
   const reports: ClusterView["reports"] = async (signal) => await clusterView.reports(signal, "brief");
   const surveyed = { feed, images: feed.images, map: placement.map, reports, clusterView };
   const claims = { unfinished, placement, overrule, retention, transfers };

@@ -11,6 +11,18 @@ import { WorkerSchema } from "./workers.ts";
 const ExpiringRobotSchema = Type.Object({ name: Type.String(), expires: Type.String(), expired: Type.Boolean() });
 export type ExpiringRobotJson = Static<typeof ExpiringRobotSchema>;
 
+export const CertificateSchema = Type.Object({
+  listener: Type.Enum(["registry", "peer"]),
+  role: Type.Enum(["leaf", "ca", "optional-ca"], {
+    description: "optional-ca: a root, or a CA above the leaf's issuer, which clients may not need.",
+  }),
+  subject: Type.String(),
+  notBefore: Type.String(),
+  expires: Type.String(),
+  state: Type.Enum(["valid", "expiring", "expired", "not-yet-valid"], { description: "By the clock of its node." }),
+});
+export type CertificateJson = Static<typeof CertificateSchema>;
+
 export const REACHABILITIES = ["connecting", "reachable", "unreachable"] as const;
 
 export const MemberSchema = Type.Object({
@@ -54,6 +66,9 @@ export const MemberSchema = Type.Object({
   ),
   lateEvents: Type.Optional(
     Type.Array(LateEventsSchema, { description: "Its workers whose events have waited for over 10 s, if any." }),
+  ),
+  certificates: Type.Optional(
+    Type.Array(CertificateSchema, { description: "Those that it uses, and the CAs on which they depend." }),
   ),
   disk: Type.Optional(
     Type.Object({

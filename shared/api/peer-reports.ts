@@ -1,8 +1,12 @@
 /** Reads the parts of a node's report that travel as JSON. A text that does not fit its schema gives `undefined`. */
+import { Type } from "typebox";
 import { Check } from "typebox/schema";
 import { jsonIn } from "../encoding/json-in.ts";
+import { type CertificateJson, CertificateSchema } from "./cluster.ts";
 import { type SyncReport, SyncReportsSchema } from "./sync.ts";
 import { type UpstreamReport, UpstreamReportsSchema } from "./upstreams.ts";
+
+const CERTIFICATES = Type.Array(CertificateSchema);
 
 export function parseUpstreamReports(json: string): readonly UpstreamReport[] | undefined {
   const reports = jsonIn(Buffer.from(json));
@@ -12,4 +16,9 @@ export function parseUpstreamReports(json: string): readonly UpstreamReport[] | 
 export function parseSyncReports(json: string): readonly SyncReport[] | undefined {
   const reports = jsonIn(Buffer.from(json));
   return Check(SyncReportsSchema, reports) ? reports : undefined;
+}
+
+export function parseCertificates(json: string): readonly CertificateJson[] | undefined {
+  const certificates = jsonIn(Buffer.from(json));
+  return Check(CERTIFICATES, certificates) ? certificates : undefined;
 }

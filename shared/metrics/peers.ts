@@ -56,4 +56,9 @@ export const PEERS_METRICS = {
     help: "When the certificate of the registry or peer listener, or its issuer, expires, in seconds since 1970.",
     labels: ["listener"],
   },
+  meridian_certificate_renewal_due_timestamp_seconds: {
+    type: "gauge",
+    help: "From when `status` warns of a listener's certificate or one of its CAs, in seconds since 1970.",
+    labels: ["listener"],
+  },
 } as const satisfies MetricTable;

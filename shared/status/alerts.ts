@@ -5,6 +5,7 @@
 import type { ClusterJson, LagJson } from "../api/cluster.ts";
 import type { ConflictsJson } from "../api/repositories.ts";
 import type { Alert } from "./alert.ts";
+import { certificateAlerts, type HeldCertificate } from "./certificates.ts";
 import { conflictAlerts, copyAlerts } from "./image-alerts.ts";
 import { memberAlerts } from "./member-alerts.ts";
 import { changeAlerts, policyAlerts, robotAlerts, workAlerts } from "./node-alerts.ts";
@@ -17,12 +18,21 @@ export type ClusterFacts = {
   readonly lag: LagJson["entries"];
   /** `undefined` if the node did not list them. */
   readonly conflicts: ConflictsJson | undefined;
+  /** Those that the client has met on its way to the node. */
+  readonly met?: readonly HeldCertificate[];
 };
 
 /** Returns the critical alerts first. */
-export function alertsOf({ cluster, lag, conflicts }: ClusterFacts): readonly Alert[] {
+export function alertsOf({ cluster, lag, conflicts, met = [] }: ClusterFacts): readonly Alert[] {
+  const held = cluster.members.flatMap(({ node = "", certificates = [] }) =>
+    certificates.map((one) => ({ ...one, holder: node })),
+  );
+  const ofProxy = met.filter(
+    (one) => !held.some(({ subject, expires }) => subject === one.subject && expires === one.expires),
+  );
   return [
     ...memberAlerts(cluster, lag),
+    ...certificateAlerts([...held, ...ofProxy]),
     ...copyAlerts(cluster.copies),
     ...conflictAlerts(conflicts),
     ...changeAlerts(cluster),

@@ -1,5 +1,7 @@
 import { type Command, InvalidArgumentError, Option } from "commander";
 import { counted, formatDuration, formatSize } from "../../../shared/format.ts";
+import { alertSentence } from "../../../shared/status/alert.ts";
+import { certificateAlerts } from "../../../shared/status/certificates.ts";
 import { parseSize } from "../../../shared/units.ts";
 import { findCredentials } from "../../platform/registry-client/auth/docker-config.ts";
 import { RemoteError } from "../../platform/registry-client/remote-error.ts";
@@ -12,7 +14,8 @@ import {
   withOutputOptions,
   withWireOptions,
 } from "../options.ts";
-import { httpClientFor } from "../remote/connect.ts";
+import { httpClientFor, type WireSetting } from "../remote/connect.ts";
+import { MetCertificates } from "../remote/met-certificates.ts";
 import { findImage } from "../remote/registry-image.ts";
 import { CliError, EXIT, exitCodeOf, usageError } from "../terminal/cli-error.ts";
 import { note, printResult, warn } from "../terminal/output.ts";
@@ -77,7 +80,8 @@ async function probe(text: string, options: ProbeOptions, session: Session): Pro
     const what = "a probe makes a tag of its own, and takes no tag or digest";
     throw usageError(what, `meridian probe ${name}`);
   }
-  const access = await accessTo(host, options, session);
+  const met = new MetCertificates();
+  const access = await accessTo(host, { ...options, onCertificate: met.onCertificate }, session);
   const image = await ProbeImage.create({ base: client.base, repo }, options.size, session.signal);
   // People read the lines as they come; a program gets one document at the end.
   const show = (lines: string): void =>
@@ -107,7 +111,9 @@ async function probe(text: string, options: ProbeOptions, session: Session): Pro
 
   const failure = failureOf(name, steps, watched);
   const passed = failure === undefined && !session.signal.aborted;
-  const value = { name, tag: image.tag, passed, steps: steps.done, watch: watched };
+  const warnings = Array.from(certificateAlerts(met.list()), alertSentence);
+  for (const warning of warnings) warn(session, warning);
+  const value = { name, tag: image.tag, passed, warnings, steps: steps.done, watch: watched };
   await printResult(session, options.format, { value, text: "" });
   const left = steps.done.find(({ result }) => result === "left");
   if (left !== undefined && options.format !== "table") warn(session, `the probe had to leave ${left.detail}`);
@@ -115,7 +121,7 @@ async function probe(text: string, options: ProbeOptions, session: Session): Pro
   if (failure !== undefined) throw failure;
 }
 
-async function accessTo(host: string, options: ProbeOptions, session: Session): Promise<Access> {
+async function accessTo(host: string, options: WireSetting, session: Session): Promise<Access> {
   const http = httpClientFor({ ...options, closesConnections: true }, session, "none");
   const credentials = await findCredentials(host, session).catch((cause: unknown) => {
     // A locked keychain must not stop the probe of a registry that needs no login.

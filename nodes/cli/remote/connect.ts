@@ -6,7 +6,7 @@ import { hostnameOf, isLoopbackHost } from "../../../shared/host-port.ts";
 import { decodePem } from "../../platform/files/secret-file.ts";
 import type { Credentials } from "../../platform/registry-client/auth/credentials.ts";
 import { findCredentials } from "../../platform/registry-client/auth/docker-config.ts";
-import { HttpClient } from "../../platform/registry-client/client.ts";
+import { HttpClient, type HttpClientOptions } from "../../platform/registry-client/client.ts";
 import { codeOf } from "../../platform/system/system-error.ts";
 import type { WireOptions } from "../options.ts";
 import { CliError, EXIT } from "../terminal/cli-error.ts";
@@ -16,7 +16,8 @@ import { type Session, variable } from "../terminal/session.ts";
 import { safeText } from "../terminal/table.ts";
 import { defaultServer, parseServer } from "./server-address.ts";
 
-export type WireSetting = WireOptions & { readonly quiet?: true; readonly closesConnections?: true };
+export type WireSetting = WireOptions &
+  Pick<HttpClientOptions, "onCertificate"> & { readonly quiet?: true; readonly closesConnections?: true };
 
 /** Creates a client that logs in with the user's stored credentials, or with `credentials` if they are given. */
 export function httpClientFor(wire: WireSetting, session: Session, credentials?: Credentials | "none"): HttpClient {
@@ -26,6 +27,7 @@ export function httpClientFor(wire: WireSetting, session: Session, credentials?:
     closesConnections: wire.closesConnections === true,
     ca: caFile === undefined ? undefined : readCertificates(caFile),
     environment: session.environment,
+    onCertificate: wire.onCertificate,
     ...(credentials === "none"
       ? {}
       : { credentials: async (host: string) => credentials ?? (await findCredentials(host, session)) }),

@@ -43,7 +43,7 @@ import { type WaitOutcome, type WaitRequest, waitForImage } from "./wait-for-ima
 
 const ASK_TIMEOUT_MS = 1_000;
 
-export type ClusterViewDeps = Pick<Ports, "clock" | "timers"> & {
+export type ClusterViewDeps = Pick<Ports, "clock" | "timers" | "certificates"> & {
   /** What this node says of itself. */
   readonly ownInfo: () => NodeInfo;
   readonly metadata: Metadata;
@@ -129,8 +129,10 @@ export class ClusterView {
     );
     // Hashes are compared across all members, so they cover only what all of them can apply.
     const withDocuments = !outdatedMembers(this.#deps).some(({ reason }) => reason === "too-old");
+    const certificates = this.#deps.certificates?.() ?? [];
     return {
       ...this.briefReport(undefined),
+      ...(certificates.length > 0 ? { certificates } : {}),
       stateHash: metadata.stateHash({ withDocuments }),
       lag: replicate.lag().map((from) => ({ ...from, ...links.get(from.source) })),
     };

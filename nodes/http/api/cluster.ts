@@ -131,6 +131,7 @@ function memberJson(
       webhooks: report?.webhooks?.slice(),
       undialable: report?.undialable?.slice(),
       lateEvents: report?.lateEvents?.slice(),
+      certificates: report?.certificates?.slice(),
       disk: report?.disk,
       uptimeMs: report?.uptimeMs,
       repositories: report?.repositories,

@@ -57,10 +57,14 @@ export function oddityOf(secret: string): string | undefined {
   return ODDITIES.find(([pattern]) => pattern.test(secret))?.[1];
 }
 
-/** Trims each line, which also drops the byte order marks within files that were joined. */
+/**
+ * Puts each marker on a line of its own, for files that were joined without a line end. Drops empty lines and trims the
+ * others, which also removes the byte order marks within joined files.
+ */
 export function decodePem(bytes: Uint8Array): string {
-  const lines = decodeText(bytes).split("\n");
-  return lines.map((line) => line.trim()).join("\n");
+  const text = decodeText(bytes).replaceAll(/-----(?:BEGIN|END) [A-Z\d ]+-----/g, "\n$&\n");
+  const lines = text.split("\n").map((line) => line.trim());
+  return lines.map((line) => (line === "" ? "" : `${line}\n`)).join("");
 }
 
 /** @throws with the cause and the path. */

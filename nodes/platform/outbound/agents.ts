@@ -1,9 +1,16 @@
 /** Builds undici's agents for every HTTP client of the node and the command line, directly or through a proxy. */
-import { createSecureContext, getCACertificates, type SecureContext } from "node:tls";
+import {
+  type ConnectionOptions,
+  checkServerIdentity,
+  createSecureContext,
+  getCACertificates,
+  type PeerCertificate,
+  type SecureContext,
+} from "node:tls";
 import { Agent, type buildConnector, type Dispatcher, errors, Pool, ProxyAgent } from "undici";
 import { POOL_IDLE_MS } from "../../../shared/limits.ts";
 
-type AgentOptions = {
+export type AgentOptions = {
   /** Longest time without a byte. Without it, undici's limits apply. */
   readonly idleMs?: number;
   /** Off unless asked for: layers on one HTTP/2 connection would share its window. */
@@ -12,7 +19,11 @@ type AgentOptions = {
   readonly authorities?: (() => string[]) | undefined;
   /** Opens the connections that use no proxy, by its own TLS settings. */
   readonly connector?: buildConnector.connector;
+  /** Told of the trusted certificate of each full handshake, also with a proxy. */
+  readonly onCertificate?: ((host: string, certificate: PeerCertificate) => void) | undefined;
 };
+
+type TlsSettings = Pick<ConnectionOptions, "secureContext" | "checkServerIdentity"> & { readonly allowH2: boolean };
 
 /**
  * Without pipelining (RFC 9112, 9.3.2) a connection would stand idle for a round trip after each response. A node takes
@@ -71,11 +82,18 @@ export class Agents {
     return new ProxyAgent({ ...options, ...tls, factory, uri: proxy.href });
   }
 
-  #tlsFor({ protocol }: URL): { readonly allowH2: boolean; readonly secureContext?: SecureContext } {
-    const { allowH2 = false, authorities = defaultAuthorities } = this.#options;
+  #tlsFor({ protocol }: URL): TlsSettings {
+    const { allowH2 = false, authorities = defaultAuthorities, onCertificate } = this.#options;
     if (protocol !== "https:") return { allowH2 };
     // One context for all connections: parsing the authorities takes far longer than a handshake.
     this.#secureContext ??= createSecureContext({ ca: authorities() });
-    return { allowH2, secureContext: this.#secureContext };
+    const settings = { allowH2, secureContext: this.#secureContext };
+    if (onCertificate === undefined) return settings;
+    const observe: typeof checkServerIdentity = (host, certificate) => {
+      const mismatch = checkServerIdentity(host, certificate);
+      if (mismatch === undefined) onCertificate(host, certificate);
+      return mismatch;
+    };
+    return { ...settings, checkServerIdentity: observe };
   }
 }

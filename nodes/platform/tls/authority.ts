@@ -17,6 +17,7 @@ import {
 } from "@peculiar/x509";
 
 import type { TlsMaterial } from "../../ports/tls.ts";
+import { certificatesIn, leafFirst } from "./chain.ts";
 import { SERVER_AND_CLIENT_AUTH } from "./check-material.ts";
 
 const ALGORITHM = { name: "ECDSA", namedCurve: "P-256", hash: "SHA-256" } as const;
@@ -78,7 +79,8 @@ export async function issueNodeCertificate(
 
 /** Returns the DNS names and IP addresses of a certificate, each in one spelling. @throws when it is none. */
 export function hostsOf(pem: string): readonly string[] {
-  const names = new X509Certificate(pem).getExtension(SubjectAlternativeNameExtension)?.names.items ?? [];
+  const [leaf] = leafFirst(certificatesIn(pem, "it"));
+  const names = new X509Certificate(leaf.toString()).getExtension(SubjectAlternativeNameExtension)?.names.items ?? [];
   return names.filter(({ type }) => type === "dns" || type === "ip").map(({ value }) => value.toLowerCase());
 }
 

@@ -4,12 +4,13 @@
  * last good certificate in use. So does a certificate that is not valid now, for as long as the one in use is.
  */
 import { isDeepStrictEqual } from "node:util";
-
+import type { CertificateJson } from "../../../shared/api/cluster.ts";
 import { messageOf } from "../../../shared/oci/errors.ts";
+import { type CertificateDates, certificateAt, renewalDueMs } from "../../../shared/status/certificates.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import type { TlsMaterial, TlsOptions, TlsSource } from "../../ports/tls.ts";
 import { readPemFile } from "../files/secret-file.ts";
-import { checkMaterial, type TlsFiles, type Validity } from "./check-material.ts";
+import { type CheckedMaterial, checkMaterial, type TlsFiles } from "./check-material.ts";
 import { cipherOrder } from "./cipher-order.ts";
 
 const POLL_MS = 1_000;
@@ -26,8 +27,9 @@ export class CertificateFiles implements TlsSource {
   readonly #deps: CertificateFilesDeps;
   readonly #listeners: ((options: TlsOptions) => void)[] = [];
   readonly #timer: NodeJS.Timeout;
-  #material: TlsMaterial;
-  #validity: Validity | undefined;
+  /** The files as they were read for `#loaded`. */
+  #read: TlsMaterial;
+  #loaded: CheckedMaterial;
   #lastProblem: string | undefined;
 
   /** @throws when the files cannot be read or used. */
@@ -37,17 +39,24 @@ export class CertificateFiles implements TlsSource {
 
   private constructor(deps: CertificateFilesDeps, material: TlsMaterial) {
     this.#deps = deps;
-    this.#material = this.#accepted(material);
+    this.#read = material;
+    this.#loaded = checkMaterial(material, deps.files, deps.node);
+    this.#announce();
     this.#timer = setTimeout(() => void this.#reload(), POLL_MS).unref();
   }
 
-  readonly current = (): TlsOptions => ({ ...this.#material, ciphers: cipherOrder() });
+  readonly current = (): TlsOptions => ({ ...this.#loaded.material, ciphers: cipherOrder() });
 
   readonly onChange = (listener: (options: TlsOptions) => void): void => void this.#listeners.push(listener);
 
   /** Says why the certificate in use is not valid now, as "has expired at …"; `undefined` while it is. */
   whyInvalid(): string | undefined {
-    return this.#validity && whyInvalid(this.#validity);
+    return whyInvalid(this.#loaded.dates);
+  }
+
+  /** Returns the certificate in use, and the CAs on which it depends. */
+  list(): readonly CertificateJson[] {
+    return this.#loaded.dates.map((dates) => certificateAt(dates, Date.now()));
   }
 
   close(): void {
@@ -58,10 +67,7 @@ export class CertificateFiles implements TlsSource {
     const { files, listener, telemetry } = this.#deps;
     try {
       const material = await readMaterial(files);
-      if (!isDeepStrictEqual(material, this.#material)) {
-        this.#material = this.#accepted(material);
-        for (const notify of this.#listeners) notify(this.current());
-      }
+      if (!isDeepStrictEqual(material, this.#read)) this.#replace(material);
       this.#lastProblem = undefined;
     } catch (cause) {
       const problem = messageOf(cause);
@@ -73,26 +79,44 @@ export class CertificateFiles implements TlsSource {
     this.#timer.refresh();
   }
 
-  #accepted(material: TlsMaterial): TlsMaterial {
-    const { files, listener, node, telemetry } = this.#deps;
-    const validity = checkMaterial(material, files, node);
-    const problem = whyInvalid(validity);
-    if (problem !== undefined && this.#validity !== undefined && whyInvalid(this.#validity) === undefined) {
+  #replace(material: TlsMaterial): void {
+    const { files, node } = this.#deps;
+    const checked = checkMaterial(material, files, node);
+    const problem = whyInvalid(checked.dates);
+    if (problem !== undefined && this.whyInvalid() === undefined) {
       throw new Error(`${files.certFile} or its authority ${problem}`);
     }
-    this.#validity = validity;
+    this.#read = material;
+    this.#loaded = checked;
+    this.#announce();
+    for (const notify of this.#listeners) notify(this.current());
+  }
 
-    const { expiryMs } = validity;
+  #announce(): void {
+    const { files, listener, telemetry } = this.#deps;
+    const { dates } = this.#loaded;
+    const { expiryMs } = validityOf(dates);
     const fields = { listener, file: files.certFile, expires: new Date(expiryMs).toISOString() };
     // Not fatal: a node whose peer certificate has expired can still serve its own region.
     if (expiryMs < Date.now()) telemetry.log("error", "a certificate has expired", fields);
     else telemetry.log("info", "loaded a certificate", fields);
     telemetry.set("meridian_certificate_expiry_timestamp_seconds", { listener }, expiryMs / 1000);
-    return material;
+    const dueMs = Math.min(...dates.map(renewalDueMs));
+    telemetry.set("meridian_certificate_renewal_due_timestamp_seconds", { listener }, dueMs / 1000);
   }
 }
 
-function whyInvalid({ startMs, expiryMs }: Validity): string | undefined {
+/** Returns when all certificates are valid that every handshake needs. */
+function validityOf(dates: readonly CertificateDates[]): Pick<CertificateDates, "startMs" | "expiryMs"> {
+  const needed = dates.filter(({ role }) => role !== "optional-ca");
+  return {
+    startMs: Math.max(...needed.map(({ startMs }) => startMs)),
+    expiryMs: Math.min(...needed.map(({ expiryMs }) => expiryMs)),
+  };
+}
+
+function whyInvalid(dates: readonly CertificateDates[]): string | undefined {
+  const { startMs, expiryMs } = validityOf(dates);
   if (expiryMs < Date.now()) return `has expired at ${new Date(expiryMs).toISOString()}`;
   return startMs > Date.now() ? `is not valid before ${new Date(startMs).toISOString()}` : undefined;
 }

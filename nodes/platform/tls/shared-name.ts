@@ -1,12 +1,12 @@
-import { X509Certificate } from "node:crypto";
 import { isIP } from "node:net";
 import type { NodeConfig } from "../../../shared/config/config.ts";
+import { certificatesIn, leafFirst } from "./chain.ts";
 
 /** Says what to do if clients would refuse the certificate `pem` under `advertise.shared`. */
 export function sharedNameWarning({ node, advertise, tls }: NodeConfig, pem: string): string | undefined {
   if (advertise.shared === undefined || tls === undefined) return undefined;
   const host = new URL(advertise.shared).hostname.replaceAll(/[[\]]/g, "");
-  const certificate = new X509Certificate(pem);
+  const [certificate] = leafFirst(certificatesIn(pem, tls.certFile));
   // Clients written in Go ignore the common name, and take a wildcard only for a whole label.
   const asClients = { subject: "never", partialWildcards: false } as const;
   if ((isIP(host) === 0 ? certificate.checkHost(host, asClients) : certificate.checkIP(host)) !== undefined) {

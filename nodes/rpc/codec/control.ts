@@ -6,7 +6,7 @@ import type { NodeReport__Output, NodeReport as NodeReportMessage } from "../../
 import type { PlacementReport__Output } from "../../../proto/gen/meridian/v1/PlacementReport.ts";
 import type { WebhookStatus__Output } from "../../../proto/gen/meridian/v1/WebhookStatus.ts";
 import type { WebhookStatusJson } from "../../../shared/api/events.ts";
-import { parseSyncReports, parseUpstreamReports } from "../../../shared/api/peer-reports.ts";
+import { parseCertificates, parseSyncReports, parseUpstreamReports } from "../../../shared/api/peer-reports.ts";
 import { type DomainReport, isDomainReport } from "../../../shared/auth/trust-domain.ts";
 import { isClusterId, isNodeId, isOrigin, isRegion } from "../../../shared/cluster/identity.ts";
 import { decodeVersionVector, encodeVersionVector, VersionVector } from "../../../shared/crdt/version-vector.ts";
@@ -86,6 +86,7 @@ export function reportToMessage(report: NodeReport): NodeReportMessage {
     unadmitted: [...(report.unadmitted ?? [])],
     diskFreeBytes: report.disk?.freeBytes ?? 0,
     diskTotalBytes: report.disk?.totalBytes ?? 0,
+    certificatesJson: report.certificates === undefined ? "" : JSON.stringify(report.certificates),
     upstreamsJson: report.upstreams === undefined ? "" : JSON.stringify(report.upstreams),
     syncJson: report.sync === undefined ? "" : JSON.stringify(report.sync),
     undialable: [...(report.undialable ?? [])],
@@ -133,6 +134,11 @@ export function reportFromMessage(message: NodeReport__Output): NodeReport {
     ...(message.upstreamsJson === ""
       ? {}
       : { upstreams: present(parseUpstreamReports(message.upstreamsJson), "a report on upstreams is malformed") }),
+    ...(message.certificatesJson === ""
+      ? {}
+      : {
+          certificates: present(parseCertificates(message.certificatesJson), "a report on certificates is malformed"),
+        }),
     ...(message.syncJson === ""
       ? {}
       : { sync: present(parseSyncReports(message.syncJson), "a report on following or exporting is malformed") }),

@@ -10,15 +10,23 @@ const CERTIFICATE = /-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----/g
 /** In DER: SEQUENCE { SEQUENCE { serverAuth, clientAuth } }. */
 const TRUSTED_USES = "3016301406082b0601050507030106082b06010505070302";
 
-/** Returns `pem` for a given time, with a mark on each authority that is valid then and whose issuer is not there. */
+/**
+ * Returns `pem` for a given time, with a mark on each CA that is valid then and has no valid issuer there. CAs that are
+ * not valid are left out, because OpenSSL prefers one of them to a valid copy that the peer sends. If none is valid
+ * they all stay: without any, Node would trust the public CAs.
+ */
 export function withTrustAnchors(pem: string): (nowMs: number) => string {
   const all = (pem.match(CERTIFICATE) ?? []).map((block) => [block, new X509Certificate(block)] as const);
-  const anchors = new Map(all.filter(([, one]) => one.ca && !all.some(([, issuer]) => one.checkIssued(issuer))));
-  return (nowMs) =>
-    pem.replaceAll(CERTIFICATE, (block) => {
-      const anchor = anchors.get(block);
-      return anchor !== undefined && isValidAt(anchor, nowMs) ? marked(anchor) : block;
+  const issuers = new Map(all.map(([block, one]) => [block, all.filter(([, issuer]) => one.checkIssued(issuer))]));
+  return (nowMs) => {
+    const valid = new Map(all.filter(([, one]) => isValidAt(one, nowMs)));
+    if (valid.size === 0) return pem;
+    return pem.replaceAll(CERTIFICATE, (block) => {
+      const one = valid.get(block);
+      if (one === undefined) return "";
+      return one.ca && issuers.get(block)?.some(([issuer]) => valid.has(issuer)) !== true ? marked(one) : block;
     });
+  };
 }
 
 function isValidAt({ validFromDate, validToDate }: X509Certificate, nowMs: number): boolean {

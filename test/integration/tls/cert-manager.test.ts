@@ -2,13 +2,12 @@
 // oxlint-disable-next-line import/no-unassigned-import -- @peculiar/x509 needs this polyfill before it loads
 import "reflect-metadata";
 
-import { KeyObject, subtle, type webcrypto } from "node:crypto";
+import { KeyObject, subtle } from "node:crypto";
 import { once } from "node:events";
 import { mkdir, mkdtemp, rename, symlink, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { text as readText } from "node:stream/consumers";
 import {
-  BasicConstraintsExtension,
   KeyUsageFlags,
   KeyUsagesExtension,
   SubjectAlternativeNameExtension,
@@ -20,44 +19,25 @@ import type { TlsMaterial } from "../../../nodes/ports/tls.ts";
 import { PeerTls } from "../../../nodes/rpc/tls/peer-tls.ts";
 import { invariant } from "../../../shared/invariant.ts";
 import { eventually } from "../../support/eventually.ts";
+import { authority, type Certified, EC } from "../../support/fixtures/certificate-chains.ts";
 import { requestWith } from "../../support/fixtures/certificates.ts";
 import { type ConfiguredNode, startConfiguredNode } from "../../support/servers/configured-node.ts";
 import { temporaryFolder } from "../../support/temporary-folder.ts";
 
-const EC = { name: "ECDSA", namedCurve: "P-256", hash: "SHA-256" };
 const RSA = { name: "RSASSA-PKCS1-v1_5", modulusLength: 2048, publicExponent: Uint8Array.of(1, 0, 1), hash: "SHA-256" };
 
-type Issuer = { readonly name: string; readonly key: webcrypto.CryptoKey; readonly pem: string };
 type Secret = Required<TlsMaterial>;
 
 const nodeKeys = await subtle.generateKey(RSA, true, ["sign", "verify"]);
 const root = await authority("CN=root");
 const intermediate = await authority("CN=registry", root);
 
-async function authority(
-  name: string,
-  parent?: Issuer,
-  dates: { readonly notBefore?: Date; readonly notAfter?: Date } = {},
-): Promise<Issuer> {
-  const { publicKey, privateKey: key } = await subtle.generateKey(EC, true, ["sign", "verify"]);
-  const certificate = await X509CertificateGenerator.create({
-    ...dates,
-    subject: name,
-    issuer: parent?.name ?? name,
-    publicKey,
-    signingKey: parent?.key ?? key,
-    signingAlgorithm: EC,
-    extensions: [new BasicConstraintsExtension(true, undefined, true)],
-  });
-  return { name, key, pem: `${certificate.toString("pem")}\n` };
-}
-
 /** A Certificate with only `dnsNames`: no subject, no extended key usage, and an RSA key in PKCS#1. */
-async function issue(node: string, issuer: Issuer, ca: Issuer): Promise<Secret> {
+async function issue(node: string, issuer: Certified, ca: Certified): Promise<Secret> {
   const certificate = await X509CertificateGenerator.create({
     issuer: issuer.name,
     publicKey: nodeKeys.publicKey,
-    signingKey: issuer.key,
+    signingKey: issuer.keys.privateKey,
     signingAlgorithm: EC,
     extensions: [
       new KeyUsagesExtension(KeyUsageFlags.digitalSignature | KeyUsageFlags.keyEncipherment, true),

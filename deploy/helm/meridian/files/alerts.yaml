@@ -62,11 +62,15 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} gave up {{ $labels.result }} events for webhook {{ $labels.endpoint }}."
       - alert: MeridianCertificateExpiring
-        expr: meridian_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+        # The second half is for nodes before 0.4.0.
+        expr: >-
+          meridian_certificate_renewal_due_timestamp_seconds - time() < 0
+          or (meridian_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+          unless meridian_certificate_renewal_due_timestamp_seconds)
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: "The {{ $labels.listener }} certificate of {{ $labels.instance }} has under 14 days left."
+          summary: "The {{ $labels.listener }} certificate of {{ $labels.instance }} is due for renewal, or one of its CAs is."
       - alert: MeridianRobotExpiring
         expr: min by (state) (abs(meridian_robot_expiry_timestamp_seconds - time())) < 14 * 86400
         for: 15m

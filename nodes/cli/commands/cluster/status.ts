@@ -8,6 +8,7 @@ import { NOT_MEASURED } from "../../../../shared/status/throughput.ts";
 import { examples, type ServerOptions, withNodeOptions, withOutputOptions, withWireOptions } from "../../options.ts";
 import { findServer } from "../../remote/find-server.ts";
 import type { ManagementClient } from "../../remote/management-client.ts";
+import { MetCertificates } from "../../remote/met-certificates.ts";
 import { printResult } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
 import { type Column, formatTable, safeText } from "../../terminal/table.ts";
@@ -44,7 +45,9 @@ export function define(program: Command, session: Session): void {
       ]),
     )
     .action(async (options: ServerOptions & { readonly verbose?: true }) => {
-      const facts = await askFacts(await findServer(options, session), session.signal);
+      const met = new MetCertificates();
+      const client = await findServer({ ...options, onCertificate: met.onCertificate }, session);
+      const facts = { ...(await askFacts(client, session.signal)), met: met.list() };
       const { cluster, lag } = facts;
       const value = { ...cluster, converged: isConverged(cluster), lag, alerts: alertsOf(facts) };
       const text = statusText(facts) + (options.verbose === true ? workersTable(cluster) : "");

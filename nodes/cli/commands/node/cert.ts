@@ -114,9 +114,8 @@ async function issue(folder: string, subject: NodeSubject): Promise<Issued> {
     });
   }
   try {
-    const authority = await readMaterial(files);
-    checkMaterial(authority, files);
-    return await issueNodeCertificate(authority, subject);
+    const { material } = checkMaterial(await readMaterial(files), files);
+    return await issueNodeCertificate(material, subject);
   } catch (cause) {
     const what = `cannot sign with this authority: ${messageOf(cause)}`;
     const hint = "ca.crt and ca.key must be a valid authority's certificate and key, in PEM format";

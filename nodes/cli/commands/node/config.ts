@@ -1,8 +1,6 @@
 import type { Command } from "commander";
-import { configJsonSchema, type NodeConfig, writtenConfig } from "../../../../shared/config/config.ts";
-import { messageOf } from "../../../../shared/oci/errors.ts";
-import { readPemFile } from "../../../platform/files/secret-file.ts";
-import { sharedNameWarning } from "../../../platform/tls/shared-name.ts";
+import { configJsonSchema, writtenConfig } from "../../../../shared/config/config.ts";
+import { certificateWarnings } from "../../config/certificate-warnings.ts";
 import { loadConfig } from "../../config/load-config.ts";
 import { examples, type OutputOptions, withOutputOptions } from "../../options.ts";
 import { note, printResult } from "../../terminal/output.ts";
@@ -24,7 +22,9 @@ export function define(program: Command, session: Session): void {
 
 function defineCheck(config: Command, session: Session): void {
   withOutputOptions(config.command("check").argument("<file>"))
-    .description("Check this file and the current environment for mistakes. Keys and passwords are not read.")
+    .description(
+      "Check this file and the current environment for mistakes, and the certificates for their dates. Keys and passwords are not read.",
+    )
     .addHelpText(
       "after",
       examples([["meridian config check node.yaml", "exit code 1 and every mistake, with its line"]]),
@@ -39,16 +39,6 @@ function defineCheck(config: Command, session: Session): void {
         text: `${file}: valid, for node ${checked.node} in region ${checked.region}\n`,
       });
     });
-}
-
-async function certificateWarnings(config: NodeConfig): Promise<readonly string[]> {
-  if (config.tls === undefined || config.advertise.shared === undefined) return [];
-  try {
-    const warning = sharedNameWarning(config, await readPemFile(config.tls.certFile));
-    return warning === undefined ? [] : [warning];
-  } catch (cause) {
-    return [`cannot tell whether ${config.tls.certFile} is valid for advertise.shared: ${messageOf(cause)}`];
-  }
 }
 
 function defineSchema(config: Command, session: Session): void {

@@ -7,13 +7,13 @@ import { Readable } from "node:stream";
 import { LRUCache } from "lru-cache";
 import type { Dispatcher } from "undici";
 import { VERSION } from "../../../../shared/version.ts";
-import { Agents, defaultAuthorities } from "../../outbound/agents.ts";
+import { type AgentOptions, Agents, defaultAuthorities } from "../../outbound/agents.ts";
 import type { Environment } from "../../outbound/choose-proxy.ts";
 import { type Body, basicAuthorization, type HttpRequest, type HttpResponse, protocolFailure } from "./message.ts";
 import { isConnectionReset, networkFailure } from "./network-failure.ts";
 import { proxyFor } from "./proxy.ts";
 
-export type TransportOptions = {
+export type TransportOptions = Pick<AgentOptions, "onCertificate"> & {
   /** Longest time without a byte. */
   readonly idleMs: number;
   /** Certificates in PEM form to trust besides the usual ones. */
@@ -35,10 +35,10 @@ export class Transport {
   readonly #connected = new LRUCache<string, true>({ max: ORIGINS_MAX });
 
   constructor(options: TransportOptions) {
-    const { agents, idleMs, ca = [] } = options;
+    const { agents, idleMs, onCertificate, ca = [] } = options;
     const authorities = (): string[] => defaultAuthorities().concat(ca);
     this.#options = options;
-    this.#agents = agents ?? new Agents({ idleMs, authorities });
+    this.#agents = agents ?? new Agents({ idleMs, authorities, onCertificate });
   }
 
   /** @throws {RemoteError} when the server cannot be reached or stops responding. */

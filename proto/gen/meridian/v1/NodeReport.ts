@@ -36,6 +36,7 @@ export interface NodeReport {
   'streamsBlobs'?: (boolean);
   'syncJson'?: (string);
   'undialable'?: (string)[];
+  'certificatesJson'?: (string);
 }
 
 export interface NodeReport__Output {
@@ -66,4 +67,5 @@ export interface NodeReport__Output {
   'streamsBlobs': (boolean);
   'syncJson': (string);
   'undialable': (string)[];
+  'certificatesJson': (string);
 }

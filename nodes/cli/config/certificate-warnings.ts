@@ -1,0 +1,29 @@
+/** What `config check` says about the certificates that a configuration names. It reads no key. */
+import type { NodeConfig } from "../../../shared/config/config.ts";
+import { messageOf } from "../../../shared/oci/errors.ts";
+import { alertSentence } from "../../../shared/status/alert.ts";
+import { certificateAlerts, certificateAt, type HeldCertificate } from "../../../shared/status/certificates.ts";
+import { readPemFile } from "../../platform/files/secret-file.ts";
+import { certificatesIn, leafFirst } from "../../platform/tls/chain.ts";
+import { checkChain, type TlsFiles } from "../../platform/tls/check-material.ts";
+import { sharedNameWarning } from "../../platform/tls/shared-name.ts";
+
+export async function certificateWarnings(config: NodeConfig): Promise<readonly string[]> {
+  const warnings = new Set<string>();
+  const held: HeldCertificate[] = [];
+  const configured: readonly (TlsFiles | undefined)[] = [config.tls, config.peers?.tls];
+  for (const files of configured.filter((one) => one !== undefined)) {
+    const { certFile, caFile } = files;
+    try {
+      const pem = await readPemFile(certFile);
+      const ca = caFile === undefined ? undefined : await readPemFile(caFile);
+      const dates = checkChain(leafFirst(certificatesIn(pem, certFile)), files, ca);
+      held.push(...dates.map((one) => ({ ...certificateAt(one, Date.now()), holder: certFile })));
+      const missingName = files === config.tls ? sharedNameWarning(config, pem) : undefined;
+      if (missingName !== undefined) warnings.add(missingName);
+    } catch (cause) {
+      warnings.add(`cannot tell whether ${certFile} is valid: ${messageOf(cause)}`);
+    }
+  }
+  return [...warnings, ...Array.from(certificateAlerts(held), alertSentence)];
+}

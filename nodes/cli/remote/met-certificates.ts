@@ -1,0 +1,33 @@
+import { X509Certificate } from "node:crypto";
+import type { PeerCertificate } from "node:tls";
+import { certificateAt, type HeldCertificate } from "../../../shared/status/certificates.ts";
+import { type Chain, registryDates } from "../../platform/tls/chain.ts";
+
+/** A root is its own `issuerCertificate`, and a certificate whose issuer is unknown has none. */
+type Linked = PeerCertificate & { readonly issuerCertificate?: Linked };
+
+/** The certificates that a command has met in its handshakes. Only a client sees that of a proxy. */
+export class MetCertificates {
+  readonly #met = new Map<string, { readonly holder: string; readonly chain: Chain }>();
+
+  readonly onCertificate = (holder: string, certificate: Linked): void => {
+    this.#met.getOrInsertComputed(`${holder} ${certificate.fingerprint256}`, () => ({
+      holder,
+      chain: chainOf(certificate),
+    }));
+  };
+
+  /** Leaves out what is not valid now: the handshake has succeeded, so it was not needed. */
+  list(): readonly HeldCertificate[] {
+    return [...this.#met.values()]
+      .flatMap(({ holder, chain }) =>
+        registryDates(chain).map((dates) => ({ ...certificateAt(dates, Date.now()), holder })),
+      )
+      .filter(({ state }) => state === "valid" || state === "expiring");
+  }
+}
+
+function chainOf(certificate: Linked): Chain {
+  const { issuerCertificate: issuer = certificate } = certificate;
+  return [new X509Certificate(certificate.raw), ...(issuer === certificate ? [] : chainOf(issuer))];
+}

@@ -1,0 +1,88 @@
+/**
+ * Finds the certificates on which a handshake depends. Files often hold more: roots that have expired, earlier copies
+ * of a CA, and roots that an older root has cross-signed. A verifier stops at the first CA that it trusts, and so
+ * never looks at those.
+ */
+import { type KeyObject, X509Certificate } from "node:crypto";
+
+import type { CertificateJson } from "../../../shared/api/cluster.ts";
+import type { CertificateDates } from "../../../shared/status/certificates.ts";
+
+/** The leaf comes first. */
+export type Chain = readonly [X509Certificate, ...X509Certificate[]];
+
+/** @throws with a message that names `file`. */
+export function certificatesIn(pem: string, file: string): Chain {
+  const [first = "", ...rest] = pem.match(/-----BEGIN CERTIFICATE-----[^-]*(?:-----END CERTIFICATE-----)?/g) ?? [];
+  try {
+    return [new X509Certificate(first), ...rest.map((block) => new X509Certificate(block))];
+  } catch (cause) {
+    throw new Error(`${file} is not a certificate in PEM format`, { cause });
+  }
+}
+
+/** The leaf is the certificate of `key`, or else the first that is no CA's. A chain that it does not begin is reversed. */
+export function leafFirst(all: Chain, key?: KeyObject): Chain {
+  const leaf = all.find((one) => (key === undefined ? !one.ca : one.checkPrivateKey(key))) ?? all[0];
+  return leaf === all[0] ? all : [leaf, ...all.filter((one) => one !== leaf).toReversed()];
+}
+
+/**
+ * Returns the dates that matter to the registry's clients. Their trust stores are unknown, so only the leaf and the
+ * intermediate that signed it are certainly needed.
+ */
+export function registryDates(chain: Chain): readonly CertificateDates[] {
+  const [leaf, ...issuers] = pathIn(chain);
+  const cas = issuers.flatMap((ca, index) => {
+    const isRoot = isSelfSigned(ca);
+    return isRoot || !outlives(ca, leaf) ? datesOf(ca, "registry", index === 0 && !isRoot ? "ca" : "optional-ca") : [];
+  });
+  return [datesOf(leaf, "registry", "leaf"), ...cas];
+}
+
+/** Returns the dates that matter to peers that trust `anchors`; `undefined` if none of those vouches for the leaf. */
+export function peerDates(chain: Chain, anchors: Chain): readonly CertificateDates[] | undefined {
+  const [leaf, ...issuers] = pathIn(chain);
+  const ways = [leaf, ...issuers].flatMap((link, index) => {
+    const anchor = latestIssuer(link, anchors);
+    return anchor === undefined ? [] : [[...issuers.slice(0, index).filter((ca) => !outlives(ca, leaf)), anchor]];
+  });
+  const endMs = (cas: readonly X509Certificate[]): number => Math.min(...cas.map(expiryMsOf));
+  const [best] = ways.toSorted((left, right) => endMs(right) - endMs(left));
+  return best && [datesOf(leaf, "peer", "leaf"), ...best.map((ca) => datesOf(ca, "peer", "ca"))];
+}
+
+/** Follows the signatures from the leaf upwards. */
+function pathIn([leaf, ...others]: Chain): Chain {
+  const issuer = isSelfSigned(leaf) ? undefined : latestIssuer(leaf, others);
+  return issuer === undefined ? [leaf] : [leaf, ...pathIn([issuer, ...others.filter((one) => one !== issuer)])];
+}
+
+function latestIssuer(link: X509Certificate, candidates: readonly X509Certificate[]): X509Certificate | undefined {
+  const issuers = candidates.filter(({ publicKey }) => link.verify(publicKey));
+  return issuers.toSorted((left, right) => expiryMsOf(right) - expiryMsOf(left))[0];
+}
+
+function isSelfSigned(certificate: X509Certificate): boolean {
+  return certificate.verify(certificate.publicKey);
+}
+
+/** Such an intermediate needs no warning of its own, because the leaf's renewal brings a new chain. */
+function outlives(ca: X509Certificate, leaf: X509Certificate): boolean {
+  return expiryMsOf(ca) > expiryMsOf(leaf) && ca.validFromDate.getTime() <= Date.now();
+}
+
+function expiryMsOf({ validToDate }: X509Certificate): number {
+  return validToDate.getTime();
+}
+
+function datesOf(
+  certificate: X509Certificate,
+  listener: "registry" | "peer",
+  role: CertificateJson["role"],
+): CertificateDates {
+  // Despite its type, the subject is undefined if it is empty, as it is by default with cert-manager.
+  const named: unknown = certificate.subject;
+  const subject = typeof named === "string" ? named.replaceAll("\n", ", ") : "";
+  return { listener, role, subject, startMs: certificate.validFromDate.getTime(), expiryMs: expiryMsOf(certificate) };
+}

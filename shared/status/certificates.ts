@@ -1,0 +1,58 @@
+/** When a certificate is due for renewal, and what `status`, the console, `probe` and `config check` then say. */
+import type { CertificateJson } from "../api/cluster.ts";
+import { type Alert, critical, warning } from "./alert.ts";
+
+const DAY_MS = 86_400_000;
+const LEAF_NOTICE_MS_MAX = 14 * DAY_MS;
+/** A new CA has to reach every node and client before it signs. */
+const CA_NOTICE_MS_MAX = 90 * DAY_MS;
+const ADVICE = {
+  leaf: "renew it; with Meridian's own CA, run meridian cert create-node NODE --force",
+  ca: "renew or replace that CA, and then the certificates under it",
+  "optional-ca": "replace it, or remove it from the chain if no client needs it",
+};
+
+/** Times are in ms since 1970. */
+export type CertificateDates = Pick<CertificateJson, "listener" | "role" | "subject"> & {
+  readonly startMs: number;
+  readonly expiryMs: number;
+};
+
+/** `holder` is the node, file or host that has the certificate. */
+export type HeldCertificate = CertificateJson & { readonly holder: string };
+
+/**
+ * Certbot and cert-manager renew when a third of the lifetime is left, so a warning in the last quarter means that they
+ * have failed. `meridian cert` backdates by a day, which must not shorten the notice of a certificate for one day.
+ */
+export function renewalDueMs({ role, startMs, expiryMs }: CertificateDates): number {
+  const lifetimeMs = expiryMs - startMs;
+  const noticeMs = Math.max(lifetimeMs / 4, Math.min(DAY_MS, lifetimeMs - DAY_MS));
+  return expiryMs - Math.min(noticeMs, role === "leaf" ? LEAF_NOTICE_MS_MAX : CA_NOTICE_MS_MAX);
+}
+
+export function certificateAt(dates: CertificateDates, nowMs: number): CertificateJson {
+  const { startMs, expiryMs, ...names } = dates;
+  const times = { notBefore: new Date(startMs).toISOString(), expires: new Date(expiryMs).toISOString() };
+  if (nowMs > expiryMs) return { ...names, ...times, state: "expired" };
+  if (nowMs < startMs) return { ...names, ...times, state: "not-yet-valid" };
+  return { ...names, ...times, state: nowMs < renewalDueMs(dates) ? "valid" : "expiring" };
+}
+
+/** A certificate that several listeners or holders share gets one alert. */
+export function* certificateAlerts(held: readonly HeldCertificate[]): Iterable<Alert> {
+  const due = held.filter(({ state }) => state !== "valid");
+  for (const same of Map.groupBy(due, (one) => [one.role, one.subject, one.expires, one.state].join()).values()) {
+    if (same[0] === undefined) continue;
+    const { role, subject, notBefore, expires, state } = same[0];
+    const all = (field: "listener" | "holder"): string[] => [...new Set(same.map((one) => one[field]))];
+    const name = role === "leaf" ? `${all("listener").join(" and ")} certificate` : `CA certificate (${subject})`;
+    const when =
+      state === "not-yet-valid"
+        ? `is not valid before ${notBefore}`
+        : `${state === "expired" ? state : "expires"} ${expires}`;
+    const alert = state === "expiring" || role === "optional-ca" ? warning : critical;
+    const advice = state === "not-yet-valid" ? "check the clocks of this machine and of the CA" : ADVICE[role];
+    yield alert(`certificate-${state}`, `the ${name} of ${all("holder").join(", ")} ${when}`, { advice });
+  }
+}
