@@ -18,6 +18,7 @@ import {
 } from "../../../shared/oci/errors.ts";
 import { DamagedRowError } from "../../storage/schema/envelope.ts";
 import { tooManyFiles } from "../../storage/writer/disk-full.ts";
+import { causeOfError } from "./failure-cause.ts";
 import { type Headers, jsonReply, type Reply } from "./reply.ts";
 
 type ErrorEntry = { readonly code: RegistryErrorCode; readonly message: string; readonly detail?: unknown };
@@ -39,14 +40,16 @@ export function replyToError(error: unknown): Reply {
   if (error instanceof DamagedRowError) return replyToError(cannotRead(error));
   if (error instanceof TooManyFilesError) return replyToError(tooManyFiles(error));
   if (!(error instanceof RegistryError)) {
-    return jsonReply(500, { errors: [{ code: "UNAVAILABLE", message: "internal error" }] } satisfies ErrorDocument);
+    const document: ErrorDocument = { errors: [{ code: "UNAVAILABLE", message: "internal error" }] };
+    return { ...jsonReply(500, document), cause: causeOfError(error) };
   }
   const headers = {
     ...(error instanceof HttpError ? error.headers : {}),
     ...(error.retryAfterSeconds === undefined ? {} : { "Retry-After": String(Math.ceil(error.retryAfterSeconds)) }),
     ...(isKnown(error) ? { Warning: '299 - "known here, but no node that has it can be reached now"' } : {}),
   };
-  return { ...jsonReply(error.status, errorDocument(error), headers), code: error.code };
+  const reply = { ...jsonReply(error.status, errorDocument(error), headers), code: error.code };
+  return error.status < 500 ? reply : { ...reply, cause: causeOfError(error) };
 }
 
 /** Reports whether this refuses a HEAD for content that is known but out of reach. It has no body to say so. */

@@ -36,6 +36,8 @@ export type Reply = {
   readonly body: Body;
   /** Of a refusal, for the log. */
   readonly code?: string;
+  /** Of a 5xx, for the log. It may say more than the client is told. */
+  readonly cause?: string;
 };
 
 /** In bytes, whether or not they are sent; infinite if unknown. */

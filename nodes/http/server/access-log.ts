@@ -10,6 +10,10 @@ export type Outcome = {
   readonly status: number;
   /** Error code of the refusal or the fault. */
   readonly code: string | undefined;
+  /** Of a 5xx, or of a response that broke off. */
+  readonly cause?: string | undefined;
+  /** Where a blob came from, as in `Meridian-Source`. The fast path leaves it out. */
+  readonly source?: string | undefined;
   readonly receivedBytes: number;
   readonly sentBytes: number;
   readonly durationMs: number;
@@ -68,7 +72,11 @@ function fieldsOf(
     ...(source.forwardedBy === undefined ? {} : { forwardedBy: source.forwardedBy.slice(0, LOGGED_AGENT_LENGTH_MAX) }),
     userAgent: request.headers["user-agent"]?.slice(0, LOGGED_AGENT_LENGTH_MAX),
     ...(caller === undefined || caller.name === ANONYMOUS ? {} : { actor: caller.name }),
-    ...(outcome.isCached === true ? { cached: true } : {}),
+    ...(outcome.isCached === true ? { cached: true } : uncachedFields(outcome)),
     ...(params?.has("name") === true ? { repository: params.get("name") } : {}),
   };
+}
+
+function uncachedFields({ cause, source }: Outcome): LogFields {
+  return { ...(cause === undefined ? {} : { cause }), ...(source === undefined ? {} : { source }) };
 }

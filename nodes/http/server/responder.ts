@@ -12,6 +12,7 @@ import { MemoryBudget } from "../limits/memory-budget.ts";
 import { cutOff } from "../limits/stop-parser.ts";
 import type { HandlerDeps, Listener } from "../request/call.ts";
 import { ClientGoneError, RequestBody } from "../request/request-body.ts";
+import { causeOfError, causeOfReply } from "../response/failure-cause.ts";
 import { emptyReply, type Reply } from "../response/reply.ts";
 import { isFault, replyToError } from "../response/reply-error.ts";
 import { type AccessLog, CLIENT_GONE, type Outcome } from "./access-log.ts";
@@ -31,7 +32,7 @@ export type ResponderDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
   readonly heldBytesMax?: number;
 };
 
-type Delivered = Pick<Outcome, "status" | "code" | "sentBytes">;
+type Delivered = Pick<Outcome, "status" | "code" | "cause" | "source" | "sentBytes">;
 
 const EXPECTS_CONTINUE = /\b100-continue\b/i;
 
@@ -141,16 +142,19 @@ export class Responder {
     if (isGone(error, wire)) return await abandon(reply, wire);
     const isOurFault = error !== undefined && isFault(error);
     if (isOurFault) this.#logFault("a request failed", exchange, error);
+    const { status } = reply;
+    const source = reply.headers["Meridian-Source"];
     try {
       const headers = { ...commonHeaders(this.#deps.handlerDeps.self, exchange.rawTarget), ...reply.headers };
       const sentBytes = await sendReply({ ...reply, headers }, wire);
-      return { status: reply.status, code: isOurFault ? "FAULT" : reply.code, sentBytes };
+      const cause = status >= 500 ? causeOfReply(reply) : undefined;
+      return { status, code: isOurFault ? "FAULT" : reply.code, cause, source, sentBytes };
     } catch (failure) {
-      if (isGone(failure, wire)) return await abandon(emptyReply(reply.status), wire);
+      if (isGone(failure, wire)) return await abandon(emptyReply(status), wire);
       if (wire.response.headersSent || error !== undefined) {
         this.#logFault("a response broke off", exchange, failure);
         wire.response.destroy();
-        return { status: reply.status, code: "BROKEN_OFF", sentBytes: 0 };
+        return { status, code: "BROKEN_OFF", cause: causeOfError(failure), source, sentBytes: 0 };
       }
       // The body failed before its first byte, so the client can still get an error.
       return await this.#deliver(exchange, wire, replyToError(failure), failure);

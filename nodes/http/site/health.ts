@@ -9,6 +9,7 @@
 import { REACH_CHECK_PATH, REACHES_MEMBER_HEADER } from "../../../shared/cluster/reach-check.ts";
 import { allowsReadiness, allowsServing, type Health, type HealthCheck } from "../../cluster/health/health-checks.ts";
 import { type Call, getAndHead, type HandlerDeps, type Route } from "../request/call.ts";
+import { causeOfReply } from "../response/failure-cause.ts";
 import { type Reply, textReply, withHeaders } from "../response/reply.ts";
 
 /** For the registry listener, which anybody can reach. Omits the reasons: they name paths, addresses and nodes. */
@@ -53,8 +54,9 @@ function publicReadyz(call: Call, deps: HandlerDeps): Reply {
   return deps.operations.accounts.phase === "off" ? reply : bare(reply);
 }
 
-function bare({ status }: Reply): Reply {
-  return textReply(status, status === 200 ? "ok\n" : "not ready\n");
+function bare(reply: Reply): Reply {
+  if (reply.status === 200) return textReply(200, "ok\n");
+  return { ...textReply(reply.status, "not ready\n"), cause: causeOfReply(reply) };
 }
 
 function servingHealth(call: Call, deps: HandlerDeps): Reply {
