@@ -34,6 +34,8 @@ export type LabStatus = {
     readonly ops: string;
     readonly log: string;
     readonly state: NodeState;
+    /** When it last began to answer, in ms since the epoch. */
+    readonly startedAtMs?: number;
     readonly isDiskFull: boolean;
     /** As the load sees it. */
     readonly lagMs: number;
@@ -68,7 +70,7 @@ export function statusOfLab(lab: Lab, load: Load): LabStatus {
   return {
     pid: process.pid,
     dataDirectory: lab.dataDirectory,
-    nodes: lab.nodes.map(({ name, region, registry, peer, ops, log, pid, state, isDiskFull }) => {
+    nodes: lab.nodes.map(({ name, region, registry, peer, ops, log, pid, state, startedAtMs, isDiskFull }) => {
       const running = pid();
       return {
         name,
@@ -78,6 +80,7 @@ export function statusOfLab(lab: Lab, load: Load): LabStatus {
         ops,
         log,
         state: state(),
+        startedAtMs: startedAtMs(),
         isDiskFull: isDiskFull(),
         lagMs: load.lagMsAt(name),
         ...(running === undefined ? {} : { pid: running }),

@@ -9,7 +9,9 @@ import { unreachable } from "../../shared/invariant.ts";
 import { parseDuration, parseSize } from "../../shared/units.ts";
 import type { Lab, LabNode, Slowness } from "./lab.ts";
 import type { Load } from "./load.ts";
+import { isImagePattern } from "./load-images.ts";
 import { type NamedNode, nodesCalled, pairsCalled } from "./topology.ts";
+import { untilServing } from "./until-serving.ts";
 
 export type LabCommand =
   | {
@@ -25,8 +27,8 @@ export type LabCommand =
       readonly kind: "kill" | "destroy" | "stop" | "restart" | "pause" | "resume" | "fill" | "free";
       readonly node: string;
     }
-  /** Pushes or pulls per second; 0 stops them, `undefined` only asks for the counters. */
-  | { readonly kind: "load" | "pulls"; readonly perSecond: number | undefined };
+  /** Pushes or pulls per second; 0 stops them, `undefined` only asks for the counters. `images` are patterns. */
+  | { readonly kind: "load" | "pulls"; readonly perSecond: number | undefined; readonly images?: readonly string[] };
 
 /** Words that are no valid command; the message says what would be. */
 export class LabCommandError extends Error {
@@ -48,7 +50,7 @@ export const LAB_COMMANDS: readonly { readonly form: string; readonly summary: s
   { form: "pause A, resume A", summary: "suspend it, and resume it" },
   { form: "fill A, free A", summary: "fill its disk, and free the space again" },
   { form: "restart A", summary: "start it after stop or kill" },
-  { form: "load 5/s, load, load stop", summary: "push small images to all nodes, and watch them arrive" },
+  { form: "load 5/s [IMAGE], load, load stop", summary: "push small images to all nodes, and watch them arrive" },
   { form: "pulls 5/s, pulls stop", summary: "pull and hash some of those images from all nodes" },
 ];
 
@@ -78,6 +80,7 @@ export function parseLabCommand(words: readonly string[]): LabCommand {
     case "free":
       return { kind: verb, node: parseNode(verb, names) };
     case "load":
+      return parseLoad(names);
     case "pulls":
       return { kind: verb, perSecond: parseRate(verb, names) };
     default:
@@ -138,8 +141,8 @@ export async function performLabCommand(command: LabCommand, lab: Lab, load: Loa
         ? "the network is restored"
         : `${command.between.join(" and ")} are connected again`;
     case "restart":
-      return await onEachNode(lab, command.node, async ({ restart }) => {
-        const why = await restart();
+      return await onEachNode(lab, command.node, async (node) => {
+        const why = (await node.restart()) ?? (await untilServing(lab, node));
         return why === undefined ? "running and ready" : `running, but not ready: ${why}`;
       });
     case "kill":
@@ -156,6 +159,7 @@ export async function performLabCommand(command: LabCommand, lab: Lab, load: Loa
       });
     }
     case "load":
+      if ((command.perSecond ?? 0) > 0) await load.setImages(command.images ?? []);
       if (command.perSecond !== undefined) load.setRate(command.perSecond);
       return load.summary();
     case "pulls":
@@ -238,6 +242,15 @@ function parseNode(verb: string, names: readonly string[]): string {
   const [node, ...more] = names;
   if (node !== undefined && more.length === 0) return node;
   throw new LabCommandError(`write: ${verb} A`);
+}
+
+function parseLoad(words: readonly string[]): LabCommand {
+  const [rate = "", ...images] = words;
+  if (images.length === 0 || rate === "stop") return { kind: "load", perSecond: parseRate("load", words) };
+  const perSecond = parseRate("load", [rate]);
+  const wrong = images.find((image) => !isImagePattern(image));
+  if (wrong === undefined) return { kind: "load", perSecond, images };
+  throw new LabCommandError(`${wrong} is no image of a load; write prod/app:v*, with one * that becomes a number`);
 }
 
 function parseRate(verb: string, words: readonly string[]): number | undefined {

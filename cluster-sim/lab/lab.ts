@@ -54,6 +54,8 @@ export type LabNode = {
   /** `undefined` while the node does not run. */
   readonly pid: () => number | undefined;
   readonly state: () => NodeState;
+  /** When it last began to answer, in ms since the epoch. */
+  readonly startedAtMs: () => number;
   /** Kills the node and deletes its data directory. A restart brings it back empty. */
   readonly destroy: () => Promise<void>;
   /** SIGKILL. */
@@ -182,6 +184,7 @@ async function createNode(address: LabAddress, index: number, context: NodeConte
     log: files.log,
     pid: () => child.pid,
     state: () => (child.shouldAnswer ? "up" : whenOff),
+    startedAtMs: () => child.startedAtMs,
     destroy: async () => {
       await child.kill();
       whenOff = "destroyed";

@@ -7,29 +7,42 @@
  * which would hide that the policy has made none.
  *
  * Requests go to each node in turn. The clients of a region, if a drill asks for them, make as many again through their
- * address, also while all their nodes are down.
+ * address, also while all their nodes are down. An image is neither sent to nor expected in a region that the policy
+ * bars with `never`.
  */
 
 import { setTimeout as sleep } from "node:timers/promises";
+import { parseRegion } from "../../shared/cluster/identity.ts";
+import { parseRepositoryName } from "../../shared/oci/reference.ts";
+import { isNever } from "../../shared/policy/evaluate.ts";
+import { DEFAULT_POLICY, type Policy } from "../../shared/policy/policy.ts";
 import type { FrontStatus } from "./front/front.ts";
 import type { Lab, LabNode } from "./lab.ts";
+import { type ImageName, imageName, LOAD_REPOSITORY } from "./load-images.ts";
 import { type Destination, type RequestKind, RequestLog } from "./request-log.ts";
 
-export type LoadImage = { readonly tag: string; readonly digest: string };
+export type LoadImage = { readonly repository?: string; readonly tag: string; readonly digest: string };
 
 /**
  * The client that pushes and finds images: the lab itself does not speak the registry's protocol. Its methods throw
- * when the node can't be asked.
+ * when the node can't be asked. The repository is `LOAD_REPOSITORY` by default.
  */
 export type LoadClient = {
   /** Pushes an image that exists nowhere yet; resolves with its digest when it is acknowledged. */
-  readonly push: (registry: string, tag: string, signal: AbortSignal) => Promise<string>;
+  readonly push: (registry: string, tag: string, signal: AbortSignal, repository?: string) => Promise<string>;
   /** Returns the digest that the tag has there; `undefined` when the node does not know the tag. */
-  readonly digestOf: (registry: string, tag: string, signal: AbortSignal) => Promise<string | undefined>;
+  readonly digestOf: (
+    registry: string,
+    tag: string,
+    signal: AbortSignal,
+    repository?: string,
+  ) => Promise<string | undefined>;
   /** Pulls by tag and hashes every part. Returns the digest, which is the expected one. */
   readonly pull: (registry: string, image: LoadImage, signal: AbortSignal) => Promise<string>;
   /** Whether the image has all the copies that the policy asks for. */
-  readonly isReplicated: (registry: string, tag: string, signal: AbortSignal) => Promise<boolean>;
+  readonly isReplicated: (registry: string, tag: string, signal: AbortSignal, repository?: string) => Promise<boolean>;
+  /** Returns the policy in force. */
+  readonly policy: (registry: string, signal: AbortSignal) => Promise<Policy>;
   /** Returns a client for one image, with connections and a login of its own, as `docker pull` has them. */
   readonly connect: () => OneImageClient;
 };
@@ -45,6 +58,8 @@ type ClientAddress = Pick<FrontStatus, "region" | "address">;
 /** The way of one push or pull. */
 type Route = {
   readonly destination: Destination;
+  /** Of the node, or of the clients. */
+  readonly region: string;
   /** host:port */
   readonly registry: string;
   readonly client: Pick<LoadClient, "push" | "pull">;
@@ -82,7 +97,9 @@ export type LoadOptions = {
   readonly lostAfterMs?: number;
 };
 
-type Acknowledged = LoadImage & {
+type Pushed = Required<LoadImage>;
+
+type Acknowledged = Pushed & {
   readonly acknowledgedMs: number;
   readonly isForPulls: boolean;
   /** Nodes that have not shown its tag yet. */
@@ -92,7 +109,7 @@ type Acknowledged = LoadImage & {
   readonly source: LabNode | undefined;
 };
 
-type Stream = { perSecond: number; started: number; timer?: NodeJS.Timeout };
+type Stream = { perSecond: number; ticks: number; started: number; timer?: NodeJS.Timeout };
 
 const CROWDED: Route["client"] = { push: refuseCrowded, pull: refuseCrowded };
 
@@ -111,17 +128,20 @@ export class Load {
   readonly #running = new Set<Promise<void>>();
   /** Keeps the tags of two labs that use one data directory apart. */
   readonly #prefix = `${Date.now().toString(36)}-`;
+  /** Begins at the time, for the same reason. */
+  #number = Date.now();
+  #patterns: readonly string[] = [];
+  #policy = DEFAULT_POLICY;
   /** The push that was checked longest ago comes first. */
   readonly #pending = new Set<Acknowledged>();
   /** Images that every node knows, and that are pulled once they are replicated. */
-  #candidates: LoadImage[] = [];
-  #replicated: readonly LoadImage[] = [];
+  #candidates: Pushed[] = [];
+  #replicated: readonly Pushed[] = [];
   readonly #streams: Record<RequestKind, Stream> = {
-    push: { perSecond: 0, started: 0 },
-    pull: { perSecond: 0, started: 0 },
+    push: { perSecond: 0, ticks: 0, started: 0 },
+    pull: { perSecond: 0, ticks: 0, started: 0 },
   };
   #clients: readonly ClientAddress[] = [];
-  #clientRequestCount = 0;
   #acknowledged = 0;
   #everywhere = 0;
   #failed = 0;
@@ -148,6 +168,15 @@ export class Load {
     if (perSecond === 0 || this.#over.signal.aborted) return;
     stream.timer = setInterval(() => this.#startRequests(kind), 1000 / perSecond);
     this.#startRequests(kind);
+  }
+
+  /** From now on the pushes take these patterns in turn; without any, they go to `LOAD_REPOSITORY`. */
+  async setImages(patterns: readonly string[]): Promise<void> {
+    const [node] = this.#nodesUp();
+    const policy = node && this.#client.policy(node.registry, this.#limit(REQUEST_TIMEOUT_MS));
+    // A node that does not answer will fail the pushes too, which is what a drill has to record.
+    this.#policy = (await policy?.catch(() => undefined)) ?? this.#policy;
+    this.#patterns = patterns;
   }
 
   /** From now on, the clients of each of these regions also push and pull at the rates of the load. */
@@ -193,45 +222,60 @@ export class Load {
   }
 
   #startRequests(kind: RequestKind): void {
-    for (const request of [this.#askNode(kind), ...this.#clients.map(async (one) => await this.#askFront(kind, one))]) {
+    const { ticks } = this.#streams[kind];
+    this.#streams[kind].ticks += 1;
+    const ofClients = this.#clients.map(async (one) => await this.#askFront(kind, one, ticks));
+    for (const request of [this.#askNode(kind), ...ofClients]) {
       const running = request.finally(() => this.#running.delete(running));
       this.#running.add(running);
     }
   }
 
-  /** Nodes take turns, so that each is sampled evenly. */
+  /** Nodes take turns, so that each is sampled evenly, and with each pattern. */
   async #askNode(kind: RequestKind): Promise<void> {
     const nodes = this.#nodesUp();
     const { started } = this.#streams[kind];
     const node = nodes[started % nodes.length];
     if (node === undefined || this.requests.running(kind) >= REQUESTS_AT_ONCE_MAX) return;
     this.#streams[kind].started += 1;
-    const isForPulls = Math.floor(started / nodes.length) % 2 === 1;
-    const route = { destination: { node }, registry: node.registry, client: this.#client };
-    await (kind === "push" ? this.#push(route, `${this.#prefix}${started}`, isForPulls) : this.#pull(route));
+    const round = Math.floor(started / nodes.length);
+    const isForPulls = Math.floor(round / Math.max(1, this.#patterns.length)) % 2 === 1;
+    const route = { destination: { node }, region: node.region, registry: node.registry, client: this.#client };
+    await (kind === "push" ? this.#push(route, this.#nextName(round, `${started}`), isForPulls) : this.#pull(route));
   }
 
-  async #askFront(kind: RequestKind, { region, address }: ClientAddress): Promise<void> {
-    const tag = `${this.#prefix}${region}-${this.#clientRequestCount}`;
-    this.#clientRequestCount += 1;
+  async #askFront(kind: RequestKind, { region, address }: ClientAddress, round: number): Promise<void> {
     await using client = this.#client.connect();
     const answeredBy = (): LabNode | undefined => this.#lab.nodes.find(({ name }) => name === client.answeredBy());
     const isCrowded = this.requests.running(kind, region) >= CLIENT_REQUESTS_AT_ONCE_MAX;
     const route = {
       destination: { from: region, answeredBy },
+      region,
       registry: address,
       client: isCrowded ? CROWDED : client,
     };
-    await (kind === "push" ? this.#push(route, tag, false) : this.#pull(route));
+    await (kind === "push" ? this.#push(route, this.#nextName(round, `${region}-${round}`), false) : this.#pull(route));
   }
 
-  async #push({ destination, registry, client }: Route, tag: string, isForPulls: boolean): Promise<void> {
+  #nextName(round: number, defaultSuffix: string): ImageName {
+    const pattern = this.#patterns[round % this.#patterns.length];
+    if (pattern === undefined) return { repository: LOAD_REPOSITORY, tag: `${this.#prefix}${defaultSuffix}` };
+    this.#number += 1;
+    return imageName(pattern, this.#number);
+  }
+
+  #isAllowed({ repository }: ImageName, region: string): boolean {
+    return !isNever(this.#policy, parseRepositoryName(repository), parseRegion(region));
+  }
+
+  async #push({ destination, region, registry, client }: Route, name: ImageName, isForPulls: boolean): Promise<void> {
+    if (!this.#isAllowed(name, region)) return;
     const limit = this.#limit(REQUEST_TIMEOUT_MS);
     const digest = await this.requests.record(
       "push",
       destination,
-      tag,
-      async () => await client.push(registry, tag, limit),
+      name,
+      async () => await client.push(registry, name.tag, limit, name.repository),
     );
     if (digest === undefined) {
       this.#failed += 1;
@@ -239,21 +283,21 @@ export class Load {
     }
     this.#acknowledged += 1;
     this.#pending.add({
-      tag,
+      ...name,
       digest,
       acknowledgedMs: performance.now(),
       isForPulls,
       source: destination.from === undefined ? destination.node : destination.answeredBy(),
       missedAt: new Set(),
-      unseen: new Set(this.#lab.nodes),
+      unseen: new Set(this.#lab.nodes.filter((node) => this.#isAllowed(name, node.region))),
     });
   }
 
-  async #pull({ destination, registry, client }: Route): Promise<void> {
-    const image = anyOf(this.#replicated);
+  async #pull({ destination, region, registry, client }: Route): Promise<void> {
+    const image = anyOf(this.#replicated.filter((one) => this.#isAllowed(one, region)));
     if (image === undefined) return;
     const limit = this.#limit(REQUEST_TIMEOUT_MS);
-    await this.requests.record("pull", destination, image.tag, async () => await client.pull(registry, image, limit));
+    await this.requests.record("pull", destination, image, async () => await client.pull(registry, image, limit));
   }
 
   async #watch(): Promise<void> {
@@ -280,19 +324,21 @@ export class Load {
       if (image.isForPulls) this.#candidates.push(image);
     } else if (waitedMs > this.#lostAfterMs) {
       this.#lost += 1;
-      this.requests.forget(image.tag);
+      this.requests.forget(image);
     } else this.#pending.add(image);
   }
 
-  async #isSeen({ registry, state }: LabNode, { tag, digest }: LoadImage): Promise<boolean> {
+  async #isSeen({ registry, state }: LabNode, { repository, tag, digest }: Pushed): Promise<boolean> {
     if (state() !== "up") return false;
-    return (await this.#client.digestOf(registry, tag, this.#limit(LOOK_TIMEOUT_MS)).catch(() => undefined)) === digest;
+    const shown = this.#client.digestOf(registry, tag, this.#limit(LOOK_TIMEOUT_MS), repository);
+    return (await shown.catch(() => undefined)) === digest;
   }
 
-  async #checkCopies(image: LoadImage): Promise<void> {
-    const node = anyOf(this.#nodesUp());
+  async #checkCopies(image: Pushed): Promise<void> {
+    const node = anyOf(this.#nodesUp().filter(({ region }) => this.#isAllowed(image, region)));
     const limit = this.#limit(LOOK_TIMEOUT_MS);
-    if (node !== undefined && (await this.#client.isReplicated(node.registry, image.tag, limit).catch(() => false))) {
+    const asking = node && this.#client.isReplicated(node.registry, image.tag, limit, image.repository);
+    if ((await asking?.catch(() => false)) === true) {
       this.#replicated = [...this.#replicated, image].slice(-PULLED_IMAGES_MAX);
     } else this.#candidates.push(image);
   }

@@ -48,6 +48,8 @@ export class NodeProcess {
   #child: ChildProcess | undefined;
   #isPaused = false;
   #isServing = false;
+  /** When the latest process began to answer, in ms since the epoch. */
+  startedAtMs = 0;
   /** Where the output of the latest process begins in the log. */
   #logOffset = 0;
 
@@ -100,6 +102,7 @@ export class NodeProcess {
     this.#child.stdin?.on("error", () => undefined);
     await this.#untilStarted(this.#child);
     this.#isServing = true;
+    this.startedAtMs = Date.now();
     return await this.#untilReady(this.#child);
   }
 
@@ -181,9 +184,9 @@ function environmentOfNode(): NodeJS.ProcessEnv {
 }
 
 /** Asks the node for its health; `undefined` when it does not answer. */
-async function askOps(
+export async function askOps(
   ops: string,
-  question: "startupz" | "readyz",
+  question: "startupz" | "readyz" | "healthz/serving",
 ): Promise<{ readonly isPassing: boolean; readonly why: string } | undefined> {
   try {
     const response = await fetch(`http://${ops}/${question}`, { signal: AbortSignal.timeout(1000) });

@@ -1,6 +1,7 @@
 /** The outcome of each request of a lab's load, kept until a drill collects it. */
 import { messageOf } from "../../shared/oci/errors.ts";
 import type { LabNode } from "./lab.ts";
+import type { ImageName } from "./load-images.ts";
 
 const RECORDS_MAX = 100_000;
 const PAGE_RECORDS = 1_000;
@@ -16,6 +17,7 @@ export type RequestRecord = {
   /** With `from`, the node that answered last; it and its region are empty if none did. */
   readonly node: string;
   readonly region: string;
+  readonly repository: string;
   readonly tag: string;
   readonly startMs: number;
   readonly endMs: number;
@@ -55,11 +57,11 @@ export class RequestLog {
   async record(
     kind: RequestKind,
     destination: Destination,
-    tag: string,
+    { repository, tag }: ImageName,
     send: () => Promise<string>,
   ): Promise<string | undefined> {
     const { from } = destination;
-    const request = { kind, ...(from === undefined ? {} : { from }), tag, startMs: Date.now() };
+    const request = { kind, ...(from === undefined ? {} : { from }), repository, tag, startMs: Date.now() };
     // A client's failure always counts: it did not choose the node.
     const isDown = (): boolean => destination.from === undefined && destination.node.state() !== "up";
     const wasDown = isDown();
@@ -83,8 +85,8 @@ export class RequestLog {
   }
 
   /** Keeps an image that is already counted as lost from failing the next drill. */
-  forget(tag: string): void {
-    this.#records = this.#records.filter((record) => record.tag !== tag);
+  forget({ repository, tag }: ImageName): void {
+    this.#records = this.#records.filter((record) => record.tag !== tag || record.repository !== repository);
   }
 
   /** Removes and returns the oldest records. */

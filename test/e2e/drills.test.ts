@@ -138,3 +138,37 @@ test("the report of a drill without pushes and expectations claims nothing", asy
   expect(html).toContain(">nothing checked</span>");
   expect([exitCode, err]).toEqual([0, expect.stringContaining("has no expect step")]);
 });
+
+test("a drill pushes the images that it names where the policy allows them, and says which rules they exercised", async () => {
+  const { exitCode, err, result, html } = await run(`
+topology: eu,us
+policy:
+  replication:
+    - { match: "eu-only/**", regions: { us: never } }
+    - { match: "ci/**", minRegions: 1 }
+    - { match: "**", minRegions: 2 }
+  immutable: [{ match: "prod/**", tags: "v*" }]
+steps:
+  - { load: 4/s, image: ["prod/app:v*", "eu-only/job-*:latest"] }
+  - { after: 2s, load: stop }
+  - { expect: availability, atLeast: 100% }
+  - { expect: nothing lost }
+`);
+
+  const pushed = result.requests.map(({ repository, tag, region }) => `${repository}:${tag} ${region}`);
+  expect(new Set(pushed.map((text) => text.replace(/\d+/, "*")))).toEqual(
+    new Set(["prod/app:v* eu", "prod/app:v* us", "eu-only/job-*:latest eu"]),
+  );
+  const prod = pushed.filter((text) => text.startsWith("prod/")).length;
+  expect([exitCode, result.rules]).toEqual([
+    0,
+    [
+      { section: "replication", rule: { number: 1, match: "eu-only/**" }, images: pushed.length - prod },
+      { section: "replication", rule: { number: 2, match: "ci/**" }, images: 0 },
+      { section: "replication", rule: { number: 3, match: "**" }, images: prod },
+      { section: "immutable", rule: { number: 1, match: "prod/**", tags: "v*" }, images: prod },
+    ],
+  ]);
+  expect(err).toMatch(/^immutable rule 1 \(prod\/\*\*:v\*\) +\d+$/m);
+  for (const text of [err, html]) expect(text).toContain("the drill has not exercised replication rule 2 (ci/**)");
+});

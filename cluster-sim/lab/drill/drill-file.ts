@@ -73,9 +73,11 @@ function parseStep(value: unknown, nodes: readonly NamedNode[]): DrillStep {
     return { ...when, kind: "expect", expectation: parseExpectation(expect, rest, nodes), withinMs };
   }
   if (within !== undefined) throw new LabCommandError("within belongs to expect");
-  const entries = Object.entries(rest);
+  const { image, ...command } = rest;
+  const entries = Object.entries(command);
   if (entries.length !== 1) throw new LabCommandError(`a step does one thing, not ${entries.length}`);
-  const words = entries.flatMap(([verb, argument]) => [verb].concat(wordsOf(argument)));
+  if (image !== undefined && !("load" in command)) throw new LabCommandError("image belongs to load");
+  const words = entries.flatMap(([verb, argument]) => [verb].concat(wordsOf(argument), imagesOf(image)));
   expectNodes(parseLabCommand(words), nodes);
   return { ...when, kind: "command", words };
 }
@@ -86,6 +88,13 @@ function wordsOf(argument: unknown): readonly string[] {
   if (typeof argument === "string") return argument.match(/\S+/g) ?? [];
   if (isJsonArray(argument)) return argument.map(String);
   throw new LabCommandError("write words, such as cut: eu us");
+}
+
+function imagesOf(value: unknown): readonly string[] {
+  if (value === undefined) return [];
+  const images = typeof value === "string" || isJsonArray(value) ? wordsOf(value) : [];
+  if (images.length === 0) throw new LabCommandError('image takes a name, such as "prod/app:v*", or a list of names');
+  return images;
 }
 
 function durationOf(value: unknown, key: string): number | undefined {

@@ -10,7 +10,10 @@ import {
   hasExpectations,
   headlines,
   REGION_COLUMNS,
+  RULE_COLUMNS,
   regionRows,
+  ruleRows,
+  warningsOf,
 } from "./result.ts";
 
 const STYLE = `
@@ -28,7 +31,7 @@ small { margin-left: 14px; white-space: nowrap }
 dl { display: grid; grid-template-columns: repeat(auto-fit, minmax(150px, 1fr)); gap: 12px; margin: 0 }
 dl + dl { margin-top: 12px } dd { font-size: 22px; font-weight: 600; margin: 0 }
 section, dl div { background: var(--card); border: 1px solid var(--line); border-radius: 10px; padding: 12px 18px }
-section { margin-top: 12px; overflow-x: auto }
+section { margin-top: 12px; overflow-x: auto } .warning { margin: 0 0 12px; border-left: 4px solid var(--cut) }
 table { border-collapse: collapse; width: 100%; font-variant-numeric: tabular-nums }
 th, td { text-align: left; padding: 5px 16px 5px 0; vertical-align: top } td { border-top: 1px solid var(--line) }
 svg { display: block; min-width: 640px } text { font-size: 12px; fill: var(--muted) }
@@ -46,6 +49,7 @@ export function htmlReport(result: DrillResult): string {
     (some) =>
       `<dl>${some.map(([label, value]) => `<div><dt>${escaped(label)}</dt><dd>${value}</dd></div>`).join("")}</dl>`,
   );
+  const warnings = warningsOf(result).map((text) => `<section class="warning">Warning: ${escaped(text)}</section>\n`);
   const expectations = result.steps
     .filter(({ kind }) => kind === "expect")
     .map(({ isMet, text }) => [isMet ? "✓ met" : "✗ not met", text]);
@@ -80,11 +84,12 @@ export function htmlReport(result: DrillResult): string {
 <body><main>
 <h1>${name} <span class="${style}">${verdict}</span></h1>
 <p>Meridian drill · ${new Date(result.startedAt).toUTCString()} · ${escaped(result.nodes.map((node) => node.name).join(", "))}</p>
-${figures.join("")}
+${warnings.join("")}${figures.join("")}
 ${clientTimeline(result)}
 ${timeline(result)}
 ${table("Faults", ["Mark", "At", "Step", "Time to recover", ...clients.map(({ from }) => `For clients in ${from}`)], faults)}
 ${table("Expectations", ["Result", "Measured"], expectations)}
+${table("Rules of the policy", RULE_COLUMNS, ruleRows(result))}
 ${table("Clients", CLIENT_COLUMNS, clientRows(result))}
 ${table("Regions", REGION_COLUMNS, regionRows(result))}
 ${table("Images lost", ["Image", "Pushed to", "Acknowledged", "Error of the pull"], lost)}

@@ -1,7 +1,9 @@
 /** The result of a drill, as `--format json` prints it, and the texts that the terminal and the report share. */
 import { formatDuration } from "../../../shared/format.ts";
+import { formatRule } from "../../../shared/policy/rule.ts";
 import type { RequestRecord } from "../request-log.ts";
 import type { NamedNode } from "../topology.ts";
+import type { ExercisedRule } from "./exercised-rules.ts";
 import { type Fault, isSuccess, type RequestStats } from "./measures.ts";
 import type { StepResult } from "./run-steps.ts";
 
@@ -32,6 +34,8 @@ export type DrillResult = {
   readonly startedAt: string;
   readonly nodes: readonly NamedNode[];
   readonly policy: string | undefined;
+  /** The rules of the policy in force that select images, also those that applied to none. */
+  readonly rules: readonly ExercisedRule[];
   readonly acknowledged: number;
   readonly lost: readonly LostImage[];
   readonly rpoMs: number;
@@ -64,6 +68,25 @@ export function successText({ total, failed }: RequestStats): string {
 
 export function hasExpectations({ steps }: DrillResult): boolean {
   return steps.some(({ kind }) => kind === "expect");
+}
+
+export function warningsOf(result: DrillResult): readonly string[] {
+  const idle = result.rules.filter(({ images }) => images === 0).map(ruleName);
+  const advice = 'give load an image that reaches each, such as image: "prod/app:v*"';
+  return [
+    ...(hasExpectations(result) ? [] : ["this drill has no expect step, so it has checked nothing"]),
+    ...(idle.length === 0 ? [] : [`the drill has not exercised ${idle.join(", ")}; ${advice}`]),
+  ];
+}
+
+export const RULE_COLUMNS = ["Rule", "Images"] as const;
+
+export function ruleRows({ rules }: DrillResult): readonly (readonly string[])[] {
+  return rules.map((one) => [ruleName(one), one.images === 0 ? "not exercised" : String(one.images)]);
+}
+
+function ruleName({ section, rule }: ExercisedRule): string {
+  return `${section} ${formatRule(rule)}`;
 }
 
 export function headlines(result: DrillResult): readonly (readonly [label: string, value: string])[] {

@@ -97,7 +97,7 @@ A drill:
   topology: eu:2,us,ap
   policy: { replication: [{ match: "**", regions: { "*": eager } }] }
   steps:
-    - { at: 0s, load: 5/s }
+    - { at: 0s, load: 5/s, image: "prod/app:v*" }   # * becomes a number
     - { pulls: 5/s }
     - { at: 5s, cut: eu us ap }
     - { at: 15s, heal: }
@@ -205,13 +205,13 @@ const WORDS: readonly Word[] = [
   {
     verb: "restart",
     form: "<node>",
-    summary: "Start a node that was stopped or killed; return when it is ready, or say why it is not.",
+    summary: "Start a node that was stopped or killed; return when it serves, or say why it does not.",
     example: ["meridian lab restart us", "with the data it had"],
   },
   {
     verb: "load",
-    form: "[rate]",
-    summary: "Push small images to all nodes and watch them arrive everywhere.",
+    form: "[rate] [images...]",
+    summary: "Push small images to all nodes and watch them arrive everywhere. In 'prod/app:v*', * becomes a number.",
     example: ["meridian lab load 5/s", "load stop ends it; load alone shows its progress"],
   },
   {

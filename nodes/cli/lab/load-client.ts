@@ -1,7 +1,11 @@
 import { buffer } from "node:stream/consumers";
 import type { LoadClient, OneImageClient } from "../../../cluster-sim/lab/load.ts";
+import { formatImageName, LOAD_REPOSITORY } from "../../../cluster-sim/lab/load-images.ts";
+import { POLICIES_API } from "../../../shared/api/policies.ts";
 import { REPLICATION_API } from "../../../shared/api/replication.ts";
 import { parseRepositoryName, parseTag } from "../../../shared/oci/reference.ts";
+import { DEFAULT_POLICY, POLICY_SCHEMA, parsePolicy } from "../../../shared/policy/policy.ts";
+import { readYaml } from "../../../shared/yaml/read-yaml.ts";
 import { Agents } from "../../platform/outbound/agents.ts";
 import { HttpClient, type HttpClientOptions } from "../../platform/registry-client/client.ts";
 import type { HttpRequest, HttpResponse } from "../../platform/registry-client/http/message.ts";
@@ -14,7 +18,6 @@ import { imageIn, readFromRegistry, writeToRegistry } from "../remote/registry-i
 import { SILENT_PROGRESS } from "../terminal/progress.ts";
 import type { LabAccess } from "./lab-access.ts";
 
-const REPOSITORY = parseRepositoryName("load/images");
 const IDLE_MS = 10_000;
 
 /** `transferImage` hashes what its writer reads. */
@@ -50,11 +53,7 @@ async function smallImage(name: string, signal: AbortSignal): Promise<ImageReade
   return platform === undefined ? sample : { ...sample, root: await sample.manifest(platform, signal) };
 }
 
-export function loadImageName(tag: string): string {
-  return `${REPOSITORY}:${tag}`;
-}
-
-/** Returns the client of a lab's nodes. It pushes a different sample image for each tag. */
+/** Returns the client of a lab's nodes. It pushes a different sample image for each name. */
 export function createLoadClient(access?: LabAccess): LabClient {
   const urlOf = (registry: string): URL => access?.urlOf(registry) ?? new URL(`http://${registry}`);
   const options = { idleMs: IDLE_MS, ...access?.clientOptions() };
@@ -65,11 +64,18 @@ export function createLoadClient(access?: LabAccess): LabClient {
     management,
     ...imageTransfers(clientOf),
     connect: () => connect(urlOf, options),
-    digestOf: async (registry, tag, signal) =>
-      (await clientOf(registry).find(REPOSITORY, byTag(parseTag(tag)), signal))?.digest,
-    isReplicated: async (registry, tag, signal) =>
-      (await management(registry).request(REPLICATION_API.status, { query: { image: loadImageName(tag) } }, signal))
-        .copies?.state === "replicated",
+    digestOf: async (registry, tag, signal, repository = LOAD_REPOSITORY) =>
+      (await clientOf(registry).find(parseRepositoryName(repository), byTag(parseTag(tag)), signal))?.digest,
+    isReplicated: async (registry, tag, signal, repository = LOAD_REPOSITORY) => {
+      const query = { image: formatImageName({ repository, tag }) };
+      const { copies } = await management(registry).request(REPLICATION_API.status, { query }, signal);
+      return copies?.state === "replicated";
+    },
+    policy: async (registry, signal) => {
+      const { current } = await management(registry).request(POLICIES_API.state, {}, signal);
+      const document = current && readYaml(current.text, POLICY_SCHEMA);
+      return document?.kind === "valid" ? parsePolicy(document.value) : DEFAULT_POLICY;
+    },
   };
 }
 
@@ -91,15 +97,18 @@ function agentsOf({ idleMs, ca }: HttpClientOptions): Agents {
 
 function imageTransfers(clientOf: (registry: string) => RegistryClient): Pick<LoadClient, "push" | "pull"> {
   return {
-    push: async (registry, tag, signal) => {
-      const reader = await smallImage(tag, signal);
-      const name = { registry, repo: REPOSITORY, tag: parseTag(tag), digest: undefined };
+    push: async (registry, tag, signal, repository = LOAD_REPOSITORY) => {
+      const reader = await smallImage(formatImageName({ repository, tag }), signal);
+      const name = { registry, repo: parseRepositoryName(repository), tag: parseTag(tag), digest: undefined };
       const target = { client: clientOf(registry), name, reference: byTag(name.tag) };
       await transferImage(reader, writeToRegistry(target), SILENT_PROGRESS, signal);
       return reader.root.digest;
     },
-    pull: async (registry, { tag, digest }, signal) => {
-      const image = imageIn({ client: clientOf(registry), repo: REPOSITORY }, { tag: parseTag(tag) });
+    pull: async (registry, { repository = LOAD_REPOSITORY, tag, digest }, signal) => {
+      const image = imageIn(
+        { client: clientOf(registry), repo: parseRepositoryName(repository) },
+        { tag: parseTag(tag) },
+      );
       const reader = await readFromRegistry(image, signal);
       if (reader.root.digest !== digest) throw new Error(`${registry} serves another image under ${tag}`);
       await transferImage(reader, DISCARDING_WRITER, SILENT_PROGRESS, signal);

@@ -14,7 +14,7 @@ import { parseLabCommand, performLabCommand } from "../../../cluster-sim/lab/lab
 import { Load } from "../../../cluster-sim/lab/load.ts";
 import { startPrompt } from "../../../cluster-sim/lab/prompt.ts";
 import { createLoadClient } from "../../../nodes/cli/lab/load-client.ts";
-import { typeDrill } from "../../support/clients/cli-session.ts";
+import { type, typeDrill } from "../../support/clients/cli-session.ts";
 import { RegionClient } from "../../support/clients/region-client.ts";
 import { eventually } from "../../support/eventually.ts";
 import { temporaryFolder } from "../../support/temporary-folder.ts";
@@ -122,6 +122,16 @@ describe("a lab", () => {
     expect(told).toBe("us-1: running and ready");
     expect(await client.push(registry, "v2", AbortSignal.timeout(30_000))).toMatch(/^sha256:/);
     expect(await client.digestOf(registry, "v1", AbortSignal.timeout(30_000))).toBe(digest);
+  });
+
+  test("does not call an evicted node on an empty disk ready", async () => {
+    const lab = await start({ regions: ["eu", "us"], latencies: "none" });
+    await lab.node("us").destroy();
+    expect((await type(["members", "evict", "us-1", "--server", lab.node("eu").registry])).exitCode).toBe(0);
+
+    const told = await performLabCommand(parseLabCommand(["restart", "us"]), lab, new Load(lab, createLoadClient()));
+
+    expect(told).toMatch(/^us-1: running, but not ready: .*it was evicted/);
   });
 
   test("fills the disk of one node, whose clients go to the next region until it is freed", async () => {

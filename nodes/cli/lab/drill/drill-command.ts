@@ -5,10 +5,12 @@ import {
   CLIENT_COLUMNS,
   clientRows,
   type DrillResult,
-  hasExpectations,
   headlines,
   REGION_COLUMNS,
+  RULE_COLUMNS,
   regionRows,
+  ruleRows,
+  warningsOf,
 } from "../../../../cluster-sim/lab/drill/result.ts";
 import { startLab } from "../../../../cluster-sim/lab/lab.ts";
 import { Load } from "../../../../cluster-sim/lab/load.ts";
@@ -57,7 +59,7 @@ export async function drillCommand(file: string, options: DrillOptions, session:
   );
 
   note(session, quiet, summaryOf(result));
-  if (!hasExpectations(result)) warn(session, "this drill has no expect step, so it has checked nothing");
+  for (const warning of warningsOf(result)) warn(session, warning);
   await printResult(session, format, { value: result, text: result.passed ? `${safeText(drill.name)}: passed\n` : "" });
   if (report !== undefined) await withFileFailure(report, writeFile(report, htmlReport(result)));
   if (result.passed) return;
@@ -86,12 +88,13 @@ async function startOwnLab(
 
 function summaryOf(result: DrillResult): string {
   const clients = result.clients.length === 0 ? "" : `${formatTable(columnsOf(CLIENT_COLUMNS), clientRows(result))}\n`;
+  const rules = result.rules.length === 0 ? "" : `${formatTable(columnsOf(RULE_COLUMNS), ruleRows(result))}\n`;
   const figures = headlines(result).map(([label, value]) => `${label.padEnd(15)}${value}\n`);
   const lost = imageLines({
     count: result.lost.length,
     images: result.lost.slice(0, LOST_LISTED_MAX).map(({ image }) => image),
   });
-  return `\n${formatTable(columnsOf(REGION_COLUMNS), regionRows(result))}\n${clients}${figures.join("")}${lost === "" ? "" : `Lost:\n${lost}`}`;
+  return `\n${formatTable(columnsOf(REGION_COLUMNS), regionRows(result))}\n${clients}${rules}${figures.join("")}${lost === "" ? "" : `Lost:\n${lost}`}`;
 }
 
 /** Columns of figures are aligned to the right. */

@@ -10,10 +10,11 @@ import {
 import { durationText, successText } from "../../../../cluster-sim/lab/drill/result.ts";
 import { type CheckResult, timeUntil } from "../../../../cluster-sim/lab/drill/run-steps.ts";
 import type { LoadCounters } from "../../../../cluster-sim/lab/load.ts";
+import { formatImageName } from "../../../../cluster-sim/lab/load-images.ts";
 import { unreachable } from "../../../../shared/invariant.ts";
+import type { Policy } from "../../../../shared/policy/policy.ts";
 import { isGone } from "../../../../shared/status/members.ts";
 import { isConverged } from "../../commands/cluster/status.ts";
-import { loadImageName } from "../load-client.ts";
 import type { ImageCheck, MissingImage } from "./image-check.ts";
 import type { DrillDeps, Recorder } from "./recorder.ts";
 
@@ -21,6 +22,7 @@ const IMAGES_NAMED_MAX = 3;
 const PLURALS = { push: "pushes", pull: "pulls", any: "requests" } as const;
 
 export type DrillRun = DrillDeps & {
+  readonly policy: Policy;
   readonly recorder: Recorder;
   readonly images: ImageCheck;
   readonly before: LoadCounters;
@@ -153,7 +155,7 @@ function limited(name: string, measuredMs: number, atMostMs: number): CheckResul
 function namesOf(missing: readonly MissingImage[]): string {
   const names = missing
     .slice(0, IMAGES_NAMED_MAX)
-    .map(({ push }) => loadImageName(push.tag))
+    .map(({ push }) => formatImageName(push))
     .join(", ");
   return missing.length > IMAGES_NAMED_MAX ? `${names} and ${missing.length - IMAGES_NAMED_MAX} more` : names;
 }

@@ -1,6 +1,10 @@
 import type { RequestRecord } from "../../../../cluster-sim/lab/request-log.ts";
+import { parseRegion } from "../../../../shared/cluster/identity.ts";
 import { forEachConcurrently } from "../../../../shared/collections/for-each-concurrently.ts";
 import { messageOf } from "../../../../shared/oci/errors.ts";
+import { parseRepositoryName } from "../../../../shared/oci/reference.ts";
+import { isNever } from "../../../../shared/policy/evaluate.ts";
+import type { Policy } from "../../../../shared/policy/policy.ts";
 import type { DrillDeps, Recorder } from "./recorder.ts";
 
 const PULLS_AT_ONCE = 16;
@@ -12,15 +16,17 @@ export type MissingImage = {
   readonly error: string;
 };
 
-/** Pulls and hashes acknowledged images from every surviving node. A tag alone says nothing about its layers. */
+/** Pulls and hashes acknowledged images from every survivor that may serve them. A tag says nothing about its layers. */
 export class ImageCheck {
   readonly #deps: DrillDeps;
   readonly #recorder: Recorder;
+  readonly #policy: Policy;
   /** Outcomes since the last fault, which may have taken any copy; `undefined` for an image that all survivors served. */
   readonly #outcomes = new Map<RequestRecord, MissingImage | undefined>();
   #faultsSeen = 0;
 
-  constructor(deps: DrillDeps, recorder: Recorder) {
+  constructor(deps: DrillDeps, recorder: Recorder, policy: Policy) {
+    this.#policy = policy;
     this.#deps = deps;
     this.#recorder = recorder;
   }
@@ -30,9 +36,12 @@ export class ImageCheck {
     const { faults, acknowledged } = this.#recorder;
     if (faults.length > this.#faultsSeen) this.#outcomes.clear();
     this.#faultsSeen = faults.length;
-    const registries = (await this.#recorder.survivors()).map(({ registry }) => registry);
+    const survivors = await this.#recorder.survivors();
     const unchecked = acknowledged.filter((push) => !this.#outcomes.has(push));
     await forEachConcurrently(unchecked, PULLS_AT_ONCE, async (push) => {
+      const repo = parseRepositoryName(push.repository);
+      const allowed = survivors.filter(({ region }) => !isNever(this.#policy, repo, parseRegion(region)));
+      const registries = allowed.map(({ registry }) => registry);
       this.#outcomes.set(push, await this.#pull(push, registries));
     });
     return acknowledged.flatMap((push) => this.#outcomes.get(push) ?? []);
@@ -46,8 +55,8 @@ export class ImageCheck {
 
   async #pull(push: RequestRecord, registries: readonly string[]): Promise<MissingImage | undefined> {
     const { client, signal } = this.#deps;
-    if (registries.length === 0) return { push, isLost: true, error: "no node is running" };
-    const image = { tag: push.tag, digest: push.digest ?? "" };
+    if (registries.length === 0) return { push, isLost: true, error: "no node that may serve it is running" };
+    const image = { repository: push.repository, tag: push.tag, digest: push.digest ?? "" };
     const pulls = await Promise.allSettled(
       registries.map(async (registry) => await client.pull(registry, image, signal)),
     );

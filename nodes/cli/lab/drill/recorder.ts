@@ -53,8 +53,12 @@ export class Recorder {
     const before = await this.survivors();
     const startMs = this.nowMs();
     const done = await lab.perform(words, signal);
-    const endMs = this.nowMs();
-    const after = new Set((await this.survivors()).map(({ name }) => name));
+    const doneMs = this.nowMs();
+    const survivors = await this.survivors();
+    // A restart returns when the node serves. Its recovery counts from when it listens, and may fail requests.
+    const listenedMs = Math.max(...survivors.map(({ startedAtMs = 0 }) => startedAtMs)) - this.startedAt.getTime();
+    const endMs = words[0] === "restart" && listenedMs > startMs ? listenedMs : doneMs;
+    const after = new Set(survivors.map(({ name }) => name));
     const downed = before.map(({ name }) => name).filter((name) => !after.has(name));
     this.faults.push({ command: words.join(" "), startMs, endMs, downed });
     return done;

@@ -1,12 +1,14 @@
 import { clientRegionsOf } from "../../../../cluster-sim/lab/drill/drill-file.ts";
+import { exercisedRules } from "../../../../cluster-sim/lab/drill/exercised-rules.ts";
 import { type Fault, recoveryMs, rtoMs, statsOf } from "../../../../cluster-sim/lab/drill/measures.ts";
 import type { ClientResult, DrillResult } from "../../../../cluster-sim/lab/drill/result.ts";
 import { type DrillTarget, runSteps, type StepResult } from "../../../../cluster-sim/lab/drill/run-steps.ts";
+import { formatImageName } from "../../../../cluster-sim/lab/load-images.ts";
 import type { RequestRecord } from "../../../../cluster-sim/lab/request-log.ts";
 import { regionsOf } from "../../../../cluster-sim/lab/topology.ts";
 import { POLICIES_API } from "../../../../shared/api/policies.ts";
+import { DEFAULT_POLICY, type Policy } from "../../../../shared/policy/policy.ts";
 import { CliError, EXIT } from "../../terminal/cli-error.ts";
-import { loadImageName } from "../load-client.ts";
 import { check, type DrillRun, rpoOf } from "./expectations.ts";
 import { ImageCheck } from "./image-check.ts";
 import type { Drill } from "./read-drill.ts";
@@ -19,6 +21,7 @@ const CLIENTS_STOP_MS_MAX = 2_000;
 export async function runDrill(drill: Drill, deps: DrillDeps, onStep: DrillTarget["onStep"]): Promise<DrillResult> {
   const { lab, signal } = deps;
   if (drill.policy !== undefined) await applyPolicy(drill.policy, deps);
+  const policy = await policyInForce(deps);
   await using cleanup = new AsyncDisposableStack();
   const clientRegions = clientRegionsOf(drill.steps);
   if (clientRegions.length > 0) {
@@ -29,7 +32,8 @@ export async function runDrill(drill: Drill, deps: DrillDeps, onStep: DrillTarge
     );
   }
   const recorder = new Recorder(deps);
-  const run = { ...deps, recorder, images: new ImageCheck(deps, recorder), before: (await lab.status(signal)).load };
+  const images = new ImageCheck(deps, recorder, policy);
+  const run = { ...deps, policy, recorder, images, before: (await lab.status(signal)).load };
   const target: DrillTarget = {
     nowMs: () => recorder.nowMs(),
     perform: async (words) => await recorder.perform(words),
@@ -54,10 +58,20 @@ async function applyPolicy(text: string, { lab, client, signal }: DrillDeps): Pr
   await client.management(node.registry).request(POLICIES_API.apply, { json: { text } }, signal);
 }
 
+/** That of an earlier drill stays in a running lab. */
+async function policyInForce({ lab, client, signal }: DrillDeps): Promise<Policy> {
+  for (const { state, registry } of (await lab.status(signal)).nodes) {
+    // A new node that is cut off knows none.
+    const policy = state === "up" ? await client.policy(registry, signal).catch(() => undefined) : undefined;
+    if (policy !== undefined) return policy;
+  }
+  return DEFAULT_POLICY;
+}
+
 async function resultOf(
   drill: Drill,
   steps: readonly StepResult[],
-  { recorder, images }: DrillRun,
+  { policy, recorder, images }: DrillRun,
 ): Promise<DrillResult> {
   const { faults, lag } = recorder;
   const requests = recorder.requestsFrom(undefined);
@@ -74,9 +88,13 @@ async function resultOf(
     startedAt: recorder.startedAt.toISOString(),
     nodes: drill.nodes.map(({ name, region }) => ({ name, region })),
     policy: drill.policy,
+    rules: exercisedRules(
+      policy,
+      recorder.acknowledged.filter(({ endMs }) => endMs >= 0),
+    ),
     acknowledged: recorder.acknowledged.length,
     lost: lost.map(({ push, error }) => ({
-      image: loadImageName(push.tag),
+      image: formatImageName(push),
       node: push.node,
       acknowledgedMs: push.endMs,
       error,

@@ -2,6 +2,7 @@ import { describe, expect, test } from "vitest";
 
 import type { LabNode } from "../../../../cluster-sim/lab/lab.ts";
 import { Load, type LoadClient, type LoadImage, type OneImageClient } from "../../../../cluster-sim/lab/load.ts";
+import { DEFAULT_POLICY, type Policy } from "../../../../shared/policy/policy.ts";
 
 const LOST_AFTER_MS = 300;
 
@@ -16,6 +17,7 @@ function nodeAt(registry: string): LabNode {
     log: "",
     pid: () => 1,
     state: () => "up",
+    startedAtMs: () => 0,
     destroy: nothing,
     kill: nothing,
     stop: nothing,
@@ -47,6 +49,10 @@ class Archive implements LoadClient {
 
   async isReplicated(_: string, tag: string): Promise<boolean> {
     return await Promise.resolve(!tag.endsWith("-2"));
+  }
+
+  async policy(): Promise<Policy> {
+    return await Promise.resolve(DEFAULT_POLICY);
   }
 
   connect(): OneImageClient {

@@ -5,7 +5,16 @@ import type { RequestRecord } from "../../../../cluster-sim/lab/request-log.ts";
 const KILL: Fault = { command: "kill eu", startMs: 990, endMs: 1_000, downed: ["eu-1"] };
 
 function failed(startMs: number, more: Partial<RequestRecord> = {}): RequestRecord {
-  return { kind: "push", node: "us-1", region: "us", tag: "t", startMs, endMs: startMs + 100, ...more };
+  return {
+    repository: "app",
+    kind: "push",
+    node: "us-1",
+    region: "us",
+    tag: "t",
+    startMs,
+    endMs: startMs + 100,
+    ...more,
+  };
 }
 
 function ok(startMs: number, more: Partial<RequestRecord> = {}): RequestRecord {
