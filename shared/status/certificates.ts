@@ -42,9 +42,12 @@ export function certificateAt(dates: CertificateDates, nowMs: number): Certifica
 /** A certificate that several listeners or holders share gets one alert. */
 export function* certificateAlerts(held: readonly HeldCertificate[]): Iterable<Alert> {
   const due = held.filter(({ state }) => state !== "valid");
-  for (const same of Map.groupBy(due, (one) => [one.role, one.subject, one.expires, one.state].join()).values()) {
-    if (same[0] === undefined) continue;
-    const { role, subject, notBefore, expires, state } = same[0];
+  for (const same of Map.groupBy(due, (one) =>
+    [one.role === "leaf", one.subject, one.expires, one.state].join(),
+  ).values()) {
+    const worst = same.find(({ role }) => role !== "optional-ca") ?? same[0];
+    if (worst === undefined) continue;
+    const { role, subject, notBefore, expires, state } = worst;
     const all = (field: "listener" | "holder"): string[] => [...new Set(same.map((one) => one[field]))];
     const name = role === "leaf" ? `${all("listener").join(" and ")} certificate` : `CA certificate (${subject})`;
     const when =

@@ -11,13 +11,14 @@
   const query = new Query(() => call(SCANS_API.result, { query: { image } }), 10_000);
   const platforms = $derived(query.value?.platforms.filter(({ status }) => status !== "not-applicable") ?? []);
   let chosen = $state("");
-  // A clean platform must not stand for an index that a search or the gate has named.
+  // A clean platform must not stand for an index that a search or the gate has named, or that is not scanned in full.
   const worst = $derived(
     Object.keys(SEVERITY_TONES).flatMap((level) =>
       platforms.filter(({ findings }) => findings?.[0]?.severity === level),
     ),
   );
-  const shown = $derived(platforms.find(({ digest }) => digest === chosen) ?? worst[0] ?? platforms[0]);
+  const unjudged = $derived(platforms.find(({ status, gaps }) => status !== "scanned" || gaps?.length !== 0));
+  const shown = $derived(platforms.find(({ digest }) => digest === chosen) ?? worst[0] ?? unjudged ?? platforms[0]);
 </script>
 
 <Card title="Vulnerabilities">

@@ -33,6 +33,12 @@
 </Card>
 
 <style>
+  strong {
+    display: block;
+    padding-left: 0.85rem;
+    text-indent: -0.85rem;
+    overflow-wrap: anywhere;
+  }
   p,
   div {
     padding-left: 0.85rem;

@@ -61,6 +61,8 @@ test("config check names the CA that a peer certificate needs, and files that it
 
   expect(await warningsOf(await under(root))).toEqual([]);
   expect(await warningsOf(await under(endingRoot))).toEqual([expect.stringMatching(/CA .*ending root.* expires 20/)]);
+  const tls = await filesOf(await leaf("eu-1", endingRoot), endingRoot);
+  expect(await warningsOf({ tls, peers: { tls: { ...tls, caFile } } })).toHaveLength(1);
   expect(await warningsOf({ tls: { certFile: "absent.crt", keyFile: "absent.key" } })).toEqual([
     expect.stringMatching(/cannot tell whether .*absent.crt is valid: no such file/),
   ]);
