@@ -8,7 +8,7 @@
  */
 
 import type { UnadmittedJson } from "../../shared/api/admission.ts";
-import type { CertificateJson } from "../../shared/api/cluster.ts";
+import type { CertificateJson, UnlistedJson } from "../../shared/api/cluster.ts";
 import type { LateEventsJson, WebhookStatusJson } from "../../shared/api/events.ts";
 import type { GcAction, GcReport } from "../../shared/api/gc.ts";
 import type { SyncReport } from "../../shared/api/sync.ts";
@@ -308,6 +308,8 @@ export type NodeReport = {
   readonly sync?: readonly SyncReport[];
   /** Nodes that keep calling it, but that it cannot dial. Absent if there are none, and before protocol version 4. */
   readonly undialable?: readonly string[];
+  /** Members that are missing from the file of a front that talks to it. Absent if there are none, or if brief. */
+  readonly unlisted?: readonly UnlistedJson[];
   /** Nodes that have called it and wait for admission. Absent if there are none, and before protocol version 4. */
   readonly unadmitted?: readonly UnadmittedJson[];
   /** Only for a stranger that inspects this node. */

@@ -25,6 +25,13 @@ export type CertificateJson = Static<typeof CertificateSchema>;
 
 export const REACHABILITIES = ["connecting", "reachable", "unreachable"] as const;
 
+const UnlistedSchema = Type.Object({
+  node: Type.String(),
+  program: Type.String({ description: "`haproxy`, `nginx` or `gdnsd`." }),
+  region: Type.String({ description: "Of the front's clients; empty if no member is there." }),
+});
+export type UnlistedJson = Static<typeof UnlistedSchema>;
+
 export const MemberSchema = Type.Object({
   node: Type.Optional(Type.String({ description: "Name; absent until a node has answered at the address." })),
   region: Type.Optional(Type.String({ description: "Region of the node." })),
@@ -63,6 +70,9 @@ export const MemberSchema = Type.Object({
   webhooks: Type.Optional(Type.Array(WebhookStatusSchema, { description: "Its endpoints, if it reports any." })),
   undialable: Type.Optional(
     Type.Array(Type.String(), { description: "Nodes that keep calling it, but that it cannot dial, if any." }),
+  ),
+  unlisted: Type.Optional(
+    Type.Array(UnlistedSchema, { description: "Members that are missing from the file of a front that talks to it." }),
   ),
   lateEvents: Type.Optional(
     Type.Array(LateEventsSchema, { description: "Its workers whose events have waited for over 10 s, if any." }),

@@ -6,6 +6,7 @@ import type { ClusterJson, LagJson } from "../api/cluster.ts";
 import type { ConflictsJson } from "../api/repositories.ts";
 import type { Alert } from "./alert.ts";
 import { certificateAlerts, type HeldCertificate } from "./certificates.ts";
+import { frontAlerts } from "./front-alerts.ts";
 import { conflictAlerts, copyAlerts } from "./image-alerts.ts";
 import { memberAlerts } from "./member-alerts.ts";
 import { changeAlerts, policyAlerts, robotAlerts, workAlerts } from "./node-alerts.ts";
@@ -33,6 +34,7 @@ export function alertsOf({ cluster, lag, conflicts, met = [] }: ClusterFacts): r
   return [
     ...memberAlerts(cluster, lag),
     ...certificateAlerts([...held, ...ofProxy]),
+    ...frontAlerts(cluster.members),
     ...copyAlerts(cluster.copies),
     ...conflictAlerts(conflicts),
     ...changeAlerts(cluster),

@@ -37,6 +37,7 @@ import type { SyncWork } from "../sync/sync-work.ts";
 import type { PeerPools } from "../transfer/pool/peer-pools.ts";
 import type { UpstreamCounters } from "../upstreams/upstream-counters.ts";
 import { describeImage } from "./describe-image.ts";
+import { FrontLists } from "./front-lists.ts";
 import { type PlacedReplication, withPlacement } from "./image-placement.ts";
 import { type NodeAnswer, replicationOf } from "./image-replication.ts";
 import { type WaitOutcome, type WaitRequest, waitForImage } from "./wait-for-image.ts";
@@ -108,12 +109,14 @@ export type LagEntry = {
 };
 
 export class ClusterView {
+  readonly fronts: FrontLists;
   readonly #deps: ClusterViewDeps;
   readonly #startedMs: number;
   readonly #descriptions = new FairQueue();
 
   constructor(deps: ClusterViewDeps) {
     this.#deps = deps;
+    this.fronts = new FrontLists(deps);
     this.#startedMs = deps.clock.monotonicMs();
   }
 
@@ -130,8 +133,10 @@ export class ClusterView {
     // Hashes are compared across all members, so they cover only what all of them can apply.
     const withDocuments = !outdatedMembers(this.#deps).some(({ reason }) => reason === "too-old");
     const certificates = this.#deps.certificates?.() ?? [];
+    const unlisted = this.fronts.unlisted();
     return {
       ...this.briefReport(undefined),
+      ...(unlisted.length > 0 ? { unlisted } : {}),
       ...(certificates.length > 0 ? { certificates } : {}),
       stateHash: metadata.stateHash({ withDocuments }),
       lag: replicate.lag().map((from) => ({ ...from, ...links.get(from.source) })),

@@ -130,6 +130,7 @@ function memberJson(
       drained: node !== undefined && drain.isDrained(node) ? true : undefined,
       webhooks: report?.webhooks?.slice(),
       undialable: report?.undialable?.slice(),
+      unlisted: report?.unlisted?.slice(),
       lateEvents: report?.lateEvents?.slice(),
       certificates: report?.certificates?.slice(),
       disk: report?.disk,

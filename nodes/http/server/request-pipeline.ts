@@ -10,9 +10,11 @@
  * `Responder` writes the response instead of `reply.send`, which has no sendfile and no limits for slow readers.
  */
 
+import type { IncomingMessage } from "node:http";
 import type { FastifyInstance, FastifyReply, FastifyRequest } from "fastify";
 import { pathOf } from "../../../shared/api/endpoint.ts";
 import { POLICIES_API } from "../../../shared/api/policies.ts";
+import { FRONT_LIST_HEADER, FRONT_LIST_PARAMETER } from "../../../shared/cluster/front-list.ts";
 import { clientOf } from "../../../shared/collections/client-connections.ts";
 import { invariant } from "../../../shared/invariant.ts";
 import { asError } from "../../../shared/oci/errors.ts";
@@ -116,7 +118,19 @@ export class RequestPipeline {
     exchange.renaming = routed.renaming;
     exchange.route = routed.route;
     exchange.params = routed.params;
+    const list = routed.route.access === "none" ? routed.target.query.first(FRONT_LIST_PARAMETER) : undefined;
+    if (list !== undefined || request.raw.headers[FRONT_LIST_HEADER] !== undefined) this.#noteFront(request.raw, list);
     return routed;
+  }
+
+  /** With accounts, a stranger must not raise an alert. The proxies replace a client's header, but pass on its query. */
+  #noteFront({ headers, socket }: IncomingMessage, inQuery: string | undefined): void {
+    const { listener, sources, handlerDeps } = this.#deps;
+    const { accounts, clusterView } = handlerDeps.operations;
+    const inHeader = headers[FRONT_LIST_HEADER]?.toString();
+    const isOpen = listener === "ops" || accounts.phase === "off";
+    const list = isOpen ? (inHeader ?? inQuery) : inHeader;
+    if (list !== undefined && (isOpen || sources.isProxy(socket.remoteAddress))) clusterView.fronts.note(list);
   }
 
   #targetOf(rawTarget: string): Target {

@@ -157,3 +157,34 @@ test("a red node closes its connections, so that their clients look the name up 
 
   expect([await connectionAfter("drain"), await connectionAfter("undrain")]).toEqual(["close", "keep-alive"]);
 });
+
+test.for([
+  { from: "a stranger", port: "registry", how: "header", trustedProxies: [], isBelieved: false },
+  {
+    from: "a stranger behind a proxy",
+    port: "registry",
+    how: "query",
+    trustedProxies: ["127.0.0.1"],
+    isBelieved: false,
+  },
+  { from: "a trusted proxy", port: "registry", how: "header", trustedProxies: ["127.0.0.1"], isBelieved: true },
+  { from: "a DNS server", port: "ops", how: "query", trustedProxies: [], isBelieved: true },
+] as const)("with accounts, a front's list from $from is believed: $isBelieved", async (sender) => {
+  const path = await folder();
+  const adminPasswordFile = join(path, "password");
+  await writeFile(adminPasswordFile, "correct horse battery");
+  const { trustedProxies } = sender;
+  await using node = await startConfiguredNode({
+    data: join(path, "data"),
+    auth: { adminPasswordFile },
+    trustedProxies,
+  });
+  const list = "haproxy.eu..00000000";
+  const [query, headers] = sender.how === "query" ? [`?front=${list}`, {}] : ["", { "meridian-front": list }];
+
+  await fetch(`http://${node[sender.port]}/healthz/region${query}`, { headers });
+
+  const authorization = `Basic ${btoa("admin:correct horse battery")}`;
+  const cluster = await fetch(`http://${node.registry}/api/v1/cluster`, { headers: { authorization } });
+  expect([cluster.status, (await cluster.text()).includes('"unlisted"')]).toEqual([200, sender.isBelieved]);
+});

@@ -1,13 +1,19 @@
-import { lookup } from "node:dns/promises";
+import { isIPv4 } from "node:net";
 import { Argument, type Command, InvalidArgumentError } from "commander";
 import type { ClusterJson } from "../../../../shared/api/cluster.ts";
+import {
+  addressHash,
+  FRONT_PROGRAMS,
+  type FrontProgram,
+  formatFrontList,
+} from "../../../../shared/cluster/front-list.ts";
 import { parseSubnet } from "../../../../shared/cluster/subnet.ts";
-import { hostnameOf, isLoopbackHost, parseHostPort } from "../../../../shared/host-port.ts";
-import { messageOf } from "../../../../shared/oci/errors.ts";
+import { formatHostPort, parseHostPort } from "../../../../shared/host-port.ts";
 import { expectHostName, type FrontFile, hostPortOf, isTls, type Proxy, portOf } from "../../config/front/front.ts";
-import { gdnsd, gdnsdZone, type ResolvedNode } from "../../config/front/gdnsd.ts";
+import { gdnsd, gdnsdZone } from "../../config/front/gdnsd.ts";
 import { haproxy } from "../../config/front/haproxy.ts";
-import { nginx } from "../../config/front/nginx.ts";
+import { expectUniformTls, nginx } from "../../config/front/nginx.ts";
+import { inDns, type ResolvedNode, resolvable, withAddresses } from "../../config/front/node-names.ts";
 import { neverWarnings } from "../../config/mirror-warnings.ts";
 import { inRegions, type NodeAddress, nearestFirst, nodeAddresses, parseRegions } from "../../config/nearest-nodes.ts";
 import { examples, type ServerOptions, withOutputOptions, withServerOption, withWireOptions } from "../../options.ts";
@@ -15,9 +21,6 @@ import { findServer } from "../../remote/find-server.ts";
 import { usageError } from "../../terminal/cli-error.ts";
 import { note, printResult, warn } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
-
-const PROXIES = { haproxy, nginx } as const;
-type Program = keyof typeof PROXIES | "gdnsd";
 
 const CERT_PATH = "/etc/meridian/front.pem";
 const SYSTEM_CA_PATH = "/etc/ssl/certs/ca-certificates.crt";
@@ -32,6 +35,7 @@ type FrontOptions = ServerOptions & {
   readonly listen?: string;
   readonly cert?: string;
   readonly registryCa?: string;
+  readonly addresses?: true;
   readonly clients?: readonly ClientSubnet[];
   readonly checkPort?: number;
   readonly zone?: readonly string[];
@@ -44,10 +48,13 @@ type Site = {
   readonly nodesFrom: (region: string) => readonly NodeAddress[];
 };
 
+/** A file, and the nodes in it. */
+type Listing = FrontFile & { readonly nodes: readonly NodeAddress[] };
+
 export function defineFront(config: Command, session: Session): void {
   withServerOption(withWireOptions(withOutputOptions(config.command("front"))))
     .description("Print the configuration of a proxy or DNS server that leads one name to the nearest working region.")
-    .addArgument(new Argument("<program>", "whose file to print").choices([...Object.keys(PROXIES), "gdnsd"]))
+    .addArgument(new Argument("<program>", "whose file to print").choices(FRONT_PROGRAMS))
     .option("--region <name>", "where the clients are (default: the region of the node that answers)")
     .option("--regions <names>", "eu,us: only these regions as fallbacks (default: all)", parseRegions)
     .option("--shared <url>", "what clients type (default: advertise.shared)", parseShared)
@@ -58,6 +65,7 @@ export function defineFront(config: Command, session: Session): void {
       parsePath,
     )
     .option("--registry-ca <path>", "for a proxy: the nodes' authority (default: those of the system)", parsePath)
+    .option("--addresses", "for nginx: write the nodes' addresses, so that it starts without DNS")
     .option("--clients <subnets>", "for gdnsd: REGION=SUBNET, with commas between them", parseClients)
     .option("--check-port <port>", `for gdnsd: a port without TLS (default: the registry's, or ${OPS_PORT})`, parsePort)
     .option("--zone <servers>", "for gdnsd: print the zone instead, with these name servers", parseNameServers)
@@ -73,10 +81,10 @@ export function defineFront(config: Command, session: Session): void {
         ["meridian config front gdnsd --zone ns1.example.com,ns2.example.com", "the zone file for that"],
       ]),
     )
-    .action(async (program: Program, options: FrontOptions) => await printFile(program, options, session));
+    .action(async (program: FrontProgram, options: FrontOptions) => await printFile(program, options, session));
 }
 
-async function printFile(program: Program, options: FrontOptions, session: Session): Promise<void> {
+async function printFile(program: FrontProgram, options: FrontOptions, session: Session): Promise<void> {
   expectFitting(program, options);
   const client = await findServer(options, session);
   const measured = { cluster: await client.cluster(session.signal), lag: await client.lag(session.signal) };
@@ -90,10 +98,13 @@ async function printFile(program: Program, options: FrontOptions, session: Sessi
     );
   const site = { shared, region, nodesFrom };
 
-  const file = program === "gdnsd" ? await dnsFile(site, options, session) : PROXIES[program](proxyOf(site, options));
+  const file =
+    program === "gdnsd" ? await dnsFile(site, options, session) : await proxyFile(program, site, options, session);
   const { path, lines, movesWithinSeconds } = file;
   const content = `${[`${options.zone === undefined ? "#" : ";"} ${path}`, ...lines].join("\n")}\n`;
-  const endpoints = nodesFrom(region).map(({ url }) => url.origin);
+  const endpoints = nodesFrom(region).flatMap(({ node, url }) =>
+    file.nodes.some((one) => one.node === node) ? url.origin : [],
+  );
   const value = { program, region, shared: shared.origin, endpoints, movesWithinSeconds, path, content };
   await printResult(session, options.format, { value, text: content });
   for (const [from, nodes] of options.zone === undefined ? orders : []) {
@@ -105,7 +116,7 @@ async function printFile(program: Program, options: FrontOptions, session: Sessi
 }
 
 /** `/healthz/region` keeps clients from a read-only node, but nginx does not read it. */
-function forPushes(nodes: readonly NodeAddress[], program: Program, session: Session): readonly NodeAddress[] {
+function forPushes(nodes: readonly NodeAddress[], program: FrontProgram, session: Session): readonly NodeAddress[] {
   const writable = nodes.filter(({ readOnly }) => readOnly !== true);
   if (writable.length === 0 || writable.length === nodes.length) return nodes;
   const names = nodes.filter((node) => !writable.includes(node)).map(({ node }) => node);
@@ -114,7 +125,14 @@ function forPushes(nodes: readonly NodeAddress[], program: Program, session: Ses
   return program === "nginx" ? writable : nodes;
 }
 
-function expectFitting(program: Program, { cert, registryCa, clients, checkPort, zone }: FrontOptions): void {
+function expectFitting(program: FrontProgram, options: FrontOptions): void {
+  const { cert, registryCa, addresses, clients, checkPort, zone } = options;
+  if (program !== "nginx" && addresses === true) {
+    throw usageError(
+      "only nginx takes --addresses",
+      "HAProxy starts without a name's address, and gdnsd has addresses",
+    );
+  }
   if (program === "gdnsd" && (cert ?? registryCa) !== undefined) {
     throw usageError("gdnsd takes neither --cert nor --registry-ca", "its clients connect to the nodes themselves");
   }
@@ -146,54 +164,69 @@ function distinctAddresses(nodes: readonly NodeAddress[], shared: URL): readonly
   });
 }
 
-function proxyOf({ shared, region, nodesFrom }: Site, { listen, cert, registryCa }: FrontOptions): Proxy {
-  return {
-    shared,
-    nodes: nodesFrom(region),
-    listen: listen ?? String(portOf(shared)),
-    certPath: cert ?? CERT_PATH,
-    caPath: registryCa ?? SYSTEM_CA_PATH,
-  };
-}
-
-async function dnsFile(
+async function proxyFile(
+  program: "haproxy" | "nginx",
   { shared, region, nodesFrom }: Site,
   options: FrontOptions,
   session: Session,
-): Promise<FrontFile> {
+): Promise<Listing> {
+  const { listen = String(portOf(shared)), cert = CERT_PATH, registryCa = SYSTEM_CA_PATH } = options;
+  const all = nodesFrom(region);
+  const proxyOf = (nodes: readonly NodeAddress[]): Proxy => {
+    const list = listOf(program, region, nodes, options);
+    return { shared, nodes, listen, certPath: cert, caPath: registryCa, list };
+  };
+  if (program === "haproxy") return { ...haproxy({ ...proxyOf(all), inDns: await inDns(all, session) }), nodes: all };
+  expectUniformTls(all);
+  if (options.addresses !== true) {
+    const nodes = await resolvable(all, session);
+    return { ...nginx(proxyOf(nodes)), nodes };
+  }
+  const nodes = await withAddresses(all, session);
+  return { ...nginx({ ...proxyOf(nodes), nodes: nodes.map(atAddress) }), nodes };
+}
+
+/** One address for each node, or a node with several would get more than its share. */
+function atAddress({ addresses, ...node }: ResolvedNode): NodeAddress {
+  const host = addresses.find(isIPv4) ?? addresses[0] ?? "";
+  return { ...node, url: new URL(`${node.url.protocol}//${formatHostPort({ host, port: portOf(node.url) })}`) };
+}
+
+async function dnsFile({ shared, region, nodesFrom }: Site, options: FrontOptions, session: Session): Promise<Listing> {
   const name = expectHostName(shared);
   const { clients = [], listen, checkPort = isTls(shared) ? OPS_PORT : portOf(shared) } = options;
-  const nodes = [...new Set([region, ...clients.map((client) => client.region)].flatMap(nodesFrom))];
-  const odd = nodes.find(({ url }) => url.protocol !== shared.protocol || url.port !== shared.port);
+  const all = [...new Set([region, ...clients.map((client) => client.region)].flatMap(nodesFrom))];
+  const odd = all.find(({ url }) => url.protocol !== shared.protocol || url.port !== shared.port);
   if (odd !== undefined) {
     const hint = "DNS changes only the address: give the nodes the scheme and port of the name, or use a proxy";
     throw usageError(`clients type ${shared.origin}, but ${odd.node} is at ${odd.url.origin}`, hint);
   }
-  if (options.zone !== undefined) return gdnsdZone(name, options.zone);
+  if (options.zone !== undefined) return { ...gdnsdZone(name, options.zone), nodes: all };
+  const nodes = await withAddresses(all, session);
+  const listed = new Set(regionsOf(nodes));
+  const regionsFrom = (from: string): readonly string[] => {
+    const regions = regionsOf(nodesFrom(from)).filter((one) => listed.has(one));
+    if (regions.length > 0) return regions;
+    throw usageError(`no node that the clients of ${from} may use resolves here`, "allow more with --regions");
+  };
   const everybody = { region, subnet: "::/0" };
-  const subnets = new Map(
-    [everybody, ...clients].map((client) => [client.subnet, regionsOf(nodesFrom(client.region))]),
-  );
+  const subnets = new Map([everybody, ...clients].map((client) => [client.subnet, regionsFrom(client.region)]));
   if (clients.length === 0) warn(session, `without --clients, everybody is sent to ${region} while it is green`);
-  return gdnsd({ name, nodes: await Promise.all(nodes.map(resolve)), subnets, checkPort, listen });
+  return {
+    ...gdnsd({ name, nodes, subnets, checkPort, listen, list: listOf("gdnsd", region, nodes, options) }),
+    nodes,
+  };
+}
+
+function listOf(program: FrontProgram, region: string, nodes: readonly NodeAddress[], options: FrontOptions): string {
+  const { regions: fallbacks, clients = [] } = options;
+  const regions = fallbacks && new Set([region, ...fallbacks, ...clients.map((client) => client.region)]);
+  const addresses = nodes.map(({ url }) => addressHash(url));
+  return formatFrontList({ program, region, regions: [...(regions ?? [])], addresses });
 }
 
 function regionsOf(nodes: readonly NodeAddress[]): readonly string[] {
   return [...new Set(nodes.map(({ region }) => region))];
-}
-
-async function resolve(node: NodeAddress): Promise<ResolvedNode> {
-  const host = hostnameOf(node.url);
-  const hint = "gdnsd needs addresses: run this where the nodes' names resolve as they do for the clients";
-  const found = await lookup(host, { all: true }).catch((cause: unknown) => {
-    throw usageError(`cannot look up ${node.node}: ${messageOf(cause)}`, hint);
-  });
-  const addresses = found.map(({ address }) => address);
-  // A machine's /etc/hosts often gives its own name a loopback address.
-  if (!isLoopbackHost(host) && addresses.some(isLoopbackHost)) {
-    throw usageError(`${host} is a loopback address here`, hint);
-  }
-  return { ...node, addresses };
 }
 
 function parseShared(text: string): URL {

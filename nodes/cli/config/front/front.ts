@@ -29,6 +29,8 @@ export type Proxy = {
   readonly certPath: string;
   /** Path of the authority of the nodes' certificates. */
   readonly caPath: string;
+  /** Tells the nodes which of them the file lists; see `front-list.ts`. */
+  readonly list: string;
 };
 
 export function isTls({ protocol }: URL): boolean {

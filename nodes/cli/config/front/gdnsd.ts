@@ -1,14 +1,13 @@
 /** gdnsd answers the shared name with the nearest region that is green. Source: gdnsd.config(5), gdnsd-plugin-geoip(8). */
 import { isIPv6 } from "node:net";
-import type { NodeAddress } from "../nearest-nodes.ts";
+import { FRONT_LIST_PARAMETER } from "../../../../shared/cluster/front-list.ts";
 import { byRegion, CHECK_PATH, type FrontFile, LIVE_PATH } from "./front.ts";
+import type { ResolvedNode } from "./node-names.ts";
 
 /** The least that gdnsd allows by default. */
 const TTL_SECONDS = 5;
 const CHECK = { intervalSeconds: 2, timeoutSeconds: 1, failures: 2 };
 const MOVES_WITHIN_SECONDS = CHECK.intervalSeconds * CHECK.failures + CHECK.timeoutSeconds + TTL_SECONDS;
-
-export type ResolvedNode = NodeAddress & { readonly addresses: readonly string[] };
 
 export type Dns = {
   /** The host name that clients type. */
@@ -20,10 +19,12 @@ export type Dns = {
   readonly checkPort: number;
   /** host:port, if not port 53 on all addresses. */
   readonly listen: string | undefined;
+  /** Tells the nodes which of them the file lists; see `front-list.ts`. */
+  readonly list: string;
 };
 
 /** Each region is listed twice: as long as it is green, and after all others as long as it answers at all. */
-export function gdnsd({ name, nodes, subnets, checkPort, listen }: Dns): FrontFile {
+export function gdnsd({ name, nodes, subnets, checkPort, listen, list }: Dns): FrontFile {
   const regions = byRegion(nodes);
   const order = (names: readonly string[]): string => `[${[...names, ...names.map(whileRed)].join(", ")}]`;
   const check = (service: string, path: string): readonly string[] => [
@@ -37,7 +38,7 @@ export function gdnsd({ name, nodes, subnets, checkPort, listen }: Dns): FrontFi
     `options => { listen => ${listen ?? "any"} }`,
     "",
     "service_types => {",
-    ...check("green", CHECK_PATH),
+    ...check("green", `"${CHECK_PATH}?${FRONT_LIST_PARAMETER}=${list}"`),
     ...check("live", LIVE_PATH),
     "}",
     "",

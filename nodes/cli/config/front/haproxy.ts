@@ -2,6 +2,7 @@
  * HAProxy ends TLS and routes each request anew. If it passed TLS through, a client's open connection would stay at a
  * node that has turned red, and the nodes would count all clients as one. Source: HAProxy's configuration manual.
  */
+import { FRONT_LIST_HEADER } from "../../../../shared/cluster/front-list.ts";
 import type { NodeAddress } from "../nearest-nodes.ts";
 import {
   byRegion,
@@ -21,13 +22,25 @@ import {
  */
 const MOVES_WITHIN_SECONDS = { tls: 4, plain: 6 };
 
+/** While DNS fails or lacks a name, a node keeps its last address, for as long as HAProxy's timers allow. */
+const RESOLVERS = [
+  "resolvers meridian",
+  "  parse-resolv-conf",
+  "  accepted_payload_size 8192",
+  ...["nx", "refused", "timeout", "other"].map((failure) => `  hold ${failure} 24d`),
+  "",
+];
+
+/** `inDns` has the nodes whose names are looked up again while HAProxy runs. */
+type Haproxy = Proxy & { readonly inDns: ReadonlySet<string> };
+
 type Backend = {
   readonly name: string;
   readonly own: readonly NodeAddress[];
   readonly backups: readonly NodeAddress[];
 };
 
-export function haproxy(proxy: Proxy): FrontFile {
+export function haproxy(proxy: Haproxy): FrontFile {
   const { shared, nodes, listen, certPath } = proxy;
   const regions = byRegion(nodes).map(([region, own]): Backend => ({ name: `meridian-${region}`, own, backups: [] }));
   // A refused connection is tried again only within its backend, so the next region stands in the first one.
@@ -36,6 +49,7 @@ export function haproxy(proxy: Proxy): FrontFile {
     return rank === 1 ? [] : [backend];
   });
   const lines = [
+    ...(proxy.inDns.size > 0 ? RESOLVERS : []),
     "defaults meridian",
     "  mode http",
     "  log global",
@@ -46,6 +60,7 @@ export function haproxy(proxy: Proxy): FrontFile {
     "  timeout check 2s",
     "  retries 3",
     "  option redispatch 1",
+    "  default-server init-addr last,libc,none",
     "",
     "frontend meridian",
     `  bind ${listen.includes(":") ? listen : `:${listen}`}${isTls(shared) ? ` ssl crt "${certPath}"` : ""}`,
@@ -53,6 +68,7 @@ export function haproxy(proxy: Proxy): FrontFile {
     "  http-request set-header X-Forwarded-For %[src]",
     `  http-request set-header X-Forwarded-Proto ${shared.protocol.slice(0, -1)}`,
     "  http-request del-header X-Forwarded-Host",
+    `  http-request del-header ${FRONT_LIST_HEADER}`,
     ...backends.map(({ name }) => `  use_backend ${name} if { nbsrv(${name}) gt 0 }`),
     "  default_backend meridian.all-red",
     ...backends.flatMap((backend) => backendLines(backend, proxy)),
@@ -69,7 +85,7 @@ export function haproxy(proxy: Proxy): FrontFile {
   return { path: "/etc/haproxy/meridian.cfg", lines, movesWithinSeconds };
 }
 
-function backendLines({ name, own, backups }: Backend, proxy: Proxy): readonly string[] {
+function backendLines({ name, own, backups }: Backend, proxy: Haproxy): readonly string[] {
   const isOwnRegion = own[0] === proxy.nodes[0];
   // The interval also limits a check's handshakes, which take several round trips. A fallback may be the last region
   // that works, and slow under its new load.
@@ -90,12 +106,15 @@ function backendLines({ name, own, backups }: Backend, proxy: Proxy): readonly s
   ];
 }
 
-function checkLines(path: string, { shared }: Proxy): readonly string[] {
-  return ["  option httpchk", `  http-check send meth GET uri ${path} ver HTTP/1.1 hdr Host ${shared.host}`];
+function checkLines(path: string, { shared, list }: Proxy): readonly string[] {
+  const headers = `hdr Host ${shared.host} hdr ${FRONT_LIST_HEADER} ${list}`;
+  return ["  option httpchk", `  http-check send meth GET uri ${path} ver HTTP/1.1 ${headers}`];
 }
 
-function serverLine({ node, url }: NodeAddress, { shared, caPath }: Proxy): string {
-  const server = `  server ${node} ${hostPortOf(url)}`;
+function serverLine({ node, url }: NodeAddress, { shared, caPath, inDns }: Haproxy): string {
+  // By default HAProxy prefers IPv6 even without a route, and gives two ports of one host different addresses.
+  const dns = inDns.has(node) ? " resolvers meridian resolve-prefer ipv4 resolve-opts allow-dup-ip" : "";
+  const server = `  server ${node} ${hostPortOf(url)}${dns}`;
   if (!isTls(url)) return server;
   const name = expectHostName(shared);
   return `${server} ssl verify required ca-file "${caPath}" verifyhost ${name} sni str(${name}) check-sni ${name}`;

@@ -3,6 +3,7 @@
  * hung node fails the TLS handshake. Source: nginx's ngx_http_proxy_module and ngx_http_upstream_module.
  */
 
+import { FRONT_LIST_HEADER } from "../../../../shared/cluster/front-list.ts";
 import { usageError } from "../../terminal/cli-error.ts";
 import type { NodeAddress } from "../nearest-nodes.ts";
 import { byRegion, expectHostName, type FrontFile, hostPortOf, isTls, type Proxy, SILENCE_MAX } from "./front.ts";
@@ -13,12 +14,14 @@ const CONNECT_SECONDS = 2;
 const BACKUP_WEIGHTS = [1_000_000, 10_000, 100];
 
 /** @throws {CliError} when only some nodes have TLS. */
-export function nginx({ shared, nodes, listen, certPath, caPath }: Proxy): FrontFile {
+export function expectUniformTls(nodes: readonly NodeAddress[]): void {
   const plain = nodes.filter(({ url }) => !isTls(url)).map(({ node }) => node);
-  const hasTlsNodes = plain.length === 0;
-  if (!hasTlsNodes && plain.length < nodes.length) {
-    throw usageError(`nginx needs TLS at all nodes or at none, and ${plain.join(", ")} lack it`, "give them tls too");
-  }
+  if (plain.length === 0 || plain.length === nodes.length) return;
+  throw usageError(`nginx needs TLS at all nodes or at none, and ${plain.join(", ")} lack it`, "give them tls too");
+}
+
+export function nginx({ shared, nodes, listen, certPath, caPath, list }: Proxy): FrontFile {
+  const hasTlsNodes = nodes.every(({ url }) => isTls(url));
   const ownTls = [`  ssl_certificate "${certPath}";`, `  ssl_certificate_key "${certPath}";`];
   const nodeTls = (): readonly string[] => [
     "    proxy_ssl_verify on;",
@@ -51,6 +54,7 @@ export function nginx({ shared, nodes, listen, certPath, caPath }: Proxy): Front
     "    proxy_set_header X-Forwarded-For $remote_addr;",
     "    proxy_set_header X-Forwarded-Proto $scheme;",
     '    proxy_set_header X-Forwarded-Host "";',
+    `    proxy_set_header ${FRONT_LIST_HEADER} ${list};`,
     "    proxy_redirect off;",
     "    proxy_request_buffering off;",
     "    proxy_buffering off;",

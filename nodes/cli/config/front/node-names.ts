@@ -1,0 +1,78 @@
+/** Looks up the nodes' names for a front's file. One that has no address must not keep the front from serving the others. */
+import { lookup, Resolver } from "node:dns/promises";
+import { isIP } from "node:net";
+import { hostnameOf, isLoopbackHost } from "../../../../shared/host-port.ts";
+import { usageError } from "../../terminal/cli-error.ts";
+import { warn } from "../../terminal/output.ts";
+import type { Session } from "../../terminal/session.ts";
+import type { NodeAddress } from "../nearest-nodes.ts";
+
+const DNS_TIMEOUT_MS = 2_000;
+const HINT = "run this where the nodes' names resolve as they do for the front's clients";
+
+export type ResolvedNode = NodeAddress & { readonly addresses: readonly string[] };
+
+/**
+ * Returns the nodes whose names HAProxy may look up while it runs. It asks only DNS then, and would give up a node that
+ * this machine knows from /etc/hosts or a search domain.
+ */
+export async function inDns(nodes: readonly NodeAddress[], session: Session): Promise<ReadonlySet<string>> {
+  const named = nodes.filter(({ url }) => isIP(hostnameOf(url)) === 0 && !isLoopbackHost(hostnameOf(url)));
+  const found = await Promise.all(
+    named.map(async (node) => {
+      const [{ addresses }, answered] = await Promise.all([resolve(node), askDns(node.url.hostname)]);
+      if (addresses.length > 0) return addresses.some((address) => answered.includes(address)) ? [node.node] : [];
+      const advice = "if the proxy has it only in /etc/hosts or a search domain, run this command there";
+      warn(session, `${unresolved(node)}, so HAProxy will keep asking DNS for it; ${advice}`);
+      return [node.node];
+    }),
+  );
+  return new Set(found.flat());
+}
+
+/** Leaves out the names at which nginx would refuse to start. If no name resolves, this is not nginx's network. */
+export async function resolvable(nodes: readonly NodeAddress[], session: Session): Promise<readonly NodeAddress[]> {
+  const resolved = await Promise.all(nodes.map(resolve));
+  if (resolved.some(hasAddress)) return withoutUnresolved(resolved, session);
+  warn(session, "no node's name resolves here; nginx starts only where all of them do");
+  return nodes;
+}
+
+/** For a file that has addresses. @throws {CliError} when no node has one, or one is only this machine's own. */
+export async function withAddresses(nodes: readonly NodeAddress[], session: Session): Promise<readonly ResolvedNode[]> {
+  const resolved = await Promise.all(nodes.map(resolve));
+  if (!resolved.some(hasAddress)) throw usageError(`cannot look up ${nodes.map(({ node }) => node).join(", ")}`, HINT);
+  for (const { url, addresses } of resolved) {
+    // A machine's /etc/hosts often gives its own name a loopback address.
+    if (!isLoopbackHost(hostnameOf(url)) && addresses.some(isLoopbackHost)) {
+      throw usageError(`${hostnameOf(url)} is a loopback address here`, HINT);
+    }
+  }
+  return withoutUnresolved(resolved, session);
+}
+
+function withoutUnresolved(nodes: readonly ResolvedNode[], session: Session): readonly ResolvedNode[] {
+  for (const node of nodes.filter((one) => !hasAddress(one))) {
+    warn(session, `${unresolved(node)}, so it is left out; write the file again when it does`);
+  }
+  return nodes.filter(hasAddress);
+}
+
+function hasAddress({ addresses }: ResolvedNode): boolean {
+  return addresses.length > 0;
+}
+
+function unresolved({ node, url }: NodeAddress): string {
+  return `${url.hostname} of ${node} does not resolve here`;
+}
+
+async function resolve(node: NodeAddress): Promise<ResolvedNode> {
+  const found = await lookup(hostnameOf(node.url), { all: true }).catch(() => []);
+  return { ...node, addresses: found.map(({ address }) => address) };
+}
+
+async function askDns(name: string): Promise<readonly string[]> {
+  const resolver = new Resolver({ timeout: DNS_TIMEOUT_MS, tries: 1 });
+  const answers = await Promise.allSettled([resolver.resolve4(name), resolver.resolve6(name)]);
+  return answers.flatMap((answer) => (answer.status === "fulfilled" ? answer.value : []));
+}

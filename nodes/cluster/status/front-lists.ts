@@ -1,0 +1,60 @@
+/**
+ * Remembers the members that are missing from a front's file, for as long as that front keeps sending its list. It keeps
+ * only names from the member list, so a client can neither add text nor fill memory.
+ */
+import type { UnlistedJson } from "../../../shared/api/cluster.ts";
+import { addressHash, type FrontProgram, parseFrontList } from "../../../shared/cluster/front-list.ts";
+import { isOfCluster, READ_ONLY_FEATURE } from "../../../shared/cluster/member.ts";
+import type { Ports } from "../../ports/ports.ts";
+import type { Membership } from "../membership/membership.ts";
+
+/** How long a front counts as in use. nginx is heard only when it has a client. */
+export const IN_USE_MS: Readonly<Record<FrontProgram, number>> = { haproxy: 10_000, gdnsd: 10_000, nginx: 60_000 };
+/** Each list is compared with the members once in this time, since nginx sends it with every request. */
+const PERIOD_MS = 1_000;
+const LISTS_PER_PERIOD_MAX = 64;
+
+type FrontListsDeps = Pick<Ports, "clock"> & { readonly membership: Pick<Membership, "members"> };
+
+export class FrontLists {
+  readonly #deps: FrontListsDeps;
+  readonly #unlisted = new Map<string, { readonly entry: UnlistedJson; readonly untilMs: number }>();
+  readonly #compared = new Set<string>();
+  #periodEndMs = Number.NEGATIVE_INFINITY;
+
+  constructor(deps: FrontListsDeps) {
+    this.#deps = deps;
+  }
+
+  /** Takes any text. */
+  note(text: string): void {
+    const nowMs = this.#deps.clock.monotonicMs();
+    if (nowMs >= this.#periodEndMs) {
+      this.#compared.clear();
+      this.#periodEndMs = nowMs + PERIOD_MS;
+    }
+    if (this.#compared.has(text) || this.#compared.size >= LISTS_PER_PERIOD_MAX) return;
+    const list = parseFrontList(text);
+    if (list === undefined) return;
+    this.#compared.add(text);
+
+    const { program, regions, addresses } = list;
+    const members = this.#deps.membership.members();
+    const region = members.find((member) => member.region === list.region)?.region ?? "";
+    for (const { node, region: own, status, registry, features } of members) {
+      const isMeant = regions.length === 0 || regions.includes(own);
+      // nginx would send pushes to a read-only node, so its file leaves those out.
+      if (!isMeant || !isOfCluster(status) || (program === "nginx" && features.includes(READ_ONLY_FEATURE))) continue;
+      const url = URL.parse(registry);
+      if (url === null || addresses.includes(addressHash(url))) continue;
+      const entry = { node, program, region };
+      this.#unlisted.set(`${node} ${program} ${region}`, { entry, untilMs: nowMs + IN_USE_MS[program] });
+    }
+  }
+
+  unlisted(): readonly UnlistedJson[] {
+    const nowMs = this.#deps.clock.monotonicMs();
+    for (const [key, { untilMs }] of this.#unlisted) if (nowMs > untilMs) this.#unlisted.delete(key);
+    return Array.from(this.#unlisted.values(), ({ entry }) => entry);
+  }
+}
