@@ -44,7 +44,7 @@ export function certainTargetsOf(policy: Policy, ring: Ring, image: UntaggedImag
   return { regions, copies: new Map(regions.map((region) => [region, fewest(region)])) };
 }
 
-function targetsByRules(
+export function targetsByRules(
   policy: Policy,
   ring: Ring,
   image: UntaggedImage,

@@ -17,6 +17,11 @@ export function possibleRules(policy: Policy, repo: RepositoryName): readonly Re
   return matching.slice(0, matching.findIndex(({ tags }) => tags === undefined) + 1);
 }
 
+/** Reports whether some push to the repository would wait for other regions. */
+export function hasWriteConcern(policy: Policy, repo: RepositoryName): boolean {
+  return possibleRules(policy, repo).some(({ writeConcern }) => writeConcern.regions > 1);
+}
+
 /** Reports whether any rule bars the repository from the region. The order of the rules does not matter. */
 export function isNever(policy: Policy, repo: RepositoryName, region: Region): boolean {
   return neverRuleFor(policy, repo, region) !== undefined;

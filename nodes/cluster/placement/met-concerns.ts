@@ -1,5 +1,5 @@
 /**
- * Knows whether an image that was pushed earlier, at any node, meets a write concern. What regions have confirmed is
+ * Knows whether an image that was pushed earlier, at any node, meets its write concern. What regions have confirmed is
  * remembered until the image is written again or a member's store is gone. Otherwise they are asked, but only those that
  * have every blob already, so that the question moves no layer between regions.
  */
@@ -16,16 +16,18 @@ import type { HoldRequest } from "../../ports/peers.ts";
 import { askHave } from "../membership/ask-have.ts";
 import type { Membership } from "../membership/membership.ts";
 import { within } from "../runtime/deadline.ts";
+import { type ConcernScopeDeps, holdRequestsFor, scopeOf } from "./concern-scope.ts";
 import type { PlacementMap } from "./placement-map.ts";
 import { fillRegion, type RegionFillDeps } from "./region-fill.ts";
 
 const NAMES_MAX = 20_000;
 const CHECK_TIMEOUT_MS = 5_000;
 
-export type MetConcernsDeps = RegionFillDeps & {
-  readonly map: Pick<PlacementMap, "targetsOf">;
-  readonly membership: Pick<Membership, "members" | "onChanged">;
-};
+export type MetConcernsDeps = RegionFillDeps &
+  ConcernScopeDeps & {
+    readonly map: Pick<PlacementMap, "targetsByRules">;
+    readonly membership: Pick<Membership, "members" | "onChanged">;
+  };
 
 /** `version` is the write of the tag, or without one of the manifest. */
 type Stored = { readonly digest: Digest; readonly version: Version; readonly tag: { readonly tag: Tag } | undefined };
@@ -56,24 +58,31 @@ export class MetConcerns {
     for (const name of [digest, ...tags]) this.#confirmed.set(`${repo} ${name}`, { digest, dots, regions });
   }
 
-  isKnown(repo: RepositoryName, { digest, version: { dot }, tag }: Stored, regions: number): boolean {
+  #isConfirmed(repo: RepositoryName, { digest, version: { dot }, tag }: Stored, regions: number): boolean {
     if (regions <= 1) return true;
     const known = this.#confirmed.get(`${repo} ${tag?.tag ?? digest}`);
     if (known?.digest !== digest || known.regions < regions) return false;
     return known.dots.some(({ origin, seq }) => origin === dot.origin && seq >= dot.seq);
   }
 
-  async check(repo: RepositoryName, stored: Stored, regions: number, signal: AbortSignal): Promise<ConcernState> {
-    if (this.isKnown(repo, stored, regions)) return "met";
+  /** Ignores rules with `degrade`, under which a push succeeds either way. */
+  async check(repo: RepositoryName, stored: Stored, signal: AbortSignal): Promise<ConcernState> {
     const { images, map, timers } = this.#deps;
     const { digest, version, tag } = stored;
+    const tags = tag === undefined ? [] : [tag.tag];
+    const scope = await scopeOf(this.#deps, { repo, digest, tags });
+    const concerns = scope.rules
+      .map(({ writeConcern }) => writeConcern)
+      .filter(({ onTimeout }) => onTimeout === "fail");
+    const regions = Math.max(1, ...concerns.map((concern) => concern.regions));
+    if (this.#isConfirmed(repo, stored, regions)) return "met";
     const parts = await Array.fromAsync(images.graphOf(repo).partsOf(digest));
     if (parts.length === 0 || parts.some(({ state }) => state !== "linked")) return "unmet";
 
-    const blobs = parts.filter(({ kind }) => kind === "blob").map((part) => part.digest);
-    const request = { repo, manifest: digest, token: encodeCausalToken([version.dot]), blobs, isUrgent: true };
-    const tags = tag === undefined ? [] : [tag.tag];
-    const { allowed } = map.targetsOf({ repo, tags, authors: [] });
+    const token = encodeCausalToken([version.dot]);
+    const { requests } = await holdRequestsFor(this.#deps, scope, { parts, token }, signal);
+    const blobs = requests.flatMap((request) => request.blobs);
+    const { allowed } = map.targetsByRules(scope, scope.rules);
     const enough = new AbortController();
     let held = 0;
     let answered = 0;
@@ -82,14 +91,14 @@ export class MetConcerns {
         const hasBlobs = await this.#hasBlobs(region, blobs, limit);
         if (hasBlobs !== undefined) answered += 1;
         if (hasBlobs !== true) return;
-        if (await fillRegion(this.#deps, region, request, limit)) held += 1;
+        if (await fillRegion(this.#deps, region, requests, limit)) held += 1;
         if (held >= regions) enough.abort();
       });
       await Promise.all(confirming);
     };
     await within(timers, CHECK_TIMEOUT_MS, ask, AbortSignal.any([signal, enough.signal]));
     if (held < regions) return answered < regions ? "out-of-reach" : "unmet";
-    this.note({ ...request, digest, tags }, held);
+    this.note({ repo, digest, tags, token }, held);
     return "met";
   }
 

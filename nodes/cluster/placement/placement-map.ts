@@ -4,12 +4,14 @@ import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import { type Fingerprint, fingerprintOf, type SectionFingerprint } from "../../../shared/policy/fingerprint.ts";
 import type { Policy, PolicyView } from "../../../shared/policy/policy.ts";
+import type { ReplicationRule } from "../../../shared/policy/sections/replication.ts";
 import {
   type BlobTargets,
   certainTargetsOf,
   type ImageTargets,
   type PlacedImage,
   replicasOf,
+  targetsByRules,
   targetsOf,
 } from "../../protocol/image-targets.ts";
 import type { Ring } from "../../protocol/placement.ts";
@@ -78,6 +80,10 @@ export class PlacementMap {
 
   targetsOf(image: PlacedImage): ImageTargets {
     return targetsOf(this.#deps.policy.current(), this.#ring, image);
+  }
+
+  targetsByRules(image: Omit<PlacedImage, "tags">, rules: readonly ReplicationRule[]): ImageTargets {
+    return targetsByRules(this.#deps.policy.current(), this.#ring, image, rules);
   }
 
   /** Returns where a blob that was uploaded in `pushedIn` is copied before its manifest exists. */

@@ -14,6 +14,7 @@ import type { PeerDirectory } from "../membership/peer-directory.ts";
 import { UpgradeState } from "../membership/upgrade-state.ts";
 import type { Progress, Workers } from "../runtime/worker.ts";
 import type { FetchBlob } from "../transfer/fetch-blob.ts";
+import { type Attachment, coveredAttachments, digestsOf } from "./attachments.ts";
 import { CopyQueue } from "./copy-queue.ts";
 import { DiskBudget } from "./disk-budget.ts";
 import { HoldImage } from "./hold-image.ts";
@@ -90,9 +91,24 @@ export class Placement {
     return await awaitWriteConcern(this.#deps, push, signal);
   }
 
-  /** Makes a region fetch an image, within the bandwidth limits. Resolves with whether it holds it. */
+  /** Returns the attachments that count for a write concern and for `wait`. */
+  async attachmentsOf({ repo, digest }: ManifestName, signal: AbortSignal): Promise<readonly Attachment[]> {
+    const parts = await Array.fromAsync(this.images.graphOf(repo).partsOf(digest));
+    return (await coveredAttachments(this.#deps, repo, parts, signal)).covered;
+  }
+
+  /** Makes a region fetch an image and those attachments, within the bandwidth limits. Resolves with whether it has. */
   async fill(region: Region, { repo, digest: manifest }: ManifestName, signal: AbortSignal): Promise<boolean> {
-    const blobs = (await this.images.graphOf(repo).contentsOf(manifest)).blobs.map(({ digest }) => digest);
-    return await fillRegion(this.#deps, region, { repo, manifest, token: undefined, blobs, isUrgent: false }, signal);
+    const parts = await Array.fromAsync(this.images.graphOf(repo).partsOf(manifest));
+    const blobs = digestsOf(
+      "blob",
+      parts.filter(({ state }) => state === "linked"),
+    );
+    const { covered } = await coveredAttachments(this.#deps, repo, parts, signal);
+    const requests = [{ repo, manifest, token: undefined, blobs }, ...covered].map((one) => ({
+      ...one,
+      isUrgent: false,
+    }));
+    return await fillRegion(this.#deps, region, requests, signal);
   }
 }

@@ -1,4 +1,5 @@
 import type { NodeId, Region } from "../../../shared/cluster/identity.ts";
+import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
 import { DIGESTS_ASKED_MAX } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
@@ -12,6 +13,8 @@ import { HOLD_ANSWER_MS, type HoldImage } from "./hold-image.ts";
 import type { PlacementMap, Replica } from "./placement-map.ts";
 
 const CALL_TIMEOUT_MS = HOLD_ANSWER_MS + 2_000;
+/** Well below the streams of one connection, which other calls need too. */
+const MANIFESTS_AT_ONCE = 16;
 
 type Holder = ReachablePeer | "self";
 
@@ -25,13 +28,28 @@ export type RegionFillDeps = {
 };
 
 /**
- * Makes one region hold an image. Each blob goes to its first node on the ring that can be reached and does not refuse.
- * Resolves with true when all of it is durable there; with false when no such node is left, or `signal` aborts.
+ * Makes one region hold the first manifest, and the others unless they are deleted meanwhile. Resolves with true when all is
+ * durable there; with false when no node is left to ask, or `signal` aborts.
  */
 export async function fillRegion(
   deps: RegionFillDeps,
   region: Region,
-  request: HoldRequest,
+  requests: readonly HoldRequest[],
+  signal: AbortSignal,
+): Promise<boolean> {
+  const failed = new AbortController();
+  const over = AbortSignal.any([signal, failed.signal]);
+  await forEachConcurrently(requests, MANIFESTS_AT_ONCE, async (request) => {
+    if (!(await holdIn(deps, region, { request, isOptional: request !== requests[0] }, over))) failed.abort();
+  });
+  return !failed.signal.aborted;
+}
+
+/** Each blob goes to its first node on the ring that can be reached and does not refuse. */
+async function holdIn(
+  deps: RegionFillDeps,
+  region: Region,
+  { request, isOptional }: { readonly request: HoldRequest; readonly isOptional: boolean },
   signal: AbortSignal,
 ): Promise<boolean> {
   const { self, map, images } = deps;
@@ -56,6 +74,7 @@ export async function fillRegion(
       else if (isHeld) for (const digest of share) remaining.delete(digest);
     });
     await Promise.all(asking);
+    if (remaining.size > 0 && isOptional && (await images.graphOf(request.repo).isDeleted(request.manifest))) break;
   }
   return true;
 }

@@ -1,6 +1,6 @@
 /**
- * Holds back the answer to a push until enough regions have the manifest and every blob. The push is committed before
- * that and is not rolled back: other regions may have served it already.
+ * Holds back the answer to a push until enough regions have all that `concern-scope.ts` names. The push is committed
+ * before that and is not rolled back: other regions may have served it already.
  *
  * Only as many regions are asked as are needed, because these transfers bypass bandwidth limits. Those that keep the
  * image anyway come first. Another is asked for each that fails, and one more when half of the time has passed.
@@ -11,32 +11,44 @@ import type { CausalToken } from "../../../shared/crdt/causal-token.ts";
 import { formatDuration } from "../../../shared/format.ts";
 import { UNAVAILABLE_RETRY_AFTER_SECONDS } from "../../../shared/limits.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
-import type { Tag } from "../../../shared/oci/reference.ts";
-import type { PolicyView } from "../../../shared/policy/policy.ts";
 import type { WriteConcern } from "../../../shared/policy/sections/replication.ts";
 import type { HoldRequest } from "../../ports/peers.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
-import { rulesOf } from "../../protocol/image-targets.ts";
 import { describeUnserved, type Part } from "../../storage/images/direct-parts.ts";
 import type { ManifestName } from "../../storage/images/repository-graph.ts";
 import { pause } from "../runtime/deadline.ts";
+import {
+  type ConcernScope,
+  type ConcernScopeDeps,
+  holdRequestsFor,
+  scopeOf,
+  type TaggedManifest,
+} from "./concern-scope.ts";
 import type { MetConcerns } from "./met-concerns.ts";
 import type { PlacementMap } from "./placement-map.ts";
 import { fillRegion, type RegionFillDeps } from "./region-fill.ts";
 
 const RETRY_PAUSE_MS = 250;
 
-export type WriteConcernDeps = RegionFillDeps & {
-  readonly map: Pick<PlacementMap, "targetsOf">;
-  readonly policy: Pick<PolicyView, "current">;
-  readonly metConcerns: Pick<MetConcerns, "note">;
-  readonly telemetry: Telemetry;
+export type WriteConcernDeps = RegionFillDeps &
+  ConcernScopeDeps & {
+    readonly map: Pick<PlacementMap, "targetsByRules">;
+    readonly metConcerns: Pick<MetConcerns, "note">;
+    readonly telemetry: Telemetry;
+  };
+
+export type CommittedPush = TaggedManifest & { readonly token: CausalToken | undefined };
+
+type Outcome = {
+  readonly held: readonly Region[];
+  /** Why the image cannot be pulled anywhere. */
+  readonly defect?: string;
+  readonly hasAttachments?: boolean;
+  readonly omissions?: readonly string[];
 };
 
-export type CommittedPush = ManifestName & { readonly tags: readonly Tag[]; readonly token: CausalToken | undefined };
-
 /**
- * Returns a warning for the client if the deadline passed and the rule says `degrade`.
+ * Returns a warning for the client if the deadline passed and the rule says `degrade`, or if an attachment was left out.
  * @throws {RegistryError} `UNAVAILABLE` if it says `fail`.
  */
 export async function awaitWriteConcern(
@@ -44,28 +56,31 @@ export async function awaitWriteConcern(
   push: CommittedPush,
   signal: AbortSignal,
 ): Promise<string | undefined> {
-  const concerns = rulesOf(deps.policy.current(), push)
-    .map(({ writeConcern }) => writeConcern)
-    .filter(({ regions }) => regions > 1);
+  const scope = await scopeOf(deps, push);
+  const concerns = scope.rules.map(({ writeConcern }) => writeConcern).filter(({ regions }) => regions > 1);
   if (concerns.length === 0) return undefined;
 
   // A push with several tags may meet several rules.
   const required = Math.max(...concerns.map(({ regions }) => regions));
   const timeoutMs = Math.max(...concerns.map((concern) => concern.timeoutMs));
-  const { held, defect } = await replicate(deps, push, { regions: required, timeoutMs }, signal);
+  const outcome = await replicate(deps, { ...scope, token: push.token }, { regions: required, timeoutMs }, signal);
+  const { held, defect, hasAttachments = false, omissions = [] } = outcome;
   deps.metConcerns.note(push, held.length);
   const unmet = concerns.filter(({ regions }) => held.length < regions);
   if (unmet.length === 0) {
     deps.telemetry.count("meridian_write_concern_total", { result: "met" });
-    return undefined;
+    if (omissions.length === 0) return undefined;
+    const more = omissions.length > 1 ? `, and ${omissions.length - 1} more` : "";
+    return `write concern met, but not for every attachment: ${omissions[0]}${more}`;
   }
 
   const isFailed = unmet.some(({ onTimeout }) => onTimeout === "fail");
   deps.telemetry.count("meridian_write_concern_total", { result: isFailed ? "failed" : "degraded" });
   const reached = `${held.length} of ${required} regions (${held.length === 0 ? "none" : held.join(", ")})`;
+  const what = hasAttachments ? "the image with its attachments" : "the image";
   const message =
     defect === undefined
-      ? `write concern not met: the image is in ${reached} after ${formatDuration(timeoutMs)}; it stays visible and replication continues`
+      ? `write concern not met: ${what} is in ${reached} after ${formatDuration(timeoutMs)}; it stays visible and replication continues`
       : `write concern not met: the image cannot be pulled, because ${defect}`;
   if (!isFailed) return message;
   const detail = { digest: push.digest, required, regions: held };
@@ -75,22 +90,21 @@ export async function awaitWriteConcern(
 /** Returns the regions that hold the image, as soon as they are enough or the time is up. */
 async function replicate(
   deps: WriteConcernDeps,
-  push: CommittedPush,
+  push: ConcernScope & Pick<CommittedPush, "token">,
   { regions: required, timeoutMs }: Omit<WriteConcern, "onTimeout">,
   signal: AbortSignal,
-): Promise<{ readonly held: readonly Region[]; readonly defect?: string }> {
+): Promise<Outcome> {
   const { timers } = deps;
-  const { repo, digest: manifest, token } = push;
   const held: Region[] = [];
   const candidates = candidatesFor(deps, push);
   const finished = new AbortController();
   const over = AbortSignal.any([signal, finished.signal]);
-  const secureOneRegion = async (request: HoldRequest, delayMs: number): Promise<void> => {
+  const secureOneRegion = async (requests: readonly HoldRequest[], delayMs: number): Promise<void> => {
     if (delayMs > 0) await pause(timers, delayMs, over);
     while (!over.aborted) {
       const region = candidates.shift();
       if (region === undefined) return;
-      if (await fillRegion(deps, region, request, over)) {
+      if (await fillRegion(deps, region, requests, over)) {
         if (held.push(region) >= required) finished.abort();
         return;
       }
@@ -106,11 +120,10 @@ async function replicate(
     const unserved = parts.find(({ state }) => state !== "linked");
     if (unserved !== undefined) return { held, defect: describeUnserved(unserved) };
 
-    const blobs = parts.filter(({ kind }) => kind === "blob").map(({ digest }) => digest);
-    const request = { repo, manifest, token, blobs, isUrgent: true };
+    const { requests, omissions } = await holdRequestsFor(deps, push, { parts, token: push.token }, over);
     const delays = [...candidates.slice(0, required).map(() => 0), timeoutMs / 2];
-    await Promise.all(delays.map(async (delayMs) => await secureOneRegion(request, delayMs)));
-    return { held: held.toSorted() };
+    await Promise.all(delays.map(async (delayMs) => await secureOneRegion(requests, delayMs)));
+    return { held: held.toSorted(), hasAttachments: requests.length > 1, omissions };
   } finally {
     deadline.cancel();
     finished.abort();
@@ -131,8 +144,8 @@ async function arrivedParts(
 }
 
 /** Returns the allowed regions: reachable targets, other reachable ones, each nearest first, then the rest. */
-function candidatesFor({ self, map, directory }: WriteConcernDeps, push: CommittedPush): Region[] {
-  const { allowed, regions } = map.targetsOf({ ...push, authors: [self] });
+function candidatesFor({ self, map, directory }: WriteConcernDeps, scope: ConcernScope): Region[] {
+  const { allowed, regions } = map.targetsByRules(scope, scope.rules);
   const reachable = [self.region, ...directory.reachable().map(({ nodeInfo }) => nodeInfo.region)];
   const ordered = new Set([...reachable.filter((region) => regions.includes(region)), ...reachable, ...allowed]);
   return [...ordered].filter((region) => allowed.includes(region));

@@ -12,12 +12,12 @@
 import { UNAVAILABLE_RETRY_AFTER_SECONDS } from "../../../shared/limits.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
+import { hasWriteConcern } from "../../../shared/policy/evaluate.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
 import { firstMatch } from "../../../shared/policy/rule.ts";
 import { mayDeleteManifests } from "../../../shared/policy/sections/retention.ts";
 import type { Placement } from "../../cluster/placement/placement.ts";
 import type { PullRecorder } from "../../cluster/pulls/pull-recorder.ts";
-import { rulesOf } from "../../protocol/image-targets.ts";
 import type { Images } from "../../storage/images/images.ts";
 import { type AvailabilityDeps, availabilityOf } from "../consistency/availability.ts";
 import type { PulledManifest } from "./pull-manifest.ts";
@@ -45,13 +45,15 @@ export class RepeatedPush {
    * client may only be looking for a free tag, which it would then overwrite.
    */
   async run(repo: RepositoryName, found: PulledManifest, pusher: Pusher, signal: AbortSignal): Promise<void> {
-    const { placement, pulls } = this.#deps;
+    const { placement, policy, pulls } = this.#deps;
     const detail = { digest: found.digest };
     if (pusher === "certain" || (await this.#needsRepair(repo, found, pusher, signal))) {
       throw new RegistryError("MANIFEST_UNKNOWN", detail);
     }
 
-    const state = await placement.metConcerns.check(repo, found, this.#regionsFor(repo, found), signal);
+    const state = hasWriteConcern(policy.current(), repo)
+      ? await placement.metConcerns.check(repo, found, signal)
+      : "met";
     if (state === "out-of-reach" && pusher === "possible" && found.tag !== undefined) {
       const message = "too few regions answer to confirm the write concern";
       throw new RegistryError("UNAVAILABLE", detail, { message, retryAfterSeconds: UNAVAILABLE_RETRY_AFTER_SECONDS });
@@ -72,14 +74,6 @@ export class RepeatedPush {
     const blobs = parts.filter(({ kind, state }) => kind === "blob" && state === "linked").map(({ digest }) => digest);
     const availability = await availabilityOf(this.#deps, blobs, signal);
     return availability === "lost" || (availability === "out-of-reach" && pusher === "comparing");
-  }
-
-  /** Under `degrade` a push succeeds either way, which is not worth a 404 for a reader. */
-  #regionsFor(repo: RepositoryName, { tag }: PulledManifest): number {
-    const concerns = rulesOf(this.#deps.policy.current(), { repo, tags: tag === undefined ? [] : [tag.tag] })
-      .map(({ writeConcern }) => writeConcern)
-      .filter(({ onTimeout }) => onTimeout === "fail");
-    return Math.max(1, ...concerns.map(({ regions }) => regions));
   }
 
   #mayExpire(repo: RepositoryName, { tag }: PulledManifest): boolean {

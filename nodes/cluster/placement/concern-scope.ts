@@ -1,0 +1,77 @@
+/**
+ * What the write concern of a push is about: whose rules apply, and what a region must hold to count. That is the manifest
+ * with its attachments, and for an attachment also its subject, so that an image and its signature are in the same regions.
+ *
+ * An attachment takes the rules of its subject's tags. A subject without a tag may get any, so every rule of the repository
+ * applies. Leaving it to the tag would not do: if the signature's region is lost first, the node that takes the tag has never
+ * heard of the signature, and acknowledges a release that cannot be verified.
+ */
+
+import type { Region } from "../../../shared/cluster/identity.ts";
+import { type Digest, isDigest } from "../../../shared/oci/digest.ts";
+import type { Tag } from "../../../shared/oci/reference.ts";
+import { hasWriteConcern, possibleRules, ruleFor } from "../../../shared/policy/evaluate.ts";
+import type { PolicyView } from "../../../shared/policy/policy.ts";
+import type { ReplicationRule } from "../../../shared/policy/sections/replication.ts";
+import type { HoldRequest } from "../../ports/peers.ts";
+import { rulesOf } from "../../protocol/image-targets.ts";
+import type { Part } from "../../storage/images/direct-parts.ts";
+import { type ManifestName, subjectOfTag } from "../../storage/images/repository-graph.ts";
+import { type AttachmentsDeps, coveredAttachments, digestsOf } from "./attachments.ts";
+import type { Replica } from "./placement-map.ts";
+
+export type ConcernScopeDeps = AttachmentsDeps & {
+  readonly self: Replica;
+  readonly policy: Pick<PolicyView, "current">;
+};
+
+export type TaggedManifest = ManifestName & { readonly tags: readonly Tag[] };
+
+export type ConcernScope = ManifestName & {
+  readonly rules: readonly ReplicationRule[];
+  /** The manifests that it is attached to. They need not exist. */
+  readonly subjects: readonly Digest[];
+  /** Where the image was pushed. An attachment follows its image, and does not draw that to its own region. */
+  readonly authors: readonly { readonly region: Region }[];
+};
+
+export async function scopeOf(deps: ConcernScopeDeps, { repo, digest, tags }: TaggedManifest): Promise<ConcernScope> {
+  const policy = deps.policy.current();
+  const unattached = { repo, digest, rules: rulesOf(policy, { repo, tags }), subjects: [], authors: [deps.self] };
+  if (!hasWriteConcern(policy, repo)) return unattached;
+
+  const graph = deps.images.graphOf(repo);
+  const hasOwnTag = tags.some((tag) => subjectOfTag(tag) === undefined);
+  // Anybody can give a release one of cosign's tags, which must not make it depend on another image.
+  const named = [(await graph.linked(digest))?.manifest?.subject?.digest, ...(hasOwnTag ? [] : tags.map(subjectOfTag))];
+  const subjects = [...new Set(named.flatMap((text) => text ?? []))].filter(isDigest);
+  if (subjects.length === 0) return unattached;
+
+  const roots = (await Array.fromAsync(subjects, async (subject) => await graph.rootsOf(subject))).flat();
+  const isUntagged = roots.length === 0 || roots.some((root) => root.tags.length === 0);
+  const rules = new Set([
+    ...(isUntagged ? possibleRules(policy, repo) : roots.flatMap((root) => rulesOf(policy, root))),
+    // A rule can also name cosign's tags.
+    ...tags.map((tag) => ruleFor(policy, repo, tag)).filter((rule) => hasOwnTag || rule.tags !== undefined),
+  ]);
+  const authors = roots.length === 0 ? [deps.self] : roots.flatMap((root) => root.authors);
+  return { repo, digest, rules: [...rules], subjects, authors };
+}
+
+/** Returns what a region must hold. `parts` are those of the manifest, and `token` stands for its push. */
+export async function holdRequestsFor(
+  deps: ConcernScopeDeps,
+  { repo, digest, subjects }: ConcernScope,
+  { parts, token }: Pick<HoldRequest, "token"> & { readonly parts: readonly Part[] },
+  signal: AbortSignal,
+): Promise<{ readonly requests: readonly HoldRequest[]; readonly omissions: readonly string[] }> {
+  const wanted = [{ repo, manifest: digest, token, blobs: digestsOf("blob", parts) }];
+  for (const manifest of subjects) {
+    const below = await Array.fromAsync(deps.images.graphOf(repo).partsOf(manifest));
+    // An attachment may come before its subject, or belong to one that cannot be pulled anyway.
+    if (below.length === 0 || below.some(({ state }) => state === "deleted")) continue;
+    wanted.push({ repo, manifest, token: undefined, blobs: digestsOf("blob", below) });
+  }
+  const { covered, omissions } = await coveredAttachments(deps, repo, parts, signal);
+  return { requests: [...wanted, ...covered].map((request) => ({ ...request, isUrgent: true })), omissions };
+}

@@ -1,0 +1,38 @@
+import type { Digest } from "../../../shared/oci/digest.ts";
+import { askHave } from "../membership/ask-have.ts";
+import type { AskMembersDeps } from "../membership/ask-members.ts";
+import { otherMembers } from "../membership/other-members.ts";
+import { within } from "../runtime/deadline.ts";
+
+export type LocatedBlobs = {
+  /** Of those that some member holds. */
+  readonly sizes: ReadonlyMap<Digest, number>;
+  /** Whether all are found, or every member has answered. */
+  readonly isComplete: boolean;
+};
+
+/** Asks all other members for blobs, until each has a holder. It pins nothing. */
+export async function locateBlobs(
+  { directory, membership, timers }: AskMembersDeps,
+  digests: ReadonlySet<Digest>,
+  timeoutMs: number,
+  signal: AbortSignal,
+): Promise<LocatedBlobs> {
+  const sizes = new Map<Digest, number>();
+  if (digests.size === 0) return { sizes, isComplete: true };
+
+  const reachable = new Map(directory.reachable().map((peer) => [peer.nodeInfo.node, peer]));
+  const question = { digests: [...digests] };
+  const allFound = new AbortController();
+  const askAll = async (limit: AbortSignal): Promise<readonly boolean[]> => {
+    const asking = otherMembers(directory, membership).map(async ({ node }) => {
+      const { found, failure } = await askHave(timers, reachable.get(node), question, limit);
+      for (const { digest, size } of found) if (digests.has(digest)) sizes.set(digest, size);
+      if (sizes.size === digests.size) allFound.abort();
+      return failure === undefined;
+    });
+    return await Promise.all(asking);
+  };
+  const answered = await within(timers, timeoutMs, askAll, AbortSignal.any([signal, allFound.signal]));
+  return { sizes, isComplete: allFound.signal.aborted || !answered.includes(false) };
+}
