@@ -366,6 +366,9 @@ export const VERIFY_DIFFERENCES_TOLD_MAX = 100;
 export const VERIFY_TIMEOUT_MS_DEFAULT = 10_000;
 export const VERIFY_TIMEOUT_MS_MAX = 5 * 60 * 1000;
 
+/** How long nodes keep what `meridian wait` has asked them about, for the deployment that follows. */
+export const WAIT_LEASE_MS = 15 * 60 * 1000;
+
 /** Digests that one request between nodes may name. */
 export const DIGESTS_ASKED_MAX = 1_000;
 export const HOLDERS_TOLD_MAX = 16;

@@ -85,7 +85,7 @@ function callsFor(deps: PeerServiceDeps, caller: NodeInfo): PeerCalls {
     lastValues: async (question) => await lastValues(metadata.reader, question),
     historyCoverage: async () => await historyCoverage(metadata),
     histories: async (question) => await readHistoriesPage(metadata.reader.view, question),
-    describeImage: async (repo, reference) => await deps.clusterView.describeImage(repo, reference),
+    describeImage: async (repo, reference, _, lease) => await deps.clusterView.describeImage(repo, reference, lease),
     lastPulls: async (repo, names) => await deps.pulls.lastPulls(repo, names),
     repositoryPulls: async (after) => await deps.pulls.repositoryPulls(after),
     depart: async (request, signal) => await deps.departures.answer(request, signal),

@@ -241,12 +241,17 @@ export type ImageState = {
   readonly missing: readonly { readonly digest: Digest; readonly size: number }[];
 };
 
+/** What a node keeps for `WAIT_LEASE_MS`: the image from retention, and with `blobs` also its copies from eviction. */
+export type Lease = "manifests" | "blobs";
+
 /** Unix times by the clock of the node that answers. */
 export type PullTimes = {
   /** One for each name that was asked about; 0 for no pull. */
   readonly pulledMs: readonly number[];
   /** The same for pushes that a client skipped after a HEAD. Empty before protocol 4. */
   readonly pushedMs: readonly number[];
+  /** The same for the last `Lease`. Empty before protocol 5. */
+  readonly waitedMs: readonly number[];
   /** Records of earlier pulls may be lost; 0 if none is. */
   readonly completeSinceMs: number;
   readonly wallMs: number;
@@ -406,7 +411,13 @@ export type PeerCalls = {
   /** Since protocol 4, like `histories`. */
   readonly historyCoverage: (signal: AbortSignal) => Promise<HistoryCoverage>;
   readonly histories: (question: HistoriesQuestion, signal: AbortSignal) => Promise<HistoriesPage>;
-  readonly describeImage: (repo: RepositoryName, reference: Reference, signal: AbortSignal) => Promise<ImageState>;
+  /** A callee before protocol 5 ignores `lease`. */
+  readonly describeImage: (
+    repo: RepositoryName,
+    reference: Reference,
+    signal: AbortSignal,
+    lease?: Lease,
+  ) => Promise<ImageState>;
   /** Returns when clients last pulled each of at most `DIGESTS_ASKED_MAX` names from the callee. Since protocol 3. */
   readonly lastPulls: (
     repo: RepositoryName,

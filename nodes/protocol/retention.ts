@@ -7,6 +7,7 @@
 import type { Hlc } from "../../shared/crdt/hlc.ts";
 import { nextHlc, wallMsOf } from "../../shared/crdt/hlc.ts";
 import type { Dot } from "../../shared/crdt/version-vector.ts";
+import { WAIT_LEASE_MS } from "../../shared/limits.ts";
 import type { Digest } from "../../shared/oci/digest.ts";
 import type { RepositoryName, Tag } from "../../shared/oci/reference.ts";
 import type { Policy } from "../../shared/policy/policy.ts";
@@ -53,11 +54,18 @@ export type PullFacts = {
   readonly pulledMs: ReadonlyMap<Tag | Digest, number>;
   /** Unix times at which a client that may have been pushing found it by HEAD, and so sent nothing. */
   readonly pushedMs: ReadonlyMap<Tag | Digest, number>;
+  /** Unix times at which `meridian wait` last asked for a digest. That keeps it and its tags for `WAIT_LEASE_MS`. */
+  readonly waitedMs: ReadonlyMap<Tag | Digest, number>;
   /** Anything may have been pulled until then. */
   readonly completeSinceMs: number;
 };
 
-export const NO_PULLS: PullFacts = { pulledMs: new Map(), pushedMs: new Map(), completeSinceMs: 0 };
+export const NO_PULLS: PullFacts = {
+  pulledMs: new Map(),
+  pushedMs: new Map(),
+  waitedMs: new Map(),
+  completeSinceMs: 0,
+};
 
 /** Of several rules: the one with the longest `untagged`, and the longest `keepPulledFor`, or 0. */
 type Terms = { readonly rule: RetentionRule; readonly pulledForMs: number };
@@ -88,10 +96,12 @@ export function decideRetention(
   ages: Ages,
 ): RetentionDecision {
   const usedWithin = new Map<number, ReadonlySet<Tag | Digest>>();
+  const leased = leasedManifests(facts, pulls, ages);
   const isInUse = (name: Tag | Digest, forMs: number): boolean =>
-    forMs > 0 &&
-    ((pulls.completeSinceMs > 0 && !ages.hasAge(pulls.completeSinceMs, forMs)) ||
-      usedWithin.getOrInsertComputed(forMs, () => usedSince(facts, pulls, ages.cutoffMs(forMs))).has(name));
+    leased.has(name) ||
+    (forMs > 0 &&
+      ((pulls.completeSinceMs > 0 && !ages.hasAge(pulls.completeSinceMs, forMs)) ||
+        usedWithin.getOrInsertComputed(forMs, () => usedSince(facts, pulls, ages.cutoffMs(forMs))).has(name)));
 
   // A noted push keeps its own tag and displaces no other: a tool that only looks up old tags must not expire new ones.
   const renewed = withNotedPushes(facts, pulls);
@@ -134,6 +144,7 @@ export function nextExpiryMs(
   return [
     ...tags.map(({ tag, hlc }) => ages.dueMs(wallMsOf(hlc), firstMatch(rules, repo, tag)?.keep?.forMs ?? 0)),
     ...unreachable.values().map(({ sinceMs, rule }) => ages.dueMs(sinceMs, rule.untaggedMs ?? 0)),
+    ...pulls.waitedMs.values().map((atMs) => ages.dueMs(atMs, WAIT_LEASE_MS)),
     ...rules.flatMap(({ pulledForMs }) =>
       pulledForMs === undefined ? [] : pulledMs.map((atMs) => ages.dueMs(atMs, pulledForMs)),
     ),
@@ -182,6 +193,15 @@ export function usedSince(
     if (!indexes.some((index) => pulled.has(index))) for (const index of indexes) used.add(index);
   }
   return used;
+}
+
+/** Returns the manifests that a deployment is about to pull, and the indexes that carry their signatures. */
+export function leasedManifests(
+  facts: Parameters<typeof usedSince>[0],
+  { waitedMs }: PullFacts,
+  ages: Ages,
+): ReadonlySet<Tag | Digest> {
+  return waitedMs.size === 0 ? new Set() : usedSince(facts, { pulledMs: waitedMs }, ages.cutoffMs(WAIT_LEASE_MS));
 }
 
 /** The terms of each tag that a manifest had or may have had. `undefined` is for ever. */

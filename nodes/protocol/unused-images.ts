@@ -3,6 +3,7 @@
  * within that time, by any name. It then keeps its tags and everything below it. All else goes, tagged or not.
  */
 import type { Hlc } from "../../shared/crdt/hlc.ts";
+import { WAIT_LEASE_MS } from "../../shared/limits.ts";
 import { type Digest, isDigest } from "../../shared/oci/digest.ts";
 import {
   type ExpiringUpstream,
@@ -10,7 +11,7 @@ import {
   type UpstreamRepository,
 } from "../../shared/policy/sections/upstreams.ts";
 import type { Ages } from "./ages.ts";
-import { type Expired, type PullFacts, type TagFacts, usedSince } from "./retention.ts";
+import { type Expired, leasedManifests, type PullFacts, type TagFacts, usedSince } from "./retention.ts";
 
 export type CachedManifest = {
   /** Timestamp of its link. */
@@ -55,7 +56,8 @@ export function decideUnused(
   const kept = new Set(manifests.entries().flatMap(([digest, { isPinned }]) => (isPinned ? [digest] : [])));
   // An index may carry the signature that lets a pinned image pass the gate.
   for (const digest of kept) for (const parent of parentsOf.get(digest) ?? []) kept.add(parent);
-  for (const name of usedSince({ manifests }, { pulledMs: usedMs }, sinceMs)) if (isDigest(name)) kept.add(name);
+  const used = usedSince({ manifests }, { pulledMs: usedMs }, sinceMs);
+  for (const name of used.union(leasedManifests({ manifests }, pulls, ages))) if (isDigest(name)) kept.add(name);
   for (const digest of kept) for (const below of belowOf(manifests.get(digest))) kept.add(below);
 
   const terms = { rule, pulledForMs: rule.unusedForMs };
@@ -69,7 +71,12 @@ export function decideUnused(
   const oldestMs = usedMs
     .values()
     .reduce((oldest, atMs) => (atMs > sinceMs ? Math.min(oldest, atMs) : oldest), Number.POSITIVE_INFINITY);
-  return { expired, nextMs: ages.dueMs(oldestMs, rule.unusedForMs) };
+  const leaseEndsMs = [...pulls.waitedMs.values()].map((atMs) => ages.dueMs(atMs, WAIT_LEASE_MS));
+  const nextMs = leaseEndsMs.reduce(
+    (first, atMs) => (atMs > ages.nowMs ? Math.min(first, atMs) : first),
+    ages.dueMs(oldestMs, rule.unusedForMs),
+  );
+  return { expired, nextMs };
 }
 
 function belowOf(manifest: CachedManifest | undefined): readonly Digest[] {

@@ -264,7 +264,7 @@ async function openCluster(below: Awaited<ReturnType<typeof openReplication>>) {
 async function openRegistry(below: Awaited<ReturnType<typeof openCluster>>) {
   const { config, ports, tunables, runtime, storage, members, policy, core, ownInfo } = below;
   const { newNode, replicate, watchDisk, fetchContent, probeMiss, pushes, upstreamAccess } = below;
-  const { feed, transfers, placement, impairments, retention, events, sync } = below;
+  const { feed, transfers, placement, impairments, retention, events, sync, pulls } = below;
   const { metadata, blobs, uploads, unnamed } = storage;
   const { fetchBlob, residency, pools } = transfers;
   const { windowScans, evictionWindow, followThreshold } = tunables;
@@ -288,6 +288,7 @@ async function openRegistry(below: Awaited<ReturnType<typeof openCluster>>) {
     sync,
     pools,
     lateEvents,
+    pulls,
   });
   const reports: ClusterView["reports"] = async (signal) => await clusterView.reports(signal, "brief");
   const surveyed = { feed, images: feed.images, map: placement.map, reports, clusterView };

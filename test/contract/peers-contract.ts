@@ -67,8 +67,8 @@ export function peersContract(name: string, makePair: () => Promise<PeersUnderTe
           asked.push([repo, reference]);
           return await plain.lookup(repo, reference, signal);
         },
-        describeImage: async (repo, reference, signal) => {
-          asked.push([repo, reference]);
+        describeImage: async (repo, reference, signal, lease) => {
+          asked.push([repo, reference, lease]);
           return await plain.describeImage(repo, reference, signal);
         },
         have: async (repo, digests, signal) => {
@@ -88,13 +88,19 @@ export function peersContract(name: string, makePair: () => Promise<PeersUnderTe
         expect(await link.greet(US, NEVER)).toEqual(await plain.greet(US, NEVER));
         expect(await link.lookup(REPO, tag, NEVER)).toEqual(await plain.lookup(REPO, tag, NEVER));
         expect(await link.describeImage(REPO, digest, NEVER)).toEqual(await plain.describeImage(REPO, digest, NEVER));
+        for (const lease of ["manifests", "blobs"] as const) await link.describeImage(REPO, tag, NEVER, lease);
         expect(await link.report(NEVER)).toEqual(await plain.report(NEVER));
         expect(await link.have(REPO, [LAYER, long], NEVER)).toEqual(await plain.have(REPO, [LAYER, long], NEVER));
         expect(await link.have(undefined, [], NEVER)).toEqual([]);
         expect(await link.keep([LAYER, long], NEVER)).toEqual(await plain.keep([LAYER, long], NEVER));
       });
       const kept = ["keep", [LAYER, long]];
-      expect(asked).toEqual([US, [REPO, tag], [REPO, digest], [REPO, [LAYER, long]], [undefined, []], kept]);
+      const described = [
+        [REPO, digest, undefined],
+        [REPO, tag, "manifests"],
+        [REPO, tag, "blobs"],
+      ];
+      expect(asked).toEqual([US, [REPO, tag], ...described, [REPO, [LAYER, long]], [undefined, []], kept]);
     });
 
     test("delivers the wish for a brief report, and whether the callee reaches the caller", async () => {

@@ -9,9 +9,11 @@ import type { NodeId } from "../../../shared/cluster/identity.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { PeerLink } from "../../ports/peers.ts";
 import { purgeNoticedAt } from "../../storage/gc/purge-notice.ts";
+import type { View } from "../../storage/rows/view.ts";
 import { askHave } from "../membership/ask-have.ts";
 import { askPeer } from "../membership/ask-members.ts";
 import type { ReachablePeer } from "../membership/peer-directory.ts";
+import { COPY_FREE_BYTES_MIN } from "../placement/disk-budget.ts";
 import type { GcDeps } from "./gc-deps.ts";
 import { type SurplusCopy, sufficientReplicas } from "./surplus.ts";
 
@@ -31,10 +33,8 @@ export async function evictCopies(
   const { pins } = blobs;
   const { version } = placement.map;
   const replicas = new Map<Digest, readonly NodeId[]>();
-  for (const { digest } of copies) {
-    if ((await pins.expiry(digest, "peer")) <= pins.nowMs()) {
-      replicas.set(digest, await sufficientReplicas(deps, digest));
-    }
+  for (const copy of copies) {
+    if (!(await isKept(deps, copy))) replicas.set(copy.digest, await sufficientReplicas(deps, copy.digest));
   }
 
   const pinMs = Math.min(pins.remoteMs, REPLICA_PIN_MS_MAX);
@@ -44,12 +44,12 @@ export async function evictCopies(
   const safe = copies.filter(({ digest }) => confirmed.has(digest));
   if (isDryRun) return safe;
 
-  const drop = async ({ digest, usedMs }: SurplusCopy): Promise<boolean> =>
+  const drop = async ({ digest, usedMs, reason }: SurplusCopy): Promise<boolean> =>
     !(await placement.map.isWantedHere(digest)) &&
     (await blobs.remove(digest, async (transaction) => {
-      const peerPinMs = await pins.expiry(digest, "peer", transaction.view);
+      if (await isKept(deps, { digest, reason }, transaction.view)) return false;
       const isUnchanged = (await pins.lastUse(digest)) === usedMs && placement.map.version === version;
-      if (!isUnchanged || pins.nowMs() < peerPinMs || pins.nowMs() >= pinnedUntilMs) return false;
+      if (!isUnchanged || pins.nowMs() >= pinnedUntilMs) return false;
       if (((await purgeNoticedAt(transaction.view, digest)) ?? -1) >= askedMs) return false;
       pins.forget(transaction, digest);
       return true;
@@ -57,6 +57,17 @@ export async function evictCopies(
   const dropped: SurplusCopy[] = [];
   for (const copy of safe) if (await drop(copy)) dropped.push(copy);
   return dropped;
+}
+
+/** Anybody who may pull can take a lease, so it gives way before pushes or the policy's copies lack room. */
+async function isKept(
+  { blobs: { pins }, config, disk }: GcDeps,
+  { digest, reason }: Pick<SurplusCopy, "digest" | "reason">,
+  view?: View,
+): Promise<boolean> {
+  if ((await pins.expiry(digest, "peer", view)) > pins.nowMs()) return true;
+  const isShort = config.storage.driver === "filesystem" && disk.reserve.freeBytes() < COPY_FREE_BYTES_MIN;
+  return reason === "cache" && !isShort && (await pins.expiry(digest, "lease", view)) > pins.nowMs();
 }
 
 async function confirmAtReplicas(

@@ -114,7 +114,8 @@ export class Evictor {
     if (isDryRun) return;
 
     const left = barredLeft + Math.max(0, wanted - freed);
-    const why = policy.whyUnsettled() ?? "they are pinned for another node, or their keepers have not confirmed them";
+    const why =
+      policy.whyUnsettled() ?? "they are pinned for another node or a wait, or their keepers have not confirmed them";
     this.waitReason = left === 0 ? undefined : `${formatSize(left)} of unwanted copies stay: ${why}`;
     const isStuck = version === this.#last?.version && (left > 0 || this.#diskShortfall() > 0);
     this.#backoffMs = isStuck ? Math.min(BACKOFF_MS_MAX, this.#backoffMs + BACKOFF_STEP_MS) : 0;

@@ -48,7 +48,8 @@ export async function askLastPulls(
         signal,
       );
       const named = (times: readonly number[]) => page.map((name, index) => [name, times[index] ?? 0] as const);
-      behindMs = merged.add(askedMs, { ...answer, pulledMs: named(answer.pulledMs), pushedMs: named(answer.pushedMs) });
+      const [pulledMs, pushedMs, waitedMs] = [named(answer.pulledMs), named(answer.pushedMs), named(answer.waitedMs)];
+      behindMs = merged.add(askedMs, { ...answer, pulledMs, pushedMs, waitedMs });
     }
     return { behindMs };
   };
@@ -58,8 +59,16 @@ export async function askLastPulls(
   const behind = [...answers].flatMap(([node, { behindMs }]) => (behindMs > CLOCK_PARKED_MS ? node : []));
   const aheadOf = 2 * behind.length >= answers.size + unanswered.size + 1 ? behind.toSorted() : [];
   const tooOld = [...unanswered].flatMap(([node, { reason }]) => (reason === "too-old" ? node : []));
-  const { pulledMs, pushedMs, completeSinceMs } = merged;
-  return { pulledMs, pushedMs, completeSinceMs, unanswered: [...unanswered.keys()].toSorted(), tooOld, aheadOf };
+  const { pulledMs, pushedMs, waitedMs, completeSinceMs } = merged;
+  return {
+    pulledMs,
+    pushedMs,
+    waitedMs,
+    completeSinceMs,
+    unanswered: [...unanswered.keys()].toSorted(),
+    tooOld,
+    aheadOf,
+  };
 }
 
 /** For a rule without `keepPulledFor`, which has no reason to wait for a member that is too old to record anything. */
@@ -69,6 +78,6 @@ export async function askNotedPushes(
   wanted: Iterable<Tag | Digest>,
   signal: AbortSignal,
 ): Promise<LastPulls> {
-  const { pushedMs, unanswered, tooOld, aheadOf } = await askLastPulls(deps, repo, wanted, signal);
-  return { ...NO_PULLS, pushedMs, unanswered: unanswered.filter((node) => !tooOld.includes(node)), aheadOf };
+  const { pushedMs, waitedMs, unanswered, tooOld, aheadOf } = await askLastPulls(deps, repo, wanted, signal);
+  return { ...NO_PULLS, pushedMs, waitedMs, unanswered: unanswered.filter((node) => !tooOld.includes(node)), aheadOf };
 }

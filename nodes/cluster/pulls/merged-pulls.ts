@@ -8,11 +8,13 @@ type Times<Name> = Iterable<readonly [Name, number]>;
 type Answer<Name> = Pick<PullTimes, "completeSinceMs" | "wallMs"> & {
   readonly pulledMs: Times<Name>;
   readonly pushedMs?: Times<Name>;
+  readonly waitedMs?: Times<Name>;
 };
 
 export class MergedPulls<Name> {
   readonly pulledMs = new Map<Name, number>();
   readonly pushedMs = new Map<Name, number>();
+  readonly waitedMs = new Map<Name, number>();
   #completeSinceMs = 0;
 
   get completeSinceMs(): number {
@@ -20,12 +22,13 @@ export class MergedPulls<Name> {
   }
 
   /** `askedMs` is this node's wall clock before it asked. Returns how far the member's clock is behind, at least. */
-  add(askedMs: number, { wallMs, completeSinceMs, pulledMs, pushedMs = [] }: Answer<Name>): number {
+  add(askedMs: number, { wallMs, completeSinceMs, pulledMs, pushedMs = [], waitedMs = [] }: Answer<Name>): number {
     // A node whose clock is behind goes on serving pulls, which must not look older than they are.
     const behindMs = Math.max(0, Math.floor(askedMs) - wallMs);
     if (completeSinceMs > 0) this.#completeSinceMs = Math.max(this.#completeSinceMs, completeSinceMs + behindMs);
     keepLatest(this.pulledMs, pulledMs, behindMs);
     keepLatest(this.pushedMs, pushedMs, behindMs);
+    keepLatest(this.waitedMs, waitedMs, behindMs);
     return behindMs;
   }
 }

@@ -94,17 +94,15 @@ export class PullRecorder {
 
   /** Answers `PeerCalls.lastPulls`. */
   async lastPulls(repo: RepositoryName, names: readonly Pull["name"][]): Promise<PullTimes> {
-    const wanted = (["pull", "push"] as const).flatMap((kind) => names.map((name) => ({ kind, repo, name })));
+    const wanted = (["pull", "push", "wait"] as const).flatMap((kind) => names.map((name) => ({ kind, repo, name })));
     // Memory first: a flush during the read moves pulls from there to the store.
     const pending = wanted.map((one) => this.#pending.get(keyOf(one))?.atMs ?? 0);
     const stored = await readPulls(this.#deps.store, wanted);
     const times = stored.map((atMs, index) => Math.max(atMs, pending[index] ?? 0));
     const { ages, ...basis } = this.#answerBasis();
-    return {
-      pulledMs: times.slice(0, names.length).map((atMs) => ages.forPeerMs(atMs)),
-      pushedMs: times.slice(names.length).map((atMs) => ages.forPeerMs(atMs)),
-      ...basis,
-    };
+    const timesOf = (kind: Pull["kind"]): readonly number[] =>
+      times.filter((_, index) => wanted[index]?.kind === kind).map((atMs) => ages.forPeerMs(atMs));
+    return { pulledMs: timesOf("pull"), pushedMs: timesOf("push"), waitedMs: timesOf("wait"), ...basis };
   }
 
   /** Answers `PeerCalls.repositoryPulls`. */

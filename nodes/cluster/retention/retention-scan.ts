@@ -14,7 +14,7 @@ import {
   upstreamOf,
 } from "../../../shared/policy/sections/upstreams.ts";
 import type { Expired, PullFacts, RetentionDecision } from "../../protocol/retention.ts";
-import { decideRetention, NO_PULLS, nameOf, nextExpiryMs, remainingTags } from "../../protocol/retention.ts";
+import { decideRetention, NO_PULLS, namesOf, nextExpiryMs, remainingTags } from "../../protocol/retention.ts";
 import { decideUnused, withFollowedPinned } from "../../protocol/unused-images.ts";
 import type { AgeClock } from "../../storage/expiry/age-clock.ts";
 import { readCacheFacts } from "../../storage/images/cache-facts.ts";
@@ -102,7 +102,7 @@ export async function scanRepository(
   const scanned = decide(NO_PULLS);
   if (isMarkingOnly || scanned.expired.length === 0) return scanned;
   if (scanned.expired.every(({ pulledForMs }) => pulledForMs === 0)) {
-    const pushes = await askNotedPushes(deps, repo, scanned.expired.map(nameOf), signal);
+    const pushes = await askNotedPushes(deps, repo, scanned.expired.flatMap(namesOf), signal);
     return { ...decide(pushes), pulls: pushes };
   }
 

@@ -242,6 +242,7 @@ export class Retention {
     const ages = this.#deps.ageClock.now();
     return batch.filter((one) => {
       if ((pulls.pushedMs.get(nameOf(one)) ?? 0) > scannedAtMs) return false;
+      if ((pulls.waitedMs.get(one.digest) ?? 0) > scannedAtMs) return false;
       const lastMs = Math.max(pulls.completeSinceMs, ...namesOf(one).map((name) => pulls.pulledMs.get(name) ?? 0));
       return one.pulledForMs === 0 || lastMs === 0 || ages.hasAge(lastMs, one.pulledForMs);
     });

@@ -9,10 +9,11 @@ import type { ClusterMember, MemberLabels, MemberStatus } from "../../../shared/
 import { READ_ONLY_FEATURE } from "../../../shared/cluster/member.ts";
 import { FairQueue } from "../../../shared/collections/fair-queue.ts";
 import { VersionVector } from "../../../shared/crdt/version-vector.ts";
+import { WAIT_LEASE_MS } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { Reference, RepositoryName, TagName } from "../../../shared/oci/reference.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
-import type { ImageState, LagFrom, NodeInfo, NodeReport } from "../../ports/peers.ts";
+import type { ImageState, LagFrom, Lease, NodeInfo, NodeReport } from "../../ports/peers.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { LinkState } from "../../protocol/reachability/reachability-io.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
@@ -31,6 +32,7 @@ import { outdatedMembers } from "../membership/outdated-members.ts";
 import type { PeerDirectory } from "../membership/peer-directory.ts";
 import type { TooOld } from "../membership/too-old-peers.ts";
 import type { Placement } from "../placement/placement.ts";
+import type { PullRecorder } from "../pulls/pull-recorder.ts";
 import type { NewNode } from "../replication/new-node.ts";
 import type { Replicate } from "../replication/replicate.ts";
 import type { SyncWork } from "../sync/sync-work.ts";
@@ -40,7 +42,7 @@ import { describeImage } from "./describe-image.ts";
 import { FrontLists } from "./front-lists.ts";
 import { type PlacedReplication, withPlacement } from "./image-placement.ts";
 import { type NodeAnswer, replicationOf } from "./image-replication.ts";
-import { type WaitOutcome, type WaitRequest, waitForImage } from "./wait-for-image.ts";
+import { leaseIn, type WaitOutcome, type WaitRequest, waitForImage } from "./wait-for-image.ts";
 
 const ASK_TIMEOUT_MS = 1_000;
 
@@ -48,7 +50,8 @@ export type ClusterViewDeps = Pick<Ports, "clock" | "timers" | "certificates"> &
   /** What this node says of itself. */
   readonly ownInfo: () => NodeInfo;
   readonly metadata: Metadata;
-  readonly blobs: Pick<Blobs, "confirm">;
+  readonly blobs: Pick<Blobs, "confirm" | "pins">;
+  readonly pulls: Pick<PullRecorder, "record">;
   readonly directory: PeerDirectory;
   readonly membership: Pick<Membership, "members" | "membersByAddress">;
   readonly replicate: Replicate;
@@ -57,7 +60,7 @@ export type ClusterViewDeps = Pick<Ports, "clock" | "timers" | "certificates"> &
   readonly impairments: Pick<WatchImpairments, "isImpaired" | "outage">;
   readonly pushes: Pick<PushesUnderWay, "repositories">;
   readonly watchDisk: Pick<WatchDisk, "shortage" | "space">;
-  readonly placement: Pick<Placement, "images" | "map" | "fill" | "report">;
+  readonly placement: Pick<Placement, "images" | "map" | "fill" | "attachmentsOf" | "report">;
   readonly policy: Pick<PolicyView, "current">;
   readonly events: Pick<Events, "webhooks">;
   readonly lateEvents: Pick<LateEvents, "list">;
@@ -106,6 +109,12 @@ export type LagEntry = {
   readonly roundTripMs: number | undefined;
   /** Of blobs from the source to the target; `undefined` unless the target has measured it. */
   readonly throughputBytesPerSecond: number | undefined;
+};
+
+type AskedImage = {
+  readonly repo: RepositoryName;
+  readonly reference: Reference;
+  readonly leaseIn?: (region: Region) => Lease | undefined;
 };
 
 export class ClusterView {
@@ -181,11 +190,16 @@ export class ClusterView {
   }
 
   /** Returns how much of an image is on this node. Callers take turns, because an image may have thousands of parts. */
-  async describeImage(repo: RepositoryName, reference: Reference): Promise<ImageState> {
-    const { metadata, blobs, timers } = this.#deps;
-    const deps = { reader: metadata.reader, blobs, timers };
+  async describeImage(repo: RepositoryName, reference: Reference, lease?: Lease): Promise<ImageState> {
+    const { metadata, blobs, pulls, timers } = this.#deps;
+    const confirm = async (digests: readonly Digest[]): Promise<ReadonlySet<Digest>> => {
+      const stored = await blobs.confirm(digests);
+      return lease === "blobs" ? await blobs.pins.lease(stored, WAIT_LEASE_MS) : stored;
+    };
+    const deps = { reader: metadata.reader, blobs: { confirm }, timers };
     const state = await this.#descriptions.run(repo, async () => await describeImage(deps, repo, reference));
     if (!state.isKnown || state.digest === undefined) return state;
+    if (lease !== undefined) pulls.record(repo, state.digest, "wait");
     const violation = await this.#deps.gate.check("manifest", repo, state.digest);
     return violation === undefined ? state : { ...state, blocked: violation.message };
   }
@@ -258,8 +272,12 @@ export class ClusterView {
 
   /** Returns how far the image has come in each region. */
   async replication(repo: RepositoryName, reference: Reference, signal?: AbortSignal): Promise<PlacedReplication> {
-    const answers = await this.#answers({ repo, reference }, signal);
-    return await withPlacement(this.#deps, repo, { ...replicationOf(answers), unheard: this.unheard() }, answers);
+    return await this.#replication({ repo, reference }, signal);
+  }
+
+  async #replication(image: AskedImage, signal: AbortSignal | undefined): Promise<PlacedReplication> {
+    const answers = await this.#answers(image, signal);
+    return await withPlacement(this.#deps, image.repo, { ...replicationOf(answers), unheard: this.unheard() }, answers);
   }
 
   /** Returns the addresses at which no node has ever answered. Members that nobody here knows of may live there. */
@@ -273,14 +291,14 @@ export class ClusterView {
 
   /** Resolves when all `regions` have reached `level`, or after `timeoutMs` with how far they have come by then. */
   async wait(request: WaitRequest, signal: AbortSignal): Promise<WaitOutcome> {
-    const poll = async (): Promise<PlacedReplication> =>
-      await this.replication(request.repo, request.reference, signal);
+    const poll = async (reference: Reference, limit: AbortSignal): Promise<PlacedReplication> =>
+      await this.#replication({ repo: request.repo, reference, leaseIn: (region) => leaseIn(region, request) }, limit);
     return await waitForImage({ ...this.#deps, poll }, request, signal);
   }
 
   /** Asks every other member. Returns all answers, this node's first. */
   async #answers(
-    image: { readonly repo: RepositoryName; readonly reference: Reference } | undefined,
+    image: AskedImage | undefined,
     signal: AbortSignal | undefined,
     detail?: "brief",
   ): Promise<readonly NodeAnswer[]> {
@@ -292,7 +310,7 @@ export class ClusterView {
       origin: self.origin,
       isDead: false,
       report: this.report(),
-      image: image === undefined ? undefined : await this.describeImage(image.repo, image.reference),
+      image: image && (await this.describeImage(image.repo, image.reference, image.leaseIn?.(self.region))),
     };
     const reachable = new Map(directory.reachable().map((member) => [member.nodeInfo.node, member]));
     const dead = new Set(membership.members().flatMap(({ node, status }) => (status === "dead" ? [node] : [])));
@@ -306,7 +324,8 @@ export class ClusterView {
             this.#deps,
             member,
             options,
-            async (link, limit) => await link.describeImage(image.repo, image.reference, limit),
+            async (link, limit) =>
+              await link.describeImage(image.repo, image.reference, limit, image.leaseIn?.(region)),
           ),
       ]);
       return { node, region, origin, isDead: dead.has(node), report, image: state?.answer };

@@ -1,13 +1,25 @@
+/**
+ * `meridian wait`. A deployment follows it, so each question to a node also takes a *lease* on what it asks about, for
+ * `WAIT_LEASE_MS`: retention spares the image, and a region where it is to be resident does not evict its blobs. The lease
+ * begins with the first question, or a cache that is smaller than the image would never hold all of it.
+ */
+
 import type { Region } from "../../../shared/cluster/identity.ts";
+import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
+import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Reference, RepositoryName } from "../../../shared/oci/reference.ts";
+import type { Lease } from "../../ports/peers.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { Placement } from "../placement/placement.ts";
-import { pause } from "../runtime/deadline.ts";
+import { pause, within } from "../runtime/deadline.ts";
 import type { PlacedRegion, PlacedReplication } from "./image-placement.ts";
 import { hasReached, type WaitedLevel } from "./image-replication.ts";
 
 const POLL_PERIOD_MS = 250;
+const ATTACHMENTS_AT_ONCE = 16;
+/** Time for one round of questions about attachments. The next round goes on with those that are left. */
+const ATTACHMENTS_ROUND_MS = 3_000;
 
 export type WaitRequest = {
   readonly repo: RepositoryName;
@@ -21,33 +33,34 @@ export type WaitRequest = {
 export type WaitOutcome = PlacedReplication & { readonly isReached: boolean };
 
 export type WaitDeps = Pick<Ports, "clock" | "timers"> & {
-  readonly poll: () => Promise<PlacedReplication>;
-  readonly placement: Pick<Placement, "fill">;
+  readonly poll: (reference: Reference, signal: AbortSignal) => Promise<PlacedReplication>;
+  readonly placement: Pick<Placement, "fill" | "attachmentsOf">;
 };
 
 /**
  * Resolves when the regions have reached the level, or at the deadline with how far they have come. To wait for
- * `resident` makes them fetch what they lack.
+ * `resident` makes them fetch what they lack, and includes the attachments.
  * @throws {RegistryError} `DENIED` when the policy keeps a region from ever reaching the level.
  */
-export async function waitForImage(
-  { poll, placement, clock, timers }: WaitDeps,
-  request: WaitRequest,
-  signal: AbortSignal,
-): Promise<WaitOutcome> {
+export async function waitForImage(deps: WaitDeps, request: WaitRequest, signal: AbortSignal): Promise<WaitOutcome> {
+  const { poll, placement, clock, timers } = deps;
   const { repo, level } = request;
   const endMs = clock.monotonicMs() + request.timeoutMs;
   const filling = new Set<Region>();
+  const confirmed = new Set<Digest>();
   const finished = new AbortController();
+  const isReachedIn = (state: PlacedReplication): boolean =>
+    hasReached({ ...state, regions: awaitedIn(state, request) }, request.regions, level);
   try {
     while (true) {
-      const state = await poll();
-      const regions = awaitedIn(state, request);
-      const isReached = hasReached({ ...state, regions }, request.regions, level);
+      const image = await poll(request.reference, signal);
+      const isResident = level === "resident" && isReachedIn(image);
+      const state = isResident ? await withAttachments(deps, request, { image, confirmed }, signal) : image;
+      const isReached = isReachedIn(state);
       const leftMs = endMs - clock.monotonicMs();
       if (isReached || leftMs <= 0 || signal.aborted) return { ...state, isReached };
 
-      for (const { region, partsMissing } of level === "resident" ? regions : []) {
+      for (const { region, partsMissing } of level === "resident" ? awaitedIn(state, request) : []) {
         if (state.digest === undefined || partsMissing === 0 || filling.has(region)) continue;
         filling.add(region);
         placement.fill(region, { repo, digest: state.digest }, finished.signal).then(
@@ -61,6 +74,44 @@ export async function waitForImage(
   } finally {
     finished.abort();
   }
+}
+
+/** Returns what the nodes of a region are asked to keep. */
+export function leaseIn(region: Region, { regions, level }: WaitRequest): Lease | undefined {
+  if (level === "known") return undefined;
+  return level === "resident" && (regions === "all" || regions.includes(region)) ? "blobs" : "manifests";
+}
+
+/** Lowers the level of each region that lacks an attachment. Adds those that no region lacks to `confirmed`. */
+async function withAttachments(
+  { poll, placement, timers }: WaitDeps,
+  request: WaitRequest,
+  { image, confirmed }: { readonly image: PlacedReplication; readonly confirmed: Set<Digest> },
+  signal: AbortSignal,
+): Promise<PlacedReplication> {
+  if (image.digest === undefined) return image;
+  const attachments = await placement.attachmentsOf({ repo: request.repo, digest: image.digest }, signal);
+  const awaited = awaitedIn(image, request).map(({ region }) => region);
+  const lacking = new Map<Region, Digest[]>();
+  const check = async (digest: Digest, limit: AbortSignal): Promise<void> => {
+    const regions = limit.aborted ? [] : (await poll({ kind: "digest", digest }, limit)).regions;
+    // Its level would not do: a gate may block an attachment, or it may state a wrong size.
+    const stored = regions.filter(({ level, partsMissing }) => level !== "unknown" && partsMissing === 0);
+    const behind = awaited.filter((region) => !stored.some((one) => one.region === region));
+    for (const region of behind) lacking.getOrInsert(region, []).push(digest);
+    if (behind.length === 0) confirmed.add(digest);
+  };
+  const open = attachments.map(({ manifest }) => manifest).filter((digest) => !confirmed.has(digest));
+  const round = async (limit: AbortSignal): Promise<void> =>
+    await forEachConcurrently(open, ATTACHMENTS_AT_ONCE, async (digest) => await check(digest, limit));
+  await within(timers, ATTACHMENTS_ROUND_MS, round, signal);
+
+  const regions = image.regions.map((one): PlacedRegion => {
+    const digests = lacking.get(one.region);
+    if (digests === undefined) return one;
+    return { ...one, level: "pullable", partsMissing: digests.length, why: `it lacks the attachment ${digests[0]}` };
+  });
+  return { ...image, regions };
 }
 
 function awaitedIn(state: PlacedReplication, { repo, regions, level }: WaitRequest): readonly PlacedRegion[] {

@@ -39,7 +39,7 @@ import { bytes, milliseconds } from "../codec/fields.ts";
 import { collectAnswerFromMessage } from "../codec/gc.ts";
 import { historiesFromMessage, historiesQuestionToMessage, historyCoverageFromMessage } from "../codec/histories.ts";
 import { holdRequestToMessage } from "../codec/hold.ts";
-import { imageRequestToMessage, imageStateFromMessage } from "../codec/images.ts";
+import { imageRequestToMessage, imageStateFromMessage, leaseToMessage } from "../codec/images.ts";
 import { lastValuesFromMessage, lastValuesQuestionToMessage } from "../codec/last-values.ts";
 import type { Proto } from "../codec/load-proto.ts";
 import {
@@ -227,10 +227,10 @@ function linkOver(proto: Proto, onGreeted: (node: NodeId) => void, lines: Lines)
     historyCoverage: async (signal) =>
       await metadata.ask(proto.metadata.HistoryCoverage, {}, historyCoverageFromMessage, signal),
     histories: unary(metadata, proto.metadata.Histories, historiesQuestionToMessage, historiesFromMessage),
-    describeImage: async (repo, reference, signal) =>
+    describeImage: async (repo, reference, signal, lease) =>
       await metadata.ask(
         proto.metadata.DescribeImage,
-        imageRequestToMessage(repo, reference),
+        { ...imageRequestToMessage(repo, reference), ...leaseToMessage(lease) },
         imageStateFromMessage,
         signal,
       ),

@@ -4,7 +4,7 @@ import type { ImageState__Output, ImageState as ImageStateMessage } from "../../
 import { decodeVersionVector, encodeVersionVector } from "../../../shared/crdt/version-vector.ts";
 import { isDigest } from "../../../shared/oci/digest.ts";
 import { isRepositoryName, isTag, type Reference, type RepositoryName } from "../../../shared/oci/reference.ts";
-import type { ImageState } from "../../ports/peers.ts";
+import type { ImageState, Lease } from "../../ports/peers.ts";
 import { integer, MalformedMessageError, parsedDigest } from "./fields.ts";
 
 export type AskedImage = { readonly repo: RepositoryName; readonly reference: Reference };
@@ -13,11 +13,23 @@ export function imageRequestToMessage(repo: RepositoryName, reference: Reference
   return { repository: repo, reference: reference.kind === "tag" ? reference.tag : reference.digest };
 }
 
-export function imageRequestFromMessage({ repository: repo, reference }: ImageRequest__Output): AskedImage {
+export function imageRequestFromMessage({
+  repository: repo,
+  reference,
+}: Pick<ImageRequest__Output, "repository" | "reference">): AskedImage {
   if (!isRepositoryName(repo)) throw new MalformedMessageError("a request names no repository");
   if (isDigest(reference)) return { repo, reference: { kind: "digest", digest: reference } };
   if (isTag(reference)) return { repo, reference: { kind: "tag", tag: reference } };
   throw new MalformedMessageError("a request names neither a tag nor a digest");
+}
+
+export function leaseToMessage(lease: Lease | undefined): ImageRequest {
+  return { leasesManifests: lease === "manifests", leasesBlobs: lease === "blobs" };
+}
+
+export function leaseFromMessage({ leasesManifests, leasesBlobs }: ImageRequest__Output): Lease | undefined {
+  if (leasesBlobs) return "blobs";
+  return leasesManifests ? "manifests" : undefined;
 }
 
 export function imageStateToMessage(state: ImageState): ImageStateMessage {

@@ -24,6 +24,7 @@ export function pullTimesFromMessage(message: LastPullsAnswer__Output, asked: nu
   return {
     pulledMs: message.pulledMs.map((atMs) => integer(atMs)),
     pushedMs: message.pushedMs.map((atMs) => integer(atMs)),
+    waitedMs: message.waitedMs.map((atMs) => integer(atMs)),
     completeSinceMs: integer(message.completeSinceMs),
     wallMs: integer(message.wallMs),
   };

@@ -7,7 +7,7 @@ import {
   laneFrameToMessage,
 } from "../codec/audit.ts";
 import { historiesQuestionFromMessage, historiesToMessage, historyCoverageToMessage } from "../codec/histories.ts";
-import { imageRequestFromMessage, imageStateToMessage } from "../codec/images.ts";
+import { imageRequestFromMessage, imageStateToMessage, leaseFromMessage } from "../codec/images.ts";
 import { lastValuesQuestionFromMessage, lastValuesToMessage } from "../codec/last-values.ts";
 import { lastPullsRequestFromMessage, repositoryCursorFromMessage, repositoryPullsToMessage } from "../codec/pulls.ts";
 import {
@@ -41,12 +41,12 @@ export function metadataService(answers: Answers): MetadataHandlers {
     ),
     DescribeImage: answers.unary(async (calls, request, signal) => {
       const { repo, reference } = imageRequestFromMessage(request);
-      return imageStateToMessage(await calls.describeImage(repo, reference, signal));
+      return imageStateToMessage(await calls.describeImage(repo, reference, signal, leaseFromMessage(request)));
     }),
     LastPulls: answers.unary(async (calls, request, signal) => {
       const { repo, names } = lastPullsRequestFromMessage(request);
       const times = await calls.lastPulls(repo, names, signal);
-      return { ...times, pulledMs: [...times.pulledMs], pushedMs: [...times.pushedMs] };
+      return { ...times, pulledMs: [...times.pulledMs], pushedMs: [...times.pushedMs], waitedMs: [...times.waitedMs] };
     }),
     RepositoryPulls: answers.unary(async (calls, { after }, signal) =>
       repositoryPullsToMessage(await calls.repositoryPulls(repositoryCursorFromMessage(after), signal)),

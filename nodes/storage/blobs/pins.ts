@@ -1,5 +1,6 @@
 /**
- * Pins keep a blob for whoever was told that it is here, and the time of its last use orders evictions.
+ * Pins keep a blob for whoever was told that it is here, and the time of its last use orders evictions. A lease only
+ * keeps a blob from being evicted as a lazy copy.
  *
  * All times of garbage collection are running time (`expiry/age-clock.ts`), so neither a jump of the wall clock nor a
  * long downtime expires a pin or a grace period early.
@@ -28,7 +29,7 @@ export type PinsDeps = {
   readonly graceMs: number;
 };
 
-type Holder = Exclude<keys.BlobTime, "used">;
+type Holder = Exclude<keys.BlobTime, "used" | "lease">;
 
 export class Pins {
   /** How long this node asks other nodes to pin. */
@@ -99,8 +100,31 @@ export class Pins {
     }
   }
 
+  /** Leases durably, and returns those that are still here. A store that takes no writes leases nothing. */
+  async lease(digests: ReadonlySet<Digest>, forMs: number): Promise<ReadonlySet<Digest>> {
+    const { metadata } = this.#deps;
+    const untilMs = this.nowMs() + forMs;
+    const due: Digest[] = [];
+    for (const digest of digests) if ((await this.expiry(digest, "lease")) <= untilMs) due.push(digest);
+    if (due.length === 0) return digests;
+    const gone = new Set<Digest>();
+    try {
+      await metadata.transact(metadata.self.node, async (transaction) => {
+        for (const digest of due) {
+          const row = keys.blobTimeRow(digest, "lease");
+          if (await isStored(transaction, digest)) transaction.putLocal(row, this.#endOf(forMs));
+          else gone.add(digest);
+        }
+        this.saveTime(transaction);
+      });
+    } catch (cause) {
+      if (!(cause instanceof RegistryError)) throw cause;
+    }
+    return digests.difference(gone);
+  }
+
   /** Returns 0 without a pin. */
-  async expiry(digest: Digest, holder: Holder, view = this.#deps.metadata.reader.view): Promise<number> {
+  async expiry(digest: Digest, holder: Holder | "lease", view = this.#deps.metadata.reader.view): Promise<number> {
     return await readTime(view, keys.blobTimeRow(digest, holder));
   }
 
@@ -140,12 +164,13 @@ export class Pins {
   }
 
   #write(transaction: Transaction, digest: Digest, holder: Holder, forMs: number): void {
-    transaction.putLocal(
-      keys.blobTimeRow(digest, holder),
-      encodeNumber(this.nowMs() + Math.ceil(forMs * (1 + PIN_SLACK))),
-    );
+    transaction.putLocal(keys.blobTimeRow(digest, holder), this.#endOf(forMs));
     transaction.deleteLocal(keys.garbageRow(digest));
     this.saveTime(transaction);
+  }
+
+  #endOf(forMs: number): Uint8Array {
+    return encodeNumber(this.nowMs() + Math.ceil(forMs * (1 + PIN_SLACK)));
   }
 }
 

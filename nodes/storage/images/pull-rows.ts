@@ -11,14 +11,14 @@ import { decodeNumber, encodeNumber } from "../schema/rows.ts";
 import type { Transaction } from "../writer/transaction.ts";
 
 export type Pull = {
-  /** A `push` is one that the client skipped, because its HEAD found the image. */
+  /** A `push` is one that the client skipped, because its HEAD found the image. A `wait` begins a lease. */
   readonly kind: keyof typeof ROWS;
   readonly repo: RepositoryName;
   readonly name: Tag | Digest;
   readonly atMs: number;
 };
 
-const ROWS = { pull: keys.lastPullRow, push: keys.notedPushRow };
+const ROWS = { pull: keys.lastPullRow, push: keys.notedPushRow, wait: keys.lastWaitRow };
 
 export type Start = Pick<NodeIdentity, "origin" | "boot" | "nonce">;
 
@@ -54,7 +54,7 @@ export async function readRepositoryPulls(
       if (repo !== last && read >= rowsMax) return { pulledMs, next: last };
       last = repo;
       read += 1;
-      // The key of a noted push has a third part.
+      // The key of a noted push or a wait has a third part.
       if (keys.partsOf(key).length === 2) pulledMs.set(repo, Math.max(pulledMs.get(repo) ?? 0, decodeNumber(value)));
     }
   }

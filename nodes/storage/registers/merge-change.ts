@@ -213,6 +213,7 @@ export class MergeChange {
     if (!isLinked) this.#rows.delete(keys.untaggedMarkRow(repo, digest));
     if (!isLinked) this.#rows.delete(keys.lastPullRow(repo, digest));
     if (!isLinked) this.#rows.delete(keys.notedPushRow(repo, digest));
+    if (!isLinked) this.#rows.delete(keys.lastWaitRow(repo, digest));
 
     this.#counters.add({ repo, manifests: isLinked ? 1 : -1, tags: 0 });
     const isComplete = this.#reader.contentRow(digest)?.isComplete === true;

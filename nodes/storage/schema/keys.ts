@@ -33,10 +33,10 @@
  *   Q                     whether accounts are on, and have been caught up with         Q domain  the trust domain
  *   J                     how much of the journal is in this store        S  acknowledged rows may be missing
  *   V seq                 an event                W name                  where the event log and its consumers are
- *   g digest              since when it is garbage        G digest time   pins and last use       K  running time
+ *   g digest              since when it is garbage        G digest time   pins, lease, last use   K  running time
  *   F digest              when a purge revoked its pins           K jumps   jumps of the wall clock that are doubted
  *   s repo tag|digest     last pull from this node        O pulls   until when the last process stored its pulls
- *   s repo tag|digest push  last push that a client skipped after a HEAD
+ *   s repo tag|digest push  last push that a client skipped after a HEAD       s repo digest wait  its last lease
  *   i repo digest tag     a former tag that no history shows        O moves   histories may lack moves before this time
  *   i repo digest         first push of a manifest that was written again   O gaps   the ops that such moves are among
  *   j pending register    a delete that a tag may overrule                j own register  what this node knew at its delete
@@ -361,7 +361,7 @@ export function lastPullRow(repo: RepositoryName, name: Tag | Digest): Key {
   return text("s", repo, name);
 }
 
-/** The last pulls and noted pushes of the repositories after this one. */
+/** The last pulls, noted pushes and waits of the repositories after this one. */
 export function pullsAfter(repo: RepositoryName | undefined): KeySpan {
   const all = allOf("s");
   return repo === undefined ? all : { from: under(text("s", repo)).to, to: all.to };
@@ -369,6 +369,10 @@ export function pullsAfter(repo: RepositoryName | undefined): KeySpan {
 
 export function notedPushRow(repo: RepositoryName, name: Tag | Digest): Key {
   return text("s", repo, name, "push");
+}
+
+export function lastWaitRow(repo: RepositoryName, name: Tag | Digest): Key {
+  return text("s", repo, name, "wait");
 }
 
 export function formerTagRow(repo: RepositoryName, digest: Digest, tag: Tag): Key {
@@ -625,8 +629,8 @@ export function allGarbage(): KeySpan {
   return allOf("g");
 }
 
-/** The ends of a blob's pins for clients and for peers, and its last use. Separate rows, so that none is read to write. */
-export const BLOB_TIMES = ["client", "peer", "used"] as const;
+/** The ends of a blob's pins for clients and for peers, and of its lease; and its last use. No row is read to write. */
+export const BLOB_TIMES = ["client", "peer", "lease", "used"] as const;
 export type BlobTime = (typeof BLOB_TIMES)[number];
 
 export function blobTimeRow(digest: Digest, time: BlobTime): Key {

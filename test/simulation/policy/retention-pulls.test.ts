@@ -299,6 +299,7 @@ test("a pull that the gate refuses is not recorded", async () => {
   expect(await other.member.run(async () => await calls.lastPulls(repo, [digest], SIGNAL))).toMatchObject({
     pulledMs: [0],
     pushedMs: [0],
+    waitedMs: [0],
   });
 });
 
@@ -351,6 +352,7 @@ test("a pull that finds no room in memory makes the records incomplete", async (
   expect(await world.run(pulls.lastPulls(repo, [late]))).toMatchObject({
     pulledMs: [0],
     pushedMs: [0],
+    waitedMs: [0],
     completeSinceMs: ports.clock.wallMs(),
   });
 });

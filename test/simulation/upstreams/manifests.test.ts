@@ -233,6 +233,20 @@ test("an image that was pushed beyond a cut never expires, even if the cache fet
   expect([await held(digest), await held(other)]).toEqual([digest, "gone"]);
 });
 
+test("an unused image that wait has confirmed stays for the deployment", async () => {
+  const { world, eu, publish } = await cachingRegions({ upstreams: [{ ...HUB, unusedFor: "1m" }] });
+  const [awaited, other] = [publish("1", "v1"), publish("2", "v2")];
+  for (const tag of ["v1", "v2"]) await pull(eu, tag);
+  const request = { repo: REPO, reference: parseReference("v1"), regions: "all", level: "resident" } as const;
+
+  await eu.run(async ({ clusterView }) => await clusterView.wait({ ...request, timeoutMs: 10_000 }, SIGNAL));
+  await world.runFor(180_000);
+
+  const held = async (one: string) =>
+    await eu.run(async ({ pullManifest }) => await pullManifest.resolve(REPO, parseReference(one)).catch(() => "gone"));
+  expect([await held(awaited), await held(other)]).toEqual([awaited, "gone"]);
+});
+
 test("an immutable tag does not follow the upstream", async () => {
   const { world, eu, publish } = await cachingRegions({ immutable: [{ match: "hub/**" }] });
   const digest = publish("1");

@@ -4,9 +4,13 @@
 export interface ImageRequest {
   'repository'?: (string);
   'reference'?: (string);
+  'leasesManifests'?: (boolean);
+  'leasesBlobs'?: (boolean);
 }
 
 export interface ImageRequest__Output {
   'repository': (string);
   'reference': (string);
+  'leasesManifests': (boolean);
+  'leasesBlobs': (boolean);
 }

@@ -7,6 +7,7 @@ export interface LastPullsAnswer {
   'completeSinceMs'?: (number | string | Long);
   'wallMs'?: (number | string | Long);
   'pushedMs'?: (number | string | Long)[];
+  'waitedMs'?: (number | string | Long)[];
 }
 
 export interface LastPullsAnswer__Output {
@@ -14,4 +15,5 @@ export interface LastPullsAnswer__Output {
   'completeSinceMs': (string);
   'wallMs': (string);
   'pushedMs': (string)[];
+  'waitedMs': (string)[];
 }
