@@ -8,7 +8,7 @@ import { mkdirSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import process from "node:process";
 import { FAULT_SHAPES } from "./faults/faults.ts";
-import { PROBES } from "./model/probes.ts";
+import { PROBES, type Probe } from "./model/probes.ts";
 import { type Order, OrderError, type Play, readOrder, USAGE } from "./runner/command-line.ts";
 import { type RunOutcome, runStory } from "./runner/run.ts";
 import { shrink } from "./runner/shrink.ts";
@@ -21,6 +21,8 @@ const LINES_TOLD = 60;
 const TRIES_MAX = 400;
 /** Number of seeds from which on probes are reported: fewer say nothing about rare events. */
 const SEEDS_OF_REPORT = 20;
+/** A sweep of the scenario `promotions` fails without it. */
+const RELEASE_EXAMINED: Probe = "a signed release examined";
 
 function commit(): string {
   try {
@@ -112,7 +114,9 @@ async function main(): Promise<number> {
   const startedMs = performance.now();
   const failed: string[] = [];
   const sums: Sums = { virtualMs: 0, ops: 0, agreed: [], requests: new Map(), probes: new Map() };
+  let runsWithJobs = 0;
   for await (const { play, outcome } of runAll(order)) {
+    if (outcome.story.settings.buildMs !== undefined) runsWithJobs += 1;
     add(sums, outcome);
     if (outcome.findings.length > 0) {
       failed.push(play.name);
@@ -126,7 +130,9 @@ async function main(): Promise<number> {
   if (isOfSeeds && order.plays.length >= SEEDS_OF_REPORT) tellProbes(sums);
   console.log(`${order.plays.length} ${what}, ${failed.length} failed${failed.length > 0 ? `: ${names}` : ""}`);
   summarise(sums, performance.now() - startedMs);
-  return failed.length > 0 ? 1 : 0;
+  const isVacuous = runsWithJobs > 1 && !sums.probes.has(RELEASE_EXAMINED);
+  if (isVacuous) console.log("FAILED: no release job has succeeded during the faults, so none was examined");
+  return failed.length > 0 || isVacuous ? 1 : 0;
 }
 
 try {

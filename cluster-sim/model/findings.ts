@@ -29,6 +29,7 @@ export type Invariant =
   | "never is obeyed"
   | "write concern is met"
   | "no release is lost"
+  | "a signed release survives"
   | "an undelete is whole"
   | "retention spares what is pulled"
   | "ended access stays ended"

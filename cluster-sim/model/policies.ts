@@ -60,8 +60,10 @@ export function policyOfBuilds(number: number, settings: Places): PolicyDocument
   } as const;
   const newest = number % 3 === 0 ? { keepLast: 1 } : { keepImages: 1 };
   const expiry = { match, ...newest, keepPulledFor: `${KEEP_PULLED_MS / 1_000}s`, untagged: "2s" };
+  const writeConcern = { regions: concern, timeout: "3s", onTimeout: "fail" } as const;
+  const ofReleases = { match, tags: "v*", regions: { "*": regions["*"] }, writeConcern };
   return {
-    replication: [{ match, regions, writeConcern: { regions: concern, timeout: "3s", onTimeout: "fail" } }],
+    replication: number % 4 === 0 ? [{ match, regions, writeConcern }] : [ofReleases, { match, regions }],
     immutable: [{ match, tags: "v*" }],
     retention: number === LAST_POLICY ? [] : [expiry],
   };

@@ -53,6 +53,9 @@ const SEEN = [
 export const RELEASE_PROBES = [
   "a release that outlasts the delete of a manifest",
   "a release that outlasts the delete of a blob",
+  "a signed release examined",
+  "a signed release pushed again",
+  "a failed job run again",
   "an image undeleted",
   "a purge completed",
   "a delete by retention",

@@ -53,13 +53,21 @@ export function isBuildKind(kind: string): kind is BuildKind {
   return BUILD_KINDS.some((one) => one === kind);
 }
 
+/** The steps of a release job, in order. See `../workload/release-job.ts`. */
+export const JOB_KINDS = ["job-push", "job-sign", "job-tag"] as const;
+export type JobKind = (typeof JOB_KINDS)[number];
+
+export function isJobKind(kind: string): kind is JobKind {
+  return JOB_KINDS.some((one) => one === kind);
+}
+
 /**
  * Kinds of steps: those that a seed draws, and those that only stories have. `push-wrong` sends other bytes than their
  * digest says. `push-roaming` tries to continue each upload at all other nodes. `look` sends no request: the checkers
  * examine the node at that moment.
  */
 export const STEP_KINDS = [
-  ...new Set([...WORK_KINDS, ...WATCH_KINDS, ...RELEASE_KINDS, ...BUILD_KINDS]),
+  ...new Set([...WORK_KINDS, ...WATCH_KINDS, ...RELEASE_KINDS, ...BUILD_KINDS, ...JOB_KINDS]),
   ...(["push-manifest", "push-wrong", "push-roaming", "apply-policy", "look"] as const),
 ];
 export type RequestKind = Exclude<(typeof STEP_KINDS)[number], "look">;

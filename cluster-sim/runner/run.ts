@@ -49,6 +49,7 @@ import type { RunOutcome, Telling } from "../report/outcome.ts";
 import type { Story } from "../stories/story.ts";
 import { Trace } from "../trace.ts";
 import { UpstreamsRun } from "../upstreams/upstreams-run.ts";
+import { ReleaseJobs } from "../workload/release-job.ts";
 import { Workload } from "../workload/workload.ts";
 import { World } from "../world.ts";
 
@@ -113,6 +114,7 @@ class Run {
   readonly #staleness: Staleness;
   readonly #reports: Reports;
   readonly #releases: Releases;
+  readonly #jobs: ReleaseJobs;
   readonly #garbage: Garbage;
   readonly #policyRules: PolicyRules;
   /** When the faults and the requests began, whose times count from there. */
@@ -178,17 +180,17 @@ class Run {
     const hosts = [...this.#hosts.values()];
     const sessions = new Sessions(this.#oracle, findings);
     this.#sessions = sessions;
-    const look = async (host: NodeHost): Promise<void> => await this.#look(host);
     const watched = { world, hosts, oracle: this.#oracle, faults: story.faults, findings };
-    const staleness = new Staleness(watched);
-    this.#staleness = staleness;
+    this.#staleness = new Staleness(watched);
     this.#policyRules = new PolicyRules({ ...watched, story });
     const policy = (): Policy => this.#policyRules.final();
     const reports = new Reports({ ...watched, policy, sessions, hasLost: () => this.#hasLost });
     this.#reports = reports;
     this.#releases = new Releases({ ...watched, probes: this.#probes });
-    const judging = { durability, releases: this.#releases, sessions, staleness, reports, probes: this.#probes, look };
-    this.#workload = new Workload({ ...watched, ...judging, policyRules: this.#policyRules, settings, note });
+    this.#jobs = new ReleaseJobs({ ...watched, story, probes: this.#probes });
+    const judging = { durability, releases: this.#releases, sessions, reports, staleness: this.#staleness, note };
+    const clients = { jobs: this.#jobs, policyRules: this.#policyRules, settings, look: this.#look.bind(this) };
+    this.#workload = new Workload({ ...watched, ...judging, ...clients, probes: this.#probes });
     this.#honesty = new Honesty(this.#oracle, story.faults, findings);
     this.#auditSilence = new AuditSilence(story.faults, findings);
     this.#members = new Members({ ...watched, settings }, MEET_MS);
@@ -385,6 +387,8 @@ class Run {
     const agreedAfterMs = agreedAtMs - this.#lastChangeMs;
     if (this.#story.settings.buildMs !== undefined) {
       await this.#world.run(this.#within(END_MS_MAX, this.#members.settled()));
+      await this.#world.run(this.#writable());
+      await this.#world.run(this.#within(END_MS_MAX, this.#jobs.checkHealed()));
       await this.#applyOnce(LAST_POLICY);
       this.#releases.checkHealed();
     }

@@ -11,7 +11,7 @@
 import { type Fault, planFaults } from "../faults/faults.ts";
 import { planAccounts } from "../model/account-plan.ts";
 import { planOperators, planRetries } from "../model/policies.ts";
-import { planBuilds } from "../model/release-plan.ts";
+import { planBuilds, planJobs } from "../model/release-plan.ts";
 import { drawSettings, type Scenario, type Settings } from "../model/settings.ts";
 import { planUpstreams } from "../model/upstream-plan.ts";
 import { planWork, type WorkStep } from "../model/work-plan.ts";
@@ -52,6 +52,7 @@ export function drawStory({ seed, scenario, safetyMs }: Drawing): Story {
       ...operators,
       ...planRetries(prng.branch("retries"), operators, settings),
       ...planBuilds(prng.branch("builds"), settings),
+      ...planJobs(prng.branch("jobs"), settings),
     ],
   };
 }

@@ -28,8 +28,16 @@ import { type Image, imageOf, imageWith, indexOf, nestedIndexOf, referrerOf } fr
 import type { Written } from "../model/oracle.ts";
 import type { Probes } from "../model/probes.ts";
 import type { Settings } from "../model/settings.ts";
-import { type BuildKind, isBuildKind, type RequestKind, type WorkStep } from "../model/work-plan.ts";
+import {
+  type BuildKind,
+  isBuildKind,
+  isJobKind,
+  type JobKind,
+  type RequestKind,
+  type WorkStep,
+} from "../model/work-plan.ts";
 import type { World } from "../world.ts";
+import type { ReleaseJobs } from "./release-job.ts";
 import { performBuildStep } from "./release-requests.ts";
 
 const NO_CONDITION = { oneOf: undefined, noneOf: undefined };
@@ -83,6 +91,9 @@ const FAIR: Readonly<Record<RequestKind, readonly RegistryErrorCode[]>> = {
   undelete: ["MANIFEST_UNKNOWN", "UNAVAILABLE"],
   purge: ["MANIFEST_UNKNOWN", "DENIED"],
   "purge-trash": [],
+  "job-push": ["MANIFEST_BLOB_UNKNOWN", "MANIFEST_UNKNOWN", "BLOB_UNKNOWN", "UNAVAILABLE"],
+  "job-sign": ["MANIFEST_BLOB_UNKNOWN", "MANIFEST_UNKNOWN", "UNAVAILABLE"],
+  "job-tag": ["MANIFEST_BLOB_UNKNOWN", "MANIFEST_UNKNOWN", "UNAVAILABLE", "DENIED"],
 };
 
 /** Beginnings of the messages of refusals that end by themselves. */
@@ -101,6 +112,7 @@ export type WorkloadDeps = {
   readonly staleness: Staleness;
   readonly reports: Reports;
   readonly releases: Releases;
+  readonly jobs: ReleaseJobs;
   readonly policyRules: PolicyRules;
   readonly findings: Findings;
   /** Checks what a node shows at this moment. */
@@ -201,12 +213,13 @@ export class Workload {
   }
 
   async #dispatch(kind: RequestKind, target: Target, request: Request): Promise<void> {
+    if (isJobKind(kind)) return await this.#deps.jobs.perform(kind, { ...target, ...request });
     if (!isBuildKind(kind)) return await this.#work(kind, target, request);
     const upload = async (bytes: Uint8Array): Promise<void> => await pushBlob(target, bytes, request);
     await performBuildStep(kind, { ...target, ...request, releases: this.#deps.releases, upload });
   }
 
-  async #work(kind: Exclude<RequestKind, BuildKind>, target: Target, request: Request): Promise<void> {
+  async #work(kind: Exclude<RequestKind, BuildKind | JobKind>, target: Target, request: Request): Promise<void> {
     const { settings, reports } = this.#deps;
     const { number } = target;
     switch (kind) {

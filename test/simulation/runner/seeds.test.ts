@@ -55,10 +55,17 @@ describe("whole nodes under faults", { timeout: SWEEP_MS_MAX }, () => {
   test("lose no release to deletes, retention, purges or leaving", async () => {
     const seeds = sampleSeeds(2, 300);
 
-    const { told } = await simulate([...wordsFor(seeds, 12), "--scenario=promotions"], undefined, SWEEP_MS_MAX);
+    const { code, told } = await simulate([...wordsFor(seeds, 12), "--scenario=promotions"], undefined, SWEEP_MS_MAX);
 
     expect(told).toContain(`${seeds.length} seeds, 0 failed`);
     if (IS_SOAK) for (const probe of RELEASE_PROBES) expect(told).toMatch(new RegExp(`^ +[1-9]\\d* {2}${probe}$`, "m"));
+    expect(code).toBe(0);
+  });
+
+  test("do not pass a sweep that is too short for any release", async () => {
+    const { code, told } = await simulate([...wordsFor([1, 2], 1), "--scenario=promotions"]);
+
+    expect([code, told]).toEqual([1, expect.stringMatching(/2 seeds, 0 failed[^]*none was examined/)]);
   });
 
   test("replay a seed to the same history", async () => {

@@ -10,6 +10,14 @@ export const RELEASE_BUGS = [
     scenario: "promotions",
   },
   {
+    name: "leave the write concern of a signature to the tag that follows",
+    breaks: "a signed release survives",
+    file: "nodes/cluster/placement/concern-scope.ts",
+    correct: "isUntagged ? possibleRules(policy, repo) :",
+    wrong: "isUntagged ? [] :",
+    scenario: "promotions",
+  },
+  {
     name: "take an index for restored although a child is deleted",
     breaks: "an undelete is whole",
     file: "nodes/registry/undelete/restore-image.ts",
