@@ -39,6 +39,12 @@ export type ReplicationJson = Static<typeof ReplicationSchema>;
 export const WaitOutcomeSchema = Type.Object({
   reached: Type.Boolean({ description: "Whether every region got there in time." }),
   ...REPLICATION_FIELDS,
+  unconfirmed: Type.Optional(
+    Type.Array(Type.String(), {
+      description:
+        "Members of these regions that did not confirm the image. One that is dead does not delay `reached`.",
+    }),
+  ),
 });
 export type WaitOutcomeJson = Static<typeof WaitOutcomeSchema>;
 

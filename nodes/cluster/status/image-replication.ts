@@ -24,6 +24,8 @@ export type ImageReplication = {
   readonly regions: readonly RegionReplication[];
   /** Addresses at which nobody has ever answered: their regions are not known. */
   readonly unheard: readonly string[];
+  /** Members that gave no answer, or count as dead and lack the image. One that is only isolated serves an older one. */
+  readonly unconfirmed: readonly Pick<NodeAnswer, "node" | "region">[];
 };
 
 /** What one node said of itself and of the image. */
@@ -47,7 +49,10 @@ type Knowing = NodeAnswer & { readonly image: ImageState };
 export function replicationOf(answers: readonly NodeAnswer[]): Omit<ImageReplication, "unheard"> {
   const digest = digestMeant(answers.flatMap(({ image }) => image ?? []));
   const regions = [...new Set(answers.map(({ region }) => region))];
-  return { digest, regions: regions.map((region) => evaluateRegion(region, digest, answers)) };
+  const unconfirmed = answers
+    .filter((answer) => answer.image === undefined || (answer.isDead && !knows(answer, digest)))
+    .map(({ node, region }) => ({ node, region }));
+  return { digest, regions: regions.map((region) => evaluateRegion(region, digest, answers)), unconfirmed };
 }
 
 /**

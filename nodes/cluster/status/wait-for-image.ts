@@ -58,7 +58,10 @@ export async function waitForImage(deps: WaitDeps, request: WaitRequest, signal:
       const state = isResident ? await withAttachments(deps, request, { image, confirmed }, signal) : image;
       const isReached = isReachedIn(state);
       const leftMs = endMs - clock.monotonicMs();
-      if (isReached || leftMs <= 0 || signal.aborted) return { ...state, isReached };
+      if (isReached || leftMs <= 0 || signal.aborted) {
+        const awaited = new Set(awaitedIn(state, request).map(({ region }) => region));
+        return { ...state, unconfirmed: state.unconfirmed.filter(({ region }) => awaited.has(region)), isReached };
+      }
 
       for (const { region, partsMissing } of level === "resident" ? awaitedIn(state, request) : []) {
         if (state.digest === undefined || partsMissing === 0 || filling.has(region)) continue;

@@ -27,7 +27,8 @@ export const REPLICATION_ROUTES: readonly Route[] = [
       const { clusterView } = operations;
       const request = { repo, reference, regions: parseRegions(regions), level, timeoutMs };
       const { isReached, ...state } = await clusterView.wait(request, call.signal);
-      return { reached: isReached, ...replicationJson(image, state) };
+      const unconfirmed = state.unconfirmed.map(({ node }) => node);
+      return { reached: isReached, ...replicationJson(image, state), unconfirmed };
     },
   }),
 ];

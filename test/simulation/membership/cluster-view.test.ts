@@ -278,6 +278,7 @@ describe("the replication of an image", () => {
       ].map((region) => ({ ...region, mode: "lazy", isTarget: false })),
       copies: { state: "under-replicated", regions: ["r-n1"], minRegions: 2 },
       unheard: [],
+      unconfirmed: [],
     });
     await cluster.stopAll();
   });

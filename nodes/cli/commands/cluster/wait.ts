@@ -76,6 +76,7 @@ async function wait(text: string, options: WaitOptions, session: Session): Promi
   const outcome = { ...last, image: image.told };
   const tookMs = performance.now() - startedMs;
   await printResult(session, options.format, { value: { ...outcome, tookMs }, text: replicationText(outcome) });
+  warnOfUnconfirmed(image.told, outcome, session);
   if (outcome.reached) note(session, options.quiet, `${options.level} after ${formatDuration(tookMs)}`);
   else throw notReached(image.told, asked, outcome, options.timeout);
 }
@@ -86,6 +87,12 @@ function warnOfUnknownRegions(wanted: "all" | readonly string[], { regions }: Wa
   const unknown = wanted === "all" ? [] : wanted.filter((name) => !known.includes(name));
   if (unknown.length === 0) return;
   warn(session, `no region is named ${unknown.join(" or ")}; there are ${known.join(", ")}. Waiting in case it joins`);
+}
+
+/** A member that counts as dead may only be isolated, and still have clients. */
+function warnOfUnconfirmed(told: string, { unconfirmed = [] }: WaitOutcomeJson, session: Session): void {
+  if (unconfirmed.length === 0) return;
+  warn(session, `could not confirm ${unconfirmed.join(", ")}: clients that still pull there may not get this ${told}`);
 }
 
 export function parseRegions(text: string): "all" | string[] {
