@@ -151,7 +151,10 @@ tests:
   - name: a certificate for a day is not due yet, and a CA with 60 days left is
     interval: 1m
     input_series:
-      - { series: 'meridian_certificate_expiry_timestamp_seconds{instance="a", listener="registry"}', values: "43200x20" }
+      - {
+          series: 'meridian_certificate_expiry_timestamp_seconds{instance="a", listener="registry"}',
+          values: "43200x20",
+        }
       - series: 'meridian_certificate_renewal_due_timestamp_seconds{instance="a", listener="registry"}'
         values: "21600x20"
       - { series: 'meridian_certificate_expiry_timestamp_seconds{instance="a", listener="peer"}', values: "5184000x20" }
