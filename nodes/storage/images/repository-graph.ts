@@ -18,6 +18,7 @@ import {
   winnerOf,
 } from "../../../shared/crdt/register.ts";
 import { absentPartsOf } from "../../../shared/crdt/sparse.ts";
+import { MANIFEST_INLINE_BYTES_MAX } from "../../../shared/limits.ts";
 import { type Digest, isDigest, parseDigest } from "../../../shared/oci/digest.ts";
 import { type Manifest, readManifest } from "../../../shared/oci/manifest.ts";
 import { isManifestMediaType } from "../../../shared/oci/media-types.ts";
@@ -75,6 +76,9 @@ export class RepositoryGraph {
   readonly #repo: RepositoryName;
   /** A manifest is needed several times in a row, and is costly to parse. */
   readonly #recent = new LRUCache<Digest, Linked>({ max: 16 });
+  /** Kept apart, so that the children of a wide index do not evict it. */
+  readonly #recentLarge = new LRUCache<Digest, Linked>({ max: 4 });
+  readonly #reading = new Map<Digest, Promise<Linked | undefined>>();
   readonly #hasRows = new Map<keys.Key, Promise<boolean>>();
   /** By child, the parents that no index lists: sparse ones that were pushed without it, and those of unknown types. */
   #unindexed: Promise<ReadonlyMap<Digest, readonly Digest[]>> | undefined;
@@ -126,7 +130,7 @@ export class RepositoryGraph {
         } else if (part.kind === "blob") {
           blobs.set(part.digest, { digest: part.digest, size: part.size });
         } else {
-          const pushes = this.#recent.get(part.digest)?.pushes ?? [];
+          const pushes = this.#known(part.digest)?.pushes ?? [];
           for (const { hlc } of pushes.filter(isFromUpstream)) cachedAtMs.push(wallMsOf(hlc));
           for (const attachment of await this.attachmentsOf(part.digest)) tops.add(attachment);
         }
@@ -247,9 +251,15 @@ export class RepositoryGraph {
 
   /** Returns `undefined` for a manifest that is deleted, or has not arrived completely. */
   async linked(digest: Digest): Promise<Linked | undefined> {
-    const linked = this.#recent.get(digest) ?? (await this.#readLinked(digest));
-    if (linked !== undefined) this.#recent.set(digest, linked);
+    const read = async () => await this.#readLinked(digest).finally(() => this.#reading.delete(digest));
+    const linked = this.#known(digest) ?? (await this.#reading.getOrInsertComputed(digest, read));
+    if (linked === undefined) return undefined;
+    (linked.size > MANIFEST_INLINE_BYTES_MAX ? this.#recentLarge : this.#recent).set(digest, linked);
     return linked;
+  }
+
+  #known(digest: Digest): Linked | undefined {
+    return this.#recent.get(digest) ?? this.#recentLarge.get(digest);
   }
 
   async isDeleted(digest: Digest): Promise<boolean> {

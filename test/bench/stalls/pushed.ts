@@ -22,8 +22,8 @@ import { uniqueBlob, uniqueConfig } from "../pushes.ts";
 export const REPO = "bench/app";
 const MIB = 1024 * 1024;
 const CLIENTS = 8;
-/** As many as fit into one manifest. */
-const SIGNATURES = 1_000;
+/** About as many as fit into one manifest. */
+const SIGNATURES = 800;
 
 /** `policy` is added to the one that all kinds share. */
 export type Pushed = { readonly image: Content; readonly policy?: object };
@@ -90,7 +90,7 @@ export const PUSHED: Readonly<Record<string, Push>> = {
       const manifest: { layers: DescriptorFields[] } = JSON.parse(bytes.toString());
       return manifest.layers;
     });
-    await client.pushManifest(REPO, signatureTag(digest), image({ layers }), signed[0]?.[1]);
+    await client.pushManifest(REPO, signatureTag(digest), image({ layers }), [EMPTY, ...(signed[0]?.[1] ?? [])]);
     return {
       ...(await tagged(client, subject, parts)),
       policy: { trustedRoot: sigstore.trustedRoot, security: [{ match: "**", signedBy: [RELEASE] }] },

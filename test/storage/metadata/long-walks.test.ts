@@ -3,12 +3,14 @@ import { expect, test } from "vitest";
 import { SimKv } from "../../../cluster-sim/ports/sim-kv.ts";
 import { SystemTimers } from "../../../nodes/platform/system/system-timers.ts";
 import { PrefetchedView } from "../../../nodes/storage/images/prefetched-view.ts";
+import { RepositoryGraph } from "../../../nodes/storage/images/repository-graph.ts";
 import { RowCache } from "../../../nodes/storage/rows/row-cache.ts";
 import { StoredView, type View } from "../../../nodes/storage/rows/view.ts";
 import * as keys from "../../../nodes/storage/schema/keys.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { parseRepositoryName } from "../../../shared/oci/reference.ts";
 import { cpuMs } from "../../support/cpu-time.ts";
+import { imageNamed, indexOf, openMetadata, push, REPO } from "../../support/fixtures/metadata-fixture.ts";
 
 const repo = parseRepositoryName("app");
 const first = { repo, digest: digestOf(Buffer.from("first")) };
@@ -27,4 +29,18 @@ test.for<readonly [string, (cache: RowCache) => View | Promise<View>]>([
   for (const endMs = cpuMs() + 1_000; turns.length === 0 && cpuMs() < endMs; ) await view.get(key);
 
   expect(turns).toEqual(["next"]);
+});
+
+test("a wide index is parsed once, however many of its children ask for it, at once or in turn", async () => {
+  const metadata = await openMetadata(new SimKv(), "eu");
+  const children = Array.from({ length: 300 }, (_, number) => imageNamed(`child-${number}`));
+  const wide = indexOf(children);
+  for (const manifest of [...children, wide]) await push(metadata, manifest, []);
+  const graph = new RepositoryGraph(metadata.reader.view, REPO);
+
+  const parsed = await Promise.all([graph.linked(wide.digest), graph.linked(wide.digest)]);
+  for (const { digest } of children) await graph.linked(digest);
+  parsed.push(await graph.linked(wide.digest));
+
+  expect([...new Set(parsed)].map((linked) => linked?.size)).toEqual([wide.bytes.length]);
 });
