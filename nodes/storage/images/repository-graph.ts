@@ -198,7 +198,12 @@ export class RepositoryGraph {
 
   /** Returns the tags that show the manifest or may, those that attach it included. */
   async tagsOf(digest: Digest): Promise<readonly Tag[]> {
-    return (await this.#rows(keys.tagsAt(this.#repo, digest))).map(({ key }) => keys.tagPart(key, 2));
+    // Decoded while they are read, because there may be a hundred thousand.
+    const tags: Tag[] = [];
+    for await (const { key } of this.#reader.view.rows(keys.tagsAt(this.#repo, digest))) {
+      tags.push(keys.tagPart(key, 2));
+    }
+    return tags;
   }
 
   /** Returns the manifests that this one is attached to. They need not exist. */

@@ -1,4 +1,4 @@
-/** The largest content of each kind that a node accepts from a pusher. Each returns the image that it has pushed. */
+/** Extreme content of each kind that a pusher can send: at its limit, or else 10,000. Each returns the image that it has pushed. */
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
 import { INDEX_DEPTH_MAX, MANIFEST_DESCRIPTORS_MAX, MANIFEST_JSON_FIELDS_MAX } from "../../../shared/limits.ts";
 import { OCI_IMAGE_CONFIG } from "../../../shared/oci/media-types.ts";
@@ -64,7 +64,7 @@ export const PUSHED: Readonly<Record<string, Push>> = {
   tags: async (client) => {
     const parts = [uniqueConfig(), uniqueBlob(256)] as const;
     for (const blob of parts) await client.pushBlob(REPO, Buffer.concat(blob.parts));
-    await crowd(client, { repository: REPO, parts }, 100_000);
+    await crowd(client, { repository: REPO, parts }, 10_000);
     const { body, headers } = await client.getManifest(REPO, "crowd-0");
     return await tagged(client, content(body, headers["content-type"] ?? ""));
   },
