@@ -97,8 +97,11 @@ export function statusText(facts: ClusterFacts): string {
   ]);
   const gc = cluster.gc === undefined ? "" : stateLine(cluster.gc) + uploadsLine(cluster.node, cluster.uploads);
   const scrub = cluster.scrub === undefined ? "" : scrubLine(cluster.scrub);
+  // The node's own list has only members that it knows by name.
+  const unheard = members.flatMap(({ node, address }) => (node === undefined ? address : []));
+  const copies = cluster.copies && { ...cluster.copies, unreachable: [...cluster.copies.unreachable, ...unheard] };
   const alerts = alertsText(alertsOf(facts), IMAGES_LISTED);
-  return `${head}${formatTable(COLUMNS, rows)}${copiesText(cluster.copies)}${scrub}${gc}${alerts}`;
+  return `${head}${formatTable(COLUMNS, rows)}${copiesText(copies)}${scrub}${gc}${alerts}`;
 }
 
 function scrubLine({ since, underWay, blobs, bytes, rotten: corrupt }: ScrubJson): string {

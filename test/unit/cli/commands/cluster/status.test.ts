@@ -220,3 +220,11 @@ test("the throughput from and to each peer is shown only where it was measured",
     "not measured",
   ]);
 });
+
+test("the count of copies says that it leaves out an address that has never answered", () => {
+  const unheard = { address: "us:7000", self: false, reachability: "unreachable", forMs: 0 } as const;
+  const counts = { underReplicated: 0, unavailable: 0 };
+  const copies = { ...counts, awaitingFirstPolicy: false, stale: false, images: [], paused: [], unreachable: [] };
+
+  expect(textOf({ ...OLD_NODE, members: [unheard], copies })).toContain("every image has enough; not counting us:7000");
+});
