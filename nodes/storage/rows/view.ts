@@ -278,6 +278,9 @@ export class Overlay implements View {
    * called again. So it must have no other effects before it returns. If it throws, its writes are undone as well.
    */
   async decide<Result>(decide: () => Result): Promise<Result> {
+    // The delete of a manifest makes one decision for each of its tags.
+    const pause = this.#reads.store.yieldIfDue();
+    if (pause !== undefined) await pause;
     invariant(this.#undo === undefined, "decisions over the same rows follow one another");
     while (true) {
       this.#undo = { steps: [], settled: 0, replaced: this.#replaced.length };

@@ -5,7 +5,7 @@ import { SystemTimers } from "../../../nodes/platform/system/system-timers.ts";
 import { PrefetchedView } from "../../../nodes/storage/images/prefetched-view.ts";
 import { RepositoryGraph } from "../../../nodes/storage/images/repository-graph.ts";
 import { RowCache } from "../../../nodes/storage/rows/row-cache.ts";
-import { StoredView, type View } from "../../../nodes/storage/rows/view.ts";
+import { Overlay, StoredView, type View } from "../../../nodes/storage/rows/view.ts";
 import * as keys from "../../../nodes/storage/schema/keys.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { parseRepositoryName } from "../../../shared/oci/reference.ts";
@@ -27,6 +27,16 @@ test.for<readonly [string, (cache: RowCache) => View | Promise<View>]>([
   setImmediate(() => turns.push("next"));
 
   for (const endMs = cpuMs() + 1_000; turns.length === 0 && cpuMs() < endMs; ) await view.get(key);
+
+  expect(turns).toEqual(["next"]);
+});
+
+test("a transaction of very many changes yields to the event loop between them", async () => {
+  const overlay = new Overlay(await RowCache.open(new StoredView(new SimKv()), new SystemTimers().yieldIfDue));
+  const turns: string[] = [];
+  setImmediate(() => turns.push("next"));
+
+  for (const endMs = cpuMs() + 1_000; turns.length === 0 && cpuMs() < endMs; ) await overlay.decide(() => undefined);
 
   expect(turns).toEqual(["next"]);
 });
