@@ -63,9 +63,7 @@ function limitWrites(owner, name, dataIndex) {
 }
 
 if (isMainThread) {
-  const { statfsSync } = fs;
   const { statfs, rm } = fs.promises;
-  Object.assign(fs, { statfsSync: (/** @type {string} */ path) => shrunk(statfsSync(path)) });
   Object.assign(fs.promises, {
     statfs: async (/** @type {string} */ path) => shrunk(await statfs(path)),
     rm: async (/** @type {string} */ path, /** @type {fs.RmOptions | undefined} */ options) => {

@@ -23,6 +23,9 @@ export class SimReserve implements Reserve {
     this.#onReleased = onReleased;
   }
 
+  /** The simulated disk always knows its space. */
+  readonly measure = async (): Promise<void> => {};
+
   readonly freeBytes = (): number => Math.max(0, this.#unreservedBytes() - this.heldBytes());
 
   readonly totalBytes = (): number => 0;

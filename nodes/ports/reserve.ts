@@ -3,7 +3,12 @@
  * disk.
  */
 export type Reserve = {
-  /** Bytes that may still be written at this moment, without the reserve; 0 when no file can be created any more. */
+  /**
+   * Asks the file system for its space. The two functions below answer from memory, as of the last such call at least:
+   * a synchronous call to a disk that hangs would stop the whole process. The disk monitor calls this every second.
+   */
+  readonly measure: () => Promise<void>;
+  /** Bytes that may still be written, without the reserve; 0 when no file can be created any more. */
   readonly freeBytes: () => number;
   /** Size of the file system; 0 if it has none to report. */
   readonly totalBytes: () => number;

@@ -85,6 +85,7 @@ export class Evictor {
   async run(isDryRun: boolean, tableScan: TableScan, onEvicted?: (copy: SurplusCopy) => void): Promise<void> {
     const { config, blobs, policy, workers, onFreed } = this.#deps;
     if (removalState(this.#deps).state !== "on") return;
+    await this.#deps.disk.reserve.measure();
     const version = this.#version();
     const { committedBytes } = blobs;
     const evict = async (copies: readonly SurplusCopy[]): Promise<number> => {
@@ -113,6 +114,7 @@ export class Evictor {
     }
     if (isDryRun) return;
 
+    await this.#deps.disk.reserve.measure();
     const left = barredLeft + Math.max(0, wanted - freed);
     const why =
       policy.whyUnsettled() ?? "they are pinned for another node or a wait, or their keepers have not confirmed them";

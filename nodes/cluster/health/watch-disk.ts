@@ -45,7 +45,7 @@ export class WatchDisk {
     this.#deps = deps;
     this.#heldBytes = deps.reserve.heldBytes();
     deps.metadata.writeGate.makeRoom = async () => await this.#makeRoom();
-    deps.workers.every(DISK_WATCH_MS, { name: "watch-disk", work: () => this.#look() });
+    deps.workers.every(DISK_WATCH_MS, { name: "watch-disk", work: async () => await this.#look() });
     // On its own, so that a slow write does not hold up the checks.
     deps.workers.add({
       name: "disk-reserve",
@@ -67,14 +67,15 @@ export class WatchDisk {
 
   async #makeRoom(): Promise<void> {
     const { reserve } = this.#deps;
-    const isShort = (): boolean => (this.#freeBytes() ?? Number.POSITIVE_INFINITY) < ROOM_FOR_DELETES_BYTES;
-    if (isShort()) await reserve.release(RESERVE_PARTS_FOR_DELETES);
-    if (isShort()) await reserve.release();
+    const isShort = async (): Promise<boolean> =>
+      ((await this.#freeBytes()) ?? Number.POSITIVE_INFINITY) < ROOM_FOR_DELETES_BYTES;
+    if (await isShort()) await reserve.release(RESERVE_PARTS_FOR_DELETES);
+    if (await isShort()) await reserve.release();
   }
 
-  #look(): void {
+  async #look(): Promise<void> {
     const { reserve, metadata, telemetry } = this.#deps;
-    const freeBytes = this.#freeBytes();
+    const freeBytes = await this.#freeBytes();
     if (freeBytes === undefined) return;
     const heldBytes = reserve.heldBytes();
     telemetry.set("meridian_storage_free_bytes", {}, freeBytes);
@@ -92,9 +93,10 @@ export class WatchDisk {
   }
 
   /** Returns the free bytes. Fences the node when the disk can't say, as on a lost volume: writes would fail too. */
-  #freeBytes(): number | undefined {
+  async #freeBytes(): Promise<number | undefined> {
     const { reserve, metadata } = this.#deps;
     try {
+      await reserve.measure();
       const space = { freeBytes: reserve.freeBytes(), totalBytes: reserve.totalBytes() };
       // Some network file systems report exabytes, which no report can carry.
       this.#space = space.totalBytes > 0 && Object.values(space).every(Number.isSafeInteger) ? space : undefined;
@@ -129,7 +131,7 @@ export class WatchDisk {
 
   async #take(): Promise<Progress> {
     const { reserve, metadata, telemetry } = this.#deps;
-    if (!this.#mayTake(this.#freeBytes() ?? 0)) return "idle";
+    if (!this.#mayTake((await this.#freeBytes()) ?? 0)) return "idle";
     try {
       await reserve.take();
       this.#heldBytes = reserve.heldBytes();

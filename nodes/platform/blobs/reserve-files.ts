@@ -5,8 +5,8 @@
  * lacks it.
  */
 import { randomBytes } from "node:crypto";
-import { constants, statfsSync } from "node:fs";
-import { type FileHandle, open, readdir, rename, rm, stat } from "node:fs/promises";
+import { constants } from "node:fs";
+import { type FileHandle, open, readdir, rename, rm, stat, statfs } from "node:fs/promises";
 import { join } from "node:path";
 
 import { FREE_FILES_MIN, RESERVE_BYTES, RESERVE_PARTS } from "../../../shared/limits.ts";
@@ -25,6 +25,8 @@ export class ReserveFiles implements Reserve {
   readonly #held: Set<string>;
   /** Files that a crash has left unfinished. They are removed with the others, or when their names are needed. */
   readonly #unfinished: Set<string>;
+  #freeBytes = 0;
+  #totalBytes = 0;
 
   private constructor(root: string, held: Set<string>, unfinished: Set<string>) {
     this.#root = root;
@@ -51,19 +53,21 @@ export class ReserveFiles implements Reserve {
     } catch {
       // A node works without a reserve. If the disk is at fault, the next call that needs it says so.
     }
-    return new ReserveFiles(root, held, unfinished);
+    const reserve = new ReserveFiles(root, held, unfinished);
+    await reserve.measure();
+    return reserve;
   }
 
-  readonly freeBytes = (): number => {
-    const { bavail, frsize, files, ffree } = statfsSync(this.#root);
+  readonly measure = async (): Promise<void> => {
+    const { bavail, blocks, frsize, files, ffree } = await statfs(this.#root);
     // File systems that create inodes on demand report a total of none.
-    return files > 0 && ffree < FREE_FILES_MIN ? 0 : bavail * frsize;
+    this.#freeBytes = files > 0 && ffree < FREE_FILES_MIN ? 0 : bavail * frsize;
+    this.#totalBytes = blocks * frsize;
   };
 
-  readonly totalBytes = (): number => {
-    const { blocks, frsize } = statfsSync(this.#root);
-    return blocks * frsize;
-  };
+  readonly freeBytes = (): number => this.#freeBytes;
+
+  readonly totalBytes = (): number => this.#totalBytes;
 
   readonly heldBytes = (): number => this.#held.size * PART_BYTES;
 
@@ -76,6 +80,7 @@ export class ReserveFiles implements Reserve {
     for (const name of names) {
       await usingDisk("releasing the reserve", async () => await rm(join(this.#folder, name), { force: true }));
     }
+    await this.measure();
   };
 
   readonly take = async (): Promise<void> => {

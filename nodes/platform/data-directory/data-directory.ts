@@ -98,6 +98,7 @@ async function openMade(root: string, telemetry: Telemetry): Promise<DataDirecto
   try {
     await restrictMetadata(root, telemetry);
     // The start itself writes as well.
+    await reserve.measure();
     if (reserve.freeBytes() < COMMIT_SPACE_BYTES) await reserve.release();
     const holder = { pid: process.pid, since: new Date().toISOString() };
     await usingDisk("a marker file", async () => await writeJson(root, HOLDER, holder));

@@ -25,9 +25,9 @@ export class CommitSpace {
   /** Resolves when a batch may begin. @throws {DiskFullError} when it may not: nothing was written. */
   async expectFor(writes: readonly KvWrite[]): Promise<void> {
     const bytes = sizeOf(writes);
-    if (this.#has(bytes)) return;
+    if (await this.#has(bytes)) return;
     await this.#reserve.release(RESERVE_PARTS_FOR_DELETES);
-    if (!this.#has(bytes)) throw new DiskFullError("no space left for the metadata");
+    if (!(await this.#has(bytes))) throw new DiskFullError("no space left for the metadata");
   }
 
   /** Whether the disk is far from full. */
@@ -40,7 +40,8 @@ export class CommitSpace {
    * would use up the reserve because of it. It need not leave more, because a checkpoint frees room when it is whole.
    * @throws {DiskFullError} when there is less.
    */
-  expectBeside(bytes: number): void {
+  async expectBeside(bytes: number): Promise<void> {
+    await this.#reserve.measure();
     const hasSpace = this.#reserve.freeBytes() >= CHECKPOINT_LEAVES_BYTES + bytes;
     if (!hasSpace) throw new DiskFullError("no space left for a checkpoint");
   }
@@ -53,7 +54,7 @@ export class CommitSpace {
     try {
       await write();
     } catch (cause) {
-      const isOutOfSpace = cause instanceof DiskFullError || (kind === "repeatable" && !this.#has(0));
+      const isOutOfSpace = cause instanceof DiskFullError || (kind === "repeatable" && !(await this.#has(0)));
       if (!isOutOfSpace || this.#reserve.heldBytes() === 0) throw cause;
       await this.#reserve.release();
       await write();
@@ -61,7 +62,8 @@ export class CommitSpace {
   }
 
   /** A batch is written twice: to the journal and to the store. */
-  #has(bytes: number): boolean {
+  async #has(bytes: number): Promise<boolean> {
+    await this.#reserve.measure();
     return this.#reserve.freeBytes() >= COMMIT_SPACE_BYTES + 2 * bytes;
   }
 }

@@ -402,7 +402,7 @@ export class JournaledKv implements Kv {
   /** Replaces the whole journal by a checkpoint. Commits wait meanwhile, so that no batch is left in a damaged file. */
   async #rewrite(): Promise<void> {
     const { hasGaps } = this.#journal;
-    this.#expectSpaceForCheckpoint();
+    await this.#expectSpaceForCheckpoint();
     await this.#turns.run(async () => {
       this.#expectWhole();
       await this.#journal.endSegment();
@@ -426,7 +426,7 @@ export class JournaledKv implements Kv {
     const outdated = Math.max(0, 1 - this.#live.estimate / (segments + checkpoint));
     if (100 * outdated < this.#outdatedPercent) return;
     try {
-      this.#expectSpaceForCheckpoint();
+      await this.#expectSpaceForCheckpoint();
       await this.#checkpoint();
     } catch (cause) {
       // A journal that is too long does no harm. The next full segment brings another try.
@@ -441,8 +441,8 @@ export class JournaledKv implements Kv {
   }
 
   /** The next checkpoint will be about as large as the last, unless the store has grown. @throws {DiskFullError} */
-  #expectSpaceForCheckpoint(): void {
-    this.#space.expectBeside(Math.max(this.#journal.sizes.checkpoint, this.#live.estimate));
+  async #expectSpaceForCheckpoint(): Promise<void> {
+    await this.#space.expectBeside(Math.max(this.#journal.sizes.checkpoint, this.#live.estimate));
   }
 
   async #checkpoint(): Promise<void> {
@@ -466,7 +466,7 @@ export class JournaledKv implements Kv {
   async *#whileSpaceLasts(entries: KvEntries): KvEntries {
     try {
       for await (const group of entries) {
-        this.#space.expectBeside(0);
+        await this.#space.expectBeside(0);
         yield group;
       }
     } catch (cause) {
