@@ -1,5 +1,6 @@
 /** Docker's token endpoint: GET with Basic credentials, and the OAuth 2 password grant that containerd tries first. */
 
+import { TOKEN_LIFETIME_MS_MIN } from "../../../shared/auth/cluster-jwt.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import { canonicalName } from "../../../shared/policy/upstream-names.ts";
 import { parseBasic } from "../auth/authenticator.ts";
@@ -12,8 +13,6 @@ import { jsonReply, type Reply } from "../response/reply.ts";
 
 /** Long, because a revocation does not wait for it. */
 const LIFETIME_MS = 3_600_000;
-/** docker and skopeo use a token for this long, whatever it says. */
-const LIFETIME_MS_MIN = 60_000;
 const FORM_BYTES_MAX = 32 * 1024;
 
 export const TOKEN_ROUTES: readonly Route[] = [
@@ -78,7 +77,7 @@ async function issue(
   // Docker asks for the name that it pulls, and containerd also for the one in the challenge.
   const namesOf = (name: string): readonly string[] => [...new Set([name, canonicalName(upstreams, name, selected)])];
   const scopes = requested.length === 0 ? undefined : grantScopes(requested, principal, namesOf);
-  const lifetimeMs = Math.max(LIFETIME_MS_MIN, Math.min(LIFETIME_MS, login.expiresMs - context.nowMs));
+  const lifetimeMs = Math.max(TOKEN_LIFETIME_MS_MIN, Math.min(LIFETIME_MS, login.expiresMs - context.nowMs));
   const token = await signToken({ ...login, scopes, expiresMs: context.nowMs + lifetimeMs }, context);
   await operations.accounts.loginReplication.wait();
   const issued = {

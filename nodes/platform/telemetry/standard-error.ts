@@ -2,8 +2,12 @@
  * Writes lines to standard error, which may be a file on a full disk, or a pipe that nobody reads. Neither may block
  * the node or end it, so lines wait for a while, and beyond a limit they are dropped. Pino's own destination throws the
  * errors of the system, and its flush tries again for ever.
+ *
+ * Writes go through libuv's thread pool, which a disk that hangs takes whole, just when the log matters. So an error is
+ * handed to the pool only once that has answered. Until then, threads of their own write the lines.
  */
-import { write, writeSync } from "node:fs";
+import { fstat, write, writeSync } from "node:fs";
+import { Worker } from "node:worker_threads";
 
 import { codeOf } from "../system/system-error.ts";
 
@@ -14,6 +18,9 @@ const WAITING_LENGTH_MAX = 16 * 1024 * 1024;
 const FLUSH_MS_MAX = 200;
 /** Bytes that a pipe takes whole or not at all (PIPE_BUF), so that no line is cut in half when a process ends. */
 const PIECE_BYTES = 4096;
+const ERROR_LINE = '{"level":"error"';
+const POOL_WAIT_MS = 1_000;
+const WRITE_LINES = `process.getBuiltinModule("fs").writeFileSync(${STANDARD_ERROR}, process.getBuiltinModule("worker_threads").workerData)`;
 
 export class StandardError {
   #lines = "";
@@ -21,10 +28,14 @@ export class StandardError {
   #rest = Buffer.alloc(0);
   #writing = 0;
   #retry: NodeJS.Timeout | undefined;
+  /** Runs while the pool has not answered. */
+  #bypassing: NodeJS.Timeout | undefined;
+  #hasThread = false;
 
   write(line: string): void {
     if (this.#lines.length >= WAITING_LENGTH_MAX) return;
     this.#lines += line;
+    if (line.startsWith(ERROR_LINE) && this.#bypassing === undefined) this.#askPool();
     // Lines that are logged in one turn are written together, and can still be flushed.
     if (this.#writing === 0) setImmediate(() => this.#go());
   }
@@ -44,14 +55,38 @@ export class StandardError {
     }
   }
 
+  #askPool(): void {
+    this.#bypassing = setInterval(() => this.#bypassPool(), POOL_WAIT_MS).unref();
+    fstat(STANDARD_ERROR, () => {
+      clearInterval(this.#bypassing);
+      this.#bypassing = undefined;
+      this.#go();
+    });
+  }
+
+  /** One thread at a time, because the log may be on the disk that hangs. */
+  #bypassPool(): void {
+    if (this.#hasThread || this.#lines === "") return;
+    const thread = new Worker(WRITE_LINES, { eval: true, workerData: this.#lines, execArgv: [] });
+    this.#lines = "";
+    this.#hasThread = true;
+    thread.unref();
+    thread.on("error", () => undefined);
+    thread.on("exit", () => {
+      this.#hasThread = false;
+    });
+  }
+
   #go(): void {
     if (this.#writing > 0) return;
-    if (this.#rest.length === 0) {
+    if (this.#rest.length === 0 && this.#bypassing === undefined) {
       this.#rest = Buffer.from(this.#lines);
       this.#lines = "";
     }
     if (this.#rest.length === 0) return;
-    this.#writing = Math.min(this.#rest.length, PIECE_BYTES);
+    // Whole lines if possible, so that those of a thread do not land inside one.
+    const wholeLines = this.#rest.lastIndexOf("\n", PIECE_BYTES - 1) + 1;
+    this.#writing = wholeLines > 0 ? wholeLines : Math.min(this.#rest.length, PIECE_BYTES);
     write(STANDARD_ERROR, this.#rest, 0, this.#writing, null, (error, written) => {
       this.#writing = 0;
       this.#rest = this.#rest.subarray(error === null ? written : 0);
