@@ -74,7 +74,14 @@ export function nodeOf(parts: Parts): Node {
     operations: createOperations(parts),
     health: () => ({
       isStarted,
-      checks: isRescue ? [RESCUE_CHECK] : [...healthChecks(checked), ...accounts.checks(), ...parts.isolation.checks()],
+      checks: isRescue
+        ? [RESCUE_CHECK]
+        : [
+            ...healthChecks(checked),
+            ...accounts.checks(),
+            ...parts.isolation.checks(),
+            ...parts.watchOutcomes.checks(),
+          ],
       catchUp: parts.startCatchUp.check(),
       traffic: trafficChecks({ newNode, impairments }),
     }),

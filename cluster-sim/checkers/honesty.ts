@@ -3,7 +3,7 @@
  * - I5: every op that the node's vector lists has had its effect there, and every op with an effect is in the vector,
  *   because otherwise nobody could ask for it.
  * - I9: a node that shows a tag has its manifest, and all manifests below an index.
- * - I21, in part: no node loses its right to write.
+ * - I21, in part: no node loses its right to write, and none takes sound storage for failing.
  * - The counters agree with the rows.
  */
 import type { Node } from "../../nodes/node.ts";
@@ -39,7 +39,12 @@ export class Honesty {
     if (!host.isCopied && fault !== undefined) {
       this.#findings.add("I21 availability", `${host.name}: ${fault.reason ?? fault.name}`);
     }
-    const { held } = await reportOf(node);
+    const { held, failing = [] } = await reportOf(node);
+    for (const { operation, reason, needsRestart } of host.hasHadStorageFault ? [] : failing) {
+      // A wrong clock and a fence have their own checks.
+      if (operation === "accept-token" || needsRestart) continue;
+      this.#findings.add("I21 availability", `${host.name} says that ${operation} fails: ${reason}`);
+    }
     if (isHealed || !this.#hasFalseData) {
       for (const key of this.#oracle.keys()) await this.#checkEffects(host, node, key, held);
     }

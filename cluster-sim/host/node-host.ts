@@ -334,6 +334,10 @@ export class NodeHost {
     return this.#unrecovered > 0;
   }
 
+  get hasHadStorageFault(): boolean {
+    return this.#storageFaultCount > 0;
+  }
+
   /** Returns a function that tells whether the machine has been ill at any time since this call. */
   watchStorageFaults(): () => boolean {
     const faultsBefore = this.#storageFaultCount - (this.hasStorageFault ? 1 : 0);

@@ -75,6 +75,20 @@ tests:
           - exp_labels: { instance: us-1, reason: clock, severity: critical }
             exp_annotations: { summary: "us-1 refuses pushes: clock." }
 
+  - name: an operation fails, and a fenced node has its own alert
+    interval: 1m
+    input_series:
+      - { series: 'meridian_operation_failing{instance="eu-1", operation="store-layer"}', values: "1x10" }
+      - { series: 'meridian_operation_failing{instance="us-1", operation="store-layer"}', values: "1x10" }
+      - { series: 'meridian_fenced{instance="us-1"}', values: "1x10" }
+    alert_rule_test:
+      - { alertname: MeridianOperationFailing, eval_time: 1m, exp_alerts: [] }
+      - alertname: MeridianOperationFailing
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: { instance: eu-1, operation: store-layer, severity: critical }
+            exp_annotations: { summary: "eu-1 fails its self-test of store-layer." }
+
   - name: registry requests fail, and health checks do not count
     interval: 1m
     input_series:

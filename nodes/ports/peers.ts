@@ -8,7 +8,7 @@
  */
 
 import type { UnadmittedJson } from "../../shared/api/admission.ts";
-import type { CertificateJson, UnlistedJson } from "../../shared/api/cluster.ts";
+import type { CertificateJson, FailingOperationJson, UnlistedJson } from "../../shared/api/cluster.ts";
 import type { LateEventsJson, WebhookStatusJson } from "../../shared/api/events.ts";
 import type { GcAction, GcReport } from "../../shared/api/gc.ts";
 import type { SyncReport } from "../../shared/api/sync.ts";
@@ -291,6 +291,8 @@ export type NodeReport = {
   readonly uploadingTo: readonly string[];
   /** Why the node refuses pushes. Absent in protocol version 1. */
   readonly writeRefusal?: string | undefined;
+  /** Absent if all work, and before protocol version 5. */
+  readonly failing?: readonly FailingOperationJson[];
   readonly uptimeMs: number;
   readonly repositories: number;
   readonly tags: number;

@@ -26,10 +26,12 @@ export type Ports = {
   readonly blobStore?: BlobStore;
   /** Only for a remote `blobStore`. */
   readonly diskCache?: DiskCache | undefined;
-  /** Says why the bucket or the registry's certificate fails clients; `undefined` while neither does. */
-  readonly findOutage?: (() => string | undefined) | undefined;
   /** Lists the certificates in use; needed only with TLS. */
   readonly certificates?: (() => readonly CertificateJson[]) | undefined;
+  /** Calls `listener` if what a remote `blobStore` does on its own, such as connecting, fails or has failed. */
+  readonly onBlobStoreFailed?: ((listener: () => void) => void) | undefined;
+  /** Says why clients refuse the registry's certificate at this time; `undefined` while they do not. */
+  readonly certificateProblem?: (() => string | undefined) | undefined;
   readonly kv: Kv;
   /** Called once the node knows who it is; every call carries `ownInfo()`, of which only the origin may change. */
   readonly peers: (ownInfo: () => NodeInfo) => Peers;

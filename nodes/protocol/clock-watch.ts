@@ -91,6 +91,11 @@ export class ClockWatch implements Machine<ClockWatchInput, ClockWatchEffect> {
     }
   }
 
+  /** Returns how far this clock is ahead of the median while writes are refused for it, and else 0. */
+  errorMs(wallMs: number, nowMs: number): number {
+    return (this.#isRefusing || this.#isDead ? this.#aheadMs(wallMs, nowMs) : undefined) ?? 0;
+  }
+
   #round({ wallMs, nowMs }: ClockWatchInput & { readonly kind: "round" }): readonly ClockWatchEffect[] {
     if (wallMs < CLOCK_EARLIEST_MS) {
       const isNews = !this.#isDead;

@@ -14,7 +14,7 @@ export type Certificates = {
   readonly registry: TlsSource | undefined;
   readonly peer: PeerTls | undefined;
   /** Says why clients refuse the registry's certificate at this time; `undefined` while they do not. */
-  readonly findOutage: () => string | undefined;
+  readonly whyRefused: () => string | undefined;
   readonly list: () => readonly CertificateJson[];
   readonly close: () => void;
 };
@@ -50,12 +50,12 @@ export async function openCertificates(config: NodeConfig, telemetry: Telemetry)
   };
   if (registry !== undefined) checkSharedName(registry.current());
   registry?.onChange(checkSharedName);
-  const findOutage = (): string | undefined => {
+  const whyRefused = (): string | undefined => {
     const problem = registry?.whyInvalid();
     return problem === undefined ? undefined : `its certificate ${problem}`;
   };
   const list: Certificates["list"] = () => [...(registry?.list() ?? []), ...(peer?.list() ?? [])];
-  return { registry, list, peer: peer === undefined ? undefined : new PeerTls(peer, telemetry), findOutage, close };
+  return { registry, list, peer: peer === undefined ? undefined : new PeerTls(peer, telemetry), whyRefused, close };
 }
 
 export function httpTlsOf(

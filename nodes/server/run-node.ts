@@ -17,7 +17,7 @@ import { isReady } from "../cluster/health/health-checks.ts";
 import { startHttp } from "../http/server/server.ts";
 import { createNode, type Node, type RunConfig } from "../node.ts";
 import { type DataDirectory, openDataDirectory } from "../platform/data-directory/data-directory.ts";
-import { openBlobStore } from "../platform/data-directory/open-blob-store.ts";
+import { type OpenedBlobStore, openBlobStore } from "../platform/data-directory/open-blob-store.ts";
 import { DataDirectoryError } from "../platform/files/data-directory-error.ts";
 import { watchMetadata } from "../platform/level/watch-metadata.ts";
 import { type WatchTablesDeps, watchTables } from "../platform/level/watch-tables.ts";
@@ -154,10 +154,9 @@ async function start(config: RunConfig, others: OtherConnections, log: Log, undo
     timers,
     random: systemRandom,
     disk: data.disk,
-    blobStore: store.blobStore,
-    diskCache: store.diskCache,
-    findOutage: config.tls === undefined ? store.findOutage : () => certificates.findOutage() ?? store.findOutage?.(),
+    ...storePorts(store),
     certificates: certificates.list,
+    certificateProblem: config.tls && certificates.whyRefused,
     kv: data.kv,
     sendWebhook: await openWebhooks(config, telemetry),
     scanner: config.scanner && (await Trivy.open(config.scanner.trivy, config.data, telemetry)),
@@ -209,6 +208,10 @@ async function start(config: RunConfig, others: OtherConnections, log: Log, undo
       metrics.close();
     },
   };
+}
+
+function storePorts({ blobStore, diskCache, onFailed }: OpenedBlobStore) {
+  return { blobStore, diskCache, onBlobStoreFailed: onFailed };
 }
 
 function hasPeers({ isRescue, follow }: RunConfig): boolean {

@@ -98,6 +98,7 @@ export function createOperations(parts: Parts) {
     gate: pullGate,
     rules: gate,
     held,
+    outcomes: parts.outcomes,
     fetchAhead,
     layerReads: new LayerReads(core),
   });
@@ -157,6 +158,8 @@ function clusterOperations(parts: Parts) {
     describeCluster: new DescribeCluster({ view: clusterView }),
     events: parts.events,
     workers: runtime.workers,
+    outcomes: parts.outcomes,
+    watchOutcomes: parts.watchOutcomes,
     gc,
     unfinished: parts.unfinished,
     collectEverywhere: new CollectEverywhere({ ...runtime, ...members, gc }),

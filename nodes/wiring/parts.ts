@@ -19,11 +19,13 @@ import { addExpiryWorkers } from "../cluster/expiry/expiry-workers.ts";
 import { Exports } from "../cluster/exports/exports.ts";
 import { Collector } from "../cluster/gc/collector.ts";
 import { ScrubBlobs } from "../cluster/health/scrub-blobs.ts";
+import { createSelfTests } from "../cluster/health/self-tests.ts";
 import { StartCatchUp } from "../cluster/health/start-catch-up.ts";
 import { WatchClock } from "../cluster/health/watch-clock.ts";
 import { DISK_WATCH_MS, WatchDisk } from "../cluster/health/watch-disk.ts";
 import { WatchImpairments } from "../cluster/health/watch-impairments.ts";
 import { WatchIsolation } from "../cluster/health/watch-isolation.ts";
+import { WatchOutcomes } from "../cluster/health/watch-outcomes.ts";
 import { WatchParked } from "../cluster/health/watch-parked.ts";
 import { ImageFeed } from "../cluster/images/image-feed.ts";
 import { Departures } from "../cluster/leaving/departures.ts";
@@ -55,6 +57,7 @@ import { UnnamedBlobs } from "../cluster/uploads/unnamed-blobs.ts";
 import { UpstreamAccess } from "../cluster/upstreams/upstream-access.ts";
 import type { NodeInfo } from "../ports/peers.ts";
 import type { Ports } from "../ports/ports.ts";
+import { Outcomes } from "../protocol/outcomes.ts";
 import type { Rate } from "../protocol/token-bucket.ts";
 import { Backups } from "../registry/backup/backups.ts";
 import { allowedUploads } from "../registry/blobs/allowed-uploads.ts";
@@ -70,6 +73,8 @@ import { Security } from "../registry/security/security.ts";
 import { UpstreamCache } from "../registry/upstreams/upstream-cache.ts";
 import { Blobs } from "../storage/blobs/blobs.ts";
 import { Metadata, type MetadataDeps } from "../storage/metadata/metadata.ts";
+import { trackIn } from "../storage/outcomes/track.ts";
+import { trackedPorts } from "../storage/outcomes/tracked-ports.ts";
 import { StoredView } from "../storage/rows/view.ts";
 import { Uploads } from "../storage/uploads/uploads.ts";
 
@@ -108,9 +113,12 @@ export async function openParts(config: RunConfig, advertise: Advertised, ports:
 /** Opens the storage. When it resolves, the node knows what earlier runs acknowledged. */
 async function openStorage(config: RunConfig, ports: Ports, tunables: Tunables) {
   const { node, region, cluster, limits, gc, forceSolo, isRescue = false } = config;
-  const { clock, timers, random, disk, blobStore, diskCache, kv, telemetry } = ports;
+  const { clock, timers, random, telemetry } = ports;
+  const outcomes = new Outcomes();
+  const { disk, blobStore, diskCache, kv } = trackedPorts(ports, trackIn(outcomes));
+  ports.onBlobStoreFailed?.(() => outcomes.doubt("store-layer"));
   const writeRate = { perSecond: limits.changesPerSecond, burst: limits.changesBurst };
-  const store = { kv, clock, timers, random, telemetry, writeRate, ...tunables };
+  const store = { kv, clock, timers, random, telemetry, writeRate, outcomes, ...tunables };
   const metadata = await Metadata.open(store, { cluster, node, region });
   // Nobody will be asked whether the directory was restored, so it is treated as if it had been.
   if (forceSolo && !metadata.isNew) {
@@ -153,7 +161,7 @@ async function openStorage(config: RunConfig, ports: Ports, tunables: Tunables) 
   const runtime = { clock, timers, random, telemetry, workers };
   const stores = { kv, store: new StoredView(kv), disk, blobs, uploads, unnamed };
   const storage = { metadata, writeGate, reader, lists, ageClock, ...stores };
-  return { config, isRescue, ports, tunables, runtime, storage };
+  return { config, isRescue, ports, tunables, runtime, storage, outcomes };
 }
 
 /** Builds what finds the other nodes and keeps the metadata in step with them. */
@@ -230,8 +238,8 @@ async function openReplication(below: Awaited<ReturnType<typeof openStorage>>, a
 /** Builds the work on images and blobs that the replicated metadata calls for. */
 async function openCluster(below: Awaited<ReturnType<typeof openReplication>>) {
   const { config, isRescue, ports, runtime, storage, members, core, ownInfo, access } = below;
-  const { rollbackCheck, replicate, watchDisk, drain, startCatchUp, pushes } = below;
-  const { peers, findOutage, sendWebhook, upstreams } = ports;
+  const { rollbackCheck, replicate, watchDisk, watchClock, drain, startCatchUp, pushes, outcomes } = below;
+  const { peers, certificateProblem, sendWebhook, upstreams } = ports;
   await addExpiryWorkers({ ...runtime, ...storage, ...members, config });
   const feed = await ImageFeed.open({ ...runtime, ...storage });
   const accounts = await Accounts.open({ ...runtime, ...storage, ...members, ...access, config, peers, ownInfo });
@@ -240,7 +248,9 @@ async function openCluster(below: Awaited<ReturnType<typeof openReplication>>) {
   const transfers = createTransfers({ ...core, ...linkLimits, upstreamAccess, isRescue });
   const placement = new Placement({ ...core, ...transfers, feed });
   const pulls = await PullRecorder.open({ ...runtime, ...storage, ...members, rollbackCheck });
-  const watched = { watchDisk, replicate, startCatchUp, drain, findOutage, isReadOnly: config.readOnly };
+  const selfTests = createSelfTests({ ...core, ports, accounts, watchClock });
+  const watchOutcomes = new WatchOutcomes({ ...core, outcomes, selfTests, watchClock });
+  const watched = { watchDisk, watchOutcomes, replicate, startCatchUp, drain, certificateProblem };
   return {
     ...below,
     feed,
@@ -251,7 +261,8 @@ async function openCluster(below: Awaited<ReturnType<typeof openReplication>>) {
     pulls,
     /** Following and exporting add themselves to it, in this order. */
     sync: new SyncRules(runtime),
-    impairments: new WatchImpairments({ ...core, ...watched }),
+    watchOutcomes,
+    impairments: new WatchImpairments({ ...core, ...watched, isReadOnly: config.readOnly }),
     departures: new Departures({ ...core, config, peers, ownInfo, pushes }),
     retention: new Retention({ ...core, feed, pulls }),
     vulnerabilityIndex: await VulnerabilityIndex.open({ ...runtime, ...storage, feed }),
@@ -264,7 +275,7 @@ async function openCluster(below: Awaited<ReturnType<typeof openReplication>>) {
 async function openRegistry(below: Awaited<ReturnType<typeof openCluster>>) {
   const { config, ports, tunables, runtime, storage, members, policy, core, ownInfo } = below;
   const { newNode, replicate, watchDisk, fetchContent, probeMiss, pushes, upstreamAccess } = below;
-  const { feed, transfers, placement, impairments, retention, events, sync, pulls } = below;
+  const { feed, transfers, placement, impairments, watchOutcomes, retention, events, sync, pulls } = below;
   const { metadata, blobs, uploads, unnamed } = storage;
   const { fetchBlob, residency, pools } = transfers;
   const { windowScans, evictionWindow, followThreshold } = tunables;
@@ -289,6 +300,7 @@ async function openRegistry(below: Awaited<ReturnType<typeof openCluster>>) {
     pools,
     lateEvents,
     pulls,
+    watchOutcomes,
   });
   const reports: ClusterView["reports"] = async (signal) => await clusterView.reports(signal, "brief");
   const surveyed = { feed, images: feed.images, map: placement.map, reports, clusterView };

@@ -1,4 +1,5 @@
 import { type Static, Type } from "typebox";
+import { CHECKED_OPERATIONS } from "../cluster/checked-operations.ts";
 import { MEMBER_STATUSES } from "../cluster/member.ts";
 import { AdmissionReviewSchema, UnadmittedSchema } from "./admission.ts";
 import { CopiesSchema, RefusedPullsSchema } from "./copies.ts";
@@ -32,6 +33,14 @@ const UnlistedSchema = Type.Object({
 });
 export type UnlistedJson = Static<typeof UnlistedSchema>;
 
+const FailingOperationSchema = Type.Object({
+  operation: Type.String({ description: `One of ${CHECKED_OPERATIONS.join(", ")}; later releases may add others.` }),
+  reason: Type.String({ description: "Why its last self-test has failed." }),
+  forMs: Type.Number({ minimum: 0, description: "How long it has been failing." }),
+  needsRestart: Type.Boolean({ description: "True if it fails until the node is restarted." }),
+});
+export type FailingOperationJson = Static<typeof FailingOperationSchema>;
+
 export const MemberSchema = Type.Object({
   node: Type.Optional(Type.String({ description: "Name; absent until a node has answered at the address." })),
   region: Type.Optional(Type.String({ description: "Region of the node." })),
@@ -64,6 +73,9 @@ export const MemberSchema = Type.Object({
   uptimeMs: Type.Optional(Type.Number({ minimum: 0, description: "Time since the node started." })),
   writeRefusal: Type.Optional(
     Type.String({ description: "Why the node refuses pushes; absent when it accepts them." }),
+  ),
+  failing: Type.Optional(
+    Type.Array(FailingOperationSchema, { description: "Operations that clients need, and that fail there, if any." }),
   ),
   readOnly: Type.Optional(Type.Boolean({ description: "True if it is configured to refuse clients' writes." })),
   drained: Type.Optional(Type.Boolean({ description: "True while /healthz/region is red at an operator's request." })),

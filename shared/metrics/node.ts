@@ -7,6 +7,26 @@ export const NODE_METRICS = {
     labels: ["version", "runtime", "node", "region"],
   },
   meridian_fenced: { type: "gauge", help: "1 when this node accepts no writes until a restart.", labels: [] },
+  meridian_operation_failing: {
+    type: "gauge",
+    help: "1 from when the self-test of an operation that clients need fails or stalls, until one succeeds.",
+    labels: ["operation"],
+  },
+  meridian_operation_attempts_total: {
+    type: "counter",
+    help: "Calls made for such an operation, by result: ok or failed.",
+    labels: ["operation", "result"],
+  },
+  meridian_operation_pending_seconds: {
+    type: "gauge",
+    help: "Age of the oldest such call that has not ended.",
+    labels: ["operation"],
+  },
+  meridian_self_tests_total: {
+    type: "counter",
+    help: "Self-tests, which follow a failed or overdue call, by result: ok or failed.",
+    labels: ["operation", "result"],
+  },
   meridian_writes_held: {
     type: "gauge",
     help: "1 while this node accepts no writes for a temporary reason: identity, name, clock, disk, leaving, membership (it was evicted) or peers (the cluster is full).",

@@ -1,5 +1,6 @@
 /** Alerts about the members, from what each reports and from the links between them. */
 import type { ClusterJson, LagJson, MemberJson } from "../api/cluster.ts";
+import { cannot } from "../cluster/checked-operations.ts";
 import { FIRST_PROTOCOL_WITH } from "../cluster/protocol-features.ts";
 import { counted, formatDuration } from "../format.ts";
 import { type Alert, critical, warning } from "./alert.ts";
@@ -63,8 +64,14 @@ function* linkAlerts(member: MemberJson, self: string, lag: LagJson["entries"]):
 }
 
 /** What a member says of its own health. */
-function* reportAlerts({ node, writeRefusal: cause, drained }: MemberJson): Iterable<Alert> {
+function* reportAlerts({ node, writeRefusal: cause, failing = [], drained }: MemberJson): Iterable<Alert> {
   if (cause !== undefined) yield critical("refuses-pushes", `${node} refuses pushes`, { node, cause });
+  for (const { operation, reason, needsRestart } of failing) {
+    // The refusal may be this very sentence.
+    if (cause === `it ${cannot(operation)}: ${reason}`) continue;
+    const restart = needsRestart ? { advice: "repair its disk; it needs a restart" } : {};
+    yield critical("operation-failing", `${node} ${cannot(operation)}`, { node, cause: reason, ...restart });
+  }
   const advice = `meridian members undrain ${node} sends it traffic again`;
   if (drained === true) yield warning("drained", `${node} is drained`, { node, advice });
 }

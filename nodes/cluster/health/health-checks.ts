@@ -1,3 +1,4 @@
+import { type CheckedOperation, WRITING_OPERATIONS } from "../../../shared/cluster/checked-operations.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import { HOLD_NAMES, type HoldName } from "../../storage/writer/write-gate.ts";
@@ -100,7 +101,8 @@ export function allowsReadiness({ isPassing, isTrafficOnly }: HealthCheck): bool
 }
 
 /** A node that fails only these takes no pushes, but serves pulls as well as before. */
-const WRITE_CHECKS: ReadonlySet<string> = new Set<HoldName | "writes">([
+const WRITE_CHECKS: ReadonlySet<string> = new Set<HoldName | "writes" | CheckedOperation>([
+  ...WRITING_OPERATIONS,
   "writes",
   "identity",
   "clock",

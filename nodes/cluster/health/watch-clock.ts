@@ -2,14 +2,13 @@ import { isBelievedAlive } from "../../../shared/cluster/member.ts";
 import { unreachable } from "../../../shared/invariant.ts";
 import type { Ports } from "../../ports/ports.ts";
 import { ClockWatch, type ClockWatchEffect, type ClockWatchInput } from "../../protocol/clock-watch.ts";
+import { TICK_MS } from "../../protocol/outcomes.ts";
 import type { WriteGate } from "../../storage/writer/write-gate.ts";
 import type { Membership } from "../membership/membership.ts";
 import { PeerGauge } from "../membership/peer-gauge.ts";
 import type { ProbeSample } from "../membership/swim-driver.ts";
 import { Driver } from "../runtime/driver.ts";
 import type { Workers } from "../runtime/worker.ts";
-
-const ROUND_PERIOD_MS = 1_000;
 
 export type WatchClockDeps = Pick<Ports, "clock" | "telemetry"> & {
   readonly writeGate: WriteGate;
@@ -19,7 +18,10 @@ export type WatchClockDeps = Pick<Ports, "clock" | "telemetry"> & {
 
 /** Holds this node's writes while its clock is wrong. `ClockWatch` makes the decisions, and this file performs them. */
 export class WatchClock {
+  /** Gives `WatchOutcomes` its ticks, so that an idle node needs no further timer. */
+  onRound: () => void = () => undefined;
   readonly #deps: WatchClockDeps;
+  readonly #watch = new ClockWatch();
   readonly #driver: Driver<ClockWatchInput, ClockWatchEffect>;
   readonly #offsets: PeerGauge;
 
@@ -27,16 +29,23 @@ export class WatchClock {
   constructor(deps: WatchClockDeps) {
     this.#deps = deps;
     this.#offsets = new PeerGauge(deps.telemetry, "meridian_clock_offset_seconds");
-    this.#driver = new Driver(new ClockWatch(), (effect) => this.#perform(effect));
+    this.#driver = new Driver(this.#watch, (effect) => this.#perform(effect));
     this.#giveRound();
     deps.membership.driver.onProbed((sample) => this.#probed(sample));
-    deps.workers.every(ROUND_PERIOD_MS, { name: "watch-clock", work: () => this.#round() });
+    deps.workers.every(TICK_MS, { name: "watch-clock", work: () => this.#round() });
+  }
+
+  /** How far this node's clock is ahead of the others'; 0 unless it is known to be wrong. */
+  get aheadMs(): number {
+    const { clock } = this.#deps;
+    return this.#watch.errorMs(clock.wallMs(), clock.monotonicMs());
   }
 
   #round(): void {
     this.#giveRound();
     const probed = this.#deps.membership.members().filter(({ status }) => isBelievedAlive(status));
     this.#offsets.keepOnly(new Set(probed.map(({ node }) => node)));
+    this.onRound();
   }
 
   #giveRound(): void {
@@ -66,7 +75,7 @@ export class WatchClock {
           "clock",
           effect.why === "epoch"
             ? `its clock says ${new Date(clock.wallMs()).toISOString()}`
-            : `its clock is ${told(effect.aheadMs)} of the other nodes'`,
+            : describeOffset(effect.aheadMs),
         );
         return;
       case "take":
@@ -78,6 +87,6 @@ export class WatchClock {
   }
 }
 
-function told(aheadMs: number): string {
-  return `${(Math.abs(aheadMs) / 1000).toFixed(1)} s ${aheadMs > 0 ? "ahead" : "behind"}`;
+export function describeOffset(aheadMs: number): string {
+  return `its clock is ${(Math.abs(aheadMs) / 1000).toFixed(1)} s ${aheadMs > 0 ? "ahead" : "behind"} of the other nodes'`;
 }

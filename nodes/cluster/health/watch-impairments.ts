@@ -1,7 +1,7 @@
 /**
- * Watches for impairments: states in which a node fails some requests and serves the rest. They may strike all nodes at
- * once, as the outage of a shared bucket does, and most balancers serve nothing when every check is red. So an impaired
- * node turns clients away only while it reaches a member that is in order. A node in order asks nobody.
+ * Decides whether an impairment counts: a fault that may strike all nodes at once, as the outage of a shared bucket does.
+ * Most load balancers serve nothing when every check is red. So an impaired node turns clients away only while it reaches
+ * a member that is in order. A node in order asks nobody.
  */
 
 import type { NodeId } from "../../../shared/cluster/identity.ts";
@@ -22,6 +22,7 @@ import type { Workers } from "../runtime/worker.ts";
 import type { HealthCheck } from "./health-checks.ts";
 import type { StartCatchUp } from "./start-catch-up.ts";
 import type { WatchDisk } from "./watch-disk.ts";
+import type { WatchOutcomes } from "./watch-outcomes.ts";
 
 const PERIOD_MS = 500;
 /** How long the check stays red after its cause, so that neither a lost report nor a disk at its limit makes it flap. */
@@ -32,7 +33,8 @@ const ASKED_MAX = 3;
 /** After a start, a node that has lacked a reachable member's changes for this long is far behind. */
 const BEHIND_MS = 2_000;
 
-type WatchImpairmentsDeps = Pick<Ports, "clock" | "timers" | "telemetry" | "findOutage"> & {
+type WatchImpairmentsDeps = Pick<Ports, "clock" | "timers" | "telemetry" | "certificateProblem"> & {
+  readonly watchOutcomes: Pick<WatchOutcomes, "impairment" | "isFailing" | "onFailing">;
   readonly metadata: Pick<Metadata, "parked">;
   readonly blobs: { readonly space: Pick<UploadSpace, "shortage" | "onShortage"> };
   readonly watchDisk: Pick<WatchDisk, "shortage" | "onShortage">;
@@ -48,8 +50,7 @@ type WatchImpairmentsDeps = Pick<Ports, "clock" | "timers" | "telemetry" | "find
 
 export class WatchImpairments {
   readonly #deps: WatchImpairmentsDeps;
-  readonly #shortageBegan = new Notifier();
-  #outage: string | undefined;
+  readonly #troubleBegan = new Notifier();
   #impairment: string | undefined;
   #hasCaughtUp = false;
   #red: { readonly reason: string; readonly untilMs: number } | undefined;
@@ -60,7 +61,8 @@ export class WatchImpairments {
 
   constructor(deps: WatchImpairmentsDeps) {
     this.#deps = deps;
-    for (const source of [deps.watchDisk, deps.blobs.space]) source.onShortage = () => this.#shortageBegan.notify();
+    for (const source of [deps.watchDisk, deps.blobs.space]) source.onShortage = () => this.#troubleBegan.notify();
+    deps.watchOutcomes.onFailing = () => this.#troubleBegan.notify();
     deps.workers.add({
       name: "watch-impairments",
       work: async (signal) => await this.#round(signal),
@@ -68,14 +70,13 @@ export class WatchImpairments {
     });
   }
 
-  /** Says why the bucket or the certificate fails clients; `undefined` while neither does. */
-  get outage(): string | undefined {
-    return this.#outage;
+  get certificateProblem(): string | undefined {
+    return this.#deps.certificateProblem?.();
   }
 
   /** Whether other nodes must not count on this one to take their clients. */
   get isImpaired(): boolean {
-    const isTroubled = this.#impairment !== undefined || this.#red !== undefined;
+    const isTroubled = this.#impairment !== undefined || this.#red !== undefined || this.#deps.watchOutcomes.isFailing;
     return isTroubled || this.#isStopping || this.#deps.isReadOnly || this.#deps.policy.current().isUnknown;
   }
 
@@ -91,19 +92,19 @@ export class WatchImpairments {
     return { name, isPassing: true, reason: `${this.#impairment}, but it reaches no member that does better` };
   }
 
-  /** A bucket and a certificate have to be asked. Without them, only a shortage can impair a node that is in order. */
+  /** The dates of a certificate have to be looked at. Every other impairment announces itself. */
   async #wait(signal: AbortSignal): Promise<void> {
-    const { findOutage, clock, timers } = this.#deps;
+    const { certificateProblem, clock, timers } = this.#deps;
     const isWell = this.#hasCaughtUp && this.#impairment === undefined && this.#red === undefined;
-    if (isWell && findOutage === undefined) await this.#shortageBegan.next(signal);
+    if (isWell && certificateProblem === undefined) await this.#troubleBegan.next(signal);
     else await timers.sleep(isWell ? alignedMs(clock, PERIOD_MS) : PERIOD_MS, signal);
   }
 
   async #round(signal: AbortSignal): Promise<"idle"> {
-    const { findOutage, watchDisk, blobs, clock, telemetry } = this.#deps;
-    this.#outage = findOutage?.();
+    const { watchOutcomes, watchDisk, blobs, clock, telemetry } = this.#deps;
     const behind = this.#whyBehind();
-    this.#impairment = this.#outage ?? watchDisk.shortage ?? (await blobs.space.shortage()) ?? behind;
+    this.#impairment = this.certificateProblem ?? watchDisk.shortage ?? watchOutcomes.impairment;
+    this.#impairment ??= (await blobs.space.shortage()) ?? behind;
     if (this.#deps.isReadOnly) this.#impairment ??= "it has readOnly: true";
     const search = this.#impairment === undefined ? undefined : await this.#findBetter(signal);
     this.#better = search?.better;

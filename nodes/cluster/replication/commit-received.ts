@@ -1,11 +1,10 @@
-import { MalformedBytesError } from "../../../shared/encoding/bytes.ts";
 import { InvariantError, unreachable } from "../../../shared/invariant.ts";
-import { asError, messageOf, RegistryError } from "../../../shared/oci/errors.ts";
+import { asError, messageOf } from "../../../shared/oci/errors.ts";
 import type { NodeInfo } from "../../ports/peers.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
-import { ChainError } from "../../storage/replication/hash-chain.ts";
 import type { Arrived } from "../../storage/replication/merge-remote.ts";
+import { refusalReason } from "../../storage/replication/refusal-reason.ts";
 import { countWanBytes } from "../runtime/wan-bytes.ts";
 
 type Deps = { readonly metadata: Metadata; readonly telemetry: Telemetry };
@@ -62,12 +61,4 @@ export function tellRefusal({ metadata, telemetry }: Deps, { nodeInfo }: Sender,
   if (reason !== undefined) telemetry.count("meridian_replication_refused_total", { reason });
   const problem = messageOf(cause);
   telemetry.log("error", "could not store what a peer sent", { peer: nodeInfo.node, reason, problem });
-}
-
-/** Returns a value of the label `reason`; `undefined` when the fault is not in what the peer sent. */
-export function refusalReason(cause: unknown): "chain" | "malformed" | undefined {
-  if (cause instanceof ChainError) return "chain";
-  if (cause instanceof MalformedBytesError) return "malformed";
-  // What came as a manifest is not one.
-  return cause instanceof RegistryError && cause.code !== "UNAVAILABLE" ? "malformed" : undefined;
 }

@@ -6,11 +6,12 @@ import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Reference, RepositoryName } from "../../../shared/oci/reference.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
+import { refusalReason } from "../../storage/replication/refusal-reason.ts";
 import type { PeerCall } from "../membership/ask-members.ts";
 import { askPeer } from "../membership/ask-members.ts";
 import { nearPeers } from "../membership/near-peers.ts";
 import type { PeerDirectory, ReachablePeer } from "../membership/peer-directory.ts";
-import { refusalOf, refusalReason } from "./commit-received.ts";
+import { refusalOf } from "./commit-received.ts";
 
 export type ProbeMissDeps = Pick<Ports, "timers" | "telemetry"> & {
   readonly metadata: Metadata;

@@ -14,9 +14,10 @@ import type { PullFrame } from "../../ports/peers.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { Arrived } from "../../storage/replication/merge-remote.ts";
+import { refusalReason } from "../../storage/replication/refusal-reason.ts";
 import type { ReachablePeer } from "../membership/peer-directory.ts";
 import { IdleTimeout } from "../runtime/idle-timeout.ts";
-import { commitReceived, refusalReason, sizeOfChanges, tellRefusal } from "./commit-received.ts";
+import { commitReceived, sizeOfChanges, tellRefusal } from "./commit-received.ts";
 
 /** Number of changes from which on a catch-up session commits what it has collected. */
 export const PULL_COMMIT_CHANGES = 500;

@@ -23,6 +23,7 @@ import type { LateEvents } from "../events/late-events.ts";
 import { writeRefusal } from "../health/health-checks.ts";
 import type { WatchDisk } from "../health/watch-disk.ts";
 import type { WatchImpairments } from "../health/watch-impairments.ts";
+import type { WatchOutcomes } from "../health/watch-outcomes.ts";
 import type { PushesUnderWay } from "../leaving/pushes-under-way.ts";
 import { askPeer } from "../membership/ask-members.ts";
 import { askReport } from "../membership/ask-report.ts";
@@ -57,7 +58,8 @@ export type ClusterViewDeps = Pick<Ports, "clock" | "timers" | "certificates"> &
   readonly replicate: Replicate;
   readonly pools: Pick<PeerPools, "throughputFrom">;
   readonly newNode: Pick<NewNode, "isWaiting" | "soloSinceMs" | "whyRefusing">;
-  readonly impairments: Pick<WatchImpairments, "isImpaired" | "outage">;
+  readonly impairments: Pick<WatchImpairments, "isImpaired" | "certificateProblem">;
+  readonly watchOutcomes: Pick<WatchOutcomes, "report" | "writeRefusal">;
   readonly pushes: Pick<PushesUnderWay, "repositories">;
   readonly watchDisk: Pick<WatchDisk, "shortage" | "space">;
   readonly placement: Pick<Placement, "images" | "map" | "fill" | "attachmentsOf" | "report">;
@@ -154,7 +156,7 @@ export class ClusterView {
 
   /** Returns the report without the parts that take a look at every member. */
   briefReport(caller: NodeId | undefined): NodeReport {
-    const { ownInfo, metadata, directory, watchDisk, newNode, impairments, clock } = this.#deps;
+    const { ownInfo, metadata, directory, watchDisk, newNode, impairments, watchOutcomes, clock } = this.#deps;
     const parked = VersionVector.upto(metadata.parked().map(({ origin, upto }) => [origin, upto]));
     parked.merge(metadata.failedBatch()?.ops ?? new VersionVector());
     const webhooks = this.#deps.events.webhooks();
@@ -162,6 +164,7 @@ export class ClusterView {
     const upstreams = this.#deps.upstreamAccess.counters.report();
     const sync = this.#deps.sync.reports();
     const undialable = directory.undialable();
+    const failing = watchOutcomes.report();
     return {
       nodeInfo: ownInfo(),
       held: metadata.versionVector(),
@@ -174,7 +177,11 @@ export class ClusterView {
       ...(impairments.isImpaired ? { isImpaired: true } : {}),
       ...(caller !== undefined && directory.peer(caller)?.reachability === "reachable" ? { reachesCaller: true } : {}),
       uploadingTo: this.#deps.pushes.repositories(),
-      writeRefusal: writeRefusal(this.#deps) ?? newNode.whyRefusing() ?? impairments.outage,
+      writeRefusal:
+        writeRefusal(this.#deps) ??
+        newNode.whyRefusing() ??
+        impairments.certificateProblem ??
+        watchOutcomes.writeRefusal,
       uptimeMs: clock.monotonicMs() - this.#startedMs,
       ...metadata.counts(),
       stateHash: "",
@@ -186,6 +193,7 @@ export class ClusterView {
       ...(upstreams.length > 0 ? { upstreams } : {}),
       ...(sync.length > 0 ? { sync } : {}),
       ...(undialable.length > 0 ? { undialable } : {}),
+      ...(failing.length > 0 ? { failing } : {}),
     };
   }
 

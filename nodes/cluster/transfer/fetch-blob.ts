@@ -1,5 +1,6 @@
 import { LRUCache } from "lru-cache";
 import { BATCHED_BLOB_BYTES_MAX } from "../../../shared/limits.ts";
+import type { ByteSpan } from "../../../shared/oci/byte-range.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
@@ -126,6 +127,13 @@ export class FetchBlob {
     const isLinked = await this.#deps.metadata.reader.linksBlob(repo, digest);
     if (!isLinked && !(await this.#isLinkedAtPeer(repo, digest, signal))) throw unknown(digest);
     return await this.#open({ repo, digest, priority: "client", needsGrant: isLinked }, signal);
+  }
+
+  /** Reads `span` from the blob's other holders, without this node's disk or bucket. It costs the whole blob. */
+  stream(repo: RepositoryName, blob: SizedBlob, span: ByteSpan, signal: AbortSignal): AsyncIterable<Uint8Array> {
+    const { digest, size } = blob;
+    const read = { digest, size, span, beginning: undefined };
+    return this.#streamThrough.read({ repo, digest, proof: undefined }, read, signal);
   }
 
   /** Opens a blob for a node that takes this one for the blob's gateway, or for its fetcher. */

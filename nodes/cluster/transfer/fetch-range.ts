@@ -28,7 +28,10 @@ export type FetchRangeDeps = Pick<
   FetchBlobDeps,
   "metadata" | "blobs" | "directory" | "clock" | "timers" | "telemetry"
 > & {
-  readonly fetchBlob: Pick<FetchBlob, "open" | "openUncounted" | "isUnderWay" | "beginTransfer" | "receivedBytes">;
+  readonly fetchBlob: Pick<
+    FetchBlob,
+    "open" | "openUncounted" | "stream" | "isUnderWay" | "beginTransfer" | "receivedBytes"
+  >;
 };
 
 type RemoteBlob = HolderFound & { readonly repo: RepositoryName };
@@ -62,6 +65,34 @@ export class FetchRange {
       read: (span, reading) => this.#read({ ...holder, repo }, span, reading),
       close: async () => {},
     };
+  }
+
+  /**
+   * Opens another node's copy of a blob that is here too, and stores nothing. The caller has checked that `repo` has it.
+   * Returns `undefined` if no reachable node holds one.
+   */
+  async openElsewhere(repo: RepositoryName, digest: Digest, signal: AbortSignal): Promise<FetchedBlob | undefined> {
+    const holder = await this.#nearestHolder(repo, digest, signal);
+    if (holder === undefined) return undefined;
+    const source: FetchedFrom = `peer:${holder.member.nodeInfo.region}`;
+    this.#deps.telemetry.count("meridian_blob_source_total", { source });
+    const read: FetchedBlob["read"] = (span, reading) => this.#readElsewhere({ ...holder, repo }, span, reading);
+    return { size: holder.blob.size, source, read, close: async () => {} };
+  }
+
+  /** A whole blob is hashed here, as in any transfer. */
+  async *#readElsewhere(remote: RemoteBlob, span: ByteSpan, signal: AbortSignal): AsyncGenerator<Uint8Array> {
+    const { repo, blob } = remote;
+    if (span.end - span.start === blob.size || (isLarge(span) && this.#largeReads >= LARGE_READS_MAX)) {
+      yield* this.#deps.fetchBlob.stream(repo, blob, span, signal);
+      return;
+    }
+    let at = span.start;
+    for await (const chunk of this.#readDirect(remote, span, signal)) {
+      at += chunk.length;
+      yield chunk;
+    }
+    if (at < span.end) throw new RegistryError("UNAVAILABLE", { digest: blob.digest }, { message: "a peer broke off" });
   }
 
   async #nearestHolder(repo: RepositoryName, digest: Digest, signal: AbortSignal): Promise<HolderFound | undefined> {

@@ -22,14 +22,20 @@ export const CLUSTER_ROUTES: readonly Route[] = [
     access: "observe",
     summary: "All nodes",
     handle: async ({ caller, signal }, { operations, self, sharedUrl }) => {
-      const [members, copies] = await Promise.all([
+      const { watchOutcomes } = operations;
+      const mayPull = (repo: string): boolean => caller.may("pull", repo);
+      const [members, copies, history, pushedBelowUpstreams = [], refusedPulls = [], uploads] = await Promise.all([
         operations.describeCluster.run(signal),
         copiesJson(operations, { caller, signal }),
+        watchOutcomes.unlessStuck(operations.policyHistory.state()),
+        watchOutcomes.unlessStuck(operations.pushedImages.list(mayPull)),
+        watchOutcomes.unlessStuck(operations.refusedPulls.without([], mayPull)),
+        watchOutcomes.unlessStuck(operations.unfinished.total()),
       ]);
       const { cluster, node, region } = self;
       const parked = operations.releaseOrigin.list().map(parkedJson);
       const unapplied = operations.listUnapplied.run().map(unappliedJson);
-      const { conflicts } = await operations.policyHistory.state();
+      const conflicts = history?.conflicts ?? [];
       const unadmitted = operations.accounts.admission.unadmitted(members.map(({ report }) => report));
       const expiringRobots = operations.accounts
         .expiringRobots()
@@ -37,8 +43,6 @@ export const CLUSTER_ROUTES: readonly Route[] = [
           ({ name }) =>
             name === caller.name || caller.isClusterAdmin() || operations.manageTeamRobots.manages(caller.name, name),
         );
-      const pushedBelowUpstreams = await operations.pushedImages.list((repo) => caller.may("pull", repo));
-      const refusedPulls = await operations.refusedPulls.without([], (repo) => caller.may("pull", repo));
       const alarms = {
         ...(refusedPulls.length > 0 ? { refusedPulls } : {}),
         ...(pushedBelowUpstreams.length > 0 ? { pushedBelowUpstreams } : {}),
@@ -52,7 +56,7 @@ export const CLUSTER_ROUTES: readonly Route[] = [
       const webhooks = operations.events.webhooks();
       const isEvicted = members.some(({ isSelf, status }) => isSelf && status === "evicted");
       const stranded = isEvicted
-        ? await operations.copies.stranded((repo) => caller.may("pull", repo), signal)
+        ? await watchOutcomes.unlessStuck(operations.copies.stranded(mayPull, signal))
         : undefined;
       const scrub = scrubJson(operations.describeScrub.run());
       return {
@@ -64,7 +68,7 @@ export const CLUSTER_ROUTES: readonly Route[] = [
         ...defined({ stranded }),
         scrub,
         gc: operations.gc.state(),
-        uploads: await operations.unfinished.total(),
+        ...defined({ uploads }),
         copies,
         workers: workersJson(operations, caller.isClusterAdmin()),
         ...alarms,
@@ -125,6 +129,7 @@ function memberJson(
     forMs,
     ...defined({
       writeRefusal: report?.writeRefusal,
+      failing: report?.failing?.slice(),
       readOnly: member.readOnly,
       tooOld: member.tooOld,
       drained: node !== undefined && drain.isDrained(node) ? true : undefined,

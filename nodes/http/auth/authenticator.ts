@@ -9,6 +9,7 @@ import { clientOf } from "../../../shared/collections/client-connections.ts";
 import type { Credential } from "../../cluster/accounts/account-directory.ts";
 import type { HttpGet } from "../../ports/http-get.ts";
 import type { Ports } from "../../ports/ports.ts";
+import type { Outcomes } from "../../protocol/outcomes.ts";
 import { type TokenContext, verifyToken } from "./bearer-token.ts";
 import { LoginThrottle } from "./login-throttle.ts";
 import type { OidcVerifier } from "./oidc.ts";
@@ -22,7 +23,11 @@ import { UnauthorizedError } from "./unauthorized-error.ts";
 const LOGIN_ARRIVAL_MS_MAX = 5 * 60_000;
 
 export type AuthenticatorDeps = PrincipalDeps &
-  Pick<Ports, "timers" | "telemetry"> & { readonly cluster: string; readonly httpGet: HttpGet };
+  Pick<Ports, "timers" | "telemetry"> & {
+    readonly cluster: string;
+    readonly httpGet: HttpGet;
+    readonly outcomes: Pick<Outcomes, "doubt">;
+  };
 
 export class Authenticator {
   readonly hasher = new PasswordHasher();
@@ -96,6 +101,8 @@ export class Authenticator {
       async () => await verifyToken(token, this.tokenContext()),
     );
     if (principal instanceof Principal) return principal;
+    // Mostly the client's mistake. Only the self-test can tell.
+    this.#deps.outcomes.doubt("accept-token");
     throw new UnauthorizedError("the token is invalid, expired or revoked", "invalid_token");
   }
 

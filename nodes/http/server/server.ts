@@ -113,7 +113,12 @@ type Opened = {
 
 async function openLogins({ sso, ...deps }: HttpDeps): Promise<Pick<HandlerDeps, "authenticator" | "sso">> {
   const { accounts } = deps.operations;
-  const authenticator = new Authenticator({ ...deps, accounts, cluster: deps.self.cluster });
+  const authenticator = new Authenticator({
+    ...deps,
+    accounts,
+    outcomes: deps.operations.outcomes,
+    cluster: deps.self.cluster,
+  });
   if (sso === undefined) return { authenticator };
   const { SingleSignOn } = await import("../sso/single-sign-on.ts");
   return { authenticator, sso: new SingleSignOn(sso, { ...deps, accounts, authenticator }) };

@@ -9,6 +9,7 @@ import { diskCacheBytesOf } from "../../../shared/config/sections/s3.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
 import type { BlobStore } from "../../ports/blob-store.ts";
 import type { DiskCache } from "../../ports/disk-cache.ts";
+import type { Ports } from "../../ports/ports.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import { readOnlyBlobStore } from "../blobs/read-only-blob-store.ts";
 import { DataDirectoryError } from "../files/data-directory-error.ts";
@@ -18,7 +19,6 @@ import type { CacheFiles } from "../s3/cached-copy.ts";
 import { FileCache, removeCacheFiles } from "../s3/file-cache.ts";
 import { MigratingBlobStore } from "../s3/migrating-blob-store.ts";
 import type { S3BlobStore } from "../s3/s3-blob-store.ts";
-import { WatchBucket } from "../s3/watch-bucket.ts";
 
 const FILE = "blob-store.json";
 const RETRY_MS = 10_000;
@@ -28,8 +28,7 @@ export type BlobStoreConfig = Pick<NodeConfig, "data" | "cluster" | "node" | "st
 export type OpenedBlobStore = {
   readonly blobStore: BlobStore;
   readonly diskCache?: DiskCache | undefined;
-  /** Says why the bucket fails requests; `undefined` while it does not. */
-  readonly findOutage?: () => string | undefined;
+  readonly onFailed?: Ports["onBlobStoreFailed"];
   /** Fails all requests to a bucket from now on, so that a stop does not wait for one that is down. */
   readonly disconnect?: () => void;
   readonly close: () => Promise<void>;
@@ -65,9 +64,13 @@ export async function openBlobStore(
   const bytesMax = diskCacheBytesOf(s3);
   const diskCache = bytesMax === 0 ? undefined : new FileCache({ files, bytesMax, telemetry });
 
-  const watch = new WatchBucket(bucket);
+  const failure = { hasHappened: false, listener: (): void => undefined };
+  const onFailed = (): void => {
+    failure.hasHappened = true;
+    failure.listener();
+  };
   const stopping = new AbortController();
-  const maintaining = maintain(bucket, migrating, telemetry, stopping.signal);
+  const maintaining = maintain(bucket, migrating, { log: telemetry.log, onFailed }, stopping.signal);
   const disconnect = (): void => {
     stopping.abort();
     bucket.close();
@@ -75,7 +78,10 @@ export async function openBlobStore(
   return {
     blobStore: migrating ?? bucket,
     diskCache,
-    findOutage: () => watch.findOutage(),
+    onFailed: (listener) => {
+      failure.listener = listener;
+      if (failure.hasHappened) listener();
+    },
     disconnect,
     close: async () => {
       disconnect();
@@ -106,7 +112,7 @@ async function isEmpty(store: BlobStore): Promise<boolean> {
 async function maintain(
   bucket: S3BlobStore,
   migrating: MigratingBlobStore | undefined,
-  { log }: Telemetry,
+  { log, onFailed }: Pick<Telemetry, "log"> & { readonly onFailed: () => void },
   signal: AbortSignal,
 ): Promise<void> {
   let unfinished = migrating;
@@ -122,6 +128,7 @@ async function maintain(
       if (cause instanceof InvariantError) throw cause;
       if (signal.aborted) return;
       log("warn", "maintenance of the bucket failed, and will be retried", { problem: String(cause) });
+      onFailed();
       await sleep(RETRY_MS, undefined, { signal }).catch(() => undefined);
     }
   }

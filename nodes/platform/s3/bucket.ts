@@ -16,8 +16,6 @@ const CONNECT_TIMEOUT_MS = 3_000;
 const IDLE_TIMEOUT_MS = 20_000;
 const RETRY = { firstMs: 150, maxMs: 1_500 };
 const LOG_INTERVAL_MS = 10_000;
-/** A read that takes longer to begin may have met a server that hangs. */
-const ANSWER_MS = 3_000;
 
 export type ObjectName = { readonly Bucket: string; readonly Key: string };
 type Operation = "head" | "get" | "put" | "copy" | "delete" | "list" | "multipart" | "presign";
@@ -28,9 +26,6 @@ export class Bucket {
   readonly #telemetry: Telemetry;
   readonly #closing = new AbortController();
   #loggedMs = Number.NEGATIVE_INFINITY;
-  #hasFailed = false;
-  /** The reads that wait for an answer, the oldest first. */
-  readonly #reads = new Set<{ readonly startMs: number }>();
 
   constructor({ bucket, endpoint, region, forcePathStyle }: S3Config, telemetry: Telemetry) {
     this.name = bucket;
@@ -69,10 +64,8 @@ export class Bucket {
     const startMs = performance.now();
     let firstFailureMs: number | undefined;
     for (let count = 1; !signal.aborted; count += 1) {
-      const read = { startMs: performance.now() };
-      if (operation === "head" || operation === "get") this.#reads.add(read);
       try {
-        const result = await send(this.#client).finally(() => this.#reads.delete(read));
+        const result = await send(this.#client);
         this.#telemetry.count("meridian_s3_requests_total", { operation, result: "ok" });
         return result;
       } catch (cause) {
@@ -92,7 +85,6 @@ export class Bucket {
 
   /** Returns the error for clients. Only the log gets `cause`, which may name internal addresses. */
   unavailable(reason: string, cause: unknown): BlobStoreUnavailableError {
-    this.#hasFailed = true;
     if (!this.#closing.signal.aborted && performance.now() - this.#loggedMs >= LOG_INTERVAL_MS) {
       this.#loggedMs = performance.now();
       this.#telemetry.log("error", "the blob store is unavailable", {
@@ -102,14 +94,6 @@ export class Bucket {
       });
     }
     return new BlobStoreUnavailableError(reason, cause);
-  }
-
-  /** Reports whether a request has failed since the last call, or a read is overdue. */
-  takeDoubt(): boolean {
-    const [oldest] = this.#reads;
-    const isDoubted = this.#hasFailed || (oldest !== undefined && performance.now() - oldest.startMs > ANSWER_MS);
-    this.#hasFailed = false;
-    return isDoubted;
   }
 
   /** Ends all requests. */

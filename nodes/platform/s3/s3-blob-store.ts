@@ -106,18 +106,6 @@ export class S3BlobStore implements BlobStore {
 
   readonly remove = async (digest: Digest): Promise<void> => await this.#delete(this.#blob(digest));
 
-  /** Reports whether a request has failed since the last call, or a read is overdue. */
-  takeDoubt(): boolean {
-    return this.#bucket.takeDoubt();
-  }
-
-  /** Reads and writes the marker, because a bucket may refuse only one of the two. @throws {BlobStoreUnavailableError} */
-  async probe(): Promise<void> {
-    await this.connect();
-    await this.#expectMarker();
-    await this.#putMarker();
-  }
-
   /** Frees the parts of this node's unfinished multipart uploads, and returns the number of uploads. */
   async abortAbandoned(): Promise<number> {
     return await this.#writer.abortAbandoned(this.#options.prefix);
@@ -165,13 +153,9 @@ export class S3BlobStore implements BlobStore {
   }
 
   async #mark(): Promise<void> {
-    await this.#putMarker();
-    await this.#options.onMarked();
-  }
-
-  async #putMarker(): Promise<void> {
     const text = Buffer.from("A Meridian node keeps its blobs here, and needs this object.\n");
     await this.#writer.put(this.#object(MARKER), inMemory(text), digestOf(text));
+    await this.#options.onMarked();
   }
 
   async #expectMarker(): Promise<void> {

@@ -11,6 +11,8 @@ import { type FetchedBlob, type FetchedFrom, localBlob } from "../../cluster/tra
 import type { Residency } from "../../cluster/transfer/residency.ts";
 import type { CachedBlobs } from "../../cluster/transfer/upstream/cached-blobs.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
+import type { Timers } from "../../ports/timers.ts";
+import type { Outcomes } from "../../protocol/outcomes.ts";
 import type { ReadPlan } from "../../storage/blobs/blob-reader.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
@@ -20,6 +22,7 @@ import type { Puller, PullGate } from "../security/gate/pull-gate.ts";
 import type { LayerReads } from "../upstreams/layer-reads.ts";
 import { linkStateOf } from "./blob-link-state.ts";
 import type { HeldBlobs } from "./held-blobs.ts";
+import { ownOrPeers } from "./own-or-peers.ts";
 
 const FROM_HERE = Object.freeze({ source: "local" });
 
@@ -37,9 +40,9 @@ export type PullBlobOptions = Pick<Puller, "caller"> & {
 export type PullBlobDeps = {
   readonly reader: MetadataReader;
   readonly held: HeldBlobs;
-  readonly blobs: Pick<Blobs, "open" | "getCached">;
+  readonly blobs: Pick<Blobs, "open" | "getCached" | "lost">;
   readonly fetchBlob: Pick<FetchBlob, "open">;
-  readonly fetchRange: Pick<FetchRange, "open">;
+  readonly fetchRange: Pick<FetchRange, "open" | "openElsewhere">;
   readonly cachedBlobs: Pick<CachedBlobs, "counterFor">;
   readonly fetchAhead: Pick<FetchAhead, "afterBlob">;
   readonly layerReads: Pick<LayerReads, "note">;
@@ -47,6 +50,8 @@ export type PullBlobDeps = {
   readonly residency: Pick<Residency, "allows" | "expectAllowed">;
   readonly gate: Pick<PullGate, "isKnownToPass" | "expectBlob">;
   readonly rules: Pick<Gate, "check">;
+  readonly outcomes: Pick<Outcomes, "failing">;
+  readonly timers: Timers;
   readonly telemetry: Telemetry;
 };
 
@@ -102,12 +107,28 @@ export class PullBlob {
   async #open(
     repo: RepositoryName,
     digest: Digest,
+    options: PullBlobOptions,
+    signal: AbortSignal,
+  ): Promise<PulledBlob> {
+    const { held, blobs, reader, fetchRange, outcomes, timers } = this.#deps;
+    const isHeld = (await held.sizeOf(repo, digest)) !== undefined;
+    const isLost = !isHeld && blobs.lost.has(digest) && (await linkStateOf(reader, repo, digest)) === "linked";
+    if (!isHeld && !isLost) return await this.#openMissing(repo, digest, options, signal);
+
+    const own = async (): Promise<PulledBlob> =>
+      (isHeld ? await this.#openLocal(digest, options.plan) : undefined) ??
+      (await this.#openMissing(repo, digest, options, signal));
+    const peers = async (): Promise<PulledBlob | undefined> => await fetchRange.openElsewhere(repo, digest, signal);
+    const isFailing = outcomes.failing("read-layer") !== undefined;
+    return await ownOrPeers({ own, peers, isFailing, timers, signal });
+  }
+
+  async #openMissing(
+    repo: RepositoryName,
+    digest: Digest,
     { caller, plan, isPartial = false }: PullBlobOptions,
     signal: AbortSignal,
   ): Promise<PulledBlob> {
-    const isHeld = (await this.#deps.held.sizeOf(repo, digest)) !== undefined;
-    const local = isHeld ? await this.#openLocal(digest, plan) : undefined;
-    if (local !== undefined) return local;
     const linkState = await linkStateOf(this.#deps.reader, repo, digest);
     if (linkState === "removed") throw new RegistryError("BLOB_UNKNOWN", { digest });
     if (linkState === "unproven" && caller !== undefined && (await this.#isHeldFor(caller, digest))) {

@@ -93,6 +93,7 @@ export function reportToMessage(report: NodeReport): NodeReportMessage {
     unlisted: [...(report.unlisted ?? [])],
     domainReportJson: report.domainReport === undefined ? "" : JSON.stringify(report.domainReport),
     writeRefusal: report.writeRefusal ?? "",
+    failing: [...(report.failing ?? [])],
     placement:
       report.placement === undefined
         ? null
@@ -108,6 +109,7 @@ export function reportFromMessage(message: NodeReport__Output): NodeReport {
   const { stateHash } = message;
   const disk = { freeBytes: integer(message.diskFreeBytes), totalBytes: integer(message.diskTotalBytes) };
   const lateEvents = message.lateEvents.map(({ worker, delayMs }) => ({ worker, delayMs: milliseconds(delayMs) }));
+  const failing = message.failing.map((one) => ({ ...one, forMs: milliseconds(one.forMs) }));
   if (!STATE_HASH.test(stateHash)) throw new MalformedMessageError("a state's hash is hex");
   return {
     nodeInfo: nodeInfoFromMessage(present(message.nodeInfo, "a report has no greeting")),
@@ -122,6 +124,7 @@ export function reportFromMessage(message: NodeReport__Output): NodeReport {
     ...(message.reachesCaller ? { reachesCaller: true } : {}),
     uploadingTo: message.uploadingTo,
     writeRefusal: message.writeRefusal === "" ? undefined : message.writeRefusal,
+    ...(failing.length === 0 ? {} : { failing }),
     uptimeMs: milliseconds(message.uptimeMs),
     repositories: integer(message.repositories),
     tags: integer(message.tags),

@@ -35,6 +35,7 @@ import type { Transaction } from "../writer/transaction.ts";
 import { BlobIntegrity } from "./blob-integrity.ts";
 import { BlobReader, type ConfirmDepth, type Pace, type ReadPlan, type ScrubDepth } from "./blob-reader.ts";
 import { BlobRemoval, type RemovalCheck } from "./blob-removal.ts";
+import { BlobSelfTests } from "./blob-self-tests.ts";
 import { BlobState } from "./blob-state.ts";
 import { checkPage } from "./check-page.ts";
 import { IncomingBytes } from "./incoming-bytes.ts";
@@ -75,6 +76,7 @@ export class Blobs {
   readonly space: UploadSpace;
   readonly ageClock: AgeClock;
   readonly pins: Pins;
+  readonly selfTests: BlobSelfTests;
   /** Sum of all commits of this process. */
   committedBytes = 0;
   readonly #deps: BlobsDeps;
@@ -93,6 +95,7 @@ export class Blobs {
     this.#removal = new BlobRemoval(this.#state);
     this.#integrity = new BlobIntegrity(this.#state, this.#removal);
     this.#reader = new BlobReader(this.#state, this.#integrity, deps.random);
+    this.selfTests = new BlobSelfTests(this.#state, deps.random);
     const freeBytes = async (): Promise<number> => {
       if (deps.diskCache !== undefined) await deps.diskCache.trim();
       return this.reclaimableBytes + (await this.#state.guarded(deps.disk.freeBytes));

@@ -15,6 +15,7 @@ import { OP_LOG_OPS_MAX } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { Ports } from "../../ports/ports.ts";
+import type { Outcomes } from "../../protocol/outcomes.ts";
 import type { Rate } from "../../protocol/token-bucket.ts";
 import { Lists } from "../reader/lists.ts";
 import { MetadataReader } from "../reader/metadata-reader.ts";
@@ -44,6 +45,8 @@ export type MetadataDeps = Pick<Ports, "kv" | "clock" | "random" | "telemetry"> 
   readonly timers?: Ports["timers"];
   /** How many ops clients may make; unlimited when left out. */
   readonly writeRate?: Rate;
+  /** Is told of each attempt to apply what a peer has sent. */
+  readonly outcomes?: Pick<Outcomes, "begin" | "end">;
 };
 
 export type Recorded<Result> = {
@@ -104,6 +107,7 @@ export class Metadata {
   readonly changeOf: ReplicationSource["changeOf"] = async (...args) => await this.#parts.source.changeOf(...args);
 
   readonly applyRemote: RemoteApplier["applyRemote"] = async (...args) => await this.#parts.remote.applyRemote(...args);
+  readonly testApply: RemoteApplier["testApply"] = async () => await this.#parts.remote.testApply();
   readonly parked: RemoteApplier["parked"] = () => this.#parts.remote.parked();
   readonly onParked: RemoteApplier["onParked"] = (...args) => this.#parts.remote.onParked(...args);
   readonly release: RemoteApplier["release"] = async (...args) => await this.#parts.remote.release(...args);
@@ -224,6 +228,15 @@ export class Metadata {
     await this.#parts.writer.runReadOnly(async () => {
       onSettled();
       await Promise.resolve();
+    });
+  }
+
+  /** The self-test of commits. It writes a row again as it is, one whose batch wakes no listener. */
+  async testCommit(): Promise<void> {
+    await this.#parts.writer.run(async (rows) => {
+      const ceiling = await rows.get(keys.CLOSED_CEILING);
+      if (ceiling === undefined) rows.delete(keys.CLOSED_CEILING);
+      else rows.put(keys.CLOSED_CEILING, ceiling);
     });
   }
 

@@ -4,11 +4,13 @@ import type { Origin } from "../../../shared/cluster/identity.ts";
 import type { Change } from "../../../shared/crdt/change.ts";
 import { TRANSACTIONS_PER_COMMIT_MAX } from "../../../shared/limits.ts";
 import type { Ports } from "../../ports/ports.ts";
+import type { Call, Outcomes } from "../../protocol/outcomes.ts";
 import type { Arrived } from "../replication/merge-remote.ts";
-import { MergeRemote } from "../replication/merge-remote.ts";
+import { MergeRemote, OwnPastError } from "../replication/merge-remote.ts";
 import { EquivocationError, OpLog } from "../replication/op-log.ts";
 import type { Parked } from "../replication/parking.ts";
 import { nameOfParked, readParked } from "../replication/parking.ts";
+import { refusalReason } from "../replication/refusal-reason.ts";
 import type { Unapplied } from "../replication/unapplied.ts";
 import { ApplyError, readUnapplied, UnappliedChanges } from "../replication/unapplied.ts";
 import type { Overlay } from "../rows/view.ts";
@@ -23,7 +25,11 @@ type RemoteApplierDeps = Pick<Ports, "clock" | "telemetry"> & {
   readonly identity: StoredIdentity;
   readonly opLogOpsMax: number;
   readonly read: (bytes: Uint8Array) => Change;
+  readonly outcomes?: Pick<Outcomes, "begin" | "end">;
 };
+
+const APPLY: Call = { operation: "apply-changes", method: "applyRemote", isRemote: false };
+const NOTHING: Arrived = { kind: "live", changes: [] };
 
 export class RemoteApplier {
   readonly unapplied: UnappliedChanges;
@@ -32,6 +38,8 @@ export class RemoteApplier {
   readonly #parkedListeners = new Set<() => void>();
   #releases = 0;
   readonly #releasedAt = new Map<Origin, number>();
+  /** The last ops that this node failed to apply. Only ops are safe to apply at any later time. */
+  #failed: Arrived | undefined;
 
   constructor(deps: RemoteApplierDeps, parked: readonly Parked[]) {
     this.#deps = deps;
@@ -47,6 +55,30 @@ export class RemoteApplier {
    * here; nothing of it is kept then.
    */
   async applyRemote(arrived: Arrived): Promise<void> {
+    const { outcomes } = this.#deps;
+    const attempt = outcomes?.begin(APPLY);
+    let isOwnFault = false;
+    try {
+      await this.#apply(arrived);
+    } catch (cause) {
+      isOwnFault = !isRightlyRefused(cause);
+      if (isOwnFault && arrived.kind === "ops") this.#failed = arrived;
+      throw cause;
+    } finally {
+      if (attempt !== undefined) outcomes?.end(attempt, !isOwnFault);
+    }
+  }
+
+  /** The self-test of `applyRemote`. It repeats the ops that have failed last, if any. */
+  async testApply(): Promise<void> {
+    const arrived = this.#failed;
+    await this.#apply(arrived ?? NOTHING).catch((cause: unknown) => {
+      if (!isRightlyRefused(cause)) throw cause;
+    });
+    if (this.#failed === arrived) this.#failed = undefined;
+  }
+
+  async #apply(arrived: Arrived): Promise<void> {
     try {
       await this.#merging(async (merger) => await merger.merge(arrived));
     } catch (cause) {
@@ -158,4 +190,9 @@ export class RemoteApplier {
       isReleasedSince: (origin, releases) => (this.#releasedAt.get(origin) ?? 0) > releases,
     });
   }
+}
+
+/** Reports whether the fault is in what was sent, or in who this node is. Applying works all the same. */
+function isRightlyRefused(cause: unknown): boolean {
+  return refusalReason(cause) !== undefined || cause instanceof OwnPastError || cause instanceof EquivocationError;
 }

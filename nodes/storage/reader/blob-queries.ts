@@ -34,9 +34,9 @@ export class BlobQueries extends ImageQueries {
     return await this.view.get(keys.blobBytesRow(digest));
   }
 
-  /** Every blob that is durable here, in the order of their digests. */
-  async *blobs(): AsyncIterable<BlobRow & { readonly digest: Digest }> {
-    for await (const { key, value } of this.view.rows(keys.blobs(undefined))) {
+  /** Every blob that is durable here, or those after one, in the order of their digests. */
+  async *blobs(after?: Digest): AsyncIterable<BlobRow & { readonly digest: Digest }> {
+    for await (const { key, value } of this.view.rows(keys.blobs(after))) {
       yield { digest: keys.digestPart(key, 0), ...decodeBlob(value) };
     }
   }

@@ -13,7 +13,7 @@ import { digestOf, EMPTY, image, layer, noise } from "../../support/fixtures/oci
 import { effort } from "../../support/runner/effort.ts";
 import { needs } from "../../support/runner/requirements.ts";
 import { type ConfiguredNode, startConfiguredNode } from "../../support/servers/configured-node.ts";
-import { startFaultyS3 } from "../../support/servers/faulty-s3.ts";
+import { type S3Fault, startFaultyS3 } from "../../support/servers/faulty-s3.ts";
 import { S3Server } from "../../support/servers/s3-server.ts";
 import { temporaryFolder } from "../../support/temporary-folder.ts";
 import { startHttpUpstream } from "../../support/upstreams/http-upstream.ts";
@@ -21,6 +21,7 @@ import { expectImages, keepPushing, layerOf, pushImage, REPO } from "./images.ts
 
 const MIB = 2 ** 20;
 const LARGE_MIB = effort(20, 1024);
+const DENIED = { status: 403, code: "AccessDenied" };
 const SLOW = { timeout: 600_000 };
 
 /** Pushes an image with one large layer, which is never in memory as a whole. Returns the layer's digest. */
@@ -345,9 +346,8 @@ describe("a node on S3", needs("seaweedfs"), () => {
     SLOW,
     async () => {
       let isRefusing = false;
-      const denied = { status: 403, code: "AccessDenied" };
       const endpoint = await startFaultyS3(server.config.endpoint, ({ name }) =>
-        isRefusing && name === "put" ? denied : undefined,
+        isRefusing && name === "put" ? DENIED : undefined,
       );
       await using eu = await startConfiguredNode(setUp({ endpoint }).onS3);
       await pushImage(eu.client, "before");
@@ -362,6 +362,50 @@ describe("a node on S3", needs("seaweedfs"), () => {
       await expect.poll(check, SLOW).toBe("ok\n");
     },
   );
+
+  test.each<[string, string, S3Fault, string]>([
+    ["get", "refuses", DENIED, "cannot read a stored layer: the blob store is unavailable"],
+    ["get", "ignores", "hang", "cannot read a stored layer: its bucket does not answer"],
+    ["put", "ignores", "hang", "cannot store a layer: its bucket does not answer"],
+  ])(
+    "is red while its bucket, for %s, %s requests, and serves a peer's layers",
+    SLOW,
+    async (struck, _, fault, cause) => {
+      let isFaulty = false;
+      const endpoint = await startFaultyS3(server.config.endpoint, ({ name }) =>
+        isFaulty && name === struck ? fault : undefined,
+      );
+      await using eu = await startConfiguredNode(setUp({ endpoint }).onS3);
+      await pushImage(eu.client, "before");
+      await using ap = await startAp(eu);
+      await eventually(
+        async () => (await ap.client.getBlob(REPO, layerOf("before").digest)).status === 200,
+        SLOW.timeout,
+      );
+      const check = async (): Promise<string> => await (await fetch(`http://${eu.ops}/healthz/region`)).text();
+
+      isFaulty = true;
+      const pushing = pushImage(eu.client, "during");
+      await expectImages(eu.client, ["before"]);
+      await expect.poll(check, SLOW).toContain(cause);
+      expect((await type(["status", "--server", `http://${ap.registry}`])).out).toContain(cause);
+      expect((await fetch(`http://${eu.ops}/healthz/serving`)).status).toBe(200);
+
+      isFaulty = false;
+      await Promise.allSettled([pushing]);
+      await expect.poll(check, SLOW).toBe("ok\n");
+    },
+  );
+
+  test("that starts without access to its bucket is red before any client has failed", SLOW, async () => {
+    const endpoint = await startFaultyS3(server.config.endpoint, () => DENIED);
+    await using eu = await startConfiguredNode(setUp({ endpoint }).onS3);
+    await using _ = await startAp(eu);
+
+    await expect
+      .poll(async () => await (await fetch(`http://${eu.ops}/healthz/region`)).text(), SLOW)
+      .toContain("cannot store a layer");
+  });
 
   test("answers 503 while the server is dead, even starts, and has lost nothing when it is back", SLOW, async () => {
     const [{ onS3 }, chunked] = [setUp(), layerOf("chunked")];

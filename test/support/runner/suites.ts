@@ -29,6 +29,7 @@ const BASIC = [
   "simulation/exports/exports",
   "simulation/feed/image-feed",
   "simulation/gc/collection",
+  "simulation/health/outcomes",
   "simulation/membership/members",
   "simulation/placement/write-concern",
   "simulation/policy/{immutable-tags,quotas,retention}",

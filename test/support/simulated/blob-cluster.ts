@@ -11,6 +11,7 @@ import { SimUpstreams } from "../../../cluster-sim/ports/sim-upstreams.ts";
 import { World } from "../../../cluster-sim/world.ts";
 import { createNode, type Node, type Tunables } from "../../../nodes/node.ts";
 import type { ExportTargets } from "../../../nodes/ports/export-targets.ts";
+import type { Ports } from "../../../nodes/ports/ports.ts";
 import type { Scanner } from "../../../nodes/ports/scanner.ts";
 import type { Operations } from "../../../nodes/wiring/operations.ts";
 import { type NodeId, parseNodeId } from "../../../shared/cluster/identity.ts";
@@ -35,6 +36,8 @@ type Settings = {
   readonly exportTargets?: ExportTargets;
   /** The URL of a load balancer, to advertise in place of the node's own. */
   readonly registry?: string;
+  /** Replaces ports of the member. */
+  readonly ports?: Partial<Ports>;
 };
 
 /** Returns a manifest with the first blob as its config, and the others as layers. */
@@ -193,6 +196,7 @@ export class Member {
         {
           ...ports,
           askRegistry: network.registries.ask,
+          ...settings.ports,
           scanner: settings.scanner,
           upstreams: upstreams.portOf(name, () => this.#crashes > crashes),
           exportTargets: settings.exportTargets ?? target.portOf(name, () => this.#crashes > crashes),

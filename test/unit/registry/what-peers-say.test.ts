@@ -77,7 +77,11 @@ test("a deleted blob stays deleted, whatever is claimed by a region that has not
   const unknown = expect.objectContaining({ code: "BLOB_UNKNOWN" });
   const never = async (): Promise<never> => await Promise.reject(new Error("nothing may be fetched"));
   const held = new HeldBlobs({ rows: metadata.rowSource(), lost: new Set() });
-  const blobs = { open: async () => await Promise.resolve(undefined), getCached: () => undefined };
+  const blobs = {
+    open: async () => await Promise.resolve(undefined),
+    getCached: () => undefined,
+    lost: new Set([digest]),
+  };
   const pins = new Pins({
     metadata,
     ageClock: new AgeClock({ metadata, clock: new SimClock(new World()) }),
@@ -90,7 +94,9 @@ test("a deleted blob stays deleted, whatever is claimed by a region that has not
     gate: { isKnownToPass: () => true, expectBlob: async () => undefined },
     layerReads: { note: () => undefined },
     rules: { check: never },
-    fetchRange: fetchBlob,
+    fetchRange: { open: never, openElsewhere: never },
+    outcomes: { failing: () => undefined },
+    timers: new SimTimers(new World()),
     fetchAhead: { afterBlob: () => undefined },
     policy,
     residency,

@@ -33,6 +33,12 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: '{{ $labels.instance }} refuses pushes: {{ or $labels.reason "fenced" }}.'
+      - alert: MeridianOperationFailing
+        expr: meridian_operation_failing == 1 unless ignoring (operation) meridian_fenced == 1
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} fails its self-test of {{ $labels.operation }}."
       - alert: MeridianErrorRateHigh
         expr: |
           sum by (instance) (rate(meridian_http_requests_total{route=~"/v2.*", code=~"5.."}[5m]))

@@ -7,6 +7,7 @@
  */
 import PQueue from "p-queue";
 import type { ByteSpan } from "../../../../shared/oci/byte-range.ts";
+import { RegistryError } from "../../../../shared/oci/errors.ts";
 import type { RepositoryName } from "../../../../shared/oci/reference.ts";
 import { OutOfSpaceError } from "../../../storage/writer/disk-full.ts";
 import { unlessAborted, within } from "../../runtime/deadline.ts";
@@ -61,6 +62,16 @@ export class StreamThrough {
     }
   }
 
+  /** Streams a blob without trying to store it. */
+  async *read(wanted: WantedBlob, read: StreamedRead, signal: AbortSignal): AsyncGenerator<Uint8Array> {
+    const refusal = new RegistryError(
+      "UNAVAILABLE",
+      { digest: read.digest },
+      { message: "too many blobs are streamed" },
+    );
+    yield* this.#stream({ wanted, hasStreamed: false }, read, refusal, signal);
+  }
+
   async *#readShared(
     { client, blob }: { readonly client: Client; readonly blob: FetchedBlob },
     span: ByteSpan,
@@ -90,7 +101,12 @@ export class StreamThrough {
   }
 
   /** @throws `refusal` if the read is not streamed. */
-  async *#stream(client: Client, read: StreamedRead, refusal: Error, signal: AbortSignal): AsyncGenerator<Uint8Array> {
+  async *#stream(
+    client: Omit<Client, "shared">,
+    read: StreamedRead,
+    refusal: Error,
+    signal: AbortSignal,
+  ): AsyncGenerator<Uint8Array> {
     if (client.hasStreamed) throw refusal;
     client.hasStreamed = true;
     const ended = Promise.withResolvers<undefined>();

@@ -6,6 +6,7 @@ import type { PlacementReport as _meridian_v1_PlacementReport, PlacementReport__
 import type { WebhookStatus as _meridian_v1_WebhookStatus, WebhookStatus__Output as _meridian_v1_WebhookStatus__Output } from '../../meridian/v1/WebhookStatus.ts';
 import type { UnadmittedNode as _meridian_v1_UnadmittedNode, UnadmittedNode__Output as _meridian_v1_UnadmittedNode__Output } from '../../meridian/v1/UnadmittedNode.ts';
 import type { LateEvents as _meridian_v1_LateEvents, LateEvents__Output as _meridian_v1_LateEvents__Output } from '../../meridian/v1/LateEvents.ts';
+import type { FailingOperation as _meridian_v1_FailingOperation, FailingOperation__Output as _meridian_v1_FailingOperation__Output } from '../../meridian/v1/FailingOperation.ts';
 import type { UnlistedMember as _meridian_v1_UnlistedMember, UnlistedMember__Output as _meridian_v1_UnlistedMember__Output } from '../../meridian/v1/UnlistedMember.ts';
 import type { Long } from '@grpc/proto-loader';
 
@@ -37,6 +38,7 @@ export interface NodeReport {
   'streamsBlobs'?: (boolean);
   'syncJson'?: (string);
   'undialable'?: (string)[];
+  'failing'?: (_meridian_v1_FailingOperation)[];
   'certificatesJson'?: (string);
   'unlisted'?: (_meridian_v1_UnlistedMember)[];
 }
@@ -69,6 +71,7 @@ export interface NodeReport__Output {
   'streamsBlobs': (boolean);
   'syncJson': (string);
   'undialable': (string)[];
+  'failing': (_meridian_v1_FailingOperation__Output)[];
   'certificatesJson': (string);
   'unlisted': (_meridian_v1_UnlistedMember__Output)[];
 }

@@ -31,6 +31,28 @@ test.each<[string, Partial<ClusterJson>]>([
     "us-1 is unreachable: eu-1 has not reached it for 9s",
     { members: [EU, { ...SILENT, reachability: "unreachable" }] },
   ],
+  [
+    "us-1 cannot commit metadata: EIO; repair its disk; it needs a restart",
+    {
+      members: [
+        EU,
+        { ...US, failing: [{ operation: "commit-metadata", reason: "EIO", forMs: 0, needsRestart: true }] },
+      ],
+    },
+  ],
+  [
+    "us-1 refuses pushes: it cannot store a layer: EACCES",
+    {
+      members: [
+        EU,
+        {
+          ...US,
+          writeRefusal: "it cannot store a layer: EACCES",
+          failing: [{ operation: "store-layer", reason: "EACCES", forMs: 0, needsRestart: false }],
+        },
+      ],
+    },
+  ],
   ["us-1 did not report its state in time", { members: [EU, SILENT] }],
   ["eu-1 has left the cluster", { members: [{ ...EU, status: "left" }, US] }],
 ])("an alert says: %s", (sentence, fields) => {

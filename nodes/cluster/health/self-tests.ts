@@ -1,0 +1,57 @@
+/** The self-test of each operation that clients need. `protocol/outcomes.ts` decides when they run. */
+
+import { signJwt, TOKEN_LIFETIME_MS_MIN, type TokenContext, verifyJwt } from "../../../shared/auth/cluster-jwt.ts";
+import type { CheckedOperation } from "../../../shared/cluster/checked-operations.ts";
+import type { Clock } from "../../ports/clock.ts";
+import type { Blobs } from "../../storage/blobs/blobs.ts";
+import { testReads } from "../../storage/kv/test-reads.ts";
+import type { Metadata } from "../../storage/metadata/metadata.ts";
+import type { Track } from "../../storage/outcomes/track.ts";
+import { KV_COMMIT, type StoragePorts, trackedPorts } from "../../storage/outcomes/tracked-ports.ts";
+import type { Accounts } from "../accounts.ts";
+import { describeOffset, type WatchClock } from "./watch-clock.ts";
+
+/** Rejects if the operation fails. It passes every call for which it waits to `track`. */
+export type SelfTests = Readonly<Record<CheckedOperation, (track: Track) => Promise<void>>>;
+
+type SelfTestDeps = {
+  /** As the node was given them, without tracking. */
+  readonly ports: StoragePorts;
+  readonly metadata: Pick<Metadata, "self" | "testCommit" | "testApply">;
+  readonly accounts: Pick<Accounts, "directory">;
+  readonly watchClock: Pick<WatchClock, "aheadMs">;
+  readonly clock: Clock;
+  readonly blobs: Pick<Blobs, "selfTests">;
+};
+
+export function createSelfTests(deps: SelfTestDeps): SelfTests {
+  const { ports, metadata, blobs } = deps;
+  return {
+    // Both wait in the writer's queue, which moves with every commit.
+    "commit-metadata": async (track) => await track(KV_COMMIT, metadata.testCommit()),
+    "apply-changes": async (track) => {
+      await track(KV_COMMIT, metadata.testApply());
+      await track(KV_COMMIT, metadata.testCommit());
+    },
+    "read-metadata": async (track) => await testReads(trackedPorts(ports, track).kv),
+    "store-layer": async (track) => await blobs.selfTests.store(trackedPorts(ports, track)),
+    "read-layer": async (track) => await blobs.selfTests.read(trackedPorts(ports, track), track),
+    "accept-token": async () => exchangeTokens(deps),
+  };
+}
+
+/**
+ * Checks the shortest token that the other nodes would issue now, by their clocks. It checks the other direction too: a
+ * node whose clock is behind hands out tokens that have expired everywhere else.
+ */
+function exchangeTokens({ accounts, metadata, watchClock, clock }: SelfTestDeps): void {
+  const { keys } = accounts.directory.current;
+  if (keys.length === 0) return;
+  const { aheadMs } = watchClock;
+  const here = { keys, cluster: metadata.self.cluster, nowMs: clock.wallMs() };
+  const there = { ...here, nowMs: here.nowMs - aheadMs };
+  const isAccepted = (issuer: TokenContext, checker: TokenContext): boolean =>
+    verifyJwt(signJwt({}, issuer.nowMs + TOKEN_LIFETIME_MS_MIN, issuer), checker) !== undefined;
+  if (!isAccepted(there, here)) throw new Error(describeOffset(aheadMs));
+  if (!isAccepted(here, there)) throw new Error(`${describeOffset(aheadMs)}, so they refuse its tokens`);
+}

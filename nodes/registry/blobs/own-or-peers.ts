@@ -1,0 +1,88 @@
+/**
+ * Serves a peer's copy of a blob whose own copy this node cannot read, because the disk or the bucket fails or hangs.
+ *
+ * The source changes only before the first byte. Bytes of the own copy may be unverified, and a response that was put
+ * together from two copies could end cleanly after a wrong one. A later failure breaks the response, and the client's next
+ * try gets the peer's.
+ */
+import { InvariantError } from "../../../shared/invariant.ts";
+import { RegistryError } from "../../../shared/oci/errors.ts";
+import type { FetchedBlob } from "../../cluster/transfer/fetched-blob.ts";
+import type { Timers } from "../../ports/timers.ts";
+
+/** How long a client waits for the own copy to open, and then for its first bytes, before the peers are asked. */
+export const OWN_COPY_WAIT_MS = 3_000;
+
+type Copies = {
+  readonly own: () => Promise<FetchedBlob>;
+  /** Resolves with `undefined` if no reachable node has one. */
+  readonly peers: () => Promise<FetchedBlob | undefined>;
+  /** Whether reading is known to fail here, so that the peers are asked first. */
+  readonly isFailing: boolean;
+  readonly timers: Pick<Timers, "after">;
+  readonly signal: AbortSignal;
+};
+
+/** Without a peer's copy, the client gets what the own one gives, however long that takes. */
+export async function ownOrPeers(copies: Copies): Promise<FetchedBlob> {
+  if (copies.isFailing) return (await copies.peers()) ?? (await copies.own());
+  const opening = copies.own();
+  const other = await peersUnless(opening, copies);
+  if (other === undefined) return withFallback(await opening, copies);
+  inBackground(opening.then(async (blob) => await blob.close()));
+  return other;
+}
+
+function withFallback(blob: FetchedBlob, copies: Copies): FetchedBlob {
+  let isAbandoned = false;
+  const read: FetchedBlob["read"] = async function* (span, signal, sendfile) {
+    const chunks = blob.read(span, signal, sendfile)[Symbol.asyncIterator]();
+    const first = chunks.next();
+    const other = await peersUnless(first, copies);
+    if (other === undefined) {
+      try {
+        for (let next = await first; next.done !== true; next = await chunks.next()) yield next.value;
+      } finally {
+        await chunks.return?.();
+      }
+      return;
+    }
+    isAbandoned = true;
+    inBackground(chunks.return?.());
+    try {
+      yield* other.read(span, signal);
+    } finally {
+      await other.close();
+    }
+  };
+  const close = async (): Promise<void> => (isAbandoned ? inBackground(blob.close()) : await blob.close());
+  return { ...blob, read, close };
+}
+
+/** Opens a peer's copy, unless `own` succeeds in time or fails for a reason that another copy would not mend. */
+async function peersUnless(own: Promise<unknown>, copies: Copies): Promise<FetchedBlob | undefined> {
+  const isNeeded = Promise.withResolvers<boolean>();
+  const timer = copies.timers.after(OWN_COPY_WAIT_MS, () => isNeeded.resolve(true));
+  own.then(
+    () => isNeeded.resolve(false),
+    (cause: unknown) => isNeeded.resolve(isFaultOfCopy(cause)),
+  );
+  const isAsked = (await isNeeded.promise) && !copies.signal.aborted;
+  timer.cancel();
+  if (!isAsked) return undefined;
+  return await copies.peers().catch((cause: unknown) => {
+    if (cause instanceof InvariantError) throw cause;
+    return undefined;
+  });
+}
+
+function isFaultOfCopy(cause: unknown): boolean {
+  return cause instanceof RegistryError ? cause.code === "UNAVAILABLE" : !(cause instanceof InvariantError);
+}
+
+/** For a call to the copy that was given up, which may never end. The port has recorded its failure. */
+function inBackground(work: Promise<unknown> | undefined): void {
+  work?.catch((cause: unknown) => {
+    if (cause instanceof InvariantError) throw cause;
+  });
+}

@@ -1,0 +1,158 @@
+/**
+ * The self-tests for storing and reading layers: see `protocol/outcomes.ts`. They get their own view of the ports, so
+ * that their calls can be told from those of clients, and bypass the caches in memory.
+ *
+ * A *sample* is a few random bytes, stored without a row and removed at once. No client can have a blob of that digest.
+ * One that a crash leaves is adopted and collected like any other orphaned blob.
+ */
+import { InvariantError } from "../../../shared/invariant.ts";
+import { algorithmOf, type Digest, digestOf } from "../../../shared/oci/digest.ts";
+import type { StoredBlob } from "../../ports/blob-store.ts";
+import type { Random } from "../../ports/random.ts";
+import type { Staging } from "../../ports/staging.ts";
+import type { Track } from "../outcomes/track.ts";
+import { KV_ENTRIES, type TrackedPorts } from "../outcomes/tracked-ports.ts";
+import type { BlobState } from "./blob-state.ts";
+import { newFetchName } from "./staging-names.ts";
+
+const SAMPLE_BYTES = 32;
+/** Reading fails only if this many blobs cannot be read: a single one may just be damaged. */
+const BLOBS_TRIED = 3;
+/** Bounds the search for them among inline blobs. */
+const ROWS_SEARCHED_MAX = 1_000;
+const FIRST_BYTE = { start: 0, end: 1 };
+
+type BlobPorts = Omit<TrackedPorts, "kv">;
+
+export class BlobSelfTests {
+  readonly #state: BlobState;
+  readonly #random: Random;
+  /** Blobs that an earlier test still waits for. Each such read holds a thread. */
+  readonly #reading = new Set<Digest>();
+  /** The next test goes on after this blob, so that a few damaged ones do not fail every test. */
+  #lastTried: Digest | undefined;
+
+  constructor(state: BlobState, random: Random) {
+    this.#state = state;
+    this.#random = random;
+  }
+
+  /** Takes a sample through everything that an upload or a copy may need. */
+  async store(ports: BlobPorts): Promise<void> {
+    await ports.diskCache?.trim();
+    await ports.disk.freeBytes();
+    await this.#withSample(ports, async (digest) => {
+      const stamp = await ports.blobStore.stamp(digest);
+      if (stamp === undefined) throw new Error("a blob that was just stored is not there");
+    });
+  }
+
+  /** Succeeds as soon as one blob was read. Writes a sample only if the node has too few blobs to tell. */
+  async read(ports: BlobPorts, track: Track): Promise<void> {
+    const digests = await track(KV_ENTRIES, this.#nextBlobs());
+    const reads = digests.map(async (digest) => {
+      this.#reading.add(digest);
+      await readFirstByte(ports, digest).finally(() => this.#reading.delete(digest));
+    });
+    if (digests.length < BLOBS_TRIED) reads.push(this.#readSample(ports, digests.length > 0));
+    await Promise.any(reads).catch((all: unknown) => {
+      throw all instanceof AggregateError ? all.errors[0] : all;
+    });
+  }
+
+  /** A sample that cannot be stored says nothing about reading. That fails only if other blobs are there to decide. */
+  async #readSample(ports: BlobPorts, hasOthers: boolean): Promise<void> {
+    // A store must be able to say that it lacks a blob. A bucket that has lost its marker cannot.
+    await ports.blobStore.open(digestOf(this.#random.bytes(SAMPLE_BYTES)));
+    const sample = { isStored: false };
+    const reading = this.#withSample(ports, async (digest) => {
+      sample.isStored = true;
+      await readFirstByte(ports, digest);
+    });
+    await reading.catch((cause: unknown) => {
+      if (sample.isStored || hasOthers || cause instanceof InvariantError) throw cause;
+    });
+  }
+
+  async #nextBlobs(): Promise<readonly Digest[]> {
+    const found = new Set<Digest>();
+    for (const after of new Set([this.#lastTried, undefined])) {
+      let rowsLeft = ROWS_SEARCHED_MAX;
+      for await (const { digest, size, isInline } of this.#state.metadata.reader.blobs(after)) {
+        rowsLeft -= 1;
+        if (found.size === BLOBS_TRIED || rowsLeft < 0) break;
+        if (!isInline && size > 0 && !this.#state.isDoubted(digest) && !this.#reading.has(digest)) found.add(digest);
+      }
+    }
+    this.#lastTried = [...found].at(-1);
+    return [...found];
+  }
+
+  async #withSample(ports: BlobPorts, use: (digest: Digest) => Promise<void>): Promise<void> {
+    const fence = this.#state.metadata.fenceReason();
+    if (fence !== undefined) throw fence;
+    const bytes = this.#random.bytes(SAMPLE_BYTES);
+    const digest = digestOf(bytes);
+    const storeAndUse = async (): Promise<void> => {
+      await this.#state.guarded(async () => await this.#put(ports, bytes));
+      await use(digest);
+    };
+    const test = async (): Promise<void> => {
+      await storeAndUse().finally(() => {
+        // No client needs a removal, so the test does not wait for it. A bucket may forbid it.
+        const removing = this.#state.exclusively(digest, async () => await ports.blobStore.remove(digest), NO_ROW);
+        removing.catch((cause: unknown) => void this.#state.refusalOf(cause));
+      });
+    };
+    // Keeps a listing of the store from adopting the sample meanwhile.
+    await this.#state.exclusively(digest, test, NO_ROW);
+  }
+
+  async #put({ disk, blobStore }: BlobPorts, bytes: Uint8Array): Promise<void> {
+    const newName = (): string => newFetchName(this.#state.metadata.self, this.#random);
+    const [first, second] = [newName(), newName()];
+    const digest = digestOf(bytes);
+    let name = first;
+    let staging: Staging | undefined = await disk.stage(name);
+    try {
+      await staging.append(Buffer.concat([bytes, bytes]));
+      await staging.truncate(bytes.length);
+      await staging.settle();
+      const written = staging;
+      staging = undefined;
+      await written.close();
+      await disk.rename(first, second);
+      name = second;
+      staging = await disk.resume(name);
+      if (staging === undefined || (await staging.digest(algorithmOf(digest))) !== digest) {
+        throw new Error("bytes that were just staged are not there");
+      }
+      await staging.fileUpTo?.(bytes.length);
+      await Array.fromAsync(staging.read(FIRST_BYTE));
+      await blobStore.put(digest, staging);
+    } finally {
+      staging ??= await disk.resume(name);
+      await staging?.discard();
+    }
+  }
+}
+
+/** Spares the lock its reads of the blob's row. */
+const NO_ROW = { isInline: true };
+
+async function readFirstByte({ blobStore, diskCache }: BlobPorts, digest: Digest): Promise<void> {
+  const copy = await diskCache?.open(digest);
+  if (copy !== undefined) await readAndClose(copy);
+  const blob = await blobStore.open(digest, { span: FIRST_BYTE });
+  if (blob === undefined) throw new Error("a stored blob is not there");
+  await readAndClose(blob);
+}
+
+async function readAndClose(blob: StoredBlob): Promise<void> {
+  try {
+    await Array.fromAsync(blob.read(FIRST_BYTE));
+    await blob.url?.();
+  } finally {
+    await blob.close();
+  }
+}

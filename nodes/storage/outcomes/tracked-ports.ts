@@ -1,0 +1,139 @@
+/**
+ * The storage ports, with each call recorded as an attempt at the operation that needs it. Such a call waits for nothing
+ * but the disk or the bucket, so a slow client, peer or upstream never shows here.
+ *
+ * The self-test of an operation has to call every method that is listed for it here, or it would pass while clients fail.
+ * Methods for which no client waits are passed on as they are.
+ */
+import type { CheckedOperation } from "../../../shared/cluster/checked-operations.ts";
+import type { BlobStore, StoredBlob } from "../../ports/blob-store.ts";
+import type { Disk } from "../../ports/disk.ts";
+import type { DiskCache } from "../../ports/disk-cache.ts";
+import type { Kv } from "../../ports/kv.ts";
+import type { Ports } from "../../ports/ports.ts";
+import type { Reserve } from "../../ports/reserve.ts";
+import type { Staging } from "../../ports/staging.ts";
+import type { Call } from "../../protocol/outcomes.ts";
+import { type Track, trackEach } from "./track.ts";
+
+export type StoragePorts = Pick<Ports, "kv" | "disk" | "blobStore" | "diskCache">;
+export type TrackedPorts = StoragePorts & { readonly blobStore: BlobStore };
+
+function callsOf(operation: CheckedOperation, isRemote = false): (method: string) => Call {
+  return (method) => ({ operation, method, isRemote });
+}
+
+const [committing, readingRows, storing] = [
+  callsOf("commit-metadata"),
+  callsOf("read-metadata"),
+  callsOf("store-layer"),
+];
+export const KV_COMMIT = committing("kv.commit");
+export const KV_ENTRIES = readingRows("kv.entries");
+const [KV_GET, KV_GET_MANY, APPEND] = [readingRows("kv.get"), readingRows("kv.getMany"), storing("staging.append")];
+
+export function trackedPorts({ kv, disk, blobStore, diskCache }: StoragePorts, track: Track): TrackedPorts {
+  const local = trackedDisk(disk, track);
+  return {
+    kv: trackedKv(kv, track),
+    disk: local,
+    blobStore: blobStore === undefined ? local : trackedStore(blobStore, track),
+    diskCache: diskCache && trackedCache(diskCache, track),
+  };
+}
+
+function trackedKv(kv: Kv, track: Track): Kv {
+  return {
+    get: (key) => track(KV_GET, kv.get(key)),
+    getMany: (keys) => track(KV_GET_MANY, kv.getMany(keys)),
+    entries: (range) => trackEach(track, KV_ENTRIES, kv.entries(range)),
+    commit: (writes) => track(KV_COMMIT, kv.commit(writes)),
+    onFailed: (listener) => kv.onFailed(listener),
+    close: () => kv.close(),
+  };
+}
+
+function trackedDisk(disk: Disk, track: Track): Disk {
+  return {
+    ...trackedStore(disk, track),
+    stage: async (name) => trackedStaging(await track(storing("disk.stage"), disk.stage(name)), track),
+    resume: async (name) => {
+      const staging = await track(storing("disk.resume"), disk.resume(name));
+      return staging && trackedStaging(staging, track);
+    },
+    rename: (from, to) => track(storing("disk.rename"), disk.rename(from, to)),
+    freeBytes: () => track(storing("disk.freeBytes"), disk.freeBytes()),
+    staged: () => disk.staged(),
+    reserve: trackedReserve(disk.reserve, track),
+  };
+}
+
+function trackedReserve(reserve: Reserve, track: Track): Reserve {
+  const { freeBytes, totalBytes, heldBytes, isWhole, release, take } = reserve;
+  const measure = (): Promise<void> => track(committing("reserve.measure"), reserve.measure());
+  return { freeBytes, totalBytes, heldBytes, isWhole, release, take, measure };
+}
+
+function trackedStaging(staging: Staging, track: Track): Staging {
+  const fileUpTo = staging.fileUpTo?.bind(staging);
+  return {
+    name: staging.name,
+    size: () => staging.size(),
+    append: (bytes) => track(APPEND, staging.append(bytes)),
+    settle: () => track(storing("staging.settle"), staging.settle()),
+    truncate: (size) => track(storing("staging.truncate"), staging.truncate(size)),
+    digest: (algorithm) => track(storing("staging.digest"), staging.digest(algorithm)),
+    read: (span) => trackEach(track, storing("staging.read"), staging.read(span)),
+    ...(fileUpTo && { fileUpTo: (end) => track(storing("staging.fileUpTo"), fileUpTo(end)) }),
+    commit: (digest) => track(storing("staging.commit"), staging.commit(digest)),
+    discard: () => track(storing("staging.discard"), staging.discard()),
+    close: () => track(storing("staging.close"), staging.close()),
+  };
+}
+
+function trackedStore(store: BlobStore, track: Track): BlobStore {
+  const { isRemote } = store;
+  const [writing, reading] = [callsOf("store-layer", isRemote), callsOf("read-layer", isRemote)];
+  return {
+    isRemote,
+    put: (digest, staging) => track(writing("store.put"), store.put(digest, staging)),
+    stamp: (digest) => track(writing("store.stamp"), store.stamp(digest)),
+    open: async (digest, first) => {
+      const blob = await track(reading("store.open"), store.open(digest, first));
+      return blob && trackedBlob(blob, (method) => reading(`blob.${method}`), track);
+    },
+    stat: (digest) => store.stat(digest),
+    blobs: () => store.blobs(),
+    quarantine: (digest) => store.quarantine(digest),
+    release: (digest) => store.release(digest),
+    remove: (digest) => store.remove(digest),
+  };
+}
+
+/** `fill` ends when its client leaves, and reads the store by calls that are tracked. */
+function trackedCache(cache: DiskCache, track: Track): DiskCache {
+  const reading = callsOf("read-layer");
+  const { bytes, fill, distrust, remove } = cache;
+  return {
+    bytes,
+    fill,
+    distrust,
+    remove,
+    open: async (digest) => {
+      const copy = await track(reading("cache.open"), cache.open(digest));
+      return copy && trackedBlob(copy, (method) => reading(`copy.${method}`), track);
+    },
+    trim: () => track(storing("cache.trim"), cache.trim()),
+  };
+}
+
+/** `sendTo` goes at the client's pace. A `read` of the same file comes before it. */
+function trackedBlob(blob: StoredBlob, callOf: (method: string) => Call, track: Track): StoredBlob {
+  const { url } = blob;
+  return {
+    ...blob,
+    read: (span) => trackEach(track, callOf("read"), blob.read(span)),
+    close: () => track(callOf("close"), blob.close()),
+    ...(url && { url: () => track(callOf("url"), url()) }),
+  };
+}

@@ -1,0 +1,25 @@
+/** What clients need of a node, with the words that follow "cannot". Each is also the name of a health check. */
+const DOING = {
+  "commit-metadata": "commit metadata",
+  "read-metadata": "read metadata",
+  "store-layer": "store a layer",
+  "read-layer": "read a stored layer",
+  "apply-changes": "apply its peers' changes",
+  "accept-token": "accept another node's token",
+} as const;
+
+export type CheckedOperation = keyof typeof DOING;
+
+/** A fenced node does none of these, and pulls do without them. */
+export const WRITING_OPERATIONS: readonly CheckedOperation[] = ["commit-metadata", "store-layer", "apply-changes"];
+
+function isChecked(operation: string): operation is CheckedOperation {
+  return Object.hasOwn(DOING, operation);
+}
+
+export const CHECKED_OPERATIONS: readonly CheckedOperation[] = Object.keys(DOING).filter(isChecked);
+
+/** Returns "cannot …". A later release may report operations that this one does not know. */
+export function cannot(operation: string): string {
+  return `cannot ${isChecked(operation) ? DOING[operation] : operation}`;
+}
