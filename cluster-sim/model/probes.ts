@@ -20,6 +20,7 @@ const LOGGED = {
   "a peer sent wrong bytes for a blob": "a wrong copy dropped",
   "could not fetch a blob": "a blob not to be had",
   "changes of an origin are held back and not merged": "an origin parked",
+  "this node is isolated, and turns clients away": "an isolated node turned red",
   "this node's clock is off": "a wrong clock refused",
   "this version cannot apply a change: it is stored, passed on, and tried again at each start":
     "a change held by a version that does not know it",

@@ -294,6 +294,7 @@ async function openRegistry(below: Awaited<ReturnType<typeof openCluster>>) {
   const clusterView = new ClusterView({
     ...core,
     certificates: ports.certificates,
+    isolation: below.isolation,
     ...reported,
     ownInfo,
     sync,

@@ -23,6 +23,7 @@ import type { LateEvents } from "../events/late-events.ts";
 import { writeRefusal } from "../health/health-checks.ts";
 import type { WatchDisk } from "../health/watch-disk.ts";
 import type { WatchImpairments } from "../health/watch-impairments.ts";
+import type { WatchIsolation } from "../health/watch-isolation.ts";
 import type { WatchOutcomes } from "../health/watch-outcomes.ts";
 import type { PushesUnderWay } from "../leaving/pushes-under-way.ts";
 import { askPeer } from "../membership/ask-members.ts";
@@ -60,6 +61,7 @@ export type ClusterViewDeps = Pick<Ports, "clock" | "timers" | "certificates"> &
   readonly newNode: Pick<NewNode, "isWaiting" | "soloSinceMs" | "whyRefusing">;
   readonly impairments: Pick<WatchImpairments, "isImpaired" | "certificateProblem">;
   readonly watchOutcomes: Pick<WatchOutcomes, "report" | "writeRefusal">;
+  readonly isolation: Pick<WatchIsolation, "checks">;
   readonly pushes: Pick<PushesUnderWay, "repositories">;
   readonly watchDisk: Pick<WatchDisk, "shortage" | "space">;
   readonly placement: Pick<Placement, "images" | "map" | "fill" | "attachmentsOf" | "report">;
@@ -174,7 +176,7 @@ export class ClusterView {
       ...(metadata.fenceReason() === undefined && watchDisk.shortage !== undefined ? { streamsBlobs: true } : {}),
       isCatchingUp: newNode.isWaiting,
       ...(newNode.soloSinceMs === undefined ? {} : { soloSinceMs: newNode.soloSinceMs }),
-      ...(impairments.isImpaired ? { isImpaired: true } : {}),
+      ...(impairments.isImpaired || this.#deps.isolation.checks().length > 0 ? { isImpaired: true } : {}),
       ...(caller !== undefined && directory.peer(caller)?.reachability === "reachable" ? { reachesCaller: true } : {}),
       uploadingTo: this.#deps.pushes.repositories(),
       writeRefusal:

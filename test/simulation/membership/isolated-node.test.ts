@@ -55,6 +55,8 @@ describe("an isolated node beside a healthy one", () => {
     expect(checks.filter((check) => !allowsServing(check)).map(({ reason }) => reason)).toEqual([
       "it reaches no member, but us-1 does; check the peer port and the peer certificate",
     ]);
+    // Where only its own calls fail, an impaired member still reaches it, and must not count on it.
+    expect(us2.node.operations.clusterView.report().isImpaired).toBe(true);
     heal();
     await world.runFor(1_500);
     expect(isRed(us2)).toBe(false);
