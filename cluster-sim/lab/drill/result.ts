@@ -72,7 +72,7 @@ export function hasExpectations({ steps }: DrillResult): boolean {
 
 export function warningsOf(result: DrillResult): readonly string[] {
   const idle = result.rules.filter(({ images }) => images === 0).map(ruleName);
-  const advice = 'give load an image that reaches each, such as image: "prod/app:v*"';
+  const advice = "give `load` an `image` for each, with a * that becomes a number";
   return [
     ...(hasExpectations(result) ? [] : ["this drill has no expect step, so it has checked nothing"]),
     ...(idle.length === 0 ? [] : [`the drill has not exercised ${idle.join(", ")}; ${advice}`]),
