@@ -12,7 +12,7 @@ export type Outcome = {
   readonly code: string | undefined;
   /** Of a 5xx, or of a response that broke off. */
   readonly cause?: string | undefined;
-  /** Where a blob came from, as in `Meridian-Source`. The fast path leaves it out. */
+  /** Where a blob came from, as in `Meridian-Source`. */
   readonly source?: string | undefined;
   readonly receivedBytes: number;
   readonly sentBytes: number;
@@ -72,11 +72,9 @@ function fieldsOf(
     ...(source.forwardedBy === undefined ? {} : { forwardedBy: source.forwardedBy.slice(0, LOGGED_AGENT_LENGTH_MAX) }),
     userAgent: request.headers["user-agent"]?.slice(0, LOGGED_AGENT_LENGTH_MAX),
     ...(caller === undefined || caller.name === ANONYMOUS ? {} : { actor: caller.name }),
-    ...(outcome.isCached === true ? { cached: true } : uncachedFields(outcome)),
+    ...(outcome.cause === undefined ? {} : { cause: outcome.cause }),
+    ...(outcome.source === undefined ? {} : { source: outcome.source }),
+    ...(outcome.isCached === true ? { cached: true } : {}),
     ...(params?.has("name") === true ? { repository: params.get("name") } : {}),
   };
-}
-
-function uncachedFields({ cause, source }: Outcome): LogFields {
-  return { ...(cause === undefined ? {} : { cause }), ...(source === undefined ? {} : { source }) };
 }

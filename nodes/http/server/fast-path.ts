@@ -72,6 +72,7 @@ export class FastPath {
     accessLog.record(exchange, {
       status: reply.status,
       code: undefined,
+      source: reply.headers["Meridian-Source"],
       receivedBytes: 0,
       sentBytes,
       durationMs,
