@@ -1,3 +1,4 @@
+import { mkdtemp } from "node:fs/promises";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { type Typed, type } from "../../support/clients/cli-session.ts";
@@ -6,6 +7,7 @@ import { type ConfiguredNode, startConfiguredNode } from "../../support/servers/
 import { temporaryFolder } from "../../support/temporary-folder.ts";
 import { startSecuredNode } from "../accounts/secured-node.ts";
 
+const REGIONS = ["eu", "us", "ap"];
 const SHARED = "https://registry.test";
 const folder = await temporaryFolder();
 const running = new AsyncDisposableStack();
@@ -18,8 +20,9 @@ async function awaitAddresses({ client }: ConfiguredNode, count: number): Promis
 
 async function startCluster(regions: readonly string[], advertise: (region: string) => object) {
   const nodes: ConfiguredNode[] = [];
+  const data = await mkdtemp(join(folder.path, "cluster-"));
   for (const region of regions) {
-    const place = { node: `${region}-1`, region, data: join(folder.path, `${regions.length}-${region}`) };
+    const place = { node: `${region}-1`, region, data: join(data, region) };
     const seeds = nodes.slice(0, 1).map(({ peer }) => peer);
     nodes.push(running.use(await startConfiguredNode({ ...place, advertise: advertise(region), join: seeds })));
   }
@@ -37,11 +40,16 @@ function hostsIn({ out }: Typed): readonly string[] {
   return out.match(/(?<=^\[host\."https:\/\/)\w+/gm) ?? [];
 }
 
-beforeAll(async () => {
-  eu = await startCluster(["eu", "us", "ap"], (region) => ({ registry: `https://${region}.test`, shared: SHARED }));
+async function startWithNever(registryOf: (region: string) => string): Promise<ConfiguredNode> {
+  const node = await startCluster(REGIONS, (region) => ({ registry: registryOf(region), shared: SHARED }));
   const input = 'replication: [{ match: "eu-only/**", regions: { eu: eager, "*": never } }]';
-  const apply = async () => (await type(["policy", "apply", "-", "--server", eu.registry], { input })).exitCode === 0;
+  const apply = async () => (await type(["policy", "apply", "-", "--server", node.registry], { input })).exitCode === 0;
   await eventually(apply, 30_000);
+  return node;
+}
+
+beforeAll(async () => {
+  eu = await startWithNever((region) => `https://${region}.test`);
 }, 90_000);
 
 afterAll(async () => {
@@ -72,12 +80,13 @@ test("a fallback that serves what `never` refuses gets a warning, whose advice e
 });
 
 test("a front gets the same warning", async () => {
-  const front = async (flags: string) =>
-    await type(`config front haproxy -q --server ${eu.registry} ${flags}`.split(" "));
+  // The command would ask DNS for names.
+  const { registry } = await startWithNever((region) => `https://127.0.0.1:${5001 + REGIONS.indexOf(region)}`);
+  const front = async (flags: string) => await type(`config front haproxy -q --server ${registry} ${flags}`.split(" "));
 
   expect((await front("--region us")).err).toContain("eu-only/** is `never` in us");
   expect(await front("--region us --regions us,ap")).toMatchObject({ exitCode: 0, err: "" });
-});
+}, 90_000);
 
 test("regions that advertise one address get a warning that the list has no fallback", async () => {
   const typed = await list("--region eu", await startCluster(["eu", "us"], () => ({ registry: SHARED })));

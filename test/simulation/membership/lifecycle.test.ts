@@ -111,8 +111,11 @@ test.each<[string, (going: Member, sibling: Member) => Promise<unknown>]>([
 ])("a node stops only after the manifest of a layer that was %s", async (_, give) => {
   const { world, one, two } = await three();
   await two.push("base", LAYER);
+  // The sibling misses the offer, with which it would answer a HEAD from its own copy.
+  await one.stop();
   await two.upload(REPO, LAYER);
   await two.head(REPO, LAYER);
+  await one.start();
   await world.runFor(6_000);
   await give(two, one);
   let isFinished = false;
