@@ -10,14 +10,15 @@ const CLAIMS = Type.Object({
   sub: Type.String(),
   cred: Type.String(),
   access: Type.Optional(Type.Array(ScopeSchema)),
+  crane: Type.Optional(Type.Boolean()),
   write: Type.Optional(Type.Object({ version: Type.String(), atMs: Type.Number() })),
 });
 
 export type { TokenContext };
 
 export async function signToken(login: Login, context: TokenContext): Promise<string> {
-  const claims = { sub: login.name, cred: login.credentialId, access: login.scopes, write: login.write };
-  return signJwt(claims, login.expiresMs, context);
+  const { name: sub, credentialId: cred, scopes: access, isFromCrane: crane, write } = login;
+  return signJwt({ sub, cred, access, crane, write }, login.expiresMs, context);
 }
 
 /** Returns `undefined` for any token that is not valid. */
@@ -26,5 +27,6 @@ export async function verifyToken(token: string, context: TokenContext): Promise
   if (verified === undefined) return undefined;
   const { claims, keyId, expiresMs } = verified;
   if (!Check(CLAIMS, claims)) return undefined;
-  return { name: claims.sub, credentialId: claims.cred, expiresMs, keyId, scopes: claims.access, write: claims.write };
+  const { sub: name, cred: credentialId, access: scopes, crane: isFromCrane, write } = claims;
+  return { name, credentialId, expiresMs, keyId, scopes, isFromCrane, write };
 }

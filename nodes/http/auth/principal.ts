@@ -14,6 +14,8 @@ export type Login = {
   /** Of a bearer token or session: the key that signed it, and its scopes if it has any. */
   readonly keyId?: string | undefined;
   readonly scopes?: readonly Scope[] | undefined;
+  /** Of a bearer token that a client built on go-containerregistry has asked for: see `oci/pusher.ts`. */
+  readonly isFromCrane?: boolean | undefined;
   /** Of a login by single sign-on. */
   readonly write?: LoginWrite | undefined;
 };

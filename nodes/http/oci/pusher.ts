@@ -8,8 +8,8 @@
  * - oras asks by digest whether a manifest exists, and by any reference to describe one. It always sends a tag.
  * - Docker's classic store, skopeo and podman send every manifest.
  *
- * A token for pushing proves no push by itself: scripts ask for every action and then look up each tag, and our challenges
- * tell some readers to ask for it, so that they get past a gate.
+ * A token for pushing proves no push by itself: scripts ask for every action and then look up each tag, or give the token
+ * to crane or cosign, and our challenges tell some readers to ask for it, so that they get past a gate.
  */
 
 import type { Digest } from "../../../shared/oci/digest.ts";
@@ -26,7 +26,7 @@ import { upstreamOf } from "../../../shared/policy/sections/upstreams.ts";
 import type { Pusher } from "../../registry/manifests/repeated-push.ts";
 import { isInScope } from "../auth/scope.ts";
 import type { Call } from "../request/call.ts";
-import { CHALLENGED_ONCE } from "../request/challenge.ts";
+import { CHALLENGED_ONCE, isCrane } from "../request/challenge.ts";
 import { isInspecting } from "./inspecting.ts";
 
 const RESOLVE_ACCEPT = [DOCKER_MANIFEST, DOCKER_MANIFEST_LIST, OCI_IMAGE_MANIFEST, OCI_IMAGE_INDEX, "*/*"].join(", ");
@@ -62,6 +62,7 @@ function byRequest(
   if (PUSH_ACCEPT.test(accept)) return CONTAINERD_AGENT.test(agent) ? "certain" : "possible";
   if (agent.startsWith("oras") && reference.kind === "digest") return "possible";
   if (CHALLENGED_ONCE.test(agent)) return undefined;
-  if (!agent.includes("go-containerregistry")) return scopes === undefined ? undefined : "possible";
-  return scopes === undefined || securityRulesFor(policy.current(), repo).length > 0 ? "possible" : "certain";
+  if (!isCrane(headers)) return scopes === undefined ? undefined : "possible";
+  const hasAskedToPush = scopes !== undefined && caller.login?.isFromCrane === true;
+  return hasAskedToPush && securityRulesFor(policy.current(), repo).length === 0 ? "certain" : "possible";
 }

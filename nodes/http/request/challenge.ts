@@ -19,6 +19,11 @@ type RefusedRequest = {
 /** Tools that tag, sign or combine images, and give up at a second challenge to one request. */
 export const CHALLENGED_ONCE = /^(?:oras|notation|buildx)\b/;
 
+/** crane and the other tools on go-containerregistry, which ask for each token with the rights of one operation. */
+export function isCrane(headers: Call["headers"]): boolean {
+  return headers["user-agent"]?.includes("go-containerregistry") === true;
+}
+
 /** Stricter than RFC 6750, for clients that split a challenge at each comma. */
 const NOT_IN_DESCRIPTION = /[^ -~]|["\\,=]/g;
 const DESCRIPTION_LENGTH_MAX = 400;

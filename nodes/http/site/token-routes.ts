@@ -9,6 +9,7 @@ import { ANONYMOUS_LOGIN, type Principal } from "../auth/principal.ts";
 import { formatScope, grantScopes } from "../auth/scope.ts";
 import { UnauthorizedError } from "../auth/unauthorized-error.ts";
 import type { Call, HandlerDeps, Route } from "../request/call.ts";
+import { isCrane } from "../request/challenge.ts";
 import { jsonReply, type Reply } from "../response/reply.ts";
 
 /** Long, because a revocation does not wait for it. */
@@ -25,17 +26,17 @@ async function getToken({ headers, target, client, source }: Call, deps: Handler
   const credentials =
     headers.authorization === undefined ? { name: "", password: "" } : parseBasic(headers.authorization);
   const parameters = new URLSearchParams(target.raw.slice(target.path.length));
-  return await issue(await logIn(credentials, { client, source }, deps), parameters, source, deps);
+  return await issue(await logIn(credentials, { client, source }, deps), parameters, { headers, source }, deps);
 }
 
-async function postToken({ body, client, source }: Call, deps: HandlerDeps): Promise<Reply> {
+async function postToken({ headers, body, client, source }: Call, deps: HandlerDeps): Promise<Reply> {
   expectAccounts(deps);
   const form = new URLSearchParams(new TextDecoder().decode(await body.read(FORM_BYTES_MAX)));
   if (form.get("grant_type") !== "password") {
     throw new RegistryError("UNSUPPORTED", undefined, { status: 400, message: "grant_type must be password" });
   }
   const credentials = { name: form.get("username") ?? "", password: form.get("password") ?? "" };
-  return await issue(await logIn(credentials, { client, source }, deps), form, source, deps);
+  return await issue(await logIn(credentials, { client, source }, deps), form, { headers, source }, deps);
 }
 
 /** Docker gives a mirror its user's login at Docker Hub (moby/moby#42022), and goes to Docker Hub if that is refused. */
@@ -63,7 +64,7 @@ function expectAccounts({ operations }: HandlerDeps): void {
 async function issue(
   principal: Principal,
   parameters: URLSearchParams,
-  { isMirror }: Call["source"],
+  { headers, source: { isMirror } }: Pick<Call, "headers" | "source">,
   { authenticator, operations }: HandlerDeps,
 ): Promise<Reply> {
   const { login = ANONYMOUS_LOGIN } = principal;
@@ -78,7 +79,8 @@ async function issue(
   const namesOf = (name: string): readonly string[] => [...new Set([name, canonicalName(upstreams, name, selected)])];
   const scopes = requested.length === 0 ? undefined : grantScopes(requested, principal, namesOf);
   const lifetimeMs = Math.max(TOKEN_LIFETIME_MS_MIN, Math.min(LIFETIME_MS, login.expiresMs - context.nowMs));
-  const token = await signToken({ ...login, scopes, expiresMs: context.nowMs + lifetimeMs }, context);
+  const isFromCrane = isCrane(headers) ? true : undefined;
+  const token = await signToken({ ...login, scopes, isFromCrane, expiresMs: context.nowMs + lifetimeMs }, context);
   await operations.accounts.loginReplication.wait();
   const issued = {
     token,

@@ -1,6 +1,6 @@
 /** Real clients push what the registry has already: while all is well, while a member is down, and after it has lost its disk. */
 import { execFile } from "node:child_process";
-import { mkdtempDisposable, writeFile } from "node:fs/promises";
+import { mkdir, mkdtempDisposable, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
@@ -11,6 +11,7 @@ import { jsonOf } from "../../support/clients/registry-client.ts";
 import { eventually } from "../../support/eventually.ts";
 import { config, image, index, layer } from "../../support/fixtures/oci-fixtures.ts";
 import { needs } from "../../support/runner/requirements.ts";
+import { keepCosignOffline } from "../../support/security/offline-cosign.ts";
 import { Signer } from "../../support/security/signer.ts";
 import { type ConfiguredNode, startConfiguredNode } from "../../support/servers/configured-node.ts";
 import { AccountClient, ADMIN_PASSWORD, basic } from "../accounts/secured-node.ts";
@@ -58,8 +59,13 @@ describe.for(["with", "without"])("%s accounts", (accounts) => {
   }
 
   async function run(program: string, ...words: readonly string[]): Promise<string> {
-    const env = { PATH: process.env["PATH"], HOME: folder, DOCKER_CONFIG: folder };
-    return (await promisify(execFile)(program, words, { env })).stdout;
+    return await runWith(folder, program, ...words);
+  }
+
+  async function runWith(logins: string, program: string, ...words: readonly string[]): Promise<string> {
+    const { PATH, TUF_MIRROR, HTTPS_PROXY } = process.env;
+    const env = { PATH, TUF_MIRROR, HTTPS_PROXY, HOME: folder, DOCKER_CONFIG: logins, COSIGN_PASSWORD: "" };
+    return (await promisify(execFile)(program, words, { env, cwd: folder })).stdout;
   }
 
   const both = (name: string): readonly [string, string] => [`${ci.registry}/${name}`, `${eu.registry}/${name}`];
@@ -87,6 +93,45 @@ describe.for(["with", "without"])("%s accounts", (accounts) => {
     await eventually(async () => (await eu.admin.get("/v2/gated/kept/tags/list")).body.includes("stable"));
   });
   afterAll(async () => await cleanup.disposeAsync());
+
+  if (accounts === "with") {
+    describe("crane with a token for push", needs("crane"), () => {
+      test("sends an unchanged image if it has asked for the token itself", async () => {
+        const history = async () => jsonOf(await eu.admin.api("GET", "repositories/open/kept/tags/v1/history"));
+        expect(await history()).toMatchObject({ moves: [{ node: "us-1" }] });
+
+        await run("crane", "copy", ...both("open/kept:v1"));
+
+        expect(await history()).toMatchObject({ moves: [{ node: "eu-1" }, { node: "us-1" }] });
+      });
+
+      test("does not clobber a tag if it was given the token", async () => {
+        const { token } = JSON.parse(String((await eu.admin.get("/token?scope=repository:open/kept:pull,push")).body));
+        const logins = join(folder, "given");
+        const auths = {
+          [ci.registry]: { auth: LOGIN.slice("Basic ".length) },
+          [eu.registry]: { registrytoken: token },
+        };
+        await mkdir(logins);
+        await writeFile(join(logins, "config.json"), JSON.stringify({ auths }));
+        const names = [`${ci.registry}/other:v1`, `${eu.registry}/open/kept:stable`];
+
+        await expect(runWith(logins, "crane", "copy", "--no-clobber", ...names)).rejects.toThrow("refusing to clobber");
+      });
+
+      test("can give it to cosign, which still finds the image that it signs", needs("cosign"), async () => {
+        await keepCosignOffline();
+        const { token } = JSON.parse(await run("crane", "auth", "token", "--push", `${ci.registry}/other`));
+        await run("cosign", "generate-key-pair");
+        const options = ["--yes", "--key=cosign.key", "--use-signing-config=false", "--tlog-upload=false"];
+        const { digest } = contentOf("other").all;
+
+        await run("cosign", "sign", ...options, `--registry-token=${token}`, `${ci.registry}/other@${digest}`);
+
+        expect(jsonOf(await ci.admin.get(`/v2/other/referrers/${digest}`))).toMatchObject({ manifests: [{}] });
+      });
+    });
+  }
 
   describe.for(["up", "down"])("while the node with the layers is %s, crane", needs("crane"), (state) => {
     beforeAll(async () => {
