@@ -20,6 +20,9 @@ import { type ManifestName, subjectOfTag } from "../../storage/images/repository
 import { type AttachmentsDeps, coveredAttachments, digestsOf } from "./attachments.ts";
 import type { Replica } from "./placement-map.ts";
 
+/** It names a platform as its subject, but is a part of the index that follows, and the tag of that chooses the rule. */
+const BUILDKIT_ATTESTATION = "application/vnd.docker.attestation.manifest.v1+json";
+
 export type ConcernScopeDeps = AttachmentsDeps & {
   readonly self: Replica;
   readonly policy: Pick<PolicyView, "current">;
@@ -42,8 +45,10 @@ export async function scopeOf(deps: ConcernScopeDeps, { repo, digest, tags }: Ta
 
   const graph = deps.images.graphOf(repo);
   const hasOwnTag = tags.some((tag) => subjectOfTag(tag) === undefined);
+  const manifest = (await graph.linked(digest))?.manifest;
+  const referred = manifest?.artifactType === BUILDKIT_ATTESTATION ? undefined : manifest?.subject?.digest;
   // Anybody can give a release one of cosign's tags, which must not make it depend on another image.
-  const named = [(await graph.linked(digest))?.manifest?.subject?.digest, ...(hasOwnTag ? [] : tags.map(subjectOfTag))];
+  const named = [referred, ...(hasOwnTag ? [] : tags.map(subjectOfTag))];
   const subjects = [...new Set(named.flatMap((text) => text ?? []))].filter(isDigest);
   if (subjects.length === 0) return unattached;
 

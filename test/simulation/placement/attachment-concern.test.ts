@@ -119,6 +119,26 @@ test("the fallback tag of the referrers takes the rule of its subject", async ()
   await expect(listing).rejects.toThrow(UNMET);
 });
 
+test("BuildKit's attestation, which comes before its index, waits only if the tag of that index does", async () => {
+  const { cluster, eu } = await start();
+  const statement = content(blob("provenance", 100_000), "application/vnd.in-toto+json");
+  const artifactType = "application/vnd.docker.attestation.manifest.v1+json";
+  const fields = { artifactType, subject: descriptorOf(APP.manifest) };
+  const attestation = { manifest: image({ config: statement, layers: [statement], fields }), layer: statement.bytes };
+  const all = index([APP.manifest, attestation.manifest]);
+  const heal = cluster.isolate(eu);
+
+  await push(eu, APP);
+  await push(eu, attestation);
+  await put(eu, "nightly", all);
+
+  heal();
+  await cluster.world.runFor(SETTLE_MS);
+  expect(holdersOf(cluster, attestation)).toEqual(["eu-1"]);
+  await put(eu, "v1", all);
+  expect(holdersOf(cluster, APP, attestation)).toHaveLength(2);
+});
+
 test("a signature goes where its image is, and a region that stands in gets both", async () => {
   const { cluster, eu } = await start();
   await push(eu, APP, "v1");
