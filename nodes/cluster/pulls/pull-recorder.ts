@@ -11,6 +11,8 @@
 import { descendsFrom, TRACED_STARTS } from "../../../shared/cluster/identity.ts";
 import { isOfCluster } from "../../../shared/cluster/member.ts";
 import { supports } from "../../../shared/cluster/protocol-features.ts";
+import { InvariantError } from "../../../shared/invariant.ts";
+import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { PullTimes, RepositoryPullTimes } from "../../ports/peers.ts";
 import type { Ports } from "../../ports/ports.ts";
@@ -90,6 +92,23 @@ export class PullRecorder {
     this.#pending.set(key, { kind, repo, name, atMs: this.#nowMs() });
     if (size === 0) this.#recorded.notify();
     else if (size < FLUSH_AT_PULLS && this.#pending.size === FLUSH_AT_PULLS) this.#filled.notify();
+  }
+
+  /** A lease is a promise, so it is also stored at once. The questions that follow within the minute only renew it. */
+  recordWait(repo: RepositoryName, name: Digest): void {
+    const { metadata, workers } = this.#deps;
+    const wait = { kind: "wait", repo, name, atMs: this.#nowMs() } as const;
+    const isPending = this.#pending.has(keyOf(wait));
+    this.record(repo, name, "wait");
+    if (isPending || !this.#mayWrite()) return;
+    workers.begin(async () => {
+      try {
+        await metadata.transact(metadata.self.node, async (transaction) => await putPull(transaction, wait));
+      } catch (cause) {
+        // The next flush tries again, and reports the failure.
+        if (cause instanceof InvariantError) throw cause;
+      }
+    });
   }
 
   /** Answers `PeerCalls.lastPulls`. */

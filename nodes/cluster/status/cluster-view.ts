@@ -53,7 +53,7 @@ export type ClusterViewDeps = Pick<Ports, "clock" | "timers" | "certificates"> &
   readonly ownInfo: () => NodeInfo;
   readonly metadata: Metadata;
   readonly blobs: Pick<Blobs, "confirm" | "pins">;
-  readonly pulls: Pick<PullRecorder, "record">;
+  readonly pulls: Pick<PullRecorder, "recordWait">;
   readonly directory: PeerDirectory;
   readonly membership: Pick<Membership, "members" | "membersByAddress">;
   readonly replicate: Replicate;
@@ -209,7 +209,7 @@ export class ClusterView {
     const deps = { reader: metadata.reader, blobs: { confirm }, timers };
     const state = await this.#descriptions.run(repo, async () => await describeImage(deps, repo, reference));
     if (!state.isKnown || state.digest === undefined) return state;
-    if (lease !== undefined) pulls.record(repo, state.digest, "wait");
+    if (lease !== undefined) pulls.recordWait(repo, state.digest);
     const violation = await this.#deps.gate.check("manifest", repo, state.digest);
     return violation === undefined ? state : { ...state, blocked: violation.message };
   }

@@ -127,12 +127,13 @@ describe("retention spares an image for the lease", () => {
     expect([await owner.present(parts), await owner.tags()]).toEqual([[], ["later"]]);
   });
 
-  test("after every node was restarted", async () => {
+  test.for(["stop", "crash"] as const)("after a %s of every node", async (end) => {
     const { cluster, owner } = await startRegions({ retention: [{ match: "**", untagged: "20s" }] });
     await owner.push(platform);
 
     await wait(owner.member, platform.digest, "pullable");
-    for (const member of cluster.members) await member.stop();
+    await cluster.world.runFor(1_000);
+    for (const member of cluster.members) await member[end]();
     for (const member of cluster.members) await member.start();
     await cluster.world.runFor(2 * MINUTE_MS);
 
