@@ -98,6 +98,15 @@ test("a rollback to a blocked image, and the removal of a signature, say that pu
   }
 });
 
+test("tag says that pulls fail if a gate blocks the image, and only then", async () => {
+  await push("gated", "unsigned");
+
+  const [blocked, signed] = [await cluster.type("tag gated:unsigned a b"), await cluster.type("tag gated:v2 c")];
+
+  expect(blocked).toMatchObject({ exitCode: 0, err: expect.stringMatching(/pulls of gated:a, gated:b fail: blocked/) });
+  expect(signed).toMatchObject({ exitCode: 0, err: "" });
+});
+
 test("a plan names an upstream that it removes", async () => {
   await cluster.apply({ replication: REPLICATION, upstreams: [{ prefix: "mirror", url: `http://${us.registry}` }] });
 

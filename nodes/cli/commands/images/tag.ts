@@ -1,14 +1,17 @@
 import type { Command } from "commander";
 
+import { SCANS_API } from "../../../../shared/api/scans.ts";
+import type { Digest } from "../../../../shared/oci/digest.ts";
 import { formatImageName } from "../../../../shared/oci/image-name.ts";
 import { isTag, type Tag } from "../../../../shared/oci/reference.ts";
 import { byTag } from "../../../platform/registry-client/registry-client.ts";
 import { examples, type OutputOptions, type WireOptions, withOutputOptions, withWireOptions } from "../../options.ts";
-import { findImage } from "../../remote/registry-image.ts";
+import { findManagedImage, type ManagedImage } from "../../remote/managed-image.ts";
 import { withRetryHint } from "../../remote/retry-hint.ts";
-import { usageError } from "../../terminal/cli-error.ts";
-import { printResult } from "../../terminal/output.ts";
+import { EXIT, unlessFailing, usageError } from "../../terminal/cli-error.ts";
+import { printResult, warn } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
+import { safeText } from "../../terminal/table.ts";
 
 export function define(program: Command, session: Session): void {
   withWireOptions(withOutputOptions(program.command("tag").argument("<image>").argument("<tags...>")))
@@ -19,7 +22,8 @@ export function define(program: Command, session: Session): void {
     )
     .action(async (text: string, words: readonly string[], options: OutputOptions & WireOptions) => {
       const tags = words.map(parseTagWord);
-      const { client, repo, reference, name } = await findImage(text, options, session);
+      const managed = await findManagedImage(text, options, session);
+      const { client, repo, reference, name } = managed.image;
       const manifest = await client.manifest(repo, reference, session.signal);
       const source = formatImageName({ ...name, tag: undefined, digest: manifest.digest });
       const hint = `some tags may have moved; to repeat it with the same image: meridian tag ${source} ${tags.join(" ")}`;
@@ -28,7 +32,17 @@ export function define(program: Command, session: Session): void {
       const images = tags.map((tag) => formatImageName({ ...name, tag, digest: manifest.digest }));
       const value = { digest: manifest.digest, images };
       await printResult(session, options.format, { value, text: images.map((image) => `${image}\n`).join("") });
+      const why = await unlessFailing(Object.values(EXIT), whyBlocked(managed, manifest.digest, session.signal));
+      const names = tags.map((tag) => `${repo}:${tag}`).join(", ");
+      if (why !== undefined) warn(session, safeText(`pulls of ${names} fail: ${why}`));
     });
+}
+
+/** A gate lets those who may push read a blocked manifest, so the tagging itself does not show this. */
+async function whyBlocked({ client, image }: ManagedImage, digest: Digest, signal: AbortSignal) {
+  if (!(await image.client.checkIsMeridian(image.repo, signal))) return undefined;
+  const query = { image: `${image.repo}@${digest}`, findings: "false" } as const;
+  return (await client.request(SCANS_API.result, { query, attemptsMax: 1 }, signal)).gate?.reason;
 }
 
 function parseTagWord(word: string): Tag {
