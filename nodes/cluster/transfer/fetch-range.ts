@@ -16,6 +16,7 @@ import { countWanBytes } from "../runtime/wan-bytes.ts";
 import type { FetchBlob, FetchBlobDeps } from "./fetch-blob.ts";
 import type { FetchedBlob, FetchedFrom } from "./fetched-blob.ts";
 import { findHolders, type HolderFound, type HolderQuestion } from "./find-holders.ts";
+import { findReadableCopy } from "./find-readable-copy.ts";
 import { isLarge, RangeDemand } from "./range/range-demand.ts";
 import { SharedRange } from "./range/shared-range.ts";
 
@@ -69,11 +70,11 @@ export class FetchRange {
 
   /**
    * Opens another node's copy of a blob that is here too, and stores nothing. The caller has checked that `repo` has it.
-   * Returns `undefined` if no reachable node holds one.
+   * Returns `undefined` if no reachable node can read one.
    */
   async openElsewhere(repo: RepositoryName, digest: Digest, signal: AbortSignal): Promise<FetchedBlob | undefined> {
-    const holder = await this.#nearestHolder(repo, digest, signal);
-    if (holder === undefined) return undefined;
+    const holder = await findReadableCopy(this.#deps, repo, digest, signal);
+    if (holder === undefined || signal.aborted) return undefined;
     const source: FetchedFrom = `peer:${holder.member.nodeInfo.region}`;
     this.#deps.telemetry.count("meridian_blob_source_total", { source });
     const read: FetchedBlob["read"] = (span, reading) => this.#readElsewhere({ ...holder, repo }, span, reading);

@@ -11,12 +11,12 @@ import type { FetchedBlob } from "../../cluster/transfer/fetched-blob.ts";
 import type { Timers } from "../../ports/timers.ts";
 
 /** How long a client waits for the own copy to open, and then for its first bytes, before the peers are asked. */
-export const OWN_COPY_WAIT_MS = 3_000;
+const OWN_COPY_WAIT_MS = 3_000;
 
 type Copies = {
   readonly own: () => Promise<FetchedBlob>;
-  /** Resolves with `undefined` if no reachable node has one. */
-  readonly peers: () => Promise<FetchedBlob | undefined>;
+  /** Resolves with `undefined` if no reachable node can read one, or when `signal` aborts. */
+  readonly peers: (signal: AbortSignal) => Promise<FetchedBlob | undefined>;
   /** Whether reading is known to fail here, so that the peers are asked first. */
   readonly isFailing: boolean;
   readonly timers: Pick<Timers, "after">;
@@ -25,7 +25,7 @@ type Copies = {
 
 /** Without a peer's copy, the client gets what the own one gives, however long that takes. */
 export async function ownOrPeers(copies: Copies): Promise<FetchedBlob> {
-  if (copies.isFailing) return (await copies.peers()) ?? (await copies.own());
+  if (copies.isFailing) return (await copies.peers(copies.signal)) ?? (await copies.own());
   const opening = copies.own();
   const other = await peersUnless(opening, copies);
   if (other === undefined) return withFallback(await opening, copies);
@@ -59,7 +59,7 @@ function withFallback(blob: FetchedBlob, copies: Copies): FetchedBlob {
   return { ...blob, read, close };
 }
 
-/** Opens a peer's copy, unless `own` succeeds in time or fails for a reason that another copy would not mend. */
+/** Opens a peer's copy, unless `own` succeeds before that or fails for a reason that another copy would not mend. */
 async function peersUnless(own: Promise<unknown>, copies: Copies): Promise<FetchedBlob | undefined> {
   const isNeeded = Promise.withResolvers<boolean>();
   const timer = copies.timers.after(OWN_COPY_WAIT_MS, () => isNeeded.resolve(true));
@@ -70,7 +70,9 @@ async function peersUnless(own: Promise<unknown>, copies: Copies): Promise<Fetch
   const isAsked = (await isNeeded.promise) && !copies.signal.aborted;
   timer.cancel();
   if (!isAsked) return undefined;
-  return await copies.peers().catch((cause: unknown) => {
+  const needless = new AbortController();
+  inBackground(own.then(() => needless.abort()));
+  return await copies.peers(AbortSignal.any([copies.signal, needless.signal])).catch((cause: unknown) => {
     if (cause instanceof InvariantError) throw cause;
     return undefined;
   });

@@ -25,6 +25,7 @@ import type { HeldBlobs } from "./held-blobs.ts";
 import { ownOrPeers } from "./own-or-peers.ts";
 
 const FROM_HERE = Object.freeze({ source: "local" });
+const CACHED_ONLY: ReadPlan = { firstSpan: () => undefined, isCachedOnly: true };
 
 export type BlobSource = FetchedFrom;
 /** An open blob. The caller closes it, whether or not it was read. */
@@ -115,12 +116,17 @@ export class PullBlob {
     const isLost = !isHeld && blobs.lost.has(digest) && (await linkStateOf(reader, repo, digest)) === "linked";
     if (!isHeld && !isLost) return await this.#openMissing(repo, digest, options, signal);
 
+    const failing = outcomes.failing("read-layer");
+    // The caches outlast an outage of the bucket. They share a failing disk, where each read that hangs takes a thread.
+    const cached = isHeld && failing?.isShared === true ? await this.#openLocal(digest, CACHED_ONLY) : undefined;
+    if (cached !== undefined) return cached;
+
     const own = async (): Promise<PulledBlob> =>
       (isHeld ? await this.#openLocal(digest, options.plan) : undefined) ??
       (await this.#openMissing(repo, digest, options, signal));
-    const peers = async (): Promise<PulledBlob | undefined> => await fetchRange.openElsewhere(repo, digest, signal);
-    const isFailing = outcomes.failing("read-layer") !== undefined;
-    return await ownOrPeers({ own, peers, isFailing, timers, signal });
+    const peers = async (asking: AbortSignal): Promise<PulledBlob | undefined> =>
+      await fetchRange.openElsewhere(repo, digest, asking);
+    return await ownOrPeers({ own, peers, isFailing: failing !== undefined, timers, signal });
   }
 
   async #openMissing(

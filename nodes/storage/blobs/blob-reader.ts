@@ -39,6 +39,8 @@ export type ReadPlan = {
   readonly firstSpan: (size: number) => ByteSpan | undefined;
   /** Whether it serves a client's pull, which may be redirected or use the disk cache. */
   readonly isPull?: boolean;
+  /** Whether to open only what is in memory, in a row or in the disk cache. */
+  readonly isCachedOnly?: boolean;
   /** Whether the bytes go to a node that hashes the whole blob, so that a large file need not be hashed here. */
   readonly isHashedByReader?: boolean;
   /** Aborts when that client leaves, so that it does not keep a shared download alive. */
@@ -71,6 +73,7 @@ export class BlobReader {
     const cached = row.size <= SMALL_BLOB_BYTES_MAX ? cache.get(digest) : undefined;
     if (cached !== undefined) return inMemory(cached);
     if (row.isInline) return await this.#openRow(digest, row.size);
+    if (plan?.isCachedOnly === true) return await this.#state.diskCache?.open(digest);
     // A file that has failed once must prove itself before it is served, or counts as a copy again.
     if (!store.isRemote && plan !== undefined && row.size > HASHED_FIRST_BYTES_MAX && !this.#state.isDoubted(digest)) {
       return await this.#openLargeFile(digest, row.size, plan);

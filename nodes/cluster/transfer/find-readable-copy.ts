@@ -1,0 +1,66 @@
+/**
+ * The search for a holder that can read its copy now. A node says from its metadata that it holds a blob, also while its
+ * bucket is down, and that may be the bucket of the node that asks. So each holder has to send a byte.
+ */
+import { InvariantError } from "../../../shared/invariant.ts";
+import { BLOB_FETCH_LAST_STALL_MS } from "../../../shared/limits.ts";
+import type { Digest } from "../../../shared/oci/digest.ts";
+import type { RepositoryName } from "../../../shared/oci/reference.ts";
+import type { Ports } from "../../ports/ports.ts";
+import type { Metadata } from "../../storage/metadata/metadata.ts";
+import type { PeerDirectory } from "../membership/peer-directory.ts";
+import { within } from "../runtime/deadline.ts";
+import { countWanBytes } from "../runtime/wan-bytes.ts";
+import { findHolders, type HolderFound, type HolderQuestion } from "./find-holders.ts";
+
+type SearchDeps = Pick<Ports, "timers" | "telemetry"> & {
+  readonly metadata: Pick<Metadata, "self">;
+  readonly directory: Pick<PeerDirectory, "reachable">;
+};
+
+/** Returns the holder whose byte comes first. */
+export async function findReadableCopy(
+  deps: SearchDeps,
+  repo: RepositoryName,
+  digest: Digest,
+  signal: AbortSignal,
+): Promise<HolderFound | undefined> {
+  const { directory, timers } = deps;
+  const first = Promise.withResolvers<HolderFound | undefined>();
+  const over = new AbortController();
+  const search = async (limit: AbortSignal): Promise<void> => {
+    const tryHolder = async (holder: HolderFound): Promise<void> => {
+      if (await sendsByte(deps, repo, holder, limit)) first.resolve(holder);
+    };
+    const tries: Promise<void>[] = [];
+    const onFound: HolderQuestion["onFound"] = (member, [blob]) => {
+      tries.push(tryHolder({ member, blob }).catch(first.reject));
+    };
+    await findHolders({ repo, digests: [digest], peers: directory.reachable(), onFound }, timers, limit);
+    await Promise.all(tries);
+  };
+  const searching = within(timers, BLOB_FETCH_LAST_STALL_MS, search, AbortSignal.any([signal, over.signal]));
+  searching.then(() => first.resolve(undefined), first.reject);
+  return await first.promise.finally(() => over.abort());
+}
+
+async function sendsByte(
+  { metadata, telemetry }: SearchDeps,
+  repo: RepositoryName,
+  { member, blob }: HolderFound,
+  signal: AbortSignal,
+): Promise<boolean> {
+  const link = { source: member.nodeInfo.region, target: metadata.self.region, kind: "blob" } as const;
+  // The byte is dropped, so the holder need not hash its copy first, which `isPiece` tells it.
+  const options = { repo, length: 1, isUrgent: true, isPiece: true };
+  try {
+    for await (const chunk of member.link.readBlob(blob.digest, 0, signal, options)) {
+      countWanBytes(telemetry, link, chunk.length);
+      if (chunk.length > 0) return true;
+    }
+    return blob.size === 0;
+  } catch (cause) {
+    if (cause instanceof InvariantError) throw cause;
+    return false;
+  }
+}
