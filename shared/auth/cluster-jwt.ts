@@ -16,8 +16,15 @@ const ISSUER = "meridian";
 /** docker and skopeo use a token for this long, whatever it says. */
 export const TOKEN_LIFETIME_MS_MIN = 60_000;
 
-const HEADER = Type.Object({ alg: Type.Literal(ALGORITHM), kid: Type.String() });
-const CLAIMS = Type.Object({ iss: Type.Literal(ISSUER), aud: Type.String(), exp: Type.Number() });
+/** `crit` lists extensions that a verifier must understand, and this one knows none. */
+const HEADER = Type.Object({ alg: Type.Literal(ALGORITHM), kid: Type.String(), crit: Type.Optional(Type.Never()) });
+const CLAIMS = Type.Object({
+  iss: Type.Literal(ISSUER),
+  aud: Type.String(),
+  exp: Type.Number(),
+  iat: Type.Optional(Type.Number()),
+  nbf: Type.Optional(Type.Number()),
+});
 
 /** The first key signs, and all verify. `cluster` is the audience. */
 export type TokenContext = { readonly keys: readonly SigningKey[]; readonly cluster: string; readonly nowMs: number };
@@ -42,7 +49,8 @@ export function verifyJwt(token: string, { keys, cluster, nowMs }: TokenContext)
   const [given, expected] = [Buffer.from(signature), Buffer.from(signatureOf(`${head}.${body}`, key))];
   if (given.length !== expected.length || !timingSafeEqual(given, expected)) return undefined;
   const claims = decode(body);
-  if (!Check(CLAIMS, claims) || claims.aud !== cluster || claims.exp * 1000 <= nowMs) return undefined;
+  if (!Check(CLAIMS, claims) || claims.aud !== cluster) return undefined;
+  if (claims.exp * 1000 <= nowMs || (claims.nbf ?? 0) * 1000 > nowMs) return undefined;
   return { claims, keyId: key.id, expiresMs: claims.exp * 1000 };
 }
 

@@ -64,7 +64,7 @@ const ALLOWED_IMPORTS: readonly { readonly packages: RegExp; readonly paths: rea
   { packages: /^(?:fastify|@fastify\/.+|jose|openid-client|bcryptjs)$/, paths: ["nodes/http/"] },
   { packages: /^@grpc\/(?:grpc-js|proto-loader)$/, paths: ["nodes/rpc/", "proto/gen/"] },
   { packages: /^(?:level|classic-level|snappyjs|prom-client|pino|@aws-sdk\/.+)$/, paths: ["nodes/platform/"] },
-  { packages: /^@aws-sdk\/client-s3$/, paths: ["test/"] },
+  { packages: /^(?:@aws-sdk\/client-s3|jose)$/, paths: ["test/"] },
   { packages: /^(?:svelte|vite|@sveltejs\/.+|eventsource-parser|typebox)$/, paths: ["nodes/console/"] },
   { packages: /^rolldown$/, paths: ["nodes/bundle/", "test/support/bugs/"] },
   { packages: /^p-queue$/, paths: ["nodes/cluster/", "nodes/registry/"] },
