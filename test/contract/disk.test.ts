@@ -9,7 +9,7 @@ import { BufferPool } from "../../nodes/platform/blobs/buffer-pool.ts";
 import { SharedFile } from "../../nodes/platform/blobs/shared-file.ts";
 import { FileDisk } from "../../nodes/platform/data-directory/file-disk.ts";
 import { FileSender } from "../../nodes/platform/sendfile/file-sender.ts";
-import { FileStaging, UPLOAD_SYNC_BYTES } from "../../nodes/platform/staging/file-staging.ts";
+import { FileStaging, UNSYNCED_BYTES_MAX, UPLOAD_SYNC_BYTES } from "../../nodes/platform/staging/file-staging.ts";
 import { SlotPool } from "../../nodes/platform/staging/slot-pool.ts";
 import { WriteLanes } from "../../nodes/platform/staging/write-lanes.ts";
 import { DiskFullError, DurabilityError } from "../../shared/disk-errors.ts";
@@ -202,6 +202,27 @@ describe("the folder of a file disk", () => {
       await lanes.stop();
     },
   );
+
+  test("lets an upload run only so far ahead of a slow sync", async () => {
+    const staging = await (await FileDisk.open(root)).stage("a");
+    await using any = await openFile(root);
+    const slow = Promise.withResolvers<undefined>();
+    using syncs = vi.spyOn(Object.getPrototypeOf(any), "datasync").mockReturnValue(slow.promise);
+    for (const size of [UPLOAD_SYNC_BYTES, UNSYNCED_BYTES_MAX]) {
+      await staging.append(Buffer.alloc(size));
+      await staging.settle();
+    }
+
+    const appending = staging.append(HELLO);
+    await stat(root);
+    const during = [staging.size(), syncs.mock.calls.length];
+    slow.resolve(undefined);
+    await appending;
+
+    const before = UPLOAD_SYNC_BYTES + UNSYNCED_BYTES_MAX;
+    expect([during, staging.size()]).toEqual([[before, 1], before + HELLO.length]);
+    await staging.discard();
+  });
 
   test("never commits an upload whose sync has failed once", needs("linux"), async () => {
     const { staging, lanes } = await unsyncable(root, "a");

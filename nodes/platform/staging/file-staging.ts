@@ -28,6 +28,11 @@ import { ReceivedBytes, type ReceivedBytesDeps } from "./received-bytes.ts";
  * everything.
  */
 export const UPLOAD_SYNC_BYTES = 8 * 1024 * 1024;
+/**
+ * Bytes that may come in during one such sync. Without a limit, each sync on a disk that is slower than the network takes
+ * longer than the last. Every other sync waits behind it, until commits stall and the node turns red.
+ */
+export const UNSYNCED_BYTES_MAX = 64 * 1024 * 1024;
 
 export type FileStagingDeps = ReceivedBytesDeps & { readonly folders: BlobFolders; readonly onEnd: () => void };
 
@@ -71,9 +76,9 @@ export class FileStaging implements Staging {
 
   async append(bytes: Uint8Array): Promise<void> {
     // Nearly every chunk of a large blob is only copied, and waiting for a turn would cost more than that.
-    const isFree = this.#state === "open" && this.#turns.pending === 0;
+    const isFree = this.#state === "open" && this.#turns.pending === 0 && !this.#isAheadOfDisk;
     if (isFree && this.#received.addAtOnce(bytes)) this.#size = this.#received.size;
-    else await this.#onBytes(async () => await this.#received.add(bytes));
+    else await this.#onBytes(async () => await this.#addInPace(bytes));
   }
 
   async settle(): Promise<void> {
@@ -180,6 +185,15 @@ export class FileStaging implements Staging {
         this.#size = this.#received.size;
       }
     });
+  }
+
+  get #isAheadOfDisk(): boolean {
+    return this.#unsyncedBytes >= UNSYNCED_BYTES_MAX;
+  }
+
+  async #addInPace(bytes: Uint8Array): Promise<void> {
+    if (this.#isAheadOfDisk) await this.#syncing;
+    await this.#received.add(bytes);
   }
 
   #written(bytes: number): void {
