@@ -69,7 +69,7 @@ function* reportAlerts({ node, writeRefusal: cause, failing = [], drained }: Mem
   for (const { operation, reason, needsRestart } of failing) {
     // The refusal may be this very sentence.
     if (cause === `it ${cannot(operation)}: ${reason}`) continue;
-    const restart = needsRestart ? { advice: "repair its disk; it needs a restart" } : {};
+    const restart = needsRestart ? { advice: "remove that cause; it needs a restart" } : {};
     yield critical("operation-failing", `${node} ${cannot(operation)}`, { node, cause: reason, ...restart });
   }
   const advice = `meridian members undrain ${node} sends it traffic again`;

@@ -32,7 +32,7 @@ test.each<[string, Partial<ClusterJson>]>([
     { members: [EU, { ...SILENT, reachability: "unreachable" }] },
   ],
   [
-    "us-1 cannot commit metadata: EIO; repair its disk; it needs a restart",
+    "us-1 cannot commit metadata: EIO; remove that cause; it needs a restart",
     {
       members: [
         EU,
