@@ -55,6 +55,7 @@ export class S3Server {
     await using unlessReady = new AsyncDisposableStack();
     await unlessReady.use(server).restart();
     await server.client.createBucket({ Bucket: server.config.bucket });
+    await server.#warmUp();
     unlessReady.move();
     return server;
   }
@@ -70,6 +71,13 @@ export class S3Server {
     this.#child = spawn("weed", ["server", ...flags.flat()], { cwd: this.#folder.path, stdio: "ignore" });
     const health = `${this.config.endpoint}/healthz`;
     await eventually(async () => (await fetch(health).catch(() => undefined))?.ok === true, READY_MS_MAX);
+  }
+
+  /** The second write to a new bucket takes over 10 s. A node would start a self-test, whose sample a test might list. */
+  async #warmUp(): Promise<void> {
+    const objects = ["first", "second"].map((Key) => ({ Bucket: this.config.bucket, Key }));
+    for (const object of objects) await this.client.putObject({ ...object, Body: Buffer.alloc(300_000) });
+    for (const object of objects) await this.client.deleteObject(object);
   }
 
   async kill(): Promise<void> {
