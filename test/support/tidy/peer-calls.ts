@@ -29,6 +29,7 @@ const STREAMS: Readonly<Record<string, string>> = {
   "nodes/cluster/transfer/batch/read-batch.ts": "readBatch",
   "nodes/cluster/transfer/single/holder-read.ts": "readBlob",
   "nodes/cluster/transfer/fetch-range.ts": "readBlob",
+  "nodes/cluster/transfer/find-readable-copy.ts": "readBlob",
   "nodes/cluster/transfer/upstream/route-attempt.ts": "readBlob",
 };
 

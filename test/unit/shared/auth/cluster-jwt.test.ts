@@ -1,6 +1,5 @@
 /** Compares the cluster's tokens with those of jose, with which nodes of 0.3.0 sign and verify theirs. */
-import { createHmac } from "node:crypto";
-import { jwtVerify, SignJWT } from "jose";
+import { CompactSign, jwtVerify, SignJWT, UnsecuredJWT } from "jose";
 import { expect, test } from "vitest";
 import { signJwt, verifyJwt } from "../../../../shared/auth/cluster-jwt.ts";
 
@@ -11,39 +10,37 @@ const EXPECTED = { algorithms: ["HS256"], issuer: "meridian", audience: "prod", 
 const HEADER = { alg: "HS256", typ: "JWT", kid: "k" };
 const CLAIMS = { sub: "ann", iss: "meridian", aud: "prod", iat: NOW, exp: NOW + 1 };
 
-function tokenOf(header: object, claims: object, secret = SECRET): string {
-  const parts = [
-    { ...HEADER, ...header },
-    { ...CLAIMS, ...claims },
-  ];
-  const signed = parts.map((part) => Buffer.from(JSON.stringify(part)).toString("base64url")).join(".");
-  return `${signed}.${createHmac("sha256", secret).update(signed).digest("base64url")}`;
+async function tokenOf(header: object, claims: object, secret = SECRET): Promise<string> {
+  const payload = new CompactSign(Buffer.from(JSON.stringify({ ...CLAIMS, ...claims })));
+  return await payload.setProtectedHeader({ ...HEADER, ...header }).sign(secret, { crit: { bound: true } });
 }
+
+const VALID = await tokenOf({}, {});
 
 test("each accepts the other's tokens", async () => {
   const ours = signJwt({ sub: "ann" }, CLAIMS.exp * 1000, CONTEXT);
   const theirs = await new SignJWT(CLAIMS).setProtectedHeader(HEADER).sign(SECRET);
 
   expect((await jwtVerify(ours, SECRET, EXPECTED)).payload).toEqual(CLAIMS);
-  for (const token of [theirs, tokenOf({}, {})]) expect(verifyJwt(token, CONTEXT)?.claims).toEqual(CLAIMS);
+  for (const token of [theirs, VALID]) expect(verifyJwt(token, CONTEXT)?.claims).toEqual(CLAIMS);
 });
 
 test.each([
-  ["no algorithm", tokenOf({ alg: "none" }, {})],
-  ["another algorithm", tokenOf({ alg: "HS512" }, {})],
-  ["an extension that must be understood", tokenOf({ crit: ["bound"], bound: 1 }, {})],
-  ["another key", tokenOf({}, {}, Buffer.alloc(32, 2))],
-  ["another issuer", tokenOf({}, { iss: "other" })],
-  ["no issuer", tokenOf({}, { iss: undefined })],
-  ["another audience", tokenOf({}, { aud: "test" })],
-  ["no audience", tokenOf({}, { aud: undefined })],
-  ["an expiry at this moment", tokenOf({}, { exp: NOW })],
-  ["an expiry that is text", tokenOf({}, { exp: `${NOW + 1}` })],
-  ["a start in the future", tokenOf({}, { nbf: NOW + 1 })],
-  ["a start that is text", tokenOf({}, { nbf: "now" })],
-  ["a time of issue that is text", tokenOf({}, { iat: "now" })],
-  ["no signature", tokenOf({}, {}).replace(/[^.]*$/, "")],
-  ["a fourth part", `${tokenOf({}, {})}.`],
+  ["no algorithm", new UnsecuredJWT(CLAIMS).encode()],
+  ["another algorithm", await tokenOf({ alg: "HS512" }, {})],
+  ["an extension that must be understood", await tokenOf({ crit: ["bound"], bound: 1 }, {})],
+  ["another key", await tokenOf({}, {}, Buffer.alloc(32, 2))],
+  ["another issuer", await tokenOf({}, { iss: "other" })],
+  ["no issuer", await tokenOf({}, { iss: undefined })],
+  ["another audience", await tokenOf({}, { aud: "test" })],
+  ["no audience", await tokenOf({}, { aud: undefined })],
+  ["an expiry at this moment", await tokenOf({}, { exp: NOW })],
+  ["an expiry that is text", await tokenOf({}, { exp: `${NOW + 1}` })],
+  ["a start in the future", await tokenOf({}, { nbf: NOW + 1 })],
+  ["a start that is text", await tokenOf({}, { nbf: "now" })],
+  ["a time of issue that is text", await tokenOf({}, { iat: "now" })],
+  ["no signature", VALID.replace(/[^.]*$/, "")],
+  ["a fourth part", `${VALID}.`],
   ["no JSON", "a.b.c"],
   ["nothing", ""],
 ])("both refuse a token with %s", async (_, token) => {
