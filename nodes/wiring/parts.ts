@@ -309,7 +309,9 @@ async function openRegistry(below: Awaited<ReturnType<typeof openCluster>>) {
   const gc: Collector = new Collector({ ...core, ...claims, config, feed, evictionWindow });
   const caching = { ...core, ...transfers, quotas, signatures, upstreamAccess, probeMiss };
   sync.add(new Follow({ ...caching, watchDisk, startCatchUp: below.startCatchUp }));
-  sync.add(new Exports({ ...below, ...core, gate, exportTargets: ports.exportTargets }));
+  const upstreamCache = new UpstreamCache({ ...caching, gate });
+  const cachedManifests = upstreamCache.manifests;
+  sync.add(new Exports({ ...below, ...core, gate, cachedManifests, exportTargets: ports.exportTargets }));
   return {
     ...below,
     unfinished,
@@ -322,7 +324,7 @@ async function openRegistry(below: Awaited<ReturnType<typeof openCluster>>) {
     gc,
     earlyCopy: createEarlyCopy({ ...core, ...transfers, quotas, placement, followThreshold }),
     copies: new Copies({ ...core, ...surveyed, self: metadata.self }),
-    upstreamCache: new UpstreamCache({ ...caching, gate }),
+    upstreamCache,
     fetchAhead: new FetchAhead({ ...runtime, ...storage, ...transfers, gate }),
     backups: new Backups({ ...runtime, ...storage, ...members, ...transfers, newNode }),
     pushedImages: new PushedImages({ ...core, feed }),

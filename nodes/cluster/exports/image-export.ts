@@ -15,13 +15,14 @@ import type { Digest } from "../../../shared/oci/digest.ts";
 import type { Reference, RepositoryName, Tag } from "../../../shared/oci/reference.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
 import { type ExportRule, whyBarred } from "../../../shared/policy/sections/exports.ts";
+import { type UpstreamRepository, upstreamOf } from "../../../shared/policy/sections/upstreams.ts";
 import { TRIVY_REPORT } from "../../../shared/security/content-kind.ts";
 import { SCANNER_ACTOR } from "../../../shared/security/verdict.ts";
 import type { ExportTarget, ExportTargets } from "../../ports/export-targets.ts";
 import type { UpstreamManifest } from "../../ports/upstreams.ts";
 import { describeUnserved, type Part } from "../../storage/images/direct-parts.ts";
 import type { Images } from "../../storage/images/images.ts";
-import { type ImageRoot, type RepositoryGraph, subjectOfTag } from "../../storage/images/repository-graph.ts";
+import { type ImageRoot, type Linked, type RepositoryGraph, subjectOfTag } from "../../storage/images/repository-graph.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import { type SyncBarrierDeps, syncBarrier } from "../replication/sync-barrier.ts";
 import { BlobContent } from "../scanning/blob-content.ts";
@@ -40,6 +41,7 @@ export type ImageExportDeps = SyncBarrierDeps & {
   readonly policy: PolicyView;
   readonly transfers: Pick<Transfers, "fetchBlob" | "residency">;
   readonly gate: { check(part: "manifest", repo: RepositoryName, digest: Digest): Promise<Objection | undefined> };
+  readonly cachedManifests: { ensure(from: UpstreamRepository, reference: Reference): Promise<unknown> };
   readonly targets: ExportTargets;
 };
 
@@ -135,6 +137,7 @@ export class ImageExport {
 
   async #sendParts(digest: Digest): Promise<void> {
     const linked = await this.#graph.linked(digest);
+    if (linked !== undefined) await this.#fetchAbsentChildren(linked);
     const parts = linked === undefined ? [] : await this.#graph.directPartsOf(linked);
     const unserved = parts.find(({ state }) => state !== "linked");
     if (unserved !== undefined) throw new ExportFailure("missing", describeUnserved(unserved));
@@ -148,6 +151,18 @@ export class ImageExport {
     await forEachConcurrently(blobs.values(), BLOBS_AT_ONCE, async (blob) => {
       await this.#deps.targets.putBlob(this.#target, { ...blob, open: () => this.#read(blob) }, this.#signal);
     });
+  }
+
+  /** A cache has only the platforms that clients have asked for, and a registry refuses an index without the others. */
+  async #fetchAbsentChildren({ manifest, absent }: Linked): Promise<void> {
+    const { policy, metadata, cachedManifests } = this.#deps;
+    const from = upstreamOf(policy.current().upstreams, this.#image.repo);
+    if (from === undefined || manifest?.kind !== "index") return;
+    for (const { digest } of [...manifest.children, ...manifest.others]) {
+      if (!absent.includes(digest) || (await metadata.reader.manifestLink(from.repo, digest)) !== undefined) continue;
+      // The upstream may count each GET.
+      if (!(await this.#isThere(digest))) await cachedManifests.ensure(from, { kind: "digest", digest });
+    }
   }
 
   /** What this node lacks comes as a background transfer, which obeys the policy's `bandwidth`. */
