@@ -23,6 +23,8 @@ export class SimTarget {
   readonly manifests = new Map<string, UpstreamManifest>();
   readonly blobs = new Map<string, Uint8Array>();
   readonly listedReferrers = new Set<string>();
+  /** Manifests that the target blocks, so that it does not tell which one a tag names. */
+  readonly withheld = new Set<string>();
   roundTripMs = 40;
   fault: (request: TargetRequest) => UpstreamError | undefined = () => undefined;
   readonly #timers: SimTimers;
@@ -49,6 +51,7 @@ export class SimTarget {
           reference.kind === "tag" ? reference.tag : reference.digest,
           signal,
         );
+        if (this.withheld.has(this.tags.get(key) ?? "")) return "withheld";
         return this.tags.get(key) ?? this.manifests.get(key)?.digest;
       },
       manifest: async (target, digest, signal) => {

@@ -17,12 +17,15 @@ export type ExportedBlob = {
  * through. No call waits for a rate limit to end.
  */
 export type ExportTargets = {
-  /** By HEAD. `beforePush` is what the caller would put there; without it, the question has no effect. */
+  /**
+   * By HEAD. `beforePush` is what the caller would put there; without it, the question has no effect. A tag is `withheld` if
+   * the target blocks its image, and so does not tell the digest.
+   */
   readonly resolve: (
     target: ExportTarget,
     asked: { readonly reference: Reference; readonly beforePush?: Digest },
     signal: AbortSignal,
-  ) => Promise<Digest | undefined>;
+  ) => Promise<Digest | "withheld" | undefined>;
   readonly manifest: (target: ExportTarget, digest: Digest, signal: AbortSignal) => Promise<UpstreamManifest>;
   /** Opens the blob only if the target lacks it. */
   readonly putBlob: (target: ExportTarget, blob: ExportedBlob, signal: AbortSignal) => Promise<void>;

@@ -246,10 +246,10 @@ export class RepositoryCopy {
   async #digestAtTarget(
     { digest, tag }: Attachment,
     why?: { readonly beforePush: Digest },
-  ): Promise<Digest | undefined> {
+  ): Promise<Digest | "withheld" | undefined> {
     const { client, repo } = this.target;
     const reference = tag === undefined ? byDigest(digest) : byTag(tag);
-    return (await client.find(repo, reference, this.#session.signal, why))?.digest;
+    return await client.findAtTarget(repo, reference, this.#session.signal, why);
   }
 
   async #transfer(image: ImageReader, name: RegistryImage): Promise<Transferred> {

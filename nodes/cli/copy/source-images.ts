@@ -14,7 +14,8 @@ import { type Attachment, attachmentsOf } from "./attachments.ts";
 import { rebuildReferrersList } from "./rebuild-referrers-list.ts";
 
 /** A gate, for one, may keep the target from giving back what it has. */
-const UNREADABLE = [EXIT.notFound, EXIT.denied];
+/** Harbor's refusal of an image that it blocks is a `conflict`. */
+const UNREADABLE = [EXIT.notFound, EXIT.denied, EXIT.conflict];
 
 export class SourceImages {
   readonly #source: Repository;

@@ -22,7 +22,12 @@ import type { ExportTarget, ExportTargets } from "../../ports/export-targets.ts"
 import type { UpstreamManifest } from "../../ports/upstreams.ts";
 import { describeUnserved, type Part } from "../../storage/images/direct-parts.ts";
 import type { Images } from "../../storage/images/images.ts";
-import { type ImageRoot, type Linked, type RepositoryGraph, subjectOfTag } from "../../storage/images/repository-graph.ts";
+import {
+  type ImageRoot,
+  type Linked,
+  type RepositoryGraph,
+  subjectOfTag,
+} from "../../storage/images/repository-graph.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import { type SyncBarrierDeps, syncBarrier } from "../replication/sync-barrier.ts";
 import { BlobContent } from "../scanning/blob-content.ts";
@@ -180,6 +185,14 @@ export class ImageExport {
     // Asked again, because the layers may have taken long.
     const replaced = await this.#resolve({ kind: "tag", tag }, digest);
     if (replaced === digest || (await shown()) !== digest) return;
+    if (replaced === "withheld" && isCosignTag(tag)) {
+      // Its entries cannot be compared. If the target has this manifest, the tag has named it, and has only grown since.
+      if (wasThere) return;
+      throw new ExportFailure(
+        "invalid",
+        `the tag ${tag} may have entries there that the target withholds; remove it there`,
+      );
+    }
     if (replaced !== undefined) {
       if (wasThere && this.#mayDefer) {
         this.isDeferred = true;
@@ -201,9 +214,9 @@ export class ImageExport {
     }
   }
 
-  async #expectReplaceable(tag: Tag, replaced: Digest, digest: Digest): Promise<void> {
+  async #expectReplaceable(tag: Tag, replaced: Digest | "withheld", digest: Digest): Promise<void> {
     const { metadata, targets } = this.#deps;
-    if (isCosignTag(tag)) {
+    if (isCosignTag(tag) && replaced !== "withheld") {
       const theirs = await targets.manifest(this.#target, replaced, this.#signal);
       if (keepsEntries(theirs, await this.#manifest(digest))) return;
     }
@@ -241,7 +254,7 @@ export class ImageExport {
     return (await this.#resolve({ kind: "digest", digest }, digest)) !== undefined;
   }
 
-  async #resolve(reference: Reference, beforePush: Digest): Promise<Digest | undefined> {
+  async #resolve(reference: Reference, beforePush: Digest): Promise<Digest | "withheld" | undefined> {
     return await this.#deps.targets.resolve(this.#target, { reference, beforePush }, this.#signal);
   }
 

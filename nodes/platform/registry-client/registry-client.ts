@@ -39,6 +39,11 @@ import { uploadBlob } from "./upload.ts";
 const UNKNOWN_ROUTE_STATUSES = [400, 404, 405, 406, 501];
 /** Harbor's answer for a route that it does not know. */
 const REFUSED_ROUTE_STATUS = 401;
+/**
+ * Harbor's answer to the GET and HEAD of a manifest that it has, but that a project's policy blocks as vulnerable, unscanned
+ * or unsigned. Source: goharbor/harbor, src/server/registry/route.go and middleware/vulnerable/vulnerable.go.
+ */
+const WITHHELD_STATUS = 412;
 const ACCEPT = [OCI_IMAGE_INDEX, OCI_IMAGE_MANIFEST, DOCKER_MANIFEST_LIST, DOCKER_MANIFEST, "*/*"].join(", ");
 /** A node records only `pull` as a pull, and asks no upstream for `inspect`. */
 const PURPOSE_HEADERS = { pull: {}, read: { "meridian-purpose": "read" }, inspect: { "meridian-purpose": "inspect" } };
@@ -141,6 +146,21 @@ export class RegistryClient {
       return resolvedFrom(await this.manifest(repo, reference, signal, purpose));
     }
     return { digest, mediaType: mediaTypeOf(response), size: Number(response.header("content-length") ?? 0) };
+  }
+
+  /** Like `find`, for a caller that would write there. `withheld`: it names a manifest, but the registry will not say which. */
+  async findAtTarget(
+    repo: RepositoryName,
+    reference: Reference,
+    signal: AbortSignal,
+    why?: { readonly beforePush: Digest },
+  ): Promise<Digest | "withheld" | undefined> {
+    try {
+      return (await this.find(repo, reference, signal, why))?.digest;
+    } catch (cause) {
+      if (!(cause instanceof RemoteError) || cause.status !== WITHHELD_STATUS) throw cause;
+      return reference.kind === "digest" ? reference.digest : "withheld";
+    }
   }
 
   /** Fetches a manifest, and checks its digest if the reference or the answer names one. */

@@ -21,6 +21,7 @@ const LOCATIONS_MAX = 10_000;
 const MEANINGS: Readonly<Record<string, string>> = {
   NAME_UNKNOWN: "the repository does not exist there; create it",
   TAG_INVALID: "the tag may be immutable there",
+  PRECONDITION: "the tag may be immutable there",
   NAME_INVALID: "it does not take this name",
   MANIFEST_INVALID: "it does not take this manifest",
   MANIFEST_BLOB_UNKNOWN: "it lacks a part that the manifest names",
@@ -49,10 +50,9 @@ export class HttpExportTargets implements ExportTargets {
     target: ExportTarget,
     { reference, beforePush }: Parameters<ExportTargets["resolve"]>[1],
     signal: AbortSignal,
-  ): Promise<Digest | undefined> {
-    const why = beforePush === undefined ? "inspect" : { beforePush };
-    return (await this.#ask(target, async (client) => await client.find(target.remote, reference, signal, why)))
-      ?.digest;
+  ): ReturnType<ExportTargets["resolve"]> {
+    const why = beforePush === undefined ? undefined : { beforePush };
+    return await this.#ask(target, async (client) => await client.findAtTarget(target.remote, reference, signal, why));
   }
 
   async manifest(target: ExportTarget, digest: Digest, signal: AbortSignal): Promise<UpstreamManifest> {

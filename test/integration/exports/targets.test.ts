@@ -84,6 +84,19 @@ test("a repository that must be created and an immutable tag, as at ECR, are nam
   expect(target.received.filter(({ method }) => method === "PATCH" || method === "DELETE")).toEqual([]);
 });
 
+test("a tag whose image Harbor blocks moves to the fix, and the blocked image holds up nothing", async () => {
+  await using world = await start(PROFILES.Harbor);
+  const { target } = world;
+  const vulnerable = await world.push("prod/app", "v1", "1");
+  const fixed = await world.push("prod/app", "latest", "2");
+  target.store("mirror/prod/app", "latest", vulnerable, [config("1"), BASE]);
+  target.withheld.add(vulnerable.digest);
+
+  expect(await world.run()).toMatchObject({ state: "current", problems: [] });
+  const { tags } = target.repositories.get("mirror/prod/app") ?? expect.unreachable();
+  expect(Object.fromEntries(tags)).toEqual({ latest: fixed.digest, v1: vulnerable.digest });
+});
+
 test("a refused login is named by its entry, and nothing that the target says is repeated", async () => {
   const auth = btoa("ci:wrong-secret");
   await using world = await start(PROFILES.Quay, auth);

@@ -89,6 +89,21 @@ test("signatures that only the target has are kept", async () => {
   expect((await statusAt(eu)).problems).toMatchObject([{ message: expect.stringContaining("has entries there") }]);
 });
 
+test("a cosign tag that the target withholds is not replaced", async () => {
+  const { cluster, world, target, eu } = await exporting(["eu-1"]);
+  const tag = signatureTag(await push(eu, "prod/app:v1", ONE));
+  const first = await push(eu, `prod/app:${tag}`, new Signer().sign(ONE[0].digest));
+  await world.runFor(3_000);
+  target.withheld.add(first);
+  const { rules } = await eu.run(async ({ describeSync }) => await describeSync.runNow(SIGNAL));
+  expect(rules).toMatchObject([{ state: "current" }]);
+
+  await push(eu, `prod/app:${tag}`, new Signer().sign(ONE[0].digest));
+  await world.runFor(10_000);
+  expect(tagsAt(cluster)[`mirror/prod/app:${tag}`]).toBe(first);
+  expect((await statusAt(eu)).problems).toMatchObject([{ message: expect.stringContaining("the target withholds") }]);
+});
+
 test("an outage shows since when it lasts, costs few requests, and is made up for after a crash", async () => {
   const { cluster, world, target, eu } = await exporting(["eu-1"]);
   target.fault = () => new UpstreamError("unreachable", "other.test refuses connections");

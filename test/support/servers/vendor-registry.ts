@@ -25,6 +25,8 @@ export class VendorRegistry {
   host = "";
   /** GETs of manifests that a metered profile still answers. */
   allowance = 1000;
+  /** Digests of manifests that get 412, as from Harbor's src/server/middleware/vulnerable/vulnerable.go. */
+  readonly withheld = new Set<string>();
   fault: Fault | undefined;
   readonly #profile: Profile;
   readonly #servers = new AsyncDisposableStack();
@@ -193,6 +195,7 @@ export class VendorRegistry {
     const found = manifests.get(tags.get(reference) ?? reference);
     if (found === undefined) return refusal(404, "MANIFEST_UNKNOWN");
     const { bytes, mediaType, digest } = found;
+    if (this.withheld.has(digest)) return refusal(412, "PROJECTPOLICYVIOLATION");
     const named = method === "HEAD" && omitsDigestFromHead === true ? {} : { "docker-content-digest": digest };
     return { bytes, headers: { "content-type": mediaType, "content-length": bytes.length, ...named, ...limit } };
   }

@@ -447,3 +447,14 @@ describe("a download", () => {
     expect(await run(`pull THERE/app:v1 oci:${folder}`)).toMatchObject(saying(4, "which refuses the link"));
   });
 });
+
+test("`copy` replaces a tag whose image Harbor blocks, also by one that it blocks too", async () => {
+  const { vendor, succeed, release } = await start(HARBOR);
+  const [old, fixed] = [release("app", "v1").root, release("app", "v2").root];
+  await succeed("copy THERE/app:v2 HERE/app:v1");
+  for (const { digest } of [old, fixed]) vendor.withheld.add(digest);
+
+  await succeed("copy HERE/app THERE/app --all-tags");
+
+  expect(vendor.repositories.get("app")?.tags.get("v1")).toBe(fixed.digest);
+});
