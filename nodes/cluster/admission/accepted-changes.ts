@@ -11,6 +11,7 @@ import { PeerError } from "../../../shared/cluster/peer-error.ts";
 import { type Change, decodeChange, UnknownKindError } from "../../../shared/crdt/change.ts";
 import { documentOf } from "../../../shared/crdt/document.ts";
 import { wallMsOf } from "../../../shared/crdt/hlc.ts";
+import { LOST_TAGS } from "../../../shared/crdt/lost-tags.ts";
 import { type RegisterKey, registerOf, type Version } from "../../../shared/crdt/register.ts";
 import { SENT_BLOBS } from "../../../shared/crdt/upstream-proof.ts";
 import { USED_PLATFORMS } from "../../../shared/crdt/used-platforms.ts";
@@ -29,6 +30,7 @@ const BOOKKEEPING = new Set(
     ADMISSIONS,
     FAILED_LOGINS,
     VERDICTS,
+    LOST_TAGS,
     SENT_BLOBS,
     USED_PLATFORMS,
   ].map(({ name }) => name),

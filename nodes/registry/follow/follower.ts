@@ -30,6 +30,7 @@ import {
   repositoriesOf,
   repositoryFor,
 } from "./listing.ts";
+import { recordLost } from "./lost-tags.ts";
 import { FollowProgress, WHOLE } from "./progress.ts";
 import { absentTags, type PruneDeps, prune } from "./prune.ts";
 
@@ -56,8 +57,7 @@ type RepositoryState = {
   readonly comparisons: OneAtATime;
   /** Untagged manifests that the upstream has confirmed, while its events would tell of their deletion. */
   readonly confirmed: Set<Digest>;
-  /** See `lostTags`. */
-  lost?: ReadonlySet<Tag>;
+  isCompared: boolean;
   dueMs: number;
   looksLeft: number;
   failures: number;
@@ -231,8 +231,9 @@ export class Follower {
     const { from, confirmed } = state;
     const { rule } = this.#followed;
     const comparison = { from, rule, listing, signal: run.signal };
-    const absent = rule.prunes ? await absentTags(this.#deps, comparison, state.lost) : undefined;
-    if (absent !== undefined) state.lost = absent.lost;
+    const absent = rule.prunes ? await absentTags(this.#deps, comparison, !state.isCompared) : undefined;
+    if (absent !== undefined) await recordLost(this.#deps, comparison, absent.lost);
+    state.isCompared = true;
     const copy = { ...run, from, platforms: rule.platforms };
     const held = new Set<Tag>();
     await visitAll(this.#deps.timers, listing.held, (tag) => held.add(tag));
@@ -317,6 +318,7 @@ export class Follower {
       from,
       comparisons: new OneAtATime(),
       confirmed: new Set(),
+      isCompared: false,
       dueMs: Number.POSITIVE_INFINITY,
       looksLeft: 0,
       failures: 0,

@@ -1,30 +1,70 @@
 /**
  * Tells the tags that an upstream has deleted from those that it may have lost with its storage, of which the follower
- * may hold the last copy. Both are absent from its list, and the first push after a loss makes that list look healthy.
+ * may hold the last copy. Both are absent from its list, and the first push after a loss makes that list look healthy. So
+ * a loss is recorded in replicated marks, which outlast a restart and a change of the node that follows.
  */
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
-import type { Tag } from "../../../shared/oci/reference.ts";
+import { LOST_TAGS } from "../../../shared/crdt/lost-tags.ts";
+import { isTag, type RepositoryName, type Tag } from "../../../shared/oci/reference.ts";
+import type { Metadata } from "../../storage/metadata/metadata.ts";
 import { answered, digestAtUpstream, type FollowedRepository, type Listing, type ListingDeps } from "./listing.ts";
 
 const QUESTIONS_AT_ONCE = 4;
+const MARKS_AT_ONCE = 100;
 
 type Absence = {
   readonly from: FollowedRepository;
   readonly listing: Listing;
   /** Held here, and not listed there. */
   readonly unlisted: readonly Tag[];
-  /** The result of the last comparison; `undefined` if this node has made none since it began to follow. */
-  readonly lostBefore: ReadonlySet<Tag> | undefined;
+  /** Whether this node has made no comparison since it began to follow. */
+  readonly isFirst: boolean;
   readonly signal: AbortSignal;
 };
 
 /** Call it before the listed tags are copied, which would make them all look unchanged. */
 export async function lostTags(deps: ListingDeps, absence: Absence): Promise<ReadonlySet<Tag>> {
-  const { from, listing, unlisted, lostBefore } = absence;
-  const hasHistory = listing.tags.values().every((digest) => digest !== undefined);
-  if (hasHistory && deps.upstreamAccess.isMeridian(from.rule)) return await withoutDeleteInHistory(deps, absence);
-  const known = new Set(unlisted).intersection(lostBefore ?? new Set());
+  const { from, unlisted } = absence;
+  if (hasHistory(deps, absence)) return await withoutDeleteInHistory(deps, absence);
+  const known = new Set(unlisted).intersection(await markedIn(deps, from.repo));
   return (await looksLikeLoss(deps, absence, unlisted.length - known.size)) ? new Set(unlisted) : known;
+}
+
+/**
+ * Marks the result of `lostTags`, also before anything is copied. A mark ends when the upstream lists its tag again, or
+ * the tag is deleted here. A Meridian's history needs no marks.
+ */
+export async function recordLost(
+  deps: ListingDeps & { readonly metadata: Pick<Metadata, "self" | "transact"> },
+  absence: Pick<Absence, "from" | "listing">,
+  lost: ReadonlySet<Tag>,
+): Promise<void> {
+  const { metadata } = deps;
+  const { from, listing } = absence;
+  const marked = await markedIn(deps, from.repo);
+  const held = new Set(marked.size === 0 ? [] : listing.held);
+  const ended = [...marked].filter((tag) => listing.tags.has(tag) || !held.has(tag));
+  const changed = [...ended, ...(hasHistory(deps, absence) ? [] : lost.difference(marked))];
+  for (let at = 0; at < changed.length; at += MARKS_AT_ONCE) {
+    await metadata.transact(metadata.self.node, async (transaction) => {
+      for (const tag of changed.slice(at, at + MARKS_AT_ONCE)) {
+        const name = `${from.repo}:${tag}`;
+        await (marked.has(tag)
+          ? transaction.deleteDocument(LOST_TAGS, name)
+          : transaction.putDocument(LOST_TAGS, name, {}));
+      }
+    });
+  }
+}
+
+async function markedIn({ metadata }: ListingDeps, repo: RepositoryName): Promise<ReadonlySet<Tag>> {
+  const prefix = `${repo}:`;
+  const marks = metadata.reader.documents(LOST_TAGS, { prefix });
+  return new Set((await Array.fromAsync(marks, ({ name }) => name.slice(prefix.length))).filter(isTag));
+}
+
+function hasHistory({ upstreamAccess }: ListingDeps, { from, listing }: Pick<Absence, "from" | "listing">): boolean {
+  return upstreamAccess.isMeridian(from.rule) && listing.tags.values().every((digest) => digest !== undefined);
 }
 
 async function withoutDeleteInHistory(deps: ListingDeps, { from, unlisted, signal }: Absence): Promise<Set<Tag>> {
@@ -37,12 +77,12 @@ async function withoutDeleteInHistory(deps: ListingDeps, { from, unlisted, signa
 }
 
 async function looksLikeLoss(deps: ListingDeps, absence: Absence, vanished: number): Promise<boolean> {
-  const { from, listing, lostBefore, signal } = absence;
+  const { from, listing, isFirst, signal } = absence;
   if (listing.tags.size === 0) return true;
   // One tag that gives way to the next is how some repositories live.
   if (vanished < 2) return false;
-  // An earlier follower may have seen the loss, and have copied what was pushed after it.
-  if (lostBefore === undefined && vanished > listing.held.length / 2) return true;
+  // A follower of 0.3.0, which keeps no marks, may have seen the loss, and have copied what was pushed after it.
+  if (isFirst && vanished > listing.held.length / 2) return true;
   for (const tag of listing.held.filter((one) => listing.tags.has(one))) {
     const shown = await deps.metadata.reader.tag(from.repo, tag);
     if (shown?.digest === (await digestAtUpstream(deps, from, { kind: "tag", tag }, signal))) return false;

@@ -52,14 +52,10 @@ type StaleTag = { readonly tag: Tag; readonly digest: Digest };
 /** The rule's tags that the list lacks. */
 export type Absent = { readonly deleted: readonly StaleTag[]; readonly lost: ReadonlySet<Tag> };
 
-/** Call it before anything of the list is copied. `lostBefore` is `lost` of the last call. */
-export async function absentTags(
-  deps: StaleDeps,
-  comparison: Comparison,
-  lostBefore?: ReadonlySet<Tag>,
-): Promise<Absent> {
+/** Call it before anything of the list is copied. `isFirst`: this node has not compared the repository before. */
+export async function absentTags(deps: StaleDeps, comparison: Comparison, isFirst = true): Promise<Absent> {
   const stale = await unlistedTags(deps, comparison);
-  const lost = await lostTags(deps, { ...comparison, unlisted: stale.map(({ tag }) => tag), lostBefore });
+  const lost = await lostTags(deps, { ...comparison, unlisted: stale.map(({ tag }) => tag), isFirst });
   return { deleted: stale.filter(({ tag }) => !lost.has(tag)), lost };
 }
 

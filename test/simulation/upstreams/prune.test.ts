@@ -119,6 +119,31 @@ test.for([false, true])(
   },
 );
 
+test("lost tags stay whichever node follows next, until the upstream has had them again", async () => {
+  const it = await Following.start(["eu-1", "us-1"]);
+  for (const tag of ["v1", "v2", "v3"]) it.publish(`app:${tag}`);
+  await it.follow(policyOf([{ prune: true }]));
+  it.source.withdraw("app");
+  await it.pass(ROUND_MS);
+  for (const tag of ["v4", "v5", "v6"]) it.publish(`app:${tag}`);
+  await it.pass(ROUND_MS);
+
+  for (const member of it.cluster.members) {
+    await member.stop();
+    await it.pass(2 * ROUND_MS);
+    await member.start();
+    await it.pass(2 * ROUND_MS);
+  }
+  expect(Object.keys(await it.tags()).toSorted()).toEqual(["v1", "v2", "v3", "v4", "v5", "v6"]);
+
+  for (const tag of ["v1", "v2", "v3"]) it.publish(`app:${tag}`);
+  await it.pass(ROUND_MS);
+  it.source.withdraw("app:v1");
+  await it.pass(ROUND_MS);
+  expect(Object.keys(await it.tags()).toSorted()).toEqual(["v2", "v3", "v4", "v5", "v6"]);
+  expect(await it.status()).toMatchObject({ state: "current" });
+});
+
 test("an immutable tag stays, and so does an image of a rule without prune, with its signature", async () => {
   const it = await Following.start();
   const [, locked, archived] = [it.publish("app:v1"), it.publish("app:v2"), it.publish("app:archive")];
