@@ -18,3 +18,14 @@ export class UpstreamError extends Error {
     this.retryAfterMs = retryAfterMs;
   }
 }
+
+const BLOCKED = "blocked by the security policy of ";
+
+/** The refusal of a gate at a Meridian. Its message marks it, because only that and the kind reach a peer. */
+export function blockedAt(server: string, why: string): UpstreamError {
+  return new UpstreamError("denied", `${BLOCKED}${server}: ${why}`);
+}
+
+export function isBlockedAtUpstream(error: unknown): boolean {
+  return error instanceof UpstreamError && error.kind === "denied" && error.message.startsWith(BLOCKED);
+}

@@ -1,7 +1,7 @@
 /** Every call to an upstream passes here, where the policy is checked, failures cause a pause, and all is counted. */
 import { backoffMs } from "../../../shared/backoff.ts";
 import type { Region } from "../../../shared/cluster/identity.ts";
-import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
+import { isBlockedAtUpstream, UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import type { JsonObject } from "../../../shared/encoding/json.ts";
 import { invariant, unreachable } from "../../../shared/invariant.ts";
 import { UNAVAILABLE_RETRY_AFTER_SECONDS } from "../../../shared/limits.ts";
@@ -191,6 +191,9 @@ export class UpstreamAccess {
   /** Returns the answer for a client whose request the cache cannot serve without the upstream. */
   unavailable(rule: UpstreamRule, error: unknown): RegistryError {
     const [name, { url }] = [upstreamName(rule), rule];
+    if (isBlockedAtUpstream(error)) {
+      return new RegistryError("DENIED", { upstream: name, url }, { message: messageOf(error), cause: error });
+    }
     const { kind, retryAfterMs } = error instanceof UpstreamError ? error : {};
     return new RegistryError(
       "UNAVAILABLE",

@@ -6,6 +6,7 @@ import { hostnameOf, isLoopbackHost } from "../../../shared/host-port.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import { forwardCommand, misdirected } from "../forward/forward-command.ts";
 import { type Call, type HandlerDeps, hostOf, type Route } from "../request/call.ts";
+import { expectMemberActionPermitted } from "../request/read-only.ts";
 import { apiRoute, longApiRoute } from "./api-route.ts";
 
 const CHANGE_ROUTE = longApiRoute(CLUSTER_API.changeMember, {
@@ -13,6 +14,7 @@ const CHANGE_ROUTE = longApiRoute(CLUSTER_API.changeMember, {
   summary: "Evict, admit, drain or undrain a member, or let it leave",
   handle: async ({ json, actor, signal }, { operations }) => {
     const { node, action } = json;
+    expectMemberActionPermitted(action, operations.restrictions);
     if (!isNodeId(node)) throw new RegistryError("NAME_UNKNOWN", undefined, { message: "no member has this name" });
     if (action === "drain" || action === "undrain") {
       const [member, drained] = [operations.changeMember.find(node), action === "drain"];

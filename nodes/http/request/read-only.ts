@@ -1,4 +1,5 @@
 /** Refuses clients' writes at a node in rescue mode, at one with `readOnly`, and at an edge. */
+import type { MemberAction } from "../../../shared/api/cluster.ts";
 import { API_PREFIX, pathOf } from "../../../shared/api/endpoint.ts";
 import { POLICIES_API } from "../../../shared/api/policies.ts";
 import type { Operations } from "../../wiring/operations.ts";
@@ -25,15 +26,29 @@ const UPKEEP = [
   "/lab",
 ].map((path) => `${API_PREFIX}${path}/`);
 
+const EDGE_WITHOUT_ACCOUNTS = "it is an edge without accounts; set auth to change it";
+
 const IMAGES = ["/v2/", `${API_PREFIX}/repositories/`];
 
 /** Answers with a status after which clients do not try again. @throws {HttpError} 405 */
 export function expectPermitted({ method, path }: Route, restrictions: Operations["restrictions"]): void {
   if (method === "GET" || method === "HEAD" || QUERIES.has(path)) return;
   const why = whyRefused(method, `${path}/`, restrictions);
-  if (why === undefined) return;
+  if (why !== undefined) throw refusal(why);
+}
+
+/**
+ * Keeps the clients of an edge without accounts from taking it out of service. `undrain` stays, because an earlier
+ * release may have drained it. @throws {HttpError} 405
+ */
+export function expectMemberActionPermitted(action: MemberAction, restrictions: Operations["restrictions"]): void {
+  const { hubUrl, hasAccounts } = restrictions;
+  if (hubUrl !== undefined && !hasAccounts && action !== "undrain") throw refusal(EDGE_WITHOUT_ACCOUNTS);
+}
+
+function refusal(why: string): HttpError {
   const message = `this node is read-only: ${why}`;
-  throw new HttpError("UNSUPPORTED", undefined, { status: 405, message, headers: { Allow: "GET, HEAD" } });
+  return new HttpError("UNSUPPORTED", undefined, { status: 405, message, headers: { Allow: "GET, HEAD" } });
 }
 
 /**
@@ -49,6 +64,6 @@ function whyRefused(method: string, path: string, restrictions: Operations["rest
   if (hubUrl !== undefined && isAmong(IMAGES) && !isOwnDelete) {
     return `it is an edge of ${hubUrl}; push and delete there`;
   }
-  if (hubUrl !== undefined && !hasAccounts) return "it is an edge without accounts; set auth to change it";
+  if (hubUrl !== undefined && !hasAccounts) return EDGE_WITHOUT_ACCOUNTS;
   return isReadOnly ? "it has readOnly: true; use a node that takes writes" : undefined;
 }

@@ -1,9 +1,18 @@
-import { UpstreamError, type UpstreamFailure } from "../../../shared/cluster/upstream-error.ts";
+import { blockedAt, UpstreamError, type UpstreamFailure } from "../../../shared/cluster/upstream-error.ts";
+import { isJsonObject } from "../../../shared/encoding/json.ts";
 import { safeText } from "../../../shared/format.ts";
 import { RateLimitError } from "../registry-client/http/rate-limit.ts";
 import { RemoteError } from "../registry-client/remote-error.ts";
 
 const MESSAGE_LENGTH_MAX = 300;
+
+/** By the `reason` in the detail of a Meridian's refusal. */
+const GATE_REASONS = new Map<unknown, string>([
+  ["vulnerable", "the image has vulnerabilities"],
+  ["unscanned", "the image has not been scanned"],
+  ["unsupported", "the scan of the image is incomplete"],
+  ["unsigned", "the image lacks a signature that it accepts"],
+]);
 
 /**
  * Turns a failure of the registry client into the port's, and returns any other as it is. Of a refusal only the status
@@ -11,6 +20,8 @@ const MESSAGE_LENGTH_MAX = 300;
  */
 export function upstreamFailure(cause: unknown, server: string): unknown {
   if (!(cause instanceof RemoteError)) return cause;
+  const why = cause.status === 403 && isJsonObject(cause.detail) ? GATE_REASONS.get(cause.detail["reason"]) : undefined;
+  if (why !== undefined) return blockedAt(server, why);
   const message = safeText(describe(cause, server)).slice(0, MESSAGE_LENGTH_MAX);
   if (cause instanceof RateLimitError) return new UpstreamError("limited", message, cause.waitMs);
   return new UpstreamError(kindOf(cause), message);

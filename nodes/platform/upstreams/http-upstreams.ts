@@ -46,7 +46,13 @@ export class HttpUpstreams implements Upstreams {
 
   async resolve(source: UpstreamSource, reference: Reference, signal: AbortSignal): Promise<Digest | undefined> {
     const purpose = source.isFollowing === true ? "inspect" : "pull";
-    return (await answerOf(source, this.#client(source).find(source.remote, reference, signal, purpose)))?.digest;
+    const found = await orFailure(
+      answerOf(source, this.#client(source).find(source.remote, reference, signal, purpose)),
+    );
+    if (!(found instanceof UpstreamError)) return found?.digest;
+    // Only the body of a GET tells a gate from a lack of permissions, and a Meridian does not meter it.
+    if (found.kind !== "denied" || purpose !== "pull" || !this.isMeridian(source.url)) throw found;
+    return (await this.manifest(source, reference, signal))?.digest;
   }
 
   async manifest(

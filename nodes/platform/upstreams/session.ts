@@ -15,6 +15,7 @@ import type { AuthFile } from "./auth-file.ts";
 import { type Dialer, IDLE_MS_MAX } from "./dialer.ts";
 import { upstreamFailure } from "./failure.ts";
 
+const REFUSAL_BYTES_MAX = 16 * 1024;
 const LOGINS_MAX = 64;
 
 export type SessionOptions = {
@@ -54,7 +55,7 @@ export class Session {
     const credentials = authFile && (await unlessAborted(authFile.find(host, remote), signal));
     let outcome = await this.#attempt(credentials, request, signal);
     if (authFile !== undefined && isRefusal(outcome)) {
-      if (!(outcome instanceof UpstreamError)) outcome = withoutBody(outcome);
+      if (!(outcome instanceof UpstreamError)) outcome = await released(outcome);
       const latest = await unlessAborted(authFile.findAgain(host, remote), signal);
       if (!isDeepStrictEqual(latest, credentials)) outcome = await this.#attempt(latest, request, signal);
     }
@@ -107,9 +108,12 @@ function isRefusal(outcome: HttpResponse | UpstreamError): boolean {
   return outcome instanceof UpstreamError ? outcome.kind === "denied" : [401, 403].includes(outcome.status);
 }
 
-function withoutBody(response: HttpResponse): HttpResponse {
+/** Frees the connection of a refusal. Only a Meridian's body is kept, which tells a gate from a lack of permissions. */
+async function released(response: HttpResponse): Promise<HttpResponse> {
+  const none = new Uint8Array();
+  const body = isFromMeridian(response) ? await response.bytes(REFUSAL_BYTES_MAX).catch(() => none) : none;
   response.discard();
-  return { ...response, bytes: async () => new Uint8Array(), discard: () => undefined };
+  return { ...response, bytes: async () => body, discard: () => undefined };
 }
 
 /** Reads headers such as `RateLimit-Remaining: 76;w=21600`. */

@@ -1,6 +1,6 @@
 /** What one follow rule has still to copy, and what has failed. It is kept in memory, and a round finds it all again. */
 import { SYNC_PROBLEMS_MAX, type SyncReport, type SyncRule } from "../../../shared/api/sync.ts";
-import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
+import { isBlockedAtUpstream, UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
 import { messageOf, RegistryError } from "../../../shared/oci/errors.ts";
 import type { Ports } from "../../ports/ports.ts";
@@ -134,6 +134,7 @@ export class FollowProgress {
 
 /** Returns the `kind` of a problem in `sync status`. */
 export function kindOf(cause: unknown): string {
+  if (isBlockedAtUpstream(cause instanceof RegistryError ? cause.cause : cause)) return "blocked";
   if (cause instanceof UpstreamError) return cause.kind;
   if (cause instanceof UnprunedError) return "unpruned";
   if (cause instanceof BlockedError) return "blocked";

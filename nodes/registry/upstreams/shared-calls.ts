@@ -2,7 +2,7 @@
  * Work for an upstream that all requests for the same thing share. It outlives them: a client that has been given the
  * cached answer, or has left, still leaves the next one a fresh answer.
  */
-import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
+import { isBlockedAtUpstream, UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { UpstreamRepository } from "../../../shared/policy/sections/upstreams.ts";
@@ -105,7 +105,7 @@ export function staleWarning(why: string): string {
  * Docker Hub and GHCR deny missing and private images alike. A 404 would report an expired login as a missing image.
  */
 function explained(cause: unknown): unknown {
-  if (!(cause instanceof UpstreamError) || cause.kind !== "denied") return cause;
+  if (!(cause instanceof UpstreamError) || cause.kind !== "denied" || isBlockedAtUpstream(cause)) return cause;
   const message = `${cause.message}; either the repository does not exist, or this node has no valid login for it`;
   return new UpstreamError("denied", message, cause.retryAfterMs);
 }

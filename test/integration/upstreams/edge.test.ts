@@ -1,9 +1,12 @@
+import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { afterAll, expect, test } from "vitest";
 import { parseNodeConfig } from "../../../shared/config/config.ts";
 import { configWarnings } from "../../../shared/config/warnings.ts";
 import { type } from "../../support/clients/cli-session.ts";
 import { eventually } from "../../support/eventually.ts";
+import { config, image, layer } from "../../support/fixtures/oci-fixtures.ts";
+import { Signer } from "../../support/security/signer.ts";
 import { startConfiguredNode } from "../../support/servers/configured-node.ts";
 import { temporaryFolder } from "../../support/temporary-folder.ts";
 import { startSecuredNode } from "../accounts/secured-node.ts";
@@ -29,6 +32,12 @@ async function statusOf(address: string, path: string, method = "GET"): Promise<
   const response = await fetch(`http://${address}${path}`, { method });
   await response.arrayBuffer();
   return response.status;
+}
+
+async function expectBlocked(url: string, hub: string): Promise<void> {
+  const response = await fetch(`http://${url}`);
+  const message = `blocked by the security policy of ${hub}: the image lacks a signature that it accepts`;
+  expect([response.status, await response.json()], url).toMatchObject([403, { errors: [{ code: "DENIED", message }] }]);
 }
 
 test("an edge serves the hub's images by their names, refuses changes to them, and lists the hub after itself", async () => {
@@ -58,6 +67,68 @@ capabilities = ["pull", "resolve", "push"]
 dial_timeout = "3s"
 `,
   );
+});
+
+test("nobody can take an edge without accounts out of service, but a drain from before can be ended", async () => {
+  const data = newData();
+  {
+    await using earlier = await startConfiguredNode({ data, node: "shop-1" });
+    expect(await meridian(`members drain shop-1 --server ${earlier.registry}`)).toMatchObject({ exitCode: 0 });
+  }
+  await using edge = await startConfiguredNode({ data, node: "shop-1", follow: { url: "http://127.0.0.1:1" } });
+
+  expect(await meridian(`members undrain shop-1 --server ${edge.registry}`)).toMatchObject({ exitCode: 0 });
+  for (const action of ["drain", "leave", "evict", "admit"]) {
+    const response = await fetch(`http://${edge.registry}/api/v1/members`, {
+      method: "POST",
+      headers: { "Content-Type": "application/json" },
+      body: JSON.stringify({ node: "shop-1", action }),
+    });
+    expect([response.status, await response.text()], action).toEqual([
+      405,
+      expect.stringContaining("without accounts"),
+    ]);
+  }
+  await eventually(async () => (await statusOf(edge.ops, "/healthz/serving")) === 200);
+});
+
+test("an edge says that a gate at the hub blocks an image, and blames no login", async () => {
+  await using hub = await startSecuredNode();
+  const [own, ...layers] = [config("a"), layer("a")];
+  const manifest = image({ config: own, layers });
+  await hub.admin.pushManifest(REPO, "v1", manifest, [own, ...layers]);
+  const text = JSON.stringify({ security: [{ match: "**", signedBy: [new Signer().publicKey] }] });
+  expect((await hub.admin.api("PUT", "policies", { text })).status).toBe(200);
+  const auth = (await hub.robot("shop", `pull ${REPO}`)).authorization.replace("Basic ", "");
+  const upstreamAuthFile = join(hub.folder, "auth.json");
+  await writeFile(upstreamAuthFile, JSON.stringify({ auths: { [hub.registry]: { auth } } }));
+  const keys = { data: newData(), upstreamAuthFile, follow: { url: `http://${hub.registry}` } };
+  await using edge = await startConfiguredNode(keys);
+
+  // The second pull of each meets the pause after a failure.
+  for (const reference of ["v1", "v1", manifest.digest, manifest.digest]) {
+    await expectBlocked(`${edge.registry}/v2/${REPO}/manifests/${reference}`, hub.registry);
+  }
+  const withoutRight = await edge.client.get("/v2/other/manifests/v1");
+  expect([withoutRight.status, withoutRight.body.toString()]).toEqual([503, expect.stringContaining("no valid login")]);
+});
+
+test("so it does for the layers, which are all that a hub without accounts blocks", async () => {
+  await using hub = await startConfiguredNode({ data: newData() });
+  const [own, only] = [config("a"), layer("a")];
+  await hub.client.pushManifest(REPO, "v1", image({ config: own, layers: [only] }), [own, only]);
+  const policy = JSON.stringify({ security: [{ match: "**", signedBy: [new Signer().publicKey] }] });
+  expect(await meridian(`policy apply - --yes --server ${hub.registry}`, policy)).toMatchObject({ exitCode: 0 });
+  await using edge = await startConfiguredNode({ data: newData(), follow: { url: `http://${hub.registry}` } });
+
+  const status = async (): Promise<unknown> =>
+    JSON.parse((await meridian(`sync status --format json --server ${edge.registry}`)).out);
+
+  await expect.poll(status).toMatchObject({ rules: [{ problems: [{ reference: "v1", kind: "blocked" }] }] });
+  expect(await statusOf(edge.registry, `/v2/${REPO}/manifests/v1`)).toBe(200);
+  for (let pull = 0; pull < 2; pull += 1) {
+    await expectBlocked(`${edge.registry}/v2/${REPO}/blobs/${only.digest}`, hub.registry);
+  }
 });
 
 test("the administrator of an edge with accounts can set its policy and delete its copies, but not push", async () => {
