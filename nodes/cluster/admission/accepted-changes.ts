@@ -8,6 +8,7 @@ import { REMOVALS, RETIRED_CREDENTIALS } from "../../../shared/auth/removal.ts";
 import { TEAM_ROBOTS } from "../../../shared/auth/team-robot.ts";
 import { ADMISSIONS, DOMAINS, type Evictions } from "../../../shared/auth/trust-domain.ts";
 import { PeerError } from "../../../shared/cluster/peer-error.ts";
+import { ABSENT_ATTACHMENTS } from "../../../shared/crdt/absent-attachments.ts";
 import { type Change, decodeChange, UnknownKindError } from "../../../shared/crdt/change.ts";
 import { documentOf } from "../../../shared/crdt/document.ts";
 import { wallMsOf } from "../../../shared/crdt/hlc.ts";
@@ -33,6 +34,7 @@ const BOOKKEEPING = new Set(
     LOST_TAGS,
     SENT_BLOBS,
     USED_PLATFORMS,
+    ABSENT_ATTACHMENTS,
   ].map(({ name }) => name),
 );
 const BOOKKEEPING_ACTIONS = new Set(["member.join", "member.admit", "providers.change", "backup.start"]);

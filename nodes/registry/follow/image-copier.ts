@@ -18,6 +18,7 @@ import type { Policy } from "../../../shared/policy/policy.ts";
 import { EMPTY_JSON } from "../../../shared/security/content-kind.ts";
 import { markPlatform } from "../../cluster/placement/mark-platform.ts";
 import { expectTagWritable } from "../policy/immutable-tags.ts";
+import { answersIn, noteAnswers, placeOfTag } from "../upstreams/absent-attachments.ts";
 import type { CachedManifestsDeps } from "../upstreams/cached-manifests.ts";
 import { fetchManifest } from "../upstreams/fetch-manifest.ts";
 import { expectWritable, type Fetched, storeManifest } from "../upstreams/store-manifest.ts";
@@ -68,12 +69,21 @@ export class ImageCopier {
   /** `listed` is its digest in the upstream's list. Returns the manifests of its image that are followed. */
   async copyTag(copy: Copy, tag: Tag, listed: Digest | undefined): Promise<readonly Digest[]> {
     try {
-      return await this.#copyTag(copy, tag, listed);
+      const manifests = await this.#copyTag(copy, tag, listed);
+      if (placeOfTag(tag) === undefined) await this.#noteAttachments(copy, manifests);
+      return manifests;
     } catch (cause) {
       // A Meridian has just granted the right to pull, by listing the digest.
       if (listed === undefined || !(cause instanceof UpstreamError) || cause.kind !== "denied") throw cause;
       throw new BlockedError(`a gate at ${copy.from.rule.url} blocks the image`);
     }
+  }
+
+  async #noteAttachments({ from }: Copy, manifests: readonly Digest[]): Promise<void> {
+    const { attachingTags } = from;
+    if (attachingTags === undefined) return;
+    const answers = manifests.flatMap((subject) => answersIn(attachingTags, subject));
+    await noteAnswers(this.#deps, from, answers);
   }
 
   async #copyTag(copy: Copy, tag: Tag, listed: Digest | undefined): Promise<readonly Digest[]> {
@@ -90,6 +100,8 @@ export class ImageCopier {
       if (listed === undefined) return [];
       throw new UpstreamError("missing", "it lists the tag, but does not serve it");
     }
+    const place = placeOfTag(tag);
+    if (place !== undefined) await noteAnswers(this.#deps, from, [{ ...place, isAbsent: false }]);
     if (digest === shown?.digest) return await this.#complete(copy, digest);
     const move = async () => await this.#move(copy, tag, shown?.digest, digest);
     return await once(this.#moving, `${from.repo} ${tag} ${digest}`, move);

@@ -16,6 +16,7 @@ import { unlessAborted, within } from "../../cluster/runtime/deadline.ts";
 import { visitAll } from "../../cluster/runtime/visit-all.ts";
 import type { UpstreamAccess } from "../../cluster/upstreams/upstream-access.ts";
 import type { Timers } from "../../ports/timers.ts";
+import { subjectOfTag } from "../../storage/images/repository-graph.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 
 /** The client gives up on silence much sooner. This is for an answer that trickles. */
@@ -30,7 +31,11 @@ export type ListingDeps = {
 };
 
 export type Followed = { readonly upstream: UpstreamRule; readonly rule: FollowRule };
-export type FollowedRepository = UpstreamRepository & { readonly isFollowing: true };
+export type FollowedRepository = UpstreamRepository & {
+  readonly isFollowing: true;
+  /** The tags of attachments in the list that `listTags` last read for this object. */
+  attachingTags?: ReadonlySet<Tag>;
+};
 
 export type Listing = {
   readonly exists: boolean;
@@ -113,6 +118,14 @@ export async function repositoriesOf(
 }
 
 export async function listTags(deps: ListingDeps, from: FollowedRepository, signal: AbortSignal): Promise<Listing> {
+  const listing = await readListing(deps, from, signal);
+  const attaching = new Set<Tag>();
+  await visitAll(deps.timers, listing.tags.keys(), (tag) => subjectOfTag(tag) !== undefined && attaching.add(tag));
+  from.attachingTags = attaching;
+  return listing;
+}
+
+async function readListing(deps: ListingDeps, from: FollowedRepository, signal: AbortSignal): Promise<Listing> {
   const { upstreamAccess, metadata } = deps;
   const held = await metadata.lists.tags(from.repo, { limit: Number.POSITIVE_INFINITY });
   const listNames = async (): Promise<Listing> => {

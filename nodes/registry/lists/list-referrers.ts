@@ -1,3 +1,4 @@
+import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import { REFERRERS_PAGE_BYTES_MAX, REFERRERS_SKIPPED_BYTES_MAX } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
@@ -14,6 +15,7 @@ import { ImageReader } from "../../cluster/scanning/image-reader.ts";
 import { RepositoryGraph } from "../../storage/images/repository-graph.ts";
 import type { Lists, Referrer } from "../../storage/reader/lists.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
+import { placeOfReferrers, wasAbsent } from "../upstreams/absent-attachments.ts";
 import { staleWarning } from "../upstreams/shared-calls.ts";
 import type { UpstreamCache } from "../upstreams/upstream-cache.ts";
 import { inDigestOrder } from "../upstreams/upstream-lists.ts";
@@ -64,7 +66,7 @@ export class ListReferrers {
    * @throws {RegistryError} the upstream's failure, if what is cached would make the subject look unsigned.
    */
   async run(request: ListReferrersRequest): Promise<ReferrersPage> {
-    const { lists, policy, upstreamCache } = this.#deps;
+    const { reader, lists, policy, upstreamCache } = this.#deps;
     const { repo, subject, after, isCacheOnly = false } = request;
     const from = isCacheOnly ? undefined : upstreamOf(policy.current().upstreams, repo);
     expectFollowed(from);
@@ -73,8 +75,11 @@ export class ListReferrers {
     const own = (await Array.fromAsync(lists.referrers(repo, subject))).flat();
     const isOwnEnough = (await this.#isEnough(own, request)) || (await this.#isFollowed(from, subject));
     const call = upstreamCache.lists.referrers(from, subject);
-    const { value: theirs = [], failure } = await (isOwnEnough ? call.timely : call.ended);
-    if (failure !== undefined && !isOwnEnough) throw failure;
+    const early = await call.timely;
+    const isOutage = early.failure?.cause instanceof UpstreamError;
+    const mayBeStale = isOwnEnough || (isOutage && (await wasAbsent(reader, repo, placeOfReferrers(subject))));
+    const { value: theirs = [], failure } = mayBeStale ? early : await call.ended;
+    if (failure !== undefined && !mayBeStale) throw failure;
     const all = inDigestOrder([...theirs, ...own]).filter(({ digest }) => digest > (after ?? ""));
     const page = await pageOfReferrers([all], request);
     return failure === undefined ? page : { ...page, warning: staleWarning(failure.message) };

@@ -150,14 +150,17 @@ export class PullManifest {
     const { upstreamCache, upstreamAccess, gate } = this.#deps;
     const { repo, rule } = from;
     expectFollowed(from);
-    const { result, warning, arriving } = await upstreamCache.manifests.ensure(
-      from,
-      reference,
-      isRefresh(repo, puller),
-    );
+    const { result, warning, arriving, unconfirmedAbsence } = await upstreamCache.manifests.ensure(from, reference, {
+      isForced: isRefresh(repo, puller),
+      trustsAbsence: true,
+    });
     const found = await this.#read(repo, arriving === undefined ? reference : { kind: "digest", digest: arriving });
     if (found === undefined) {
-      throw await this.#absence(repo, reference, `the upstream ${upstreamName(rule)} does not have it`);
+      const why =
+        unconfirmedAbsence === undefined
+          ? "does not have it"
+          : `did not have it when it last answered; ${unconfirmedAbsence}`;
+      throw await this.#absence(repo, reference, `the upstream ${upstreamName(rule)} ${why}`);
     }
 
     const doubt = await upstreamCache.evidence.gather(from, found.digest, result === "miss");

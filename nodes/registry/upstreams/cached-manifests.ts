@@ -22,8 +22,10 @@ import type { Clock } from "../../ports/clock.ts";
 import type { SizedBlob } from "../../storage/images/repository-graph.ts";
 import { expectTagWritable } from "../policy/immutable-tags.ts";
 import { QuotaExceededError } from "../policy/quotas.ts";
+import { noteAnswers, placeOfTag, wasAbsent } from "./absent-attachments.ts";
 import { type FetchDeps, fetchManifest } from "./fetch-manifest.ts";
 import {
+  endedWith,
   keyOf,
   type Outcome,
   type SharedCall,
@@ -50,9 +52,18 @@ type Freshness = {
   readonly warning?: string;
   /** To be served in place of what the tag shows. */
   readonly arriving?: Digest;
+  /** Why the upstream has not confirmed that it still lacks the tag. */
+  readonly unconfirmedAbsence?: string;
 };
 const HIT: Freshness = { result: "hit" };
 const MISS: Freshness = { result: "miss" };
+
+type EnsureOptions = {
+  /** Nothing that is remembered is trusted. */
+  readonly isForced?: boolean;
+  /** If the upstream fails, its last answer that it lacks the tag of an attachment stands. */
+  readonly trustsAbsence?: boolean;
+};
 
 export type CachedManifestsDeps = StoreDeps &
   TagMovesDeps &
@@ -97,13 +108,15 @@ export class CachedManifests {
   }
 
   /**
-   * Afterwards the repository has the manifest, unless nobody has it. `isForced` trusts nothing that is remembered.
+   * Afterwards the repository has the manifest, unless nobody has it.
    * @throws {RegistryError} if it is not cached and cannot be fetched.
    */
-  async ensure(from: UpstreamRepository, reference: Reference, isForced = false): Promise<Freshness> {
+  async ensure(from: UpstreamRepository, reference: Reference, options: EnsureOptions = {}): Promise<Freshness> {
+    const { isForced = false } = options;
     if (!(await this.#isHeld(from, reference))) {
-      const finding = await this.#fetchMissing(from, reference, isForced);
-      if (finding !== "held") return MISS;
+      const { value, failure } = await this.#fetchMissing(from, reference, options);
+      if (failure !== undefined) return { ...MISS, unconfirmedAbsence: failure.message };
+      if (value !== "held") return MISS;
     }
     if (reference.kind === "digest") return HIT;
 
@@ -152,7 +165,12 @@ export class CachedManifests {
     this.#deps.upstreamAccess.counters.showError(from, "quota", message);
   }
 
-  async #fetchMissing(from: UpstreamRepository, reference: Reference, isForced: boolean): Promise<Finding> {
+  /** Returns a failure only where an earlier absence stands, and throws any other. */
+  async #fetchMissing(
+    from: UpstreamRepository,
+    reference: Reference,
+    { isForced = false, trustsAbsence = false }: EnsureOptions,
+  ): Promise<Outcome<Finding>> {
     const item = `missing ${reference.kind === "tag" ? reference.tag : reference.digest}`;
     const key = keyOf(from, item);
     const fetch = async (signal: AbortSignal): Promise<Finding> => {
@@ -167,10 +185,16 @@ export class CachedManifests {
     };
     const last = isForced ? undefined : this.#misses.get(key);
     const isRemembered = last !== undefined && this.#isRecent(from, last);
-    const outcome = isRemembered ? last : await this.#calls.join(from, item, fetch, remember).ended;
-    if (outcome.failure === undefined) return outcome.value;
+    const call = isRemembered ? endedWith<Finding>(last) : this.#calls.join(from, item, fetch, remember);
+    const place = trustsAbsence && !isForced && reference.kind === "tag" ? placeOfTag(reference.tag) : undefined;
+    const early = await call.timely;
+    const isOutage = early.failure?.cause instanceof UpstreamError;
+    const stands = isOutage && place !== undefined && (await wasAbsent(this.#deps.metadata.reader, from.repo, place));
+    const outcome = stands ? early : await call.ended;
+    if (outcome.failure === undefined) return outcome;
     // Another node may have fetched it meanwhile.
-    if (await this.#isHeld(from, reference)) return "held";
+    if (await this.#isHeld(from, reference)) return { value: "held" };
+    if (stands) return outcome;
     throw outcome.failure;
   }
 
@@ -192,6 +216,8 @@ export class CachedManifests {
     const { upstreamAccess, metadata, policy } = this.#deps;
     this.#expectMayFetch(from);
     const digest = await upstreamAccess.resolve(from, { kind: "tag", tag }, signal);
+    const place = placeOfTag(tag);
+    if (place !== undefined) await noteAnswers(this.#deps, from, [{ ...place, isAbsent: digest === undefined }]);
     if (digest === undefined) return "absent";
     const key = keyOf(from, tag);
     if (digest === shown) {

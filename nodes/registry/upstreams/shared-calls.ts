@@ -91,6 +91,11 @@ export class SharedCalls<Value> {
   }
 }
 
+export function endedWith<Value>(outcome: Outcome<Value>): SharedCall<Value> {
+  const ended = Promise.resolve(outcome);
+  return { ended, timely: ended };
+}
+
 /** Includes the address, so that nothing is remembered of an upstream that the policy has replaced. */
 export function keyOf({ rule, repo }: UpstreamRepository, item: string): string {
   return `${rule.url} ${repo} ${item}`;

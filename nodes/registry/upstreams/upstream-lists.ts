@@ -9,7 +9,8 @@ import type { UpstreamRepository } from "../../../shared/policy/sections/upstrea
 import { visitAll } from "../../cluster/runtime/visit-all.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Referrer } from "../../storage/reader/lists.ts";
-import { keyOf, type Outcome, type SharedCall, SharedCalls, type SharedCallsDeps } from "./shared-calls.ts";
+import { type AbsenceDeps, noteAnswers, placeOfReferrers } from "./absent-attachments.ts";
+import { endedWith, keyOf, type SharedCall, SharedCalls, type SharedCallsDeps } from "./shared-calls.ts";
 
 /** Unless `tagTtl` is shorter. */
 const KEPT_MS = 30_000;
@@ -20,7 +21,7 @@ const ENTRY_BYTES = 64;
 const TAGS_PATIENCE_MS = 10_000;
 const SORTED_AT_ONCE_MAX = 10_000;
 
-type Deps = SharedCallsDeps & { readonly clock: Clock };
+type Deps = SharedCallsDeps & AbsenceDeps & { readonly clock: Clock };
 
 export class UpstreamLists {
   readonly #deps: Deps;
@@ -47,6 +48,7 @@ export class UpstreamLists {
       const referrers: Referrer[] = [];
       const listed = await this.#deps.upstreamAccess.referrers(from, subject, signal);
       await visitAll(this.#deps.timers, listed, (json) => referrers.push(...asReferrer(json)));
+      await noteAnswers(this.#deps, from, [{ ...placeOfReferrers(subject), isAbsent: listed.length === 0 }]);
       return inDigestOrder(referrers);
     });
   }
@@ -67,8 +69,7 @@ class KeptLists<List> {
     const key = keyOf(from, item);
     const kept = from.rule.allow.matches(from.remote) ? this.#kept.get(key) : undefined;
     if (kept !== undefined && this.#clock.monotonicMs() - kept.atMs < Math.min(KEPT_MS, from.rule.tagTtlMs)) {
-      const ended = Promise.resolve<Outcome<List>>(kept);
-      return { ended, timely: ended };
+      return endedWith(kept);
     }
     return this.#calls.join(from, item, async (signal) => {
       const value = await ask(signal);
