@@ -4,7 +4,8 @@ import { join } from "node:path";
 import { afterAll, afterEach, expect, test } from "vitest";
 import { type } from "../../support/clients/cli-session.ts";
 import { expectStatus, jsonOf } from "../../support/clients/registry-client.ts";
-import { config, descriptorOf, image, index, layer } from "../../support/fixtures/oci-fixtures.ts";
+import { artifact, config, descriptorOf, EMPTY, image, index, layer } from "../../support/fixtures/oci-fixtures.ts";
+import { Signer, signatureTag } from "../../support/security/signer.ts";
 import { FAULTS, startHttpUpstream } from "../../support/upstreams/http-upstream.ts";
 import { startSecuredNode } from "../accounts/secured-node.ts";
 
@@ -65,6 +66,34 @@ test("warm stores the platform in every region, and goes on after images that fa
   const path = `/v2/docker.io/library/app/blobs/${arm.blobs[1].digest}`;
   expect(expectStatus(await inAp.get(path), 200).headers["meridian-source"]).toBe("local");
   expect((await meridian(`tags --long ${eu.registry}/docker.io/library/app`)).out).toMatch(/^v1 .*Z$/m);
+});
+
+test("warm stores what is attached to the index and the platform, and warns if it cannot ask for that", async () => {
+  const name = "library/signed";
+  const platform = upstream.publish(name, "amd").manifest;
+  const top = index([platform]);
+  upstream.store(name, "v1", top);
+  const signatures = [top, platform].map(({ digest }) => [signatureTag(digest), new Signer().sign(digest)] as const);
+  for (const [tag, signature] of signatures) upstream.store(name, tag, ...signature);
+  const report = artifact(platform, "text/report");
+  upstream.store(name, report.digest, report, [EMPTY]);
+
+  expect(await meridian("upstream warm signed:v1 --platform all")).toMatchObject({ exitCode: 0, err: "" });
+
+  upstream.publish("library/unknown", "v1");
+  upstream.fault = ({ url }, serve) =>
+    url.pathname.includes(name) || url.pathname.endsWith(".sig") ? { status: 403 } : serve();
+  const statusOf = async (path: string) => (await inAp.get(`/v2/docker.io/${name}/${path}`)).status;
+  for (const [tag, [, blobs]] of signatures) {
+    expect(await statusOf(`manifests/${tag}`)).toBe(200);
+    for (const { digest } of blobs) expect(await statusOf(`blobs/${digest}`)).toBe(200);
+  }
+  expect(await statusOf(`manifests/${report.digest}`)).toBe(200);
+  expect(await statusOf(`manifests/${signatureTag(top.digest).replace(".sig", ".att")}`)).toBe(404);
+  expect(await meridian("upstream warm unknown:v1 --platform all")).toMatchObject({
+    exitCode: 0,
+    err: expect.stringContaining("may lack signatures"),
+  });
 });
 
 test("warm fails for a platform or region that does not exist, and for layers that do not arrive", async () => {

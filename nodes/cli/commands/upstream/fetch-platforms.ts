@@ -22,10 +22,12 @@ export type FetchOptions = {
   readonly isRefresh: boolean;
 };
 
-type Fetched = {
+export type Fetched = {
   readonly digest: Digest;
   /** The manifests that name layers. */
   readonly images: ReadonlySet<Digest>;
+  /** The manifests that were read, with the indexes. */
+  readonly manifests: ReadonlySet<Digest>;
   /** Why the upstream did not confirm the tag. */
   readonly staleWarning: string | undefined;
 };
@@ -44,7 +46,13 @@ export async function fetchPlatforms(
   };
   const client = new RegistryClient(base, { mayResume: true, send }, { explainsMisses: false });
   if (isRefresh) client.intendPush(name.repo);
-  const reader = await readFromRegistry(imageIn({ client, repo: name.repo }, name), signal);
+  const source = await readFromRegistry(imageIn({ client, repo: name.repo }, name), signal);
+  const manifests = new Set([source.root.digest]);
+  const manifest: ImageReader["manifest"] = async (descriptor, limit) => {
+    manifests.add(descriptor.digest);
+    return await source.manifest(descriptor, limit);
+  };
+  const reader = { ...source, manifest };
 
   const images = new Set<Digest>();
   for (const platform of platforms) {
@@ -55,7 +63,7 @@ export async function fetchPlatforms(
   for (const child of manifestIn(reader.root).children) {
     if (wanted.has(child.annotations?.[ATTESTED])) images.add((await reader.manifest(child, signal)).digest);
   }
-  return { digest: reader.root.digest, images, staleWarning };
+  return { digest: reader.root.digest, images, manifests, staleWarning };
 }
 
 async function* imagesIn(reader: ImageReader, depth: number, signal: AbortSignal): AsyncGenerator<Digest> {

@@ -10,7 +10,8 @@ import { CliError, EXIT, type ExitCode } from "../../terminal/cli-error.ts";
 import { warn } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
 import { askUntil, notReached } from "../cluster/wait.ts";
-import { type FetchOptions, fetchPlatforms } from "./fetch-platforms.ts";
+import { fetchAttachments } from "./fetch-attachments.ts";
+import { ALL_PLATFORMS, type Fetched, type FetchOptions, fetchPlatforms } from "./fetch-platforms.ts";
 
 const TIMER_MS_MAX = 2 ** 31 - 1;
 const TAG_POLL_MS = 500;
@@ -26,7 +27,7 @@ export type Warming = FetchOptions & {
 
 export type Warmed = { readonly digest: Digest; readonly regions: readonly string[] };
 
-/** Resolves when the regions know the image by this name, and store its platforms whole. @throws {Explained} */
+/** Resolves when the regions know the image by this name, and store its platforms and attachments whole. @throws {Explained} */
 export async function warmImage(name: ImageName, warming: Warming): Promise<Warmed> {
   const { me, isRefresh, timeoutMs, session } = warming;
   // The server would answer from the cache without saying so.
@@ -40,25 +41,46 @@ export async function warmImage(name: ImageName, warming: Warming): Promise<Warm
   const endMs = performance.now() + timeoutMs;
   const deadline = AbortSignal.timeout(Math.min(Math.ceil(timeoutMs), TIMER_MS_MAX));
   const signal = AbortSignal.any([session.signal, deadline]);
-  const fetch = async (options: FetchOptions): ReturnType<typeof fetchPlatforms> =>
-    await fetchPlatforms(name, options, signal).catch((cause: unknown) => {
+  const inTime = async <Value>(fetching: Promise<Value>): Promise<Value> =>
+    await fetching.catch((cause: unknown) => {
       throw deadline.aborted
         ? failure(EXIT.timedOut, `not fetched after ${formatDuration(timeoutMs)}`, STATUS_HINT)
         : cause;
     });
-  const { digest, images, staleWarning } = await fetch(warming);
+  const fetched = await inTime(fetchPlatforms(name, warming, signal));
+  const { staleWarning } = fetched;
   if (staleWarning !== undefined) {
     if (isRefresh) throw failure(EXIT.failed, `not refreshed, but ${staleWarning}`, STATUS_HINT);
     warn(session, `${formatImageName(name)} is ${staleWarning}`);
   }
+  const awaitStored = async (one: ImageName, found: Fetched, platforms: readonly string[]): Promise<Warmed> => {
+    const options = { ...warming, platforms, isRefresh: false };
+    const fetchAgain = async (): Promise<Fetched> => await inTime(fetchPlatforms(one, options, signal));
+    return await reachWhole(one, { ...found, fetchAgain }, endMs, warming);
+  };
 
+  const warmed = await awaitStored(name, fetched, warming.platforms);
+  const { attachments, problem } = await inTime(fetchAttachments(name, fetched.manifests, warming, signal));
+  if (problem !== undefined) {
+    warn(session, `${formatImageName(name)} may lack signatures or other attachments: ${problem}`);
+  }
+  for (const one of attachments) await awaitStored(one.name, one.fetched, [ALL_PLATFORMS]);
+  return warmed;
+}
+
+async function reachWhole(
+  name: ImageName,
+  { digest, images, fetchAgain }: Fetched & { readonly fetchAgain: () => Promise<Fetched> },
+  endMs: number,
+  warming: Warming,
+): Promise<Warmed> {
   // An index counts as resident without the platforms that a region has not heard of yet.
   for (const image of images) await reach({ ...name, tag: undefined, digest: image }, "resident", endMs, warming);
   while (true) {
     const known = await reach(name, "known", endMs, warming);
     if (known.digest === digest) return { digest, regions: known.regions };
     // The tag is written only when the other platforms in use have arrived too.
-    const served = await fetch({ ...warming, isRefresh: false });
+    const served = await fetchAgain();
     if (served.digest !== digest) throw failure(EXIT.conflict, "the tag has moved meanwhile", "run the command again");
     await sleep(TAG_POLL_MS);
   }

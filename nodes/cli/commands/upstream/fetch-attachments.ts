@@ -1,0 +1,52 @@
+/** Pulls the signatures and other attachments of some manifests through the cache, which also learns which are absent. */
+import { COSIGN_SUFFIXES } from "../../../../shared/oci/cosign-tags.ts";
+import type { Digest } from "../../../../shared/oci/digest.ts";
+import type { ImageName } from "../../../../shared/oci/image-name.ts";
+import { listReferrers, referrersTag } from "../../../platform/registry-client/referrers.ts";
+import { byTag, RegistryClient } from "../../../platform/registry-client/registry-client.ts";
+import { forEachAbortable } from "../../concurrently.ts";
+import { EXIT, isExplained, unlessFailing } from "../../terminal/cli-error.ts";
+import { ALL_PLATFORMS, type Fetched, type FetchOptions, fetchPlatforms } from "./fetch-platforms.ts";
+
+type Attachment = { readonly name: ImageName; readonly fetched: Fetched };
+
+/** `problem` is the first failure. It stops nothing, because an image is of use without its attachments. */
+export async function fetchAttachments(
+  image: ImageName,
+  subjects: ReadonlySet<Digest>,
+  options: FetchOptions,
+  signal: AbortSignal,
+): Promise<{ readonly attachments: readonly Attachment[]; readonly problem: string | undefined }> {
+  const client = new RegistryClient(options.base, options.http, { explainsMisses: false });
+  const { repo } = image;
+  let problem: string | undefined;
+  const attempt = async <Value>(work: Promise<Value>): Promise<Value | undefined> => {
+    try {
+      return await unlessFailing([EXIT.notFound], work);
+    } catch (cause) {
+      if (!isExplained(cause) || signal.aborted) throw cause;
+      problem ??= cause.message;
+      return undefined;
+    }
+  };
+
+  const names: ImageName[] = [];
+  await forEachAbortable([...subjects], signal, async (subject, limit) => {
+    for (const suffix of COSIGN_SUFFIXES) {
+      names.push({ ...image, tag: referrersTag(subject, suffix), digest: undefined });
+    }
+    const listing = listReferrers(
+      { client, repo },
+      subject,
+      async (tag) => await client.manifest(repo, byTag(tag), limit),
+      limit,
+    );
+    for (const digest of (await attempt(listing)) ?? []) names.push({ ...image, tag: undefined, digest });
+  });
+  const attachments: Attachment[] = [];
+  await forEachAbortable(names, signal, async (name, limit) => {
+    const fetched = await attempt(fetchPlatforms(name, { ...options, platforms: [ALL_PLATFORMS] }, limit));
+    if (fetched !== undefined) attachments.push({ name, fetched });
+  });
+  return { attachments, problem };
+}
