@@ -52,6 +52,8 @@ export class SimUpstream {
   roundTripMs = 40;
   /** Of each body. */
   bytesPerMs = 50_000;
+  /** If set, a list of tags comes in pages of one tag, which take this long each. */
+  tagPageMs: number | undefined;
   rateLimit: RateLimit | undefined;
   /** Is asked before each answer, and before each chunk of a blob with its offset. */
   fault: (request: UpstreamRequest, offset: number) => UpstreamFault | undefined = () => undefined;
@@ -159,6 +161,13 @@ export class SimUpstream {
     return this.#repositories.get(request.remote);
   }
 
+  async sendPages(count: number, signal: AbortSignal, onProgress?: () => void): Promise<void> {
+    for (let page = 0; page < count && this.tagPageMs !== undefined; page += 1) {
+      await this.#timers.sleep(this.tagPageMs, signal);
+      onProgress?.();
+    }
+  }
+
   async *send(
     request: UpstreamRequest,
     { digest, offset, until = Number.POSITIVE_INFINITY, turn }: Body,
@@ -258,12 +267,18 @@ export class SimUpstreams {
         stream(this.at(url).send({ node, call: "readBlob", remote, name: read.digest }, read, signal)),
       readRange: ({ url, remote }, read, signal) =>
         stream(this.at(url).sendRange({ node, call: "readRange", remote, name: read.digest }, read, process, signal)),
-      tags: async (source, signal) =>
-        (await ask(source, "tags", "", signal))?.tags
+      tags: async (source, signal, onProgress) => {
+        const upstream = this.at(source.url);
+        const tags = (await ask(source, "tags", "", signal))?.tags
           .keys()
-          .filter((tag) => !this.at(source.url).unlisted.has(tag))
+          .filter((tag) => !upstream.unlisted.has(tag))
           .toArray()
-          .toSorted(),
+          .toSorted();
+        if (upstream.tagPageMs !== undefined) {
+          await whileAlive(upstream.sendPages(tags?.length ?? 0, signal, onProgress));
+        }
+        return tags;
+      },
       referrers: async (source, subject, signal) =>
         referrersIn(await ask(source, "referrers", subject, signal), subject),
       catalog: async ({ url }, signal) => {

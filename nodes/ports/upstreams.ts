@@ -55,8 +55,12 @@ export type Upstreams = {
   readonly blobSize: (source: UpstreamSource, digest: Digest, signal: AbortSignal) => Promise<number | undefined>;
   /** The bytes are not verified. An absent blob is an error of the kind `missing`. */
   readonly readBlob: (source: UpstreamSource, read: UpstreamBlobRead, signal: AbortSignal) => AsyncIterable<Uint8Array>;
-  /** All pages. */
-  readonly tags: (source: UpstreamSource, signal: AbortSignal) => Promise<readonly Tag[] | undefined>;
+  /** All pages. `onProgress` is called whenever a part of them arrives. */
+  readonly tags: (
+    source: UpstreamSource,
+    signal: AbortSignal,
+    onProgress?: () => void,
+  ) => Promise<readonly Tag[] | undefined>;
   /** Descriptors, from the referrers API or else from the fallback tag. */
   readonly referrers: (source: UpstreamSource, subject: Digest, signal: AbortSignal) => Promise<readonly JsonObject[]>;
   /** The repositories that the login may see. */

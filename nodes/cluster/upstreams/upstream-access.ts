@@ -47,6 +47,7 @@ const CATALOG = parseRepositoryName("catalog");
 type Deps = Pick<Ports, "upstreams" | "clock" | "telemetry"> & PeerRoutesDeps & { readonly isRescue: boolean };
 
 type Asked = UpstreamRepository & Pick<UpstreamSource, "isFollowing">;
+type OwnQuestion = UpstreamQuestion & { readonly onProgress?: (() => void) | undefined };
 type Request = Pick<UpstreamCall, "method" | "item">;
 
 /**
@@ -101,8 +102,13 @@ export class UpstreamAccess {
     return await this.#call(from, request, async (port, source) => await port.blobSize(source, digest, signal), signal);
   }
 
-  async tags(from: UpstreamRepository, signal: AbortSignal): Promise<readonly Tag[] | undefined> {
-    return (await this.#ask(from, { method: "tags" }, signal)).tags;
+  /** Only this node's own call tells `onProgress`, and not a peer's. */
+  async tags(
+    from: UpstreamRepository,
+    signal: AbortSignal,
+    onProgress?: () => void,
+  ): Promise<readonly Tag[] | undefined> {
+    return (await this.#ask(from, { method: "tags", onProgress }, signal)).tags;
   }
 
   async referrers(from: Asked, subject: Digest, signal: AbortSignal): Promise<readonly JsonObject[]> {
@@ -207,18 +213,15 @@ export class UpstreamAccess {
     );
   }
 
-  async #ask(asked: UpstreamRepository, question: UpstreamQuestion, signal: AbortSignal): Promise<UpstreamAnswer> {
+  async #ask(asked: UpstreamRepository, own: OwnQuestion, signal: AbortSignal): Promise<UpstreamAnswer> {
+    const { onProgress: _notForPeers, ...question } = own;
     const from = this.#allowed(asked, question);
-    const answer = await this.routes.ask({ from, question }, this.#askDirectly(from, question, signal), signal);
+    const answer = await this.routes.ask({ from, question }, this.#askDirectly(from, own, signal), signal);
     if (answer.failure !== undefined) throw answer.failure;
     return answer;
   }
 
-  async #askDirectly(
-    from: UpstreamRepository,
-    question: UpstreamQuestion,
-    signal: AbortSignal,
-  ): Promise<UpstreamAnswer> {
+  async #askDirectly(from: UpstreamRepository, question: OwnQuestion, signal: AbortSignal): Promise<UpstreamAnswer> {
     const request = { method: question.method, item: itemOf(question) };
     try {
       return await this.#call(
@@ -329,7 +332,7 @@ function itemOf(question: UpstreamQuestion): string {
 async function answerOf(
   port: Upstreams,
   source: UpstreamSource & UpstreamRoot,
-  question: UpstreamQuestion,
+  question: OwnQuestion,
   signal: AbortSignal,
 ): Promise<UpstreamAnswer> {
   switch (question.method) {
@@ -340,7 +343,7 @@ async function answerOf(
     case "manifest":
       return { manifest: await port.manifest(source, question.reference, signal) };
     case "tags":
-      return { tags: await port.tags(source, signal) };
+      return { tags: await port.tags(source, signal, question.onProgress) };
     case "referrers":
       return {
         referrers: await port.referrers({ ...source, isFollowing: question.isFollowing }, question.subject, signal),

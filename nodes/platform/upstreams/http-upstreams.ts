@@ -91,10 +91,14 @@ export class HttpUpstreams implements Upstreams {
     }
   }
 
-  async tags(source: UpstreamSource, signal: AbortSignal): Promise<readonly Tag[] | undefined> {
+  async tags(
+    source: UpstreamSource,
+    signal: AbortSignal,
+    onProgress?: () => void,
+  ): Promise<readonly Tag[] | undefined> {
     const list = async (): Promise<readonly Tag[]> => {
       const tags: Tag[] = [];
-      for await (const name of this.#listClient(source).tags(source.remote, signal)) {
+      for await (const name of this.#listClient(source, onProgress).tags(source.remote, signal)) {
         if (isTag(name)) tags.push(name);
         if (tags.length > TAGS_MAX) throw new UpstreamError("invalid", `the list has more than ${TAGS_MAX} tags`);
       }
@@ -192,9 +196,9 @@ export class HttpUpstreams implements Upstreams {
     return new RegistryClient(session.base, session.senderFor(remote), { explainsMisses: false });
   }
 
-  #listClient({ url, remote }: UpstreamSource): RegistryClient {
+  #listClient({ url, remote }: UpstreamSource, onProgress?: () => void): RegistryClient {
     const session = this.#sessions.memo(url);
-    return new RegistryClient(session.base, forOneList(session.senderFor(remote)));
+    return new RegistryClient(session.base, forOneList(session.senderFor(remote), onProgress));
   }
 }
 

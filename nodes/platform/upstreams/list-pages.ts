@@ -9,13 +9,14 @@ const LIST_BYTES_MAX = 16 * 1024 * 1024;
  * Bounds the pages of one list, and asks for each where it asked for the first. Only the query of a `Link` is used, so it
  * leads to no other host or repository, and still works where a registry behind a proxy names itself wrongly.
  */
-export function forOneList(sender: Sender): Sender {
+export function forOneList(sender: Sender, onProgress?: () => void): Sender {
   let first: URL | undefined;
   let [pagesLeft, bytesLeft] = [PAGES_MAX, LIST_BYTES_MAX];
   const counted = async function* (body: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
     for await (const chunk of body) {
       bytesLeft -= chunk.length;
       if (bytesLeft < 0) throw new UpstreamError("invalid", `the list is larger than ${LIST_BYTES_MAX} bytes`);
+      onProgress?.();
       yield chunk;
     }
   };

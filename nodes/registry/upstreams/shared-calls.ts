@@ -13,6 +13,8 @@ import type { Timers } from "../../ports/timers.ts";
 
 /** containerd waits 30 s for the headers of an answer. */
 const CALL_MS_MAX = 25_000;
+/** For a call whose answer keeps arriving, from its first part. */
+const ADVANCING_MS_MAX = 5 * 60_000;
 /** How long a request waits for the upstream if the cache has an answer. */
 const PATIENCE_MS = 1_500;
 
@@ -48,13 +50,14 @@ export class SharedCalls<Value> {
   }
 
   /**
-   * Begins `work` unless the same call is under way. Once that calls `keepWaiting`, it does not become overdue. `onEnded` is
-   * called before any request learns the outcome.
+   * Begins `work` unless the same call is under way. Once that calls `keepWaiting`, it does not become overdue. Each
+   * call of `onProgress` also starts its time again, and makes requests wait again if it was overdue. `onEnded` is called
+   * before any request learns the outcome.
    */
   join(
     from: UpstreamRepository,
     item: string,
-    work: (signal: AbortSignal, keepWaiting: () => void) => Promise<Value>,
+    work: (signal: AbortSignal, keepWaiting: () => void, onProgress: () => void) => Promise<Value>,
     onEnded?: (outcome: Outcome<Value>) => void,
   ): SharedCall<Value> {
     return this.#running.getOrInsertComputed(keyOf(from, item), (key) => {
@@ -62,24 +65,40 @@ export class SharedCalls<Value> {
       const limit = new AbortController();
       const signal = AbortSignal.any([limit.signal, workers.signal]);
       const overdue = Promise.withResolvers<Outcome<Value>>();
-      const deadline = timers.after(CALL_MS_MAX, () => limit.abort(silence(CALL_MS_MAX)));
+      const giveUp = (): void => limit.abort(silence(CALL_MS_MAX));
+      let deadline = timers.after(CALL_MS_MAX, giveUp);
+      let lastDeadline: typeof deadline | undefined;
       const patience = timers.after(this.#patienceMs, () =>
         overdue.resolve(this.failed(from, silence(this.#patienceMs))),
       );
       const keepWaiting = (): void => patience.cancel();
+      let hasEnded = false;
+      const onProgress = (): void => {
+        if (hasEnded) return;
+        keepWaiting();
+        deadline.cancel();
+        deadline = timers.after(CALL_MS_MAX, giveUp);
+        lastDeadline ??= timers.after(ADVANCING_MS_MAX, () => limit.abort(unfinished()));
+      };
       const run = async (): Promise<Outcome<Value>> => {
-        const outcome = await unlessAborted(work(signal, keepWaiting), signal).then(
+        const outcome = await unlessAborted(work(signal, keepWaiting, onProgress), signal).then(
           (value): Outcome<Value> => ({ value }),
           (cause: unknown) => this.failed(from, cause),
         );
-        deadline.cancel();
-        patience.cancel();
+        hasEnded = true;
+        for (const timer of [deadline, lastDeadline, patience]) timer?.cancel();
         this.#running.delete(key);
         onEnded?.(outcome);
         return outcome;
       };
       const ended = run();
-      return { ended, timely: Promise.race([ended, overdue.promise]) };
+      const timely = Promise.race([ended, overdue.promise]);
+      return {
+        ended,
+        get timely() {
+          return lastDeadline === undefined ? timely : ended;
+        },
+      };
     });
   }
 
@@ -113,6 +132,10 @@ function explained(cause: unknown): unknown {
   if (!(cause instanceof UpstreamError) || cause.kind !== "denied" || isBlockedAtUpstream(cause)) return cause;
   const message = `${cause.message}; either the repository does not exist, or this node has no valid login for it`;
   return new UpstreamError("denied", message, cause.retryAfterMs);
+}
+
+function unfinished(): UpstreamError {
+  return new UpstreamError("unreachable", `its answer is not whole after ${ADVANCING_MS_MAX / 1000} s`);
 }
 
 function silence(waitedMs: number): UpstreamError {

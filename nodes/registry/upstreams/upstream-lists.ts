@@ -17,7 +17,7 @@ const KEPT_MS = 30_000;
 const KEPT_BYTES_MAX = 16 * 1024 * 1024;
 const LIST_BYTES = 1_024;
 const ENTRY_BYTES = 64;
-/** A long list has many pages, no pull waits for it, and the cached tags alone would mislead an update bot. */
+/** For the first page. No pull waits for a list, and the cached tags alone would mislead an update bot. */
 const TAGS_PATIENCE_MS = 10_000;
 const SORTED_AT_ONCE_MAX = 10_000;
 
@@ -36,8 +36,8 @@ export class UpstreamLists {
 
   /** In byte order; `undefined` if the upstream has no such repository. */
   tags(from: UpstreamRepository): SharedCall<readonly Tag[] | undefined> {
-    return this.#tags.get(from, "", async (signal) => {
-      const tags = await this.#deps.upstreamAccess.tags(from, signal);
+    return this.#tags.get(from, "", async (signal, onProgress) => {
+      const tags = await this.#deps.upstreamAccess.tags(from, signal, onProgress);
       return tags && (await inByteOrder(this.#deps.timers, tags));
     });
   }
@@ -65,14 +65,18 @@ class KeptLists<List> {
     this.#kept = new LRUCache({ maxSize: KEPT_BYTES_MAX, sizeCalculation: ({ value }) => sizeOf(value) });
   }
 
-  get(from: UpstreamRepository, item: string, ask: (signal: AbortSignal) => Promise<List>): SharedCall<List> {
+  get(
+    from: UpstreamRepository,
+    item: string,
+    ask: (signal: AbortSignal, onProgress: () => void) => Promise<List>,
+  ): SharedCall<List> {
     const key = keyOf(from, item);
     const kept = from.rule.allow.matches(from.remote) ? this.#kept.get(key) : undefined;
     if (kept !== undefined && this.#clock.monotonicMs() - kept.atMs < Math.min(KEPT_MS, from.rule.tagTtlMs)) {
       return endedWith(kept);
     }
-    return this.#calls.join(from, item, async (signal) => {
-      const value = await ask(signal);
+    return this.#calls.join(from, item, async (signal, _keepWaiting, onProgress) => {
+      const value = await ask(signal, onProgress);
       this.#kept.set(key, { value, atMs: this.#clock.monotonicMs() });
       return value;
     });

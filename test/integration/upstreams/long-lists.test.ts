@@ -61,6 +61,21 @@ test.for<readonly [string, Ask, string]>([
   },
 );
 
+test("a list of tags tells that it advances before it has ended", async () => {
+  const second = Promise.withResolvers<undefined>();
+  const pages = [
+    { bytes: Buffer.from('{"tags":["a"]}'), headers: { link: '</v2/app/tags/list?last=a>; rel="next"' } },
+    { bytes: Buffer.from('{"tags":["b"]}'), after: second.promise },
+  ];
+  await using server = await startScriptedServer(({ url }) => pages[Number(url.searchParams.has("last"))] ?? {});
+  const port = new HttpUpstreams({ environment: {} });
+  onTestFinished(async () => await port.close());
+
+  const listed = await port.tags({ url: `http://${server.host}`, remote }, signal, () => second.resolve(undefined));
+
+  expect(listed).toEqual(["a", "b"]);
+});
+
 test("a hub streams the digests of a large repository", async () => {
   await using hub = await startTestNode();
   const [empty, pushed] = [index([]), names.slice(0, 2_500)];
