@@ -16,6 +16,7 @@ import {
 import type { Reference, RepositoryName, Tag } from "../../../shared/oci/reference.ts";
 import { addressOf } from "./address.ts";
 import { ScopeError } from "./auth/token.ts";
+import { BodyLimit } from "./chunks.ts";
 import type { Sender } from "./client.ts";
 import type { BlobArrival, BlobOffer, ManifestContent } from "./content.ts";
 import { type DownloadOptions, download } from "./download.ts";
@@ -63,11 +64,13 @@ export class RegistryClient {
   readonly #withReferrersApi = new Set<RepositoryName>();
   readonly #referrersRefusals = new Map<RepositoryName, string>();
   readonly #explainsMisses: boolean;
+  readonly #bodyLimit: BodyLimit;
   #isMeridian = false;
   #isMetered = false;
 
   /** `base` is scheme, host and port. `explainsMisses` spends a request on a better hint when a manifest is not there. */
-  constructor(base: URL, http: Sender, { explainsMisses = true } = {}) {
+  constructor(base: URL, http: Sender, { explainsMisses = true, bodyLimit = new BodyLimit() } = {}) {
+    this.#bodyLimit = bodyLimit;
     this.#explainsMisses = explainsMisses;
     this.base = base;
     this.http = http;
@@ -272,7 +275,10 @@ export class RegistryClient {
   ): Promise<BlobArrival> {
     this.intendPush(repo);
     const expect: Expect = async (request, statuses) => await this.#expect(repo, request, statuses, signal);
-    return await uploadBlob({ ...offer, blobs: this.#url(repo, "blobs/"), from, expect }, signal);
+    return await uploadBlob(
+      { ...offer, blobs: this.#url(repo, "blobs/"), from, expect, limit: this.#bodyLimit },
+      signal,
+    );
   }
 
   /** Yields all tags, in the registry's order. */

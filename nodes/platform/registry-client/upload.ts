@@ -1,43 +1,89 @@
-/** Puts a blob. Source: distribution-spec, "POST then PUT" and "Mounting a blob from another repository". */
+/**
+ * Puts a blob: in one request, which every registry takes, and in chunks only if that is refused as too large.
+ * Source: distribution-spec, "POST then PUT", "Pushing a blob in chunks" and "Mounting a blob from another repository".
+ */
 import { setTimeout as sleep } from "node:timers/promises";
 import { backoffMs } from "../../../shared/backoff.ts";
 import { OCTET_STREAM } from "../../../shared/oci/media-types.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
+import { type BodyLimit, chunkBytesFor, inChunks } from "./chunks.ts";
 import type { BlobArrival, BlobOffer } from "./content.ts";
 import {
   type Expect,
   FAULT_STATUSES,
+  type HttpRequest,
   type HttpResponse,
+  isFromMeridian,
   isRefusedByStorage,
   isWebPage,
   protocolFailure,
   resolveLink,
 } from "./http/message.ts";
-import { UnreachableError } from "./http/network-failure.ts";
+import { isConnectionReset, UnreachableError } from "./http/network-failure.ts";
 import { failureOf } from "./http/response-failure.ts";
+import { FAILURE_KINDS, type RemoteError, unlessRemoteFails } from "./remote-error.ts";
 
 /** After a failure only the blob is sent again, not the whole image. */
 const ATTEMPTS_MAX = 3;
 const RETRY = { firstMs: 500 };
 /** A registry that will not mount should start an upload instead. Harbor, for one, refuses the request. */
 const NO_MOUNT_STATUSES = [400, 401, 403, 404, 405];
+const TOO_LARGE = 413;
+/** The default of nginx. */
+const COMMON_LIMIT_BYTES = 2 ** 20;
 
 type Upload = BlobOffer & {
   /** The repository's `blobs/`. */
   readonly blobs: URL;
   readonly from: RepositoryName | undefined;
   readonly expect: Expect;
+  readonly limit: BodyLimit;
 };
+
+/** `fault`: a status after which another attempt may succeed. */
+type Outcome = "sent" | "fault" | TooLarge;
+type TooLarge = { readonly refusedBytes: number; readonly failure: RemoteError };
 
 export async function uploadBlob(upload: Upload, signal: AbortSignal): Promise<BlobArrival> {
   if (await isThere(upload)) return "already there";
-  // Each attempt has a session of its own: the last one may hold a part of the bytes, or be closed.
+  try {
+    return await send(upload, signal);
+  } catch (cause) {
+    // A proxy that refuses a body without reading it resets the connection, and its 413 is lost.
+    const isReset = cause instanceof UnreachableError && isConnectionReset(cause.cause);
+    if (!isReset || upload.descriptor.size <= COMMON_LIMIT_BYTES || signal.aborted) throw cause;
+    // The link may be at fault instead, so other uploads do not learn this limit.
+    const limit = { refusedBytes: Math.min(upload.limit.refusedBytes, COMMON_LIMIT_BYTES + 1) };
+    const arrival = await unlessRemoteFails(FAILURE_KINDS, send({ ...upload, limit }, signal));
+    if (arrival === undefined) throw cause;
+    return arrival;
+  }
+}
+
+/** Each attempt has a session of its own: the last one may hold a part of the bytes, or be closed. */
+async function send(upload: Upload, signal: AbortSignal): Promise<BlobArrival> {
+  const { descriptor, limit } = upload;
+  let tooLarge: TooLarge | undefined;
   for (let attempt = 1; ; attempt += 1) {
     const isLast = attempt === ATTEMPTS_MAX;
     try {
       const started = await start(upload);
       if (started.status === 201) return "mounted";
-      if (await finish(upload, started, isLast ? [] : FAULT_STATUSES)) return "sent";
+      const { refusedBytes } = tooLarge ?? limit;
+      const chunkBytes = descriptor.size < refusedBytes ? undefined : chunkBytesFor(started, refusedBytes);
+      if (chunkBytes === undefined && tooLarge !== undefined) throw tooLarge.failure;
+      const outcome = await (chunkBytes === undefined
+        ? sendWhole(upload, started, isLast)
+        : sendChunks(upload, started, chunkBytes, isLast));
+      if (outcome === "sent") {
+        limit.refusedBytes = Math.min(limit.refusedBytes, refusedBytes);
+        return "sent";
+      }
+      if (outcome !== "fault") {
+        // This uses up no attempt: the bodies get smaller each time, until no size is left.
+        [tooLarge, attempt] = [outcome, attempt - 1];
+        continue;
+      }
       await sleep(backoffMs(RETRY, attempt), undefined, { signal });
       // A gateway may have given up while the registry was still storing a large layer.
       if (await isThere(upload)) return "sent";
@@ -73,19 +119,56 @@ async function start({ blobs, descriptor, from, expect }: Upload): Promise<HttpR
   return started;
 }
 
-/** Returns `false` after a status that is `tolerated`. */
-async function finish(
-  { descriptor, open, expect }: Upload,
-  started: HttpResponse,
-  tolerated: readonly number[],
-): Promise<boolean> {
-  const location = started.header("location");
-  if (location === undefined) throw protocolFailure(started.url, "the answer does not say where to upload the blob");
-  const url = resolveLink(started, location);
-  url.searchParams.append("digest", descriptor.digest);
-  const headers = { "content-type": OCTET_STREAM };
+async function sendWhole(upload: Upload, started: HttpResponse, isLast: boolean): Promise<Outcome> {
+  const { descriptor, open, expect } = upload;
   const body = { kind: "stream", length: descriptor.size, open } as const;
-  const finished = await expect({ method: "PUT", url, headers, body }, [201, 204, ...tolerated]);
-  finished.discard();
-  return finished.status < 300;
+  const request = { ...closing(upload, started), body };
+  const response = await expect(request, [201, 204, TOO_LARGE, ...(isLast ? [] : FAULT_STATUSES)]);
+  return await outcomeOf(request, response, descriptor.size);
+}
+
+async function sendChunks(
+  upload: Upload,
+  started: HttpResponse,
+  chunkBytes: number,
+  isLast: boolean,
+): Promise<Outcome> {
+  const { open, expect } = upload;
+  // A chunk gets 416 if it is sent again after its answer was lost.
+  const tolerated = isLast ? [] : [...FAULT_STATUSES, 416];
+  let [last, offset] = [started, 0];
+  for await (const bytes of inChunks(open(), chunkBytes)) {
+    const headers = { "content-type": OCTET_STREAM, "content-range": `${offset}-${offset + bytes.length - 1}` };
+    const request = { method: "PATCH", url: sessionUrl(last), headers, body: { kind: "bytes", bytes } } as const;
+    // A 413 after the first chunk is about the whole blob, so smaller chunks would not help.
+    last = await expect(request, [201, 202, 204, ...(offset === 0 ? [TOO_LARGE] : []), ...tolerated]);
+    const outcome = await outcomeOf(request, last, bytes.length);
+    if (outcome !== "sent") return outcome;
+    offset += bytes.length;
+  }
+  const request = closing(upload, last);
+  return await outcomeOf(request, await expect(request, [201, 204, ...tolerated]), 0);
+}
+
+async function outcomeOf(request: HttpRequest, response: HttpResponse, bodyBytes: number): Promise<Outcome> {
+  if (response.status !== TOO_LARGE) {
+    response.discard();
+    return response.status < 300 ? "sent" : "fault";
+  }
+  const failure = await failureOf(request, response);
+  // A node limits the size of blobs, and not that of requests.
+  if (isFromMeridian(response)) throw failure;
+  return { refusedBytes: bodyBytes, failure };
+}
+
+function closing({ descriptor }: Upload, last: HttpResponse): HttpRequest {
+  const url = sessionUrl(last);
+  url.searchParams.append("digest", descriptor.digest);
+  return { method: "PUT", url, headers: { "content-type": OCTET_STREAM } };
+}
+
+function sessionUrl(last: HttpResponse): URL {
+  const location = last.header("location");
+  if (location === undefined) throw protocolFailure(last.url, "the answer does not say where to upload the blob");
+  return resolveLink(last, location);
 }

@@ -6,9 +6,11 @@ import type { Digest } from "../../../shared/oci/digest.ts";
 import type { Reference, RepositoryName } from "../../../shared/oci/reference.ts";
 import type { ExportedBlob, ExportTarget, ExportTargets } from "../../ports/export-targets.ts";
 import type { UpstreamManifest } from "../../ports/upstreams.ts";
+import { BodyLimit } from "../registry-client/chunks.ts";
 import type { Sender } from "../registry-client/client.ts";
 import { listAsReferrer } from "../registry-client/referrers.ts";
 import { byDigest, RegistryClient } from "../registry-client/registry-client.ts";
+import { RemoteError } from "../registry-client/remote-error.ts";
 import { Dialer } from "./dialer.ts";
 import { upstreamFailure } from "./failure.ts";
 import { Session, type SessionOptions } from "./session.ts";
@@ -17,6 +19,8 @@ import { Session, type SessionOptions } from "./session.ts";
 const IDLE_MS = 5 * 60_000;
 const SESSIONS_MAX = 256;
 const LOCATIONS_MAX = 10_000;
+/** A limit may be raised, and chunks are slower. */
+const BODY_LIMIT_TTL_MS = 60 * 60_000;
 /** Nothing else of an answer is repeated, because servers quote credentials. ECR sends the first two. */
 const MEANINGS: Readonly<Record<string, string>> = {
   NAME_UNKNOWN: "the repository does not exist there; create it",
@@ -38,6 +42,11 @@ export class HttpExportTargets implements ExportTargets {
   readonly #locations = new LRUCache<string, RepositoryName>({ max: LOCATIONS_MAX });
   /** The list under a fallback tag is read, changed and written. */
   readonly #listEdits = new LRUCache<string, OneAtATime>({ max: LOCATIONS_MAX, memoMethod: () => new OneAtATime() });
+  readonly #bodyLimits = new LRUCache<string, BodyLimit>({
+    max: SESSIONS_MAX,
+    ttl: BODY_LIMIT_TTL_MS,
+    memoMethod: () => new BodyLimit(),
+  });
 
   constructor({ environment, authFile }: SessionOptions) {
     const sessions = (options: SessionOptions): LRUCache<string, Session> =>
@@ -98,7 +107,8 @@ export class HttpExportTargets implements ExportTargets {
       if (asked.base.origin === request.url.origin) return await asked.senderFor(remote).send(request, signal);
       throw new UpstreamError("invalid", `${session.base.host} sends the upload to ${request.url.host}`);
     };
-    const client = new RegistryClient(session.base, { mayResume: true, send }, { explainsMisses: false });
+    const options = { explainsMisses: false, bodyLimit: this.#bodyLimits.memo(url) };
+    const client = new RegistryClient(session.base, { mayResume: true, send }, options);
     client.intendPush(remote);
     try {
       return await call(client);
@@ -116,6 +126,7 @@ function describeLogin(login: string | undefined): string {
 }
 
 function describeCode(cause: unknown): string {
+  if (cause instanceof RemoteError && cause.status === 413) return ": raise the limit on the size of uploads there";
   const [, code = ""] = /\(([A-Z_]+)\)$/.exec(cause instanceof Error ? cause.message : "") ?? [];
   return MEANINGS[code] === undefined ? "" : ` ${code}: ${MEANINGS[code]}`;
 }

@@ -51,6 +51,7 @@ function hintForOthers(request: HttpRequest, response: HttpResponse): string | u
   if (isRefusedByStorage(request, response)) {
     return `${url.host} redirects to ${response.url.host}, which refuses the link; check that no proxy blocks that host`;
   }
+  if (status === 413) return `raise the limit on the size of requests at ${url.host}, or at the proxy in front of it`;
   const windowMs = spentWindowMs(response);
   if (windowMs !== undefined && retryAfterMs(response) === undefined) {
     return `your allowance at ${url.host} is used up; try again in ${formatDuration(windowMs)}, when all of it is back`;
