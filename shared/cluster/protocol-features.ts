@@ -66,6 +66,8 @@ export const FIRST_PROTOCOL_WITH = {
   repeats: 5,
   /** Obeys `repository` on an identity in `signedBy`. */
   signerRepository: 5,
+  /** Obeys `stripPrefix` in the policy's `exports`. */
+  stripPrefix: 5,
 } as const;
 
 invariant(Math.max(...Object.values(FIRST_PROTOCOL_WITH)) <= PROTOCOL_VERSION_MAX, "this node has every feature");

@@ -19,6 +19,7 @@ import type { StoredPolicy } from "./stored-policy.ts";
  */
 export const ADDED_KEYS: Readonly<Record<string, number>> = {
   exports: FIRST_PROTOCOL_WITH.exports,
+  "exports[].stripPrefix": FIRST_PROTOCOL_WITH.stripPrefix,
   "retention[].keepImages": FIRST_PROTOCOL_WITH.keepImages,
   "retention[].keepPulledFor": FIRST_PROTOCOL_WITH.lastPulls,
   "security[].enforce": FIRST_PROTOCOL_WITH.gateModes,
@@ -76,13 +77,15 @@ function withoutAddedKeys(mapping: object, prefix: string, reduction: Reduction)
   const reduce = (value: unknown, path: string): unknown => {
     if (isJsonArray(value)) {
       const items = path === "upstreams" ? withoutUpstreamPaths(value, reduction) : value;
-      return items.map((item) => reduce(item, `${path}[]`));
+      return items.map((item) => reduce(item, `${path}[]`)).filter((item) => item !== undefined);
     }
     if (!isJsonObject(value)) return value;
     const known = withoutAddedKeys(value, `${path}.`, reduction);
+    if (Object.keys(value).every((key) => key in known)) return known;
+    // The rest of the rule would write to other repositories at the target.
+    if (path === "exports[]") return undefined;
     // Each key of an identity narrows it, so the rest would accept more.
-    const isWidened = path === "security[].signedBy[]" && Object.keys(value).some((key) => !(key in known));
-    return isWidened ? UNUSABLE_KEY : known;
+    return path === "security[].signedBy[]" ? UNUSABLE_KEY : known;
   };
   const kept: [string, unknown][] = [];
   for (const [key, value] of Object.entries(mapping)) {

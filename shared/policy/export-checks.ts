@@ -1,12 +1,52 @@
-/** What `policy plan` and `apply` point out in the `exports` section. */
+/** What `policy plan` and `apply` refuse in the `exports` section, and what they point out. */
 import type { PolicyWarningJson, RemovedProtectionJson } from "../api/policies.ts";
 import { mayOverlap } from "../glob/compare.ts";
+import type { Glob } from "../glob/glob.ts";
 import { hostnameOf, isLoopbackHost } from "../host-port.ts";
+import type { Problem } from "../yaml/problem.ts";
 import type { Policy } from "./policy.ts";
 import { formatRule, ruleJson } from "./rule.ts";
-import type { ExportRule } from "./sections/exports.ts";
+import { type ExportRule, registryOf, renamingOf } from "./sections/exports.ts";
 
 const section = "exports";
+
+export function* exportProblems({ exports }: Policy): Generator<Problem> {
+  for (const [at, rule] of exports.entries()) {
+    // Released nodes have accepted rules without it that meet at the target.
+    if (rule.stripPrefix === undefined) continue;
+    const path = [section, at, "stripPrefix"];
+    if (!rule.match.pattern.startsWith(`${rule.stripPrefix}/`)) {
+      yield { path, message: `is not the start of every name: match must begin with ${rule.stripPrefix}/` };
+      continue;
+    }
+    // A pair of rules is reported once.
+    const other = exports.find((one, index) => (index < at || one.stripPrefix === undefined) && mayCollide(one, rule));
+    if (other === undefined) continue;
+    const message = `lets repositories of this rule and of ${formatRule(ruleJson(other))} overwrite each other at ${registryOf(rule.to)}; give the rules different paths in \`to\`, or narrow their match or tags`;
+    yield { path, message };
+  }
+}
+
+/** Returns `false` only if no tag at a target can come from two repositories. */
+function mayCollide(one: ExportRule, other: ExportRule): boolean {
+  if (registryOf(one.to) !== registryOf(other.to) || renamesAlike(one, other) || renamesAlike(other, one)) return false;
+  if (one.tags !== undefined && other.tags !== undefined && !mayOverlap(one.tags, other.tags)) return false;
+  return mayOverlap(namesAtTarget(one), namesAtTarget(other));
+}
+
+/** Whether `inner` renames a folder just as `outer` does, so that equal names at the target have one source. */
+function renamesAlike(outer: ExportRule, inner: ExportRule): boolean {
+  const [wide, narrow] = [renamingOf(outer), renamingOf(inner)];
+  return narrow.added.startsWith(wide.added) && narrow.removed === wide.removed + narrow.added.slice(wide.added.length);
+}
+
+function namesAtTarget(rule: ExportRule): Glob {
+  const { removed, added } = renamingOf(rule);
+  return {
+    pattern: added + rule.match.pattern.replace(/^(?:\.\/)+/, "").slice(removed.length),
+    matches: (name) => name.startsWith(added) && rule.match.matches(removed + name.slice(added.length)),
+  };
+}
 
 export function exportWarnings({ exports }: Policy): readonly PolicyWarningJson[] {
   return exports

@@ -6,6 +6,7 @@ import { PROBLEMS_MAX } from "../yaml/check-value.ts";
 import type { Mistake, Problem } from "../yaml/problem.ts";
 import type { YamlResult } from "../yaml/read-yaml.ts";
 import { readYaml } from "../yaml/read-yaml.ts";
+import { exportProblems } from "./export-checks.ts";
 import type { Policy } from "./policy.ts";
 import { POLICY_SCHEMA, parsePolicy } from "./policy.ts";
 import { refusedGlobs } from "./refused-globs.ts";
@@ -37,6 +38,7 @@ export function readPolicy(source: string, regions: readonly Region[], past: Pol
     ...policy.security.flat().flatMap(securityProblems),
     ...regionProblems(policy, regions, past).take(PROBLEMS_MAX),
     ...upstreamProblems(policy),
+    ...exportProblems(policy).take(PROBLEMS_MAX),
   ];
   return problems.length > 0
     ? invalid(problems.slice(0, PROBLEMS_MAX).map(document.locate))

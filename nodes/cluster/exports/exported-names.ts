@@ -12,6 +12,7 @@ const PATH_THREE_TIMES = /(?:^|\/)((?:[^/]+\/)+)\1\1/;
 /** @throws {ExportFailure} */
 export function targetFor(rule: ExportRule, repo: RepositoryName): ExportTarget {
   const remote = exportedName(rule, repo);
+  if (remote === undefined) throw new ExportFailure("blocked", "stripPrefix leaves nothing of its name", "repository");
   if (!isRepositoryName(remote)) throw new ExportFailure("invalid", "its name would be too long", "repository");
   if (!PATH_THREE_TIMES.test(remote)) return { url: new URL(rule.to).origin, remote };
   const message = "its name repeats a path, so copies seem to come back from the target; narrow the rule's match";

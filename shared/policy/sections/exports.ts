@@ -2,7 +2,7 @@
 import { type Static, Type } from "typebox";
 import { repositoryGlobField, tagGlobField } from "../../glob/glob.ts";
 import { isDockerHub } from "../../oci/docker-hub.ts";
-import type { RepositoryName } from "../../oci/reference.ts";
+import { isRepositoryName, type RepositoryName } from "../../oci/reference.ts";
 import { closedObject } from "../../yaml/fields.ts";
 import { parseRule, type Rule } from "../rule.ts";
 import { addressOf, projectOf, registryUrlField, type UpstreamRule, upstreamOf } from "./upstreams.ts";
@@ -10,6 +10,13 @@ import { addressOf, projectOf, registryUrlField, type UpstreamRule, upstreamOf }
 export const EXPORT_RULE = closedObject({
   match: repositoryGlobField(),
   tags: Type.Optional(tagGlobField("Glob on the tag. Default: every image, tagged or not.")),
+  stripPrefix: Type.Optional(
+    Type.Refine(
+      Type.String({ description: "The start of `match`, which is left out of each name at the other registry." }),
+      (prefix) => isRepositoryName(prefix),
+      () => 'must be the start of a repository name, such as "prod": lower case, without a glob or final slash',
+    ),
+  ),
   to: registryUrlField("Scheme, host and port of the other registry, and optionally a path to put before each name."),
   overrideNever: Type.Optional(Type.Boolean({ description: "Also export repositories that a `never` rule covers." })),
 });
@@ -17,24 +24,40 @@ export const EXPORT_RULE = closedObject({
 export type ExportRule = Rule & {
   /** An origin and perhaps a path, without a slash at the end. */
   readonly to: string;
+  /** Whole components of a name, without a slash at the end. */
+  readonly stripPrefix: string | undefined;
   readonly overridesNever: boolean;
 };
 
 export function parseExportRule(rule: Static<typeof EXPORT_RULE>, index: number): ExportRule {
-  return { ...parseRule(rule, index), to: addressOf(new URL(rule.to)), overridesNever: rule.overrideNever === true };
+  const { to, stripPrefix, overrideNever } = rule;
+  return { ...parseRule(rule, index), to: addressOf(new URL(to)), stripPrefix, overridesNever: overrideNever === true };
 }
 
-/** Returns the name of the repository at the target. It may be too long. */
-export function exportedName({ to }: ExportRule, repo: RepositoryName): string {
+/** Returns the name of the repository at the target. It may be too long, and is `undefined` for the prefix itself. */
+export function exportedName(rule: ExportRule, repo: RepositoryName): string | undefined {
+  const { removed, added } = renamingOf(rule);
+  return repo.startsWith(removed) ? `${added}${repo.slice(removed.length)}` : undefined;
+}
+
+/** What the rule takes from the start of each name, and what it puts there. Each is empty or ends with a slash. */
+export function renamingOf({ to, stripPrefix }: ExportRule): { readonly removed: string; readonly added: string } {
   const path = projectOf(new URL(to));
-  return path === "" ? repo : `${path}/${repo}`;
+  return { removed: stripPrefix === undefined ? "" : `${stripPrefix}/`, added: path === "" ? "" : `${path}/` };
+}
+
+/** Equal for all addresses of one registry. */
+export function registryOf(address: string): string {
+  const { host } = new URL(address);
+  return isDockerHub(host) ? "docker.io" : host;
 }
 
 /** A cached repository is not sent back to its upstream, from where it could come again under a longer name. */
 export function isExported(rule: ExportRule, upstreams: readonly UpstreamRule[], repo: RepositoryName): boolean {
   if (!rule.match.matches(repo)) return false;
   const source = upstreamOf(upstreams, repo)?.rule.url;
-  return source === undefined || !placeOf(`${rule.to}/${repo}`).startsWith(placeOf(source));
+  if (source === undefined) return true;
+  return !`${registryOf(rule.to)}/${exportedName(rule, repo) ?? ""}/`.startsWith(placeOf(source));
 }
 
 /** Says why the layers of the repository must stay in the cluster. No region is known for the target. */
@@ -44,6 +67,5 @@ export function whyBarred(rule: ExportRule, neverRules: readonly Rule[], repo: R
 }
 
 function placeOf(address: string): string {
-  const url = new URL(`${address}/`);
-  return `${isDockerHub(url.host) ? "docker.io" : url.host}${url.pathname}`;
+  return `${registryOf(address)}${new URL(`${address}/`).pathname}`;
 }

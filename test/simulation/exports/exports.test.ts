@@ -325,3 +325,21 @@ test("what the target has lost is back within a day", async () => {
 
   expect(tagsAt(cluster)).toEqual({ "mirror/prod/app:v1": ONE[0].digest });
 });
+
+test("stripPrefix shortens the names at the target, and a change of it exports everything again", async () => {
+  const rule = { match: "prod/team/**", to: TO };
+  const { cluster, world, eu } = await exporting(["eu-1"], { exports: [{ ...rule, stripPrefix: "prod" }] });
+  await push(eu, "prod/team/api:v1", ONE);
+  await push(eu, "prod/team:v1", TWO);
+  await world.runFor(3_000);
+  const before = { "mirror/team/api:v1": ONE[0].digest, "mirror/team:v1": TWO[0].digest };
+  expect(tagsAt(cluster)).toEqual(before);
+
+  await cluster.apply({ exports: [{ ...rule, stripPrefix: "prod/team" }] });
+  await world.runFor(3_000);
+  expect(tagsAt(cluster)).toEqual({ ...before, "mirror/api:v1": ONE[0].digest });
+  expect(await statusAt(eu)).toMatchObject({
+    behind: 0,
+    problems: [{ repository: "prod/team", kind: "blocked", message: "stripPrefix leaves nothing of its name" }],
+  });
+});

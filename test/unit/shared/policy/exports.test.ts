@@ -54,3 +54,62 @@ test("`policy test` names every export that an image meets", () => {
 
   expect(otherRules.map(({ section, rule }) => `${section} ${rule.number}`)).toEqual(["exports 1", "exports 3"]);
 });
+
+const STRIPPING = { match: "prod/**", stripPrefix: "prod", to: "https://docker.io/acme" };
+
+function mistakesIn(...exports: readonly object[]): readonly string[] {
+  const read = readPolicy(JSON.stringify({ exports }), []);
+  return read.kind === "invalid" ? read.mistakes.map(({ message }) => message) : [];
+}
+
+test.each(["", "prod/", "/prod", "Prod", "prod/*"])("the stripPrefix %j is refused", (stripPrefix) => {
+  expect(mistakesIn({ ...STRIPPING, stripPrefix })).toEqual([expect.stringContaining("start of a repository name")]);
+});
+
+test.each(["**", "prod", "prod*/api", "production/**", "{prod,dev}/**"])("prod cannot be stripped from %s", (match) => {
+  expect(mistakesIn({ ...STRIPPING, match })).toEqual([expect.stringContaining("match must begin with prod/")]);
+});
+
+test.each([
+  [{ match: "dev/**", stripPrefix: "dev" }, 1],
+  [{ match: "dev/api", stripPrefix: "dev", to: "https://registry-1.docker.io/acme/" }, 1],
+  [{ match: "**" }, 1],
+  [{ match: "!prod/**" }, 1],
+  [{ match: "acme/api", to: "https://docker.io" }, 1],
+  [{ match: "prod/team/**", stripPrefix: "prod/team" }, 1],
+  [{ match: "prod/team/**", stripPrefix: "prod/team", to: "https://docker.io/acme/team" }, 0],
+  [{ match: "prod/api", stripPrefix: "prod" }, 0],
+  [{ match: "dev/**", stripPrefix: "dev", tags: "dev-*" }, 0],
+  [{ match: "dev/**", stripPrefix: "dev", to: "https://docker.io/acme-dev" }, 0],
+  [{ match: "dev/**", stripPrefix: "dev", to: "https://other.test/acme" }, 0],
+])("two repositories may not meet under one name at the target: %j has %i mistakes", (other, count) => {
+  const rules = [
+    { ...STRIPPING, tags: "v*" },
+    { to: STRIPPING.to, ...other },
+  ];
+  const expected = Array.from({ length: count }, (): unknown => expect.stringContaining("overwrite each other"));
+
+  expect([mistakesIn(...rules), mistakesIn(...rules.toReversed())]).toEqual([expected, expected]);
+});
+
+test("rules without stripPrefix may meet at the target, as they could in every release", () => {
+  expect(mistakesIn(RULE, { ...RULE, to: `${RULE.to}/mirror` })).toEqual([]);
+});
+
+test("a node of protocol 4 is shown no rule with stripPrefix, which it would export under other names", () => {
+  const { later = [] } = storedTextOf("as written", { exports: [STRIPPING, RULE] });
+
+  expect(later).toEqual([
+    { text: expect.stringContaining(JSON.stringify({ exports: [RULE] })), keys: ["exports"], protocol: 4 },
+    { text: "as written", keys: ["exports[].stripPrefix"], protocol: 5 },
+  ]);
+});
+
+test("stripPrefix does not send a cached repository back to its upstream", () => {
+  const { exports, upstreams } = parsePolicy({
+    upstreams: [{ prefix: "up", url: "https://other.test/hub" }],
+    exports: [{ ...RULE, match: "up/**", stripPrefix: "up" }],
+  });
+
+  expect(exports.map((rule) => isExported(rule, upstreams, parseRepositoryName("up/hub/app")))).toEqual([false]);
+});
