@@ -1,8 +1,8 @@
 /** A cache holds only the platforms that clients have pulled, and a target wants them all. */
 import { expect, test } from "vitest";
 import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
-import { cachingRegions, HUB, pull, pullPlatform } from "../upstreams/caching-regions.ts";
-import { statusAt, TO, tagsAt } from "./exporting.ts";
+import { statusAt, TO, tagsAt } from "../exports/exporting.ts";
+import { cachingRegions, HUB, pull, pullPlatform } from "./caching-regions.ts";
 
 const POLICY = { exports: [{ match: "hub/**", to: TO }] };
 
