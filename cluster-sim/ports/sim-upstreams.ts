@@ -5,6 +5,7 @@ import type {
   UpstreamChange,
   UpstreamDigests,
   UpstreamManifest,
+  UpstreamMove,
   UpstreamRangeRead,
   UpstreamSource,
   Upstreams,
@@ -21,6 +22,7 @@ import {
   type Tag,
 } from "../../shared/oci/reference.ts";
 import type { World } from "../world.ts";
+import { SimClock } from "./sim-clock.ts";
 import { SimTimers } from "./sim-timers.ts";
 
 const CHUNK_BYTES = 64 * 1024;
@@ -61,12 +63,13 @@ export class SimUpstream {
   isMeridian = false;
   /** Names that its lists of repositories and tags leave out. */
   readonly unlisted = new Set<string>();
-  /** `NAME:TAG`, for the tags whose history ends with a delete. */
-  readonly deletedTags = new Set<string>();
+  /** By `NAME:TAG`, newest first. */
+  readonly #histories = new Map<string, Omit<UpstreamMove, "isCurrent">[]>();
   readonly #changes: { readonly atMs: number; readonly change: UpstreamChange }[] = [];
   #changed = new AbortController();
   readonly #world: World;
   readonly #timers: SimTimers;
+  readonly #clock: SimClock;
   readonly #repositories = new Map<string, Repository>();
   /** Resolves when the last read on each numbered connection has ended. */
   readonly #connections = new Map<string, Promise<unknown>>();
@@ -75,6 +78,7 @@ export class SimUpstream {
   constructor(world: World) {
     this.#world = world;
     this.#timers = new SimTimers(world);
+    this.#clock = new SimClock(world);
   }
 
   /** How many numbered connections have been used. */
@@ -98,7 +102,7 @@ export class SimUpstream {
     repository.manifests.set(digest, { digest, bytes, mediaType: parseManifest(bytes, undefined).mediaType });
     for (const blob of blobs) repository.blobs.set(digestOf(blob), blob);
     if (tag !== undefined) repository.tags.set(parseTag(tag), digest);
-    this.deletedTags.delete(image);
+    if (tag !== undefined) this.#noteMove(image, digest);
     this.#announce(remote, tag === undefined ? {} : { moved: { tag: parseTag(tag), digest } });
     return digest;
   }
@@ -117,8 +121,24 @@ export class SimUpstream {
       repository?.blobs.delete(digestOf(bytes));
     } else if (tag === undefined) this.#repositories.delete(remote);
     else repository?.tags.delete(parseTag(tag));
-    if (tag !== undefined) this.deletedTags.add(image);
+    if (tag !== undefined) this.#noteMove(image, undefined);
     this.#announce(remote, bytes === undefined ? {} : { removed: digestOf(bytes) });
+  }
+
+  /** Forgets the last move of `NAME:TAG`, as if a node that lacks it answered from now on. */
+  forgetMove(image: string): void {
+    const [remote = "", tag = ""] = image.split(":");
+    this.#histories.get(image)?.shift();
+    const before = this.historyOf(image)[0]?.to ?? "";
+    if (isDigest(before)) this.#repositories.get(remote)?.tags.set(parseTag(tag), before);
+  }
+
+  historyOf(image: string): readonly UpstreamMove[] {
+    return (this.#histories.get(image) ?? []).map(({ to, atMs }, index) => ({ to, atMs, isCurrent: index === 0 }));
+  }
+
+  #noteMove(image: string, to: Digest | undefined): void {
+    this.#histories.getOrInsert(image, []).unshift({ to, atMs: this.#clock.wallMs() });
   }
 
   async *changes(node: string, agoMs: number, signal: AbortSignal): AsyncGenerator<UpstreamChange | undefined> {
@@ -290,9 +310,9 @@ export class SimUpstreams {
         const repository = await ask(source, "digests", "", signal);
         return repository && digestsIn(repository);
       },
-      wasDeleted: async (source, tag, signal) => {
-        await ask(source, "wasDeleted", tag, signal);
-        return this.at(source.url).deletedTags.has(`${source.remote}:${tag}`);
+      history: async (source, tag, signal) => {
+        await ask(source, "history", tag, signal);
+        return this.at(source.url).historyOf(`${source.remote}:${tag}`);
       },
       changes: ({ url }, agoMs, signal) => stream(this.at(url).changes(node, agoMs, signal)),
       rateLimit: (url) => this.at(url).rateLimit,

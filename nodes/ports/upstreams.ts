@@ -20,6 +20,9 @@ export type UpstreamDigests = {
   readonly referrers: readonly { readonly subject: Digest; readonly digest: Digest }[] | undefined;
 };
 
+/** A delete has no `to`. */
+export type UpstreamMove = { readonly to: string | undefined; readonly atMs: number; readonly isCurrent: boolean };
+
 export type UpstreamChange = {
   readonly remote: RepositoryName;
   readonly moved?: { readonly tag: Tag; readonly digest: Digest };
@@ -77,8 +80,8 @@ export type Upstreams = {
     signal: AbortSignal,
   ) => AsyncIterable<Uint8Array>;
   readonly digests: (source: UpstreamSource, signal: AbortSignal) => Promise<UpstreamDigests | undefined>;
-  /** Whether the tag's history ends with a delete. */
-  readonly wasDeleted: (source: UpstreamSource, tag: Tag, signal: AbortSignal) => Promise<boolean>;
+  /** The moves of the tag that the answering node knows, newest first; none if it does not tell. */
+  readonly history: (source: UpstreamSource, tag: Tag, signal: AbortSignal) => Promise<readonly UpstreamMove[]>;
   /** Begins `agoMs` ago, and ends with the login. Yields `undefined` as a sign of life. */
   readonly changes: (
     root: UpstreamRoot,

@@ -27,6 +27,7 @@ import type {
   UpstreamChange,
   UpstreamDigests,
   UpstreamManifest,
+  UpstreamMove,
   UpstreamRangeRead,
   UpstreamRoot,
   UpstreamSource,
@@ -131,9 +132,9 @@ export class UpstreamAccess {
     return await this.#call(from, request, async (port, source) => await port.digests(source, signal), signal);
   }
 
-  async wasDeleted(from: UpstreamRepository, tag: Tag, signal: AbortSignal): Promise<boolean> {
-    const request = { method: "wasDeleted", item: tag } as const;
-    return await this.#call(from, request, async (port, source) => await port.wasDeleted(source, tag, signal), signal);
+  async history(from: UpstreamRepository, tag: Tag, signal: AbortSignal): Promise<readonly UpstreamMove[]> {
+    const request = { method: "history", item: tag } as const;
+    return await this.#call(from, request, async (port, source) => await port.history(source, tag, signal), signal);
   }
 
   async *changes(rule: UpstreamRule, agoMs: number, signal: AbortSignal): AsyncGenerator<UpstreamChange | undefined> {

@@ -13,6 +13,7 @@ import type {
   UpstreamChange,
   UpstreamDigests,
   UpstreamManifest,
+  UpstreamMove,
   UpstreamRangeRead,
   UpstreamRoot,
   UpstreamSource,
@@ -161,9 +162,8 @@ export class HttpUpstreams implements Upstreams {
     return await answerOf(source, this.#api(source.url, source.remote).digests(source.remote, signal));
   }
 
-  async wasDeleted(source: UpstreamSource, tag: Tag, signal: AbortSignal): Promise<boolean> {
-    const asking = this.#api(source.url, source.remote).wasDeleted(source.remote, tag, signal);
-    return (await answerOf(source, asking)) === true;
+  async history(source: UpstreamSource, tag: Tag, signal: AbortSignal): Promise<readonly UpstreamMove[]> {
+    return (await answerOf(source, this.#api(source.url, source.remote).history(source.remote, tag, signal))) ?? [];
   }
 
   async *changes(root: UpstreamRoot, agoMs: number, signal: AbortSignal): AsyncGenerator<UpstreamChange | undefined> {

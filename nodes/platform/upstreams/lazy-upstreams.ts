@@ -26,7 +26,7 @@ export function lazyUpstreams(options: HttpUpstreamsOptions): ClosableUpstreams 
     catalog: async (...args) => await (await load()).catalog(...args),
     isMeridian: (url) => loaded?.isMeridian(url) === true,
     digests: async (...args) => await (await load()).digests(...args),
-    wasDeleted: async (...args) => await (await load()).wasDeleted(...args),
+    history: async (...args) => await (await load()).history(...args),
     async *changes(...args) {
       yield* (await load()).changes(...args);
     },

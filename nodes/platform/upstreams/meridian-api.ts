@@ -7,7 +7,7 @@ import { jsonIn } from "../../../shared/encoding/json-in.ts";
 import { PAGE_ENTRIES_MAX } from "../../../shared/limits.ts";
 import { type Digest, isDigest } from "../../../shared/oci/digest.ts";
 import { isTag, type RepositoryName, type Tag } from "../../../shared/oci/reference.ts";
-import type { UpstreamChange, UpstreamDigests } from "../../ports/upstreams.ts";
+import type { UpstreamChange, UpstreamDigests, UpstreamMove } from "../../ports/upstreams.ts";
 import type { Sender } from "../registry-client/client.ts";
 import { isFromMeridian } from "../registry-client/http/message.ts";
 import { readLists } from "../registry-client/http/read-lists.ts";
@@ -41,14 +41,12 @@ export class MeridianApi {
     return whole === undefined ? await this.#pagedTags(remote, signal) : { tags, referrers };
   }
 
-  async wasDeleted(remote: RepositoryName, tag: Tag, signal: AbortSignal): Promise<boolean> {
-    let current: JsonObject | undefined;
+  async history(remote: RepositoryName, tag: Tag, signal: AbortSignal): Promise<readonly UpstreamMove[]> {
+    const moves: UpstreamMove[] = [];
     await this.#read(`/repositories/${remote}/tags/${tag}/history`, signal, {
-      moves: (move) => {
-        if (move["outcome"] === "current") current ??= move;
-      },
+      moves: (move) => moves.push(moveIn(move)),
     });
-    return current !== undefined && current["to"] === undefined;
+    return moves;
   }
 
   async *changes(project: string, agoMs: number, signal: AbortSignal): AsyncGenerator<UpstreamChange | undefined> {
@@ -114,6 +112,14 @@ export class MeridianApi {
 
 function tagIn({ tag, digest }: JsonObject): UpstreamDigests["tags"] {
   return typeof tag === "string" && isTag(tag) && isDigestText(digest) ? [{ tag, digest }] : [];
+}
+
+function moveIn({ to, at, outcome }: JsonObject): UpstreamMove {
+  const atMs = typeof at === "string" ? Date.parse(at) : Number.NaN;
+  if (Number.isNaN(atMs) || (to !== undefined && typeof to !== "string")) {
+    throw new UpstreamError("invalid", "the history of the tag cannot be read");
+  }
+  return { to, atMs, isCurrent: outcome === "current" };
 }
 
 function isDigestText(value: unknown): value is Digest {

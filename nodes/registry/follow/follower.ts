@@ -249,6 +249,8 @@ export class Follower {
       throw new UpstreamError("missing", `it has no repository ${from.remote}`);
     }
     if (absent === undefined || this.#catalogue === "failed") return;
+    // A node that lacks a release lacks its signatures too.
+    if (this.progress.failuresOf(from.repo).includes("outdated")) return;
     if (run.isForced || !this.#isListening) confirmed.clear();
     const onPruned = (): void => void (this.progress.pruned += 1);
     const hasOthers = this.#catalogue === "listed";

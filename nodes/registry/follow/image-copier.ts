@@ -24,6 +24,7 @@ import { fetchManifest } from "../upstreams/fetch-manifest.ts";
 import { expectWritable, type Fetched, storeManifest } from "../upstreams/store-manifest.ts";
 import { ATTESTED } from "../upstreams/used-platforms.ts";
 import { answered, digestAtUpstream, type FollowedRepository } from "./listing.ts";
+import { expectNewer } from "./outdated-tags.ts";
 import { BlockedError, type FollowProgress, kindOf } from "./progress.ts";
 
 const BLOBS_AT_ONCE = 4;
@@ -103,6 +104,7 @@ export class ImageCopier {
     const place = placeOfTag(tag);
     if (place !== undefined) await noteAnswers(this.#deps, from, [{ ...place, isAbsent: false }]);
     if (digest === shown?.digest) return await this.#complete(copy, digest);
+    if (shown !== undefined) await expectNewer(this.#deps, { from, tag, shown, digest }, signal);
     const move = async () => await this.#move(copy, tag, shown?.digest, digest);
     return await once(this.#moving, `${from.repo} ${tag} ${digest}`, move);
   }

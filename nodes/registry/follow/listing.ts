@@ -16,6 +16,7 @@ import { unlessAborted, within } from "../../cluster/runtime/deadline.ts";
 import { visitAll } from "../../cluster/runtime/visit-all.ts";
 import type { UpstreamAccess } from "../../cluster/upstreams/upstream-access.ts";
 import type { Timers } from "../../ports/timers.ts";
+import type { UpstreamMove } from "../../ports/upstreams.ts";
 import { subjectOfTag } from "../../storage/images/repository-graph.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 
@@ -153,6 +154,15 @@ export async function digestAtUpstream(
   signal: AbortSignal,
 ): Promise<Digest | undefined> {
   return await answered(deps, async (limit) => await deps.upstreamAccess.resolve(from, reference, limit), signal);
+}
+
+export async function historyAtUpstream(
+  deps: ListingDeps,
+  from: FollowedRepository,
+  tag: Tag,
+  signal: AbortSignal,
+): Promise<readonly UpstreamMove[]> {
+  return await answered(deps, async (limit) => await deps.upstreamAccess.history(from, tag, limit), signal);
 }
 
 export async function answered<Answer>(

@@ -7,7 +7,13 @@ import { forEachConcurrently } from "../../../shared/collections/for-each-concur
 import { LOST_TAGS } from "../../../shared/crdt/lost-tags.ts";
 import { isTag, type RepositoryName, type Tag } from "../../../shared/oci/reference.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
-import { answered, digestAtUpstream, type FollowedRepository, type Listing, type ListingDeps } from "./listing.ts";
+import {
+  digestAtUpstream,
+  type FollowedRepository,
+  historyAtUpstream,
+  type Listing,
+  type ListingDeps,
+} from "./listing.ts";
 
 const QUESTIONS_AT_ONCE = 4;
 const MARKS_AT_ONCE = 100;
@@ -70,8 +76,8 @@ function hasHistory({ upstreamAccess }: ListingDeps, { from, listing }: Pick<Abs
 async function withoutDeleteInHistory(deps: ListingDeps, { from, unlisted, signal }: Absence): Promise<Set<Tag>> {
   const lost = new Set(unlisted);
   await forEachConcurrently(unlisted, QUESTIONS_AT_ONCE, async (tag) => {
-    const wasDeleted = async (limit: AbortSignal) => await deps.upstreamAccess.wasDeleted(from, tag, limit);
-    if (await answered(deps, wasDeleted, signal)) lost.delete(tag);
+    const current = (await historyAtUpstream(deps, from, tag, signal)).find(({ isCurrent }) => isCurrent);
+    if (current !== undefined && current.to === undefined) lost.delete(tag);
   });
   return lost;
 }

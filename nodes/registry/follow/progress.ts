@@ -16,6 +16,9 @@ export class UnprunedError extends Error {}
 /** The upstream lists an image to this login, but a gate there holds it back. Nothing is behind. */
 export class BlockedError extends Error {}
 
+/** The upstream's node that answers lacks a move of a tag that is known here. */
+export class OutdatedError extends Error {}
+
 type Entry = {
   readonly sinceMs: number;
   isWaiting: boolean;
@@ -55,7 +58,9 @@ export class FollowProgress {
     } catch (cause) {
       if (cause instanceof InvariantError || signal.aborted) throw cause;
       const { rule, remote } = this.#rule;
-      const isExplained = [RegistryError, UnprunedError, BlockedError].some((type) => cause instanceof type);
+      const isExplained = [RegistryError, UnprunedError, BlockedError, OutdatedError].some(
+        (type) => cause instanceof type,
+      );
       const why = isExplained ? messageOf(cause) : `cannot follow ${remote}: ${messageOf(cause)}`;
       const entry = this.#entry(repo, reference);
       const problem = { kind: kindOf(cause), message: `${rule}: ${why}`.slice(0, MESSAGE_LENGTH_MAX) };
@@ -137,6 +142,7 @@ export function kindOf(cause: unknown): string {
   if (isBlockedAtUpstream(cause instanceof RegistryError ? cause.cause : cause)) return "blocked";
   if (cause instanceof UpstreamError) return cause.kind;
   if (cause instanceof UnprunedError) return "unpruned";
+  if (cause instanceof OutdatedError) return "outdated";
   if (cause instanceof BlockedError) return "blocked";
   if (cause instanceof QuotaExceededError) return "quota";
   if (!(cause instanceof RegistryError)) return "unreachable";

@@ -144,6 +144,42 @@ test("lost tags stay whichever node follows next, until the upstream has had the
   expect(await it.status()).toMatchObject({ state: "current" });
 });
 
+test("a Meridian's node that is behind undoes no release and prunes no signature, but a rollback is followed", async () => {
+  const it = await Following.start();
+  it.source.isMeridian = true;
+  const old = it.publish("app:stable", "old");
+  await it.follow(policyOf([{ prune: true }]));
+  const release = it.publish("app:stable", "release");
+  const signature = it.store("app", artifact(release, "application/spdx+json"), [EMPTY]);
+  await it.pass(10_000);
+
+  it.source.forgetMove("app:stable");
+  for (const { bytes } of [release, signature]) it.source.withdraw("app", bytes);
+  await it.pass(ROUND_MS);
+  expect(await it.tags()).toEqual({ stable: release.digest });
+  for (const content of [release, signature]) expect(await it.holds(content)).toBe(true);
+  expect(await it.status()).toMatchObject({ state: "failing", problems: [{ reference: "stable", kind: "outdated" }] });
+
+  it.publish("app:stable", "release");
+  it.publish("app:stable", "old");
+  await it.pass(10_000);
+  expect(await it.tags()).toEqual({ stable: old.digest });
+  expect(await it.status()).toMatchObject({ state: "current" });
+});
+
+test("a push at a Meridian's node that is behind is followed", async () => {
+  const it = await Following.start();
+  it.source.isMeridian = true;
+  it.publish("app:stable", "release");
+  await it.follow(policyOf([{ prune: true }]));
+
+  it.source.forgetMove("app:stable");
+  const fix = it.publish("app:stable", "fix");
+  await it.pass(10_000);
+
+  expect(await it.tags()).toEqual({ stable: fix.digest });
+});
+
 test("an immutable tag stays, and so does an image of a rule without prune, with its signature", async () => {
   const it = await Following.start();
   const [, locked, archived] = [it.publish("app:v1"), it.publish("app:v2"), it.publish("app:archive")];
