@@ -10,6 +10,7 @@ import { ADMISSIONS, DOMAINS, type Evictions } from "../../../shared/auth/trust-
 import { PeerError } from "../../../shared/cluster/peer-error.ts";
 import { ABSENT_ATTACHMENTS } from "../../../shared/crdt/absent-attachments.ts";
 import { type Change, decodeChange, UnknownKindError } from "../../../shared/crdt/change.ts";
+import { DEFERRED_IMAGES } from "../../../shared/crdt/deferred-images.ts";
 import { documentOf } from "../../../shared/crdt/document.ts";
 import { wallMsOf } from "../../../shared/crdt/hlc.ts";
 import { LOST_TAGS } from "../../../shared/crdt/lost-tags.ts";
@@ -34,6 +35,7 @@ const BOOKKEEPING = new Set(
     LOST_TAGS,
     SENT_BLOBS,
     USED_PLATFORMS,
+    DEFERRED_IMAGES,
     ABSENT_ATTACHMENTS,
   ].map(({ name }) => name),
 );

@@ -1,10 +1,11 @@
 /** Writes the marks of `storage/images/platform-use.ts`. */
+import { DEFERRED_IMAGES } from "../../../shared/crdt/deferred-images.ts";
 import { isFromUpstream } from "../../../shared/crdt/register.ts";
 import { USED_PLATFORMS } from "../../../shared/crdt/used-platforms.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import { isImageMediaType } from "../../../shared/oci/media-types.ts";
 import { formatManifestName } from "../../storage/images/images.ts";
-import { platformUse } from "../../storage/images/platform-use.ts";
+import { isDeferred, platformUse } from "../../storage/images/platform-use.ts";
 import type { ManifestName } from "../../storage/images/repository-graph.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
@@ -27,5 +28,25 @@ export async function markPlatform(
     });
   } catch (cause) {
     if (!(cause instanceof RegistryError)) throw cause;
+  }
+}
+
+/** Lets placement fetch an image that only a HEAD had asked for. Returns `false` if the mark had to stay. */
+export async function endDeferral(
+  metadata: Pick<Metadata, "reader" | "transact">,
+  name: ManifestName,
+): Promise<boolean> {
+  if (!(await isDeferred(metadata.reader, name.repo, name.digest))) return true;
+  const link = await metadata.reader.manifestLink(name.repo, name.digest);
+  if (link === undefined) return false;
+  try {
+    await metadata.transact(link.version.author.actor, async (transaction) => {
+      if (!(await isDeferred(transaction, name.repo, name.digest))) return;
+      await transaction.deleteDocument(DEFERRED_IMAGES, formatManifestName(name));
+    });
+    return true;
+  } catch (cause) {
+    if (!(cause instanceof RegistryError)) throw cause;
+    return false;
   }
 }

@@ -16,7 +16,7 @@ import { platformDistance } from "../../../shared/oci/platform-match.ts";
 import type { Tag } from "../../../shared/oci/reference.ts";
 import type { Policy } from "../../../shared/policy/policy.ts";
 import { EMPTY_JSON } from "../../../shared/security/content-kind.ts";
-import { markPlatform } from "../../cluster/placement/mark-platform.ts";
+import { endDeferral, markPlatform } from "../../cluster/placement/mark-platform.ts";
 import { expectTagWritable } from "../policy/immutable-tags.ts";
 import { answersIn, noteAnswers, placeOfTag } from "../upstreams/absent-attachments.ts";
 import type { CachedManifestsDeps } from "../upstreams/cached-manifests.ts";
@@ -150,6 +150,7 @@ export class ImageCopier {
       }
       const { manifest, absent } = await this.#manifest(copy, digest);
       if (depth > 0) await markPlatform(metadata, { repo: from.repo, digest }, "expected");
+      else await endDeferral(metadata, { repo: from.repo, digest });
       const named = new Set([...manifest.blobs, ...manifest.others].map((blob) => blob.digest));
       const blobs = named.difference(new Set(absent));
       const wanted = isNew ? blobs : await metadata.reader.unprovenAmong(from.repo, [...blobs]);

@@ -52,7 +52,7 @@ export type PullManifestDeps = {
   readonly warnings: Pick<Gate, "check" | "knownWarning" | "warn">;
   readonly policy: Pick<PolicyView, "current">;
   readonly upstreamCache: {
-    readonly manifests: Pick<UpstreamCache["manifests"], "ensure" | "freshnessOf">;
+    readonly manifests: Pick<UpstreamCache["manifests"], "ensure" | "freshnessOf" | "noteRead">;
     readonly evidence: Pick<UpstreamCache["evidence"], "gather">;
   };
   readonly upstreamAccess: Pick<UpstreamAccess, "noteManifest">;
@@ -149,10 +149,12 @@ export class PullManifest {
   async #pullThrough(from: UpstreamRepository, reference: Reference, puller: Reader): Promise<PulledManifest> {
     const { upstreamCache, upstreamAccess, gate } = this.#deps;
     const { repo, rule } = from;
+    const { isHead = false } = puller;
     expectFollowed(from);
     const { result, warning, arriving, unconfirmedAbsence } = await upstreamCache.manifests.ensure(from, reference, {
       isForced: isRefresh(repo, puller),
       trustsAbsence: true,
+      isHead,
     });
     const found = await this.#read(repo, arriving === undefined ? reference : { kind: "digest", digest: arriving });
     if (found === undefined) {
@@ -163,8 +165,9 @@ export class PullManifest {
       throw await this.#absence(repo, reference, `the upstream ${upstreamName(rule)} ${why}`);
     }
 
+    const isNoted = await upstreamCache.manifests.noteRead(from, found.digest, isHead);
     const doubt = await upstreamCache.evidence.gather(from, found.digest, result === "miss");
-    this.#awaited.add(found);
+    if (isNoted) this.#awaited.add(found);
     try {
       // No exemption while the upstream fails, or the first layer would tell the caller that the image is unsigned.
       await gate.expectManifest(repo, found.digest, doubt?.cause instanceof UpstreamError ? {} : puller);

@@ -14,11 +14,12 @@ import type { Reference, Tag } from "../../../shared/oci/reference.ts";
 import type { Policy } from "../../../shared/policy/policy.ts";
 import { followRuleOf, type UpstreamRepository, upstreamName } from "../../../shared/policy/sections/upstreams.ts";
 import { EMPTY_JSON } from "../../../shared/security/content-kind.ts";
-import { markPlatform } from "../../cluster/placement/mark-platform.ts";
+import { endDeferral, markPlatform } from "../../cluster/placement/mark-platform.ts";
 import type { ProbeMiss } from "../../cluster/replication/probe-miss.ts";
 import { ImageReader } from "../../cluster/scanning/image-reader.ts";
 import type { Residency } from "../../cluster/transfer/residency.ts";
 import type { Clock } from "../../ports/clock.ts";
+import { isDeferred } from "../../storage/images/platform-use.ts";
 import type { SizedBlob } from "../../storage/images/repository-graph.ts";
 import { expectTagWritable } from "../policy/immutable-tags.ts";
 import { QuotaExceededError } from "../policy/quotas.ts";
@@ -63,7 +64,12 @@ type EnsureOptions = {
   readonly isForced?: boolean;
   /** If the upstream fails, its last answer that it lacks the tag of an attachment stands. */
   readonly trustsAbsence?: boolean;
+  /** The layers of an image that is not cached yet wait for `noteRead`. */
+  readonly isHead?: boolean;
 };
+
+/** `shown` and `onMoved` are for a tag that is cached. */
+type TagCheck = { readonly shown?: Digest; readonly onMoved?: (next: Digest) => void; readonly isHead?: boolean };
 
 export type CachedManifestsDeps = StoreDeps &
   TagMovesDeps &
@@ -138,6 +144,12 @@ export class CachedManifests {
     );
   }
 
+  /** A read of the content makes the cluster fetch the image. Reports whether later reads need not be noted. */
+  async noteRead({ repo }: UpstreamRepository, digest: Digest, isHead: boolean): Promise<boolean> {
+    const { metadata } = this.#deps;
+    return isHead ? !(await isDeferred(metadata.reader, repo, digest)) : await endDeferral(metadata, { repo, digest });
+  }
+
   #moving(from: UpstreamRepository, tag: Tag, { value }: Version): Freshness | undefined {
     const arriving = value.kind === "tag" ? this.#moves.arriving(keyOf(from, tag), value.digest) : undefined;
     return arriving === undefined ? undefined : { ...MISS, arriving };
@@ -169,15 +181,15 @@ export class CachedManifests {
   async #fetchMissing(
     from: UpstreamRepository,
     reference: Reference,
-    { isForced = false, trustsAbsence = false }: EnsureOptions,
+    { isForced = false, trustsAbsence = false, isHead = false }: EnsureOptions,
   ): Promise<Outcome<Finding>> {
     const item = `missing ${reference.kind === "tag" ? reference.tag : reference.digest}`;
     const key = keyOf(from, item);
     const fetch = async (signal: AbortSignal): Promise<Finding> => {
       await this.#deps.probeMiss.manifest(from.repo, reference);
       if (await this.#isHeld(from, reference)) return "held";
-      if (reference.kind === "tag") return await this.#fetchTag(from, reference.tag, signal);
-      return await this.#fetchDigest(from, reference.digest, signal);
+      if (reference.kind === "tag") return await this.#fetchTag(from, reference.tag, signal, { isHead });
+      return await this.#fetchDigest(from, reference.digest, signal, isHead);
     };
     const remember = (outcome: Outcome<Finding>): void => {
       if (outcome.value === "absent" || isLasting(outcome.failure)) this.#misses.set(key, this.#stamped(outcome));
@@ -198,11 +210,16 @@ export class CachedManifests {
     throw outcome.failure;
   }
 
-  async #fetchDigest(from: UpstreamRepository, digest: Digest, signal: AbortSignal): Promise<Finding> {
+  async #fetchDigest(
+    from: UpstreamRepository,
+    digest: Digest,
+    signal: AbortSignal,
+    defersBlobs = false,
+  ): Promise<Finding> {
     this.#expectMayFetch(from);
     const fetched = await fetchManifest(this.#deps, from, digest, signal);
     if (fetched === undefined) return "absent";
-    await storeManifest(this.#deps, from, fetched);
+    await storeManifest(this.#deps, from, { ...fetched, defersBlobs });
     return "fetched";
   }
 
@@ -210,9 +227,8 @@ export class CachedManifests {
     from: UpstreamRepository,
     tag: Tag,
     signal: AbortSignal,
-    cached?: { readonly shown: Digest; readonly onMoved: (next: Digest) => void },
+    { shown, onMoved, isHead = false }: TagCheck,
   ): Promise<Finding> {
-    const shown = cached?.shown;
     const { upstreamAccess, metadata, policy } = this.#deps;
     this.#expectMayFetch(from);
     const digest = await upstreamAccess.resolve(from, { kind: "tag", tag }, signal);
@@ -225,16 +241,19 @@ export class CachedManifests {
       this.#awaited.delete(key);
       return "held";
     }
-    cached?.onMoved(digest);
+    onMoved?.(digest);
     await expectTagWritable(metadata.reader, policy.current(), { repo: from.repo, tag }, digest);
 
     const wasHeld = await this.#isHeld(from, { kind: "digest", digest });
+    // A deferred image has no layers for whose sake the tag would have to stay.
+    const isUnused = shown === undefined ? isHead : await isDeferred(metadata.reader, from.repo, shown);
+    const defersBlobs = isUnused && followRuleOf(from, tag) === undefined;
     const write = async (limit: AbortSignal): Promise<void> => {
       const fetched = await fetchManifest(this.#deps, from, digest, limit);
       if (fetched === undefined) throw lacking(digest);
-      await storeManifest(this.#deps, from, fetched, { tag, shown, wasHeld });
+      await storeManifest(this.#deps, from, { ...fetched, defersBlobs }, { tag, shown, wasHeld });
     };
-    if (shown === undefined) {
+    if (shown === undefined || defersBlobs) {
       await write(signal);
       return "fetched";
     }

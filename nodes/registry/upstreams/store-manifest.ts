@@ -3,6 +3,7 @@
  * linked before their bytes are here, but not granted: see `upstream-proof.ts`. The children of an index are all declared absent for good, so that each can come
  * and go by itself without breaking the index.
  */
+import { DEFERRED_IMAGES } from "../../../shared/crdt/deferred-images.ts";
 import { isFromUpstream, UPSTREAM_ACTOR_PREFIX } from "../../../shared/crdt/register.ts";
 import { linkValue } from "../../../shared/crdt/sparse.ts";
 import { GRANTS_NO_BLOB, grantsBlobs, repositoryMarkName, SENT_BLOBS } from "../../../shared/crdt/upstream-proof.ts";
@@ -16,6 +17,8 @@ import type { PolicyView } from "../../../shared/policy/policy.ts";
 import { type UpstreamRepository, upstreamName, upstreamOf } from "../../../shared/policy/sections/upstreams.ts";
 import { inheritResult } from "../../cluster/scanning/shared-results.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
+import { formatManifestName } from "../../storage/images/images.ts";
+import { isDeferred } from "../../storage/images/platform-use.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { Transaction } from "../../storage/writer/transaction.ts";
 import { expectTagWritable } from "../policy/immutable-tags.ts";
@@ -27,6 +30,8 @@ export type Fetched = {
   readonly bytes: Uint8Array;
   readonly manifest: Manifest;
   readonly absent: readonly Digest[];
+  /** Only a HEAD has asked for it. */
+  readonly defersBlobs?: boolean;
 };
 
 type TagMove = {
@@ -59,7 +64,7 @@ export function expectWritable(metadata: Metadata, { rule }: UpstreamRepository)
 export async function storeManifest(
   { metadata, blobs, policy, quotas, signatures }: StoreDeps,
   { rule, repo }: UpstreamRepository,
-  { digest, bytes, manifest, absent }: Fetched,
+  { digest, bytes, manifest, absent, defersBlobs = false }: Fetched,
   move?: TagMove,
 ): Promise<void> {
   const moves = move === undefined ? [] : [{ kind: "tag", tag: move.tag, to: manifest } as const];
@@ -87,6 +92,10 @@ export async function storeManifest(
     );
     // Renewed for a tag: otherwise an expiry that has not arrived here yet would remove it.
     await transaction.set({ kind: "manifest", repo, digest }, value, bytes, move?.wasHeld);
+    const name = formatManifestName({ repo, digest });
+    if (defersBlobs) {
+      if (linked === undefined && manifest.kind === "image") await transaction.putDocument(DEFERRED_IMAGES, name, {});
+    } else if (await isDeferred(transaction, repo, digest)) await transaction.deleteDocument(DEFERRED_IMAGES, name);
     if (securityRulesFor(policy.current(), repo).length > 0) await inheritResult(transaction, { repo, digest });
   };
   await metadata.transact(UPSTREAM_ACTOR_PREFIX + upstreamName(rule), async (transaction) => {

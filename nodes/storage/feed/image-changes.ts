@@ -1,6 +1,7 @@
 /** Derives from the rows of a batch which images and blobs it touches. */
 
 import { decodeRegister } from "../../../shared/crdt/change.ts";
+import { DEFERRED_IMAGES } from "../../../shared/crdt/deferred-images.ts";
 import { type RegisterKey, targetOf, winnerOf } from "../../../shared/crdt/register.ts";
 import { SENT_BLOBS } from "../../../shared/crdt/upstream-proof.ts";
 import { USED_PLATFORMS } from "../../../shared/crdt/used-platforms.ts";
@@ -28,6 +29,7 @@ export type ImageChange =
 
 const VERDICT_PREFIX = keys.documentsOf(VERDICTS.name, {}).from;
 const PLATFORM_PREFIX = keys.documentsOf(USED_PLATFORMS.name, {}).from;
+const DEFERRED_PREFIX = keys.documentsOf(DEFERRED_IMAGES.name, {}).from;
 const SENT_PREFIX = keys.documentsOf(SENT_BLOBS.name, {}).from;
 
 /** Returns each change once. */
@@ -45,7 +47,9 @@ function changesOf({ key, value }: Write): readonly ImageChange[] {
     const image = imageOfVerdict(keys.registerOfRow(keys.bytesOf(key)));
     return image === undefined ? [] : [{ kind: "verdict", ...image }];
   }
-  if (key.startsWith(PLATFORM_PREFIX)) return platformsOf(keys.registerOfRow(keys.bytesOf(key)));
+  if (key.startsWith(PLATFORM_PREFIX) || key.startsWith(DEFERRED_PREFIX)) {
+    return platformsOf(keys.registerOfRow(keys.bytesOf(key)));
+  }
   if (key.startsWith(SENT_PREFIX)) return sentBlobsOf(keys.registerOfRow(keys.bytesOf(key)));
   const letter = key.charAt(0);
   if (!"blxmTtr".includes(letter)) return [];

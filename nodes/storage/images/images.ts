@@ -3,10 +3,11 @@ import { isFromUpstream } from "../../../shared/crdt/register.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import { MetadataReader } from "../reader/metadata-reader.ts";
-import type { Store } from "../rows/view.ts";
+import type { Store, View } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
 import { describeUnserved } from "./direct-parts.ts";
 import { type ManifestFilter, type ManifestPage, manifestsAfter, PAGE_MANIFESTS } from "./manifest-names.ts";
+import { isDeferred } from "./platform-use.ts";
 import { PrefetchedView } from "./prefetched-view.ts";
 import { type ImageContents, type ImageRoot, type ManifestName, RepositoryGraph } from "./repository-graph.ts";
 
@@ -64,7 +65,8 @@ export class Images {
       const graph = graphs.getOrInsertComputed(name.repo, () => new RepositoryGraph(view, name.repo));
       const images: Image[] = [];
       for (const root of await (relation === "root" ? graph.asRoot(name.digest) : affectedRoots(graph, name.digest))) {
-        const read = async (): Promise<Image> => ({ ...root, ...(await graph.contentsOf(root.digest)) });
+        const read = async (): Promise<Image> =>
+          await withoutDeferredBlobs(view, { ...root, ...(await graph.contentsOf(root.digest)) });
         images.push(await byRoot.getOrInsertComputed(formatManifestName(root), read));
       }
       found.set(formatManifestName(name), images);
@@ -141,6 +143,14 @@ export class Images {
     const rows = await this.#store.getMany(blobs.map((digest) => keys.blobRow(digest)));
     return new Set(blobs.filter((_, index) => rows[index] !== undefined));
   }
+}
+
+/** Like those of an idle platform, the blobs of a deferred image are neither placed nor missed. */
+async function withoutDeferredBlobs(view: View, image: Image): Promise<Image> {
+  const { repo, digest, cachedAtMs, blobs, ownBlobs } = image;
+  if (cachedAtMs === undefined || !(await isDeferred(new MetadataReader(view), repo, digest))) return image;
+  const own = new Set(ownBlobs.map((blob) => blob.digest));
+  return { ...image, ownBlobs: [], blobs: blobs.filter((blob) => !own.has(blob.digest)) };
 }
 
 async function affectedRoots(graph: RepositoryGraph, digest: Digest): Promise<readonly ImageRoot[]> {

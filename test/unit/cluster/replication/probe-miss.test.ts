@@ -94,7 +94,10 @@ test("a node that cannot record what a peer has answers 503 instead of 404, unle
   const unused = (): never => expect.unreachable();
   const idle = {
     policy: { current: () => DEFAULT_POLICY },
-    upstreamCache: { manifests: { ensure: unused, freshnessOf: unused }, evidence: { gather: unused } },
+    upstreamCache: {
+      manifests: { ensure: unused, freshnessOf: unused, noteRead: unused },
+      evidence: { gather: unused },
+    },
     upstreamAccess: { noteManifest: unused },
     pulls: { record: () => undefined },
     fetchAhead: { afterManifest: () => undefined },
