@@ -314,6 +314,10 @@ export class SimUpstreams {
         await ask(source, "history", tag, signal);
         return this.at(source.url).historyOf(`${source.remote}:${tag}`);
       },
+      upstreamsOf: async ({ url }, signal) => {
+        await whileAlive(this.at(url).answer({ node, call: "upstreamsOf", remote: "", name: "" }, signal));
+        return [];
+      },
       changes: ({ url }, agoMs, signal) => stream(this.at(url).changes(node, agoMs, signal)),
       rateLimit: (url) => this.at(url).rateLimit,
       loginFor: () => undefined,

@@ -1,3 +1,4 @@
+import type { HubUpstream } from "../../shared/crdt/hub-upstreams.ts";
 import type { JsonObject } from "../../shared/encoding/json.ts";
 import type { ByteSpan } from "../../shared/oci/byte-range.ts";
 import type { Digest } from "../../shared/oci/digest.ts";
@@ -68,7 +69,7 @@ export type Upstreams = {
   readonly referrers: (source: UpstreamSource, subject: Digest, signal: AbortSignal) => Promise<readonly JsonObject[]>;
   /** The repositories that the login may see. */
   readonly catalog: (root: UpstreamRoot, signal: AbortSignal) => Promise<readonly RepositoryName[] | undefined>;
-  /** Known after its first answer. Only a Meridian is asked the next four. */
+  /** Known after its first answer. Only a Meridian is asked the next five. */
   readonly isMeridian: (url: string) => boolean;
   /**
    * One request, which is not resumed. Fails as `missing` unless the node that answers stores the blob, and as `invalid`
@@ -82,6 +83,8 @@ export type Upstreams = {
   readonly digests: (source: UpstreamSource, signal: AbortSignal) => Promise<UpstreamDigests | undefined>;
   /** The moves of the tag that the answering node knows, newest first; none if it does not tell. */
   readonly history: (source: UpstreamSource, tag: Tag, signal: AbortSignal) => Promise<readonly UpstreamMove[]>;
+  /** The registries that it caches; `undefined` if it does not tell. */
+  readonly upstreamsOf: (root: UpstreamRoot, signal: AbortSignal) => Promise<readonly HubUpstream[] | undefined>;
   /** Begins `agoMs` ago, and ends with the login. Yields `undefined` as a sign of life. */
   readonly changes: (
     root: UpstreamRoot,

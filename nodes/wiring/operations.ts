@@ -177,6 +177,7 @@ function clusterOperations(parts: Parts) {
     copies: parts.copies,
     drain: parts.drain,
     isolation: parts.isolation,
+    hubUpstreams: parts.hubUpstreams,
     refusedPulls: new RefusedPulls({ ...members, lists: storage.lists, policy: parts.policy, drain: parts.drain }),
     newNode: parts.newNode,
     changeMember: new ChangeMember({ ...members, accounts, departures }),

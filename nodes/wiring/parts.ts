@@ -54,6 +54,7 @@ import { SyncRules } from "../cluster/sync/sync-rules.ts";
 import { createTransfers } from "../cluster/transfer/transfers.ts";
 import { UnfinishedUploads } from "../cluster/uploads/unfinished-uploads.ts";
 import { UnnamedBlobs } from "../cluster/uploads/unnamed-blobs.ts";
+import { HubUpstreams } from "../cluster/upstreams/hub-upstreams.ts";
 import { UpstreamAccess } from "../cluster/upstreams/upstream-access.ts";
 import type { NodeInfo } from "../ports/peers.ts";
 import type { Ports } from "../ports/ports.ts";
@@ -308,7 +309,8 @@ async function openRegistry(below: Awaited<ReturnType<typeof openCluster>>) {
   const claims = { unfinished, placement, overrule, retention, transfers };
   const gc: Collector = new Collector({ ...core, ...claims, config, feed, evictionWindow });
   const caching = { ...core, ...transfers, quotas, signatures, upstreamAccess, probeMiss };
-  sync.add(new Follow({ ...caching, watchDisk, startCatchUp: below.startCatchUp }));
+  const hubUpstreams = await HubUpstreams.open(caching, policy.current().upstreams);
+  sync.add(new Follow({ ...caching, hubUpstreams, watchDisk, startCatchUp: below.startCatchUp }));
   const upstreamCache = new UpstreamCache({ ...caching, gate });
   const cachedManifests = upstreamCache.manifests;
   sync.add(new Exports({ ...below, ...core, gate, cachedManifests, exportTargets: ports.exportTargets }));
@@ -325,6 +327,7 @@ async function openRegistry(below: Awaited<ReturnType<typeof openCluster>>) {
     earlyCopy: createEarlyCopy({ ...core, ...transfers, quotas, placement, followThreshold }),
     copies: new Copies({ ...core, ...surveyed, self: metadata.self }),
     upstreamCache,
+    hubUpstreams,
     fetchAhead: new FetchAhead({ ...runtime, ...storage, ...transfers, gate }),
     backups: new Backups({ ...runtime, ...storage, ...members, ...transfers, newNode }),
     pushedImages: new PushedImages({ ...core, feed }),

@@ -1,7 +1,9 @@
 /** Every call to an upstream passes here, where the policy is checked, failures cause a pause, and all is counted. */
+
 import { backoffMs } from "../../../shared/backoff.ts";
 import type { Region } from "../../../shared/cluster/identity.ts";
 import { isBlockedAtUpstream, UpstreamError } from "../../../shared/cluster/upstream-error.ts";
+import type { HubUpstream } from "../../../shared/crdt/hub-upstreams.ts";
 import type { JsonObject } from "../../../shared/encoding/json.ts";
 import { invariant, unreachable } from "../../../shared/invariant.ts";
 import { UNAVAILABLE_RETRY_AFTER_SECONDS } from "../../../shared/limits.ts";
@@ -122,7 +124,7 @@ export class UpstreamAccess {
     return (await this.#ask(from, { method: "catalog" }, signal)).catalog;
   }
 
-  /** Whether the next three may be asked. No peer asks them for this node. */
+  /** Whether the next four may be asked. No peer asks them for this node. */
   isMeridian(rule: UpstreamRule): boolean {
     return this.#deps.upstreams?.isMeridian(rootOf(rule).url) === true && this.routes.relayFor(rule.url) === undefined;
   }
@@ -135,6 +137,11 @@ export class UpstreamAccess {
   async history(from: UpstreamRepository, tag: Tag, signal: AbortSignal): Promise<readonly UpstreamMove[]> {
     const request = { method: "history", item: tag } as const;
     return await this.#call(from, request, async (port, source) => await port.history(source, tag, signal), signal);
+  }
+
+  async upstreamsOf(rule: UpstreamRule, signal: AbortSignal): Promise<readonly HubUpstream[] | undefined> {
+    this.counters.noteRequest(rule);
+    return await this.#deps.upstreams?.upstreamsOf(rootOf(rule), signal);
   }
 
   async *changes(rule: UpstreamRule, agoMs: number, signal: AbortSignal): AsyncGenerator<UpstreamChange | undefined> {

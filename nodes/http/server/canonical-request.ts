@@ -5,11 +5,13 @@
  * At the mirror address every name belongs to an upstream, and elsewhere none does unless its prefix or `ns` says so.
  * Nothing is tried in two places, so nobody can shadow a private image with a public one, or the reverse.
  */
+
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import { isRepositoryName } from "../../../shared/oci/reference.ts";
-import { expectKnown, type Policy, type PolicyView } from "../../../shared/policy/policy.ts";
+import { expectKnown, type Policy } from "../../../shared/policy/policy.ts";
 import type { UpstreamRule } from "../../../shared/policy/sections/upstreams.ts";
 import { canonicalName, upstreamForHost } from "../../../shared/policy/upstream-names.ts";
+import type { Operations } from "../../wiring/operations.ts";
 import type { Route } from "../request/call.ts";
 import type { RequestSource } from "../request/request-source.ts";
 import { parseTarget, Query } from "../request/target.ts";
@@ -27,7 +29,7 @@ export type Renaming = { readonly asked: string; readonly name: string; readonly
 export function canonicalRequest(
   routed: Routed,
   { isMirror = false }: RequestSource,
-  view: Pick<PolicyView, "current">,
+  { policy: view, hubUpstreams }: Pick<Operations, "policy" | "hubUpstreams">,
 ): Routed & { readonly renaming?: Renaming } {
   const { route, target, params } = routed;
   if (isMirror) expectMirrored(route);
@@ -37,7 +39,8 @@ export function canonicalRequest(
   if (policy.upstreams.length === 0 && !isMirror) return routed;
 
   const namespace = route.path.startsWith("/v2/") ? target.query.first("ns") : undefined;
-  const name = canonicalName(policy.upstreams, asked, selectUpstream(policy, namespace, isMirror));
+  const ofHub = namespace === undefined || isMirror ? undefined : upstreamForHost(hubUpstreams.current(), namespace);
+  const name = canonicalName(policy.upstreams, asked, selectUpstream(policy, namespace, isMirror) ?? ofHub);
   // Every handler refuses an invalid name.
   if (name === asked || !isRepositoryName(asked)) return routed;
 

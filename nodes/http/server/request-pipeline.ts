@@ -114,7 +114,7 @@ export class RequestPipeline {
       throw new HttpError("UNSUPPORTED", undefined, { ...problem, headers: { Connection: "close" } });
     }
     const asked = router.resolve(request, this.#targetOf(exchange.rawTarget));
-    const routed = canonicalRequest(asked, exchange.source, handlerDeps.operations.policy);
+    const routed = canonicalRequest(asked, exchange.source, handlerDeps.operations);
     exchange.renaming = routed.renaming;
     exchange.route = routed.route;
     exchange.params = routed.params;

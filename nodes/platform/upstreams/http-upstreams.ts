@@ -2,8 +2,10 @@
  * The `Upstreams` port on the registry client. Each call gets a new `RegistryClient`, so that what a client learns about
  * repositories does not pile up; connections and tokens belong to the upstream's session.
  */
+
 import { LRUCache } from "lru-cache";
 import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
+import type { HubUpstream } from "../../../shared/crdt/hub-upstreams.ts";
 import type { JsonObject } from "../../../shared/encoding/json.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { isTag, type Reference, type RepositoryName, type Tag } from "../../../shared/oci/reference.ts";
@@ -164,6 +166,10 @@ export class HttpUpstreams implements Upstreams {
 
   async history(source: UpstreamSource, tag: Tag, signal: AbortSignal): Promise<readonly UpstreamMove[]> {
     return (await answerOf(source, this.#api(source.url, source.remote).history(source.remote, tag, signal))) ?? [];
+  }
+
+  async upstreamsOf(root: UpstreamRoot, signal: AbortSignal): Promise<readonly HubUpstream[] | undefined> {
+    return await answerOf(root, this.#api(root.url, root.project).upstreams(signal));
   }
 
   async *changes(root: UpstreamRoot, agoMs: number, signal: AbortSignal): AsyncGenerator<UpstreamChange | undefined> {

@@ -27,6 +27,7 @@ export function lazyUpstreams(options: HttpUpstreamsOptions): ClosableUpstreams 
     isMeridian: (url) => loaded?.isMeridian(url) === true,
     digests: async (...args) => await (await load()).digests(...args),
     history: async (...args) => await (await load()).history(...args),
+    upstreamsOf: async (...args) => await (await load()).upstreamsOf(...args),
     async *changes(...args) {
       yield* (await load()).changes(...args);
     },

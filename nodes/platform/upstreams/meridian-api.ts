@@ -1,12 +1,14 @@
 /** What a follower reads from the management API of an upstream that is a Meridian. The right to pull is enough. */
+
 import { createParser } from "eventsource-parser";
 import { API_PREFIX } from "../../../shared/api/endpoint.ts";
 import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
+import type { HubUpstream } from "../../../shared/crdt/hub-upstreams.ts";
 import { isJsonArray, isJsonObject, type JsonObject } from "../../../shared/encoding/json.ts";
 import { jsonIn } from "../../../shared/encoding/json-in.ts";
 import { PAGE_ENTRIES_MAX } from "../../../shared/limits.ts";
 import { type Digest, isDigest } from "../../../shared/oci/digest.ts";
-import { isTag, type RepositoryName, type Tag } from "../../../shared/oci/reference.ts";
+import { isRepositoryName, isTag, type RepositoryName, type Tag } from "../../../shared/oci/reference.ts";
 import type { UpstreamChange, UpstreamDigests, UpstreamMove } from "../../ports/upstreams.ts";
 import type { Sender } from "../registry-client/client.ts";
 import { isFromMeridian } from "../registry-client/http/message.ts";
@@ -47,6 +49,18 @@ export class MeridianApi {
       moves: (move) => moves.push(moveIn(move)),
     });
     return moves;
+  }
+
+  async upstreams(signal: AbortSignal): Promise<readonly HubUpstream[] | undefined> {
+    const upstreams: HubUpstream[] = [];
+    const whole = await this.#read("/upstreams", signal, {
+      upstreams: ({ prefix, url }) => {
+        // An edge lists its own hub, with an empty prefix.
+        if (typeof prefix !== "string" || !isRepositoryName(prefix)) return;
+        if (typeof url === "string") upstreams.push({ prefix, url });
+      },
+    });
+    return whole && upstreams;
   }
 
   async *changes(project: string, agoMs: number, signal: AbortSignal): AsyncGenerator<UpstreamChange | undefined> {

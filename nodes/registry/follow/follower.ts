@@ -2,6 +2,7 @@
  * Carries out one follow rule. A round compares all its repositories. Between rounds, a repository is compared again when
  * the upstream tells of a change, or after a failure. Events only say where to look, so a lost one costs time and no image.
  */
+
 import { backoffMs } from "../../../shared/backoff.ts";
 import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
@@ -14,6 +15,7 @@ import { namesIn } from "../../../shared/policy/sections/follow.ts";
 import { followRuleOf } from "../../../shared/policy/sections/upstreams.ts";
 import { Notifier } from "../../cluster/runtime/notifier.ts";
 import { visitAll } from "../../cluster/runtime/visit-all.ts";
+import type { HubUpstreams } from "../../cluster/upstreams/hub-upstreams.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { UpstreamChange } from "../../ports/upstreams.ts";
 import { subjectOfTag } from "../../storage/images/repository-graph.ts";
@@ -46,7 +48,9 @@ const RETRY_MS_FIRST = 2_000;
 /** While the upstream is away. Other failures are tried ever more rarely, until only the rounds do. */
 const OUTAGE_RETRY_MS_MAX = 30_000;
 
-export type FollowerDeps = CachedManifestsDeps & PruneDeps & Pick<Ports, "telemetry">;
+export type FollowerDeps = CachedManifestsDeps &
+  PruneDeps &
+  Pick<Ports, "telemetry"> & { readonly hubUpstreams: Pick<HubUpstreams, "refresh"> };
 
 type Run = Pick<Copy, "isForced" | "signal">;
 
@@ -159,10 +163,14 @@ export class Follower {
     const all = listed ?? (await repositoriesOf(this.#deps, this.#followed, []).catch(() => []));
     const own = all.filter(({ repo }) => isForced || this.#owns(repo));
     if (listed !== undefined) this.#keepOnly(new Set(own.map(({ repo }) => repo)));
+    const refresh = async () => await this.#deps.hubUpstreams.refresh(this.#followed.upstream, signal);
+    const isRefreshed = await refresh();
     const compared: boolean[] = [];
     await forEachConcurrently(own, REPOSITORIES_AT_ONCE, async (from) => {
       compared.push(await this.#compare(this.#stateOf(from), run));
     });
+    // Without a catalogue, only the first comparison shows that the hub is a Meridian.
+    if (!isRefreshed) await refresh();
     if (listed !== undefined && compared.every(Boolean)) this.progress.noteChecked();
   }
 

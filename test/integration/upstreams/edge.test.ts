@@ -131,6 +131,37 @@ test("so it does for the layers, which are all that a hub without accounts block
   }
 });
 
+test("an edge takes `ns` as its hub does, also after a restart without the hub", async () => {
+  await using origin = await startConfiguredNode({ data: newData() });
+  await using hub = await startConfiguredNode({ data: newData() });
+  const digests: string[] = [];
+  for (const [at, { client }] of [origin, hub].entries()) {
+    const [own, ...layers] = [config(`${at}`), layer(`${at}`)];
+    const manifest = image({ config: own, layers });
+    await client.pushManifest("library/nginx", "1", manifest, [own, ...layers]);
+    digests.push(manifest.digest);
+  }
+  const policy = `upstreams: [{ prefix: docker.io, url: "http://${origin.registry}" }]`;
+  expect(await meridian(`policy apply - --yes --server ${hub.registry}`, policy)).toMatchObject({ exitCode: 0 });
+  const keys = { data: newData(), follow: { url: `http://${hub.registry}` } };
+  const answers = async ({ registry }: { registry: string }) =>
+    await Array.fromAsync(["docker.io", "another-name.test"], async (ns) => {
+      const { headers } = await fetch(`http://${registry}/v2/library/nginx/manifests/1?ns=${ns}`, { method: "HEAD" });
+      return headers.get("docker-content-digest");
+    });
+  expect(await answers(hub)).toEqual(digests);
+  {
+    await using edge = await startConfiguredNode(keys);
+    expect(await meridian(`sync run --server ${edge.registry}`)).toMatchObject({ exitCode: 0 });
+    expect(await answers(edge)).toEqual(digests);
+  }
+
+  await hub.stop();
+  await using edge = await startConfiguredNode(keys);
+
+  expect(await answers(edge)).toEqual(digests);
+});
+
 test("the administrator of an edge with accounts can set its policy and delete its copies, but not push", async () => {
   await using hub = await startConfiguredNode({ data: newData() });
   await pushImage(hub.client, "v1");
