@@ -117,8 +117,8 @@ describe("after eu is killed", () => {
     await expect.poll(async () => await healthOf("eu")).toEqual({ ready: 200, region: 503 });
     const { out } = await meridian("status");
     expect(out).toContain("eu-1 refuses pushes: it was evicted");
-    expect(out).toMatch(/stranded on eu-1.*single:isolated/s);
-    expect(out.split("stranded")[1]).not.toContain("app:v1");
+    // Other alerts may follow, and name other images.
+    expect(/! 1 image stranded on eu-1.*\n((?: +.*\n)*)/.exec(out)?.[1]?.trim(), out).toBe("single:isolated");
 
     await meridian(`members admit eu-1 --server ${at("us")}`);
     await meridian(`wait ${at("us")}/single:isolated --level pullable --timeout 30s`);
