@@ -1,6 +1,6 @@
-import { lstat, readdir, symlink } from "node:fs/promises";
+import { lstat, open, readdir, symlink } from "node:fs/promises";
 import { join } from "node:path";
-import { expect, test } from "vitest";
+import { expect, test, vi } from "vitest";
 import { SimJournalFiles } from "../../cluster-sim/ports/sim-journal-files.ts";
 import { Prng } from "../../cluster-sim/prng.ts";
 import { World } from "../../cluster-sim/world.ts";
@@ -29,6 +29,17 @@ test("the journal's files are accessible only to the node's user", async () => {
 
   expect((await lstat(join(folder.path, "journal"))).mode & 0o777).toBe(0o700);
   expect((await lstat(join(folder.path, "journal", "a"))).mode & 0o777).toBe(0o600);
+  await folder.remove();
+});
+
+test("a failed sync of the journal names its cause", async () => {
+  const folder = await temporaryFolder();
+  const file = await (await FileJournal.open(join(folder.path, "journal"))).open("a");
+  await using any = await open(folder.path);
+  using _ = vi.spyOn(Object.getPrototypeOf(any), "datasync").mockRejectedValue(new Error("EROFS: read-only"));
+
+  await expect(file.append(Buffer.from("record"))).rejects.toThrow("cannot sync the journal: EROFS");
+  await file.close();
   await folder.remove();
 });
 

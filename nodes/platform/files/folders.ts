@@ -3,6 +3,7 @@ import { type FileHandle, mkdir, open, readdir, readFile, rename, stat, writeFil
 import { dirname, join } from "node:path";
 
 import { DurabilityError } from "../../../shared/disk-errors.ts";
+import { messageOf } from "../../../shared/oci/errors.ts";
 import { codeOf, unlessMissing } from "../system/system-error.ts";
 import { withoutDescriptor } from "./disk-failure.ts";
 
@@ -39,7 +40,7 @@ async function syncOpened(path: PathLike, flags: number, change?: (file: FileHan
   try {
     await change?.(file);
     await file.sync().catch((cause: unknown) => {
-      throw new DurabilityError(`cannot sync ${path.toString()}`, { cause });
+      throw new DurabilityError(`cannot sync ${path.toString()}: ${messageOf(cause)}`, { cause });
     });
   } finally {
     await file.close();

@@ -8,6 +8,7 @@ import { type FileHandle, open, readdir, rename, rm, stat, truncate } from "node
 import { join } from "node:path";
 
 import { DiskFullError, DurabilityError } from "../../../shared/disk-errors.ts";
+import { messageOf } from "../../../shared/oci/errors.ts";
 import type { JournalFile, JournalFileEntry, JournalFiles } from "../../ports/journal-files.ts";
 import { usingDisk, withoutDescriptor } from "../files/disk-failure.ts";
 import { makeFolder, PRIVATE_FILE, syncFolder } from "../files/folders.ts";
@@ -143,6 +144,6 @@ async function sync(handle: FileHandle): Promise<void> {
   try {
     await handle.datasync();
   } catch (cause) {
-    throw new DurabilityError("cannot sync the journal", { cause });
+    throw new DurabilityError(`cannot sync the journal: ${messageOf(cause)}`, { cause });
   }
 }
