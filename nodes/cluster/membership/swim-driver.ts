@@ -19,6 +19,7 @@ import type {
   ProbeFor,
 } from "../../ports/peers.ts";
 import type { Ports } from "../../ports/ports.ts";
+import { isTalkedTo } from "../../protocol/membership/member-table.ts";
 import type { Swim } from "../../protocol/membership/swim.ts";
 import type { SwimEffect, SwimInput } from "../../protocol/membership/swim-io.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
@@ -243,15 +244,18 @@ export class SwimDriver {
   }
 
   /**
-   * Holds writes until a peer has this node in its list. A peer whose list is full ignores this node and does not
-   * follow it. One that lists it is enough, since the others get its ops from there. `theirs` is `undefined` when the
-   * peer has the same list as this node.
+   * Holds writes in a full cluster until a peer lists this node. A peer whose list is full ignores this node and does
+   * not follow it. One that lists it is enough, since the others get its ops from there. `theirs` is `undefined` when
+   * the peer has the same list as this node.
    */
   #holdWhileUnlisted(theirs: readonly MemberNews[] | undefined): void {
     const { writeGate } = this.#deps.metadata;
     const own = this.#deps.ownInfo().node;
     this.#isListed ||= theirs === undefined || theirs.some(({ node }) => node === own);
     if (this.#isListed) return writeGate.lift("peers");
+    // A peer that is shutting down ignores this node too, although it has room. Its list begins with itself.
+    const [, ...peers] = theirs ?? [];
+    if (peers.filter((news) => isTalkedTo(news)).length < PEERS_MAX) return;
     writeGate.hold("peers", `the cluster is full: no node can have more than ${PEERS_MAX} living peers`);
   }
 

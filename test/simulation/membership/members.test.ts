@@ -349,6 +349,22 @@ describe("a member", () => {
     await cluster.stopAll();
   });
 
+  test.for([0, PEERS_MAX - 1])("takes pushes after it met a stopping node with %i living peers", async (peers) => {
+    const cluster = new ReplicatingCluster({ nodes: 2, seeds: [0] });
+    const { membership } = await cluster.start(cluster.name(0));
+    const living = Array.from({ length: peers }, (_, index) => newsOf(`pod-${index}`));
+    membership.hear(cluster.name(1), [...living, newsOf("gone-1", { standing: "left" })]);
+    await cluster.world.run(membership.driver.stop());
+    const young = await cluster.start(cluster.name(1));
+    await cluster.world.runFor(1_000);
+    expect(young.membership.members()).toHaveLength(membership.members().length + 1);
+
+    await cluster.world.run(push(young.metadata, imageNamed("early")));
+
+    expect(young.metadata.upto(young.metadata.self.origin)).toBe(2);
+    await cluster.stopAll();
+  });
+
   test("is notified once of all the members that it learns of together", async () => {
     const cluster = await ReplicatingCluster.start({ nodes: 2 });
     const { membership } = cluster.node(0);
