@@ -319,6 +319,7 @@ export class SimUpstreams {
         return [];
       },
       changes: ({ url }, agoMs, signal) => stream(this.at(url).changes(node, agoMs, signal)),
+      report: async () => undefined,
       rateLimit: (url) => this.at(url).rateLimit,
       loginFor: () => undefined,
     };

@@ -1,3 +1,4 @@
+import type { EdgeReceipt, EdgeReport } from "../../shared/api/edges.ts";
 import type { HubUpstream } from "../../shared/crdt/hub-upstreams.ts";
 import type { JsonObject } from "../../shared/encoding/json.ts";
 import type { ByteSpan } from "../../shared/oci/byte-range.ts";
@@ -91,6 +92,8 @@ export type Upstreams = {
     agoMs: number,
     signal: AbortSignal,
   ) => AsyncIterable<UpstreamChange | undefined>;
+  /** Sends an edge's report to its hub, a Meridian; `undefined` if that takes none. */
+  readonly report: (root: UpstreamRoot, report: EdgeReport, signal: AbortSignal) => Promise<EdgeReceipt | undefined>;
   /** As the registry last reported it. */
   readonly rateLimit: (url: string) => RateLimit | undefined;
   /** Names the entry or helper of `upstreamAuthFile` that the last call has used, if any. It is no secret. */

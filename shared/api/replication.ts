@@ -1,5 +1,6 @@
 import { type Static, Type } from "typebox";
 import { ImageCopiesSchema } from "./copies.ts";
+import { AwaitedEdgeSchema } from "./edges.ts";
 import { CLOSED, count, ImageQuerySchema } from "./fields.ts";
 
 /** How long one request may wait for an image to be replicated. */
@@ -37,13 +38,16 @@ export const ReplicationSchema = Type.Object(REPLICATION_FIELDS);
 export type ReplicationJson = Static<typeof ReplicationSchema>;
 
 export const WaitOutcomeSchema = Type.Object({
-  reached: Type.Boolean({ description: "Whether every region got there in time." }),
+  reached: Type.Boolean({ description: "Whether every region, and every awaited edge, got there in time." }),
   ...REPLICATION_FIELDS,
   unconfirmed: Type.Optional(
     Type.Array(Type.String(), {
       description:
         "Members of these regions that did not confirm the image. One that is dead does not delay `reached`.",
     }),
+  ),
+  edges: Type.Optional(
+    Type.Array(AwaitedEdgeSchema, { description: "The requested edges that follow the image. None is no success." }),
   ),
 });
 export type WaitOutcomeJson = Static<typeof WaitOutcomeSchema>;
@@ -53,6 +57,7 @@ export const WaitRequestSchema = Type.Object(
     image: Type.String({ description: "NAME:TAG or NAME@DIGEST; a registry's host in front is ignored." }),
     regions: Type.Union([Type.Enum(["all"]), Type.Array(Type.String(), { minItems: 1, maxItems: 300 })]),
     level: Type.Enum(WAIT_LEVELS),
+    edges: Type.Optional(Type.String({ description: "Also wait for edges: `all`, or a glob on their names." })),
     timeoutMs: Type.Integer({ minimum: 0, maximum: WAIT_MS_MAX, description: "How long to wait at most." }),
   },
   CLOSED,

@@ -16,4 +16,19 @@ export const SYNC_METRICS = {
     help: "Problems that sync status lists for the rule, at most 20.",
     labels: ["rule"],
   },
+  meridian_edges: {
+    type: "gauge",
+    help: "Edges of this hub, by state: current, behind, failing, unknown or silent. Every node counts all of them.",
+    labels: ["state"],
+  },
+  meridian_edge_last_contact_seconds: {
+    type: "gauge",
+    help: "Time since the edge last reported to any node of this hub.",
+    labels: ["edge"],
+  },
+  meridian_edge_reports_total: {
+    type: "counter",
+    help: "Reports of edges that this node has accepted.",
+    labels: [],
+  },
 } as const satisfies MetricTable;

@@ -4,6 +4,7 @@
  */
 
 import { LRUCache } from "lru-cache";
+import type { EdgeReceipt, EdgeReport } from "../../../shared/api/edges.ts";
 import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import type { HubUpstream } from "../../../shared/crdt/hub-upstreams.ts";
 import type { JsonObject } from "../../../shared/encoding/json.ts";
@@ -178,6 +179,10 @@ export class HttpUpstreams implements Upstreams {
     } catch (cause) {
       throw upstreamFailure(cause, new URL(root.url).host);
     }
+  }
+
+  async report(root: UpstreamRoot, report: EdgeReport, signal: AbortSignal): Promise<EdgeReceipt | undefined> {
+    return await answerOf(root, this.#api(root.url, root.project).report(report, signal));
   }
 
   rateLimit(url: string): RateLimit | undefined {

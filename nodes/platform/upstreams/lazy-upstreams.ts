@@ -31,6 +31,7 @@ export function lazyUpstreams(options: HttpUpstreamsOptions): ClosableUpstreams 
     async *changes(...args) {
       yield* (await load()).changes(...args);
     },
+    report: async (...args) => await (await load()).report(...args),
     rateLimit: (url) => loaded?.rateLimit(url),
     loginFor: (source) => loaded?.loginFor(source),
     close: async () => await loaded?.close(),

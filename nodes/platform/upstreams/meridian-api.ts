@@ -1,7 +1,15 @@
 /** What a follower reads from the management API of an upstream that is a Meridian. The right to pull is enough. */
 
 import { createParser } from "eventsource-parser";
-import { API_PREFIX } from "../../../shared/api/endpoint.ts";
+import { Check } from "typebox/schema";
+import {
+  EDGE_REPORT_BYTES_MAX,
+  EDGES_API,
+  type EdgeReceipt,
+  EdgeReceiptSchema,
+  type EdgeReport,
+} from "../../../shared/api/edges.ts";
+import { API_PREFIX, pathOf } from "../../../shared/api/endpoint.ts";
 import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import type { HubUpstream } from "../../../shared/crdt/hub-upstreams.ts";
 import { isJsonArray, isJsonObject, type JsonObject } from "../../../shared/encoding/json.ts";
@@ -81,6 +89,24 @@ export class MeridianApi {
       parser.feed(decoder.decode(chunk, { stream: true }));
       for (const text of texts.splice(0)) yield changeIn(jsonIn(Buffer.from(text), EVENT_VALUES_MAX), project);
     }
+  }
+
+  async report(report: EdgeReport, signal: AbortSignal): Promise<EdgeReceipt | undefined> {
+    const request = {
+      method: "POST",
+      url: new URL(pathOf(EDGES_API.report), this.#base),
+      headers: { "content-type": "application/json" },
+      body: Buffer.from(JSON.stringify(report)),
+    } as const;
+    const response = await this.#sender.send(request, signal);
+    if (response.status === 404 || response.status === 405) {
+      response.discard();
+      return undefined;
+    }
+    if (response.status !== 200) throw await failureOf(request, response);
+    const receipt = jsonIn(await response.bytes(EDGE_REPORT_BYTES_MAX));
+    if (Check(EdgeReceiptSchema, receipt)) return receipt;
+    throw new UpstreamError("invalid", "its answer to the report cannot be read");
   }
 
   /** For release 0.2.0, which lacks `digests`. */

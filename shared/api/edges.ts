@@ -1,0 +1,100 @@
+/** What edges report to their hub, and what the hub tells about them. A report has ages, because its clock may be wrong. */
+import { type Static, Type } from "typebox";
+import { count } from "./fields.ts";
+
+export const EDGE_REPORT_BYTES_MAX = 256 * 1024;
+export const EDGE_PULLS_MAX = 500;
+export const EDGE_QUESTIONS_MAX = 100;
+export const EDGE_PROBLEM_LENGTH_MAX = 300;
+export const EDGE_PERIOD_MS_MIN = 5_000;
+export const EDGE_PERIOD_MS_MAX = 60_000;
+/** A hub's node refuses a report that follows the last one sooner. */
+export const EDGE_REPORT_GAP_MS = 250;
+export const EDGE_SILENT_MS = 3 * EDGE_PERIOD_MS_MAX;
+
+const REPORTED_STATES = ["current", "behind", "failing", "unknown"] as const;
+export const EDGE_STATES = [...REPORTED_STATES, "silent"] as const;
+
+const ID = Type.String({ pattern: "^[0-9a-f]{16}$" });
+const NAME = Type.String({ maxLength: 255 });
+
+const STATUS_FIELDS = {
+  node: Type.String({ pattern: "^[a-z0-9][a-z0-9-]{0,62}$", description: "The edge's `node`." }),
+  version: Type.String({ pattern: "^[\\w.+-]{1,64}$", description: "Its release of Meridian." }),
+  match: Type.String({ maxLength: 255, description: "Its glob on repositories." }),
+  tags: Type.Optional(Type.String({ maxLength: 255, description: "Its glob on tags. Absent: all." })),
+  images: count("Images that are whole there."),
+  behind: count("Images that are still to be copied."),
+  problem: Type.Optional(Type.String({ maxLength: EDGE_PROBLEM_LENGTH_MAX, description: "Its oldest problem." })),
+  freeBytes: Type.Optional(count("Free space on its disk.")),
+  totalBytes: Type.Optional(count("Size of its disk.")),
+};
+
+export const EdgeStatusSchema = Type.Object({ ...STATUS_FIELDS, state: Type.Enum(REPORTED_STATES) });
+export type EdgeStatus = Static<typeof EdgeStatusSchema>;
+
+export const EdgeQuestionsSchema = Type.Array(Type.Object({ id: ID, repository: NAME, reference: NAME }), {
+  maxItems: EDGE_QUESTIONS_MAX,
+  description: "The tags and digests for which somebody waits.",
+});
+export type EdgeQuestion = Static<typeof EdgeQuestionsSchema>[number];
+
+export const EdgeAnswersSchema = Type.Array(
+  Type.Object({ id: ID, digest: Type.Optional(Type.String({ pattern: "^sha(256|512):[0-9a-f]{64,128}$" })) }),
+  { maxItems: EDGE_QUESTIONS_MAX, description: "For each question, the whole image that the edge serves, if any." },
+);
+export type EdgeAnswer = Static<typeof EdgeAnswersSchema>[number];
+
+/** Unknown keys are ignored, because an edge may be newer than its hub. */
+const EdgeReportSchema = Type.Object({
+  instance: ID,
+  status: EdgeStatusSchema,
+  answers: EdgeAnswersSchema,
+  pulls: Type.Array(Type.Object({ repository: NAME, reference: NAME, agoMs: count("Age of the last pull.") }), {
+    maxItems: EDGE_PULLS_MAX,
+  }),
+});
+export type EdgeReport = Static<typeof EdgeReportSchema>;
+
+export const EdgeReceiptSchema = Type.Object({
+  periodMs: count("When the next report is due, unless something changes."),
+  questions: EdgeQuestionsSchema,
+  pullsRecorded: Type.Boolean({ description: "If false, the edge sends these pulls again." }),
+});
+export type EdgeReceipt = Static<typeof EdgeReceiptSchema>;
+
+const CONTACT_FIELDS = {
+  name: Type.String({
+    description: "Its `node`, or its robot's name if that is the default. Edges that share a name get `.ID` after it.",
+  }),
+  state: Type.Enum(EDGE_STATES, { description: "As in its sync status; silent: no report for three minutes." }),
+  lastContact: Type.String({ description: "When its last report arrived." }),
+};
+
+const EdgeSchema = Type.Object({
+  ...CONTACT_FIELDS,
+  id: Type.String({ description: "Follows from its robot, its `node` and its data directory." }),
+  robot: Type.Optional(Type.String({ description: "Absent if the hub had no accounts." })),
+  ...STATUS_FIELDS,
+});
+export type EdgeJson = Static<typeof EdgeSchema>;
+
+const EdgesSchema = Type.Object({
+  edges: Type.Array(EdgeSchema, { description: "Sorted by name." }),
+  unanswered: Type.Array(Type.String(), { description: "Members that may have newer reports." }),
+});
+export type EdgesJson = Static<typeof EdgesSchema>;
+
+export const AwaitedEdgeSchema = Type.Object({
+  ...CONTACT_FIELDS,
+  reached: Type.Boolean({ description: "Whether it has confirmed during this request that it serves the image." }),
+  why: Type.Optional(Type.String({ description: "Why not." })),
+});
+export type AwaitedEdgeJson = Static<typeof AwaitedEdgeSchema>;
+
+export const EDGES_API = {
+  list: { method: "GET", path: "/edges", response: EdgesSchema },
+  /** Takes a name or an ID. */
+  remove: { method: "DELETE", path: "/edges/<edge>", response: Type.Object({ removed: EdgeSchema }) },
+  report: { method: "POST", path: "/edge-reports", body: EdgeReportSchema, response: EdgeReceiptSchema },
+} as const;
