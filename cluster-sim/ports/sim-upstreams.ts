@@ -21,7 +21,9 @@ import {
   type RepositoryName,
   type Tag,
 } from "../../shared/oci/reference.ts";
+import { HubLink } from "../network/hub-link.ts";
 import type { World } from "../world.ts";
+import { HubPort } from "./hub-port.ts";
 import { SimClock } from "./sim-clock.ts";
 import { SimTimers } from "./sim-timers.ts";
 
@@ -242,6 +244,7 @@ export class SimUpstream {
 export class SimUpstreams {
   readonly #world: World;
   readonly #upstreams = new Map<string, SimUpstream>();
+  readonly #hubLinks = new Map<string, HubLink>();
   #processes = 0;
 
   constructor(world: World) {
@@ -253,8 +256,15 @@ export class SimUpstreams {
     return this.#upstreams.getOrInsertComputed(url, () => new SimUpstream(this.#world));
   }
 
+  /** From its next start on, the node reaches simulated nodes through this link, at any origin. */
+  hubLinkOf(edge: string): HubLink {
+    return this.#hubLinks.getOrInsertComputed(edge, () => new HubLink(this.#world));
+  }
+
   /** A process that has crashed gets no more answers. */
   portOf(node: string, hasCrashed = (): boolean => false): Upstreams {
+    const link = this.#hubLinks.get(node);
+    if (link !== undefined) return new HubPort(link, hasCrashed);
     this.#processes += 1;
     const process = this.#processes;
     const whileAlive = async <Answer>(answer: Promise<Answer>): Promise<Answer> => {

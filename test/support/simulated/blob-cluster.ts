@@ -1,4 +1,5 @@
 /** Whole nodes in a simulated world, for tests that follow blobs across links and disks. `eu-2` is a node in eu. */
+import type { HubLink } from "../../../cluster-sim/network/hub-link.ts";
 import type { LineQuality } from "../../../cluster-sim/network/sim-line.ts";
 import { SimNetwork } from "../../../cluster-sim/network/sim-network.ts";
 import { SimClock } from "../../../cluster-sim/ports/sim-clock.ts";
@@ -84,6 +85,14 @@ export class BlobCluster {
     }
     await cluster.world.runFor(5_000);
     return cluster;
+  }
+
+  /** Starts an edge of this cluster, whose link leads to the first node. `follow` has further keys of that section. */
+  async startEdge(name: string, follow: object = {}, config: object = {}): Promise<{ edge: Member; link: HubLink }> {
+    const [edge, link] = [new Member(this, name), this.upstreams.hubLinkOf(name)];
+    link.routeTo(this.members[0]);
+    await edge.start({ config: { join: [], follow: { url: "https://hub.test", ...follow }, ...config } });
+    return { edge, link };
   }
 
   at(name: string): Member {

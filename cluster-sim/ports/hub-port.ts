@@ -1,0 +1,192 @@
+/** The `Upstreams` port of an edge whose hub is simulated too. Each call runs the operation behind its HTTP route. */
+import type { Node } from "../../nodes/node.ts";
+import type {
+  UpstreamBlobRead,
+  UpstreamChange,
+  UpstreamRangeRead,
+  UpstreamRoot,
+  UpstreamSource,
+  Upstreams,
+} from "../../nodes/ports/upstreams.ts";
+import type { Operations } from "../../nodes/wiring/operations.ts";
+import type { EventJson } from "../../shared/api/events.ts";
+import { UpstreamError } from "../../shared/cluster/upstream-error.ts";
+import { wallMsOf } from "../../shared/crdt/hlc.ts";
+import { isJsonObject } from "../../shared/encoding/json.ts";
+import { PAGE_ENTRIES_MAX } from "../../shared/limits.ts";
+import { type Digest, isDigest, parseDigest } from "../../shared/oci/digest.ts";
+import { RegistryError } from "../../shared/oci/errors.ts";
+import { isRepositoryName, isTag, type Reference, type Tag } from "../../shared/oci/reference.ts";
+import type { Handler, HubLink, HubRequest } from "../network/hub-link.ts";
+
+const CHUNK_BYTES = 64 * 1024;
+const PAGE = { after: undefined, limit: PAGE_ENTRIES_MAX };
+const EVENT_TYPES = new Set(["image.pushed", "image.deleted", "tag.moved", "scan.finished"]);
+const INSPECTING = { isInspecting: true, askUpstream: "never" } as const;
+
+type AnswerTo<Call extends keyof Upstreams> = Awaited<ReturnType<Upstreams[Call]>>;
+
+export class HubPort implements Upstreams {
+  readonly rateLimit = (): undefined => undefined;
+  readonly loginFor = (): undefined => undefined;
+  readonly #link: HubLink;
+  readonly #hasCrashed: () => boolean;
+  #hasAnswered = false;
+
+  /** A process that has crashed sends nothing, and gets no more answers. */
+  constructor(link: HubLink, hasCrashed: () => boolean) {
+    this.#link = link;
+    this.#hasCrashed = hasCrashed;
+  }
+
+  isMeridian(): boolean {
+    return this.#hasAnswered;
+  }
+
+  async digests({ remote }: UpstreamSource, signal: AbortSignal): Promise<AnswerTo<"digests">> {
+    return await this.#ask({ call: "digests", remote }, signal, async ({ listDigests }) => {
+      await listDigests.checkCachedTags(remote);
+      const listed = await listDigests.run(remote);
+      const referrers = listed.referrers.map((one) => ({
+        ...one,
+        subject: parseDigest(one.subject),
+        digest: parseDigest(one.digest),
+      }));
+      return { ...listed, referrers };
+    });
+  }
+
+  async history({ remote }: UpstreamSource, tag: Tag, signal: AbortSignal): Promise<AnswerTo<"history">> {
+    const request = { call: "history", remote, name: tag } as const;
+    const moves = await this.#ask(request, signal, async ({ listHistory }) => await listHistory.run(remote, tag));
+    return (moves ?? []).map(({ to, at, outcome }) => ({ to, atMs: wallMsOf(at), isCurrent: outcome === "current" }));
+  }
+
+  async resolve(
+    { remote, isFollowing }: UpstreamSource,
+    reference: Reference,
+    signal: AbortSignal,
+  ): Promise<AnswerTo<"resolve">> {
+    return await this.#ask({ call: "resolve", remote, name: nameOf(reference) }, signal, async ({ pullManifest }) => {
+      const puller = { isLookup: true, ...(isFollowing === true ? INSPECTING : {}) };
+      return (await pullManifest.head(remote, reference, puller)).digest;
+    });
+  }
+
+  async manifest({ remote }: UpstreamSource, reference: Reference, signal: AbortSignal): Promise<AnswerTo<"manifest">> {
+    return await this.#ask({ call: "manifest", remote, name: nameOf(reference) }, signal, async ({ pullManifest }) => {
+      const { digest, mediaType, bytes } = await pullManifest.run(remote, reference);
+      return { digest, mediaType, bytes: Buffer.from(bytes) };
+    });
+  }
+
+  async blobSize({ remote }: UpstreamSource, digest: Digest, signal: AbortSignal): Promise<AnswerTo<"blobSize">> {
+    const head = async ({ headBlob }: Operations) => await headBlob.run(remote, digest, signal);
+    return (await this.#ask({ call: "blobSize", remote, name: digest }, signal, head))?.size;
+  }
+
+  readBlob(source: UpstreamSource, read: UpstreamBlobRead, signal: AbortSignal): AsyncIterable<Uint8Array> {
+    return this.#read("readBlob", source, { ...read, span: { start: read.offset, end: read.size } }, signal);
+  }
+
+  readRange(source: UpstreamSource, read: UpstreamRangeRead, signal: AbortSignal): AsyncIterable<Uint8Array> {
+    return this.#read("readRange", source, read, signal);
+  }
+
+  async tags({ remote }: UpstreamSource, signal: AbortSignal): Promise<AnswerTo<"tags">> {
+    const list = async ({ listTags }: Operations) => await listTags.run(remote, PAGE);
+    return (await this.#ask({ call: "tags", remote }, signal, list))?.entries;
+  }
+
+  async referrers({ remote }: UpstreamSource, subject: Digest, signal: AbortSignal): Promise<AnswerTo<"referrers">> {
+    const list = async ({ listReferrers }: Operations) =>
+      await listReferrers.run({ repo: remote, subject, artifactTypes: [], ...PAGE });
+    const page = await this.#ask({ call: "referrers", remote, name: subject }, signal, list);
+    const entries = page?.entries.map(({ descriptor }): unknown => JSON.parse(Buffer.from(descriptor).toString()));
+    return entries?.filter(isJsonObject) ?? [];
+  }
+
+  async catalog(_: UpstreamRoot, signal: AbortSignal): Promise<AnswerTo<"catalog">> {
+    const list = async ({ listRepositories }: Operations) => await listRepositories.run(PAGE);
+    return (await this.#ask({ call: "catalog" }, signal, list))?.entries;
+  }
+
+  async upstreamsOf(_: UpstreamRoot, signal: AbortSignal): Promise<AnswerTo<"upstreamsOf">> {
+    return await this.#ask({ call: "upstreamsOf" }, signal, async ({ policy }) =>
+      policy.current().upstreams.flatMap(({ prefix, url }) => (isRepositoryName(prefix) ? [{ prefix, url }] : [])),
+    );
+  }
+
+  changes(_: UpstreamRoot, agoMs: number, signal: AbortSignal): AsyncIterable<UpstreamChange | undefined> {
+    return this.#send({ call: "changes" }, signal, async function* events({ operations }, open) {
+      const messages = operations.events.stream.read(
+        { cursor: undefined, agoMs, isFollowing: true, isWanted: ({ type }) => EVENT_TYPES.has(type) },
+        open,
+      );
+      for await (const { event } of messages) yield event && changeIn(event);
+    });
+  }
+
+  #read(call: "readBlob" | "readRange", { remote }: UpstreamSource, read: UpstreamRangeRead, signal: AbortSignal) {
+    const { digest, span } = read;
+    const isPartial = call === "readRange" || span.start > 0;
+    return this.#send({ call, remote, name: digest }, signal, async function* body({ operations }, open) {
+      const blob = await operations.pullBlob.run(remote, digest, open, { isPartial, isInspecting: isPartial });
+      try {
+        if (call === "readRange" && blob.source !== "local") {
+          throw new UpstreamError("missing", "it is stored elsewhere");
+        }
+        for await (const chunk of blob.read(span, open)) {
+          for (let at = 0; at < chunk.length; at += CHUNK_BYTES) {
+            yield Buffer.from(chunk.subarray(at, at + CHUNK_BYTES));
+          }
+        }
+      } finally {
+        await blob.close();
+      }
+    });
+  }
+
+  /** Resolves to `undefined` for 404. */
+  async #ask<Answer>(
+    request: HubRequest,
+    signal: AbortSignal,
+    operation: (operations: Operations) => Promise<Answer>,
+  ): Promise<Answer | undefined> {
+    async function* answer({ operations }: Node): AsyncGenerator<Answer | undefined> {
+      try {
+        yield await operation(operations);
+      } catch (cause) {
+        if (!(cause instanceof RegistryError) || cause.status !== 404) throw cause;
+        yield undefined;
+      }
+    }
+    for await (const whole of this.#send(request, signal, answer)) return whole;
+    return undefined;
+  }
+
+  async *#send<Item>(request: HubRequest, signal: AbortSignal, handler: Handler<Item>): AsyncGenerator<Item> {
+    try {
+      if (this.#hasCrashed()) return;
+      for await (const item of this.#link.send(request, handler, signal)) {
+        if (this.#hasCrashed()) return;
+        this.#hasAnswered = true;
+        yield item;
+      }
+    } finally {
+      if (this.#hasCrashed()) await Promise.withResolvers<never>().promise;
+    }
+  }
+}
+
+function nameOf(reference: Reference): string {
+  return reference.kind === "tag" ? reference.tag : reference.digest;
+}
+
+function changeIn({ type, data }: EventJson): UpstreamChange | undefined {
+  const { repository: remote = "", tag = "", digest = "" } = data;
+  if (!isRepositoryName(remote)) return undefined;
+  if (!isDigest(digest)) return { remote };
+  if (type === "image.deleted") return { remote, removed: digest };
+  return isTag(tag) ? { remote, moved: { tag, digest } } : { remote };
+}

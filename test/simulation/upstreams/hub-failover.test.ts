@@ -1,0 +1,23 @@
+import { expect, test } from "vitest";
+import { parseReference, parseRepositoryName } from "../../../shared/oci/reference.ts";
+import { BlobCluster } from "../../support/simulated/blob-cluster.ts";
+import { built, push, statusAt } from "../exports/exporting.ts";
+
+test("an edge follows another node of its hub when the first one dies, and then serves the release offline", async () => {
+  const hub = await BlobCluster.start(["eu-1", "us-1"]);
+  const [eu, us, release] = [hub.at("eu-1"), hub.at("us-1"), built("second")];
+  const { edge, link } = await hub.startEdge("shop-1");
+  await push(eu, "shop/app:stable", built("first"));
+  await hub.world.runFor(10_000);
+  expect(await statusAt(edge)).toMatchObject({ state: "current", copied: 1 });
+
+  await eu.crash();
+  link.balance(() => us);
+  const digest = await push(us, "shop/app:stable", release);
+  await hub.world.runFor(10_000);
+  link.routeTo(undefined);
+
+  const pulling = edge.node.operations.pullManifest.run(parseRepositoryName("shop/app"), parseReference("stable"));
+  expect(await hub.world.run(pulling)).toMatchObject({ digest });
+  for (const { bytes } of release[1]) await edge.pull("shop/app", bytes);
+});
