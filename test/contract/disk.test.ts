@@ -195,7 +195,7 @@ describe("the folder of a file disk", () => {
       await staging.append(Buffer.alloc(UPLOAD_SYNC_BYTES + UPLOAD_SLOT_BYTES));
       await expect
         .poll(async () => await rejectionOf(staging.settle()))
-        .toEqual(new DurabilityError("cannot sync the bytes of a"));
+        .toEqual(new DurabilityError("cannot sync the bytes of a: EINVAL: invalid argument, fdatasync"));
       await staging.close();
 
       expect(await disk.resume("a")).toBeUndefined();

@@ -14,6 +14,7 @@ import { DurabilityError } from "../../../shared/disk-errors.ts";
 import { invariant } from "../../../shared/invariant.ts";
 import type { ByteSpan } from "../../../shared/oci/byte-range.ts";
 import type { Digest, DigestAlgorithm } from "../../../shared/oci/digest.ts";
+import { messageOf } from "../../../shared/oci/errors.ts";
 import type { Sendable } from "../../ports/sendable.ts";
 import type { Staging, StagingName } from "../../ports/staging.ts";
 import { isCacheName } from "../../storage/blobs/staging-names.ts";
@@ -211,7 +212,7 @@ export class FileStaging implements Staging {
     try {
       await this.#file.handle.datasync();
     } catch (cause) {
-      this.#syncFailure ??= new DurabilityError(`cannot sync the bytes of ${this.name}`, { cause });
+      this.#syncFailure ??= new DurabilityError(`cannot sync the bytes of ${this.name}: ${messageOf(cause)}`, { cause });
       // The next process must not continue this file: its sync would succeed, and mean nothing. If the file can't be
       // removed, there is nothing more to report: the disk is known to fail.
       await rm(this.#folders.stagingPath(this.name), { force: true }).catch(() => undefined);
