@@ -212,7 +212,9 @@ export class FileStaging implements Staging {
     try {
       await this.#file.handle.datasync();
     } catch (cause) {
-      this.#syncFailure ??= new DurabilityError(`cannot sync the bytes of ${this.name}: ${messageOf(cause)}`, { cause });
+      this.#syncFailure ??= new DurabilityError(`cannot sync the bytes of ${this.name}: ${messageOf(cause)}`, {
+        cause,
+      });
       // The next process must not continue this file: its sync would succeed, and mean nothing. If the file can't be
       // removed, there is nothing more to report: the disk is known to fail.
       await rm(this.#folders.stagingPath(this.name), { force: true }).catch(() => undefined);

@@ -4,10 +4,12 @@
  */
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
+import { readdir, readFile } from "node:fs/promises";
 import { createInterface } from "node:readline";
 import { fileURLToPath } from "node:url";
 import { packageFile, START_FILE } from "../../../../shared/package-files.ts";
 import { RegistryClient } from "../../clients/registry-client.ts";
+import { eventually } from "../../eventually.ts";
 
 const MAIN = fileURLToPath(START_FILE);
 /** A bug is planted while the sources load, so it cannot run from the bundle. */
@@ -54,6 +56,17 @@ export class StoreProcess {
 
   get isRunning(): boolean {
     return this.#child.exitCode === null && this.#child.signalCode === null;
+  }
+
+  /** Runs `task` while the process is stopped. A thread stops only when its call to the disk has returned. */
+  async whilePaused(task: () => Promise<void>): Promise<void> {
+    this.#child.kill("SIGSTOP");
+    try {
+      await eventually(async () => await isStopped(this.pid));
+      await task();
+    } finally {
+      this.#child.kill("SIGCONT");
+    }
   }
 
   /** Kills the process. Resolves when it has ended and everything it held is free again. */
@@ -124,6 +137,15 @@ async function start({ words, environment, wrapper = [] }: Start): Promise<Store
   } finally {
     clearTimeout(late);
   }
+}
+
+async function isStopped(pid: number): Promise<boolean> {
+  for (const thread of await readdir(`/proc/${pid}/task`)) {
+    // A thread may have ended since it was listed.
+    const status = await readFile(`/proc/${pid}/task/${thread}/status`, "utf8").catch(() => "");
+    if (!status.includes("State:\tT")) return false;
+  }
+  return true;
 }
 
 function whyOf(cause: unknown): string {

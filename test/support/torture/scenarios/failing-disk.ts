@@ -45,9 +45,11 @@ export async function turnReadOnly(place: string): Promise<FailingDiskReport> {
   await disk.remount("errors=remount-ro");
   const failing = new FailingDisk(disk);
   return await failing.run({
-    fail: async () => {
+    fail: async (store) => {
       const { stdout } = await run("findmnt", ["-n", "-o", "SOURCE", disk.path]);
-      await writeFile(`/sys/fs/ext4/${basename(stdout.trim())}/trigger_fs_error`, "the torture tests");
+      const trigger = `/sys/fs/ext4/${basename(stdout.trim())}/trigger_fs_error`;
+      // A sync that is under way would fail with EIO, and fence the node before any call gets EROFS.
+      await store.whilePaused(async () => await writeFile(trigger, "the torture tests"));
     },
     repair: async () => {
       await disk.restore();
@@ -82,7 +84,7 @@ export async function loseSectors(place: string): Promise<FailingDiskReport> {
   return { ready: text, findings: failing.findings };
 }
 
-type Ways = { readonly fail: () => Promise<void>; readonly repair: () => Promise<void> };
+type Ways = { readonly fail: (store: StoreProcess) => Promise<void>; readonly repair: () => Promise<void> };
 
 class FailingDisk {
   readonly #disk: PowerDisk;
@@ -105,7 +107,7 @@ class FailingDisk {
   async run({ fail, repair }: Ways): Promise<FailingDiskReport> {
     const store = await this.#start(this.#disk.path);
     await this.#push(store, "before", isTaken);
-    await fail();
+    await fail(store);
     await this.#push(store, "during", isClear);
     const { text } = await readiness(store);
     if (!text.includes("fenced")) this.find("during", `not fenced: ${text}`);
