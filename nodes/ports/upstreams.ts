@@ -94,8 +94,8 @@ export type Upstreams = {
   ) => AsyncIterable<UpstreamChange | undefined>;
   /** Sends an edge's report to its hub, a Meridian; `undefined` if that takes none. */
   readonly report: (root: UpstreamRoot, report: EdgeReport, signal: AbortSignal) => Promise<EdgeReceipt | undefined>;
-  /** As the registry last reported it. */
-  readonly rateLimit: (url: string) => RateLimit | undefined;
+  /** As the registry last reported it. With `remote`: nothing if that repository has no limit. */
+  readonly rateLimit: (url: string, remote?: RepositoryName) => RateLimit | undefined;
   /** Names the entry or helper of `upstreamAuthFile` that the last call has used, if any. It is no secret. */
   readonly loginFor: (source: UpstreamSource) => string | undefined;
 };

@@ -35,6 +35,7 @@ import type {
   UpstreamSource,
   Upstreams,
 } from "../../ports/upstreams.ts";
+import { ClientReserve } from "./client-reserve.ts";
 import { PeerRoutes, type PeerRoutesDeps } from "./peer-routes.ts";
 import { UpstreamBackoff, type UpstreamCall } from "./upstream-backoff.ts";
 import { type ManifestResult, UpstreamCounters } from "./upstream-counters.ts";
@@ -62,11 +63,13 @@ export class UpstreamAccess {
   readonly routes: PeerRoutes;
   readonly #deps: Deps;
   readonly #backoff: UpstreamBackoff;
+  readonly #reserve: ClientReserve;
   #hubAnswersMs: readonly number[] = [];
 
   constructor(deps: Deps) {
     this.#deps = deps;
     this.#backoff = new UpstreamBackoff(deps.clock);
+    this.#reserve = new ClientReserve(deps);
     this.counters = new UpstreamCounters(deps);
     this.routes = new PeerRoutes(deps);
   }
@@ -86,18 +89,15 @@ export class UpstreamAccess {
   /** Lets the next calls through, although earlier ones have failed. */
   resume({ url }: UpstreamRule): void {
     this.#backoff.resume(url);
+    this.#reserve.expireReadings();
   }
 
   async resolve(from: Asked, reference: Reference, signal: AbortSignal): Promise<Digest | undefined> {
     return (await this.#ask(from, { method: "resolve", reference, ...purposeOf(from) }, signal)).digest;
   }
 
-  async manifest(
-    from: UpstreamRepository,
-    reference: Reference,
-    signal: AbortSignal,
-  ): Promise<UpstreamManifest | undefined> {
-    return (await this.#ask(from, { method: "manifest", reference }, signal)).manifest;
+  async manifest(from: Asked, reference: Reference, signal: AbortSignal): Promise<UpstreamManifest | undefined> {
+    return (await this.#ask(from, { method: "manifest", reference, ...purposeOf(from) }, signal)).manifest;
   }
 
   async blobSize(from: UpstreamRepository, digest: Digest, signal: AbortSignal): Promise<number | undefined> {
@@ -232,6 +232,8 @@ export class UpstreamAccess {
   async #askDirectly(from: UpstreamRepository, question: OwnQuestion, signal: AbortSignal): Promise<UpstreamAnswer> {
     const request = { method: question.method, item: itemOf(question) };
     try {
+      const isMetered = question.method === "manifest" && question.isFollowing === true;
+      using _ = isMetered ? await this.#admitFollower(from, question.reference, signal) : undefined;
       return await this.#call(
         from,
         request,
@@ -242,6 +244,14 @@ export class UpstreamAccess {
       if (cause instanceof UpstreamError) return { failure: cause };
       throw cause;
     }
+  }
+
+  /** A refusal is no failure of the upstream, so it is not counted and begins no pause. */
+  async #admitFollower(from: UpstreamRepository, reference: Reference, signal: AbortSignal): Promise<Disposable> {
+    return await this.#reserve.admit(sourceOf(from.rule, from.remote), async () => {
+      const { failure } = await this.#askDirectly(from, { method: "resolve", reference, isFollowing: true }, signal);
+      if (failure !== undefined) throw failure;
+    });
   }
 
   async #call<Answer>(

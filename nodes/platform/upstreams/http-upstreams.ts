@@ -185,8 +185,8 @@ export class HttpUpstreams implements Upstreams {
     return await answerOf(root, this.#api(root.url, root.project).report(report, signal));
   }
 
-  rateLimit(url: string): RateLimit | undefined {
-    return this.#sessions.peek(url)?.rateLimit;
+  rateLimit(url: string, remote?: RepositoryName): RateLimit | undefined {
+    return this.#sessions.peek(url)?.rateLimit(remote);
   }
 
   loginFor({ url, remote }: UpstreamSource): string | undefined {

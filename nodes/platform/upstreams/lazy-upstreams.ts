@@ -32,7 +32,7 @@ export function lazyUpstreams(options: HttpUpstreamsOptions): ClosableUpstreams 
       yield* (await load()).changes(...args);
     },
     report: async (...args) => await (await load()).report(...args),
-    rateLimit: (url) => loaded?.rateLimit(url),
+    rateLimit: (url, remote) => loaded?.rateLimit(url, remote),
     loginFor: (source) => loaded?.loginFor(source),
     close: async () => await loaded?.close(),
   };

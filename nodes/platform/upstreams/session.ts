@@ -17,6 +17,8 @@ import { upstreamFailure } from "./failure.ts";
 
 const REFUSAL_BYTES_MAX = 16 * 1024;
 const LOGINS_MAX = 64;
+const UNMETERED_MAX = 1_000;
+const MANIFEST_PATH = /\/manifests\/[^/]+$/;
 
 export type SessionOptions = {
   /** Where the proxy variables are read. */
@@ -26,12 +28,14 @@ export type SessionOptions = {
 
 export class Session {
   readonly base: URL;
-  rateLimit: RateLimit | undefined;
   isMeridian = false;
   readonly #dialer: Dialer;
   readonly #options: SessionOptions;
   /** By their credentials. */
   readonly #clients = new LRUCache<string, HttpClient>({ max: LOGINS_MAX });
+  /** Repositories whose last manifest came without a rate limit, as for a paid login or a sponsored publisher. */
+  readonly #unmetered = new LRUCache<string, true>({ max: UNMETERED_MAX });
+  #rateLimit: RateLimit | undefined;
 
   constructor(url: URL, dialer: Dialer, options: SessionOptions) {
     this.base = isDockerHub(url.host) ? new URL(`https://${DOCKER_HUB}`) : url;
@@ -41,6 +45,10 @@ export class Session {
 
   senderFor(remote: string): Sender {
     return { mayResume: true, send: async (request, signal) => await this.#send(remote, request, signal) };
+  }
+
+  rateLimit(remote?: string): RateLimit | undefined {
+    return remote !== undefined && this.#unmetered.has(remote) ? undefined : this.#rateLimit;
   }
 
   loginFor(remote: string): string | undefined {
@@ -61,7 +69,10 @@ export class Session {
     }
     if (outcome instanceof UpstreamError) throw outcome;
     this.isMeridian ||= isFromMeridian(outcome);
-    this.rateLimit = rateLimitIn(outcome) ?? this.rateLimit;
+    const told = rateLimitIn(outcome);
+    this.#rateLimit = told ?? this.#rateLimit;
+    if (told !== undefined) this.#unmetered.delete(remote);
+    else if (outcome.status === 200 && MANIFEST_PATH.test(request.url.pathname)) this.#unmetered.set(remote, true);
     return outcome;
   }
 

@@ -37,6 +37,6 @@ export function portTo(url: string, options: Partial<HttpUpstreamsOptions> = {})
       port.readRange(source, { digest: digestOf(bytes), size: bytes.length, span, connection }, until),
     tags: async () => await port.tags(source, signal),
     referrers: async ({ bytes }: Content) => await port.referrers(source, digestOf(bytes), signal),
-    rateLimit: () => port.rateLimit(url),
+    rateLimit: () => port.rateLimit(url, source.remote),
   };
 }

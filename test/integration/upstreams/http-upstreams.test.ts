@@ -27,6 +27,19 @@ test.for([
   expect(port.rateLimit()).toEqual({ limit: 100, remaining: 7 });
 });
 
+test("a manifest that comes without a rate limit ends the limit of its repository", async () => {
+  const { digest, mediaType } = index([]);
+  const headers = { "docker-content-digest": digest, "content-type": mediaType, "content-length": "2" };
+  const limits = [{ "ratelimit-remaining": "7;w=21600" }];
+  await using server = await startScriptedServer(() => ({ status: 200, headers: { ...headers, ...limits.pop() } }));
+  const port = portTo(`http://${server.host}`);
+
+  await port.resolve();
+  expect(port.rateLimit()).toEqual({ remaining: 7 });
+  await port.resolve();
+  expect(port.rateLimit()).toBeUndefined();
+});
+
 test("a 404 of the token service does not mean that the image is gone", async () => {
   await using upstream = await startHttpUpstream();
   upstream.fault = ({ url }) => (url.pathname === "/token" ? { status: 404 } : undefined);

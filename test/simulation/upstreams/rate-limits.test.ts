@@ -1,8 +1,12 @@
 import { expect, test } from "vitest";
+import { SimClock } from "../../../cluster-sim/ports/sim-clock.ts";
+import { ClientReserve } from "../../../nodes/cluster/upstreams/client-reserve.ts";
 import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import { parseReference, parseRepositoryName } from "../../../shared/oci/reference.ts";
 import { alpineWithMusl } from "../../support/security/trivy-data.ts";
+import { BlobCluster } from "../../support/simulated/blob-cluster.ts";
 import { cachingRegions, pull, REPO } from "./caching-regions.ts";
+import { Following, policyOf, ROUND_MS, URL } from "./following.ts";
 
 test.for([undefined, 3_000])("one 429 to each request fails no pull (Retry-After: %s ms)", async (waitMs) => {
   const { world, upstream, eu, store } = await cachingRegions();
@@ -38,4 +42,48 @@ test("a rate limit pauses its namespace without naming the repository, and no ot
   expect(await pullOf("calm/app")).toMatchObject({ digest: manifest.digest });
   await world.runFor(20_000);
   expect(await pullOf("busy/web")).toMatchObject({ digest: manifest.digest });
+});
+
+test("following leaves a fifth of the rate limit to clients, and resumes when the upstream allows more", async () => {
+  const following = await Following.start();
+  const { source, first } = following;
+  for (let at = 0; at < 12; at += 1) following.publish(`app:v${at}`);
+  const other = following.publish("app/other:v1");
+  let remaining = 25;
+  source.fault = ({ call }) => {
+    if (call === "manifest") remaining -= 1;
+    if (call === "manifest" || call === "resolve") source.rateLimit = { limit: 100, remaining };
+  };
+
+  await following.follow(policyOf([{}]));
+
+  expect([remaining, Object.keys(await following.tags()).length]).toEqual([20, 5]);
+  expect((await following.status())?.problems[0]).toMatchObject({
+    kind: "limited",
+    message: expect.stringContaining("the last 20 pulls are left to clients"),
+  });
+  const name = parseRepositoryName("hub/app/other");
+  const pulled = await first.run(async ({ pullManifest }) => await pullManifest.run(name, parseReference("v1")));
+  expect(pulled.digest).toBe(other.digest);
+
+  remaining = 100;
+  await following.pass(2 * ROUND_MS);
+  expect([remaining, (await following.status())?.state]).toEqual([93, "current"]);
+});
+
+test("a follower that only asks for manifests renews a low reading, with one HEAD in 30 s", async () => {
+  const { upstreams, world } = BlobCluster.unstarted([]);
+  const reserve = new ClientReserve({ upstreams: upstreams.portOf("eu-1"), clock: new SimClock(world) });
+  const readings = [20, 21];
+  upstreams.at(URL).rateLimit = { limit: 100, remaining: 3 };
+  const admit = async () =>
+    await reserve.admit({ url: URL, remote: REPO }, async () => {
+      upstreams.at(URL).rateLimit = { limit: 100, remaining: readings.shift() ?? 0 };
+    });
+
+  for (const _ of [1, 2]) await expect(admit()).rejects.toMatchObject({ kind: "limited" });
+  await world.runFor(30_000);
+
+  await expect(admit()).resolves.toBeDefined();
+  await expect(admit()).rejects.toMatchObject({ kind: "limited" });
 });

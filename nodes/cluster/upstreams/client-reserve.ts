@@ -1,0 +1,66 @@
+/**
+ * Keeps following from using up an upstream's rate limit, which clients need for images that are not cached yet.
+ *
+ * Only the GET of a manifest is metered. A HEAD is free and tells what is left, and an answer without the headers means that
+ * the repository or the login has no limit. Source: Docker's manual, "Docker Hub pull usage and limits".
+ */
+import { LRUCache } from "lru-cache";
+import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
+import type { Ports } from "../../ports/ports.ts";
+import type { UpstreamSource } from "../../ports/upstreams.ts";
+
+const RESERVED_PERCENT = 20;
+/** For an upstream that tells only what is left. */
+const ASSUMED_LIMIT = 50;
+/** Thousands of tags may wait, and one HEAD answers for all of a repository. */
+const RECHECK_MS = 30_000;
+const REPOSITORIES_MAX = 10_000;
+
+type ClientReserveDeps = Pick<Ports, "upstreams" | "clock">;
+
+export class ClientReserve {
+  readonly #deps: ClientReserveDeps;
+  /** By the upstream's origin, the admitted requests that no reading shows yet. */
+  readonly #inFlight = new Map<string, number>();
+  readonly #checkedMs = new LRUCache<string, number>({ max: REPOSITORIES_MAX });
+
+  constructor(deps: ClientReserveDeps) {
+    this.#deps = deps;
+  }
+
+  /**
+   * Admits one metered request of a follower, which disposes of the result when it has the answer.
+   * @throws {UpstreamError} `limited` if only the reserve is left, or the failure of `sendHead`.
+   */
+  async admit(source: UpstreamSource, sendHead: () => Promise<unknown>): Promise<Disposable> {
+    const { clock } = this.#deps;
+    const key = `${source.url} ${source.remote}`;
+    const ageMs = clock.monotonicMs() - (this.#checkedMs.get(key) ?? Number.NEGATIVE_INFINITY);
+    if (ageMs >= RECHECK_MS && this.#refusal(source) !== undefined) {
+      await sendHead();
+      this.#checkedMs.set(key, clock.monotonicMs());
+    }
+    const refusal = this.#refusal(source);
+    if (refusal !== undefined) throw new UpstreamError("limited", refusal, RECHECK_MS);
+
+    this.#count(source, 1);
+    return { [Symbol.dispose]: () => this.#count(source, -1) };
+  }
+
+  /** Makes the next refusal depend on a new reading. */
+  expireReadings(): void {
+    this.#checkedMs.clear();
+  }
+
+  #refusal({ url, remote }: UpstreamSource): string | undefined {
+    const told = this.#deps.upstreams?.rateLimit(url, remote);
+    if (told === undefined) return undefined;
+    const reserved = Math.floor(((told.limit ?? ASSUMED_LIMIT) * RESERVED_PERCENT) / 100);
+    if (told.remaining - (this.#inFlight.get(url) ?? 0) > reserved) return undefined;
+    return `its rate limit is nearly used up, and the last ${reserved} pulls are left to clients; copying resumes when it allows more`;
+  }
+
+  #count({ url }: UpstreamSource, change: number): void {
+    this.#inFlight.set(url, (this.#inFlight.get(url) ?? 0) + change);
+  }
+}
