@@ -4,6 +4,7 @@ import { isDisputed, sameDot, winnerOf } from "../../../shared/crdt/register.ts"
 import type { VersionVector } from "../../../shared/crdt/version-vector.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { Expired } from "../../protocol/retention.ts";
+import { deleteCacheMarks } from "../../storage/images/cache-marks.ts";
 import { RepositoryGraph, subjectOfTag } from "../../storage/images/repository-graph.ts";
 import { putFormerTag } from "../../storage/images/retention-facts.ts";
 import type { Transaction } from "../../storage/writer/transaction.ts";
@@ -54,6 +55,7 @@ async function deleteManifest(
     for (const tag of formerTags) putFormerTag(transaction, repo, below, tag);
   }
   for (const tag of tags) await transaction.set({ kind: "tag", repo, tag }, { kind: "removed" });
+  await deleteCacheMarks(transaction, { repo, digest });
   await transaction.set({ kind: "manifest", repo, digest }, { kind: "removed" });
   return true;
 }

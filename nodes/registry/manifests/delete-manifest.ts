@@ -4,6 +4,7 @@ import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Reference, RepositoryName, Tag } from "../../../shared/oci/reference.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
 import type { ProbeMiss } from "../../cluster/replication/probe-miss.ts";
+import { deleteCacheMarks } from "../../storage/images/cache-marks.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { Transaction } from "../../storage/writer/transaction.ts";
 import { expectDeletable, expectTagWritable } from "../policy/immutable-tags.ts";
@@ -84,5 +85,6 @@ async function removeTag(transaction: Transaction, repo: RepositoryName, tag: Ta
 
 export async function removeManifest(transaction: Transaction, repo: RepositoryName, digest: Digest): Promise<void> {
   for (const tag of await transaction.tagsAt(repo, digest)) await removeTag(transaction, repo, tag);
+  await deleteCacheMarks(transaction, { repo, digest });
   await transaction.set({ kind: "manifest", repo, digest }, { kind: "removed" });
 }

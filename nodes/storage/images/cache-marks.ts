@@ -1,0 +1,20 @@
+import { ABSENT_ATTACHMENTS } from "../../../shared/crdt/absent-attachments.ts";
+import { DEFERRED_IMAGES } from "../../../shared/crdt/deferred-images.ts";
+import { type Collection, hasLiveVersion } from "../../../shared/crdt/document.ts";
+import { isFromUpstream } from "../../../shared/crdt/register.ts";
+import { USED_PLATFORMS } from "../../../shared/crdt/used-platforms.ts";
+import type { Transaction } from "../writer/transaction.ts";
+import { formatManifestName } from "./images.ts";
+import type { ManifestName } from "./repository-graph.ts";
+
+const MARKS: readonly Collection<unknown>[] = [ABSENT_ATTACHMENTS, DEFERRED_IMAGES, USED_PLATFORMS];
+
+/** Deletes what the cache has noted about a manifest that is about to be deleted. It would be outdated if the manifest returned. */
+export async function deleteCacheMarks(transaction: Transaction, manifest: ManifestName): Promise<void> {
+  const { versions } = await transaction.register({ kind: "manifest", ...manifest });
+  if (!versions.some(isFromUpstream)) return;
+  const name = formatManifestName(manifest);
+  for (const marks of MARKS) {
+    if (hasLiveVersion(await transaction.document(marks, name))) await transaction.deleteDocument(marks, name);
+  }
+}
