@@ -111,8 +111,8 @@ export function nodeOf(parts: Parts): Node {
 /** Builds the answers to other nodes' calls, and the guards before them. */
 function guardedPeerService(parts: Parts): PeerService {
   const { core, ownInfo, earlyCopy, transfers, replicate, audit, pushes, departures } = parts;
-  const { placement, pulls, overrule, gc, clusterView, upstreamAccess } = parts;
+  const { placement, pulls, overrule, gc, clusterView, upstreamAccess, edgeExchange } = parts;
   const asked = { transfers, replicate, audit, pushes, departures, placement, pulls, overrule, gc, clusterView };
-  const service = createPeerService({ ...core, ...earlyCopy, ...asked, upstreamAccess, ownInfo });
+  const service = createPeerService({ ...core, ...earlyCopy, ...asked, upstreamAccess, edgeExchange, ownInfo });
   return parts.accounts.guard(guardPolicy(guardSolo(service, parts.newNode), parts.policy, ownInfo()));
 }

@@ -60,6 +60,7 @@ export function linkOver(connections: Connections, wire: Wire): PeerLink {
     histories: unary("metadata", (calls) => calls.histories),
     describeImage: unary("metadata", (calls) => calls.describeImage, { answer: wire.imageState }),
     lastPulls: unary("metadata", (calls) => calls.lastPulls, { answer: structuredClone }),
+    edgeRecords: unary("metadata", (calls) => calls.edgeRecords, { answer: structuredClone }),
     repositoryPulls: unary("metadata", (calls) => calls.repositoryPulls, { answer: structuredClone }),
     audit: unary("metadata", (calls) => calls.audit, { answer: wire.audit }),
     auditLane: stream("metadata", (calls) => calls.auditLane, { answer: wire.lane }),

@@ -10,6 +10,7 @@ import type { Metadata } from "../storage/metadata/metadata.ts";
 import { readHistoriesPage } from "../storage/replication/history-pages.ts";
 import type { AntiEntropy } from "./anti-entropy/anti-entropy.ts";
 import type { EarlyCopy } from "./early-copy/early-copy.ts";
+import type { EdgeExchange } from "./edges/edge-exchange.ts";
 import { settle } from "./gc/barrier.ts";
 import type { Collector } from "./gc/collector.ts";
 import type { GcDeps } from "./gc/gc-deps.ts";
@@ -36,6 +37,7 @@ export type PeerServiceDeps = EarlyCopy & {
   readonly blobs: Blobs;
   readonly overrule: GcDeps["overrule"];
   readonly gc: Pick<Collector, "perform" | "purgeStep">;
+  readonly edgeExchange: Pick<EdgeExchange, "answer">;
   readonly pulls: Pick<PullRecorder, "lastPulls" | "repositoryPulls">;
   readonly directory: PeerDirectory;
   readonly membership: Membership;
@@ -87,6 +89,7 @@ function callsFor(deps: PeerServiceDeps, caller: NodeInfo): PeerCalls {
     histories: async (question) => await readHistoriesPage(metadata.reader.view, question),
     describeImage: async (repo, reference, _, lease) => await deps.clusterView.describeImage(repo, reference, lease),
     lastPulls: async (repo, names) => await deps.pulls.lastPulls(repo, names),
+    edgeRecords: async (request) => deps.edgeExchange.answer(caller.node, request),
     repositoryPulls: async (after) => await deps.pulls.repositoryPulls(after),
     depart: async (request, signal) => await deps.departures.answer(request, signal),
     report: async (_signal, detail) =>

@@ -14,6 +14,7 @@ import type { GcAction, GcReport } from "../../shared/api/gc.ts";
 import type { SyncReport } from "../../shared/api/sync.ts";
 import type { UpstreamReport } from "../../shared/api/upstreams.ts";
 import type { DomainReport } from "../../shared/auth/trust-domain.ts";
+import type { EdgeRecordsPage, EdgeRecordsRequest } from "../../shared/cluster/edge-records.ts";
 import type { NodeId, NodeIdentity, Origin, Region } from "../../shared/cluster/identity.ts";
 import type { MemberNews } from "../../shared/cluster/member.ts";
 import type { PurgeAnswer, PurgeStep } from "../../shared/cluster/purge-step.ts";
@@ -428,6 +429,8 @@ export type PeerCalls = {
   ) => Promise<PullTimes>;
   /** Returns when clients last pulled from each repository at the callee. Since protocol 4. */
   readonly repositoryPulls: (after: RepositoryName | undefined, signal: AbortSignal) => Promise<RepositoryPullTimes>;
+  /** See `cluster/edges/edge-exchange.ts`. Since protocol 5. */
+  readonly edgeRecords: (request: EdgeRecordsRequest, signal: AbortSignal) => Promise<EdgeRecordsPage>;
   /** Resolves with `undefined` when the callee has left or rejoined, which may take minutes. Since protocol 3. */
   readonly depart: (request: DepartureRequest, signal: AbortSignal) => Promise<DepartureRefusal | undefined>;
   /** A brief report lacks `lag` and `stateHash`, whose cost grows with the cluster. Before protocol 4 none is brief. */

@@ -35,6 +35,9 @@ import { AwaitFreshness } from "../registry/consistency/await-freshness.ts";
 import { AwaitVersion } from "../registry/consistency/await-version.ts";
 import { NodesAhead } from "../registry/consistency/nodes-ahead.ts";
 import { SpreadChanges } from "../registry/consistency/spread-changes.ts";
+import { AcceptEdgeReport } from "../registry/edges/accept-edge-report.ts";
+import { ManageEdges } from "../registry/edges/manage-edges.ts";
+import { WaitForEdges } from "../registry/edges/wait-for-edges.ts";
 import { PlanFollow } from "../registry/follow/plan-follow.ts";
 import { CollectEverywhere } from "../registry/gc/collect-everywhere.ts";
 import { Purge } from "../registry/gc/purge.ts";
@@ -138,6 +141,7 @@ export function createOperations(parts: Parts) {
     spreadChanges: new SpreadChanges(core),
     locateMember: new LocateMember({ ...members, clusterView }),
 
+    ...edgeOperations(parts),
     ...clusterOperations(parts),
 
     accounts,
@@ -147,6 +151,16 @@ export function createOperations(parts: Parts) {
     changeRights: new ChangeRights({ metadata, accounts }),
 
     ...policyOperations(parts),
+  };
+}
+
+/** The operations of a hub on its edges. */
+function edgeOperations({ core, accounts, pulls, clusterView, edgeTable, edgeExchange }: Parts) {
+  const edges = { ...core, accounts, edgeTable, edgeExchange };
+  return {
+    acceptEdgeReport: new AcceptEdgeReport({ ...edges, pulls }),
+    manageEdges: new ManageEdges(edges),
+    waitForEdges: new WaitForEdges({ ...edges, clusterView }),
   };
 }
 

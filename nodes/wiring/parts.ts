@@ -13,6 +13,9 @@ import { VerifyState } from "../cluster/anti-entropy/verify-state.ts";
 import { Copies } from "../cluster/census/copies.ts";
 import { createEarlyCopy } from "../cluster/early-copy/early-copy.ts";
 import type { FollowThreshold } from "../cluster/early-copy/offer-uploads.ts";
+import { EdgeExchange } from "../cluster/edges/edge-exchange.ts";
+import { addEdgeGauges } from "../cluster/edges/edge-gauges.ts";
+import { EdgeTable } from "../cluster/edges/edge-table.ts";
 import { Events } from "../cluster/events/events.ts";
 import { LateEvents } from "../cluster/events/late-events.ts";
 import { addExpiryWorkers } from "../cluster/expiry/expiry-workers.ts";
@@ -64,6 +67,7 @@ import { Backups } from "../registry/backup/backups.ts";
 import { allowedUploads } from "../registry/blobs/allowed-uploads.ts";
 import { PushBlob } from "../registry/blobs/push-blob.ts";
 import { AskPeers } from "../registry/consistency/ask-peers.ts";
+import { EdgeReporter } from "../registry/edges/edge-reporter.ts";
 import { FetchAhead } from "../registry/fetch-ahead/fetch-ahead.ts";
 import { Follow } from "../registry/follow/follow.ts";
 import { OverruleDeletes } from "../registry/overrule/overrule-deletes.ts";
@@ -108,7 +112,7 @@ export type Parts = Awaited<ReturnType<typeof openParts>>;
 
 export async function openParts(config: RunConfig, advertise: Advertised, ports: Ports, tunables: Tunables) {
   const storageParts = await openStorage(config, ports, tunables);
-  return await openRegistry(await openCluster(await openReplication(storageParts, advertise)));
+  return await openEdges(await openRegistry(await openCluster(await openReplication(storageParts, advertise))));
 }
 
 /** Opens the storage. When it resolves, the node knows what earlier runs acknowledged. */
@@ -310,7 +314,8 @@ async function openRegistry(below: Awaited<ReturnType<typeof openCluster>>) {
   const gc: Collector = new Collector({ ...core, ...claims, config, feed, evictionWindow });
   const caching = { ...core, ...transfers, quotas, signatures, upstreamAccess, probeMiss };
   const hubUpstreams = await HubUpstreams.open(caching, policy.current().upstreams);
-  sync.add(new Follow({ ...caching, hubUpstreams, watchDisk, startCatchUp: below.startCatchUp }));
+  const follow = new Follow({ ...caching, hubUpstreams, watchDisk, startCatchUp: below.startCatchUp });
+  sync.add(follow);
   const upstreamCache = new UpstreamCache({ ...caching, gate });
   const cachedManifests = upstreamCache.manifests;
   sync.add(new Exports({ ...below, ...core, gate, cachedManifests, exportTargets: ports.exportTargets }));
@@ -328,8 +333,24 @@ async function openRegistry(below: Awaited<ReturnType<typeof openCluster>>) {
     copies: new Copies({ ...core, ...surveyed, self: metadata.self }),
     upstreamCache,
     hubUpstreams,
+    follow,
     fetchAhead: new FetchAhead({ ...runtime, ...storage, ...transfers, gate }),
     backups: new Backups({ ...runtime, ...storage, ...members, ...transfers, newNode }),
     pushedImages: new PushedImages({ ...core, feed }),
+  };
+}
+
+/** Builds what a hub knows of its edges, and what an edge tells its hub. */
+async function openEdges(below: Awaited<ReturnType<typeof openRegistry>>) {
+  const { config, core, follow, pulls, watchDisk } = below;
+  const { upstreams } = below.ports;
+  const hub = config.follow && hubRule(config.follow);
+  const edgeTable = await EdgeTable.open(core);
+  addEdgeGauges({ ...core, edgeTable });
+  return {
+    ...below,
+    edgeTable,
+    edgeExchange: new EdgeExchange({ ...core, edgeTable }),
+    edgeReporter: hub && upstreams && new EdgeReporter({ ...core, hub, upstreams, follow, pulls, watchDisk }),
   };
 }

@@ -62,6 +62,7 @@ export const FIRST_PROTOCOL_WITH = {
   /** Takes a path in the `url` of an upstream. */
   upstreamPaths: 4,
 
+  edgeRecords: 5,
   /** Reads the mark of a push that leaves a tag unchanged, and lists only the latest such push in a history. */
   repeats: 5,
   /** Obeys `repository` on an identity in `signedBy`. */

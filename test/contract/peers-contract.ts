@@ -157,6 +157,9 @@ export function peersContract(name: string, makePair: () => Promise<PeersUnderTe
         for (const after of [undefined, REPO]) {
           expect(await link.repositoryPulls(after, NEVER)).toEqual(await plain.repositoryPulls(after, NEVER));
         }
+        const questions = [{ id: "0123456789abcdef", repository: REPO, reference: "v1" }];
+        const ofEdges = { after: { nonce: "n", position: 3 }, edges: 1, questions };
+        expect(await link.edgeRecords(ofEdges, NEVER)).toEqual(await plain.edgeRecords(ofEdges, NEVER));
         expect(await link.collect("plan", NEVER)).toEqual(await plain.collect("plan", NEVER));
       });
       expect(asked).toEqual([options, undefined, 5, 6, US.region, [US.node], "plan"]);

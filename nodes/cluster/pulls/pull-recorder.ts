@@ -54,6 +54,7 @@ export class PullRecorder {
   readonly #pending = new Map<string, Pull>();
   readonly #recorded = new Notifier();
   readonly #filled = new Notifier();
+  readonly #listeners: ((pull: Pull) => void)[] = [];
   #starts: readonly Start[] = [];
   #completeSinceMs = 0;
 
@@ -86,10 +87,40 @@ export class PullRecorder {
 
   /** Never waits and never fails. */
   record(repo: RepositoryName, name: Pull["name"], kind: Pull["kind"] = "pull"): void {
-    const key = keyOf({ kind, repo, name });
+    this.#add({ kind, repo, name, atMs: this.#nowMs() });
+  }
+
+  onPull(listener: (pull: Pull) => void): void {
+    this.#listeners.push(listener);
+  }
+
+  /**
+   * Records pulls at an edge, unless later ones are known. Returns false if they have to be sent again: half of the memory
+   * is left to this node's clients, so that no edge can make the records incomplete and pause retention.
+   */
+  async recordReported(
+    reported: readonly (Pick<Pull, "repo" | "name"> & { readonly agoMs: number })[],
+  ): Promise<boolean> {
+    if (reported.length === 0) return true;
+    const nowMs = this.#nowMs();
+    const pulls = reported.map(({ repo, name, agoMs }): Pull => ({ kind: "pull", repo, name, atMs: nowMs - agoMs }));
+    const pendingMs = (pull: Pull): number => this.#pending.get(keyOf(pull))?.atMs ?? 0;
+    // Memory before and after: a flush or a pull may come during the read.
+    const pending = pulls.map(pendingMs);
+    const stored = await readPulls(this.#deps.store, pulls);
+    if (this.#pending.size + pulls.length > PENDING_PULLS_MAX / 2) return false;
+    for (const [index, pull] of pulls.entries()) {
+      if (pull.atMs > Math.max(pending[index] ?? 0, stored[index] ?? 0, pendingMs(pull))) this.#add(pull);
+    }
+    return true;
+  }
+
+  #add(pull: Pull): void {
+    if (pull.kind === "pull") for (const listener of this.#listeners) listener(pull);
+    const key = keyOf(pull);
     const { size } = this.#pending;
     if (size === PENDING_PULLS_MAX && !this.#pending.has(key)) return this.#noteLoss();
-    this.#pending.set(key, { kind, repo, name, atMs: this.#nowMs() });
+    this.#pending.set(key, pull);
     if (size === 0) this.#recorded.notify();
     else if (size < FLUSH_AT_PULLS && this.#pending.size === FLUSH_AT_PULLS) this.#filled.notify();
   }

@@ -19,16 +19,22 @@ export const REPLICATION_ROUTES: readonly Route[] = [
   }),
   apiRoute(REPLICATION_API.wait, {
     access: "pull",
-    summary: "Waits until regions have an image",
+    summary: "Waits until regions, and edges, have an image",
     image: ({ json }) => json.image,
     handle: async (call, { operations }) => {
-      const { image, regions, level, timeoutMs } = call.json;
+      const { image, regions, level, edges, timeoutMs } = call.json;
       const { repo, reference } = imageOf(call);
-      const { clusterView } = operations;
+      const { clusterView, waitForEdges } = operations;
       const request = { repo, reference, regions: parseRegions(regions), level, timeoutMs };
-      const { isReached, ...state } = await clusterView.wait(request, call.signal);
+      const withEdges = edges === undefined ? undefined : await waitForEdges.run({ ...request, edges }, call.signal);
+      const { isReached, ...state } = withEdges ?? (await clusterView.wait(request, call.signal));
       const unconfirmed = state.unconfirmed.map(({ node }) => node);
-      return { reached: isReached, ...replicationJson(image, state), unconfirmed };
+      return {
+        reached: isReached,
+        ...replicationJson(image, state),
+        unconfirmed,
+        ...defined({ edges: withEdges?.edges }),
+      };
     },
   }),
 ];

@@ -1,5 +1,6 @@
 /** Refuses clients' writes at a node in rescue mode, at one with `readOnly`, and at an edge. */
 import type { MemberAction } from "../../../shared/api/cluster.ts";
+import { EDGES_API } from "../../../shared/api/edges.ts";
 import { API_PREFIX, pathOf } from "../../../shared/api/endpoint.ts";
 import { POLICIES_API } from "../../../shared/api/policies.ts";
 import type { Operations } from "../../wiring/operations.ts";
@@ -65,5 +66,6 @@ function whyRefused(method: string, path: string, restrictions: Operations["rest
     return `it is an edge of ${hubUrl}; push and delete there`;
   }
   if (hubUrl !== undefined && !hasAccounts) return EDGE_WITHOUT_ACCOUNTS;
+  if (isAmong([pathOf(EDGES_API.report)])) return undefined;
   return isReadOnly ? "it has readOnly: true; use a node that takes writes" : undefined;
 }

@@ -1,3 +1,5 @@
+import { EDGES_API } from "../../../shared/api/edges.ts";
+import { pathOf } from "../../../shared/api/endpoint.ts";
 import { ANONYMOUS } from "../../../shared/auth/caller.ts";
 import type { LogFields, Telemetry } from "../../ports/telemetry.ts";
 import { type Listener, METHODS } from "../request/call.ts";
@@ -23,6 +25,7 @@ export type Outcome = {
 /** The status that nginx logs for a client that left before its answer. It is never sent. */
 export const CLIENT_GONE = 499;
 
+const EDGE_REPORT_PATH = pathOf(EDGES_API.report);
 const LOGGED_PATH_LENGTH_MAX = 512;
 const LOGGED_AGENT_LENGTH_MAX = 256;
 const NO_ROUTE = "none";
@@ -47,8 +50,9 @@ export class AccessLog {
     telemetry.observe("meridian_http_request_duration_seconds", { method, route }, durationMs / 1000);
     if (receivedBytes > 0) telemetry.count("meridian_http_received_bytes_total", { route }, receivedBytes);
     if (sentBytes > 0) telemetry.count("meridian_http_sent_bytes_total", { route }, sentBytes);
-    // Health checks and scrapes come every few seconds, so they are only logged at `debug`.
-    const level = this.#listener === "ops" || PROBE_PATHS.has(route) ? "debug" : "info";
+    const isHeartbeat = route === EDGE_REPORT_PATH && status === 200;
+    // Health checks, scrapes and the reports of edges come every few seconds, so they are only logged at `debug`.
+    const level = this.#listener === "ops" || PROBE_PATHS.has(route) || isHeartbeat ? "debug" : "info";
     telemetry.log(level, "request", () => fieldsOf(exchange, outcome, route));
   }
 }

@@ -96,7 +96,7 @@ export class MeridianApi {
       method: "POST",
       url: new URL(pathOf(EDGES_API.report), this.#base),
       headers: { "content-type": "application/json" },
-      body: Buffer.from(JSON.stringify(report)),
+      body: { kind: "bytes", bytes: Buffer.from(JSON.stringify(report)) },
     } as const;
     const response = await this.#sender.send(request, signal);
     if (response.status === 404 || response.status === 405) {

@@ -71,7 +71,7 @@ function statusOf({ kind, rule, match, remote }: SyncRule, all: readonly NodePro
 }
 
 /** An image that a gate holds back is no failure: the policy asks for it. */
-function stateOf(progress: Omit<SyncReport, keyof SyncRule>): SyncRuleJson["state"] {
+export function stateOf(progress: Omit<SyncReport, keyof SyncRule>): SyncRuleJson["state"] {
   if (progress.problems.some(({ kind }) => kind !== "blocked")) return "failing";
   if (progress.behind > 0 || progress.behindSince !== undefined) return "behind";
   return progress.checkedAt === undefined ? "unknown" : "current";

@@ -35,6 +35,7 @@ import {
 import { CALLEE_HEADER, NODE_INFO_HEADER } from "../codec/caller.ts";
 import { nodeInfoFromMessage, nodeInfoToMessage, reportFromMessage } from "../codec/control.ts";
 import { refusalFromMessage } from "../codec/departure.ts";
+import { edgePageFromMessage } from "../codec/edges.ts";
 import { bytes, milliseconds } from "../codec/fields.ts";
 import { collectAnswerFromMessage } from "../codec/gc.ts";
 import { historiesFromMessage, historiesQuestionToMessage, historyCoverageFromMessage } from "../codec/histories.ts";
@@ -241,6 +242,8 @@ function linkOver(proto: Proto, onGreeted: (node: NodeId) => void, lines: Lines)
         (answer) => pullTimesFromMessage(answer, names.length),
         signal,
       ),
+    edgeRecords: async (request, signal) =>
+      await metadata.ask(proto.metadata.EdgeRecords, { json: JSON.stringify(request) }, edgePageFromMessage, signal),
     repositoryPulls: async (after, signal) =>
       await metadata.ask(proto.metadata.RepositoryPulls, { after: after ?? "" }, repositoryPullsFromMessage, signal),
     audit: unary(metadata, proto.metadata.Audit, auditRequestToMessage, auditAnswerFromMessage),

@@ -6,6 +6,7 @@ import {
   auditRequestFromMessage,
   laneFrameToMessage,
 } from "../codec/audit.ts";
+import { edgeRequestFromMessage } from "../codec/edges.ts";
 import { historiesQuestionFromMessage, historiesToMessage, historyCoverageToMessage } from "../codec/histories.ts";
 import { imageRequestFromMessage, imageStateToMessage, leaseFromMessage } from "../codec/images.ts";
 import { lastValuesQuestionFromMessage, lastValuesToMessage } from "../codec/last-values.ts";
@@ -48,6 +49,9 @@ export function metadataService(answers: Answers): MetadataHandlers {
       const times = await calls.lastPulls(repo, names, signal);
       return { ...times, pulledMs: [...times.pulledMs], pushedMs: [...times.pushedMs], waitedMs: [...times.waitedMs] };
     }),
+    EdgeRecords: answers.unary(async (calls, request, signal) => ({
+      json: JSON.stringify(await calls.edgeRecords(edgeRequestFromMessage(request), signal)),
+    })),
     RepositoryPulls: answers.unary(async (calls, { after }, signal) =>
       repositoryPullsToMessage(await calls.repositoryPulls(repositoryCursorFromMessage(after), signal)),
     ),

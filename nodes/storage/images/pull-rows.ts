@@ -61,6 +61,16 @@ export async function readRepositoryPulls(
   return { pulledMs, next: undefined };
 }
 
+/** Leaves out noted pushes and waits. */
+export async function* readAllPulls(view: View): AsyncGenerator<Pull> {
+  for await (const { key, value } of view.rows(keys.pullsAfter(undefined))) {
+    const [, name = "", otherKind] = keys.partsOf(key);
+    if (otherKind !== undefined) continue;
+    const repo = keys.repositoryPart(key, 0);
+    yield { kind: "pull", repo, name: isDigest(name) ? name : keys.tagPart(key, 1), atMs: decodeNumber(value) };
+  }
+}
+
 export async function putPull(transaction: Transaction, { kind, repo, name, atMs }: Pull): Promise<void> {
   const pulled = isDigest(name) ? await transaction.manifestLink(repo, name) : await transaction.tag(repo, name);
   if (pulled !== undefined) transaction.putLocal(ROWS[kind](repo, name), encodeNumber(atMs));

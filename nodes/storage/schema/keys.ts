@@ -43,6 +43,7 @@
  *   O blobs               the sum of the blob files at the last clean stop
  *   Z                     where the scrubber is                           U  secret that signs the names of uploads
  *   & pass                what a periodic pass leaves for the next start, or a mark of the node
+ *   & edge id             the last report of an edge of this hub          O instance   what names this edge at its hub
  *   * time repo           the queue of retention                          & retention repo   its time in that queue
  *
  *   what is not deleted, on this node alone
@@ -197,6 +198,7 @@ export const RUNNING_TIME: Key = text("K");
 export const CLOCK_JUMPS: Key = text("K", "jumps");
 export const LAST_READABLE_POLICY: Key = text("L", "policy");
 export const PULL_CHECKPOINT: Key = text("O", "pulls");
+export const EDGE_INSTANCE: Key = text("O", "instance");
 export const MOVES_COMPLETE_SINCE: Key = text("O", "moves");
 export const HISTORY_GAPS: Key = text("O", "gaps");
 export const BLOB_FILE_SUM: Key = text("O", "blobs");
@@ -343,6 +345,14 @@ export function untaggedMarksIn(repo: RepositoryName): KeySpan {
 
 export function savedStateRow(pass: string): Key {
   return text("&", pass);
+}
+
+export function edgeRow(id: string): Key {
+  return text("&", "edge", id);
+}
+
+export function allEdges(): KeySpan {
+  return under(text("&", "edge"));
 }
 
 export function retentionDueRow(repo: RepositoryName): Key {

@@ -5,7 +5,7 @@ import { invariant } from "../../invariant.ts";
 import { nameField } from "../../yaml/fields.ts";
 import { section } from "../section.ts";
 
-const NODE_DEFAULT = "node-1";
+export const NODE_DEFAULT = "node-1";
 const REGION_DEFAULT = "local";
 const CLUSTER_DEFAULT = "meridian";
 const DATA_DEFAULT = "./data";

@@ -63,6 +63,7 @@ const TABLE: readonly (readonly [RegExp, Allowed])[] = [
   [/^(GET|HEAD) .*<name>|\/v1\/(image|replication|wait|scan)$/, readers],
   [/\/v1\/access\/(grant|revoke|test)$/, inTeam()],
   [/\/v1\/logins(\/<id>)?$/, () => ACCOUNTS],
+  [/\/v1\/edge-reports$/, () => ACCOUNTS],
   [/\/v1\/robots$/, () => [...ADMINS, "owner"]],
   [/^GET \/api\/v1\/(cluster|cluster\/lag|copies|gc|quotas|upstreams|access)$/, () => ACCOUNTS],
 ];

@@ -6,6 +6,8 @@ import type { AuditAnswer as _meridian_v1_AuditAnswer, AuditAnswer__Output as _m
 import type { AuditLaneFrame as _meridian_v1_AuditLaneFrame, AuditLaneFrame__Output as _meridian_v1_AuditLaneFrame__Output } from '../../meridian/v1/AuditLaneFrame.ts';
 import type { AuditLaneRequest as _meridian_v1_AuditLaneRequest, AuditLaneRequest__Output as _meridian_v1_AuditLaneRequest__Output } from '../../meridian/v1/AuditLaneRequest.ts';
 import type { AuditRequest as _meridian_v1_AuditRequest, AuditRequest__Output as _meridian_v1_AuditRequest__Output } from '../../meridian/v1/AuditRequest.ts';
+import type { EdgeRecordsAnswer as _meridian_v1_EdgeRecordsAnswer, EdgeRecordsAnswer__Output as _meridian_v1_EdgeRecordsAnswer__Output } from '../../meridian/v1/EdgeRecordsAnswer.ts';
+import type { EdgeRecordsRequest as _meridian_v1_EdgeRecordsRequest, EdgeRecordsRequest__Output as _meridian_v1_EdgeRecordsRequest__Output } from '../../meridian/v1/EdgeRecordsRequest.ts';
 import type { HistoriesAnswer as _meridian_v1_HistoriesAnswer, HistoriesAnswer__Output as _meridian_v1_HistoriesAnswer__Output } from '../../meridian/v1/HistoriesAnswer.ts';
 import type { HistoriesRequest as _meridian_v1_HistoriesRequest, HistoriesRequest__Output as _meridian_v1_HistoriesRequest__Output } from '../../meridian/v1/HistoriesRequest.ts';
 import type { HistoryCoverageAnswer as _meridian_v1_HistoryCoverageAnswer, HistoryCoverageAnswer__Output as _meridian_v1_HistoryCoverageAnswer__Output } from '../../meridian/v1/HistoryCoverageAnswer.ts';
@@ -47,6 +49,15 @@ export interface MetadataClient extends grpc.Client {
   describeImage(argument: _meridian_v1_ImageRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_meridian_v1_ImageState__Output>): grpc.ClientUnaryCall;
   describeImage(argument: _meridian_v1_ImageRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_ImageState__Output>): grpc.ClientUnaryCall;
   describeImage(argument: _meridian_v1_ImageRequest, callback: grpc.requestCallback<_meridian_v1_ImageState__Output>): grpc.ClientUnaryCall;
+  
+  EdgeRecords(argument: _meridian_v1_EdgeRecordsRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_EdgeRecordsAnswer__Output>): grpc.ClientUnaryCall;
+  EdgeRecords(argument: _meridian_v1_EdgeRecordsRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_meridian_v1_EdgeRecordsAnswer__Output>): grpc.ClientUnaryCall;
+  EdgeRecords(argument: _meridian_v1_EdgeRecordsRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_EdgeRecordsAnswer__Output>): grpc.ClientUnaryCall;
+  EdgeRecords(argument: _meridian_v1_EdgeRecordsRequest, callback: grpc.requestCallback<_meridian_v1_EdgeRecordsAnswer__Output>): grpc.ClientUnaryCall;
+  edgeRecords(argument: _meridian_v1_EdgeRecordsRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_EdgeRecordsAnswer__Output>): grpc.ClientUnaryCall;
+  edgeRecords(argument: _meridian_v1_EdgeRecordsRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_meridian_v1_EdgeRecordsAnswer__Output>): grpc.ClientUnaryCall;
+  edgeRecords(argument: _meridian_v1_EdgeRecordsRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_EdgeRecordsAnswer__Output>): grpc.ClientUnaryCall;
+  edgeRecords(argument: _meridian_v1_EdgeRecordsRequest, callback: grpc.requestCallback<_meridian_v1_EdgeRecordsAnswer__Output>): grpc.ClientUnaryCall;
   
   Histories(argument: _meridian_v1_HistoriesRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_HistoriesAnswer__Output>): grpc.ClientUnaryCall;
   Histories(argument: _meridian_v1_HistoriesRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_meridian_v1_HistoriesAnswer__Output>): grpc.ClientUnaryCall;
@@ -121,6 +132,8 @@ export interface MetadataHandlers extends grpc.UntypedServiceImplementation {
   
   DescribeImage: grpc.handleUnaryCall<_meridian_v1_ImageRequest__Output, _meridian_v1_ImageState>;
   
+  EdgeRecords: grpc.handleUnaryCall<_meridian_v1_EdgeRecordsRequest__Output, _meridian_v1_EdgeRecordsAnswer>;
+  
   Histories: grpc.handleUnaryCall<_meridian_v1_HistoriesRequest__Output, _meridian_v1_HistoriesAnswer>;
   
   HistoryCoverage: grpc.handleUnaryCall<_meridian_v1_HistoryCoverageRequest__Output, _meridian_v1_HistoryCoverageAnswer>;
@@ -143,6 +156,7 @@ export interface MetadataDefinition extends grpc.ServiceDefinition {
   Audit: MethodDefinition<_meridian_v1_AuditRequest, _meridian_v1_AuditAnswer, _meridian_v1_AuditRequest__Output, _meridian_v1_AuditAnswer__Output>
   AuditLane: MethodDefinition<_meridian_v1_AuditLaneRequest, _meridian_v1_AuditLaneFrame, _meridian_v1_AuditLaneRequest__Output, _meridian_v1_AuditLaneFrame__Output>
   DescribeImage: MethodDefinition<_meridian_v1_ImageRequest, _meridian_v1_ImageState, _meridian_v1_ImageRequest__Output, _meridian_v1_ImageState__Output>
+  EdgeRecords: MethodDefinition<_meridian_v1_EdgeRecordsRequest, _meridian_v1_EdgeRecordsAnswer, _meridian_v1_EdgeRecordsRequest__Output, _meridian_v1_EdgeRecordsAnswer__Output>
   Histories: MethodDefinition<_meridian_v1_HistoriesRequest, _meridian_v1_HistoriesAnswer, _meridian_v1_HistoriesRequest__Output, _meridian_v1_HistoriesAnswer__Output>
   HistoryCoverage: MethodDefinition<_meridian_v1_HistoryCoverageRequest, _meridian_v1_HistoryCoverageAnswer, _meridian_v1_HistoryCoverageRequest__Output, _meridian_v1_HistoryCoverageAnswer__Output>
   LastPulls: MethodDefinition<_meridian_v1_LastPullsRequest, _meridian_v1_LastPullsAnswer, _meridian_v1_LastPullsRequest__Output, _meridian_v1_LastPullsAnswer__Output>

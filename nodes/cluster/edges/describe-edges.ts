@@ -1,0 +1,24 @@
+import { EDGE_SILENT_MS, type EdgeJson } from "../../../shared/api/edges.ts";
+import { NODE_DEFAULT } from "../../../shared/config/sections/identity.ts";
+import type { KnownEdge } from "./edge-table.ts";
+
+/** The name of an edge, unless another has the same. */
+export function shortNameOf({ node, robot }: Pick<EdgeJson, "node" | "robot">): string {
+  return node === NODE_DEFAULT ? (robot ?? node) : node;
+}
+
+/** `edges` must be all of them, because a name depends on the others. Sorts by name. */
+export function describeEdges(edges: readonly KnownEdge[], wallMs: number): EdgeJson[] {
+  const described = edges.map(({ id, robot, status, agoMs }) => ({
+    id,
+    ...(robot === undefined ? {} : { robot }),
+    ...status,
+    state: agoMs >= EDGE_SILENT_MS ? ("silent" as const) : status.state,
+    lastContact: new Date(wallMs - agoMs).toISOString(),
+  }));
+  return [...Map.groupBy(described, shortNameOf)]
+    .flatMap(([name, group]) =>
+      group.map((edge) => ({ name: group.length > 1 ? `${name}.${edge.id}` : name, ...edge })),
+    )
+    .toSorted((left, right) => (left.name < right.name ? -1 : 1));
+}

@@ -1,0 +1,101 @@
+/**
+ * An edge reports to any node of its hub, and a client may wait at another. So each node fetches the members' changed
+ * records, and tells them in the same call what its clients wait for. A cluster without edges makes no such calls.
+ */
+import type { EdgeQuestion } from "../../../shared/api/edges.ts";
+import type { EdgeCursor, EdgeRecordsPage, EdgeRecordsRequest } from "../../../shared/cluster/edge-records.ts";
+import type { NodeId } from "../../../shared/cluster/identity.ts";
+import { RegistryError } from "../../../shared/oci/errors.ts";
+import type { Ports } from "../../ports/ports.ts";
+import { type AskMembersDeps, askMembers } from "../membership/ask-members.ts";
+import { pause } from "../runtime/deadline.ts";
+import { Notifier } from "../runtime/notifier.ts";
+import type { Workers } from "../runtime/worker.ts";
+import type { EdgeTable } from "./edge-table.ts";
+
+const PERIOD_MS = 5_000;
+const PAUSE_MS_MIN = 500;
+const ASK_TIMEOUT_MS = 2_000;
+const QUESTION_TTL_MS = 10_000;
+export const EDGE_WAITS_MAX = 32;
+
+type Deps = AskMembersDeps &
+  Pick<Ports, "clock" | "random"> & { readonly edgeTable: EdgeTable; readonly workers: Pick<Workers, "add"> };
+
+export class EdgeExchange {
+  readonly #deps: Deps;
+  readonly #cursors = new Map<NodeId, EdgeCursor>();
+  readonly #own = new Set<EdgeQuestion>();
+  readonly #ofMembers = new Map<NodeId, { readonly questions: readonly EdgeQuestion[]; readonly untilMs: number }>();
+  readonly #due = new Notifier();
+
+  constructor(deps: Deps) {
+    this.#deps = deps;
+    const { edgeTable, timers, workers } = deps;
+    edgeTable.onResized(() => this.#due.notify());
+    let isNeeded = edgeTable.size > 0;
+    workers.add({
+      name: "exchange-edges",
+      work: async (signal) => {
+        if (isNeeded) await this.refresh(signal);
+        return "idle";
+      },
+      waitForWork: async (signal) => {
+        if (isNeeded) await pause(timers, PAUSE_MS_MIN, signal);
+        isNeeded = true;
+        if (this.#own.size > 0) return;
+        await (edgeTable.size === 0 ? this.#due.next(signal) : this.#due.nextWithin(timers, PERIOD_MS, signal));
+      },
+    });
+  }
+
+  /** Returns the members that did not answer, except those that are too old to take reports. */
+  async refresh(signal: AbortSignal): Promise<readonly NodeId[]> {
+    const { edgeTable } = this.#deps;
+    const options = { needs: "edgeRecords", timeoutMs: ASK_TIMEOUT_MS, signal } as const;
+    const { unanswered } = await askMembers(this.#deps, options, async (link, limit, node) => {
+      let page: EdgeRecordsPage;
+      do {
+        const after = this.#cursors.get(node) ?? { nonce: "", position: 0 };
+        page = await link.edgeRecords({ after, edges: edgeTable.size, questions: [...this.#own] }, limit);
+        for (const record of page.records) edgeTable.merge(record);
+        this.#cursors.set(node, page.next);
+      } while (page.hasMore);
+    });
+    return [...unanswered].flatMap(([node, { reason }]) => (reason === "too-old" ? [] : node)).toSorted();
+  }
+
+  /** Answers `PeerCalls.edgeRecords`. */
+  answer(caller: NodeId, { after, edges, questions }: EdgeRecordsRequest): EdgeRecordsPage {
+    const { edgeTable, clock } = this.#deps;
+    if (questions.length === 0) this.#ofMembers.delete(caller);
+    else this.#ofMembers.set(caller, { questions, untilMs: clock.monotonicMs() + QUESTION_TTL_MS });
+    if (edges !== edgeTable.size) this.#due.notify();
+    return edgeTable.changesAfter(after);
+  }
+
+  /** Puts a question to the edges until it is withdrawn. @throws {RegistryError} `TOOMANYREQUESTS` */
+  ask(image: Omit<EdgeQuestion, "id">): EdgeQuestion {
+    if (this.#own.size >= EDGE_WAITS_MAX) {
+      const message = `${EDGE_WAITS_MAX} clients already wait for edges at this node`;
+      throw new RegistryError("TOOMANYREQUESTS", undefined, { message });
+    }
+    const question = { ...image, id: Buffer.from(this.#deps.random.bytes(8)).toString("hex") };
+    this.#own.add(question);
+    this.#due.notify();
+    return question;
+  }
+
+  withdraw(question: EdgeQuestion): void {
+    this.#own.delete(question);
+  }
+
+  /** Of all members. */
+  questions(): readonly EdgeQuestion[] {
+    const nowMs = this.#deps.clock.monotonicMs();
+    return [
+      ...this.#own,
+      ...this.#ofMembers.values().flatMap(({ questions, untilMs }) => (nowMs < untilMs ? questions : [])),
+    ];
+  }
+}

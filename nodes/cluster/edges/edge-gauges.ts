@@ -1,0 +1,39 @@
+import { EDGE_STATES } from "../../../shared/api/edges.ts";
+import type { Ports } from "../../ports/ports.ts";
+import { pause } from "../runtime/deadline.ts";
+import { Notifier } from "../runtime/notifier.ts";
+import type { Workers } from "../runtime/worker.ts";
+import { describeEdges } from "./describe-edges.ts";
+import type { EdgeTable } from "./edge-table.ts";
+
+const PERIOD_MS = 5_000;
+
+type Deps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
+  readonly edgeTable: EdgeTable;
+  readonly workers: Pick<Workers, "add">;
+};
+
+/** A removed edge loses its series, or its alert would never end. */
+export function addEdgeGauges({ edgeTable, clock, timers, telemetry, workers }: Deps): void {
+  const resized = new Notifier();
+  edgeTable.onResized(() => resized.notify());
+  let measured: ReadonlySet<string> = new Set();
+  workers.add({
+    name: "edge-gauges",
+    work: async () => {
+      const nowMs = clock.wallMs();
+      const edges = describeEdges(edgeTable.all(), nowMs);
+      const ages = new Map(edges.map(({ name, lastContact }) => [name, (nowMs - Date.parse(lastContact)) / 1000]));
+      for (const edge of measured.union(ages))
+        telemetry.set("meridian_edge_last_contact_seconds", { edge }, ages.get(edge));
+      for (const state of EDGE_STATES) {
+        const { length } = edges.filter((edge) => edge.state === state);
+        telemetry.set("meridian_edges", { state }, edges.length === 0 ? undefined : length);
+      }
+      measured = new Set(ages.keys());
+      return "idle";
+    },
+    waitForWork: async (signal) =>
+      await (measured.size === 0 ? resized.next(signal) : pause(timers, PERIOD_MS, signal)),
+  });
+}

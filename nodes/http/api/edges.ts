@@ -1,0 +1,25 @@
+import { EDGE_REPORT_BYTES_MAX, EDGES_API } from "../../../shared/api/edges.ts";
+import { pathParam, type Route } from "../request/call.ts";
+import { apiRoute } from "./api-route.ts";
+
+/** The list is for administrators, because the rules and problems of edges name private repositories. */
+export const EDGE_ROUTES: readonly Route[] = [
+  apiRoute(EDGES_API.list, {
+    access: "manage",
+    summary: "The edges of this hub, each with its last report",
+    handle: async ({ signal }, { operations }) => await operations.manageEdges.list(signal),
+  }),
+  apiRoute(EDGES_API.remove, {
+    access: "manage",
+    summary: "Forget an edge until it reports again",
+    handle: async (call, { operations }) => ({
+      removed: await operations.manageEdges.remove(pathParam(call, "edge"), call.signal),
+    }),
+  }),
+  apiRoute(EDGES_API.report, {
+    access: "account",
+    summary: "Takes the report of an edge, under its robot",
+    bodyBytesMax: EDGE_REPORT_BYTES_MAX,
+    handle: async ({ json, caller }, { operations }) => await operations.acceptEdgeReport.run(json, caller),
+  }),
+];

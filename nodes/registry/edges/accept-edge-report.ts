@@ -1,0 +1,121 @@
+import { createHash } from "node:crypto";
+import {
+  EDGE_PERIOD_MS_MAX,
+  EDGE_PERIOD_MS_MIN,
+  EDGE_PROBLEM_LENGTH_MAX,
+  EDGE_QUESTIONS_MAX,
+  EDGE_REPORT_GAP_MS,
+  type EdgeReceipt,
+  type EdgeReport,
+  type EdgeStatus,
+} from "../../../shared/api/edges.ts";
+import type { Caller } from "../../../shared/auth/caller.ts";
+import { safeText } from "../../../shared/format.ts";
+import { isWellFormedGlob } from "../../../shared/glob/glob.ts";
+import { isDigest } from "../../../shared/oci/digest.ts";
+import { RegistryError } from "../../../shared/oci/errors.ts";
+import { isRepositoryName, isTag } from "../../../shared/oci/reference.ts";
+import type { Accounts } from "../../cluster/accounts.ts";
+import type { EdgeExchange } from "../../cluster/edges/edge-exchange.ts";
+import type { EdgeTable } from "../../cluster/edges/edge-table.ts";
+import type { PullRecorder } from "../../cluster/pulls/pull-recorder.ts";
+import type { Ports } from "../../ports/ports.ts";
+
+export const EDGES_MAX = 5_000;
+const EDGES_PER_ROBOT_MAX = 2_000;
+/** Keeps the heartbeats of all edges together near 50 a second. */
+const PERIOD_MS_PER_EDGE = 20;
+
+type Deps = Pick<Ports, "telemetry"> & {
+  readonly accounts: Pick<Accounts, "phase" | "directory">;
+  readonly edgeTable: EdgeTable;
+  readonly edgeExchange: Pick<EdgeExchange, "questions">;
+  readonly pulls: Pick<PullRecorder, "recordReported">;
+};
+
+/** The hub's side of a report. The robot is part of an edge's ID, so no robot can speak for the edge of another. */
+export class AcceptEdgeReport {
+  readonly #deps: Deps;
+
+  constructor(deps: Deps) {
+    this.#deps = deps;
+  }
+
+  /** @throws {RegistryError} `DENIED` unless from a robot, and for one edge too many; `TOOMANYREQUESTS`; 400 for a bad glob. */
+  async run(report: EdgeReport, caller: Pick<Caller, "name" | "may">): Promise<EdgeReceipt> {
+    const { edgeTable, edgeExchange, pulls, telemetry } = this.#deps;
+    const robot = this.#robotOf(caller.name);
+    const id = createHash("sha256")
+      .update(`${robot ?? ""} ${report.status.node} ${report.instance}`)
+      .digest("hex")
+      .slice(0, 16);
+    const known = edgeTable.get(id);
+    if (known === undefined) this.#expectRoom(robot);
+    else if (known.agoMs < EDGE_REPORT_GAP_MS) {
+      throw new RegistryError("TOOMANYREQUESTS", undefined, { message: "this edge has only just reported" });
+    }
+
+    const questions = edgeExchange
+      .questions()
+      .filter(({ repository }) => caller.may("pull", repository))
+      .slice(0, EDGE_QUESTIONS_MAX);
+    const answers = report.answers
+      .filter((answer) => questions.some((question) => question.id === answer.id))
+      .map((answer) => ({ id: answer.id, ...(answer.digest === undefined ? {} : { digest: answer.digest }) }));
+    edgeTable.write({ id, ...(robot === undefined ? {} : { robot }), status: parseStatus(report.status), answers });
+    telemetry.count("meridian_edge_reports_total", {});
+
+    const allowed = report.pulls.flatMap(({ repository: repo, reference: name, agoMs }) =>
+      isRepositoryName(repo) && (isTag(name) || isDigest(name)) && caller.may("pull", repo)
+        ? { repo, name, agoMs }
+        : [],
+    );
+    const periodMs = Math.min(EDGE_PERIOD_MS_MAX, Math.max(EDGE_PERIOD_MS_MIN, edgeTable.size * PERIOD_MS_PER_EDGE));
+    return { periodMs, questions, pullsRecorded: await pulls.recordReported(allowed) };
+  }
+
+  #robotOf(name: string): string | undefined {
+    const { phase, directory } = this.#deps.accounts;
+    if (phase === "off") return undefined;
+    if (directory.current.byName.get(name)?.some(({ kind }) => kind === "robot") === true) return name;
+    throw new RegistryError("DENIED", undefined, { message: `${name} is no robot, and an edge reports under a robot` });
+  }
+
+  #expectRoom(robot: string | undefined): void {
+    const { edgeTable } = this.#deps;
+    const isRobotFull = robot !== undefined && edgeTable.countOf(robot) >= EDGES_PER_ROBOT_MAX;
+    if (!isRobotFull && edgeTable.size < EDGES_MAX) return;
+    const full = isRobotFull ? `${robot} has ${EDGES_PER_ROBOT_MAX}` : `this hub has ${EDGES_MAX}`;
+    throw new RegistryError("DENIED", undefined, { message: `${full} edges; remove some with meridian edges rm` });
+  }
+}
+
+/** Leaves unknown keys out, which could have any size. */
+function parseStatus({
+  node,
+  version,
+  state,
+  match,
+  tags,
+  images,
+  behind,
+  problem,
+  freeBytes,
+  totalBytes,
+}: EdgeStatus): EdgeStatus {
+  if (!isWellFormedGlob(match, "repository") || (tags !== undefined && !isWellFormedGlob(tags, "tag"))) {
+    throw new RegistryError("UNSUPPORTED", undefined, { status: 400, message: "match and tags must be globs" });
+  }
+  return {
+    node,
+    version,
+    state,
+    match,
+    images,
+    behind,
+    ...(tags === undefined ? {} : { tags }),
+    ...(problem === undefined ? {} : { problem: safeText(problem).slice(0, EDGE_PROBLEM_LENGTH_MAX) }),
+    ...(freeBytes === undefined ? {} : { freeBytes }),
+    ...(totalBytes === undefined ? {} : { totalBytes }),
+  };
+}

@@ -1,0 +1,160 @@
+/**
+ * Sends this edge's reports to its hub: as often as the hub asks, and at once when the state or an answer has changed. It
+ * calls the port directly, so that a refused report neither pauses downloads nor counts as a failure of the upstream.
+ */
+import {
+  EDGE_PERIOD_MS_MAX,
+  EDGE_PERIOD_MS_MIN,
+  EDGE_PROBLEM_LENGTH_MAX,
+  EDGE_PULLS_MAX,
+  EDGE_REPORT_GAP_MS,
+  type EdgeQuestion,
+  type EdgeReceipt,
+  type EdgeReport,
+} from "../../../shared/api/edges.ts";
+import { backoffMs } from "../../../shared/backoff.ts";
+import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
+import { InvariantError } from "../../../shared/invariant.ts";
+import type { UpstreamRule } from "../../../shared/policy/sections/upstreams.ts";
+import { VERSION } from "../../../shared/version.ts";
+import type { WatchDisk } from "../../cluster/health/watch-disk.ts";
+import { pause, within } from "../../cluster/runtime/deadline.ts";
+import { Notifier } from "../../cluster/runtime/notifier.ts";
+import type { Workers } from "../../cluster/runtime/worker.ts";
+import type { Ports } from "../../ports/ports.ts";
+import type { Upstreams } from "../../ports/upstreams.ts";
+import { openEdgeInstance } from "../../storage/metadata/edge-rows.ts";
+import type { Metadata } from "../../storage/metadata/metadata.ts";
+import { stateOf } from "../cluster/describe-sync.ts";
+import type { Follow } from "../follow/follow.ts";
+import { UnreportedPulls, type UnreportedPullsDeps } from "./unreported-pulls.ts";
+
+const TIMEOUT_MS = 30_000;
+const PAUSE_MS_MIN = 2 * EDGE_REPORT_GAP_MS;
+const RETRY = { firstMs: 1_000, maxMs: 30_000 };
+/** For a hub of an earlier release. Behind a balancer, the next node may take the report. */
+const RETRY_UNSUPPORTED = { firstMs: 1_000, maxMs: 5 * 60_000 };
+
+type Deps = UnreportedPullsDeps &
+  Pick<Ports, "clock" | "timers" | "random" | "telemetry"> & {
+    readonly hub: UpstreamRule;
+    readonly upstreams: Pick<Upstreams, "isMeridian" | "report">;
+    readonly follow: Pick<Follow, "held" | "onChanged" | "reports">;
+    readonly metadata: Metadata;
+    readonly watchDisk: Pick<WatchDisk, "space">;
+    readonly workers: Pick<Workers, "add">;
+  };
+
+export class EdgeReporter {
+  readonly #deps: Deps;
+  readonly #pulls: UnreportedPulls;
+  readonly #changed = new Notifier();
+  #instance: string | undefined;
+  #questions: readonly EdgeQuestion[] = [];
+  /** The part of the last report whose change does not wait for the period. */
+  #summary = "";
+  #dueMs = 0;
+  #failures = 0;
+  #hasWarned = false;
+
+  constructor(deps: Deps) {
+    this.#deps = deps;
+    this.#pulls = new UnreportedPulls(deps);
+    const { follow, workers, upstreams, hub, clock, timers } = deps;
+    follow.onChanged(() => this.#changed.notify());
+    workers.add({
+      name: "report-to-hub",
+      work: async (signal) => {
+        if (upstreams.isMeridian(hub.url)) await this.#reportIfDue(signal);
+        else this.#dueIn(EDGE_PERIOD_MS_MIN);
+        return "idle";
+      },
+      waitForWork: async (signal) => {
+        await pause(timers, PAUSE_MS_MIN, signal);
+        await this.#changed.nextWithin(timers, Math.max(0, this.#dueMs - clock.monotonicMs()), signal);
+      },
+    });
+  }
+
+  async #reportIfDue(signal: AbortSignal): Promise<void> {
+    const { clock, metadata } = this.#deps;
+    this.#instance ??= await openEdgeInstance(metadata);
+    const { pulls, confirm } = await this.#pulls.next();
+    const { status, answers } = this.#describe();
+    const summary = JSON.stringify([status.state, status.state === "current" && status.images, answers]);
+    if (clock.monotonicMs() < this.#dueMs && summary === this.#summary) return;
+    this.#summary = summary;
+
+    const receipt = await this.#send({ instance: this.#instance, status, answers, pulls }, signal);
+    if (receipt === undefined || receipt === "failed") {
+      this.#failures += 1;
+      return this.#dueIn(backoffMs(receipt === undefined ? RETRY_UNSUPPORTED : RETRY, this.#failures));
+    }
+    this.#failures = 0;
+    this.#hasWarned = false;
+    if (receipt.pullsRecorded) confirm();
+    this.#questions = receipt.questions;
+    const isAsked = receipt.questions.some(({ id }) => !answers.some((answer) => answer.id === id));
+    const hasMore = isAsked || (receipt.pullsRecorded && pulls.length === EDGE_PULLS_MAX);
+    this.#dueIn(hasMore ? 0 : Math.min(EDGE_PERIOD_MS_MAX, Math.max(EDGE_PERIOD_MS_MIN, receipt.periodMs)));
+  }
+
+  /** Warns once of a refusal. The follower already tells of an outage. */
+  async #send(report: EdgeReport, signal: AbortSignal): Promise<EdgeReceipt | "failed" | undefined> {
+    const { upstreams, hub, timers, telemetry } = this.#deps;
+    const send = async (limit: AbortSignal): Promise<EdgeReceipt | "failed" | undefined> => {
+      try {
+        return await upstreams.report({ url: hub.url, project: "" }, report, limit);
+      } catch (cause) {
+        if (limit.aborted && !(cause instanceof InvariantError)) return "failed";
+        if (!(cause instanceof UpstreamError)) throw cause;
+        if (this.#hasWarned || cause.kind === "unreachable" || cause.kind === "limited") return "failed";
+        this.#hasWarned = true;
+        telemetry.log(
+          "warn",
+          "the hub refuses this edge's reports: they need a robot's login, and room in its list of edges",
+          {
+            problem: cause.message,
+          },
+        );
+        return "failed";
+      }
+    };
+    return await within(timers, TIMEOUT_MS, send, signal);
+  }
+
+  #describe(): Pick<EdgeReport, "status" | "answers"> {
+    const { follow, hub, metadata, watchDisk } = this.#deps;
+    const [rule] = hub.follow;
+    const held = follow.held();
+    const progress = follow.reports().find((one) => one.rule === "follow");
+    const problem = progress?.problems[0];
+    const status = {
+      node: metadata.self.node,
+      version: VERSION,
+      state: progress === undefined ? "unknown" : stateOf(progress),
+      match: rule?.match.pattern ?? "**",
+      ...(rule?.tags && { tags: rule.tags.pattern }),
+      images: held.length,
+      behind: progress?.behind ?? 0,
+      ...(problem && {
+        problem: [problem.repository ?? [], problem.message].flat().join(": ").slice(0, EDGE_PROBLEM_LENGTH_MAX),
+      }),
+      ...watchDisk.space,
+    };
+    const answers = this.#questions.map(({ id, repository, reference }) => {
+      const image = held.find(
+        ({ repo, digest, tags }) =>
+          repo === repository && (digest === reference || tags.some((tag) => tag === reference)),
+      );
+      return image === undefined ? { id } : { id, digest: image.digest };
+    });
+    return { status, answers };
+  }
+
+  /** The jitter spreads the edges again that one release has made report together. */
+  #dueIn(delayMs: number): void {
+    const { clock, random } = this.#deps;
+    this.#dueMs = clock.monotonicMs() + delayMs * (1 - random.fraction() / 5);
+  }
+}

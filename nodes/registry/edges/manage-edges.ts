@@ -1,0 +1,42 @@
+import type { EdgeJson, EdgesJson } from "../../../shared/api/edges.ts";
+import { RegistryError } from "../../../shared/oci/errors.ts";
+import { describeEdges, shortNameOf } from "../../cluster/edges/describe-edges.ts";
+import type { EdgeExchange } from "../../cluster/edges/edge-exchange.ts";
+import type { EdgeTable } from "../../cluster/edges/edge-table.ts";
+import type { Ports } from "../../ports/ports.ts";
+
+type Deps = Pick<Ports, "clock"> & {
+  readonly edgeTable: EdgeTable;
+  readonly edgeExchange: Pick<EdgeExchange, "refresh">;
+};
+
+export class ManageEdges {
+  readonly #deps: Deps;
+
+  constructor(deps: Deps) {
+    this.#deps = deps;
+  }
+
+  async list(signal: AbortSignal): Promise<EdgesJson> {
+    const { edgeTable, edgeExchange, clock } = this.#deps;
+    const unanswered = [...(await edgeExchange.refresh(signal))];
+    return { edges: describeEdges(edgeTable.all(), clock.wallMs()), unanswered };
+  }
+
+  /** An edge that still runs returns with its next report. @throws {RegistryError} 404; 409 for a shared name. */
+  async remove(nameOrId: string, signal: AbortSignal): Promise<EdgeJson> {
+    const { edges } = await this.list(signal);
+    const named = edges.filter((one) => [one.id, shortNameOf(one), `${shortNameOf(one)}.${one.id}`].includes(nameOrId));
+    const [edge] = named;
+    if (edge === undefined) {
+      throw new RegistryError("NAME_UNKNOWN", undefined, { message: `no edge is named ${nameOrId.slice(0, 100)}` });
+    }
+    if (named.length > 1) {
+      const message = `${named.length} edges are named ${nameOrId}; give the full name, such as ${edge.name}`;
+      throw new RegistryError("UNSUPPORTED", undefined, { status: 409, message });
+    }
+    this.#deps.edgeTable.write({ id: edge.id, answers: [] });
+    await this.#deps.edgeTable.save();
+    return edge;
+  }
+}

@@ -1,0 +1,125 @@
+/**
+ * `meridian wait --edges`. A stored list of an edge's images would be large, and wrong after a move that the edge could
+ * not report. So each wait puts a question with a random ID to the edges, and counts only the answers to it. They cannot
+ * be older than the wait, whatever the clocks say. The price is that an edge hears the question only at its next report.
+ */
+import type { AwaitedEdgeJson, EdgeAnswer, EdgeJson } from "../../../shared/api/edges.ts";
+import { compileGlob, type Glob, isWellFormedGlob } from "../../../shared/glob/glob.ts";
+import type { Digest } from "../../../shared/oci/digest.ts";
+import { RegistryError } from "../../../shared/oci/errors.ts";
+import type { RepositoryName } from "../../../shared/oci/reference.ts";
+import type { Accounts } from "../../cluster/accounts.ts";
+import { describeEdges, shortNameOf } from "../../cluster/edges/describe-edges.ts";
+import type { EdgeExchange } from "../../cluster/edges/edge-exchange.ts";
+import type { EdgeTable } from "../../cluster/edges/edge-table.ts";
+import { pause } from "../../cluster/runtime/deadline.ts";
+import type { ClusterView } from "../../cluster/status/cluster-view.ts";
+import type { WaitOutcome, WaitRequest } from "../../cluster/status/wait-for-image.ts";
+import type { Ports } from "../../ports/ports.ts";
+import type { Metadata } from "../../storage/metadata/metadata.ts";
+
+const POLL_PERIOD_MS = 500;
+
+type Deps = Pick<Ports, "clock" | "timers"> &
+  Pick<Metadata, "reader"> & {
+    readonly accounts: Pick<Accounts, "phase" | "directory">;
+    readonly clusterView: Pick<ClusterView, "wait">;
+    readonly edgeTable: EdgeTable;
+    readonly edgeExchange: EdgeExchange;
+  };
+
+/** `edges` is "all", or a glob on their names. */
+type EdgeWaitRequest = WaitRequest & { readonly edges: string };
+type EdgeWaitOutcome = WaitOutcome & { readonly edges: AwaitedEdgeJson[] };
+
+export class WaitForEdges {
+  readonly #deps: Deps;
+
+  constructor(deps: Deps) {
+    this.#deps = deps;
+  }
+
+  /** Waits for the regions as well, which tell the digest. @throws {RegistryError} 400 for a bad glob; `TOOMANYREQUESTS`. */
+  async run(request: EdgeWaitRequest, signal: AbortSignal): Promise<EdgeWaitOutcome> {
+    const { edgeTable, edgeExchange, clusterView, clock, timers } = this.#deps;
+    const { repo, reference } = request;
+    if (!isWellFormedGlob(request.edges, "tag")) {
+      const message = 'edges must be "all" or a glob on their names, such as "shop-*"';
+      throw new RegistryError("UNSUPPORTED", undefined, { status: 400, message });
+    }
+    const endMs = clock.monotonicMs() + request.timeoutMs;
+    const leftMs = (): number => Math.max(0, Math.ceil(endMs - clock.monotonicMs()));
+    const image = { repository: repo, reference: reference.kind === "tag" ? reference.tag : reference.digest };
+    const globs = new Map<string, Glob>();
+    const answers = new Map<string, EdgeAnswer>();
+    let digest: Digest | undefined;
+    let question = edgeExchange.ask(image);
+    try {
+      await edgeExchange.refresh(signal);
+      while (true) {
+        const regions = await clusterView.wait({ ...request, timeoutMs: leftMs() }, signal);
+        // After a rollback, an answer from before the withdrawn release would name the right digest.
+        if (digest !== undefined && regions.digest !== digest) {
+          edgeExchange.withdraw(question);
+          question = edgeExchange.ask(image);
+          answers.clear();
+        }
+        digest = regions.digest;
+
+        const edges: AwaitedEdgeJson[] = [];
+        for (const edge of await this.#awaited(request, globs)) {
+          for (const answer of edgeTable.get(edge.id)?.answers ?? [])
+            if (answer.id === question.id) answers.set(edge.id, answer);
+          const { name, state, lastContact } = edge;
+          const why = whyLacking(edge, answers.get(edge.id), digest);
+          edges.push({
+            name,
+            state,
+            lastContact,
+            ...(why === undefined ? { reached: true } : { reached: false, why }),
+          });
+        }
+        const isReached = regions.isReached && edges.length > 0 && edges.every(({ reached }) => reached);
+        if (isReached || leftMs() === 0 || signal.aborted) return { ...regions, isReached, edges };
+        await pause(timers, Math.min(POLL_PERIOD_MS, leftMs()), signal);
+      }
+    } finally {
+      edgeExchange.withdraw(question);
+    }
+  }
+
+  async #awaited({ repo, reference, edges }: EdgeWaitRequest, globs: Map<string, Glob>): Promise<readonly EdgeJson[]> {
+    const { edgeTable, reader, clock } = this.#deps;
+    const tags = reference.kind === "tag" ? [reference.tag] : await reader.tagsAt(repo, reference.digest);
+    const matches = (pattern: string, names: readonly string[]): boolean =>
+      names.some((name) => globs.getOrInsertComputed(pattern, compileGlob).matches(name));
+    return describeEdges(edgeTable.all(), clock.wallMs()).filter(
+      (edge) =>
+        (edges === "all" || matches(edges, [edge.name, shortNameOf(edge)])) &&
+        matches(edge.match, [repo]) &&
+        // Of an image without tags, the hub cannot tell which edges want it.
+        (edge.tags === undefined || tags.length === 0 || matches(edge.tags, tags)) &&
+        !this.#isDenied(edge, repo),
+    );
+  }
+
+  /** An edge whose robot is gone still serves its clients, so it is awaited until it is removed. */
+  #isDenied({ robot }: EdgeJson, repo: RepositoryName): boolean {
+    const { phase, directory } = this.#deps.accounts;
+    if (phase !== "ready" || robot === undefined) return false;
+    const { byName, rights } = directory.current;
+    return byName.has(robot) && rights.find(robot, "pull", repo) === undefined;
+  }
+}
+
+/** Leaves the edge's `problem` out, which may name a repository that the caller may not see. */
+function whyLacking(
+  { state }: EdgeJson,
+  answer: EdgeAnswer | undefined,
+  digest: Digest | undefined,
+): string | undefined {
+  if (state === "silent") return "it has stopped reporting";
+  if (answer === undefined) return "it has not answered yet";
+  if (answer.digest === undefined) return "it lacks the image";
+  return answer.digest === digest ? undefined : `it serves ${answer.digest}`;
+}

@@ -1,0 +1,43 @@
+/** The local rows of a hub about its edges, and of an edge about itself. */
+import { type EdgeRecord, parseStoredEdgeRecord } from "../../../shared/cluster/edge-records.ts";
+import { bufferOf } from "../../../shared/encoding/bytes.ts";
+import type { Kv } from "../../ports/kv.ts";
+import { DamagedRowError, unlessDamaged, unseal } from "../schema/envelope.ts";
+import * as keys from "../schema/keys.ts";
+import type { Transaction } from "../writer/transaction.ts";
+import type { Metadata } from "./metadata.ts";
+import { writeIfPossible } from "./saved-state.ts";
+
+/** Skips a damaged row: a member or the edge's next report replaces it. */
+export async function readEdgeRecords(kv: Kv, wallMs: number): Promise<readonly EdgeRecord[]> {
+  const { from, to } = keys.allEdges();
+  const groups = await Array.fromAsync(kv.entries({ from: keys.bytesOf(from), to: keys.bytesOf(to) }));
+  return groups.flat().flatMap(({ key, value }) => {
+    try {
+      const stored = parseStoredEdgeRecord(bufferOf(unseal(key, value)).toString("utf8"));
+      if (stored === undefined) return [];
+      return { ...stored.record, agoMs: stored.record.agoMs + Math.max(0, wallMs - stored.savedMs) };
+    } catch (cause) {
+      if (cause instanceof DamagedRowError) return [];
+      throw cause;
+    }
+  });
+}
+
+export function putEdgeRecord(transaction: Transaction, record: EdgeRecord, savedMs: number): void {
+  const stored = { savedMs, record: { ...record, answers: [] } };
+  transaction.putLocal(keys.edgeRow(record.id), Buffer.from(JSON.stringify(stored)));
+}
+
+export function deleteEdgeRecord(transaction: Transaction, id: string): void {
+  transaction.deleteLocal(keys.edgeRow(id));
+}
+
+/** Returns the origin under which this edge first reported. A later origin would make it another edge at the hub. */
+export async function openEdgeInstance(metadata: Pick<Metadata, "reader" | "self" | "transact">): Promise<string> {
+  const row = await unlessDamaged(metadata.reader.view.get(keys.EDGE_INSTANCE));
+  if (row !== undefined) return bufferOf(row).toString("utf8");
+  const { origin } = metadata.self;
+  await writeIfPossible(metadata, async (transaction) => transaction.putLocal(keys.EDGE_INSTANCE, Buffer.from(origin)));
+  return origin;
+}

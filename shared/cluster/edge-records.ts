@@ -1,0 +1,46 @@
+/** What the members of a hub tell each other about its edges. It travels, and is stored, as JSON. */
+import { type Static, Type } from "typebox";
+import { Compile } from "typebox/schema";
+import { EdgeAnswersSchema, EdgeQuestionsSchema, EdgeStatusSchema } from "../api/edges.ts";
+import { unlessInvalid } from "../unless.ts";
+
+const RECORD = Type.Object({
+  id: Type.String(),
+  /** Of two records of an edge, the one with the higher version wins. */
+  version: Type.Number(),
+  agoMs: Type.Number(),
+  robot: Type.Optional(Type.String()),
+  /** Absent in the tombstone of a removed edge. */
+  status: Type.Optional(EdgeStatusSchema),
+  answers: EdgeAnswersSchema,
+});
+export type EdgeRecord = Static<typeof RECORD>;
+
+/** A position in the changes of the process with this nonce. */
+const CURSOR = Type.Object({ nonce: Type.String(), position: Type.Number() });
+export type EdgeCursor = Static<typeof CURSOR>;
+
+/** `edges` is the number that the caller knows, and `questions` are those of its own clients. */
+const REQUEST = Type.Object({ after: CURSOR, edges: Type.Number(), questions: EdgeQuestionsSchema });
+export type EdgeRecordsRequest = Static<typeof REQUEST>;
+
+const PAGE = Type.Object({ records: Type.Array(RECORD), next: CURSOR, hasMore: Type.Boolean() });
+export type EdgeRecordsPage = Static<typeof PAGE>;
+
+const STORED = Type.Object({ savedMs: Type.Number(), record: RECORD });
+
+export const parseEdgeRecordsRequest = parserOf<EdgeRecordsRequest>(() => Compile(REQUEST));
+export const parseEdgeRecordsPage = parserOf<EdgeRecordsPage>(() => Compile(PAGE));
+export const parseStoredEdgeRecord = parserOf<Static<typeof STORED>>(() => Compile(STORED));
+
+type Validator<Value> = { readonly Check: (value: unknown) => value is Value };
+
+/** Compiles at the first call, because most clusters have no edge. */
+function parserOf<Value>(compile: () => Validator<Value>): (json: string) => Value | undefined {
+  let validator: Validator<Value> | undefined;
+  return (json) => {
+    validator ??= compile();
+    const value = unlessInvalid((): unknown => JSON.parse(json));
+    return validator.Check(value) ? value : undefined;
+  };
+}
