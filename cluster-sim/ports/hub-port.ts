@@ -9,6 +9,7 @@ import type {
   Upstreams,
 } from "../../nodes/ports/upstreams.ts";
 import type { Operations } from "../../nodes/wiring/operations.ts";
+import type { EdgeReport } from "../../shared/api/edges.ts";
 import type { EventJson } from "../../shared/api/events.ts";
 import { UpstreamError } from "../../shared/cluster/upstream-error.ts";
 import { wallMsOf } from "../../shared/crdt/hlc.ts";
@@ -115,6 +116,12 @@ export class HubPort implements Upstreams {
     return await this.#ask({ call: "upstreamsOf" }, signal, async ({ policy }) =>
       policy.current().upstreams.flatMap(({ prefix, url }) => (isRepositoryName(prefix) ? [{ prefix, url }] : [])),
     );
+  }
+
+  async report(_: UpstreamRoot, report: EdgeReport, signal: AbortSignal): Promise<AnswerTo<"report">> {
+    const accept = async ({ acceptEdgeReport }: Operations) =>
+      await acceptEdgeReport.run(report, { name: "anonymous", may: () => true });
+    return await this.#ask({ call: "report" }, signal, accept);
   }
 
   changes(_: UpstreamRoot, agoMs: number, signal: AbortSignal): AsyncIterable<UpstreamChange | undefined> {

@@ -9,7 +9,7 @@ import type { Reference, RepositoryName, Tag } from "../../shared/oci/reference.
 export type UpstreamSource = {
   readonly url: string;
   readonly remote: RepositoryName;
-  /** No client waits: a Meridian takes `resolve` for no pull, and `referrers` leaves the fallback tag to the caller. */
+  /** No client waits: a Meridian is told that this is no pull, and `referrers` leaves the fallback tag to the caller. */
   readonly isFollowing?: boolean | undefined;
 };
 

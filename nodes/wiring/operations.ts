@@ -107,7 +107,7 @@ export function createOperations(parts: Parts) {
   });
   const sources = { reader, rows, probeMiss, upstreamCache, upstreamAccess, policy: policyForReads(parts) };
   return {
-    pullManifest: new PullManifest({ ...sources, pulls, fetchAhead, gate: pullGate, warnings: gate }),
+    pullManifest: new PullManifest({ ...runtime, ...sources, pulls, fetchAhead, gate: pullGate, warnings: gate }),
     repeatedPush: new RepeatedPush({
       ...core,
       policy: sources.policy,

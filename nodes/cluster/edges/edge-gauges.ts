@@ -24,8 +24,9 @@ export function addEdgeGauges({ edgeTable, clock, timers, telemetry, workers }: 
       const nowMs = clock.wallMs();
       const edges = describeEdges(edgeTable.all(), nowMs);
       const ages = new Map(edges.map(({ name, lastContact }) => [name, (nowMs - Date.parse(lastContact)) / 1000]));
-      for (const edge of measured.union(ages))
+      for (const edge of measured.union(ages)) {
         telemetry.set("meridian_edge_last_contact_seconds", { edge }, ages.get(edge));
+      }
       for (const state of EDGE_STATES) {
         const { length } = edges.filter((edge) => edge.state === state);
         telemetry.set("meridian_edges", { state }, edges.length === 0 ? undefined : length);

@@ -359,7 +359,9 @@ async function answerOf(
         digest: await port.resolve({ ...source, isFollowing: question.isFollowing }, question.reference, signal),
       };
     case "manifest":
-      return { manifest: await port.manifest(source, question.reference, signal) };
+      return {
+        manifest: await port.manifest({ ...source, isFollowing: question.isFollowing }, question.reference, signal),
+      };
     case "tags":
       return { tags: await port.tags(source, signal, question.onProgress) };
     case "referrers":

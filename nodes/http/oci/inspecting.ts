@@ -9,6 +9,10 @@ export function isInspecting({ headers }: Pick<Call, "headers">): boolean {
   );
 }
 
+export function isFollowing({ headers }: Pick<Call, "headers">): boolean {
+  return headers["meridian-purpose"] === "follow";
+}
+
 /** Commands such as `rm` ask what the cluster has, which must not make it fetch from an upstream. */
 export function isManaging({ headers }: Pick<Call, "headers">): boolean {
   return headers["meridian-purpose"] === "inspect";

@@ -28,7 +28,7 @@ import {
 } from "../response/entity-tag.ts";
 import { bytesReply, emptyReply, type Reply, withHeaders, withWarning } from "../response/reply.ts";
 import { isKnown, replyToError } from "../response/reply-error.ts";
-import { isInspecting, isManaging } from "./inspecting.ts";
+import { isFollowing, isInspecting, isManaging } from "./inspecting.ts";
 import { pusherOf } from "./pusher.ts";
 
 /** Serves the bytes and the type as they were pushed, whatever `Accept` says: what a digest names has one form. */
@@ -54,6 +54,7 @@ async function readManifest(call: Call, { operations }: HandlerDeps, how: "run" 
     const puller = {
       caller: call.caller,
       isLookup: isLookup(call),
+      isFollowing: isFollowing(call),
       isInspecting: isInspecting(call),
       isHead,
       askUpstream: askUpstream(call),
@@ -99,6 +100,7 @@ export function cachedManifest(
     return undefined;
   }
   const pulled = operations.pullManifest.getCached(repo, reference, {
+    isFollowing: isFollowing(read),
     isInspecting: isInspecting(read),
     isHead: head !== undefined,
     askUpstream: askUpstream(read),

@@ -46,8 +46,13 @@ const REFUSED_ROUTE_STATUS = 401;
  */
 const WITHHELD_STATUS = 412;
 const ACCEPT = [OCI_IMAGE_INDEX, OCI_IMAGE_MANIFEST, DOCKER_MANIFEST_LIST, DOCKER_MANIFEST, "*/*"].join(", ");
-/** A node records only `pull` as a pull, and asks no upstream for `inspect`. */
-const PURPOSE_HEADERS = { pull: {}, read: { "meridian-purpose": "read" }, inspect: { "meridian-purpose": "inspect" } };
+/** A node records only `pull`, and `follow` of a new image, as a pull, and asks no upstream for `inspect`. */
+const PURPOSE_HEADERS = {
+  pull: {},
+  follow: { "meridian-purpose": "follow" },
+  read: { "meridian-purpose": "read" },
+  inspect: { "meridian-purpose": "inspect" },
+};
 type Purpose = keyof typeof PURPOSE_HEADERS;
 const MANIFEST_ATTEMPTS_MAX = 3;
 

@@ -64,7 +64,8 @@ export class HttpUpstreams implements Upstreams {
     reference: Reference,
     signal: AbortSignal,
   ): Promise<UpstreamManifest | undefined> {
-    return await answerOf(source, this.#client(source).manifest(source.remote, reference, signal, "pull"));
+    const purpose = source.isFollowing === true ? "follow" : "pull";
+    return await answerOf(source, this.#client(source).manifest(source.remote, reference, signal, purpose));
   }
 
   async blobSize(source: UpstreamSource, digest: Digest, signal: AbortSignal): Promise<number | undefined> {

@@ -66,10 +66,11 @@ export class WaitForEdges {
         }
         digest = regions.digest;
 
+        const askedId = question.id;
         const edges: AwaitedEdgeJson[] = [];
         for (const edge of await this.#awaited(request, globs)) {
-          for (const answer of edgeTable.get(edge.id)?.answers ?? [])
-            if (answer.id === question.id) answers.set(edge.id, answer);
+          const answer = edgeTable.get(edge.id)?.answers.find(({ id }) => id === askedId);
+          if (answer !== undefined) answers.set(edge.id, answer);
           const { name, state, lastContact } = edge;
           const why = whyLacking(edge, answers.get(edge.id), digest);
           edges.push({

@@ -1,5 +1,6 @@
 import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import { type CausalToken, encodeCausalToken } from "../../../shared/crdt/causal-token.ts";
+import { wallMsOf } from "../../../shared/crdt/hlc.ts";
 import type { Version } from "../../../shared/crdt/register.ts";
 import { MANIFEST_MEMORY_BYTES_MAX } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
@@ -15,6 +16,7 @@ import {
 import type { PullRecorder } from "../../cluster/pulls/pull-recorder.ts";
 import type { ProbeMiss } from "../../cluster/replication/probe-miss.ts";
 import type { UpstreamAccess } from "../../cluster/upstreams/upstream-access.ts";
+import type { Clock } from "../../ports/clock.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import { QueryCache } from "../../storage/reader/query-cache.ts";
 import type { RowSource } from "../../storage/rows/view.ts";
@@ -24,6 +26,12 @@ import type { Gate } from "../security/gate/gate.ts";
 import type { Puller, PullGate } from "../security/gate/pull-gate.ts";
 import type { Violation } from "../security/gate/violation.ts";
 import type { UpstreamCache } from "../upstreams/upstream-cache.ts";
+
+/**
+ * A follower's download counts as a pull only this soon after the push. That keeps a new release until its first pulls at
+ * an edge are reported. Later downloads do not count, or each new edge would keep every image for another `keepPulledFor`.
+ */
+const NEW_IMAGE_MS = 60_000;
 
 export type PulledManifest = {
   readonly digest: Digest;
@@ -44,6 +52,7 @@ export type PulledManifest = {
 
 export type PullManifestDeps = {
   readonly reader: MetadataReader;
+  readonly clock: Pick<Clock, "wallMs">;
   readonly rows: RowSource;
   readonly pulls: Pick<PullRecorder, "record">;
   readonly fetchAhead: Pick<FetchAhead, "afterManifest">;
@@ -61,6 +70,8 @@ export type PullManifestDeps = {
 type Reader = Puller & {
   /** The client only manages the image, so this is no pull. Any other HEAD is: runtimes send it for a cached image. */
   readonly isInspecting?: boolean;
+  /** The client is a Meridian that copies the image before anybody pulls it. */
+  readonly isFollowing?: boolean;
   /** The client is not given the content, so nothing is fetched ahead. */
   readonly isHead?: boolean;
   /** `never` reads what the cluster has. `now` checks a tag whatever its age, if the caller may push. */
@@ -197,11 +208,13 @@ export class PullManifest {
     return gateWarning === undefined ? pulled : { ...pulled, gateWarning };
   }
 
-  #record(repo: RepositoryName, pulled: PulledManifest, { isInspecting, isHead }: Reader): void {
+  #record(repo: RepositoryName, pulled: PulledManifest, { isInspecting, isFollowing, isHead }: Reader): void {
     if (isInspecting === true) return;
-    const { digest, tag } = pulled;
-    this.#deps.pulls.record(repo, digest);
-    if (tag !== undefined) this.#deps.pulls.record(repo, tag.tag);
+    const { digest, tag, version } = pulled;
+    if (isFollowing !== true || this.#deps.clock.wallMs() - wallMsOf(version.hlc) < NEW_IMAGE_MS) {
+      this.#deps.pulls.record(repo, digest);
+      if (tag !== undefined) this.#deps.pulls.record(repo, tag.tag);
+    }
     if (isHead !== true) this.#deps.fetchAhead.afterManifest(repo, pulled);
   }
 

@@ -104,6 +104,7 @@ test("a node that cannot record what a peer has answers 503 instead of 404, unle
   };
   const warnings = { check: async () => undefined, knownWarning: () => undefined, warn: () => undefined };
   const pullManifest = new PullManifest({
+    clock: { wallMs: () => 0 },
     ...idle,
     gate,
     warnings,
