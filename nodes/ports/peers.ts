@@ -9,12 +9,12 @@
 
 import type { UnadmittedJson } from "../../shared/api/admission.ts";
 import type { CertificateJson, FailingOperationJson, UnlistedJson } from "../../shared/api/cluster.ts";
+import type { EdgeRecordsPage, EdgeRecordsRequest } from "../../shared/api/edge-records.ts";
 import type { LateEventsJson, WebhookStatusJson } from "../../shared/api/events.ts";
 import type { GcAction, GcReport } from "../../shared/api/gc.ts";
 import type { SyncReport } from "../../shared/api/sync.ts";
 import type { UpstreamReport } from "../../shared/api/upstreams.ts";
 import type { DomainReport } from "../../shared/auth/trust-domain.ts";
-import type { EdgeRecordsPage, EdgeRecordsRequest } from "../../shared/cluster/edge-records.ts";
 import type { NodeId, NodeIdentity, Origin, Region } from "../../shared/cluster/identity.ts";
 import type { MemberNews } from "../../shared/cluster/member.ts";
 import type { PurgeAnswer, PurgeStep } from "../../shared/cluster/purge-step.ts";

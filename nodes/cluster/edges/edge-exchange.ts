@@ -2,8 +2,9 @@
  * An edge reports to any node of its hub, and a client may wait at another. So each node fetches the members' changed
  * records, and tells them in the same call what its clients wait for. A cluster without edges makes no such calls.
  */
+
+import type { EdgeCursor, EdgeRecordsPage, EdgeRecordsRequest } from "../../../shared/api/edge-records.ts";
 import type { EdgeQuestion } from "../../../shared/api/edges.ts";
-import type { EdgeCursor, EdgeRecordsPage, EdgeRecordsRequest } from "../../../shared/cluster/edge-records.ts";
 import type { NodeId } from "../../../shared/cluster/identity.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Ports } from "../../ports/ports.ts";

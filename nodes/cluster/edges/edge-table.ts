@@ -2,8 +2,9 @@
  * The last report of each edge of this hub, in memory and in local rows. As ops, reports would fill the log, and a node
  * that must not write could take none. Members copy each other's records instead: see `edge-exchange.ts`.
  */
+
+import type { EdgeCursor, EdgeRecord, EdgeRecordsPage } from "../../../shared/api/edge-records.ts";
 import type { EdgeStatus } from "../../../shared/api/edges.ts";
-import type { EdgeCursor, EdgeRecord, EdgeRecordsPage } from "../../../shared/cluster/edge-records.ts";
 import type { Ports } from "../../ports/ports.ts";
 import { deleteEdgeRecord, putEdgeRecord, readEdgeRecords } from "../../storage/metadata/edge-rows.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";

@@ -1,14 +1,8 @@
 /** What a follower reads from the management API of an upstream that is a Meridian. The right to pull is enough. */
 
 import { createParser } from "eventsource-parser";
-import { Check } from "typebox/schema";
-import {
-  EDGE_REPORT_BYTES_MAX,
-  EDGES_API,
-  type EdgeReceipt,
-  EdgeReceiptSchema,
-  type EdgeReport,
-} from "../../../shared/api/edges.ts";
+import { parseEdgeReceipt } from "../../../shared/api/edge-records.ts";
+import { EDGE_REPORT_BYTES_MAX, EDGES_API, type EdgeReceipt, type EdgeReport } from "../../../shared/api/edges.ts";
 import { API_PREFIX, pathOf } from "../../../shared/api/endpoint.ts";
 import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import type { HubUpstream } from "../../../shared/crdt/hub-upstreams.ts";
@@ -104,8 +98,8 @@ export class MeridianApi {
       return undefined;
     }
     if (response.status !== 200) throw await failureOf(request, response);
-    const receipt = jsonIn(await response.bytes(EDGE_REPORT_BYTES_MAX));
-    if (Check(EdgeReceiptSchema, receipt)) return receipt;
+    const receipt = parseEdgeReceipt(new TextDecoder().decode(await response.bytes(EDGE_REPORT_BYTES_MAX)));
+    if (receipt !== undefined) return receipt;
     throw new UpstreamError("invalid", "its answer to the report cannot be read");
   }
 

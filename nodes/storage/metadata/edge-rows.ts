@@ -1,5 +1,5 @@
 /** The local rows of a hub about its edges, and of an edge about itself. */
-import { type EdgeRecord, parseStoredEdgeRecord } from "../../../shared/cluster/edge-records.ts";
+import { type EdgeRecord, parseStoredEdgeRecord } from "../../../shared/api/edge-records.ts";
 import { bufferOf } from "../../../shared/encoding/bytes.ts";
 import type { Kv } from "../../ports/kv.ts";
 import { DamagedRowError, unlessDamaged, unseal } from "../schema/envelope.ts";

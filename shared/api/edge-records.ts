@@ -1,8 +1,14 @@
-/** What the members of a hub tell each other about its edges. It travels, and is stored, as JSON. */
+/** What the members of a hub tell each other about its edges, and the parsers of that JSON and of a receipt. */
 import { type Static, Type } from "typebox";
 import { Compile } from "typebox/schema";
-import { EdgeAnswersSchema, EdgeQuestionsSchema, EdgeStatusSchema } from "../api/edges.ts";
 import { unlessInvalid } from "../unless.ts";
+import {
+  EdgeAnswersSchema,
+  EdgeQuestionsSchema,
+  type EdgeReceipt,
+  EdgeReceiptSchema,
+  EdgeStatusSchema,
+} from "./edges.ts";
 
 const RECORD = Type.Object({
   id: Type.String(),
@@ -29,6 +35,7 @@ export type EdgeRecordsPage = Static<typeof PAGE>;
 
 const STORED = Type.Object({ savedMs: Type.Number(), record: RECORD });
 
+export const parseEdgeReceipt = parserOf<EdgeReceipt>(() => Compile(EdgeReceiptSchema));
 export const parseEdgeRecordsRequest = parserOf<EdgeRecordsRequest>(() => Compile(REQUEST));
 export const parseEdgeRecordsPage = parserOf<EdgeRecordsPage>(() => Compile(PAGE));
 export const parseStoredEdgeRecord = parserOf<Static<typeof STORED>>(() => Compile(STORED));
