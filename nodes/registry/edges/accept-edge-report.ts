@@ -23,8 +23,8 @@ import type { Ports } from "../../ports/ports.ts";
 
 export const EDGES_MAX = 5_000;
 const EDGES_PER_ROBOT_MAX = 2_000;
-/** Keeps the heartbeats of all edges together near 50 a second. */
-const PERIOD_MS_PER_EDGE = 20;
+/** Keeps the heartbeats of all edges together below 40 a second, up to the longest period. */
+const PERIOD_MS_PER_EDGE = 30;
 
 type Deps = Pick<Ports, "telemetry"> & {
   readonly accounts: Pick<Accounts, "phase" | "directory">;
