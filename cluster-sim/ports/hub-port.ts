@@ -17,7 +17,7 @@ import { isJsonObject } from "../../shared/encoding/json.ts";
 import { PAGE_ENTRIES_MAX } from "../../shared/limits.ts";
 import { type Digest, isDigest, parseDigest } from "../../shared/oci/digest.ts";
 import { RegistryError } from "../../shared/oci/errors.ts";
-import { isRepositoryName, isTag, type Reference, type Tag } from "../../shared/oci/reference.ts";
+import { isRepositoryName, parseReference, type Reference, type Tag } from "../../shared/oci/reference.ts";
 import type { Handler, HubLink, HubRequest } from "../network/hub-link.ts";
 
 const CHUNK_BYTES = 64 * 1024;
@@ -47,7 +47,7 @@ export class HubPort implements Upstreams {
   async digests({ remote }: UpstreamSource, signal: AbortSignal): Promise<AnswerTo<"digests">> {
     return await this.#ask({ call: "digests", remote }, signal, async ({ listDigests }) => {
       await listDigests.checkCachedTags(remote);
-      const listed = await listDigests.run(remote);
+      const listed = await listDigests.withVersions(remote);
       const referrers = listed.referrers.map((one) => ({
         ...one,
         subject: parseDigest(one.subject),
@@ -55,6 +55,11 @@ export class HubPort implements Upstreams {
       }));
       return { ...listed, referrers };
     });
+  }
+
+  async tombstone({ remote }: UpstreamSource, name: Tag | Digest, signal: AbortSignal): Promise<AnswerTo<"tombstone">> {
+    const read = async ({ listDigests }: Operations) => await listDigests.tombstone(remote, parseReference(name));
+    return await this.#ask({ call: "tombstone", remote, name }, signal, read);
   }
 
   async history({ remote }: UpstreamSource, tag: Tag, signal: AbortSignal): Promise<AnswerTo<"history">> {
@@ -191,9 +196,7 @@ function nameOf(reference: Reference): string {
 }
 
 function changeIn({ type, data }: EventJson): UpstreamChange | undefined {
-  const { repository: remote = "", tag = "", digest = "" } = data;
+  const { repository: remote = "", digest = "" } = data;
   if (!isRepositoryName(remote)) return undefined;
-  if (!isDigest(digest)) return { remote };
-  if (type === "image.deleted") return { remote, removed: digest };
-  return isTag(tag) ? { remote, moved: { tag, digest } } : { remote };
+  return type === "image.deleted" && isDigest(digest) ? { remote, removed: digest } : { remote };
 }

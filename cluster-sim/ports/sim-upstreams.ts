@@ -105,7 +105,7 @@ export class SimUpstream {
     for (const blob of blobs) repository.blobs.set(digestOf(blob), blob);
     if (tag !== undefined) repository.tags.set(parseTag(tag), digest);
     if (tag !== undefined) this.#noteMove(image, digest);
-    this.#announce(remote, tag === undefined ? {} : { moved: { tag: parseTag(tag), digest } });
+    this.#announce(remote, {});
     return digest;
   }
 
@@ -320,6 +320,7 @@ export class SimUpstreams {
         const repository = await ask(source, "digests", "", signal);
         return repository && digestsIn(repository);
       },
+      tombstone: async (source, name, signal) => void (await ask(source, "tombstone", name, signal)),
       history: async (source, tag, signal) => {
         await ask(source, "history", tag, signal);
         return this.at(source.url).historyOf(`${source.remote}:${tag}`);

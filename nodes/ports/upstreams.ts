@@ -1,5 +1,6 @@
 import type { EdgeReceipt, EdgeReport } from "../../shared/api/edges.ts";
 import type { HubUpstream } from "../../shared/crdt/hub-upstreams.ts";
+import type { ListedVersion } from "../../shared/crdt/listed-version.ts";
 import type { JsonObject } from "../../shared/encoding/json.ts";
 import type { ByteSpan } from "../../shared/oci/byte-range.ts";
 import type { Digest } from "../../shared/oci/digest.ts";
@@ -16,8 +17,16 @@ export type UpstreamSource = {
 /** A registry, or one project of it. The names that calls with it return do not have the project. */
 export type UpstreamRoot = { readonly url: string; readonly project: string };
 
+export type ListedManifest = { readonly digest: Digest; readonly version: ListedVersion; readonly untagged?: boolean };
+
+/** Releases up to 0.3.0 tell neither versions nor `manifests`. */
 export type UpstreamDigests = {
-  readonly tags: readonly { readonly tag: Tag; readonly digest: Digest }[];
+  readonly tags: readonly {
+    readonly tag: Tag;
+    readonly digest: Digest;
+    readonly version?: ListedVersion | undefined;
+  }[];
+  readonly manifests?: readonly ListedManifest[] | undefined;
   /** Release 0.2.0 does not tell. */
   readonly referrers: readonly { readonly subject: Digest; readonly digest: Digest }[] | undefined;
 };
@@ -27,7 +36,6 @@ export type UpstreamMove = { readonly to: string | undefined; readonly atMs: num
 
 export type UpstreamChange = {
   readonly remote: RepositoryName;
-  readonly moved?: { readonly tag: Tag; readonly digest: Digest };
   /** A manifest. */
   readonly removed?: Digest;
 };
@@ -70,7 +78,7 @@ export type Upstreams = {
   readonly referrers: (source: UpstreamSource, subject: Digest, signal: AbortSignal) => Promise<readonly JsonObject[]>;
   /** The repositories that the login may see. */
   readonly catalog: (root: UpstreamRoot, signal: AbortSignal) => Promise<readonly RepositoryName[] | undefined>;
-  /** Known after its first answer. Only a Meridian is asked the next five. */
+  /** Known after its first answer. Only a Meridian is asked the calls from `readRange` to `report`. */
   readonly isMeridian: (url: string) => boolean;
   /**
    * One request, which is not resumed. Fails as `missing` unless the node that answers stores the blob, and as `invalid`
@@ -82,6 +90,12 @@ export type Upstreams = {
     signal: AbortSignal,
   ) => AsyncIterable<Uint8Array>;
   readonly digests: (source: UpstreamSource, signal: AbortSignal) => Promise<UpstreamDigests | undefined>;
+  /** The version of its delete, if the answering node has recorded one. */
+  readonly tombstone: (
+    source: UpstreamSource,
+    name: Tag | Digest,
+    signal: AbortSignal,
+  ) => Promise<ListedVersion | undefined>;
   /** The moves of the tag that the answering node knows, newest first; none if it does not tell. */
   readonly history: (source: UpstreamSource, tag: Tag, signal: AbortSignal) => Promise<readonly UpstreamMove[]>;
   /** The registries that it caches; `undefined` if it does not tell. */

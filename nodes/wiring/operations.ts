@@ -70,6 +70,7 @@ import { Undelete } from "../registry/undelete/undelete.ts";
 import { UndeleteRepository } from "../registry/undelete/undelete-repository.ts";
 import { LayerReads } from "../registry/upstreams/layer-reads.ts";
 import { DatedTags } from "../storage/reader/dated-tags.ts";
+import { ManifestVersions } from "../storage/reader/manifest-versions.ts";
 import type { Parts } from "./parts.ts";
 
 /**
@@ -264,10 +265,11 @@ function listings(parts: Parts) {
   const { metadata, reader, lists } = storage;
   const policy = policyForReads(parts);
   const datedTags = new DatedTags(metadata.rowSource(), lists);
+  const manifestVersions = new ManifestVersions(metadata.rowSource());
   return {
     listTags: new ListTags({ reader, lists, policy, upstreamCache }),
     listTagStates: new ListTagStates({ ...runtime, ...members, reader, lists, pulls }),
-    listDigests: new ListDigests({ ...runtime, reader, lists, datedTags, policy, upstreamCache }),
+    listDigests: new ListDigests({ ...runtime, reader, lists, datedTags, manifestVersions, policy, upstreamCache }),
     listReferrers: new ListReferrers({ reader, lists, policy, upstreamCache }),
     listRepositories: new ListRepositories({ lists }),
     manifestTags: reader,

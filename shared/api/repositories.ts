@@ -36,14 +36,38 @@ export const TagsSchema = Type.Object({
 });
 export type TagsJson = Static<typeof TagsSchema>;
 
+const LISTED_VERSION = Type.String({ description: "Lets a follower tell which of two answers is newer." });
+
+const DigestsQuerySchema = Type.Object({
+  versions: Type.Optional(
+    Type.String({ description: "`true` adds versions and `manifests`. An unknown repository is then empty." }),
+  ),
+});
 const DigestsSchema = Type.Object({
   name: Type.String({ description: "Repository." }),
-  tags: Type.Array(Type.Object({ tag: Type.String(), digest: Type.String() }), { description: "In any order." }),
+  tags: Type.Array(Type.Object({ tag: Type.String(), digest: Type.String(), version: Type.Optional(LISTED_VERSION) }), {
+    description: "In any order.",
+  }),
   referrers: Type.Array(Type.Object({ subject: Type.String(), digest: Type.String() }), {
     description: "The manifests that have a subject.",
   }),
+  manifests: Type.Optional(
+    Type.Array(
+      Type.Object({
+        digest: Type.String(),
+        version: LISTED_VERSION,
+        untagged: Type.Optional(Type.Boolean({ description: "It has no tag and no subject, and no index lists it." })),
+      }),
+    ),
+  ),
 });
 export type DigestsJson = Static<typeof DigestsSchema>;
+
+const TombstoneQuerySchema = Type.Object({ reference: Type.String({ description: "A tag or digest." }) });
+const TombstoneSchema = Type.Object(
+  { version: Type.Optional(LISTED_VERSION) },
+  { description: "Without a version, this node has recorded no delete." },
+);
 
 export const HistorySchema = Type.Object({
   name: Type.String({ description: "Repository." }),
@@ -99,7 +123,13 @@ export type ConflictsJson = Static<typeof ConflictsSchema>;
 export const REPOSITORIES_API = {
   list: { method: "GET", path: "/repositories", query: PageQuerySchema, response: RepositoriesSchema },
   tags: { method: "GET", path: "/repositories/<name>/tags", query: PageQuerySchema, response: TagsSchema },
-  digests: { method: "GET", path: "/repositories/<name>/digests", response: DigestsSchema },
+  digests: { method: "GET", path: "/repositories/<name>/digests", query: DigestsQuerySchema, response: DigestsSchema },
+  tombstone: {
+    method: "GET",
+    path: "/repositories/<name>/tombstone",
+    query: TombstoneQuerySchema,
+    response: TombstoneSchema,
+  },
   history: { method: "GET", path: "/repositories/<name>/tags/<tag>/history", response: HistorySchema },
   conflicts: { method: "GET", path: "/conflicts", query: PageQuerySchema, response: ConflictsSchema },
 } as const;

@@ -67,6 +67,8 @@ export const FIRST_PROTOCOL_WITH = {
   repeats: 5,
   /** Obeys `repository` on an identity in `signedBy`. */
   signerRepository: 5,
+  /** Obeys `newest` in a `follow` rule. */
+  followNewest: 5,
   /** Obeys `stripPrefix` in the policy's `exports`. */
   stripPrefix: 5,
 } as const;

@@ -30,6 +30,7 @@ export const ADDED_KEYS: Readonly<Record<string, number>> = {
   trustedRoot: FIRST_PROTOCOL_WITH.keyless,
   upstreams: FIRST_PROTOCOL_WITH.upstreams,
   "upstreams[].follow": FIRST_PROTOCOL_WITH.follow,
+  "upstreams[].follow[].newest": FIRST_PROTOCOL_WITH.followNewest,
 };
 
 /** A value that older nodes refuse under a key that they know. They are shown the section without that rule. */

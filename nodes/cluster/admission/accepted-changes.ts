@@ -18,6 +18,7 @@ import { type RegisterKey, registerOf, type Version } from "../../../shared/crdt
 import { SENT_BLOBS } from "../../../shared/crdt/upstream-proof.ts";
 import { USED_PLATFORMS } from "../../../shared/crdt/used-platforms.ts";
 import type { VersionVector } from "../../../shared/crdt/version-vector.ts";
+import { WANTED_IMAGES } from "../../../shared/crdt/wanted-images.ts";
 import { MalformedBytesError } from "../../../shared/encoding/bytes.ts";
 import { VERDICTS } from "../../../shared/security/verdict.ts";
 import type { PullFrame } from "../../ports/peers.ts";
@@ -33,6 +34,7 @@ const BOOKKEEPING = new Set(
     FAILED_LOGINS,
     VERDICTS,
     LOST_TAGS,
+    WANTED_IMAGES,
     SENT_BLOBS,
     USED_PLATFORMS,
     DEFERRED_IMAGES,

@@ -238,6 +238,14 @@ export class FetchBlob {
     await this.partials.discard(digest);
   }
 
+  /** Ends the transfers of a blob that no client reads. What has arrived stays, to be resumed. */
+  async cancel(digest: Digest): Promise<void> {
+    const unread = [...this.#transfers.values()].filter(
+      ({ wanted, isWaitedFor, target }) => wanted.digest === digest && !isWaitedFor && target.blob?.isVerified !== true,
+    );
+    await Promise.all(unread.map(async (transfer) => await transfer.stop("the download was cancelled")));
+  }
+
   /** Ends every transfer and its readers. Resolves when nothing runs any more. */
   async stop(): Promise<void> {
     this.#stopping.abort(stopping());

@@ -4,6 +4,7 @@ import { backoffMs } from "../../../shared/backoff.ts";
 import type { Region } from "../../../shared/cluster/identity.ts";
 import { isBlockedAtUpstream, UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import type { HubUpstream } from "../../../shared/crdt/hub-upstreams.ts";
+import type { ListedVersion } from "../../../shared/crdt/listed-version.ts";
 import type { JsonObject } from "../../../shared/encoding/json.ts";
 import { invariant, unreachable } from "../../../shared/invariant.ts";
 import { UNAVAILABLE_RETRY_AFTER_SECONDS } from "../../../shared/limits.ts";
@@ -124,7 +125,7 @@ export class UpstreamAccess {
     return (await this.#ask(from, { method: "catalog" }, signal)).catalog;
   }
 
-  /** Whether the next four may be asked. No peer asks them for this node. */
+  /** Whether a Meridian's own API may be asked. No peer asks it for this node. */
   isMeridian(rule: UpstreamRule): boolean {
     return this.#deps.upstreams?.isMeridian(rootOf(rule).url) === true && this.routes.relayFor(rule.url) === undefined;
   }
@@ -132,6 +133,15 @@ export class UpstreamAccess {
   async digests(from: UpstreamRepository, signal: AbortSignal): Promise<UpstreamDigests | undefined> {
     const request = { method: "digests", item: "" } as const;
     return await this.#call(from, request, async (port, source) => await port.digests(source, signal), signal);
+  }
+
+  async tombstone(
+    from: UpstreamRepository,
+    name: Tag | Digest,
+    signal: AbortSignal,
+  ): Promise<ListedVersion | undefined> {
+    const request = { method: "tombstone", item: name } as const;
+    return await this.#call(from, request, async (port, source) => await port.tombstone(source, name, signal), signal);
   }
 
   async history(from: UpstreamRepository, tag: Tag, signal: AbortSignal): Promise<readonly UpstreamMove[]> {

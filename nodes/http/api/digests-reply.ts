@@ -2,19 +2,31 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
 import type { DigestsJson } from "../../../shared/api/repositories.ts";
 import type { Digests } from "../../registry/lists/list-digests.ts";
+import { defined } from "../response/json-fields.ts";
 import { jsonReply, type Reply, streamReply } from "../response/reply.ts";
 
 const PIECE_ENTRIES = 2_000;
 
-export function digestsReply(name: string, { tags, referrers }: Digests): Reply {
-  if (tags.length + referrers.length <= PIECE_ENTRIES) {
-    return jsonReply(200, { name, tags: tags.map(tagJson), referrers } satisfies DigestsJson);
+export function digestsReply(name: string, { tags, referrers, manifests }: Digests): Reply {
+  const tagJson = ({ tag, digest, version }: Digests["tags"][number]): DigestsJson["tags"][number] =>
+    manifests === undefined || version === undefined ? { tag, digest } : { tag, digest, version };
+  if (tags.length + referrers.length + (manifests?.length ?? 0) <= PIECE_ENTRIES) {
+    return jsonReply(200, {
+      name,
+      tags: tags.map(tagJson),
+      referrers,
+      ...defined({ manifests }),
+    } satisfies DigestsJson);
   }
   return streamReply({ "Content-Type": "application/json" }, async function* pieces() {
     yield Buffer.from(`{"name":${JSON.stringify(name)},"tags":[`);
     yield* entriesOf(tags, tagJson);
     yield Buffer.from('],"referrers":[');
     yield* entriesOf(referrers, (referrer) => referrer);
+    if (manifests !== undefined) {
+      yield Buffer.from('],"manifests":[');
+      yield* entriesOf(manifests, (manifest) => manifest);
+    }
     yield Buffer.from("]}");
   });
 }
@@ -25,8 +37,4 @@ async function* entriesOf<Entry>(list: readonly Entry[], jsonOf: (entry: Entry) 
     yield Buffer.from(at === 0 ? entries : `,${entries}`);
     await nextTurn();
   }
-}
-
-function tagJson({ tag, digest }: Digests["tags"][number]): DigestsJson["tags"][number] {
-  return { tag, digest };
 }

@@ -2,7 +2,7 @@ import { REPOSITORIES_API } from "../../../shared/api/repositories.ts";
 import type { Version } from "../../../shared/crdt/register.ts";
 import { PAGE_ENTRIES_DEFAULT } from "../../../shared/limits.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
-import { isTag, parseRepositoryName } from "../../../shared/oci/reference.ts";
+import { isTag, parseReference, parseRepositoryName } from "../../../shared/oci/reference.ts";
 import { pathParam, type Route } from "../request/call.ts";
 import { parsePage } from "../request/page.ts";
 import { authorJson, defined } from "../response/json-fields.ts";
@@ -54,8 +54,19 @@ export const REPOSITORY_ROUTES: readonly Route[] = [
       await listDigests.checkCachedTags(name);
       return await scans.run(name, async () => {
         call.signal.throwIfAborted();
-        return digestsReply(name, await listDigests.run(name));
+        return digestsReply(
+          name,
+          await (call.query.versions === "true" ? listDigests.withVersions(name) : listDigests.run(name)),
+        );
       });
+    },
+  }),
+  apiRoute(REPOSITORIES_API.tombstone, {
+    access: "pull",
+    summary: "The version of the delete of a tag or manifest, for a registry that follows the repository",
+    handle: async (call, { operations: { listDigests } }) => {
+      const name = parseRepositoryName(pathParam(call, "name"));
+      return defined({ version: await listDigests.tombstone(name, parseReference(call.query.reference)) });
     },
   }),
   apiRoute(REPOSITORIES_API.history, {

@@ -7,6 +7,7 @@ import { LRUCache } from "lru-cache";
 import type { EdgeReceipt, EdgeReport } from "../../../shared/api/edges.ts";
 import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import type { HubUpstream } from "../../../shared/crdt/hub-upstreams.ts";
+import type { ListedVersion } from "../../../shared/crdt/listed-version.ts";
 import type { JsonObject } from "../../../shared/encoding/json.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { isTag, type Reference, type RepositoryName, type Tag } from "../../../shared/oci/reference.ts";
@@ -164,6 +165,10 @@ export class HttpUpstreams implements Upstreams {
 
   async digests(source: UpstreamSource, signal: AbortSignal): Promise<UpstreamDigests | undefined> {
     return await answerOf(source, this.#api(source.url, source.remote).digests(source.remote, signal));
+  }
+
+  async tombstone(source: UpstreamSource, name: Tag | Digest, signal: AbortSignal): Promise<ListedVersion | undefined> {
+    return await answerOf(source, this.#api(source.url, source.remote).tombstone(source.remote, name, signal));
   }
 
   async history(source: UpstreamSource, tag: Tag, signal: AbortSignal): Promise<readonly UpstreamMove[]> {

@@ -26,6 +26,7 @@ export function lazyUpstreams(options: HttpUpstreamsOptions): ClosableUpstreams 
     catalog: async (...args) => await (await load()).catalog(...args),
     isMeridian: (url) => loaded?.isMeridian(url) === true,
     digests: async (...args) => await (await load()).digests(...args),
+    tombstone: async (...args) => await (await load()).tombstone(...args),
     history: async (...args) => await (await load()).history(...args),
     upstreamsOf: async (...args) => await (await load()).upstreamsOf(...args),
     async *changes(...args) {

@@ -6,18 +6,21 @@ import { EDGE_REPORT_BYTES_MAX, EDGES_API, type EdgeReceipt, type EdgeReport } f
 import { API_PREFIX, pathOf } from "../../../shared/api/endpoint.ts";
 import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import type { HubUpstream } from "../../../shared/crdt/hub-upstreams.ts";
+import { isListedVersion, type ListedVersion } from "../../../shared/crdt/listed-version.ts";
 import { isJsonArray, isJsonObject, type JsonObject } from "../../../shared/encoding/json.ts";
 import { jsonIn } from "../../../shared/encoding/json-in.ts";
 import { PAGE_ENTRIES_MAX } from "../../../shared/limits.ts";
 import { type Digest, isDigest } from "../../../shared/oci/digest.ts";
 import { isRepositoryName, isTag, type RepositoryName, type Tag } from "../../../shared/oci/reference.ts";
-import type { UpstreamChange, UpstreamDigests, UpstreamMove } from "../../ports/upstreams.ts";
+import type { ListedManifest, UpstreamChange, UpstreamDigests, UpstreamMove } from "../../ports/upstreams.ts";
 import type { Sender } from "../registry-client/client.ts";
 import { isFromMeridian } from "../registry-client/http/message.ts";
 import { readLists } from "../registry-client/http/read-lists.ts";
 import { failureOf } from "../registry-client/http/response-failure.ts";
 import { nameBelow } from "./list-pages.ts";
 
+/** Older releases do not send them. */
+const ADDED_LISTS = new Set(["manifests"]);
 const PAGES_MAX = 200;
 const EVENT_LENGTH_MAX = 1024 * 1024;
 const EVENT_VALUES_MAX = 10_000;
@@ -36,13 +39,24 @@ export class MeridianApi {
   async digests(remote: RepositoryName, signal: AbortSignal): Promise<UpstreamDigests | undefined> {
     const tags: UpstreamDigests["tags"][number][] = [];
     const referrers: { readonly subject: Digest; readonly digest: Digest }[] = [];
-    const whole = await this.#read(`/repositories/${remote}/digests`, signal, {
+    const manifests: ListedManifest[] = [];
+    const whole = await this.#read(`/repositories/${remote}/digests?versions=true`, signal, {
+      manifests: ({ digest, version, untagged }) => {
+        if (isDigestText(digest) && isListedVersion(version))
+          manifests.push({ digest, version, untagged: untagged === true });
+      },
       tags: (entry) => tags.push(...tagIn(entry)),
       referrers: ({ subject, digest }) => {
         if (isDigestText(subject) && isDigestText(digest)) referrers.push({ subject, digest });
       },
     });
-    return whole === undefined ? await this.#pagedTags(remote, signal) : { tags, referrers };
+    if (whole === undefined) return await this.#pagedTags(remote, signal);
+    return { tags, referrers, manifests: isJsonArray(whole["manifests"]) ? manifests : undefined };
+  }
+
+  async tombstone(remote: RepositoryName, name: Tag | Digest, signal: AbortSignal): Promise<ListedVersion | undefined> {
+    const version = (await this.#read(`/repositories/${remote}/tombstone?reference=${name}`, signal, {}))?.["version"];
+    return isListedVersion(version) ? version : undefined;
   }
 
   async history(remote: RepositoryName, tag: Tag, signal: AbortSignal): Promise<readonly UpstreamMove[]> {
@@ -138,14 +152,15 @@ export class MeridianApi {
     );
     const json = await readLists(response, new Map(readers));
     if (json === undefined) throw new UpstreamError("invalid", "its answer is no JSON object");
-    const absent = Object.keys(lists).find((field) => !isJsonArray(json[field]));
+    const absent = Object.keys(lists).find((field) => !isJsonArray(json[field]) && !ADDED_LISTS.has(field));
     if (absent !== undefined) throw new UpstreamError("invalid", `its answer lists no ${absent}`);
     return json;
   }
 }
 
-function tagIn({ tag, digest }: JsonObject): UpstreamDigests["tags"] {
-  return typeof tag === "string" && isTag(tag) && isDigestText(digest) ? [{ tag, digest }] : [];
+function tagIn({ tag, digest, version }: JsonObject): UpstreamDigests["tags"] {
+  if (typeof tag !== "string" || !isTag(tag) || !isDigestText(digest)) return [];
+  return [isListedVersion(version) ? { tag, digest, version } : { tag, digest }];
 }
 
 function moveIn({ to, at, outcome }: JsonObject): UpstreamMove {
@@ -162,9 +177,8 @@ function isDigestText(value: unknown): value is Digest {
 
 function changeIn(event: unknown, project: string): UpstreamChange | undefined {
   if (!isJsonObject(event) || !isJsonObject(event["data"])) return undefined;
-  const { repository, tag, digest } = event["data"];
+  const { repository, digest } = event["data"];
   const remote = typeof repository === "string" ? nameBelow(project, repository) : undefined;
   if (remote === undefined || !isDigestText(digest)) return remote && { remote };
-  if (event["type"] === "image.deleted") return { remote, removed: digest };
-  return typeof tag === "string" && isTag(tag) ? { remote, moved: { tag, digest } } : { remote };
+  return event["type"] === "image.deleted" ? { remote, removed: digest } : { remote };
 }

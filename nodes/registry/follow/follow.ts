@@ -3,18 +3,25 @@
  * finds out what is missing.
  */
 import type { SyncReport, SyncRule } from "../../../shared/api/sync.ts";
+import { decodeKey, decodeRegister } from "../../../shared/crdt/change.ts";
+import { isFromUpstream, isRetentionDelete, targetOf, winnerOf } from "../../../shared/crdt/register.ts";
+import { WANTED_IMAGES } from "../../../shared/crdt/wanted-images.ts";
+import type { Digest } from "../../../shared/oci/digest.ts";
+import { isRepositoryName, type RepositoryName, type Tag } from "../../../shared/oci/reference.ts";
 import { fingerprintOf } from "../../../shared/policy/fingerprint.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
-import type { UpstreamRule } from "../../../shared/policy/sections/upstreams.ts";
+import { type UpstreamRule, upstreamOf } from "../../../shared/policy/sections/upstreams.ts";
 import type { StartCatchUp } from "../../cluster/health/start-catch-up.ts";
 import type { Membership } from "../../cluster/membership/membership.ts";
 import { Notifier } from "../../cluster/runtime/notifier.ts";
 import type { Workers } from "../../cluster/runtime/worker.ts";
 import type { SyncWork } from "../../cluster/sync/sync-work.ts";
+import type { Replacement } from "../../storage/rows/view.ts";
 import { FollowOwner, type FollowOwnerDeps } from "./follow-owner.ts";
 import { Follower, type FollowerDeps } from "./follower.ts";
 import { type ListenDeps, listen } from "./listen.ts";
 import { describeRule, followedIn } from "./listing.ts";
+import type { RepositoryFollower } from "./repository-follower.ts";
 
 const CATCH_UP_POLL_MS = 250;
 const OWNER_POLL_MS = 30_000;
@@ -28,6 +35,8 @@ type FollowDeps = FollowerDeps &
     readonly startCatchUp: Pick<StartCatchUp, "check">;
   };
 
+export type HeldImage = { readonly repo: RepositoryName; readonly digest: Digest; readonly tags: readonly Tag[] };
+
 type Running = { readonly followers: readonly Follower[]; readonly stop: AbortController };
 
 export class Follow implements SyncWork {
@@ -35,6 +44,7 @@ export class Follow implements SyncWork {
   readonly #owner: FollowOwner;
   /** By `keyOf` the upstream. */
   readonly #running = new Map<string, Running>();
+  readonly #listeners: (() => void)[] = [];
 
   constructor(deps: FollowDeps) {
     this.#deps = deps;
@@ -42,6 +52,7 @@ export class Follow implements SyncWork {
     const changed = new Notifier();
     deps.policy.onChange(() => changed.notify());
     deps.membership.onChanged(() => changed.notify());
+    deps.metadata.onReplaced((replacement) => this.#running.size > 0 && this.#noteWrite(replacement));
     let pauseMs: number | undefined;
     deps.workers.add({
       name: "follow",
@@ -65,21 +76,73 @@ export class Follow implements SyncWork {
   }
 
   reports(): readonly SyncReport[] {
-    return [...this.#running.values()].flatMap(({ followers }) => followers.map(({ progress }) => progress.report()));
+    return this.#followers().map((follower) => follower.report());
+  }
+
+  /** The wanted images that are whole here with their attachments, and the tags that serve them. */
+  held(): readonly HeldImage[] {
+    return this.#repositories().flatMap(({ from: { repo }, images }) =>
+      [...(images?.values() ?? [])].filter(({ isHeld }) => isHeld).map(({ digest, tags }) => ({ repo, digest, tags })),
+    );
+  }
+
+  /** The top manifests that the rules want, held or not; `undefined` until the repository has been compared. */
+  wantedIn(repo: RepositoryName): ReadonlySet<Digest> | undefined {
+    const followed = this.#followers().flatMap(({ repositories }) => repositories.get(repo) ?? []);
+    if (followed.length === 0 || followed.some(({ images }) => images === undefined)) return undefined;
+    return new Set(followed.flatMap(({ images }) => [...(images?.keys() ?? [])]));
+  }
+
+  /** Calls `listener` whenever the held images or the status may have changed. */
+  onChanged(listener: () => void): void {
+    this.#listeners.push(listener);
+  }
+
+  retryNow(): void {
+    for (const repository of this.#repositories()) if (repository.problems().length > 0) repository.compareIn(0);
   }
 
   async runNow(signal: AbortSignal): Promise<readonly SyncReport[]> {
     const { policy, upstreamAccess, workers } = this.#deps;
-    const run = { isForced: true, signal: AbortSignal.any([signal, workers.signal]) };
+    const asked = AbortSignal.any([signal, workers.signal]);
     const reports: SyncReport[] = [];
     for (const upstream of policy.current().upstreams.filter(({ follow }) => follow.length > 0)) {
       upstreamAccess.resume(upstream);
-      for (const follower of this.#running.get(keyOf(upstream))?.followers ?? this.#followersOf(upstream)) {
-        await follower.round(run);
-        reports.push(follower.progress.report());
+      for (const follower of this.#running.get(keyOf(upstream))?.followers ?? this.#followersOf(upstream, asked)) {
+        reports.push(await follower.runNow(asked));
       }
     }
     return reports;
+  }
+
+  /** Clients, on any node, pull followed tags that are not wanted yet, and delete images that are. */
+  #noteWrite({ scope, key: encoded, before, after }: Replacement): void {
+    const followed = isRepositoryName(scope)
+      ? this.#followers().flatMap(({ repositories }) => repositories.get(scope) ?? [])
+      : [];
+    if (followed.length === 0 && scope !== WANTED_IMAGES.name) return;
+    const [key, written] = [decodeKey(encoded), winnerOf(decodeRegister(after))];
+    if (written === undefined) return;
+    if (key.kind === "document") return isFromUpstream(written) ? this.#notePull(key.name) : undefined;
+    if (written.value.kind !== "removed" || isRetentionDelete(written)) return;
+    const digest = key.kind === "tag" ? before && targetOf(winnerOf(decodeRegister(before))) : key.digest;
+    if (digest !== undefined) for (const repository of followed) repository.noteDeleted(digest);
+  }
+
+  #notePull(wantName: string): void {
+    const [repo = ""] = wantName.split(" ");
+    const from = isRepositoryName(repo) ? upstreamOf(this.#deps.policy.current().upstreams, repo) : undefined;
+    if (from === undefined) return;
+    for (const follower of this.#running.get(keyOf(from.rule))?.followers ?? [])
+      follower.repositoryNamed(from.remote)?.compareIn(0);
+  }
+
+  #followers(): readonly Follower[] {
+    return [...this.#running.values()].flatMap(({ followers }) => followers);
+  }
+
+  #repositories(): readonly RepositoryFollower[] {
+    return this.#followers().flatMap(({ repositories }) => [...repositories.values()]);
   }
 
   #adjust(stopping: AbortSignal): void {
@@ -94,18 +157,21 @@ export class Follow implements SyncWork {
     }
     for (const [key, upstream] of wanted) {
       if (this.#running.has(key)) continue;
-      const [followers, stop] = [this.#followersOf(upstream), new AbortController()];
+      const stop = new AbortController();
       const signal = AbortSignal.any([stop.signal, stopping]);
+      const followers = this.#followersOf(upstream, signal);
       this.#running.set(key, { followers, stop });
-      for (const follower of followers) follower.start(signal);
+      for (const follower of followers) follower.start();
       this.#deps.workers.begin(async () => await listen(this.#deps, upstream, followers, signal));
     }
   }
 
-  #followersOf(upstream: UpstreamRule): readonly Follower[] {
-    return upstream.follow.map(
-      (rule) => new Follower(this.#deps, { upstream, rule }, (repo) => this.#owner.owns(repo)),
-    );
+  #followersOf(upstream: UpstreamRule, signal: AbortSignal): readonly Follower[] {
+    const owns = (repo: RepositoryName): boolean => this.#owner.owns(repo);
+    const onChanged = (): void => {
+      for (const listener of this.#listeners) listener();
+    };
+    return upstream.follow.map((rule) => new Follower(this.#deps, { upstream, rule }, { owns, signal, onChanged }));
   }
 }
 

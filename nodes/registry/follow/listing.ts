@@ -1,6 +1,7 @@
 /** Finds the repositories of a follow rule, and their tags at the upstream and here. */
 import type { SyncRule } from "../../../shared/api/sync.ts";
 import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
+import type { ListedVersion } from "../../../shared/crdt/listed-version.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { Reference, RepositoryName, Tag } from "../../../shared/oci/reference.ts";
 import type { Policy, PolicyView } from "../../../shared/policy/policy.ts";
@@ -16,8 +17,7 @@ import { unlessAborted, within } from "../../cluster/runtime/deadline.ts";
 import { visitAll } from "../../cluster/runtime/visit-all.ts";
 import type { UpstreamAccess } from "../../cluster/upstreams/upstream-access.ts";
 import type { Timers } from "../../ports/timers.ts";
-import type { UpstreamMove } from "../../ports/upstreams.ts";
-import { subjectOfTag } from "../../storage/images/repository-graph.ts";
+import type { UpstreamDigests, UpstreamMove } from "../../ports/upstreams.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 
 /** The client gives up on silence much sooner. This is for an answer that trickles. */
@@ -32,11 +32,7 @@ export type ListingDeps = {
 };
 
 export type Followed = { readonly upstream: UpstreamRule; readonly rule: FollowRule };
-export type FollowedRepository = UpstreamRepository & {
-  readonly isFollowing: true;
-  /** The tags of attachments in the list that `listTags` last read for this object. */
-  attachingTags?: ReadonlySet<Tag>;
-};
+export type FollowedRepository = UpstreamRepository & { readonly isFollowing: true };
 
 export type Listing = {
   readonly exists: boolean;
@@ -44,7 +40,10 @@ export type Listing = {
   readonly tags: ReadonlyMap<Tag, Digest | undefined>;
   /** By subject; `undefined` if each has to be asked for. */
   readonly referrers: ReadonlyMap<Digest, readonly { readonly digest: Digest }[]> | undefined;
-  /** The tags here just before, so that none of them is newer than the list. */
+  /** Of every tag and manifest; `undefined` unless the upstream is a Meridian after 0.3.0. */
+  readonly versions: ReadonlyMap<Tag | Digest, ListedVersion | undefined> | undefined;
+  readonly untagged: readonly Digest[];
+  /** Local tags, read before the upstream's list, so that a tag added meanwhile is not pruned. */
   readonly held: readonly Tag[];
 };
 
@@ -119,21 +118,13 @@ export async function repositoriesOf(
 }
 
 export async function listTags(deps: ListingDeps, from: FollowedRepository, signal: AbortSignal): Promise<Listing> {
-  const listing = await readListing(deps, from, signal);
-  const attaching = new Set<Tag>();
-  await visitAll(deps.timers, listing.tags.keys(), (tag) => subjectOfTag(tag) !== undefined && attaching.add(tag));
-  from.attachingTags = attaching;
-  return listing;
-}
-
-async function readListing(deps: ListingDeps, from: FollowedRepository, signal: AbortSignal): Promise<Listing> {
   const { upstreamAccess, metadata } = deps;
   const held = await metadata.lists.tags(from.repo, { limit: Number.POSITIVE_INFINITY });
   const listNames = async (): Promise<Listing> => {
     const listed = await answered(deps, async (limit) => await upstreamAccess.tags(from, limit), signal);
     const tags = new Map<Tag, undefined>();
     await visitAll(deps.timers, listed ?? [], (tag) => tags.set(tag, undefined));
-    return { exists: listed !== undefined, tags, referrers: undefined, held };
+    return { exists: listed !== undefined, tags, referrers: undefined, versions: undefined, untagged: [], held };
   };
   // The first answer tells whether it is a Meridian.
   const names = upstreamAccess.isMeridian(from.rule) ? undefined : await listNames();
@@ -143,7 +134,23 @@ async function readListing(deps: ListingDeps, from: FollowedRepository, signal: 
   const [tags, referrers] = [new Map<Tag, Digest>(), new Map<Digest, { readonly digest: Digest }[]>()];
   await visitAll(deps.timers, digests.tags, ({ tag, digest }) => tags.set(tag, digest));
   await visitAll(deps.timers, digests.referrers ?? [], (one) => referrers.getOrInsert(one.subject, []).push(one));
-  return { exists: true, tags, referrers: digests.referrers && referrers, held };
+  const exists = digests.manifests?.length !== 0;
+  return { exists, tags, referrers: digests.referrers && referrers, held, ...(await versionsIn(deps, digests)) };
+}
+
+async function versionsIn(
+  { timers }: ListingDeps,
+  { tags, manifests }: UpstreamDigests,
+): Promise<Pick<Listing, "versions" | "untagged">> {
+  const untagged: Digest[] = [];
+  if (manifests === undefined) return { versions: undefined, untagged };
+  const versions = new Map<Tag | Digest, ListedVersion | undefined>();
+  await visitAll(timers, tags, ({ tag, version }) => versions.set(tag, version));
+  await visitAll(timers, manifests, (one) => {
+    versions.set(one.digest, one.version);
+    if (one.untagged === true) untagged.push(one.digest);
+  });
+  return { versions, untagged };
 }
 
 /** Asks by HEAD, which no registry meters. */

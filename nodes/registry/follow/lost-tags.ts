@@ -14,6 +14,7 @@ import {
   type Listing,
   type ListingDeps,
 } from "./listing.ts";
+import { recordedDelete } from "./upstream-versions.ts";
 
 const QUESTIONS_AT_ONCE = 4;
 const MARKS_AT_ONCE = 100;
@@ -31,7 +32,7 @@ type Absence = {
 /** Call it before the listed tags are copied, which would make them all look unchanged. */
 export async function lostTags(deps: ListingDeps, absence: Absence): Promise<ReadonlySet<Tag>> {
   const { from, unlisted } = absence;
-  if (hasHistory(deps, absence)) return await withoutDeleteInHistory(deps, absence);
+  if (hasHistory(deps, absence)) return await withoutRecordedDelete(deps, absence);
   const known = new Set(unlisted).intersection(await markedIn(deps, from.repo));
   return (await looksLikeLoss(deps, absence, unlisted.length - known.size)) ? new Set(unlisted) : known;
 }
@@ -73,11 +74,18 @@ function hasHistory({ upstreamAccess }: ListingDeps, { from, listing }: Pick<Abs
   return upstreamAccess.isMeridian(from.rule) && listing.tags.values().every((digest) => digest !== undefined);
 }
 
-async function withoutDeleteInHistory(deps: ListingDeps, { from, unlisted, signal }: Absence): Promise<Set<Tag>> {
+async function withoutRecordedDelete(
+  deps: ListingDeps,
+  { from, listing, unlisted, signal }: Absence,
+): Promise<Set<Tag>> {
+  const isDeleted = async (tag: Tag): Promise<boolean> => {
+    if (listing.versions !== undefined) return (await recordedDelete(deps, from, tag, signal)) !== undefined;
+    const current = (await historyAtUpstream(deps, from, tag, signal)).find(({ isCurrent }) => isCurrent);
+    return current !== undefined && current.to === undefined;
+  };
   const lost = new Set(unlisted);
   await forEachConcurrently(unlisted, QUESTIONS_AT_ONCE, async (tag) => {
-    const current = (await historyAtUpstream(deps, from, tag, signal)).find(({ isCurrent }) => isCurrent);
-    if (current !== undefined && current.to === undefined) lost.delete(tag);
+    if (await isDeleted(tag)) lost.delete(tag);
   });
   return lost;
 }

@@ -3,11 +3,8 @@ import { forEachConcurrently } from "../../../shared/collections/for-each-concur
 import { isFromUpstream } from "../../../shared/crdt/register.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
 import { messageOf } from "../../../shared/oci/errors.ts";
-import type { Tag } from "../../../shared/oci/reference.ts";
 import type { Policy } from "../../../shared/policy/policy.ts";
-import { followRuleOf } from "../../../shared/policy/sections/upstreams.ts";
 import { within } from "../../cluster/runtime/deadline.ts";
-import { visitAll } from "../../cluster/runtime/visit-all.ts";
 import type { Store } from "../../storage/rows/view.ts";
 import {
   describeRule,
@@ -20,7 +17,8 @@ import {
   listTags,
   repositoriesOf,
 } from "./listing.ts";
-import { absentTags, type Comparison, expectDeleted, expectNoneLost } from "./prune.ts";
+import { followedTags } from "./newest-first.ts";
+import { absentTags, expectDeleted, expectNoneLost, type PruneScope } from "./prune.ts";
 
 const DEADLINE_MS = 10_000;
 const AT_ONCE = 4;
@@ -72,10 +70,9 @@ async function planRule(deps: Deps, followed: Followed, signal: AbortSignal): Pr
   return plan;
 }
 
-async function planRepository(deps: Deps, comparison: Comparison, plan: FollowPlanJson): Promise<void> {
-  const { from, rule, listing, signal } = comparison;
-  const own: Tag[] = [];
-  await visitAll(deps.timers, listing.tags.keys(), (tag) => followRuleOf(from, tag) === rule && own.push(tag));
+async function planRepository(deps: Deps, scope: PruneScope, plan: FollowPlanJson): Promise<void> {
+  const { from, rule, listing, signal } = scope;
+  const own = await followedTags(deps, scope);
   plan.repositories += 1;
   plan.tags += own.length;
   await forEachConcurrently(own, AT_ONCE, async (tag) => {
@@ -89,10 +86,10 @@ async function planRepository(deps: Deps, comparison: Comparison, plan: FollowPl
     if (plan.copies.length < NAMES_MAX) plan.copies.push(`${from.repo}:${tag}`);
   });
   if (!rule.prunes) return;
-  const absent = await absentTags(deps, comparison);
-  await expectDeleted(deps, comparison, absent);
+  const absent = await absentTags(deps, scope);
+  await expectDeleted(deps, scope, absent);
   const stale = absent.deleted;
   plan.toPrune += stale.length;
   plan.prunes.push(...stale.slice(0, NAMES_MAX - plan.prunes.length).map(({ tag }) => `${from.repo}:${tag}`));
-  expectNoneLost(comparison, absent);
+  expectNoneLost(scope, absent);
 }

@@ -1,6 +1,7 @@
 /**
  * Deletes from one repository what its upstream has deleted. A list only nominates: each tag and manifest is asked for by
- * itself, and if a tag that the list lacks is still served, nothing goes. What the upstream may have lost stays too.
+ * itself. A Meridian must have recorded the delete, because a node that is behind answers 404 too. If another registry
+ * still serves a tag that its list lacks, nothing goes. What the upstream may have lost stays too.
  */
 import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
@@ -20,7 +21,8 @@ import type { Store } from "../../storage/rows/view.ts";
 import { DeleteManifest, type DeleteManifestDeps, type DeleteManifestRequest } from "../manifests/delete-manifest.ts";
 import { digestAtUpstream, type FollowedRepository, type Listing, type ListingDeps } from "./listing.ts";
 import { lostTags } from "./lost-tags.ts";
-import { UnprunedError } from "./progress.ts";
+import { UnprunedError } from "./problems.ts";
+import { recordedDelete } from "./upstream-versions.ts";
 
 const QUESTIONS_AT_ONCE = 4;
 /** Like retention, it leaves most of `limits.changesPerSecond` to clients. */
@@ -29,21 +31,23 @@ const DELETE_PAUSE_MS = 2;
 type StaleDeps = ListingDeps & { readonly store: Store };
 export type PruneDeps = StaleDeps & DeleteManifestDeps & { readonly policy: Pick<PolicyView, "whyUnsettled"> };
 
-export type Comparison = {
+export type PruneScope = {
   readonly from: FollowedRepository;
   readonly rule: FollowRule;
   readonly listing: Listing;
   readonly signal: AbortSignal;
 };
 
-type Pruning = Comparison & {
+type Pruning = PruneScope & {
   readonly absent: Absent;
-  /** The manifests that the list leads to. */
+  /** The manifests of the wanted images. */
   readonly followed: ReadonlySet<Digest>;
-  /** Others that the upstream is known to have. Those that it confirms are added. */
+  /** Others that an upstream without versions is known to have. Those that it confirms are added. */
   readonly confirmed: Set<Digest>;
-  /** Whether the upstream lists other repositories. */
-  readonly hasOthers: boolean;
+  /** Those whose delete, or whose tag's delete, a Meridian without versions has told. Those that are pruned are removed. */
+  readonly announced: Set<Digest>;
+  /** Comparisons go on meanwhile. */
+  readonly latestListing: () => Listing;
   readonly onPruned: () => void;
 };
 
@@ -53,14 +57,19 @@ type StaleTag = { readonly tag: Tag; readonly digest: Digest };
 export type Absent = { readonly deleted: readonly StaleTag[]; readonly lost: ReadonlySet<Tag> };
 
 /** Call it before anything of the list is copied. `isFirst`: this node has not compared the repository before. */
-export async function absentTags(deps: StaleDeps, comparison: Comparison, isFirst = true): Promise<Absent> {
-  const stale = await unlistedTags(deps, comparison);
-  const lost = await lostTags(deps, { ...comparison, unlisted: stale.map(({ tag }) => tag), isFirst });
+export async function absentTags(deps: StaleDeps, scope: PruneScope, isFirst = true): Promise<Absent> {
+  const stale = await unlistedTags(deps, scope);
+  const lost = await lostTags(deps, { ...scope, unlisted: stale.map(({ tag }) => tag), isFirst });
   return { deleted: stale.filter(({ tag }) => !lost.has(tag)), lost };
 }
 
 /** @throws {UnprunedError} if the upstream still serves one of the tags. */
-export async function expectDeleted(deps: StaleDeps, { from, signal }: Comparison, { deleted }: Absent): Promise<void> {
+export async function expectDeleted(
+  deps: StaleDeps,
+  { from, listing, signal }: PruneScope,
+  { deleted }: Absent,
+): Promise<void> {
+  if (listing.versions !== undefined) return;
   await forEachConcurrently(deleted, QUESTIONS_AT_ONCE, async ({ tag }) => {
     if ((await digestAtUpstream(deps, from, { kind: "tag", tag }, signal)) === undefined) return;
     throw new UnprunedError(
@@ -70,7 +79,7 @@ export async function expectDeleted(deps: StaleDeps, { from, signal }: Compariso
 }
 
 /** @throws {UnprunedError} */
-export function expectNoneLost({ from }: Comparison, { lost }: Absent): void {
+export function expectNoneLost({ from }: PruneScope, { lost }: Absent): void {
   const [first] = lost;
   if (first === undefined) return;
   const what = `${from.rule.url} may have lost ${counted(lost.size, "tag")}, such as ${first}, which are kept`;
@@ -79,7 +88,9 @@ export function expectNoneLost({ from }: Comparison, { lost }: Absent): void {
 
 /** @throws {UnprunedError} also if something had to stay, such as an immutable tag. */
 export async function prune(deps: PruneDeps, pruning: Pruning): Promise<void> {
-  const { from, listing, signal } = pruning;
+  const { from, listing, announced, signal } = pruning;
+  const isMeridian = deps.upstreamAccess.isMeridian(from.rule);
+  const isOlderMeridian = isMeridian && listing.versions === undefined;
   const refusals: string[] = [];
   // As for retention, the delete loses against whatever was written at the same time.
   const actor = `${RETENTION_ACTOR_PREFIX}prune of ${upstreamName(from.rule)}`.slice(0, ACTOR_LENGTH_MAX);
@@ -100,24 +111,30 @@ export async function prune(deps: PruneDeps, pruning: Pruning): Promise<void> {
   const tags = pruning.absent.deleted;
   await expectDeleted(deps, pruning, pruning.absent);
   for (const { tag, digest } of tags) {
+    if (pruning.latestListing().tags.has(tag)) continue;
     await remove({ reference: { kind: "tag", tag }, precondition: { oneOf: [digest], noneOf: undefined } });
+    if (isOlderMeridian) announced.add(digest);
   }
-  // Manifests have no history, so they all stay: the signatures of a lost image would look deleted.
-  expectNoneLost(pruning, pruning.absent);
-  const isEmptied =
-    deps.upstreamAccess.isMeridian(from.rule) && (listing.exists || tags.length > 0 || pruning.hasOthers);
-  for (const digest of listing.tags.size > 0 || isEmptied ? await staleManifests(deps, pruning) : []) {
+  // Without tombstones, the signatures of a lost image would look deleted.
+  if (listing.versions === undefined) expectNoneLost(pruning, pruning.absent);
+  for (const digest of listing.tags.size > 0 || isMeridian
+    ? await staleManifests(deps, pruning, isOlderMeridian)
+    : []) {
+    const latest = pruning.latestListing();
+    if (latest.versions?.has(digest) ?? latest !== listing) continue;
     await remove({ reference: { kind: "digest", digest }, expectedTags: new Set() });
+    announced.delete(digest);
   }
+  expectNoneLost(pruning, pruning.absent);
   if (refusals.length > 0) throw new UnprunedError(`the upstream has deleted what must stay here: ${refusals[0]}`);
 }
 
 /** The tag of a signature goes by its image: it stays if that is not this rule's to delete. */
-async function unlistedTags(deps: StaleDeps, comparison: Comparison): Promise<readonly StaleTag[]> {
-  const { from, rule, listing } = comparison;
+async function unlistedTags(deps: StaleDeps, scope: PruneScope): Promise<readonly StaleTag[]> {
+  const { from, rule, listing } = scope;
   const unlisted = listing.held.filter((tag) => !listing.tags.has(tag));
   const attaching = unlisted.some((tag) => subjectOfTag(tag) !== undefined);
-  const spared = attaching ? sparedIn(await factsOf(deps, comparison), comparison) : new Set();
+  const spared = attaching ? sparedIn(await factsOf(deps, scope), scope) : new Set();
   const stale: StaleTag[] = [];
   for (const tag of unlisted) {
     const subject = subjectOfTag(tag);
@@ -130,53 +147,75 @@ async function unlistedTags(deps: StaleDeps, comparison: Comparison): Promise<re
   return stale;
 }
 
-async function staleManifests(deps: StaleDeps, pruning: Pruning): Promise<readonly Digest[]> {
-  const { from, followed, confirmed, signal } = pruning;
+async function staleManifests(
+  deps: StaleDeps,
+  pruning: Pruning,
+  needsAnnouncement: boolean,
+): Promise<readonly Digest[]> {
+  const { from, listing, followed, confirmed, announced } = pruning;
   const unconfirmed: Digest[] = [];
   for await (const { digest, register } of new RepositoryGraph(deps.store, from.repo).links()) {
     const link = winnerOf(register);
     const isCached = link?.value.kind === "manifest" && isFromUpstream(link);
-    if (isCached && !followed.has(digest) && !confirmed.has(digest)) unconfirmed.push(digest);
+    if (isCached && !followed.has(digest) && !(listing.versions ?? confirmed).has(digest)) unconfirmed.push(digest);
   }
   if (unconfirmed.length === 0) return [];
 
   const facts = await factsOf(deps, pruning);
   const spared = sparedIn(facts, pruning);
   const gone = new Set<Digest>();
-  await forEachConcurrently(new Set(unconfirmed).difference(spared), QUESTIONS_AT_ONCE, async (digest) => {
-    try {
-      const found = await digestAtUpstream(deps, from, { kind: "digest", digest }, signal);
-      (found === undefined ? gone : confirmed).add(digest);
-    } catch (cause) {
-      // The repository could be listed, so it is a gate that holds this manifest back.
-      if (!(cause instanceof UpstreamError) || cause.kind !== "denied") throw cause;
-    }
+  const unspared = new Set(unconfirmed).difference(spared);
+  const asked = needsAnnouncement ? unspared.intersection(withAllBelow(facts, announced)) : unspared;
+  await forEachConcurrently(asked, QUESTIONS_AT_ONCE, async (digest) => {
+    if (await isDeleted(deps, pruning, digest)) gone.add(digest);
   });
   const { manifests } = facts;
   const kept = new Set(manifests.keys().filter((one) => !gone.has(one) || manifests.get(one)?.tags.length !== 0));
   for (const digest of kept) for (const child of manifests.get(digest)?.children ?? []) kept.add(child);
-  const deleted = [...gone.difference(kept)];
+  // A deleted image that a tag serves until its successor arrives must stay verifiable.
+  const deleted = [...gone.difference(kept).difference(withAllBelow(facts, gone.intersection(kept)))];
   // A scanner's report has not come from the upstream, and goes with its image.
   const attached = deleted.flatMap((digest) => manifests.get(digest)?.attachments ?? []);
   const reports = attached.filter((digest) => manifests.get(digest)?.fetchedMs === 0 && !spared.has(digest));
   return [...deleted, ...reports];
 }
 
-async function factsOf({ store, policy }: StaleDeps, { from, signal }: Comparison): Promise<CacheFacts> {
+async function isDeleted(
+  deps: StaleDeps,
+  { from, listing, confirmed, signal }: Pruning,
+  digest: Digest,
+): Promise<boolean> {
+  if (listing.versions !== undefined) return (await recordedDelete(deps, from, digest, signal)) !== undefined;
+  try {
+    if ((await digestAtUpstream(deps, from, { kind: "digest", digest }, signal)) === undefined) return true;
+    confirmed.add(digest);
+  } catch (cause) {
+    // The repository could be listed, so it is a gate that holds this manifest back.
+    if (!(cause instanceof UpstreamError) || cause.kind !== "denied") throw cause;
+  }
+  return false;
+}
+
+async function factsOf({ store, policy }: StaleDeps, { from, signal }: PruneScope): Promise<CacheFacts> {
   const facts = await readCacheFacts(store, from.repo, policy.current(), signal);
   if (facts !== undefined) return facts;
   throw new UnprunedError("nothing is pruned while a manifest of the repository has not arrived at this node");
 }
 
 /** What was pushed here, is immutable, or has a tag that no rule prunes, with everything below it. */
-function sparedIn({ manifests }: CacheFacts, { from }: Comparison): ReadonlySet<Digest> {
+function sparedIn({ manifests }: CacheFacts, { from }: PruneScope): ReadonlySet<Digest> {
   const spared = new Set<Digest>();
   for (const [digest, { isPinned, tags }] of manifests) {
     if (isPinned || tags.some(({ tag }) => followRuleOf(from, tag)?.prunes !== true)) spared.add(digest);
   }
-  for (const digest of spared) {
+  return withAllBelow({ manifests }, spared);
+}
+
+function withAllBelow({ manifests }: CacheFacts, tops: ReadonlySet<Digest>): ReadonlySet<Digest> {
+  const all = new Set(tops);
+  for (const digest of all) {
     const { children = [], attachments = [] } = manifests.get(digest) ?? {};
-    for (const below of [...children, ...attachments]) spared.add(below);
+    for (const below of [...children, ...attachments]) all.add(below);
   }
-  return spared;
+  return all;
 }

@@ -1,26 +1,35 @@
 import type { DigestsJson } from "../../../shared/api/repositories.ts";
+import { type ListedVersion, listedVersionOf } from "../../../shared/crdt/listed-version.ts";
+import { winnerOf } from "../../../shared/crdt/register.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
-import type { RepositoryName } from "../../../shared/oci/reference.ts";
+import type { Reference, RepositoryName } from "../../../shared/oci/reference.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
 import { expectFollowed, upstreamOf } from "../../../shared/policy/sections/upstreams.ts";
 import { Notifier } from "../../cluster/runtime/notifier.ts";
+import { visitAll } from "../../cluster/runtime/visit-all.ts";
 import type { Workers } from "../../cluster/runtime/worker.ts";
 import type { Timers } from "../../ports/timers.ts";
+import type { ListedManifest } from "../../ports/upstreams.ts";
 import type { DatedTag, DatedTags } from "../../storage/reader/dated-tags.ts";
 import type { Lists } from "../../storage/reader/lists.ts";
+import type { ManifestVersions } from "../../storage/reader/manifest-versions.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import type { UpstreamCache } from "../upstreams/upstream-cache.ts";
 
 /** The checks then go on, and the follower learns their results from the events or in its next round. */
 const CHECK_WAIT_MS = 2_000;
 
-export type Digests = Pick<DigestsJson, "referrers"> & { readonly tags: readonly DatedTag[] };
+export type Digests = Pick<DigestsJson, "referrers"> & {
+  readonly tags: readonly DatedTag[];
+  readonly manifests?: ListedManifest[];
+};
 
 type ListDigestsDeps = {
   readonly reader: MetadataReader;
   readonly lists: Lists;
   readonly datedTags: DatedTags;
+  readonly manifestVersions: ManifestVersions;
   readonly policy: Pick<PolicyView, "current">;
   readonly upstreamCache: Pick<UpstreamCache, "manifests">;
   readonly workers: Pick<Workers, "begin" | "signal">;
@@ -41,6 +50,33 @@ export class ListDigests {
     const { reader, lists, datedTags } = this.#deps;
     if (!(await reader.repositoryExists(repo))) throw new RegistryError("NAME_UNKNOWN", { name: repo });
     return { tags: await datedTags.of(repo), referrers: await lists.allReferrers(repo) };
+  }
+
+  /** Like `run`, with all manifests. They are read first, so that a push in between does not look untagged. */
+  async withVersions(repo: RepositoryName): Promise<Required<Digests>> {
+    const { lists, datedTags, manifestVersions, timers } = this.#deps;
+    const all = await manifestVersions.of(repo);
+    const [tags, referrers] = [await datedTags.of(repo), await lists.allReferrers(repo)];
+    const reached = new Set<string>();
+    await visitAll(timers, tags, ({ digest }) => reached.add(digest));
+    await visitAll(timers, referrers, ({ digest }) => reached.add(digest));
+    await visitAll(timers, all, ({ entries = [] }) => {
+      for (const entry of entries) reached.add(entry);
+    });
+    const manifests: ListedManifest[] = [];
+    await visitAll(timers, all, ({ digest, version }) =>
+      manifests.push(reached.has(digest) ? { digest, version } : { digest, version, untagged: true }),
+    );
+    return { tags, referrers, manifests };
+  }
+
+  /** Returns the version of its delete; `undefined` if it exists, or this node has never heard of it. */
+  async tombstone(repo: RepositoryName, reference: Reference): Promise<ListedVersion | undefined> {
+    const register = await this.#deps.reader.register(
+      reference.kind === "tag" ? { ...reference, repo } : { kind: "manifest", repo, digest: reference.digest },
+    );
+    const winner = winnerOf(register);
+    return winner?.value.kind === "removed" ? listedVersionOf(register, winner) : undefined;
   }
 
   /**

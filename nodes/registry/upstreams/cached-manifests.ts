@@ -8,7 +8,7 @@ import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
 import { wallMsOf } from "../../../shared/crdt/hlc.ts";
 import { isFromUpstream, type Version } from "../../../shared/crdt/register.ts";
-import type { Digest } from "../../../shared/oci/digest.ts";
+import { type Digest, isDigest } from "../../../shared/oci/digest.ts";
 import type { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Reference, Tag } from "../../../shared/oci/reference.ts";
 import type { Policy } from "../../../shared/policy/policy.ts";
@@ -25,6 +25,7 @@ import { expectTagWritable } from "../policy/immutable-tags.ts";
 import { QuotaExceededError } from "../policy/quotas.ts";
 import { noteAnswers, placeOfTag, wasAbsent } from "./absent-attachments.ts";
 import { type FetchDeps, fetchManifest } from "./fetch-manifest.ts";
+import { digestToServe, isInFollowedRepository, notePulledTag } from "./followed-tags.ts";
 import {
   endedWith,
   keyOf,
@@ -34,7 +35,7 @@ import {
   type SharedCallsDeps,
   staleWarning,
 } from "./shared-calls.ts";
-import { expectWritable, type StoreDeps, storeManifest } from "./store-manifest.ts";
+import { expectWritable, type Fetched, type StoreDeps, storeManifest } from "./store-manifest.ts";
 import { TagMoves, type TagMovesDeps } from "./tag-moves.ts";
 import { type Successor, type UsedPlatformsDeps, usedPlatforms } from "./used-platforms.ts";
 
@@ -44,8 +45,8 @@ const CHECKS_MAX = 50_000;
 const MISSES_MAX = 5_000;
 const PLATFORMS_AT_ONCE = 4;
 
-/** `held`: the cluster had it. */
-type Finding = "held" | "fetched" | "absent";
+/** `held`: the cluster had it. A digest: the image of a followed tag, which only the follower writes. */
+type Finding = "held" | "fetched" | "absent" | Digest;
 type Remembered = Outcome<Finding> & { readonly atMs: number; readonly policy: Policy };
 
 type Freshness = {
@@ -122,7 +123,7 @@ export class CachedManifests {
     if (!(await this.#isHeld(from, reference))) {
       const { value, failure } = await this.#fetchMissing(from, reference, options);
       if (failure !== undefined) return { ...MISS, unconfirmedAbsence: failure.message };
-      if (value !== "held") return MISS;
+      if (value !== "held") return missOf(value);
     }
     if (reference.kind === "digest") return HIT;
 
@@ -140,7 +141,9 @@ export class CachedManifests {
     const check = this.#check(from, tag, shown.digest);
     const outcome = await (isForced ? check.ended : check.timely);
     return (
-      stalenessOf(from, outcome) ?? this.#moving(from, tag, shown.version) ?? (outcome.value === "fetched" ? MISS : HIT)
+      stalenessOf(from, outcome) ??
+      this.#moving(from, tag, shown.version) ??
+      (outcome.value === "held" ? HIT : missOf(outcome.value))
     );
   }
 
@@ -231,7 +234,8 @@ export class CachedManifests {
   ): Promise<Finding> {
     const { upstreamAccess, metadata, policy } = this.#deps;
     this.#expectMayFetch(from);
-    const digest = await upstreamAccess.resolve(from, { kind: "tag", tag }, signal);
+    const answered = await upstreamAccess.resolve(from, { kind: "tag", tag }, signal);
+    const digest = answered && (await digestToServe(metadata.reader, from, tag, answered));
     const place = placeOfTag(tag);
     if (place !== undefined) await noteAnswers(this.#deps, from, [{ ...place, isAbsent: digest === undefined }]);
     if (digest === undefined) return "absent";
@@ -245,12 +249,21 @@ export class CachedManifests {
     await expectTagWritable(metadata.reader, policy.current(), { repo: from.repo, tag }, digest);
 
     const wasHeld = await this.#isHeld(from, { kind: "digest", digest });
+    // The gate finds a signature by its tag, so that is written here, once its blobs have arrived.
+    const isFollowed = followRuleOf(from, tag) !== undefined;
+    if (isFollowed && place === undefined) {
+      if (!wasHeld && (await this.#fetchDigest(from, digest, signal, true)) === "absent") throw lacking(digest);
+      await notePulledTag(metadata, from, tag, digest);
+      return digest;
+    }
+    const needsBlobs = place !== undefined && isInFollowedRepository(from);
     // A deferred image has no layers for whose sake the tag would have to stay.
     const isUnused = shown === undefined ? isHead : await isDeferred(metadata.reader, from.repo, shown);
-    const defersBlobs = isUnused && followRuleOf(from, tag) === undefined;
+    const defersBlobs = isUnused && !needsBlobs;
     const write = async (limit: AbortSignal): Promise<void> => {
       const fetched = await fetchManifest(this.#deps, from, digest, limit);
       if (fetched === undefined) throw lacking(digest);
+      if (needsBlobs) await this.#storeWithBlobs(from, fetched, limit);
       await storeManifest(this.#deps, from, { ...fetched, defersBlobs }, { tag, shown, wasHeld });
     };
     if (shown === undefined || defersBlobs) {
@@ -269,6 +282,14 @@ export class CachedManifests {
       onFailed: (cause) => this.#noteCheck(from, tag, this.#calls.failed(from, cause)),
     });
     return "fetched";
+  }
+
+  async #storeWithBlobs(from: UpstreamRepository, fetched: Fetched, signal: AbortSignal): Promise<void> {
+    await storeManifest(this.#deps, from, fetched);
+    const blobs = fetched.manifest.blobs.filter(({ digest }) => digest !== EMPTY_JSON);
+    await forEachConcurrently(blobs, PLATFORMS_AT_ONCE, async ({ digest }) => {
+      await this.#deps.fetchBlob.prefetch(digest, signal, "client", { repo: from.repo });
+    });
   }
 
   /** Fetches the manifests of the platforms in use, and returns their blobs that are neither readable here nor in the old image. */
@@ -321,6 +342,10 @@ export class CachedManifests {
   #isRecent({ rule }: UpstreamRepository, last: Remembered): boolean {
     return last.policy === this.#deps.policy.current() && this.#ageOf(last) < Math.min(RETRY_MS, rule.tagTtlMs);
   }
+}
+
+function missOf(finding: Finding | undefined): Freshness {
+  return finding !== undefined && isDigest(finding) ? { ...MISS, arriving: finding } : MISS;
 }
 
 function stalenessOf({ rule }: UpstreamRepository, { value, failure }: Outcome<Finding>): Freshness | undefined {

@@ -24,6 +24,7 @@ import type { Transaction } from "../../storage/writer/transaction.ts";
 import { expectTagWritable } from "../policy/immutable-tags.ts";
 import type { Quotas } from "../policy/quotas.ts";
 import type { SignatureGuard } from "../policy/signature-guard.ts";
+import { wantOf } from "./followed-tags.ts";
 
 export type Fetched = {
   readonly digest: Digest;
@@ -40,6 +41,8 @@ type TagMove = {
   readonly shown: Digest | undefined;
   /** Whether the repository had the manifest then. */
   readonly wasHeld: boolean;
+  /** The tag moves only if its follow rule still wants this manifest. */
+  readonly isFollowed?: boolean;
 };
 
 export type StoreDeps = {
@@ -104,6 +107,7 @@ export async function storeManifest(
     const { tag, shown } = move;
     // A delete, a push or another node's refresh has come in between.
     if ((await transaction.tag(repo, tag))?.digest !== shown) return;
+    if (move.isFollowed === true && (await wantOf(transaction, repo, tag))?.digest !== digest) return;
     const last = await transaction.lastWrittenTo(repo, tag);
     if (last !== undefined && !isFromUpstream(last.version)) return;
 

@@ -6,6 +6,7 @@ import { isSupported, parseDescriptor } from "../../../shared/oci/descriptor.ts"
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { Tag } from "../../../shared/oci/reference.ts";
 import type { UpstreamRepository } from "../../../shared/policy/sections/upstreams.ts";
+import { inByteOrder } from "../../cluster/runtime/in-byte-order.ts";
 import { visitAll } from "../../cluster/runtime/visit-all.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Referrer } from "../../storage/reader/lists.ts";
@@ -19,7 +20,6 @@ const LIST_BYTES = 1_024;
 const ENTRY_BYTES = 64;
 /** For the first page. No pull waits for a list, and the cached tags alone would mislead an update bot. */
 const TAGS_PATIENCE_MS = 10_000;
-const SORTED_AT_ONCE_MAX = 10_000;
 
 type Deps = SharedCallsDeps & AbsenceDeps & { readonly clock: Clock };
 
@@ -81,18 +81,6 @@ class KeptLists<List> {
       return value;
     });
   }
-}
-
-/** A merge sort that yields to the event loop, and drops repeats. */
-async function inByteOrder(timers: Deps["timers"], tags: readonly Tag[]): Promise<readonly Tag[]> {
-  if (tags.length <= SORTED_AT_ONCE_MAX) return [...new Set(tags)].toSorted();
-  const half = Math.floor(tags.length / 2);
-  const halves = [await inByteOrder(timers, tags.slice(0, half)), await inByteOrder(timers, tags.slice(half))] as const;
-  await timers.yieldIfDue();
-  // Sorting two sorted runs only merges them.
-  const merged = halves[0].concat(halves[1]).toSorted();
-  await timers.yieldIfDue();
-  return merged.filter((tag, at) => tag !== merged[at - 1]);
 }
 
 /** Of two with the same digest, the later one stays. */

@@ -4,6 +4,7 @@
  */
 import { LRUCache } from "lru-cache";
 import type { Hlc } from "../../../shared/crdt/hlc.ts";
+import { type ListedVersion, listedVersionOf } from "../../../shared/crdt/listed-version.ts";
 import { invariant } from "../../../shared/invariant.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
@@ -19,7 +20,12 @@ export const REPOSITORIES_KEPT_MAX = 64;
 const CHANGED_MAX = 1_000;
 const TAGS_PER_READ = 250;
 
-export type DatedTag = { readonly tag: Tag; readonly digest: Digest; readonly hlc: Hlc };
+export type DatedTag = {
+  readonly tag: Tag;
+  readonly digest: Digest;
+  readonly hlc: Hlc;
+  readonly version: ListedVersion | undefined;
+};
 
 /** `changed` has the tags that were written since the read of `tags` began. */
 type Kept = { readonly tags: Promise<readonly DatedTag[]>; readonly changed: Set<Tag> };
@@ -61,8 +67,15 @@ export class DatedTags {
       const rows = await this.#view.getMany(tags.map((tag) => keys.registerRow({ kind: "tag", repo, tag })));
       for (const [index, tag] of tags.entries()) {
         const row = rows[index];
-        const visible = row && decodeTagRow(row).visible;
-        if (visible?.value.kind === "tag") dated.push({ tag, digest: visible.value.digest, hlc: visible.hlc });
+        if (row === undefined) continue;
+        const { register, visible } = decodeTagRow(row);
+        if (visible?.value.kind !== "tag") continue;
+        dated.push({
+          tag,
+          digest: visible.value.digest,
+          hlc: visible.hlc,
+          version: listedVersionOf(register, visible),
+        });
       }
     }
     return dated;

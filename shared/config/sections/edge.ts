@@ -8,7 +8,7 @@ import { closedObject, millisecondsOf } from "../../yaml/fields.ts";
 import { section } from "../section.ts";
 import { originOf } from "./listen.ts";
 
-const { match, tags, platforms, every } = FOLLOW_RULE.properties;
+const { match, tags, newest, platforms, every } = FOLLOW_RULE.properties;
 
 const FOLLOW = closedObject(
   {
@@ -21,6 +21,7 @@ const FOLLOW = closedObject(
     ),
     match: Type.Optional(match),
     tags,
+    newest,
     platforms,
     every,
   },

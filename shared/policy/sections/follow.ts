@@ -13,6 +13,9 @@ const PLATFORM = /^[\w-]+\/[\w-]+(?:\/[\w.-]+)?$/;
 export const FOLLOW_RULE = closedObject({
   match: repositoryGlobField(),
   tags: Type.Optional(tagGlobField("The tags to follow. Default: every tag.")),
+  newest: Type.Optional(
+    Type.Integer({ minimum: 1, description: "Copy only so many of each repository's newest tags. Default: all." }),
+  ),
   platforms: Type.Optional(
     Type.Array(
       checkedString((text) => PLATFORM.test(text), 'a platform such as "linux/amd64" or "linux/arm/v7"'),
@@ -27,6 +30,7 @@ export const FOLLOW_RULE = closedObject({
 export type FollowRule = Rule & {
   /** `undefined` for all. */
   readonly platforms: readonly Platform[] | undefined;
+  readonly newest: number | undefined;
   readonly everyMs: number;
   readonly prunes: boolean;
 };
@@ -39,6 +43,7 @@ export function parseFollowRule(rule: Static<typeof FOLLOW_RULE>, index: number,
       const [os = "", architecture = "", variant] = text.split("/");
       return { os, architecture, variant };
     }),
+    newest: rule.newest,
     everyMs: millisecondsOf(rule.every ?? DEFAULT_EVERY),
     prunes: rule.prune === true,
   };

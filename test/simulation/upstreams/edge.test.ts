@@ -33,6 +33,7 @@ test("an edge serves the hub's names, downloads a shared layer once, and keeps i
 test("an edge answers at once while its hub hangs, also after a restart a day later", async () => {
   const { hub, edge, world } = await startEdge();
   await world.run(pullingImage(edge, APP));
+  await world.runFor(500);
   hub.fault = () => "silent";
   await edge.stop();
   await world.runFor(24 * 3_600_000);
@@ -81,6 +82,7 @@ test("downloads share upstreamBandwidth, also those for which clients wait", asy
 test("what a narrower match leaves out is no longer served", async () => {
   const { edge, world } = await startEdge();
   await world.run(pullingImage(edge, APP));
+  await world.runFor(500);
   await edge.stop();
 
   await edge.start({ config: { join: [], follow: { url: HUB.url, match: "web/**" } } });

@@ -396,7 +396,7 @@ test("the list for followers holds up no other scan while it waits for an upstre
 async function askingForDigests({ first }: Following, scans: FairQueue): Promise<void> {
   const route = REPOSITORY_ROUTES.find(({ path }) => path.endsWith(REPOSITORIES_API.digests.path));
   invariant(route !== undefined, "the list has a route");
-  const call = { params: new Map([["name", REPO]]), signal: SIGNAL };
+  const call = { params: new Map([["name", REPO]]), query: {}, signal: SIGNAL };
   // @ts-expect-error TS2345: a simulated node has no HTTP server, and the handler reads nothing else
   await route.handle(call, { operations: first.node.operations, scans });
 }

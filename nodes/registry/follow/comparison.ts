@@ -1,0 +1,235 @@
+/**
+ * Decides from one list of the upstream what a rule wants in one repository. Only newer versions and recorded deletes change
+ * the stored wants, so the result may be newer than the list. It downloads and deletes nothing.
+ */
+import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
+import { wallMsOf } from "../../../shared/crdt/hlc.ts";
+import { winnerOf } from "../../../shared/crdt/register.ts";
+import { WANTED_IMAGES, type Want, wantName } from "../../../shared/crdt/wanted-images.ts";
+import { type Digest, isDigest } from "../../../shared/oci/digest.ts";
+import type { Tag } from "../../../shared/oci/reference.ts";
+import { firstMatch } from "../../../shared/policy/rule.ts";
+import { followRuleOf, isHub } from "../../../shared/policy/sections/upstreams.ts";
+import { visitAll } from "../../cluster/runtime/visit-all.ts";
+import type { Ports } from "../../ports/ports.ts";
+import { subjectOfTag } from "../../storage/images/repository-graph.ts";
+import type { Metadata } from "../../storage/metadata/metadata.ts";
+import { manifestsIfWhole } from "./image-parts.ts";
+import { answered, digestAtUpstream, type ListingDeps } from "./listing.ts";
+import { followedTags, newestFirst } from "./newest-first.ts";
+import { OutdatedError } from "./problems.ts";
+import type { PruneScope } from "./prune.ts";
+import { StoredWants } from "./stored-wants.ts";
+import { isOutdated, recordedDelete } from "./upstream-versions.ts";
+
+const QUESTIONS_AT_ONCE = 4;
+/** How long an image that has not arrived stays wanted when the nodes that answer know nothing of it. */
+const UNLISTED_WANT_MS = 3_600_000;
+
+type Deps = ListingDeps & Pick<Ports, "clock"> & { readonly metadata: Metadata };
+export type Attachment = { readonly digest: Digest; readonly tag: Tag | undefined };
+
+export class Comparison {
+  readonly scope: PruneScope;
+  /** Why the list has not settled what is wanted under a name. Its earlier want stands. */
+  readonly failures = new Map<Tag | Digest, unknown>();
+  readonly #deps: Deps;
+  readonly #wants: StoredWants;
+  readonly #settling = new Map<Tag | Digest, Promise<void>>();
+  /** By subject, the tags and referrers that the list or the stored wants attach to it. */
+  readonly #attached = new Map<Digest, Set<Tag | Digest>>();
+  readonly #attachments = new Map<Digest, Promise<readonly Attachment[]>>();
+
+  constructor(deps: Deps, scope: PruneScope) {
+    this.#deps = deps;
+    this.scope = scope;
+    this.#wants = new StoredWants(deps, scope.from.repo);
+  }
+
+  /** Stores the wants, and returns the images with their tags: newest first, the untagged ones last. */
+  async wantedImages(isHeld: (digest: Digest) => boolean): Promise<ReadonlyMap<Digest, readonly Tag[]>> {
+    const { timers } = this.#deps;
+    const { from, rule, listing, signal } = this.scope;
+    const wants = this.#wants.all;
+    await this.#wants.load();
+    await this.#settleUnlisted();
+    const listed = await followedTags(this.#deps, this.scope, (tag) => wants.get(tag)?.isPulled === true);
+    const withdrawn: Digest[] = [];
+    await this.#forEach(listed, async (tag) => {
+      const before = wants.get(tag)?.digest;
+      await this.#settle(tag);
+      const after = wants.get(tag)?.digest;
+      if (before === undefined || after === undefined || before === after || isHeld(before)) return;
+      const shown = (await this.#deps.metadata.reader.tag(from.repo, tag))?.digest;
+      if (shown !== before && (shown === after || isHeld(after))) withdrawn.push(before);
+    });
+    const unlisted: Tag[] = [];
+    const unselected: Tag[] = [];
+    await visitAll(timers, wants, ([name, { subject, version }]) => {
+      if (isDigest(name)) return this.#attach(subject, name);
+      this.#attach(subjectOfTag(name), name);
+      if (!listing.tags.has(name) && followRuleOf(from, name) === rule) unlisted.push(name);
+      else if (version !== undefined && listing.tags.has(name) && !this.#settling.has(name)) unselected.push(name);
+    });
+    // Pulls go by these wants, so they must not get old.
+    await this.#forEach(
+      unselected.filter((tag) => this.#isOurs(tag)),
+      async (tag) => await this.#settle(tag),
+    );
+    await visitAll(timers, listing.tags.keys(), (tag) => this.#attach(subjectOfTag(tag), tag));
+
+    const images = new Map<Digest, Tag[]>();
+    await visitAll(timers, listed.concat(unlisted), (tag) => {
+      const [digest, subject] = [wants.get(tag)?.digest, subjectOfTag(tag)];
+      // A signature comes with its image, unless that is in another repository.
+      if (digest !== undefined && (subject === undefined || !images.has(subject)))
+        images.getOrInsert(digest, []).push(tag);
+    });
+    if (this.#followsUntagged()) await this.#addUntagged(images, withdrawn);
+    await this.#wants.save(signal);
+    return images;
+  }
+
+  /** Stores their wants too. Only a download tells the platforms of an index, so this is asked as a job goes on. */
+  async attachmentsOf(subject: Digest): Promise<readonly Attachment[]> {
+    return await this.#attachments.getOrInsertComputed(subject, async () => {
+      const names = new Set(this.#attached.get(subject));
+      for (const tag of names) if (!isDigest(tag) && this.scope.listing.tags.has(tag)) await this.#settle(tag);
+      const attachments: Attachment[] = [];
+      for (const digest of await this.#referrersOf(subject)) {
+        names.add(digest);
+        if (this.scope.listing.versions?.has(digest) === true) await this.#settle(digest, subject);
+        else if (!this.#wants.all.has(digest)) attachments.push({ digest, tag: undefined });
+      }
+      for (const name of names) {
+        const digest = this.#wants.all.get(name)?.digest;
+        if (digest !== undefined) attachments.push({ digest, tag: isDigest(name) ? undefined : name });
+      }
+      if (names.size > 0) await this.#wants.save(this.scope.signal);
+      return attachments;
+    });
+  }
+
+  /** Takes what the list says of a name, unless it is outdated. */
+  async #settle(name: Tag | Digest, subject?: Digest): Promise<void> {
+    const { from, listing, signal } = this.scope;
+    await this.#settling.getOrInsertComputed(name, async () => {
+      const digest = isDigest(name)
+        ? name
+        : (listing.tags.get(name) ?? (await digestAtUpstream(this.#deps, from, { kind: "tag", tag: name }, signal)));
+      const [stored, version] = [this.#wants.all.get(name), listing.versions?.get(name)];
+      if (digest === stored?.digest && (version === undefined || version === stored?.version)) return;
+      if (digest === undefined) return this.#wants.set(name, undefined);
+      const listed: Want = {
+        digest,
+        ...(version === undefined ? {} : { version, url: from.rule.url }),
+        ...(subject === undefined ? {} : { subject }),
+        ...(stored?.isPulled === true ? { isPulled: true } : {}),
+      };
+      if (!(await isOutdated(this.#deps, { from, name, stored, listed }, signal))) return this.#wants.set(name, listed);
+      if (digest === stored?.digest || isDigest(name)) return;
+      const message = `the node that answers at ${from.rule.url} lacks the last change of this tag, which is kept here`;
+      this.failures.set(
+        name,
+        new OutdatedError(`${message}; if that node will not catch up, push the tag there again`),
+      );
+    });
+  }
+
+  async #settleUnlisted(): Promise<void> {
+    const { from, listing, signal } = this.scope;
+    const unlisted = new Set<Tag | Digest>();
+    const add = (name: Tag | Digest): void => {
+      const isListed = isDigest(name) ? listing.versions?.has(name) === true : listing.tags.has(name);
+      if (!isListed && (isDigest(name) || this.#isOurs(name))) unlisted.add(name);
+    };
+    await visitAll(this.#deps.timers, this.#wants.all, ([name, { digest }]) => digest !== undefined && add(name));
+    if (listing.versions === undefined) {
+      // Behind a balancer, an older node may have answered.
+      for (const name of unlisted) if (!isDigest(name)) this.#wants.set(name, undefined);
+      return;
+    }
+    await visitAll(this.#deps.timers, listing.held, (tag) => !this.#wants.all.has(tag) && add(tag));
+    await this.#forEach(unlisted, async (name) => {
+      const version = await recordedDelete(this.#deps, from, name, signal);
+      if (version !== undefined) this.#wants.set(name, { version, url: from.rule.url });
+      else if (await this.#isAbandoned(name)) this.#wants.set(name, undefined);
+    });
+  }
+
+  /** Whether what the upstream may have lost was since deleted here, or has long failed to arrive. */
+  async #isAbandoned(name: Tag | Digest): Promise<boolean> {
+    const {
+      metadata: { reader },
+      clock,
+    } = this.#deps;
+    const { from, rule } = this.scope;
+    const { repo } = from;
+    const [want] = (await reader.document(WANTED_IMAGES, wantName(repo, name))).versions;
+    if (want === undefined) return false;
+    const here = winnerOf(
+      await reader.register(
+        isDigest(name) ? { kind: "manifest", repo, digest: name } : { kind: "tag", repo, tag: name },
+      ),
+    );
+    if (here?.value.kind === "removed" && here.hlc > want.hlc) return true;
+    if (Math.abs(clock.wallMs() - wallMsOf(want.hlc)) < UNLISTED_WANT_MS) return false;
+    if (!isDigest(name)) return here?.value.kind !== "tag";
+    return (await manifestsIfWhole(reader, from, { digest: name, platforms: rule.platforms })) === undefined;
+  }
+
+  /** Retention would delete an untagged image as often as it is copied, and so would `unusedFor` in a cluster. */
+  #followsUntagged(): boolean {
+    const { from, rule } = this.scope;
+    const hasRetention = firstMatch(this.#deps.policy.current().retention, from.repo) !== undefined;
+    return isHub(from.rule) && rule.tags === undefined && rule.newest === undefined && !hasRetention;
+  }
+
+  async #addUntagged(images: Map<Digest, Tag[]>, withdrawn: readonly Digest[]): Promise<void> {
+    const { listing } = this.scope;
+    const wants = this.#wants.all;
+    const untagged = new Set(await newestFirst(this.#deps, listing, listing.untagged));
+    await this.#forEach(untagged, async (digest) => await this.#settle(digest));
+    for (const digest of withdrawn) {
+      if (untagged.has(digest)) this.#wants.set(digest, { ...wants.get(digest), isWithdrawn: true });
+    }
+    // A node that is behind lacks an image, or lists it under a tag that it has lost since.
+    const outdated = new Set(this.failures.keys().map((name) => (isDigest(name) ? name : listing.tags.get(name))));
+    await visitAll(this.#deps.timers, wants, ([name, { isWithdrawn, ...want }]) => {
+      if (!isDigest(name) || want.subject !== undefined) return;
+      if (isWithdrawn === true && images.has(name)) this.#wants.set(name, want);
+      if (listing.versions?.has(name) !== true || outdated.has(name)) untagged.add(name);
+    });
+    await visitAll(this.#deps.timers, untagged, (digest) => {
+      const want = wants.get(digest);
+      if (want?.digest !== undefined && want.isWithdrawn !== true) images.getOrInsert(digest, []);
+    });
+  }
+
+  async #referrersOf(subject: Digest): Promise<readonly Digest[]> {
+    const {
+      from,
+      listing: { referrers },
+      signal,
+    } = this.scope;
+    const ask = async (limit: AbortSignal) => await this.#deps.upstreamAccess.referrers(from, subject, limit);
+    const entries = referrers === undefined ? await answered(this.#deps, ask, signal) : (referrers.get(subject) ?? []);
+    return entries.map(({ digest }) => String(digest)).filter(isDigest);
+  }
+
+  #isOurs(tag: Tag): boolean {
+    return subjectOfTag(tag) !== undefined || followRuleOf(this.scope.from, tag) === this.scope.rule;
+  }
+
+  #attach(subject: Digest | undefined, name: Tag | Digest): void {
+    if (subject !== undefined) this.#attached.getOrInsert(subject, new Set()).add(name);
+  }
+
+  async #forEach<Name extends Tag | Digest>(names: Iterable<Name>, work: (name: Name) => Promise<void>): Promise<void> {
+    await forEachConcurrently(names, QUESTIONS_AT_ONCE, async (name) => {
+      await work(name).catch((cause: unknown) => this.failures.set(name, cause));
+      this.scope.signal.throwIfAborted();
+      await this.#deps.timers.yieldIfDue();
+    });
+  }
+}

@@ -1,0 +1,88 @@
+/** Which manifests and blobs a follow rule takes of an image, and whether they are all here. */
+import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
+import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
+import { INDEX_DEPTH_MAX } from "../../../shared/limits.ts";
+import { isRunnable, type Platform } from "../../../shared/oci/descriptor.ts";
+import type { Digest } from "../../../shared/oci/digest.ts";
+import { type Manifest, readManifest } from "../../../shared/oci/manifest.ts";
+import { platformDistance } from "../../../shared/oci/platform-match.ts";
+import { isHub, type UpstreamRepository } from "../../../shared/policy/sections/upstreams.ts";
+import { EMPTY_JSON } from "../../../shared/security/content-kind.ts";
+import { isDeferred, platformUse } from "../../storage/images/platform-use.ts";
+import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
+import { ATTESTED } from "../upstreams/used-platforms.ts";
+
+const PLATFORMS_AT_ONCE = 4;
+
+/** `platforms` is `undefined` for all. */
+export type Selection = { readonly digest: Digest; readonly platforms: readonly Platform[] | undefined };
+
+/** Visits each manifest once, because nested indexes that share their children have millions of paths. Returns them all. */
+export async function walkManifests(
+  { digest: top, platforms }: Selection,
+  visit: (digest: Digest) => Promise<Manifest | undefined>,
+): Promise<readonly Digest[]> {
+  const visited = new Set([top]);
+  const descend = async (digest: Digest, depth: number): Promise<void> => {
+    if (depth > INDEX_DEPTH_MAX) throw new UpstreamError("invalid", `its indexes nest deeper than ${INDEX_DEPTH_MAX}`);
+    const manifest = await visit(digest);
+    if (manifest === undefined || manifest.children.length === 0) return;
+    const children = childrenFor(manifest, platforms).filter((child) => visited.size < visited.add(child).size);
+    await forEachConcurrently(children, PLATFORMS_AT_ONCE, async (child) => await descend(child, depth + 1));
+  };
+  await descend(top, 0);
+  return [...visited];
+}
+
+export function blobsOf({ blobs, others }: Manifest, absent: readonly Digest[]): readonly Digest[] {
+  return [...new Set([...blobs, ...others].map(({ digest }) => digest)).difference(new Set(absent))];
+}
+
+/**
+ * Returns the manifests if the store has them with their blobs. An edge must store each blob itself. In a cluster it is
+ * enough that the upstream has sent it and that placement, which keeps its copies, counts the image as in use.
+ */
+export async function manifestsIfWhole(
+  reader: MetadataReader,
+  { repo, rule }: UpstreamRepository,
+  image: Selection,
+): Promise<readonly Digest[] | undefined> {
+  const hasBlobs = async (digest: Digest, manifest: Manifest): Promise<boolean> => {
+    const isIdle =
+      digest === image.digest
+        ? await isDeferred(reader, repo, digest)
+        : manifest.kind === "image" && (await platformUse(reader, repo, digest)) === "idle";
+    // Some clients never upload the empty blob.
+    const blobs = blobsOf(manifest, await reader.absentParts(repo, digest)).filter((blob) => blob !== EMPTY_JSON);
+    if (isIdle || (await reader.unprovenAmong(repo, blobs)).size > 0) return false;
+    for (const blob of isHub(rule) ? blobs : []) if ((await reader.blobSize(blob)) === undefined) return false;
+    return true;
+  };
+  const incomplete: Digest[] = [];
+  const manifests = await walkManifests(image, async (digest) => {
+    const stored = await reader.manifest(repo, digest);
+    const manifest = stored && readManifest(stored.bytes, stored.mediaType);
+    if (manifest !== undefined && (await hasBlobs(digest, manifest))) return manifest;
+    incomplete.push(digest);
+    return undefined;
+  });
+  return incomplete.length === 0 ? manifests : undefined;
+}
+
+/** For each platform, the entries that a runtime there would pick, with their attestations and all that has no platform. */
+function childrenFor({ children }: Manifest, platforms: Selection["platforms"]): readonly Digest[] {
+  if (platforms === undefined) return children.map(({ digest }) => digest);
+  const picked = new Set<string>();
+  for (const wanted of platforms) {
+    const distances = children.map(({ platform }) =>
+      isRunnable(platform) ? platformDistance(wanted, platform) : Infinity,
+    );
+    const best = distances.reduce((least, distance) => Math.min(least, distance), Number.MAX_VALUE);
+    for (const [at, { digest }] of children.entries()) if (distances[at] === best) picked.add(digest);
+  }
+  const chosen = children.filter(({ digest, platform, annotations }) => {
+    const image = isRunnable(platform) ? digest : annotations?.[ATTESTED];
+    return image === undefined || picked.has(image);
+  });
+  return chosen.map(({ digest }) => digest);
+}

@@ -1,0 +1,89 @@
+/**
+ * Runs the jobs of one rule, and only those of the highest priority, so that a release does not share a slow link with a
+ * backlog. Where downloads can be resumed, it interrupts lower jobs; a queue that only orders their starts would not do.
+ */
+import type { Workers } from "../../cluster/runtime/worker.ts";
+
+const JOBS_AT_ONCE = 16;
+
+const PRIORITIES = ["release", "backlog", "untagged"] as const;
+export type Priority = (typeof PRIORITIES)[number];
+
+/** Why a job's signal aborts when its downloads are to end too. */
+export class CancelledError extends Error {}
+
+export type Job = {
+  readonly priority: Priority;
+  /** Whether lower jobs wait for it. They do not for one that is brief, or likely to fail again. */
+  readonly isExclusive: boolean;
+  /** Rejects only for our own mistakes. */
+  readonly run: (signal: AbortSignal) => Promise<void>;
+};
+
+export class JobQueue {
+  readonly #workers: Pick<Workers, "begin">;
+  readonly #stopping: AbortSignal;
+  readonly #mayInterrupt: boolean;
+  readonly #waiting = new Map<Priority, Set<Job>>(PRIORITIES.map((priority) => [priority, new Set()]));
+  readonly #running = new Map<Job, AbortController>();
+
+  constructor(workers: Pick<Workers, "begin">, stopping: AbortSignal, mayInterrupt: boolean) {
+    this.#workers = workers;
+    this.#stopping = stopping;
+    this.#mayInterrupt = mayInterrupt;
+    stopping.addEventListener("abort", () => {
+      for (const stop of this.#running.values()) stop.abort(stopping.reason);
+    });
+  }
+
+  /** Also moves a waiting job to its new priority. */
+  add(job: Job): void {
+    for (const [priority, jobs] of this.#waiting) {
+      if (priority === job.priority) jobs.add(job);
+      else jobs.delete(job);
+    }
+    this.#dispatch();
+  }
+
+  cancel(job: Job): void {
+    for (const jobs of this.#waiting.values()) jobs.delete(job);
+    this.#running.get(job)?.abort(new CancelledError("the image is no longer wanted"));
+  }
+
+  #dispatch(): void {
+    for (const [priority, jobs] of this.#waiting) {
+      for (const job of jobs) {
+        if (this.#running.has(job)) continue;
+        if (job.isExclusive && this.#mayInterrupt) this.#interruptBelow(priority);
+        // A download can be resumed only when the cancelled one has let go of its file.
+        if (this.#stopping.aborted || this.#running.values().some(({ signal }) => signal.aborted)) return;
+        if (this.#runningAt(priority).length >= JOBS_AT_ONCE) return;
+        jobs.delete(job);
+        this.#start(job);
+      }
+      if (this.#runningAt(priority).some(({ isExclusive }) => isExclusive)) return;
+    }
+  }
+
+  #runningAt(priority: Priority): readonly Job[] {
+    return [...this.#running.keys()].filter((job) => job.priority === priority);
+  }
+
+  #interruptBelow(priority: Priority): void {
+    for (const lower of PRIORITIES.slice(PRIORITIES.indexOf(priority) + 1)) {
+      const jobs = this.#runningAt(lower).filter((job) => this.#running.get(job)?.signal.aborted === false);
+      if (jobs.length > 0) this.#waiting.set(lower, new Set([...jobs, ...(this.#waiting.get(lower) ?? [])]));
+      for (const job of jobs) this.#running.get(job)?.abort(new CancelledError("a newer image goes first"));
+    }
+  }
+
+  #start(job: Job): void {
+    const stop = new AbortController();
+    this.#running.set(job, stop);
+    this.#workers.begin(async () => {
+      await job.run(stop.signal);
+      this.#running.delete(job);
+      this.#dispatch();
+    });
+  }
+}

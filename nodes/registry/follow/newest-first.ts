@@ -1,0 +1,53 @@
+/** The order in which images are copied, and the tags that `newest` keeps. */
+import type { Digest } from "../../../shared/oci/digest.ts";
+import type { Tag } from "../../../shared/oci/reference.ts";
+import { followRuleOf } from "../../../shared/policy/sections/upstreams.ts";
+import { inByteOrder } from "../../cluster/runtime/in-byte-order.ts";
+import { visitAll } from "../../cluster/runtime/visit-all.ts";
+import { subjectOfTag } from "../../storage/images/repository-graph.ts";
+import type { Listing, ListingDeps } from "./listing.ts";
+import type { PruneScope } from "./prune.ts";
+
+/** Returns the listed tags that the rule follows, newest first. One that is here or was pulled stays beyond `newest`. */
+export async function followedTags(
+  deps: ListingDeps,
+  { from, rule, listing }: PruneScope,
+  isPulled: (tag: Tag) => boolean = () => false,
+): Promise<readonly Tag[]> {
+  const own: Tag[] = [];
+  await visitAll(deps.timers, listing.tags.keys(), (tag) => followRuleOf(from, tag) === rule && own.push(tag));
+  const sorted = await newestFirst(deps, listing, own);
+  const { newest } = rule;
+  if (newest === undefined) return sorted;
+  const held = new Set(listing.held);
+  return sorted.filter((tag, at) => (at < newest && subjectOfTag(tag) === undefined) || held.has(tag) || isPulled(tag));
+}
+
+/** The tags of signatures come last. */
+export async function newestFirst<Name extends Tag | Digest>(
+  { timers }: Pick<ListingDeps, "timers">,
+  { versions }: Pick<Listing, "versions">,
+  names: readonly Name[],
+): Promise<readonly Name[]> {
+  const byKey = new Map<string, Name>();
+  await visitAll(timers, names, (name) => {
+    const age = name.startsWith("sha256-") ? "" : (versions?.get(name) ?? releaseKey(name));
+    byKey.set(`${age} ${name}`, name);
+  });
+  const sorted: Name[] = [];
+  await visitAll(timers, await inByteOrder(timers, [...byKey.keys()]), (key) => {
+    const name = byKey.get(key);
+    if (name !== undefined) sorted.push(name);
+  });
+  return sorted.toReversed();
+}
+
+/**
+ * The OCI API tells no dates, and reading them from each image would spend the rate limit. In the byte order of this key,
+ * `nightly` < `v1.9` < `1.10-rc1` < `1.10` < `1.10.1`: each number follows its length, and `-` sorts before the final `.`.
+ */
+function releaseKey(tag: string): string {
+  const bare = tag.replace(/^v(?=\d)/, "");
+  const numbered = bare.replaceAll(/0*(\d+)/g, (_, digits: string) => `${digits.length}`.padStart(3, "0") + digits);
+  return `${/^\d/.test(bare) ? 1 : 0}${numbered}.`;
+}

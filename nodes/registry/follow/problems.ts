@@ -1,0 +1,69 @@
+/** Turns the failures of following into the problems of `sync status`. */
+import type { SyncRule } from "../../../shared/api/sync.ts";
+import { isBlockedAtUpstream, UpstreamError } from "../../../shared/cluster/upstream-error.ts";
+import { InvariantError } from "../../../shared/invariant.ts";
+import { messageOf, RegistryError } from "../../../shared/oci/errors.ts";
+import type { Ports } from "../../ports/ports.ts";
+import { OutOfSpaceError } from "../../storage/writer/disk-full.ts";
+import { QuotaExceededError } from "../policy/quotas.ts";
+
+const MESSAGE_LENGTH_MAX = 500;
+
+/** A guard has stopped `prune`. */
+export class UnprunedError extends Error {}
+
+/** The upstream's node that answers lacks a move of a tag that is known here. */
+export class OutdatedError extends Error {}
+
+/** Without either, it is the whole rule. */
+type Subject = { readonly repository?: string; readonly reference?: string };
+export type Problem = Subject & { readonly kind: string; readonly message: string; readonly sinceMs: number };
+
+export class ProblemLog {
+  readonly #deps: Pick<Ports, "clock" | "telemetry">;
+  readonly #rule: SyncRule;
+  #lastLogged: string | undefined;
+
+  constructor(deps: Pick<Ports, "clock" | "telemetry">, rule: SyncRule) {
+    this.#deps = deps;
+    this.#rule = rule;
+  }
+
+  /** `before` is the problem that the subject had until now. @throws {InvariantError} if that is the cause. */
+  note(subject: Subject, cause: unknown, before: Problem | undefined): Problem {
+    if (cause instanceof InvariantError) throw cause;
+    const { rule, remote } = this.#rule;
+    const isExplained = [RegistryError, UnprunedError, OutdatedError].some((type) => cause instanceof type);
+    const why =
+      isExplained || isBlockedAtUpstream(cause) ? messageOf(cause) : `cannot follow ${remote}: ${messageOf(cause)}`;
+    const kind = kindOf(cause);
+    // An outage amid a round fails thousands of tags alike.
+    const level = before?.kind === kind || this.#lastLogged === why ? "debug" : "warn";
+    this.#lastLogged = why;
+    const { repository: repo = "", reference = "" } = subject;
+    this.#deps.telemetry.log(level, "following failed", { rule, repo, reference, problem: why });
+    // A blob whose download is paused fails without saying why again.
+    const isVague = cause instanceof RegistryError && cause.code === "UNAVAILABLE" && cause.cause === undefined;
+    if (isVague && before !== undefined && !(cause instanceof OutOfSpaceError)) return before;
+    const sinceMs = before?.sinceMs ?? this.#deps.clock.wallMs();
+    return { ...subject, kind, message: `${rule}: ${why}`.slice(0, MESSAGE_LENGTH_MAX), sinceMs };
+  }
+
+  /** The next failure is logged even if it repeats the last. */
+  reset(): void {
+    this.#lastLogged = undefined;
+  }
+}
+
+/** Returns the `kind` of a problem in `sync status`. */
+export function kindOf(cause: unknown): string {
+  if (isBlockedAtUpstream(cause instanceof RegistryError ? cause.cause : cause)) return "blocked";
+  if (cause instanceof UpstreamError) return cause.kind;
+  if (cause instanceof UnprunedError) return "unpruned";
+  if (cause instanceof OutdatedError) return "outdated";
+  if (cause instanceof QuotaExceededError) return "quota";
+  if (!(cause instanceof RegistryError)) return "unreachable";
+  if (cause.cause instanceof UpstreamError) return cause.cause.kind;
+  if (cause.code === "DENIED") return "denied";
+  return cause.status >= 500 || cause.status === 429 ? "unreachable" : "invalid";
+}

@@ -1,0 +1,300 @@
+/**
+ * Follows one repository for one rule. A comparison only says what is wanted, and does not wait for the jobs, so the next one
+ * can cancel them. Pruning does wait for those of tags: a site must not lose a release while its successor is on the way.
+ */
+import { backoffMs } from "../../../shared/backoff.ts";
+import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
+import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
+import { OneAtATime } from "../../../shared/collections/one-at-a-time.ts";
+import { InvariantError } from "../../../shared/invariant.ts";
+import type { Digest } from "../../../shared/oci/digest.ts";
+import type { Tag } from "../../../shared/oci/reference.ts";
+import { type FollowRule, namesIn } from "../../../shared/policy/sections/follow.ts";
+import { visitAll } from "../../cluster/runtime/visit-all.ts";
+import { Comparison } from "./comparison.ts";
+import { type FollowedRepository, type Listing, listTags } from "./listing.ts";
+import { recordLost } from "./lost-tags.ts";
+import type { Problem } from "./problems.ts";
+import { type Absent, absentTags, type PruneDeps, type PruneScope, prune } from "./prune.ts";
+import { type Demand, type ImageContext, WantedImage } from "./wanted-image.ts";
+
+const INSPECTIONS_AT_ONCE = 4;
+/** One push makes several events. */
+const GATHER_MS = 100;
+/** Behind a balancer, the node that is asked may not have the change yet, so it is looked for a second time. */
+const SECOND_LOOK_MS = 5_000;
+const RETRY_MS_FIRST = 2_000;
+/** While the upstream is away. Other failures are tried ever more rarely, until only the rounds do. */
+const OUTAGE_RETRY_MS_MAX = 30_000;
+const ANNOUNCED_MAX = 10_000;
+
+/** What the repositories of one rule share. */
+export type RuleContext = Omit<ImageContext, "onJobEnded"> & {
+  readonly deps: PruneDeps;
+  readonly rule: FollowRule;
+  readonly counts: { pruned: number };
+  readonly signal: AbortSignal;
+  readonly mayPrune: () => boolean;
+  /** Whether the upstream's events are being read. */
+  readonly isListening: () => boolean;
+  readonly onChanged: () => void;
+};
+
+export function retryPauseMs({ everyMs }: FollowRule, problems: readonly Problem[], failures: number): number {
+  const maxMs = problems.some(({ kind }) => kind === "unreachable") ? Math.min(everyMs, OUTAGE_RETRY_MS_MAX) : everyMs;
+  return backoffMs({ firstMs: RETRY_MS_FIRST, maxMs }, failures);
+}
+
+export class RepositoryFollower {
+  readonly from: FollowedRepository;
+  /** When it is to be compared before the next round, by the monotonic clock. */
+  dueMs = Number.POSITIVE_INFINITY;
+  /** Newest first; `undefined` until a comparison has succeeded. */
+  images: ReadonlyMap<Digest, WantedImage> | undefined;
+  readonly #context: RuleContext & ImageContext;
+  readonly #comparisons = new OneAtATime();
+  /** Apart from the comparisons, so that thousands of deletes hold up no release. */
+  readonly #prunes = new OneAtATime();
+  /** Those whose job waits or runs. */
+  readonly #queued = new Set<WantedImage>();
+  readonly #confirmed = new Set<Digest>();
+  readonly #announced = new Set<Digest>();
+  #idle = Promise.withResolvers<undefined>();
+  #toPrune: (PruneScope & { readonly absent: Absent }) | undefined;
+  #listing: Listing | undefined;
+  #listProblem: Problem | undefined;
+  #pruneProblem: Problem | undefined;
+  #tagProblems: ReadonlyMap<string, Problem> = new Map();
+  #looksLeft = 0;
+  #failures = 0;
+  #isDistrusted = false;
+  #isComparing = false;
+  /** Since when a comparison, or the prune after its jobs, has been owed. */
+  #unfinishedSinceMs: number | undefined;
+
+  constructor(context: RuleContext, from: FollowedRepository) {
+    this.#context = { ...context, onJobEnded: (image) => this.#afterJob(image) };
+    this.from = from;
+    this.distrust();
+  }
+
+  /** Whether its last comparison has succeeded. */
+  get isCompared(): boolean {
+    return this.images !== undefined && this.#listProblem === undefined;
+  }
+
+  get isBusy(): boolean {
+    return this.#comparisons.pending > 0;
+  }
+
+  get expectsChange(): boolean {
+    return this.#looksLeft > 0;
+  }
+
+  get unfinishedSinceMs(): number | undefined {
+    return this.#unfinishedSinceMs;
+  }
+
+  problems(): readonly Problem[] {
+    const problems = [this.#listProblem ?? this.#pruneProblem ?? [], ...this.#tagProblems.values()].flat();
+    for (const { problem } of this.images?.values() ?? []) if (problem !== undefined) problems.push(problem);
+    return problems;
+  }
+
+  /** `removed` is a manifest that the upstream has deleted. */
+  noteChange(removed?: Digest): void {
+    if (removed !== undefined) this.#confirmed.delete(removed);
+    if (removed !== undefined && this.#announced.size < ANNOUNCED_MAX) this.#announced.add(removed);
+    this.#looksLeft = 2;
+    this.compareIn(GATHER_MS);
+  }
+
+  noteGap(): void {
+    this.#confirmed.clear();
+  }
+
+  /** Somebody has deleted the manifest here, or a tag of it. */
+  noteDeleted(digest: Digest): void {
+    this.images?.get(digest)?.noteDeleted();
+    this.distrust();
+    this.compareIn(SECOND_LOOK_MS);
+  }
+
+  /** The repository is not current until a comparison has read its images from the store. */
+  distrust(): void {
+    this.#isDistrusted = true;
+    this.#unfinishedSinceMs ??= this.#context.deps.clock.wallMs();
+  }
+
+  compareIn(delayMs: number): void {
+    this.dueMs = Math.min(this.dueMs, this.#context.deps.clock.monotonicMs() + delayMs);
+    this.#context.onChanged();
+  }
+
+  /** The jobs go on after it. */
+  async compare(occasion: Demand["occasion"]): Promise<void> {
+    await this.#comparisons.run(async () => {
+      const depth = occasion === "change" && this.#isDistrusted ? "round" : occasion;
+      this.dueMs = Number.POSITIVE_INFINITY;
+      this.#looksLeft = Math.max(0, this.#looksLeft - 1);
+      this.#isDistrusted = false;
+      this.#isComparing = true;
+      this.#listProblem = await this.#attempt(async () => await this.#compare(depth), this.#listProblem);
+      this.#isComparing = false;
+      this.#isDistrusted ||= this.#listProblem !== undefined;
+      this.#failures = this.problems().length === 0 ? 0 : this.#failures + 1;
+      if (this.#looksLeft > 0) this.compareIn(SECOND_LOOK_MS);
+      else this.#retry(this.problems());
+    });
+    this.#beginPrune();
+  }
+
+  /** Resolves when each job has succeeded or failed, and pruning is done. */
+  async settled(): Promise<void> {
+    if (this.#queued.size > 0) await this.#idle.promise;
+    await this.#comparisons.run(async () => await this.#prunes.run(async () => await this.#pruneIfDue()));
+  }
+
+  stop(): void {
+    this.#toPrune = undefined;
+    for (const image of this.#queued) this.#cancel(image);
+  }
+
+  async #compare(occasion: Demand["occasion"]): Promise<void> {
+    const { deps, rule, signal, problems, isListening } = this.#context;
+    const { from } = this;
+    this.#toPrune = undefined;
+    if (occasion === "forced" || !isListening()) this.#confirmed.clear();
+    const scope = { from, rule, signal, listing: await listTags(deps, from, signal) };
+    this.#listing = scope.listing;
+    const comparison = new Comparison(deps, scope);
+    const wanted = await comparison.wantedImages((digest) => this.images?.get(digest)?.isHeld === true);
+    const absent = rule.prunes ? await absentTags(deps, scope, this.images === undefined) : undefined;
+    if (absent !== undefined) await recordLost(deps, scope, absent.lost);
+    await this.#want(wanted, { comparison, occasion });
+
+    const tagProblems = new Map<string, Problem>();
+    await visitAll(deps.timers, comparison.failures, ([reference, cause]) => {
+      tagProblems.set(
+        reference,
+        problems.note({ repository: from.repo, reference }, cause, this.#tagProblems.get(reference)),
+      );
+    });
+    this.#tagProblems = tagProblems;
+    const { exists, held, versions } = scope.listing;
+    if (versions !== undefined) this.#announced.clear();
+    // A node that lacks a release lacks its signatures too, and without versions nothing tells them from deleted ones.
+    const isBehind = versions === undefined && tagProblems.values().some(({ kind }) => kind === "outdated");
+    if (absent !== undefined && !isBehind) this.#toPrune = { ...scope, absent };
+    if (!exists && held.length === 0 && namesIn(rule.match.pattern) !== undefined) {
+      throw new UpstreamError("missing", `it has no repository ${from.remote}`);
+    }
+  }
+
+  async #want(
+    wanted: ReadonlyMap<Digest, readonly Tag[]>,
+    common: Pick<Demand, "comparison" | "occasion">,
+  ): Promise<void> {
+    const { timers, clock } = this.#context.deps;
+    const [newest] = wanted.keys();
+    const demandFor = (digest: Digest): Demand => ({
+      ...common,
+      tags: wanted.get(digest) ?? [],
+      isNewest: digest === newest,
+    });
+    for (const image of this.#queued) if (!wanted.has(image.digest)) this.#cancel(image);
+    const images = new Map<Digest, WantedImage>();
+    await visitAll(timers, wanted.keys(), (digest) => {
+      const image = this.images?.get(digest) ?? new WantedImage(this.#context, digest, demandFor(digest));
+      image.assign(demandFor(digest));
+      images.set(digest, image);
+    });
+    this.images = images;
+    const check = async (image: WantedImage): Promise<void> => {
+      this.#context.signal.throwIfAborted();
+      await image.queueUnlessHeld();
+      if (image.isQueued) this.#queued.add(image);
+      if (image.isQueued && image.problem === undefined) this.#unfinishedSinceMs ??= clock.wallMs();
+      await timers.yieldIfDue();
+    };
+    const [first, ...older] = images.values();
+    if (first !== undefined) await check(first);
+    await forEachConcurrently(older, INSPECTIONS_AT_ONCE, check);
+  }
+
+  #cancel(image: WantedImage): void {
+    this.#context.queue.cancel(image);
+    this.#dequeue(image);
+  }
+
+  #dequeue(image: WantedImage): void {
+    this.#queued.delete(image);
+    if (this.#queued.size > 0) return;
+    this.#idle.resolve(undefined);
+    this.#idle = Promise.withResolvers();
+  }
+
+  #afterJob(image: WantedImage): void {
+    this.#dequeue(image);
+    if (image.problem !== undefined) this.#retry([image.problem]);
+    this.#beginPrune();
+  }
+
+  #beginPrune(): void {
+    const { deps, signal, onChanged } = this.#context;
+    onChanged();
+    if (signal.aborted || this.#awaitsTags()) return;
+    deps.workers.begin(async () => {
+      await this.#prunes.run(async () => await this.#pruneIfDue());
+      onChanged();
+    });
+  }
+
+  /** A job that has failed before may need the room that pruning makes. */
+  #awaitsTags(): boolean {
+    return this.#queued.values().some(({ tags, problem }) => tags.length > 0 && problem === undefined);
+  }
+
+  async #pruneIfDue(): Promise<void> {
+    const { deps, counts, mayPrune } = this.#context;
+    if (this.#awaitsTags()) return;
+    const scope = this.#toPrune;
+    // A retry that succeeds may free the image that its tag served until then.
+    if (this.#queued.values().every(({ tags }) => tags.length === 0)) this.#toPrune = undefined;
+    if (scope !== undefined && mayPrune()) {
+      const followed = new Set<Digest>();
+      await visitAll(deps.timers, this.images?.values() ?? [], ({ manifests }) => {
+        for (const digest of manifests) followed.add(digest);
+      });
+      const onPruned = (): void => void (counts.pruned += 1);
+      const pruning = {
+        ...scope,
+        followed,
+        confirmed: this.#confirmed,
+        announced: this.#announced,
+        onPruned,
+        latestListing: () => this.#listing ?? scope.listing,
+      };
+      this.#pruneProblem = await this.#attempt(async () => await prune(deps, pruning), this.#pruneProblem);
+      if (this.#pruneProblem !== undefined) this.#retry([this.#pruneProblem]);
+    }
+    const isOwed = this.#isDistrusted || this.#awaitsTags() || this.#isComparing;
+    if (!isOwed) this.#unfinishedSinceMs = undefined;
+  }
+
+  #retry(problems: readonly Problem[]): void {
+    const { rule } = this.#context;
+    const pauseMs = retryPauseMs(rule, problems, Math.max(1, this.#failures));
+    if (problems.length > 0 && pauseMs < rule.everyMs) this.compareIn(pauseMs);
+  }
+
+  async #attempt(work: () => Promise<void>, before: Problem | undefined): Promise<Problem | undefined> {
+    try {
+      await work();
+      return undefined;
+    } catch (cause) {
+      if (this.#context.signal.aborted && !(cause instanceof InvariantError)) return before;
+      return this.#context.problems.note({ repository: this.from.repo }, cause, before);
+    }
+  }
+}

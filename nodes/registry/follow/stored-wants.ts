@@ -1,0 +1,73 @@
+/** The wants of one repository during one comparison: read once, changed in memory, and written in batches. */
+import { OneAtATime } from "../../../shared/collections/one-at-a-time.ts";
+import { WANTED_IMAGES, type Want, wantName } from "../../../shared/crdt/wanted-images.ts";
+import { type Digest, isDigest } from "../../../shared/oci/digest.ts";
+import { isTag, type RepositoryName, type Tag } from "../../../shared/oci/reference.ts";
+import type { Timers } from "../../ports/timers.ts";
+import type { Metadata } from "../../storage/metadata/metadata.ts";
+import { wantOf } from "../upstreams/followed-tags.ts";
+
+const WRITES_AT_ONCE = 100;
+/** Between batches, to leave most of `limits.changesPerSecond` to clients. */
+const WRITE_PAUSE_MS = 100;
+
+type Deps = { readonly metadata: Metadata; readonly timers: Timers };
+
+export class StoredWants {
+  readonly #deps: Deps;
+  readonly #repo: RepositoryName;
+  readonly #wants = new Map<Tag | Digest, Want>();
+  /** What the store had for each want that has changed since. */
+  readonly #unsaved = new Map<Tag | Digest, Want | undefined>();
+  readonly #saves = new OneAtATime();
+
+  constructor(deps: Deps, repo: RepositoryName) {
+    this.#deps = deps;
+    this.#repo = repo;
+  }
+
+  get all(): ReadonlyMap<Tag | Digest, Want> {
+    return this.#wants;
+  }
+
+  async load(): Promise<void> {
+    const prefix = wantName(this.#repo, "");
+    for await (const { name, value } of this.#deps.metadata.reader.documents(WANTED_IMAGES, { prefix })) {
+      const reference = name.slice(prefix.length);
+      if (value !== undefined && (isTag(reference) || isDigest(reference))) this.#wants.set(reference, value);
+    }
+  }
+
+  set(name: Tag | Digest, want: Want | undefined): void {
+    this.#unsaved.getOrInsert(name, this.#wants.get(name));
+    if (want === undefined) this.#wants.delete(name);
+    else this.#wants.set(name, want);
+  }
+
+  async save(signal: AbortSignal): Promise<void> {
+    await this.#saves.run(async () => {
+      while (this.#unsaved.size > 0) {
+        const batch = this.#unsaved.entries().take(WRITES_AT_ONCE).toArray();
+        await this.#write(batch);
+        for (const [name] of batch) this.#unsaved.delete(name);
+        if (batch.length === WRITES_AT_ONCE) await this.#deps.timers.sleep(WRITE_PAUSE_MS, signal);
+      }
+    });
+  }
+
+  async #write(batch: readonly (readonly [Tag | Digest, Want | undefined])[]): Promise<void> {
+    const { metadata } = this.#deps;
+    await metadata.transact(metadata.self.node, async (transaction) => {
+      // On a full disk, the deletes that free it depend on these writes.
+      await transaction.useReserve();
+      for (const [name, before] of batch) {
+        // Another comparison has stored a version that this one was not checked against.
+        if ((await wantOf(transaction, this.#repo, name))?.version !== before?.version) continue;
+        const [key, want] = [wantName(this.#repo, name), this.#wants.get(name)];
+        await (want === undefined
+          ? transaction.deleteDocument(WANTED_IMAGES, key)
+          : transaction.putDocument(WANTED_IMAGES, key, want));
+      }
+    });
+  }
+}

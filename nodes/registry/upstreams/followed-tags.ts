@@ -1,0 +1,49 @@
+/** A pull never writes a followed tag. It is served the image by digest, and leaves a want for the follower. */
+
+import { UPSTREAM_ACTOR_PREFIX } from "../../../shared/crdt/register.ts";
+import { WANTED_IMAGES, type Want, wantName } from "../../../shared/crdt/wanted-images.ts";
+import type { Digest } from "../../../shared/oci/digest.ts";
+import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
+import { followRuleOf, type UpstreamRepository, upstreamName } from "../../../shared/policy/sections/upstreams.ts";
+import { subjectOfTag } from "../../storage/images/repository-graph.ts";
+import type { Metadata } from "../../storage/metadata/metadata.ts";
+import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
+
+export async function wantOf(
+  reader: MetadataReader,
+  repo: RepositoryName,
+  name: Tag | Digest,
+): Promise<Want | undefined> {
+  return (await reader.document(WANTED_IMAGES, wantName(repo, name))).value;
+}
+
+export function isInFollowedRepository({ rule, remote }: UpstreamRepository): boolean {
+  return rule.follow.some(({ match }) => match.matches(remote));
+}
+
+/** A node that is behind may have `answered`, so a version that the follower has accepted decides, also a delete's. */
+export async function digestToServe(
+  reader: MetadataReader,
+  from: UpstreamRepository,
+  tag: Tag,
+  answered: Digest,
+): Promise<Digest | undefined> {
+  const isCompared =
+    subjectOfTag(tag) === undefined ? followRuleOf(from, tag) !== undefined : isInFollowedRepository(from);
+  const want = isCompared ? await wantOf(reader, from.repo, tag) : undefined;
+  return want?.version === undefined ? answered : want.digest;
+}
+
+/** The node that follows knows this write by its actor, and compares the repository at once. */
+export async function notePulledTag(
+  metadata: Metadata,
+  { repo, rule }: UpstreamRepository,
+  tag: Tag,
+  digest: Digest,
+): Promise<void> {
+  await metadata.transact(UPSTREAM_ACTOR_PREFIX + upstreamName(rule), async (transaction) => {
+    const want = await wantOf(transaction, repo, tag);
+    if (want?.version !== undefined && want.digest !== digest) return;
+    await transaction.putDocument(WANTED_IMAGES, wantName(repo, tag), { ...want, digest, isPulled: true });
+  });
+}

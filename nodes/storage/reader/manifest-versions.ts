@@ -1,0 +1,94 @@
+/** All manifests of the repositories that followers have asked for lately. Like `DatedTags`, it reads only changes again. */
+import { LRUCache } from "lru-cache";
+import { decodeRegister } from "../../../shared/crdt/change.ts";
+import { type ListedVersion, listedVersionOf } from "../../../shared/crdt/listed-version.ts";
+import { type Register, winnerOf } from "../../../shared/crdt/register.ts";
+import { invariant } from "../../../shared/invariant.ts";
+import type { Digest } from "../../../shared/oci/digest.ts";
+import { readManifest } from "../../../shared/oci/manifest.ts";
+import { isImageMediaType } from "../../../shared/oci/media-types.ts";
+import type { RepositoryName } from "../../../shared/oci/reference.ts";
+import type { RowSource, Store } from "../rows/view.ts";
+import * as keys from "../schema/keys.ts";
+import { TAGS_KEPT_MAX } from "./dated-tags.ts";
+import { MetadataReader } from "./metadata-reader.ts";
+
+/** With so many changes since the last look, nobody is following the repository. */
+const CHANGED_MAX = 1_000;
+
+type VersionedManifest = {
+  readonly digest: Digest;
+  readonly version: ListedVersion;
+  /** What an index lists; `undefined` until its bytes have arrived. */
+  readonly entries: readonly string[] | undefined;
+};
+
+/** `changed` has the manifests that were written since the read of `manifests` began. */
+type Kept = { readonly manifests: Promise<readonly VersionedManifest[]>; readonly changed: Set<Digest> };
+
+export class ManifestVersions {
+  readonly #store: Store;
+  readonly #reader: MetadataReader;
+  /** By the group of the manifests' keys. */
+  readonly #kept = new LRUCache<string, Kept>({ maxSize: TAGS_KEPT_MAX });
+
+  constructor(source: RowSource) {
+    this.#store = source.view;
+    this.#reader = new MetadataReader(source.view);
+    source.onWritten((rows) => {
+      for (const { key } of this.#kept.size > 0 ? rows : []) {
+        const group = keys.groupOf(key) ?? "";
+        const changed = this.#kept.peek(group)?.changed.add(keys.digestPart(keys.bytesOf(key), 1));
+        if (changed !== undefined && changed.size > CHANGED_MAX) this.#kept.delete(group);
+      }
+    });
+  }
+
+  async of(repo: RepositoryName): Promise<readonly VersionedManifest[]> {
+    const counts = await this.#reader.repositoryRow(repo);
+    const group = keys.groupOf(keys.manifestRegistersIn(repo).from);
+    invariant(group !== undefined, "the manifests of a repository form a group");
+    const kept = this.#kept.get(group);
+    const manifests = kept === undefined ? this.#readAll(repo) : this.#readChanges(repo, kept);
+    if (counts.manifests === 0) this.#kept.delete(group);
+    else this.#kept.set(group, { manifests, changed: new Set() }, { size: counts.manifests });
+    try {
+      return await manifests;
+    } catch (cause) {
+      this.#kept.delete(group);
+      throw cause;
+    }
+  }
+
+  async #readAll(repo: RepositoryName): Promise<readonly VersionedManifest[]> {
+    const manifests: VersionedManifest[] = [];
+    for await (const rows of this.#store.groups(keys.manifestRegistersIn(repo))) {
+      for (const { key, value } of rows) {
+        manifests.push(...(await this.#unlessDeleted(keys.digestPart(key, 1), decodeRegister(value))));
+      }
+    }
+    return manifests;
+  }
+
+  async #readChanges(repo: RepositoryName, { manifests, changed }: Kept): Promise<readonly VersionedManifest[]> {
+    const before = await manifests;
+    for (const { digest, entries } of before) if (entries === undefined) changed.add(digest);
+    const after = before.filter(({ digest }) => !changed.has(digest));
+    for (const digest of changed) {
+      after.push(
+        ...(await this.#unlessDeleted(digest, await this.#reader.register({ kind: "manifest", repo, digest }))),
+      );
+    }
+    return after;
+  }
+
+  async #unlessDeleted(digest: Digest, register: Register): Promise<readonly VersionedManifest[]> {
+    const link = winnerOf(register);
+    const version = link && listedVersionOf(register, link);
+    if (link?.value.kind !== "manifest" || version === undefined) return [];
+    if (isImageMediaType(link.value.mediaType)) return [{ digest, version, entries: [] }];
+    const content = await this.#reader.contentRow(digest);
+    const { children = [], others = [] } = (content && readManifest(content.bytes, link.value.mediaType)) ?? {};
+    return [{ digest, version, entries: content && [...children, ...others].map((entry) => entry.digest) }];
+  }
+}

@@ -1,0 +1,37 @@
+/**
+ * The version of a tag or manifest as a Meridian lists it to followers: the timestamp of the write that is shown, and the
+ * register's causal context, as `HLC ORIGIN:SEQ ORIGIN:SEQ…` with the timestamp in 16 hex digits. The context tells a node
+ * that is behind from a rollback without any clock. As within a cluster, the timestamp only ranks concurrent writes.
+ */
+import type { Brand } from "../brand.ts";
+import { type Register, registerOf, sameDot, type Version, winnerOf } from "./register.ts";
+
+/** Their byte order is that of their timestamps. */
+export type ListedVersion = Brand<string, "ListedVersion">;
+
+const FORMAT = /^[0-9a-f]{16}(?: [0-9a-f]{16}:\d{1,15}){1,4096}$/;
+
+export function isListedVersion(value: unknown): value is ListedVersion {
+  return typeof value === "string" && FORMAT.test(value);
+}
+
+/** While the winner's manifest has not arrived, a node shows an earlier write, which must not claim the winner's context. */
+export function listedVersionOf(register: Register, shown: Version): ListedVersion | undefined {
+  const winner = winnerOf(register);
+  const { context } = winner !== undefined && sameDot(winner.dot, shown.dot) ? register : registerOf(shown);
+  const dots = Array.from(context, ([origin, seq]) => `${origin}:${seq}`).toSorted();
+  const text = [shown.hlc.toString(16).padStart(16, "0"), ...dots].join(" ");
+  return isListedVersion(text) ? text : undefined;
+}
+
+/** Whether the node that lists `version` knows every write behind `other`. */
+export function hasSeen(version: ListedVersion, other: ListedVersion): boolean {
+  if (version === other) return true;
+  const seen = new Map(dotsOf(version));
+  return dotsOf(other).every(([origin, seq]) => (seen.get(origin) ?? 0) >= seq);
+}
+
+function dotsOf(version: ListedVersion): readonly (readonly [origin: string, seq: number])[] {
+  const [, ...dots] = version.split(" ");
+  return dots.map((dot) => [dot.slice(0, 16), Number(dot.slice(17))]);
+}

@@ -1,0 +1,206 @@
+import { expect, test } from "vitest";
+import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
+import { parseDigest } from "../../../shared/oci/digest.ts";
+import { parseReference, parseRepositoryName } from "../../../shared/oci/reference.ts";
+import { artifact, config, EMPTY, image, layer } from "../../support/fixtures/oci-fixtures.ts";
+import { Signer, signatureTag } from "../../support/security/signer.ts";
+import { BlobCluster, type Member } from "../../support/simulated/blob-cluster.ts";
+import { type Built, built, push, statusAt } from "../exports/exporting.ts";
+import { Following, policyOf, ROUND_MS } from "./following.ts";
+
+const APP = parseRepositoryName("shop/app");
+
+/** Takes 10 s on the link of `start`. */
+function large(seed: string): Built {
+  const [own, ...layers] = [config(seed), layer(seed, 1_000_000)];
+  return [image({ config: own, layers }), [own, ...layers]];
+}
+
+async function start(hub: BlobCluster, follow = {}) {
+  const { edge, link } = await hub.startEdge("shop-1", follow, { upstreamBandwidth: "100KB/s" });
+  return {
+    edge,
+    link,
+    pass: async (seconds: number) => await hub.world.runFor(seconds * 1000),
+    tags: async () => {
+      const { tags } = await edge.run(async ({ listDigests }) => await listDigests.run(APP));
+      return Object.fromEntries(tags.map(({ tag, digest }) => [tag, digest]));
+    },
+    holds: async ([{ digest }, parts]: Built) => {
+      const resolving = edge.run(async ({ pullManifest }) => await pullManifest.resolve(APP, parseReference(digest)));
+      const isLinked = (await resolving.catch(() => undefined)) === digest;
+      return isLinked && parts.every((part) => edge.disk.image().has(parseDigest(part.digest)));
+    },
+  };
+}
+
+async function withRelease(names = ["eu-1"]) {
+  const hub = await BlobCluster.start(names);
+  const eu = hub.at("eu-1");
+  const old = await push(eu, "shop/app:stable", built("old"));
+  const site = await start(hub);
+  await site.pass(5);
+  return { ...site, hub, eu, old };
+}
+
+async function remove(member: Member, name: string): Promise<void> {
+  const request = { repo: APP, reference: parseReference(name), actor: "test" };
+  await member.run(async ({ deleteManifest }) => await deleteManifest.run(request));
+}
+
+test("a HEAD during a download is answered, but sets no tag, and the edge is behind until the layers are there", async () => {
+  const { eu, edge, old, pass, tags } = await withRelease();
+  const digest = await push(eu, "shop/app:v42", large("v42"));
+  await pass(2);
+
+  const head = await edge.run(async ({ pullManifest }) => await pullManifest.head(APP, parseReference("v42")));
+  await pass(4);
+
+  expect([head.digest, await tags()]).toEqual([digest, { stable: old }]);
+  expect(await statusAt(edge)).toMatchObject({ state: "behind", behind: 1 });
+  await pass(6);
+  expect([(await statusAt(edge)).state, await tags()]).toEqual(["current", { stable: old, v42: digest }]);
+});
+
+test("a rollback ends the download of the withdrawn image, also across a restart", async () => {
+  const { eu, edge, old, pass, tags, holds } = await withRelease();
+  await push(eu, "shop/app:stable", large("bad"));
+  await pass(2);
+
+  await push(eu, "shop/app:stable", built("old"));
+  await pass(2);
+
+  expect(await statusAt(edge)).toMatchObject({ state: "current" });
+  await pass(15);
+  await edge.stop();
+  await edge.start();
+  await pass(15);
+  expect([await tags(), await holds(large("bad"))]).toEqual([{ stable: old }, false]);
+});
+
+test("a tag waits for the signature that was pushed during its download", async () => {
+  const { eu, link, old, pass, tags } = await withRelease();
+  const digest = await push(eu, "shop/app:stable", large("next"));
+  await pass(2);
+  const signed = new Signer().sign(digest);
+  link.onRequest = ({ name }) => {
+    if (name === signed[0].digest) throw new UpstreamError("unreachable", "502");
+  };
+  const signature = await push(eu, `shop/app:${signatureTag(digest)}`, signed);
+
+  await pass(15);
+  expect(await tags()).toEqual({ stable: old });
+
+  link.onRequest = () => undefined;
+  await pass(60);
+  expect(await tags()).toEqual({ stable: digest, [signatureTag(digest)]: signature });
+});
+
+test("a node that lacks only a rollback, a signature or a delete undoes none of them, also after a restart", async () => {
+  const { hub, eu, edge, link, old, pass, tags, holds } = await withRelease(["eu-1", "us-1"]);
+  const signature: Built = [artifact(built("old")[0], "application/spdx+json"), [EMPTY]];
+  for (const tag of ["stable", "withdrawn"]) await push(eu, `shop/app:${tag}`, built("bad"));
+  await pass(5);
+  const heal = hub.isolate(hub.at("us-1"));
+  await push(eu, "shop/app:stable", built("old"));
+  await push(eu, "shop/app", signature);
+  await remove(eu, "withdrawn");
+  await pass(5);
+
+  await edge.stop();
+  link.routeTo(hub.at("us-1"));
+  await edge.start();
+  await pass(10);
+
+  expect([await tags(), await holds(signature)]).toEqual([{ stable: old }, true]);
+  expect(await statusAt(edge)).toMatchObject({
+    state: "failing",
+    problems: [{ kind: "outdated" }, { kind: "outdated" }],
+  });
+  heal();
+  await pass(30);
+  expect(await statusAt(edge)).toMatchObject({ state: "current" });
+});
+
+test("a 404 from a Meridian without versions deletes no signature whose delete it has not announced", async () => {
+  const it = await Following.start();
+  it.source.isMeridian = true;
+  const signature = it.store("app", artifact(it.publish("app:v1"), "application/spdx+json"), [EMPTY]);
+  await it.follow(policyOf([{ prune: true }]));
+
+  it.source.isMeridian = false;
+  it.source.withdraw("app", signature.bytes);
+  it.source.isMeridian = true;
+  await it.pass(ROUND_MS);
+
+  expect(await it.holds(signature)).toBe(true);
+});
+
+test.for([
+  [{}, true],
+  [{ tags: "*" }, false],
+] as const)("with %o, an image without a tag is copied: %s", async ([follow, isCopied]) => {
+  const hub = await BlobCluster.start(["eu-1"]);
+  const pinned = await push(hub.at("eu-1"), "shop/app:stable", built("pinned"));
+  await push(hub.at("eu-1"), "shop/app:stable", built("next"));
+  const { pass, holds } = await start(hub, follow);
+  await pass(5);
+  expect(await holds(built("pinned"))).toBe(isCopied);
+
+  await remove(hub.at("eu-1"), pinned);
+  await pass(5);
+  expect(await holds(built("pinned"))).toBe(false);
+});
+
+test("the newest image has the link to itself, also when it is pushed amid a backlog", async () => {
+  const hub = await BlobCluster.start(["eu-1"]);
+  for (const tag of ["c", "d", "a", "b"]) await push(hub.at("eu-1"), `shop/app:${tag}`, large(tag));
+  const { edge, pass, tags } = await start(hub);
+  await pass(12);
+  expect(Object.keys(await tags())).toEqual(["b"]);
+
+  await pass(15);
+  await push(hub.at("eu-1"), "shop/app:release", large("release"));
+  await pass(13);
+  expect(Object.keys(await tags()).toSorted()).toEqual(["b", "release"]);
+  // Not enough to begin the three again.
+  await pass(20);
+  expect(await statusAt(edge)).toMatchObject({ state: "current", copied: 5 });
+});
+
+test("`newest` copies the highest versions, asks nothing about the others, and keeps what was copied or pulled", async () => {
+  const it = await Following.start();
+  for (const tag of ["v1.9", "v1.10-rc1", "v1.10", "1.10.1", "nightly"]) it.publish(`app:${tag}`);
+  await it.follow(policyOf([{ newest: 2, prune: true }]));
+  expect(it.asked("resolve").map(({ name }) => name)).toEqual(["1.10.1", "v1.10"]);
+
+  it.publish("app:v2");
+  const repo = parseRepositoryName("hub/app");
+  await it.first.run(async ({ pullManifest }) => await pullManifest.run(repo, parseReference("v1.9")));
+  await it.pass(5_000);
+
+  expect(Object.keys(await it.tags()).toSorted()).toEqual(["1.10.1", "v1.10", "v1.9", "v2"]);
+});
+
+test("a rule whose `tags` match nothing is not current", async () => {
+  const it = await Following.start();
+  it.publish("app:1.0");
+
+  await it.follow(policyOf([{ tags: "v*" }]));
+
+  expect(await it.status()).toMatchObject({ state: "failing", problems: [{ kind: "missing" }] });
+  it.publish("app:v2");
+  await it.pass(ROUND_MS);
+  expect(await it.status()).toMatchObject({ state: "current" });
+});
+
+test("an edge is not current while it lacks an image that was deleted there", async () => {
+  const { edge, old, pass, tags } = await withRelease();
+  await pass(10);
+
+  await remove(edge, old);
+
+  expect(await statusAt(edge)).toMatchObject({ state: "behind" });
+  await pass(10);
+  expect([(await statusAt(edge)).state, await tags()]).toEqual(["current", { stable: old }]);
+});
