@@ -342,9 +342,7 @@ async function openRegistry(below: Awaited<ReturnType<typeof openCluster>>) {
 
 /** Builds what a hub knows of its edges, and what an edge tells its hub. */
 async function openEdges(below: Awaited<ReturnType<typeof openRegistry>>) {
-  const { config, core, pulls, watchDisk } = below;
-  // The follower does not list its images yet, so the edge confirms none.
-  const follow = { reports: () => below.follow.reports(), held: () => [], onChanged: () => undefined };
+  const { config, core, follow, pulls, watchDisk } = below;
   const { upstreams } = below.ports;
   const hub = config.follow && hubRule(config.follow);
   const edgeTable = await EdgeTable.open(core);

@@ -39,10 +39,7 @@ type Deps = UnreportedPullsDeps &
   Pick<Ports, "clock" | "timers" | "random" | "telemetry"> & {
     readonly hub: UpstreamRule;
     readonly upstreams: Pick<Upstreams, "isMeridian" | "report">;
-    readonly follow: Pick<Follow, "reports"> & {
-      readonly held: () => readonly { repo: string; digest: string; tags: readonly string[] }[];
-      readonly onChanged: (listener: () => void) => void;
-    };
+    readonly follow: Pick<Follow, "held" | "onChanged" | "reports">;
     readonly metadata: Metadata;
     readonly watchDisk: Pick<WatchDisk, "space">;
     readonly workers: Pick<Workers, "add">;
