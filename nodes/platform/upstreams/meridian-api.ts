@@ -42,8 +42,9 @@ export class MeridianApi {
     const manifests: ListedManifest[] = [];
     const whole = await this.#read(`/repositories/${remote}/digests?versions=true`, signal, {
       manifests: ({ digest, version, untagged }) => {
-        if (isDigestText(digest) && isListedVersion(version))
+        if (isDigestText(digest) && isListedVersion(version)) {
           manifests.push({ digest, version, untagged: untagged === true });
+        }
       },
       tags: (entry) => tags.push(...tagIn(entry)),
       referrers: ({ subject, digest }) => {

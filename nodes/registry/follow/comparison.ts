@@ -82,8 +82,9 @@ export class Comparison {
     await visitAll(timers, listed.concat(unlisted), (tag) => {
       const [digest, subject] = [wants.get(tag)?.digest, subjectOfTag(tag)];
       // A signature comes with its image, unless that is in another repository.
-      if (digest !== undefined && (subject === undefined || !images.has(subject)))
+      if (digest !== undefined && (subject === undefined || !images.has(subject))) {
         images.getOrInsert(digest, []).push(tag);
+      }
     });
     if (this.#followsUntagged()) await this.#addUntagged(images, withdrawn);
     await this.#wants.save(signal);

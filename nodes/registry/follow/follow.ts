@@ -133,8 +133,9 @@ export class Follow implements SyncWork {
     const [repo = ""] = wantName.split(" ");
     const from = isRepositoryName(repo) ? upstreamOf(this.#deps.policy.current().upstreams, repo) : undefined;
     if (from === undefined) return;
-    for (const follower of this.#running.get(keyOf(from.rule))?.followers ?? [])
+    for (const follower of this.#running.get(keyOf(from.rule))?.followers ?? []) {
       follower.repositoryNamed(from.remote)?.compareIn(0);
+    }
   }
 
   #followers(): readonly Follower[] {

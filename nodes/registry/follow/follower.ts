@@ -138,8 +138,8 @@ export class Follower {
     let [behind, sinceMs] = [0, Number.POSITIVE_INFINITY];
     for (const { images, unfinishedSinceMs } of repositories) {
       if (this.#checkedMs !== undefined) sinceMs = Math.min(sinceMs, unfinishedSinceMs ?? sinceMs);
-      for (const { behindSinceMs, problem } of images?.values() ?? []) {
-        if (behindSinceMs === undefined || problem?.kind === "blocked") continue;
+      for (const { behindSinceMs, isBlocked } of images?.values() ?? []) {
+        if (behindSinceMs === undefined || isBlocked) continue;
         behind += 1;
         sinceMs = Math.min(sinceMs, behindSinceMs);
       }
@@ -234,8 +234,9 @@ export class Follower {
         this.#comparing += 1;
         this.#begin(async () => {
           await repository.compare("change");
-          if (repository.isCompared && this.#unchecked.delete(repository) && this.#unchecked.size === 0)
+          if (repository.isCompared && this.#unchecked.delete(repository) && this.#unchecked.size === 0) {
             this.#noteChecked();
+          }
           this.#comparing -= 1;
           this.#changed.notify();
         });

@@ -84,8 +84,9 @@ export class ImageCopier {
       if (digest !== EMPTY_JSON || kindOf(cause) !== "missing") throw cause;
     } finally {
       this.#awaitedBlobs.splice(this.#awaitedBlobs.indexOf(digest), 1);
-      if (signal.reason instanceof CancelledError && !this.#awaitedBlobs.includes(digest))
+      if (signal.reason instanceof CancelledError && !this.#awaitedBlobs.includes(digest)) {
         await fetchBlob.cancel(digest);
+      }
     }
   }
 

@@ -252,7 +252,7 @@ export class RepositoryFollower {
 
   /** A job that has failed before may need the room that pruning makes. */
   #awaitsTags(): boolean {
-    return this.#queued.values().some(({ tags, problem }) => tags.length > 0 && problem === undefined);
+    return this.#queued.values().some(({ tags, hasFailed }) => tags.length > 0 && !hasFailed);
   }
 
   async #pruneIfDue(): Promise<void> {

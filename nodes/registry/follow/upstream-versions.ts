@@ -16,8 +16,9 @@ type Offer = {
 
 export async function isOutdated(deps: ListingDeps, offer: Offer, signal: AbortSignal): Promise<boolean> {
   const { stored, listed } = offer;
-  if (stored?.version === undefined || listed.version === undefined)
+  if (stored?.version === undefined || listed.version === undefined) {
     return await isOutdatedByHistory(deps, offer, signal);
+  }
   if (hasSeen(listed.version, stored.version)) return false;
   if (hasSeen(stored.version, listed.version)) return true;
   // The upstream will settle concurrent writes by their timestamps too. A new url may name an unrelated registry.

@@ -76,7 +76,17 @@ export class WantedImage implements Job {
   }
 
   get isExclusive(): boolean {
-    return !this.#whole.has(this.digest) && (this.problem?.kind ?? "unreachable") === "unreachable";
+    return !this.#whole.has(this.digest) && (!this.hasFailed || this.problem?.kind === "unreachable");
+  }
+
+  /** A gate's refusal is no failure: most images are signed or scanned a moment after their push. */
+  get hasFailed(): boolean {
+    return this.problem !== undefined && this.problem.kind !== "blocked";
+  }
+
+  /** While its job tries again, it may be downloading, and counts as behind. */
+  get isBlocked(): boolean {
+    return this.problem?.kind === "blocked" && !this.isQueued;
   }
 
   /** Its own and its attachments', as far as they have arrived. */
@@ -102,7 +112,7 @@ export class WantedImage implements Job {
     const isRelease = demand.isNewest || this.#whole.has(this.digest) || (hadJob && this.priority === "release");
     const before = this.priority;
     if (isHeld) return this.#noteHeld();
-    this.behindSinceMs ??= deps.clock.wallMs();
+    if (this.isHeld || this.isBlocked) this.behindSinceMs = deps.clock.wallMs();
     this.#isForced ||= demand.occasion === "forced";
     this.priority = demand.tags.length === 0 ? "untagged" : "backlog";
     if (isRelease && demand.tags.length > 0) this.priority = "release";
@@ -119,7 +129,6 @@ export class WantedImage implements Job {
   async run(signal: AbortSignal): Promise<void> {
     const { problems, onJobEnded } = this.#context;
     const { from } = this.#demand.comparison.scope;
-    if (!this.isQueued) return;
     // A comparison during the job may have added a tag or a signature.
     while (this.isQueued) {
       const [demand, isForced] = [this.#demand, this.#isForced];
@@ -181,11 +190,12 @@ export class WantedImage implements Job {
     const failures: unknown[] = [];
     const writableTags = async (): Promise<readonly Tag[]> => {
       const writable: Tag[] = [];
-      for (const tag of this.tags)
+      for (const tag of this.tags) {
         await this.#expectWritable(copy, tag).then(
           () => writable.push(tag),
           (cause: unknown) => failures.push(cause),
         );
+      }
       return writable;
     };
     if (this.tags.length > 0 && (await writableTags()).length === 0) throw failures[0];
@@ -225,8 +235,9 @@ export class WantedImage implements Job {
     const { deps, copier } = this.#context;
     await copier.copy(copy, image);
     const manifests = await manifestsIfWhole(deps.metadata.reader, copy.from, image);
-    if (manifests === undefined)
+    if (manifests === undefined) {
       throw new RegistryError("UNAVAILABLE", undefined, { message: `a part of ${image.digest} could not be stored` });
+    }
     this.#whole.set(image.digest, manifests);
     return manifests;
   }

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
+import { blockedAt, UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import { parseDigest } from "../../../shared/oci/digest.ts";
 import { parseReference, parseRepositoryName } from "../../../shared/oci/reference.ts";
 import { artifact, config, EMPTY, image, layer } from "../../support/fixtures/oci-fixtures.ts";
@@ -12,12 +12,12 @@ const APP = parseRepositoryName("shop/app");
 
 /** Takes 10 s on the link of `start`. */
 function large(seed: string): Built {
-  const [own, ...layers] = [config(seed), layer(seed, 1_000_000)];
+  const [own, ...layers] = [config(seed), layer(seed, 2_000_000)];
   return [image({ config: own, layers }), [own, ...layers]];
 }
 
 async function start(hub: BlobCluster, follow = {}) {
-  const { edge, link } = await hub.startEdge("shop-1", follow, { upstreamBandwidth: "100KB/s" });
+  const { edge, link } = await hub.startEdge("shop-1", follow, { upstreamBandwidth: "200KB/s" });
   return {
     edge,
     link,
@@ -94,6 +94,21 @@ test("a tag waits for the signature that was pushed during its download", async 
   link.onRequest = () => undefined;
   await pass(60);
   expect(await tags()).toEqual({ stable: digest, [signatureTag(digest)]: signature });
+});
+
+test("an edge is behind while it downloads an image that a gate had blocked", async () => {
+  const { eu, edge, link, pass } = await withRelease();
+  link.onRequest = ({ call }) => {
+    if (call === "manifest") throw blockedAt("the hub", "the image has not been scanned");
+  };
+  await push(eu, "shop/app:stable", large("next"));
+  await pass(1);
+  expect(await statusAt(edge)).toMatchObject({ state: "current", problems: [{ kind: "blocked" }] });
+
+  link.onRequest = () => undefined;
+  await pass(6);
+
+  expect(await statusAt(edge)).toMatchObject({ state: "behind", behind: 1 });
 });
 
 test("a node that lacks only a rollback, a signature or a delete undoes none of them, also after a restart", async () => {
