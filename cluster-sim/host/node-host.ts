@@ -21,6 +21,7 @@ import type { Place, Settings } from "../model/settings.ts";
 import type { SimNetwork } from "../network/sim-network.ts";
 import { SimClock } from "../ports/sim-clock.ts";
 import { type Corruption, type DiskImage, SimDisk } from "../ports/sim-disk.ts";
+import type { SimTarget } from "../ports/sim-export-targets.ts";
 import { SimTelemetry } from "../ports/sim-telemetry.ts";
 import { SimTimers } from "../ports/sim-timers.ts";
 import type { SimUpstreams } from "../ports/sim-upstreams.ts";
@@ -42,6 +43,7 @@ export class ProcessGoneError extends Error {
 export type HostDeps = {
   readonly world: World;
   readonly upstreams?: SimUpstreams;
+  readonly target?: SimTarget;
   readonly network: Pick<SimNetwork, "peers" | "registries" | "listen" | "kill" | "silence" | "openBy">;
   readonly note: (subject: string, event: string) => void;
   readonly probes: Probes;
@@ -228,7 +230,7 @@ export class NodeHost {
   /** Starts the process, when none is alive. */
   async start(): Promise<void> {
     if (this.#life !== undefined || this.#isGone) return;
-    const { world, network, upstreams, note } = this.#deps;
+    const { world, network, note } = this.#deps;
     const { opLogOpsMax, blobInlineBytesMax = 0, auditPeriodMs, isChopped, isUpgraded = false } = this.#deps.settings;
     this.#lives += 1;
     this.#commits = 0;
@@ -253,7 +255,7 @@ export class NodeHost {
       disk: this.#disk.ofProcess(),
       peers: network.peers,
       askRegistry: network.registries.ask,
-      ...(upstreams === undefined ? {} : { upstreams: upstreams.portOf(this.name) }),
+      ...this.#otherRegistries(life),
       telemetry: life.telemetry,
     };
     const { build } = this;
@@ -297,6 +299,12 @@ export class NodeHost {
     node.start();
     this.#runs = build;
     note(this.name, `started, boot ${node.self.boot} of ${node.self.origin}`);
+  }
+
+  #otherRegistries(life: Life) {
+    const { upstreams, target } = this.#deps;
+    const isDead = (): boolean => life.isDead;
+    return { upstreams: upstreams?.portOf(this.name, isDead), exportTargets: target?.portOf(this.name, isDead) };
   }
 
   #advertised(): Advertised {

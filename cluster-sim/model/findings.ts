@@ -35,6 +35,13 @@ export type Invariant =
   | "ended access stays ended"
   | "nothing enters unadmitted"
   | "an upstream opens only what it has sent"
+  | "a served tag is whole"
+  | "no tag goes back"
+  | "nothing wanted is deleted"
+  | "current is true"
+  | "a wait for edges is true"
+  | "edges converge"
+  | "exports converge"
   | "as the story says"
   | "no mistake of ours";
 

@@ -9,6 +9,7 @@ import { AUDIT_PERIOD_MS, BLOB_INLINE_BYTES_MAX } from "../../shared/limits.ts";
 import { REGION_NAMES, type RegionName } from "../network/regions.ts";
 import type { Prng } from "../prng.ts";
 import type { AccountStep } from "./account-step.ts";
+import type { EdgePlan } from "./edge-plan.ts";
 import type { UpstreamStep } from "./upstream-plan.ts";
 
 export const SCENARIOS = [
@@ -37,6 +38,7 @@ export const SCENARIOS = [
   "lifecycle",
   "accounts",
   "upstreams",
+  "edges",
   "sessions",
   "lite",
   "performance",
@@ -113,10 +115,12 @@ export type Settings = {
   readonly accountSteps?: readonly AccountStep[];
   /** The same for a run of `upstreams/`. */
   readonly upstreamSteps?: readonly UpstreamStep[];
+  /** The same for a run of `edges/`, whose hub has the `places`. */
+  readonly edgePlan?: EdgePlan;
   /** Whether the cluster counts as upgraded, so that without a policy blobs move only when they are pulled. */
   readonly isUpgraded?: boolean;
   /** Keys of every node's configuration. With `gc`, garbage must be gone at the end. */
-  readonly config?: { readonly gc?: object; readonly storage?: object };
+  readonly config?: { readonly gc?: object; readonly storage?: object; readonly follow?: object };
   /** Share of a client's requests that go to its home node. */
   readonly loyalty: number;
   readonly work: readonly WorkKind[];
@@ -145,9 +149,10 @@ export type Settings = {
 const FAULTS: Readonly<Record<Scenario, readonly FaultKind[]>> = {
   swarm: ["cut", "cut", "slow", "weather", "stall", "reset", "crash", "exit", "stop", "clock", "lie"],
   calm: [],
-  // These two have their faults among their steps.
+  // These three have their faults among their steps.
   accounts: [],
   upstreams: [],
+  edges: [],
   cuts: ["cut", "slow"],
   weather: ["weather", "stall", "reset", "cut"],
   disks: ["ailment", "ailment", "rot", "crash"],
@@ -187,6 +192,13 @@ const FIXED: { readonly [scenario in Scenario]?: Partial<Settings> } = {
     releaseMs: 100,
     repos: 1,
     images: 4,
+  },
+  edges: {
+    places: placesIn(["us-east", "us-west", "eu-west"]),
+    // The checkers read the store of an edge that is down, and every op of its large batches.
+    isJournaled: false,
+    opLogOpsMax: 20_000,
+    auditPeriodMs: AUDIT_PERIOD_MS,
   },
   policies: { operatorMs: 400, repos: 2, releaseMs: 700 },
   retries: {

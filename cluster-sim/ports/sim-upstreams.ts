@@ -264,7 +264,10 @@ export class SimUpstreams {
   /** A process that has crashed gets no more answers. */
   portOf(node: string, hasCrashed = (): boolean => false): Upstreams {
     const link = this.#hubLinks.get(node);
-    if (link !== undefined) return new HubPort(link, hasCrashed);
+    return link === undefined ? this.#scriptedPortOf(node, hasCrashed) : new HubPort(link, hasCrashed);
+  }
+
+  #scriptedPortOf(node: string, hasCrashed: () => boolean): Upstreams {
     this.#processes += 1;
     const process = this.#processes;
     const whileAlive = async <Answer>(answer: Promise<Answer>): Promise<Answer> => {

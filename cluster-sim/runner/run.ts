@@ -32,6 +32,7 @@ import { Reports } from "../checkers/reports.ts";
 import { Sessions } from "../checkers/sessions.ts";
 import { Staleness } from "../checkers/staleness.ts";
 import { checkTagHistories } from "../checkers/tag-histories.ts";
+import { EdgesRun } from "../edges/edges-run.ts";
 import { Faults } from "../faults/faults.ts";
 import type { Line } from "../faults/lines.ts";
 import { admitAgain } from "../faults/member-faults.ts";
@@ -83,6 +84,7 @@ export async function runStory(story: Story, telling: Telling = {}): Promise<Run
 
 function runOf(story: Story, telling: Telling): Pick<Run, "play" | "mistake"> {
   if (story.settings.accountSteps !== undefined) return new AccountsRun(story, telling);
+  if (story.settings.edgePlan !== undefined) return new EdgesRun(story, story.settings.edgePlan, telling);
   return story.settings.upstreamSteps === undefined ? new Run(story, telling) : new UpstreamsRun(story, telling);
 }
 

@@ -89,6 +89,12 @@ class Shrinking {
       ...this.story,
       settings: { ...settings, upstreamSteps },
     }));
+    const { edgePlan } = settings;
+    if (edgePlan === undefined) return;
+    await this.#dropItems(edgePlan.steps, (steps) => ({
+      ...this.story,
+      settings: { ...settings, edgePlan: { ...edgePlan, steps } },
+    }));
   }
 
   async shorten(): Promise<void> {

@@ -10,6 +10,7 @@
 
 import { type Fault, planFaults } from "../faults/faults.ts";
 import { planAccounts } from "../model/account-plan.ts";
+import { planEdges } from "../model/edge-plan.ts";
 import { planOperators, planRetries } from "../model/policies.ts";
 import { planBuilds, planJobs } from "../model/release-plan.ts";
 import { drawSettings, type Scenario, type Settings } from "../model/settings.ts";
@@ -36,8 +37,12 @@ export function drawStory({ seed, scenario, safetyMs }: Drawing): Story {
   if (scenario === "accounts") {
     return { seed, settings: planAccounts(prng.branch("accounts"), settings), faults: [], work: [] };
   }
+  const nodes = settings.places.map(({ name }) => name);
+  if (scenario === "edges") {
+    const edgePlan = planEdges(prng.branch("edges"), nodes, safetyMs);
+    return { seed, settings: { ...settings, edgePlan }, faults: [], work: [] };
+  }
   if (scenario === "upstreams") {
-    const nodes = settings.places.map(({ name }) => name);
     const upstreamSteps = planUpstreams(prng.branch("upstreams"), nodes, safetyMs);
     return { seed, settings: { ...settings, upstreamSteps }, faults: [], work: [] };
   }

@@ -5,21 +5,15 @@
  */
 import type { Node } from "../../nodes/node.ts";
 import { RPC_BLOB_CHUNK_BYTES } from "../../shared/limits.ts";
-import { RegistryError } from "../../shared/oci/errors.ts";
-import { Bounds } from "../host/bounds.ts";
-import { Footprints } from "../host/footprint.ts";
-import { type HostDeps, NodeHost, ProcessGoneError } from "../host/node-host.ts";
+import type { NodeHost } from "../host/node-host.ts";
 import { WELL } from "../host/storage-fault.ts";
-import { Findings } from "../model/findings.ts";
-import { Probes } from "../model/probes.ts";
 import { type Conduct, LAYERS, type Read, type UpstreamStep } from "../model/upstream-plan.ts";
-import { latencyMsBetween } from "../network/regions.ts";
-import { SimNetwork } from "../network/sim-network.ts";
-import { type SimUpstream, SimUpstreams } from "../ports/sim-upstreams.ts";
+import type { SimNetwork } from "../network/sim-network.ts";
+import type { SimUpstream } from "../ports/sim-upstreams.ts";
 import type { RunOutcome, Telling } from "../report/outcome.ts";
+import { StepRun } from "../stories/step-run.ts";
 import type { Story } from "../stories/story.ts";
-import { Trace } from "../trace.ts";
-import { World } from "../world.ts";
+import type { World } from "../world.ts";
 import { CONFIG, DISHONEST, HONEST, LayerRequests, PRIVATE, SECRET_BYTES } from "./layer-requests.ts";
 
 const URLS = { honest: "http://127.0.0.1:1", dishonest: "http://127.0.0.1:2" };
@@ -35,45 +29,19 @@ export class UpstreamsRun {
   readonly #story: Story;
   readonly #world: World;
   readonly #network: SimNetwork;
-  readonly #trace: Trace;
-  readonly #note: HostDeps["note"];
-  readonly #findings: Findings;
+  readonly #run: StepRun;
   readonly #hosts: readonly NodeHost[];
   readonly #dishonest: SimUpstream;
   readonly #layers: readonly LayerRequests[];
   /** For each layer that the upstream has come to know, how many bytes it had sent before. */
   readonly #revealed = new Map<LayerRequests, number>();
-  readonly #probes = new Probes();
-  readonly #counts: Record<string, number> = {};
-  #foundAtMs: number | undefined;
 
-  constructor(story: Story, { eventLog, wire }: Telling) {
-    const { settings, seed } = story;
-    const world = new World(seed);
-    const network = new SimNetwork(world, { wire, witness: eventLog?.carried });
+  constructor(story: Story, telling: Telling) {
+    const { seed } = story;
+    this.#run = new StepRun(story, telling);
+    const { world, network, upstreams } = this.#run.deps;
     [this.#story, this.#world, this.#network] = [story, world, network];
-    this.#trace = new Trace(() => world.nowMs);
-    this.#note = (subject, event) => {
-      this.#trace.note(subject, event);
-      eventLog?.note({ atMs: world.nowMs, subject, event });
-    };
-    this.#findings = new Findings(({ invariant, what }) => {
-      this.#foundAtMs ??= world.nowMs;
-      this.#note("FOUND", `${invariant}: ${what}`);
-    });
-    const upstreams = new SimUpstreams(world);
-    const unused = { onDurable: ignore, onHeld: ignore, onStarted: ignore, onPromised: ignore, onNamed: ignore };
-    const checkers = { bounds: new Bounds(this.#findings), footprints: new Footprints(this.#findings) };
-    const onRisk = (what: string): void => this.#findings.add("I3 no lost acknowledged op", what);
-    const deps = { world, network, upstreams, settings, note: this.#note, onRisk, probes: this.#probes };
-    const { places, jitterMs } = settings;
-    const join = places.map(({ name }) => `${name}:7000`);
-    this.#hosts = places.map((place) => new NodeHost({ ...deps, ...checkers, ...unused }, place, join));
-    for (const left of places) {
-      for (const right of places) {
-        network.set(left.name, right.name, { latencyMs: latencyMsBetween(left.region, right.region), jitterMs });
-      }
-    }
+    this.#hosts = this.#run.createCluster();
 
     // Only a range of a layer above one chunk is read straight from a holder.
     const sizeOf = (at: number): number => ((at + seed) % 2 === 0 ? 4 * SECRET_BYTES : RPC_BLOB_CHUNK_BYTES + 1);
@@ -89,43 +57,24 @@ export class UpstreamsRun {
   }
 
   mistake(what: string, cause: unknown): void {
-    if (cause instanceof ProcessGoneError) return;
-    this.#findings.add("no mistake of ours", `${what}: ${cause instanceof Error ? cause.stack : String(cause)}`);
+    this.#run.mistake(what, cause);
   }
 
   async play(): Promise<RunOutcome> {
-    await this.#world.run(this.#phases()).catch((cause: unknown) => this.mistake("the run came to no end", cause));
-    return {
-      story: this.#story,
-      findings: this.#findings.all,
-      lines: this.#trace.lines(),
-      traceHash: this.#trace.end(),
-      virtualMs: this.#world.nowMs,
-      ops: 0,
-      requests: this.#counts,
-      probes: this.#probes.counts,
-      agreedAfterMs: undefined,
-      foundAtMs: this.#foundAtMs,
-    };
+    return await this.#run.outcomeOf(this.#phases());
   }
 
   async #phases(): Promise<void> {
-    const world = this.#world;
     await this.#found();
-    const requests: Promise<void>[] = [];
-    let lastMs = 0;
-    for (const step of this.#story.settings.upstreamSteps ?? []) {
-      await world.delay(step.atMs - lastMs);
-      lastMs = step.atMs;
-      if (this.#foundAtMs !== undefined) return;
-      requests.push(this.#attempt(step.kind, async () => await this.#perform(step)));
-    }
+    const { upstreamSteps = [] } = this.#story.settings;
+    const requests = await this.#run.begin(upstreamSteps, async (step) => await this.#perform(step));
+    if (!this.#run.isClean()) return;
     for (const host of this.#hosts) this.#heal(host);
     await Promise.all(requests);
     await this.#everywhere(
-      async (node, layer) => await this.#attempt("get", async () => await this.#read(node, layer, "get")),
+      async (node, layer) => await this.#run.attempt("get", async () => await this.#read(node, layer, "get")),
     );
-    if (this.#foundAtMs === undefined) await this.#checkLiveness();
+    if (this.#run.isClean()) await this.#checkLiveness();
     await Promise.all(this.#hosts.map(async (host) => await host.stop()));
   }
 
@@ -150,8 +99,8 @@ export class UpstreamsRun {
           await layer.pullManifest(node, DISHONEST);
           await layer.pull(node, DISHONEST, () => (isRead = true));
         };
-        await this.#attempt("last pull", read);
-        this.#findings.expect(isRead, "I22 liveness", () => `${node.self.node} lacks ${layer.digest} when ${when}`);
+        await this.#run.attempt("last pull", read);
+        this.#run.findings.expect(isRead, "I22 liveness", () => `${node.self.node} lacks ${layer.digest} when ${when}`);
       });
       this.#dishonest.kill();
     }
@@ -165,7 +114,7 @@ export class UpstreamsRun {
   async #perform({ kind, node: name, layer: at }: UpstreamStep): Promise<void> {
     const [host, layer] = [this.#hosts.find((one) => one.name === name), this.#layers[at]];
     if (host === undefined || layer === undefined) return;
-    this.#note(name, `${kind} ${at}`);
+    this.#run.deps.note(name, `${kind} ${at}`);
     switch (kind) {
       case "cut":
         for (const other of this.#hosts) if (other !== host) this.#network.cut(name, other.name);
@@ -203,11 +152,11 @@ export class UpstreamsRun {
   }
 
   async #read(node: Node, layer: LayerRequests, how: Read): Promise<void> {
-    if (!this.#revealed.has(layer)) this.#count("reads of a secret");
+    if (!this.#revealed.has(layer)) this.#run.count("reads of a secret");
     await layer.read(node, how, () => {
       const hasSent = this.#dishonest.sentBytes(layer.bytes) > (this.#revealed.get(layer) ?? Number.POSITIVE_INFINITY);
       const what = (): string => `${how} at ${node.self.node} opens ${layer.digest}`;
-      this.#findings.expect(hasSent, "an upstream opens only what it has sent", what);
+      this.#run.findings.expect(hasSent, "an upstream opens only what it has sent", what);
     });
   }
 
@@ -220,22 +169,7 @@ export class UpstreamsRun {
     this.#dishonest.forge("app", digest, Buffer.from(bytes).fill(0, 0, unknownBytes));
   }
 
-  async #attempt(kind: string, request: () => Promise<void>): Promise<void> {
-    try {
-      await request();
-      this.#count(kind);
-    } catch (cause) {
-      if (!(cause instanceof RegistryError)) return this.mistake(`${kind} failed`, cause);
-      this.#note(kind, `refused: ${cause.message}`);
-      this.#count("refused");
-    }
-  }
-
   #heal(host: NodeHost): void {
     for (const other of this.#hosts) this.#network.heal(host.name, other.name);
-  }
-
-  #count(what: string): void {
-    this.#counts[what] = (this.#counts[what] ?? 0) + 1;
   }
 }

@@ -1,0 +1,43 @@
+/** How an edge, or the target of the export, differs from what the hub shows once all its nodes agree. */
+import type { SimTarget } from "../ports/sim-export-targets.ts";
+import { type EdgeStore, imageName } from "./edge-store.ts";
+import { digestIn, type HubHistory } from "./hub-history.ts";
+
+export function* differencesOfEdge(hub: HubHistory, edge: EdgeStore): Generator<string> {
+  const { name } = edge.host;
+  const tags = hub.tags().filter((key) => edge.matches(key));
+  for (const key of tags) {
+    const digest = digestIn(hub.oracle.shown(key));
+    if (edge.served(key) !== digest) yield `${edge.describe(key)}, not ${imageName(digest)}`;
+  }
+  const tagged = new Set(tags.map((key) => digestIn(hub.oracle.shown(key))));
+  for (const { repo, digest } of hub.oracle.manifestKeys()) {
+    const release = hub.releaseWith(digest);
+    if (digest !== release.image.digest) continue;
+    if (!hub.oracle.isLinked(repo, digest)) {
+      if (edge.wantsUntagged && edge.oracle.isLinked(repo, digest))
+        yield `${name} keeps the deleted ${imageName(digest)}`;
+    } else if (edge.wantsUntagged || tagged.has(digest)) {
+      if (!edge.isWhole(repo, digest)) yield `${name} lacks ${imageName(digest)}`;
+      const isSigned = hub.oracle.isLinked(repo, release.signature.digest);
+      if (isSigned && !edge.isSigned(repo, release)) yield `${name} lacks the signature of ${imageName(digest)}`;
+    }
+  }
+}
+
+/** The target takes only whole images, and keeps what the hub deletes. */
+export function* differencesOfTarget(hub: HubHistory, target: SimTarget, stripsPrefix: boolean): Generator<string> {
+  for (const key of hub.tags()) {
+    const digest = digestIn(hub.oracle.shown(key));
+    if (digest === undefined) continue;
+    const remote = `mirror/${stripsPrefix ? key.repo.replace("shop/", "") : key.repo}`;
+    const exported = target.tags.get(`${remote}:${key.tag}`);
+    if (exported !== digest) yield `${remote}:${key.tag} is ${imageName(exported)}, not ${imageName(digest)}`;
+    const { signature, signatureTag } = hub.releaseWith(digest);
+    const isSigned =
+      signatureTag === undefined
+        ? target.listedReferrers.has(`${remote}@${signature.digest}`)
+        : target.tags.get(`${remote}:${signatureTag}`) === signature.digest;
+    if (!isSigned && hub.oracle.isLinked(key.repo, signature.digest)) yield `${remote}:${key.tag} lacks its signature`;
+  }
+}

@@ -1,0 +1,53 @@
+/** What an edge has stored, read from its log and its disk. The follower's own records are not consulted. */
+import { isCosignTag } from "../../shared/oci/cosign-tags.ts";
+import { type Digest, digestOf } from "../../shared/oci/digest.ts";
+import type { RepositoryName } from "../../shared/oci/reference.ts";
+import type { NodeHost } from "../host/node-host.ts";
+import type { EdgeFilter } from "../model/edge-plan.ts";
+import { imageWith, manifestsIn } from "../model/images.ts";
+import { Oracle, type TagKey } from "../model/oracle.ts";
+import { digestIn } from "./hub-history.ts";
+import type { Release } from "./releases.ts";
+
+export class EdgeStore {
+  readonly oracle = new Oracle();
+  readonly host: NodeHost;
+  readonly filter: EdgeFilter;
+
+  constructor(host: NodeHost, filter: EdgeFilter) {
+    this.host = host;
+    this.filter = filter;
+  }
+
+  get wantsUntagged(): boolean {
+    return this.filter.tags === undefined && this.filter.newest === undefined;
+  }
+
+  matches({ tag }: TagKey): boolean {
+    return !isCosignTag(tag) && (this.filter.tags === undefined || tag.startsWith("v"));
+  }
+
+  served(key: TagKey): Digest | undefined {
+    return digestIn(this.oracle.shown(key));
+  }
+
+  isWhole(repo: RepositoryName, image: Digest): boolean {
+    return manifestsIn(imageWith(image)).every(
+      ({ digest, blobs }) =>
+        this.oracle.isLinked(repo, digest) && blobs.every((blob) => this.host.holdsWhole(digestOf(blob))),
+    );
+  }
+
+  isSigned(repo: RepositoryName, { signature: { digest }, signatureTag: tag }: Release): boolean {
+    return this.isWhole(repo, digest) && (tag === undefined || this.served({ kind: "tag", repo, tag }) === digest);
+  }
+
+  /** For a finding. */
+  describe(key: TagKey): string {
+    return `${key.repo}:${key.tag} at ${this.host.name} is ${imageName(this.served(key))}`;
+  }
+}
+
+export function imageName(digest: Digest | undefined): string {
+  return digest === undefined ? "absent" : imageWith(digest).name;
+}

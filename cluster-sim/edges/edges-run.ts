@@ -1,0 +1,154 @@
+/**
+ * One run of the scenario `edges`. Clients push, sign, roll back and delete at a hub that edges follow and that exports,
+ * while nodes are cut off, crash and run out of disk, and edges fail over to nodes that are behind. When the faults are
+ * over, the edges and the export's target must come to hold what the hub shows, and the edges must serve it offline.
+ */
+import { parseRepositoryName, parseTag } from "../../shared/oci/reference.ts";
+import type { NodeHost } from "../host/node-host.ts";
+import { type EdgePlan, type EdgeStep, isFault } from "../model/edge-plan.ts";
+import { SimTarget } from "../ports/sim-export-targets.ts";
+import type { RunOutcome, Telling } from "../report/outcome.ts";
+import { StepRun } from "../stories/step-run.ts";
+import type { Story } from "../stories/story.ts";
+import type { Checking } from "./checking.ts";
+import { statusOf } from "./current-state.ts";
+import { differencesOfEdge, differencesOfTarget } from "./differences.ts";
+import { inject, serverOn } from "./edge-faults.ts";
+import { EdgeSite } from "./edge-site.ts";
+import { HubHistory } from "./hub-history.ts";
+import { pull, releaseOf, write } from "./releases.ts";
+
+const MEET_MS = 2_000;
+const LOOK_MS = 400;
+/** The pauses after failures add up: between the hub's nodes, before calls to the hub, and for each image. */
+const CONVERGE_MS_MAX = 180_000;
+const { signal } = new AbortController();
+
+export class EdgesRun {
+  readonly #run: StepRun;
+  readonly #plan: EdgePlan;
+  readonly #checking: Checking;
+  readonly #target: SimTarget;
+  readonly #hosts: readonly NodeHost[];
+  readonly #sites: readonly EdgeSite[];
+  #agreedAfterMs: number | undefined;
+
+  constructor(story: Story, plan: EdgePlan, telling: Telling) {
+    this.#run = new StepRun(story, telling);
+    this.#plan = plan;
+    const { deps, findings, count } = this.#run;
+    const hub = new HubHistory(plan);
+    this.#checking = { ...deps, hub, findings, count };
+    this.#target = new SimTarget(deps.world);
+    this.#hosts = this.#run.createCluster({ target: this.#target, onDurable: (op) => void hub.oracle.learn(op) });
+    this.#sites = plan.filters.map(
+      (filter, at) => new EdgeSite({ ...deps, ...this.#checking }, `edge${at}`, { ...filter, every: plan.every }),
+    );
+  }
+
+  mistake(what: string, cause: unknown): void {
+    this.#run.mistake(what, cause);
+  }
+
+  async play(): Promise<RunOutcome> {
+    const outcome = await this.#run.outcomeOf(this.#phases());
+    return { ...outcome, ops: this.#checking.hub.oracle.size, agreedAfterMs: this.#agreedAfterMs };
+  }
+
+  async #phases(): Promise<void> {
+    const run = this.#run;
+    await this.#found();
+    this.#look();
+    const begun = await run.begin(this.#plan.steps, async (step) => await this.#perform(step));
+    if (run.isClean()) await Promise.all(begun);
+    if (run.isClean()) await this.#converge();
+    if (!run.isClean()) return;
+    for (const site of this.#sites) await this.#pullOffline(site);
+    await Promise.all([...this.#sites.map(({ host }) => host), ...this.#hosts].map(async (host) => await host.stop()));
+  }
+
+  async #found(): Promise<void> {
+    const { world } = this.#checking;
+    await Promise.all(this.#hosts.map(async (host) => await host.start()));
+    await world.delay(MEET_MS);
+    const rule = { match: "shop/**", to: "https://target.test/mirror" };
+    const text = JSON.stringify({ exports: [this.#plan.stripsPrefix ? { ...rule, stripPrefix: "shop" } : rule] });
+    await this.#hosts[0]?.ask(async ({ operations }) => await operations.applyPolicy.run({ text, actor: "operator" }));
+    for (const { host, link } of this.#sites) {
+      link.routeTo(serverOn(world.prngFor(`route of ${host.name}`).pick(this.#hosts)));
+      await host.start();
+    }
+    await world.delay(MEET_MS);
+  }
+
+  #look(): void {
+    for (const { state } of this.#sites)
+      state.check().catch((cause: unknown) => this.mistake("a status failed", cause));
+    this.#checking.world.after(LOOK_MS, () => this.#look());
+  }
+
+  async #perform(step: EdgeStep): Promise<unknown> {
+    const { kind, forMs } = step;
+    const [host, site] = [this.#hosts.find(({ name }) => name === step.node), this.#sites[step.edge]];
+    if (host === undefined || site === undefined) return undefined;
+    const { deps } = this.#run;
+    const key = { kind: "tag", repo: parseRepositoryName(step.repo), tag: parseTag(step.tag) } as const;
+    const { image } = releaseOf(step.image);
+    const subject = isFault(kind) ? `for ${forMs} ms` : `${key.repo}:${key.tag} ${image.name}`;
+    deps.note(host.name, `${kind} ${subject} (${site.host.name})`);
+    if (isFault(kind)) {
+      return await inject({ ...deps, target: this.#target, hosts: this.#hosts }, { kind, host, site, forMs });
+    }
+    if (kind === "pull") return await site.pull(key);
+    if (kind === "pull-digest") return await site.host.ask(async (node) => await pull(node, key.repo, image.digest));
+    if (kind === "head")
+      return await site.host.ask(async (node) => await node.operations.pullManifest.head(key.repo, key));
+    if (kind === "sync") return await site.host.ask(async (node) => await node.operations.describeSync.runNow(signal));
+    if (kind === "wait") return undefined;
+    return await host.ask(async (node) => await write(node, kind, step));
+  }
+
+  async #converge(): Promise<void> {
+    const { world, hub, findings, note } = this.#checking;
+    note("run", "everything is healed");
+    const healedMs = world.nowMs;
+    while (this.#run.isClean()) {
+      await world.delay(MEET_MS);
+      const ops = [...hub.oracle.all()];
+      const behind = this.#hosts.filter((host) => !ops.every(({ version }) => host.holds(version.dot)));
+      const edges = await this.#differencesOfEdges();
+      const target = [...differencesOfTarget(hub, this.#target, this.#plan.stripsPrefix)];
+      if (behind.length + edges.length + target.length === 0) {
+        this.#agreedAfterMs = world.nowMs - healedMs;
+        return;
+      }
+      if (world.nowMs - healedMs < CONVERGE_MS_MAX) continue;
+      for (const { name } of behind) findings.add("I1 convergence", `${name} lacks ops`);
+      for (const what of edges) findings.add("edges converge", what);
+      for (const what of target) findings.add("exports converge", what);
+    }
+  }
+
+  async #differencesOfEdges(): Promise<readonly string[]> {
+    const { hub } = this.#checking;
+    const differences: string[] = [];
+    for (const { host, store } of this.#sites) {
+      const status = await host.ask(statusOf);
+      // A rule that matches nothing is not `current`.
+      const hasTags = hub.tags().some((key) => store.matches(key) && hub.oracle.shown(key) !== undefined);
+      if (hasTags && status?.state !== "current") differences.push(`${host.name} says ${JSON.stringify(status)}`);
+      differences.push(...differencesOfEdge(hub, store));
+    }
+    return differences;
+  }
+
+  async #pullOffline(site: EdgeSite): Promise<void> {
+    const { host, link, store } = site;
+    link.routeTo(undefined);
+    host.kill("power");
+    await host.start();
+    for (const key of this.#checking.hub.tags()) {
+      if (store.matches(key) && store.served(key) !== undefined) await site.pull(key);
+    }
+  }
+}
