@@ -15,8 +15,9 @@ export function* differencesOfEdge(hub: HubHistory, edge: EdgeStore): Generator<
     const release = hub.releaseWith(digest);
     if (digest !== release.image.digest) continue;
     if (!hub.oracle.isLinked(repo, digest)) {
-      if (edge.wantsUntagged && edge.oracle.isLinked(repo, digest))
+      if (edge.wantsUntagged && edge.oracle.isLinked(repo, digest)) {
         yield `${name} keeps the deleted ${imageName(digest)}`;
+      }
     } else if (edge.wantsUntagged || tagged.has(digest)) {
       if (!edge.isWhole(repo, digest)) yield `${name} lacks ${imageName(digest)}`;
       const isSigned = hub.oracle.isLinked(repo, release.signature.digest);

@@ -12,6 +12,8 @@ import type { EdgeSite } from "./edge-site.ts";
 /** A layer takes about two seconds. */
 const SLOW = { bytesPerMs: 0.3, roundTripMs: 200 };
 const FAST = { bytesPerMs: 50_000, roundTripMs: 40 };
+/** Long enough for the edge to reconnect and compare. */
+const STALE_MS = 3_000;
 
 type FaultDeps = {
   readonly world: World;
@@ -53,8 +55,9 @@ export async function inject(deps: FaultDeps, fault: Fault): Promise<void> {
       Object.assign(link, FAST);
       return;
     case "stale":
+      link.routeTo(serverOn(hosts.find((other) => other !== host) ?? host));
       world.after(forMs, () => link.routeTo(serverOn(host)));
-      return await inject(deps, { ...fault, kind: "cut", forMs: 2 * forMs });
+      return await inject(deps, { ...fault, kind: "cut", forMs: forMs + STALE_MS });
     case "cut":
       for (const other of hosts) if (other !== host) network.cut(host.name, other.name);
       await world.delay(forMs);

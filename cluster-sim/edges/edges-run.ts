@@ -3,7 +3,7 @@
  * while nodes are cut off, crash and run out of disk, and edges fail over to nodes that are behind. When the faults are
  * over, the edges and the export's target must come to hold what the hub shows, and the edges must serve it offline.
  */
-import { parseRepositoryName, parseTag } from "../../shared/oci/reference.ts";
+import { parseReference, parseRepositoryName, parseTag } from "../../shared/oci/reference.ts";
 import type { NodeHost } from "../host/node-host.ts";
 import { type EdgePlan, type EdgeStep, isFault } from "../model/edge-plan.ts";
 import { SimTarget } from "../ports/sim-export-targets.ts";
@@ -15,6 +15,7 @@ import { statusOf } from "./current-state.ts";
 import { differencesOfEdge, differencesOfTarget } from "./differences.ts";
 import { inject, serverOn } from "./edge-faults.ts";
 import { EdgeSite } from "./edge-site.ts";
+import { checkWait } from "./edge-waits.ts";
 import { HubHistory } from "./hub-history.ts";
 import { pull, releaseOf, write } from "./releases.ts";
 
@@ -62,6 +63,7 @@ export class EdgesRun {
     const begun = await run.begin(this.#plan.steps, async (step) => await this.#perform(step));
     if (run.isClean()) await Promise.all(begun);
     if (run.isClean()) await this.#converge();
+    if (run.isClean()) await this.#waitHealed();
     if (!run.isClean()) return;
     for (const site of this.#sites) await this.#pullOffline(site);
     await Promise.all([...this.#sites.map(({ host }) => host), ...this.#hosts].map(async (host) => await host.stop()));
@@ -82,8 +84,9 @@ export class EdgesRun {
   }
 
   #look(): void {
-    for (const { state } of this.#sites)
+    for (const { state } of this.#sites) {
       state.check().catch((cause: unknown) => this.mistake("a status failed", cause));
+    }
     this.#checking.world.after(LOOK_MS, () => this.#look());
   }
 
@@ -94,6 +97,7 @@ export class EdgesRun {
     const { deps } = this.#run;
     const key = { kind: "tag", repo: parseRepositoryName(step.repo), tag: parseTag(step.tag) } as const;
     const { image } = releaseOf(step.image);
+    const reference = parseReference(kind === "wait-digest" ? image.digest : key.tag);
     const subject = isFault(kind) ? `for ${forMs} ms` : `${key.repo}:${key.tag} ${image.name}`;
     deps.note(host.name, `${kind} ${subject} (${site.host.name})`);
     if (isFault(kind)) {
@@ -101,10 +105,17 @@ export class EdgesRun {
     }
     if (kind === "pull") return await site.pull(key);
     if (kind === "pull-digest") return await site.host.ask(async (node) => await pull(node, key.repo, image.digest));
-    if (kind === "head")
-      return await site.host.ask(async (node) => await node.operations.pullManifest.head(key.repo, key));
+    if (kind === "head") {
+      return await site.host.ask(async ({ operations }) => await operations.pullManifest.head(key.repo, reference));
+    }
     if (kind === "sync") return await site.host.ask(async (node) => await node.operations.describeSync.runNow(signal));
-    if (kind === "wait") return undefined;
+    if (kind === "wait" || kind === "wait-digest") {
+      return await checkWait(this.#checking, this.#sites, host, {
+        repo: key.repo,
+        reference,
+        timeoutMs: forMs + MEET_MS,
+      });
+    }
     return await host.ask(async (node) => await write(node, kind, step));
   }
 
@@ -140,6 +151,16 @@ export class EdgesRun {
       differences.push(...differencesOfEdge(hub, store));
     }
     return differences;
+  }
+
+  async #waitHealed(): Promise<void> {
+    const { world, hub, findings } = this.#checking;
+    const key = hub.tags().find((one) => this.#sites.every(({ store }) => store.served(one) !== undefined));
+    if (key === undefined) return;
+    const host = world.prngFor("last wait").pick(this.#hosts);
+    const wait = { repo: key.repo, reference: parseReference(key.tag), timeoutMs: CONVERGE_MS_MAX };
+    const isReached = await checkWait(this.#checking, this.#sites, host, wait);
+    findings.expect(isReached, "a wait for edges is true", () => `all edges serve ${key.tag}, but the wait times out`);
   }
 
   async #pullOffline(site: EdgeSite): Promise<void> {

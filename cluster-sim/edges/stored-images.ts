@@ -40,8 +40,9 @@ export class StoredImages {
 
     const cause = hub.explain(key, digest, since);
     this.#tags.set(keyNameOf(key), { digest, since: cause?.hlc ?? since });
-    if (cause === undefined)
+    if (cause === undefined) {
       findings.add(digest === undefined ? "nothing wanted is deleted" : "no tag goes back", what);
+    }
   }
 
   #checkWhole(key: TagKey): void {

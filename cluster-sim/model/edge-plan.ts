@@ -4,7 +4,7 @@ import type { Prng } from "../prng.ts";
 
 const WRITES = ["push", "push", "push", "push-signed", "push-signed", "push-untagged"] as const;
 const EDITS = ["sign", "promote", "rollback", "rollback", "delete-tag", "delete-image"] as const;
-const READS = ["head", "pull", "pull-digest", "wait", "sync"] as const;
+const READS = ["head", "pull", "pull-digest", "wait", "wait-digest", "sync"] as const;
 /** `stale` cuts a node off, and later fails the edge over to it. `balance` sends each request to any node. */
 const LINK_FAULTS = ["failover", "stale", "balance", "offline", "slow"] as const;
 const FAULTS = [...LINK_FAULTS, "cut", "crash", "fill", "crash-edge", "fill-edge", "target-down"] as const;
@@ -44,14 +44,14 @@ export function planEdges(prng: Prng, nodes: readonly NodeId[], safetyMs: number
   const faults = ["stale", "slow", ...FAULTS.filter(() => prng.chance(0.5))] as const;
   const steps: EdgeStep[] = [];
   const pushes: Pick<EdgeStep, "repo" | "tag" | "image">[] = [];
-  for (let atMs = 0; atMs < safetyMs; atMs += prng.integer(0, prng.chance(0.3) ? 50 : 800)) {
+  for (let atMs = 0; atMs < safetyMs; atMs += prng.integer(0, prng.chance(0.3) ? 50 : 1_400)) {
     const kinds = pushes.length === 0 ? WRITES : prng.pick([WRITES, EDITS, READS, faults]);
     const kind = prng.pick<EdgeStep["kind"]>(kinds);
     const tag = prng.pick(["v1", "v1", "v1", "v2", "v3", "latest"]);
     if (kinds === WRITES) pushes.push({ repo: prng.chance(0.85) ? "shop/app" : "shop/web", tag, image: pushes.length });
     const subject = prng.pick(pushes.slice(kinds === WRITES || prng.chance(0.4) ? -1 : -5));
     const where = { node: prng.pick(nodes), edge: prng.integer(0, filters.length - 1) };
-    const forMs = prng.integer(500, 8_000);
+    const forMs = prng.integer(1_000, 6_000);
     steps.push({ atMs, kind, ...where, ...subject, ...(kind === "promote" ? { tag } : {}), forMs });
   }
   return { filters, every: prng.pick(["3s", "10s"]), stripsPrefix: prng.chance(0.5), steps };
