@@ -70,6 +70,7 @@ import { AskPeers } from "../registry/consistency/ask-peers.ts";
 import { EdgeReporter } from "../registry/edges/edge-reporter.ts";
 import { FetchAhead } from "../registry/fetch-ahead/fetch-ahead.ts";
 import { Follow } from "../registry/follow/follow.ts";
+import { EdgeSpace } from "../registry/gc/edge-space.ts";
 import { OverruleDeletes } from "../registry/overrule/overrule-deletes.ts";
 import { PushedImages } from "../registry/policy/pushed-images.ts";
 import { Quotas } from "../registry/policy/quotas.ts";
@@ -316,6 +317,7 @@ async function openRegistry(below: Awaited<ReturnType<typeof openCluster>>) {
   const hubUpstreams = await HubUpstreams.open(caching, policy.current().upstreams);
   const follow = new Follow({ ...caching, hubUpstreams, watchDisk, startCatchUp: below.startCatchUp });
   sync.add(follow);
+  const isEdgeOnDisk = config.follow !== undefined && ports.blobStore?.isRemote !== true && !below.isRescue;
   const upstreamCache = new UpstreamCache({ ...caching, gate });
   const cachedManifests = upstreamCache.manifests;
   sync.add(new Exports({ ...below, ...core, gate, cachedManifests, exportTargets: ports.exportTargets }));
@@ -332,6 +334,7 @@ async function openRegistry(below: Awaited<ReturnType<typeof openCluster>>) {
     earlyCopy: createEarlyCopy({ ...core, ...transfers, quotas, placement, followThreshold }),
     copies: new Copies({ ...core, ...surveyed, self: metadata.self }),
     upstreamCache,
+    edgeSpace: isEdgeOnDisk ? new EdgeSpace({ ...caching, follow, gc, pulls, watchDisk }) : undefined,
     hubUpstreams,
     follow,
     fetchAhead: new FetchAhead({ ...runtime, ...storage, ...transfers, gate }),
