@@ -147,7 +147,8 @@ export class WantedImage implements Job {
           cause,
           this.problem,
         );
-        if (!this.#isForced) this.isQueued = false;
+        // `sync run` asks for an attempt that begins after it.
+        this.isQueued = this.#isForced;
       }
     }
     onJobEnded(this);
