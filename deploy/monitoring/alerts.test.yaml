@@ -385,3 +385,33 @@ tests:
         exp_alerts:
           - exp_labels: { instance: eu-1, rule: "exports[0]", severity: warning }
             exp_annotations: { summary: "The rule exports[0] on eu-1 has been behind or failing for over an hour." }
+
+  - name: a silent edge is reported once, but not one that another node hears, or that comes back
+    interval: 1m
+    input_series:
+      - { series: 'meridian_edge_last_contact_seconds{instance="eu-1",edge="ship"}', values: "0+60x20" }
+      - { series: 'meridian_edge_last_contact_seconds{instance="us-1",edge="ship"}', values: "0+60x20" }
+      - { series: 'meridian_edge_last_contact_seconds{instance="eu-1",edge="shop-1"}', values: "0+60x20" }
+      - { series: 'meridian_edge_last_contact_seconds{instance="us-1",edge="shop-1"}', values: "5x20" }
+      - { series: 'meridian_edge_last_contact_seconds{instance="eu-1",edge="shop-2"}', values: "0+60x14 5x5" }
+    alert_rule_test:
+      - { alertname: MeridianEdgeSilent, eval_time: 14m, exp_alerts: [] }
+      - alertname: MeridianEdgeSilent
+        eval_time: 17m
+        exp_alerts:
+          - exp_labels: { edge: ship, severity: warning }
+            exp_annotations: { summary: "The edge ship has not reported for over 15 minutes." }
+
+  - name: failing edges are counted once, without those that are only behind
+    interval: 1m
+    input_series:
+      - { series: 'meridian_edges{instance="eu-1",state="failing"}', values: "2x20" }
+      - { series: 'meridian_edges{instance="us-1",state="failing"}', values: "2x20" }
+      - { series: 'meridian_edges{instance="eu-1",state="behind"}', values: "7x20" }
+    alert_rule_test:
+      - { alertname: MeridianEdgesFailing, eval_time: 14m, exp_alerts: [] }
+      - alertname: MeridianEdgesFailing
+        eval_time: 16m
+        exp_alerts:
+          - exp_labels: { severity: warning }
+            exp_annotations: { summary: "Edges that fail to copy images: 2." }

@@ -1,6 +1,7 @@
 /** Builds the operations from the parts of a node, whose groups the README explains. */
 import type { RepositoryName } from "../../shared/oci/reference.ts";
 import { DEFAULT_POLICY } from "../../shared/policy/policy.ts";
+import { describeEdges } from "../cluster/edges/describe-edges.ts";
 import { RepositoryPulls } from "../cluster/pulls/repository-pulls.ts";
 import { ChangeRights } from "../registry/accounts/change-rights.ts";
 import { ManageAccounts } from "../registry/accounts/manage-accounts.ts";
@@ -161,6 +162,8 @@ function edgeOperations({ core, accounts, pulls, clusterView, edgeTable, edgeExc
   return {
     acceptEdgeReport: new AcceptEdgeReport({ ...edges, pulls }),
     manageEdges: new ManageEdges(edges),
+    /** From memory, because the cluster's status must not wait for the members. */
+    knownEdges: () => describeEdges(edgeTable.all(), core.clock.wallMs()),
     waitForEdges: new WaitForEdges({ ...edges, clusterView }),
   };
 }

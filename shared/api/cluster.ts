@@ -204,6 +204,16 @@ export const ClusterSchema = Type.Object({
         "Robots within 14 days of their expiry, the earliest first. Administrators see all, and a robot itself.",
     }),
   ),
+  unhealthyEdges: Type.Optional(
+    Type.Array(
+      Type.Object({
+        state: Type.Enum(["silent", "failing"]),
+        count: count("Edges in this state."),
+        names: Type.Array(Type.String(), { description: "The first ten." }),
+      }),
+      { description: "Edges that need attention. Only administrators see them." },
+    ),
+  ),
   unadmitted: Type.Optional(
     Type.Array(UnadmittedSchema, { description: "Nodes that are kept out until an administrator admits them." }),
   ),

@@ -6,6 +6,7 @@ import type { ClusterJson, LagJson } from "../api/cluster.ts";
 import type { ConflictsJson } from "../api/repositories.ts";
 import type { Alert } from "./alert.ts";
 import { certificateAlerts, type HeldCertificate } from "./certificates.ts";
+import { edgeAlerts } from "./edges.ts";
 import { frontAlerts } from "./front-alerts.ts";
 import { conflictAlerts, copyAlerts } from "./image-alerts.ts";
 import { memberAlerts } from "./member-alerts.ts";
@@ -41,5 +42,6 @@ export function alertsOf({ cluster, lag, conflicts, met = [] }: ClusterFacts): r
     ...policyAlerts(cluster),
     ...workAlerts(cluster),
     ...robotAlerts(cluster),
+    ...edgeAlerts(cluster),
   ].toSorted((left, right) => Number(right.severity === "critical") - Number(left.severity === "critical"));
 }

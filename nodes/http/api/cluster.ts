@@ -7,6 +7,7 @@ import {
 } from "../../../shared/api/cluster.ts";
 import type { WorkerJson } from "../../../shared/api/workers.ts";
 import type { MemberLabels } from "../../../shared/cluster/member.ts";
+import { unhealthyEdgesOf } from "../../../shared/status/edges.ts";
 import type { MemberDescribed } from "../../registry/cluster/describe-cluster.ts";
 import type { ScrubDescribed } from "../../registry/cluster/describe-scrub.ts";
 import type { UnappliedSum } from "../../registry/cluster/list-unapplied.ts";
@@ -43,7 +44,9 @@ export const CLUSTER_ROUTES: readonly Route[] = [
           ({ name }) =>
             name === caller.name || caller.isClusterAdmin() || operations.manageTeamRobots.manages(caller.name, name),
         );
+      const unhealthyEdges = caller.isClusterAdmin() ? unhealthyEdgesOf(operations.knownEdges()) : [];
       const alarms = {
+        ...(unhealthyEdges.length > 0 ? { unhealthyEdges } : {}),
         ...(refusedPulls.length > 0 ? { refusedPulls } : {}),
         ...(pushedBelowUpstreams.length > 0 ? { pushedBelowUpstreams } : {}),
         ...(expiringRobots.length > 0 ? { expiringRobots } : {}),

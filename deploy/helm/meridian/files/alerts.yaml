@@ -171,3 +171,19 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The rule {{ $labels.rule }} on {{ $labels.instance }} has been behind or failing for over an hour."
+
+  # Every node of a hub lists all edges, and one that is partitioned has old reports.
+  - name: meridian-edges
+    rules:
+      - alert: MeridianEdgeSilent
+        expr: min by (edge) (meridian_edge_last_contact_seconds) > 600
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The edge {{ $labels.edge }} has not reported for over 15 minutes."
+      - alert: MeridianEdgesFailing
+        expr: max(meridian_edges{state="failing"}) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "Edges that fail to copy images: {{ $value }}."

@@ -2,6 +2,7 @@ import { expect, test } from "vitest";
 import type { ClusterJson, MemberJson } from "../../../../shared/api/cluster.ts";
 import { alertSentence } from "../../../../shared/status/alert.ts";
 import { alertsOf, type ClusterFacts } from "../../../../shared/status/alerts.ts";
+import { unhealthyEdgesOf } from "../../../../shared/status/edges.ts";
 
 const AT = "2026-01-01T00:00:00.000Z";
 const SILENT: MemberJson = { node: "us-1", address: "us:7000", self: false, reachability: "reachable", forMs: 9_000 };
@@ -57,6 +58,16 @@ test.each<[string, Partial<ClusterJson>]>([
   ["eu-1 has left the cluster", { members: [{ ...EU, status: "left" }, US] }],
 ])("an alert says: %s", (sentence, fields) => {
   expect(alertsWith(fields).map(alertSentence)).toEqual([expect.stringContaining(sentence)]);
+});
+
+test("silent and failing edges get one alert each, which names ten", () => {
+  const silent = Array.from("abcdefghijkl", (name) => ({ name, state: "silent" as const }));
+  const unhealthyEdges = unhealthyEdgesOf([...silent, { name: "m", state: "failing" }, { name: "n", state: "behind" }]);
+
+  expect(alertsWith({ unhealthyEdges }).map(({ kind, summary }) => [kind, summary])).toEqual([
+    ["edges-silent", "12 edges stopped reporting: a, b, c, d, e, f, g, h, i, j and 2 more"],
+    ["edges-failing", "1 edge cannot copy images: m"],
+  ]);
 });
 
 test("stranded images are named, before any warning", () => {

@@ -1,0 +1,32 @@
+import type { ClusterJson } from "../api/cluster.ts";
+import type { EdgeJson } from "../api/edges.ts";
+import { counted } from "../format.ts";
+import { type Alert, warning } from "./alert.ts";
+
+const EDGES_NAMED_MAX = 10;
+
+/** Summarises the silent and the failing edges for the cluster's status, which must stay small. */
+export function unhealthyEdgesOf(
+  edges: readonly Pick<EdgeJson, "name" | "state">[],
+): NonNullable<ClusterJson["unhealthyEdges"]> {
+  return (["silent", "failing"] as const).flatMap((state) => {
+    const names = edges.filter((edge) => edge.state === state).map(({ name }) => name);
+    return names.length === 0 ? [] : [{ state, count: names.length, names: names.slice(0, EDGES_NAMED_MAX) }];
+  });
+}
+
+export function edgeAlerts({ unhealthyEdges = [] }: ClusterJson): readonly Alert[] {
+  return unhealthyEdges.map(({ state, count, names }) => {
+    const [what, advice] =
+      state === "silent"
+        ? ["stopped reporting", "meridian edges shows since when, and meridian edges rm NAME removes a closed site"]
+        : ["cannot copy images", "meridian edges shows why"];
+    return warning(`edges-${state}`, `${counted(count, "edge")} ${what}: ${namesOfEdges(names, count)}`, { advice });
+  });
+}
+
+/** Names the first few of `count` edges. */
+export function namesOfEdges(names: readonly string[], count = names.length): string {
+  const named = names.slice(0, EDGES_NAMED_MAX);
+  return named.join(", ") + (count > named.length ? ` and ${count - named.length} more` : "");
+}
