@@ -56,7 +56,7 @@ export const COMMANDS: readonly CommandEntry[] = [
       "show which regions have an image, and how much of it",
       async () => await import("./commands/cluster/replication.ts"),
     ],
-    ["wait", "wait until regions have an image", async () => await import("./commands/cluster/wait.ts")],
+    ["wait", "wait until regions or edges have an image", async () => await import("./commands/cluster/wait.ts")],
     [
       "retention",
       "list what the retention rules would delete",
@@ -68,6 +68,7 @@ export const COMMANDS: readonly CommandEntry[] = [
       async () => await import("./commands/upstream/upstream.ts"),
     ],
     ["sync", "show or run what is followed and exported", async () => await import("./commands/policy/sync.ts")],
+    ["edges", "list the edges of this hub; remove one", async () => await import("./commands/edges/edges.ts")],
     ["lag", "show how far each node is behind every other", async () => await import("./commands/cluster/lag.ts")],
     [
       "conflicts",

@@ -138,6 +138,12 @@ test.for([
     }
 
     expect(await edge.meridian("sync run")).toMatchObject({ exitCode: 0 });
+    // Neither pair has reports, which must not pass for a finished rollout.
+    expect(await hub.meridian(`wait HOST/${REPO}:stable --edges all --timeout 100ms`)).toMatchObject(
+      pair.hub === "released"
+        ? { exitCode: 1, err: expect.stringContaining("too old to wait for edges") }
+        : { exitCode: 7, err: expect.stringContaining("no edge follows this image") },
+    );
     await expectToServeOffline("stable", first.manifest, [...first.blobs, ...signatures]);
   },
 );

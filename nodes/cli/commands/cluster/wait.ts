@@ -19,14 +19,22 @@ import {
 } from "../../options.ts";
 import { findManagedImage } from "../../remote/managed-image.ts";
 import type { ManagementClient } from "../../remote/management-client.ts";
-import { CliError, EXIT } from "../../terminal/cli-error.ts";
+import { CliError, EXIT, usageError } from "../../terminal/cli-error.ts";
 import { note, printResult, warn } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
+import {
+  askEdgesNow,
+  askEdgesUntil,
+  awaitedEdgesText,
+  EDGE_REQUEST_MS_MAX,
+  notAtEdges,
+} from "../edges/wait-for-edges.ts";
 import { replicationText } from "./replication.ts";
 
 type Level = WaitRequestJson["level"];
 type WaitOptions = OutputOptions & {
   readonly regions: string;
+  readonly edges?: string;
   readonly level: Level;
   /** In ms. */
   readonly timeout: number;
@@ -46,6 +54,7 @@ export function define(program: Command, session: Session): void {
       "Wait until regions have an image: known, pullable (the tag and every layer can be pulled there) or resident (every layer is stored there; the region fetches what it lacks).",
     )
     .option("--regions <names>", "eu,us, or all that the policy allows", "all")
+    .option("--edges <glob>", "also wait until edges store and serve it: all that follow it, or a glob on their names")
     .addOption(new Option("--level <level>", "level to wait for").choices(WAIT_LEVELS).default(LEVEL_DEFAULT))
     .addOption(timeoutOption("longest time to wait", WAIT_MS_DEFAULT))
     .addOption(plainHttpOption())
@@ -55,30 +64,44 @@ export function define(program: Command, session: Session): void {
       examples([
         ["meridian wait 127.0.0.1:5001/hello:v1", "until it can be pulled in every region"],
         ["meridian wait 127.0.0.1:5001/hello:v1 --regions us,ap --timeout 2m", "before a rollout"],
+        ["meridian wait 127.0.0.1:5001/shop/app:v42 --edges all", "names the sites that lack it"],
       ]),
     )
     .action(async (text: string, options: WaitOptions) => await wait(text, options, session));
 }
 
 async function wait(text: string, options: WaitOptions, session: Session): Promise<void> {
-  const timeout = Math.min(IDLE_MS_DEFAULT, options.timeout + ANSWER_MS_MAX);
+  const { edges } = options;
+  if (edges !== undefined && options.timeout === 0) {
+    throw usageError("--edges needs time, because each edge answers with its next report", "give a longer --timeout");
+  }
+  const timeout = Math.min(
+    IDLE_MS_DEFAULT + (edges === undefined ? 0 : EDGE_REQUEST_MS_MAX),
+    options.timeout + ANSWER_MS_MAX,
+  );
   const { client, image } = await findManagedImage(text, { ...options, timeout }, session);
   const asked = {
     image: formatForApi(image.name),
     regions: parseRegions(options.regions),
     level: options.level,
+    ...(edges === undefined ? {} : { edges }),
   };
   const startedMs = performance.now();
-  const first = await client.request(REPLICATION_API.wait, { json: { ...asked, timeoutMs: 0 } }, session.signal);
+  const first =
+    edges === undefined
+      ? await client.request(REPLICATION_API.wait, { json: { ...asked, timeoutMs: 0 } }, session.signal)
+      : await askEdgesNow(client, asked, session);
   warnOfUnknownRegions(asked.regions, first, session);
   const leftMs = options.timeout - (performance.now() - startedMs);
-  const last = first.reached || leftMs <= 0 ? first : await askUntil(client, asked, leftMs, session.signal);
+  const ask = edges === undefined ? askUntil : askEdgesUntil;
+  const last = first.reached || leftMs <= 0 ? first : await ask(client, asked, leftMs, session.signal);
   const outcome = { ...last, image: image.told };
   const tookMs = performance.now() - startedMs;
-  await printResult(session, options.format, { value: { ...outcome, tookMs }, text: replicationText(outcome) });
+  const tables = replicationText(outcome) + awaitedEdgesText(outcome.edges ?? []);
+  await printResult(session, options.format, { value: { ...outcome, tookMs }, text: tables });
   warnOfUnconfirmed(image.told, outcome, session);
   if (outcome.reached) note(session, options.quiet, `${options.level} after ${formatDuration(tookMs)}`);
-  else throw notReached(image.told, asked, outcome, options.timeout);
+  else throw notAtEdges(asked, outcome, options.timeout) ?? notReached(image.told, asked, outcome, options.timeout);
 }
 
 /** It is probably a typing error. The wait goes on all the same, because the region may be about to join. */

@@ -1,0 +1,58 @@
+import { Argument, type Command } from "commander";
+import { EDGES_API, type EdgeJson, type EdgesJson } from "../../../../shared/api/edges.ts";
+import { formatSize } from "../../../../shared/format.ts";
+import { examples, type ServerOptions } from "../../options.ts";
+import { usageError } from "../../terminal/cli-error.ts";
+import { note } from "../../terminal/output.ts";
+import type { Session } from "../../terminal/session.ts";
+import { type Column, formatTable, safeText } from "../../terminal/table.ts";
+import { apiCommand, printCall } from "../accounts/api-command.ts";
+
+const COLUMNS: readonly Column[] = [
+  ...["EDGE", "MATCH", "STATE"].map((title) => ({ title })),
+  ...["IMAGES", "BEHIND", "FREE"].map((title): Column => ({ title, align: "right" })),
+  ...["LAST CONTACT", "ROBOT", "VERSION"].map((title) => ({ title })),
+];
+
+export function define(program: Command, session: Session): void {
+  apiCommand(program, "edges", "List the edges that report to this hub. `rm NAME` removes one from the list.")
+    .addArgument(new Argument("[action]", "what to do").choices(["rm"]))
+    .argument("[name]", "the edge's name or ID")
+    .addHelpText(
+      "after",
+      examples([
+        ["meridian edges", "each site's state, free disk and last contact"],
+        ["meridian edges rm shop-17", "when the site has closed: nothing waits for it any more"],
+      ]),
+    )
+    .action(async (action: "rm" | undefined, name: string | undefined, options: ServerOptions) => {
+      if (action === undefined) await printCall(session, options, [EDGES_API.list, {}], edgesText);
+      else await remove(name ?? "", options, session);
+    });
+}
+
+async function remove(edge: string, options: ServerOptions, session: Session): Promise<void> {
+  if (edge === "") throw usageError("rm needs the name of an edge", "meridian edges lists them");
+  const call = [EDGES_API.remove, { params: { edge } }] as const;
+  const { removed } = await printCall(session, options, call, (value) => `removed ${safeText(value.removed.name)}\n`);
+  if (removed.state !== "silent") note(session, options.quiet, "if it still runs, its next report lists it again");
+}
+
+function edgesText({ edges, unanswered }: EdgesJson): string {
+  const table =
+    edges.length === 0
+      ? "no edge has reported; docs/edges.md shows how to add one\n"
+      : formatTable(COLUMNS, edges.map(rowOf));
+  const alerts = [
+    ...(unanswered.length === 0 ? [] : [`${unanswered.join(", ")} did not answer, and may have newer reports`]),
+    ...edges.flatMap(({ name, problem }) => (problem === undefined ? [] : [`${name}: ${problem}`])),
+  ];
+  return table + (alerts.length === 0 ? "" : `\n${alerts.map((alert) => `! ${safeText(alert)}\n`).join("")}`);
+}
+
+function rowOf(edge: EdgeJson): readonly string[] {
+  const { name, match, tags, state, images, behind, freeBytes, lastContact, robot = "", version } = edge;
+  const followed = tags === undefined ? match : `${match}:${tags}`;
+  const free = freeBytes === undefined ? "" : formatSize(freeBytes);
+  return [name, followed, state, images, behind, free, lastContact, robot, version].map(String);
+}

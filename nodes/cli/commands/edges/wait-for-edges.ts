@@ -1,0 +1,102 @@
+/**
+ * The part of `wait` for `--edges`. An edge confirms an image with its next report, and that counts only for the request
+ * that is open then. So the requests are as long as possible, unlike those that wait only for regions.
+ */
+import { setTimeout as sleep } from "node:timers/promises";
+import type { AwaitedEdgeJson } from "../../../../shared/api/edges.ts";
+import { REPLICATION_API, type WaitOutcomeJson, type WaitRequestJson } from "../../../../shared/api/replication.ts";
+import { counted, formatDuration } from "../../../../shared/format.ts";
+import { namesOfEdges } from "../../../../shared/status/edges.ts";
+import { RemoteError } from "../../../platform/registry-client/remote-error.ts";
+import type { ManagementClient } from "../../remote/management-client.ts";
+import { CliError, EXIT } from "../../terminal/cli-error.ts";
+import { warn } from "../../terminal/output.ts";
+import type { Session } from "../../terminal/session.ts";
+import { safeText } from "../../terminal/table.ts";
+import { tableOf } from "../accounts/api-command.ts";
+
+type Asked = Omit<WaitRequestJson, "timeoutMs">;
+
+/** The longest wait that a node accepts. */
+export const EDGE_REQUEST_MS_MAX = 60 * 60_000;
+const RETRY_MS = 1_000;
+
+/** Asks without waiting, so that a mistake shows at once. */
+export async function askEdgesNow(client: ManagementClient, asked: Asked, session: Session): Promise<WaitOutcomeJson> {
+  const outcome = await ask(client, { ...asked, timeoutMs: 0 }, session.signal);
+  if (outcome.edges?.length === 0) warn(session, `${noEdge(asked)}. Waiting in case one reports`);
+  return outcome;
+}
+
+export async function askEdgesUntil(
+  client: ManagementClient,
+  asked: Asked,
+  timeoutMs: number,
+  signal: AbortSignal,
+): Promise<WaitOutcomeJson> {
+  const endMs = performance.now() + timeoutMs;
+  const isOver = (): boolean => endMs - performance.now() <= RETRY_MS;
+  while (true) {
+    const leftMs = Math.max(1, endMs - performance.now());
+    // The parts are equal, because a short last one would name edges that had no time to answer.
+    const partMs = Math.round(leftMs / Math.ceil(leftMs / EDGE_REQUEST_MS_MAX));
+    try {
+      const outcome = await ask(client, { ...asked, timeoutMs: partMs }, signal);
+      if (outcome.reached || isOver()) return outcome;
+    } catch (cause) {
+      if (!isTransient(cause) || isOver()) throw cause;
+    }
+    await sleep(RETRY_MS, undefined, { signal });
+  }
+}
+
+/** A node has restarted or is busy, or a proxy has ended the idle request. */
+function isTransient(cause: unknown): boolean {
+  return cause instanceof RemoteError && (cause.status === undefined || [429, 502, 503, 504].includes(cause.status));
+}
+
+async function ask(client: ManagementClient, json: WaitRequestJson, signal: AbortSignal): Promise<WaitOutcomeJson> {
+  // The client's own retries would start the timeout anew.
+  const retries = json.timeoutMs === 0 ? {} : { attemptsMax: 1, isAtMostOnce: true };
+  const outcome = await client.request(REPLICATION_API.wait, { json, ...retries }, signal).catch((cause: unknown) => {
+    if (cause instanceof RemoteError && cause.message.startsWith("edges is not a known key")) return undefined;
+    throw cause;
+  });
+  if (outcome?.edges !== undefined) return outcome;
+  throw new CliError({
+    exitCode: EXIT.failed,
+    what: "this node is too old to wait for edges",
+    where: client.host,
+    hint: "upgrade the hub, or run meridian wait --level resident against each edge",
+  });
+}
+
+/** Lists only the edges that lack the image, because there may be thousands of others. */
+export function awaitedEdgesText(edges: readonly AwaitedEdgeJson[]): string {
+  if (edges.length === 0) return "";
+  const lacking = edges.filter(({ reached }) => !reached);
+  const rows = lacking.map(({ name, state, lastContact, why = "" }) => [name, state, lastContact, why]);
+  const table = rows.length === 0 ? "" : tableOf(["EDGE", "STATE", "LAST CONTACT", "WHY NOT"], rows);
+  return `\nconfirmed by ${(edges.length - lacking.length).toLocaleString("en")} of ${counted(edges.length, "edge")}\n${table}`;
+}
+
+/** Returns `undefined` if the edges are not what the wait has failed for. */
+export function notAtEdges(asked: Asked, { image, edges }: WaitOutcomeJson, timeoutMs: number): CliError | undefined {
+  if (edges === undefined) return undefined;
+  if (edges.length === 0) {
+    const hint = "meridian edges lists their names and what they follow; an edge of 0.3.0 does not report";
+    return new CliError({ exitCode: EXIT.timedOut, what: noEdge(asked), where: image, hint });
+  }
+  const lacking = edges.filter(({ reached }) => !reached).map(({ name }) => name);
+  if (lacking.length === 0) return undefined;
+  return new CliError({
+    exitCode: lacking.length < edges.length ? EXIT.partial : EXIT.timedOut,
+    what: `not confirmed by ${safeText(namesOfEdges(lacking))} after ${formatDuration(timeoutMs)}`,
+    where: image,
+    hint: "the table shows why; meridian edges rm NAME removes a site that has closed",
+  });
+}
+
+function noEdge({ edges }: Asked): string {
+  return `no edge ${edges === "all" ? "" : `named ${edges} `}follows this image`;
+}
