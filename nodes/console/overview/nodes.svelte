@@ -1,12 +1,10 @@
 <script lang="ts">
   import type { MemberJson } from "../../../shared/api/cluster.ts";
-  import { spacedDuration, spacedSize } from "../../../shared/format.ts";
+  import { spacedDuration } from "../../../shared/format.ts";
   import { nameOf, versionLabel } from "../../../shared/status/members.ts";
-  import Bar from "../ui/bar.svelte";
   import Card from "../ui/card.svelte";
+  import Disk from "../ui/disk.svelte";
   import { stateOfMember } from "./topology.ts";
-
-  const NEARLY_FULL = 0.9;
 
   const { members }: { members: readonly MemberJson[] } = $props();
 </script>
@@ -32,16 +30,7 @@
           <td data-label="State"><span class="badge dot {tone}">{label}</span></td>
           <td data-label="Up for">{member.uptimeMs === undefined ? "–" : spacedDuration(member.uptimeMs)}</td>
           <td data-label="Version">{versionLabel(member) ?? "–"}</td>
-          <td data-label="Disk" class="small">
-            {#if member.disk}
-              {const { freeBytes, totalBytes } = $derived(member.disk)}
-              {const share = $derived(1 - freeBytes / totalBytes)}
-              {spacedSize(freeBytes)} free <span class="muted">of {spacedSize(totalBytes)}</span>
-              <Bar {share} tone={share < NEARLY_FULL ? "info" : "warn"} />
-            {:else}
-              –
-            {/if}
-          </td>
+          <td data-label="Disk" class="small"><Disk disk={member.disk} /></td>
         </tr>
       {/each}
     </tbody>

@@ -18,6 +18,7 @@
     { path: "vulnerabilities", label: "Vulnerabilities", isShown: true },
     { path: "upstreams", label: "Upstreams", isShown: isMember },
     { path: "sync", label: "Sync", isShown: me?.admin },
+    { path: "edges", label: "Edges", isShown: me?.admin },
     { path: "storage", label: "Storage", isShown: isMember },
     { path: "policy", label: "Policy", isShown: me?.admin },
     { path: "access", label: "Access", isShown: isMember },
@@ -62,7 +63,7 @@
   header {
     display: flex;
     flex-wrap: wrap;
-    gap: 0 2rem;
+    gap: 0 1.5rem;
     padding: 0 var(--margin);
     background: var(--surface);
     border-bottom: 1px solid var(--line);
@@ -78,7 +79,7 @@
   nav {
     display: flex;
     flex-wrap: wrap;
-    gap: 0 1.25rem;
+    gap: 0 1rem;
   }
   nav a {
     align-content: center;
@@ -100,7 +101,7 @@
     margin-left: auto;
   }
   .name {
-    max-width: 9rem;
+    max-width: 8rem;
     overflow: hidden;
     text-overflow: ellipsis;
   }

@@ -5,6 +5,7 @@
   import { EventFeed } from "../api/event-feed.svelte.ts";
   import { isGuest } from "../api/session.svelte.ts";
   import AuditPage from "../audit/audit-page.svelte";
+  import EdgesPage from "../edges/edges-page.svelte";
   import ImagePage from "../image/image-page.svelte";
   import OverviewPage from "../overview/overview-page.svelte";
   import PolicyPage from "../policy/policy-page.svelte";
@@ -56,6 +57,8 @@
     <UpstreamsPage />
   {:else if route.page === "sync"}
     <SyncPage />
+  {:else if route.page === "edges"}
+    <EdgesPage />
   {:else if route.page === "storage"}
     <StoragePage {isAdmin} />
   {:else if route.page === "audit"}

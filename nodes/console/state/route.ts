@@ -10,6 +10,7 @@ const PLAIN_PAGES = [
   "vulnerabilities",
   "upstreams",
   "sync",
+  "edges",
   "storage",
   "policy",
   "access",

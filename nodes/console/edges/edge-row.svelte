@@ -1,0 +1,37 @@
+<script lang="ts">
+  import type { EdgeJson } from "../../../shared/api/edges.ts";
+  import Disk from "../ui/disk.svelte";
+  import Time from "../ui/time.svelte";
+
+  const TONES = { current: "good", behind: "warn", failing: "bad", silent: "bad", unknown: "" };
+
+  const { edge, onremove }: { edge: EdgeJson; onremove: () => void } = $props();
+</script>
+
+<tr>
+  <td>
+    <strong>{edge.name}</strong>
+    <span class="muted small">{edge.version}</span>
+    {#if edge.problem}
+      <p class="small">{edge.problem}</p>
+    {/if}
+  </td>
+  <td data-label="State"><span class={["badge dot", TONES[edge.state]]}>{edge.state}</span></td>
+  <td data-label="Last contact"><Time at={edge.lastContact} /></td>
+  <td data-label="Follows"><code>{edge.match}{edge.tags ? `:${edge.tags}` : ""}</code></td>
+  <td data-label="Images">
+    {edge.images.toLocaleString()}
+    {#if edge.behind > 0}
+      <span class="muted small nowrap">({edge.behind.toLocaleString()} behind)</span>
+    {/if}
+  </td>
+  <td data-label="Disk" class="small"><Disk disk={edge} /></td>
+  <td><button type="button" class="bad" aria-label="Remove {edge.name}" onclick={onremove}>Remove</button></td>
+</tr>
+
+<style>
+  p {
+    max-width: 22rem;
+    overflow-wrap: anywhere;
+  }
+</style>
