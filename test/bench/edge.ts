@@ -1,16 +1,12 @@
-/** An edge and its hub: how soon a release arrives, what idle edges cost the hub, and the requests of a round. */
+/** An edge and its hub: how soon a release arrives, and the requests of a round. */
 import { once } from "node:events";
 import { connect, createServer } from "node:net";
-import { setTimeout as sleep } from "node:timers/promises";
-import { HttpUpstreams } from "../../nodes/platform/upstreams/http-upstreams.ts";
 import type { SyncJson } from "../../shared/api/sync.ts";
 import { formatHostPort } from "../../shared/host-port.ts";
-import { parseRepositoryName } from "../../shared/oci/reference.ts";
 import { eventually } from "../support/eventually.ts";
 import { type BenchServer, type ServerPool, withServerPool } from "./harness/contestants.ts";
 import { crowd } from "./harness/crowd.ts";
 import type { Address } from "./harness/exchange.ts";
-import { cpuSeconds, residentMiB } from "./harness/processes.ts";
 import { atMost, type Judgement, medianAtMost } from "./harness/results.ts";
 import { positive } from "./harness/variables.ts";
 import { bytesOf, pushLikeDocker, uniqueImage } from "./wan/images.ts";
@@ -22,11 +18,6 @@ const ROUND_TRIP_MS = 40;
 const IMAGE_MIB = positive("EDGE_MIB", 100);
 const LAYER_SHARES = [0.3, 0.15, 0.5, 0.04, 0.01];
 const GIVE_UP_MS = 300_000;
-const IDLE_EDGES = 200;
-const IDLE_REPOSITORIES = 20;
-const IDLE_MS = 30_000;
-/** The default of `follow.every`. */
-const EVERY_MS = 15 * 60_000;
 const TAGS = positive("TAGS", 10_000);
 
 /** From the answer to the manifest's PUT at the hub until `wait` says that the edge has every layer. */
@@ -45,49 +36,6 @@ export async function judgeEdgeRelease(): Promise<readonly Judgement[]> {
       return (tookMs - linkMs(bytesOf([image]))) / 1000;
     });
     return [medianAtMost("edge-release, seconds from push to resident beyond the link's time", beyond.slice(1), 2)];
-  });
-}
-
-/**
- * One process stands for all edges. Each has its own client, as in a node: it keeps the stream of events open, and lists
- * every repository at the default interval.
- */
-export async function judgeIdleEdges(): Promise<readonly Judgement[]> {
-  return await withServerPool(async (pool) => {
-    const hub = await pool.startNode("hub");
-    const names = Array.from({ length: IDLE_REPOSITORIES }, (_, index) => parseRepositoryName(`bench/app-${index}`));
-    for (const name of names) await pushLikeDocker(hub.address, uniqueImage(name, [1024]));
-    const beforeMiB = await residentMiB(hub.pid);
-
-    const url = urlOf(hub.address);
-    const stopping = new AbortController();
-    const { signal } = stopping;
-    const edges = Array.from({ length: IDLE_EDGES }, () => new HttpUpstreams({ environment: {}, authFile: undefined }));
-    const listAll = async (edge: HttpUpstreams): Promise<void> => {
-      await edge.catalog({ url, project: "" }, signal);
-      for (const remote of names) await edge.digests({ url, remote }, signal);
-    };
-    let ended = 0;
-    const streams = edges.map(async (edge) => {
-      await Array.fromAsync(edge.changes({ url, project: "" }, 0, signal)).catch(() => undefined);
-      ended += 1;
-    });
-    try {
-      for (const edge of edges) await listAll(edge);
-      const [startedMs, startedCpu] = [performance.now(), await cpuSeconds(hub.pid)];
-      for (const edge of edges.slice(0, Math.ceil((IDLE_EDGES * IDLE_MS) / EVERY_MS))) {
-        await Promise.all([listAll(edge), sleep(EVERY_MS / IDLE_EDGES)]);
-      }
-      const share = ((await cpuSeconds(hub.pid)) - startedCpu) / ((performance.now() - startedMs) / 1000);
-      if (ended > 0) throw new Error(`${ended} streams of events have ended`);
-      return [
-        atMost(`edge-idle, % of a core at the hub of ${IDLE_EDGES} edges`, 100 * share, 5),
-        atMost("edge-idle, MiB that they add", (await residentMiB(hub.pid)) - beforeMiB, 100),
-      ];
-    } finally {
-      stopping.abort();
-      await Promise.all([...streams, ...edges.map(async (edge) => await edge.close())]);
-    }
   });
 }
 

@@ -26,7 +26,8 @@ import { type Cell, chosenCells, isChosen } from "./cells.ts";
 import { judgeFourNodes, judgeTwentyFourNodes } from "./cluster.ts";
 import { type ColdPair, pullCold } from "./cold-pull.ts";
 import { measureConsole } from "./console.ts";
-import { judgeEdgeRelease, judgeEdgeRound, judgeIdleEdges } from "./edge.ts";
+import { judgeEdgeRelease, judgeEdgeRound } from "./edge.ts";
+import { judgeIdleEdges } from "./edge-fleet.ts";
 import { measureGc } from "./gc.ts";
 import {
   type BenchServer,
