@@ -58,9 +58,8 @@ export class CurrentState {
     const { hub } = this.#deps;
     const edge = this.#edge;
     const listed = new Set([...tags, ...referrers].map(({ digest }) => digest));
-    for (const { tag, digest, hlc } of tags) {
-      const key = { kind: "tag", repo, tag } as const;
-      if (!edge.matches(key)) continue;
+    for (const key of edge.wantedAmong(tags.map((one) => ({ ...one, kind: "tag", repo }) as const))) {
+      const { digest, hlc } = key;
       const served = edge.served(key);
       if (hub.explain(key, served, hlc) === undefined) yield `${edge.describe(key)}, not ${imageName(digest)}`;
       if (served !== digest || hub.wasDeleted(repo, digest)) continue;

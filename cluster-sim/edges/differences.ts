@@ -5,7 +5,8 @@ import { digestIn, type HubHistory } from "./hub-history.ts";
 
 export function* differencesOfEdge(hub: HubHistory, edge: EdgeStore): Generator<string> {
   const { name } = edge.host;
-  const tags = hub.tags().filter((key) => edge.matches(key));
+  const dated = hub.tags().map((key) => ({ ...key, hlc: hub.oracle.shown(key)?.hlc ?? 0n }));
+  const tags = [...Map.groupBy(dated, ({ repo }) => repo).values()].flatMap((keys) => edge.wantedAmong(keys));
   for (const key of tags) {
     const digest = digestIn(hub.oracle.shown(key));
     if (edge.served(key) !== digest) yield `${edge.describe(key)}, not ${imageName(digest)}`;
@@ -18,7 +19,7 @@ export function* differencesOfEdge(hub: HubHistory, edge: EdgeStore): Generator<
       if (edge.wantsUntagged && edge.oracle.isLinked(repo, digest)) {
         yield `${name} keeps the deleted ${imageName(digest)}`;
       }
-    } else if (edge.wantsUntagged || tagged.has(digest)) {
+    } else if (tagged.has(digest) || (edge.wantsUntagged && !hub.wasRolledBack(digest))) {
       if (!edge.isWhole(repo, digest)) yield `${name} lacks ${imageName(digest)}`;
       const isSigned = hub.oracle.isLinked(repo, release.signature.digest);
       if (isSigned && !edge.isSigned(repo, release)) yield `${name} lacks the signature of ${imageName(digest)}`;

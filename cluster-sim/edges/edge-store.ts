@@ -27,6 +27,14 @@ export class EdgeStore {
     return !isCosignTag(tag) && (this.filter.tags === undefined || tag.startsWith("v"));
   }
 
+  /** Picks from the tags of one repository. A tag that is served stays wanted beyond `newest`. */
+  wantedAmong<Listed extends TagKey & { readonly hlc: bigint }>(tags: readonly Listed[]): readonly Listed[] {
+    return tags
+      .filter((key) => this.matches(key))
+      .toSorted((left, right) => Number(right.hlc - left.hlc))
+      .filter((key, at) => at < (this.filter.newest ?? tags.length) || this.served(key) !== undefined);
+  }
+
   served(key: TagKey): Digest | undefined {
     return digestIn(this.oracle.shown(key));
   }

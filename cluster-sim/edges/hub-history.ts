@@ -55,6 +55,19 @@ export class HubHistory {
     );
   }
 
+  /** Whether a tag has gone from the image to one that was there before. An edge then gives up its download. */
+  wasRolledBack(image: Digest): boolean {
+    const existed = ({ repo }: TagKey, digest: Digest | undefined, before: bigint): boolean =>
+      digest !== undefined &&
+      digest !== image &&
+      this.oracle.writesTo({ kind: "manifest", repo, digest }).some(({ version }) => version.hlc < before);
+    return this.tags().some((key) =>
+      this.versions(key)
+        .filter((version) => digestIn(version) === image)
+        .some(({ hlc }) => this.versions(key, hlc).some((later) => existed(key, digestIn(later), hlc))),
+    );
+  }
+
   /** Whether every node that shows the image under the tag has its signature, because one node wrote both in turn. */
   wasSignedFirst(key: TagKey, { image, signature }: Release): boolean {
     const signings = this.oracle.writesTo({ kind: "manifest", repo: key.repo, digest: signature.digest });

@@ -40,7 +40,7 @@ export function isFault(kind: EdgeStep["kind"]): kind is EdgeFault {
 }
 
 export function planEdges(prng: Prng, nodes: readonly NodeId[], safetyMs: number): EdgePlan {
-  const filters = [{}, prng.pick<EdgeFilter>([{ tags: "v*" }])];
+  const filters = [{}, prng.pick<EdgeFilter>([{ tags: "v*" }, { newest: 2 }, { tags: "v*", newest: 1 }])];
   const faults = ["stale", "slow", ...FAULTS.filter(() => prng.chance(0.5))] as const;
   const steps: EdgeStep[] = [];
   const pushes: Pick<EdgeStep, "repo" | "tag" | "image">[] = [];
