@@ -164,10 +164,8 @@ export class EdgesRun {
   }
 
   async #pullOffline(site: EdgeSite): Promise<void> {
-    const { host, link, store } = site;
+    const { link, store } = site;
     link.routeTo(undefined);
-    host.kill("power");
-    await host.start();
     for (const key of this.#checking.hub.tags()) {
       if (store.matches(key) && store.served(key) !== undefined) await site.pull(key);
     }

@@ -21,7 +21,7 @@ export type Release = { readonly image: Image; readonly signature: Image; readon
 export function releaseOf(number: number): Release {
   const first = 4 * number;
   const size = number % 5 === 2 ? "large" : "small";
-  const image = number % 4 === 3 ? indexOf(first, Number.POSITIVE_INFINITY) : imageOf(first, size);
+  const image = number % 7 === 3 ? indexOf(first, Number.POSITIVE_INFINITY) : imageOf(first, size);
   if (number % 3 !== 1) return { image, signature: signatureOf(image), signatureTag: undefined };
   return {
     image,
@@ -36,14 +36,15 @@ export async function write(node: Node, kind: HubWrite, step: EdgeStep): Promise
   const { image, signature, signatureTag } = releaseOf(step.image);
   switch (kind) {
     case "push":
-    case "promote":
       return await push(node, repo, image, tag);
+    case "promote":
+      return await putManifest(node, repo, image, tag);
     case "push-untagged":
       return await push(node, repo, image);
     case "push-signed":
       await push(node, repo, image);
       await push(node, repo, signature, signatureTag);
-      return await push(node, repo, image, tag);
+      return await putManifest(node, repo, image, tag);
     case "sign":
       return await push(node, repo, signature, signatureTag);
     case "rollback":
@@ -76,9 +77,14 @@ export async function pull({ operations }: Node, repo: RepositoryName, name: str
 }
 
 async function push(node: Node, repo: RepositoryName, image: Image, tag?: Tag): Promise<void> {
-  const { pushBlob, pushManifest } = node.operations;
+  const { pushBlob } = node.operations;
   for (const child of image.children) await push(node, repo, child);
   for (const blob of image.blobs) await pushBlob.run({ repo, digest: digestOf(blob), body: once(blob), actor }, signal);
+  await putManifest(node, repo, image, tag);
+}
+
+async function putManifest(node: Node, repo: RepositoryName, image: Image, tag: Tag | undefined): Promise<void> {
+  const { pushManifest } = node.operations;
   const name = { repo, reference: parseReference(tag ?? image.digest), tags: [] };
   const precondition = { oneOf: undefined, noneOf: undefined };
   await pushManifest.run({ ...name, bytes: image.bytes, contentType: undefined, precondition, actor }, signal);

@@ -3,11 +3,13 @@ import type { NodeId } from "../../shared/cluster/identity.ts";
 import type { Prng } from "../prng.ts";
 
 const WRITES = ["push", "push", "push", "push-signed", "push-signed", "push-untagged"] as const;
-const EDITS = ["sign", "promote", "rollback", "rollback", "delete-tag", "delete-image"] as const;
+const EDITS = ["sign", "promote", "promote", "rollback", "rollback", "delete-tag", "delete-image"] as const;
 const READS = ["head", "pull", "pull-digest", "wait", "wait-digest", "sync"] as const;
 /** `stale` cuts a node off, and later fails the edge over to it. `balance` sends each request to any node. */
 const LINK_FAULTS = ["failover", "stale", "balance", "offline", "slow"] as const;
 const FAULTS = [...LINK_FAULTS, "cut", "crash", "fill", "crash-edge", "fill-edge", "target-down"] as const;
+/** Copying an image to five nodes takes most of the processor time of a run. */
+const PUSH_EVERY_MS = 3_000;
 
 export type HubWrite = (typeof WRITES)[number] | (typeof EDITS)[number];
 export type EdgeFault = (typeof FAULTS)[number];
@@ -42,17 +44,20 @@ export function isFault(kind: EdgeStep["kind"]): kind is EdgeFault {
 export function planEdges(prng: Prng, nodes: readonly NodeId[], safetyMs: number): EdgePlan {
   const filters = [{}, prng.pick<EdgeFilter>([{ tags: "v*" }, { newest: 2 }, { tags: "v*", newest: 1 }])];
   const faults = ["stale", "slow", ...FAULTS.filter(() => prng.chance(0.5))] as const;
+  const firstImage = prng.integer(0, 59);
   const steps: EdgeStep[] = [];
   const pushes: Pick<EdgeStep, "repo" | "tag" | "image">[] = [];
   for (let atMs = 0; atMs < safetyMs; atMs += prng.integer(0, prng.chance(0.3) ? 50 : 1_400)) {
-    const kinds = pushes.length === 0 ? WRITES : prng.pick([WRITES, EDITS, READS, faults]);
+    const isDue = atMs >= pushes.length * PUSH_EVERY_MS;
+    const kinds = isDue ? WRITES : prng.pick([EDITS, READS, faults]);
     const kind = prng.pick<EdgeStep["kind"]>(kinds);
-    const tag = prng.pick(["v1", "v1", "v1", "v2", "v3", "latest"]);
-    if (kinds === WRITES) pushes.push({ repo: prng.chance(0.85) ? "shop/app" : "shop/web", tag, image: pushes.length });
-    const subject = prng.pick(pushes.slice(kinds === WRITES || prng.chance(0.4) ? -1 : -5));
+    const tag = prng.pick(["v1", "v1", "v1", "v1", "v2", "v3", "latest"]);
+    if (isDue)
+      pushes.push({ repo: prng.chance(0.9) ? "shop/app" : "shop/web", tag, image: firstImage + pushes.length });
+    const subject = prng.pick(pushes.slice(isDue || prng.chance(0.4) ? -1 : -5));
     const where = { node: prng.pick(nodes), edge: prng.integer(0, filters.length - 1) };
     const forMs = prng.integer(1_000, 6_000);
     steps.push({ atMs, kind, ...where, ...subject, ...(kind === "promote" ? { tag } : {}), forMs });
   }
-  return { filters, every: prng.pick(["3s", "10s"]), stripsPrefix: prng.chance(0.5), steps };
+  return { filters, every: prng.pick(["5s", "30s"]), stripsPrefix: prng.chance(0.5), steps };
 }
