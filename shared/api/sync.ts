@@ -8,7 +8,7 @@ const PROBLEM = Type.Object({
   repository: Type.Optional(Type.String({ description: "Its name here. Absent: the problem is the whole rule's." })),
   reference: Type.Optional(Type.String({ description: "A tag or digest." })),
   kind: Type.String({
-    description: "unreachable, limited, denied, missing, invalid, quota, blocked, outdated or unpruned.",
+    description: "unreachable, limited, denied, missing, invalid, quota, disk, blocked, outdated or unpruned.",
   }),
   message: Type.String(),
   since: Type.String({ description: "When it was first seen." }),

@@ -96,7 +96,7 @@ export class ImageCopier {
     const deps = this.#deps;
     const isHeld = async (): Promise<boolean> => (await deps.metadata.reader.manifest(from.repo, digest)) !== undefined;
     const key = `${from.repo} ${digest}`;
-    const fetch = async (): Promise<Fetched> => {
+    const download = async (): Promise<Fetched> => {
       if (!(await isHeld())) await deps.probeMiss.manifest(from.repo, { kind: "digest", digest });
       const wasHeld = await isHeld();
       if (!wasHeld) this.#expectMayFetch(copy, key);
@@ -116,7 +116,7 @@ export class ImageCopier {
     };
     // A copy that is cancelled must not fail the others, so they only wait for it, and then find the manifest stored.
     while (this.#fetching.has(key)) await this.#fetching.get(key)?.catch(() => undefined);
-    const fetching = fetch().finally(() => this.#fetching.delete(key));
+    const fetching = download().finally(() => this.#fetching.delete(key));
     this.#fetching.set(key, fetching);
     return await fetching;
   }

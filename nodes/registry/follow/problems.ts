@@ -44,7 +44,7 @@ export class ProblemLog {
     this.#deps.telemetry.log(level, "following failed", { rule, repo, reference, problem: why });
     // A blob whose download is paused fails without saying why again.
     const isVague = cause instanceof RegistryError && cause.code === "UNAVAILABLE" && cause.cause === undefined;
-    if (isVague && before !== undefined && !(cause instanceof OutOfSpaceError)) return before;
+    if (isVague && before !== undefined && kind !== "disk" && before.kind !== "disk") return before;
     const sinceMs = before?.sinceMs ?? this.#deps.clock.wallMs();
     return { ...subject, kind, message: `${rule}: ${why}`.slice(0, MESSAGE_LENGTH_MAX), sinceMs };
   }
@@ -61,6 +61,7 @@ export function kindOf(cause: unknown): string {
   if (cause instanceof UpstreamError) return cause.kind;
   if (cause instanceof UnprunedError) return "unpruned";
   if (cause instanceof OutdatedError) return "outdated";
+  if (cause instanceof OutOfSpaceError) return "disk";
   if (cause instanceof QuotaExceededError) return "quota";
   if (!(cause instanceof RegistryError)) return "unreachable";
   if (cause.cause instanceof UpstreamError) return cause.cause.kind;
