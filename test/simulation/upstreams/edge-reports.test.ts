@@ -1,0 +1,211 @@
+import { expect, test } from "vitest";
+import { EDGE_WAITS_MAX } from "../../../nodes/cluster/edges/edge-exchange.ts";
+import { EDGES_MAX } from "../../../nodes/registry/edges/accept-edge-report.ts";
+import { EDGE_PULLS_MAX, EDGE_SILENT_MS, type EdgeReport } from "../../../shared/api/edges.ts";
+import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
+import { parseReference, parseRepositoryName, parseTag } from "../../../shared/oci/reference.ts";
+import { BlobCluster, type Member, SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { built, push } from "../exports/exporting.ts";
+
+const repo = parseRepositoryName("shop/app");
+const HOUR_MS = 3_600_000;
+
+async function startHub(names = ["eu-1", "us-1"]) {
+  const cluster = await BlobCluster.start(names);
+  const eu = cluster.at("eu-1");
+  const digest = await push(eu, `${repo}:stable`, built("first"));
+  const { edge, link } = await cluster.startEdge("shop-1");
+  await cluster.world.runFor(10_000);
+  return { cluster, world: cluster.world, eu, edge, link, digest };
+}
+
+async function listAt(member: Member): Promise<readonly string[]> {
+  const { edges } = await member.run(async ({ manageEdges }) => await manageEdges.list(SIGNAL));
+  return edges.map(({ name, state }) => `${name} ${state}`);
+}
+
+async function waiting({ node }: Member, reference = "stable", edges = "all") {
+  const request = {
+    repo,
+    reference: parseReference(reference),
+    regions: "all",
+    level: "known",
+    edges,
+    timeoutMs: 20_000,
+  } as const;
+  const outcome = await node.operations.waitForEdges.run(request, SIGNAL);
+  return [outcome.isReached, ...outcome.edges.map(({ name, why = "reached" }) => `${name}: ${why}`)];
+}
+
+async function reporting({ node }: Member, number: number, pulls: EdgeReport["pulls"] = []) {
+  const status = { node: "node-1", version: "1", match: "**", state: "current", images: 0, behind: 0 } as const;
+  const report = { instance: String(number).padStart(16, "0"), status, answers: [], pulls };
+  return await node.operations.acceptEdgeReport.run(report, { name: "anonymous", may: () => true });
+}
+
+async function pullsAt(member: Member) {
+  const calls = member.node.peerService(member.node.self);
+  const { pulledMs, wallMs, completeSinceMs } = await member.run(
+    async () => await calls.lastPulls(repo, [parseTag("stable")], SIGNAL),
+  );
+  return { minutesAgo: Math.round((wallMs - (pulledMs[0] ?? 0)) / 60_000), completeSinceMs };
+}
+
+test("a node lists an edge that reported to another, also after both have crashed", async () => {
+  const { cluster, world, eu } = await startHub();
+  const us = cluster.at("us-1");
+  await eu.crash();
+  await us.crash();
+  await us.start();
+
+  await world.runFor(EDGE_SILENT_MS + 10_000);
+
+  expect(await listAt(us)).toEqual(["shop-1 silent"]);
+  expect(us.telemetry.read("meridian_edges", { state: "silent" })).toBe(1);
+  expect(us.telemetry.read("meridian_edge_last_contact_seconds", { edge: "shop-1" })).toBeGreaterThan(180);
+});
+
+test("a removed edge returns with its next report, and not with a member that missed the removal", async () => {
+  const { cluster, world, eu, edge } = await startHub();
+  const us = cluster.at("us-1");
+  await edge.stop();
+  await eu.stop();
+  await us.run(async ({ manageEdges }) => await manageEdges.remove("shop-1", SIGNAL));
+  await us.crash();
+  for (const member of [us, eu]) await member.start();
+  await world.runFor(20_000);
+
+  expect(eu.telemetry.read("meridian_edge_last_contact_seconds", { edge: "shop-1" })).toBe(0);
+  expect([await listAt(eu), await listAt(us)]).toEqual([[], []]);
+  await edge.start();
+  await world.runFor(10_000);
+  expect(await listAt(us)).toEqual(["shop-1 current"]);
+});
+
+test("a wait at any node is for the edges that follow the image, and fails if there is none", async () => {
+  const { cluster, world, digest } = await startHub();
+  const us = cluster.at("us-1");
+  const { link } = await cluster.startEdge("shop-2");
+  link.balance(() => cluster.members[link.requests.length % 2]);
+  await cluster.startEdge("ship-1", { match: "ship/**" });
+  await cluster.startEdge("ship-2", { tags: "v*" });
+  await world.runFor(10_000);
+
+  for (const reference of ["stable", digest]) {
+    expect(await world.run(waiting(us, reference))).toEqual([true, "shop-1: reached", "shop-2: reached"]);
+  }
+  expect(await world.run(waiting(us, "stable", "*-2"))).toEqual([true, "shop-2: reached"]);
+  expect(await world.run(waiting(us, "stable", "ship-*"))).toEqual([false]);
+});
+
+test("a wait names an edge that has not heard of the release, or cannot download it", async () => {
+  const { world, eu, link, digest } = await startHub(["eu-1"]);
+  link.balance(({ call }) => (call === "report" ? eu : undefined));
+  await push(eu, `${repo}:stable`, built("second"));
+
+  expect(await world.run(waiting(eu))).toEqual([false, `shop-1: it serves ${digest}`]);
+  link.balance(({ call }) => (call === "readBlob" ? undefined : eu));
+  await world.runFor(60_000);
+  expect(await world.run(waiting(eu))).toEqual([false, "shop-1: it lacks the image"]);
+});
+
+test("after a rollback, a wait does not believe the report from before the withdrawn release", async () => {
+  const { world, eu, link } = await startHub(["eu-1"]);
+  expect(await world.run(waiting(eu))).toEqual([true, "shop-1: reached"]);
+  link.balance(({ call }) => (call === "report" ? undefined : eu));
+  await push(eu, `${repo}:stable`, built("second"));
+  await world.runFor(5_000);
+  link.routeTo(undefined);
+  await push(eu, `${repo}:stable`, built("first"));
+
+  expect(await world.run(waiting(eu))).toEqual([false, "shop-1: it has not answered yet"]);
+  await world.runFor(EDGE_SILENT_MS);
+  expect(await world.run(waiting(eu))).toEqual([false, "shop-1: it has stopped reporting"]);
+});
+
+test("an edge reports a new release before its period has ended", async () => {
+  const { world, eu } = await startHub(["eu-1"]);
+  for (let number = 0; number < 1_000; number += 1) await reporting(eu, number);
+  await world.runFor(6_000);
+
+  await push(eu, `${repo}:v2`, built("second"));
+  await world.runFor(3_000);
+
+  const { edges } = await eu.run(async ({ manageEdges }) => await manageEdges.list(SIGNAL));
+  expect(edges.at(-1)).toMatchObject({ name: "shop-1", state: "current", images: 2 });
+});
+
+test.for([-24, 24])(
+  "an offline pull counts at its true age after a restart, with a clock %i hours off",
+  async (hours) => {
+    const { world, eu, edge, link } = await startHub(["eu-1"]);
+    link.routeTo(undefined);
+    await world.runFor(300_000);
+    edge.clock.shift(hours * HOUR_MS);
+    await edge.run(async ({ pullManifest }) => await pullManifest.run(repo, parseReference("stable")));
+    await world.runFor(600_000);
+    await edge.crash();
+    link.routeTo(eu);
+    await edge.start();
+    await world.runFor(60_000);
+
+    const { minutesAgo } = await pullsAt(eu);
+    expect(minutesAgo).toBe(11);
+  },
+);
+
+test("reported pulls neither replace a later one nor make the records incomplete", async () => {
+  const cluster = await BlobCluster.start(["eu-1"]);
+  const eu = cluster.at("eu-1");
+  await push(eu, `${repo}:stable`, built("first"));
+  await eu.run(async ({ pullManifest }) => await pullManifest.run(repo, parseReference("stable")));
+  await cluster.world.runFor(120_000);
+
+  await cluster.world.run(reporting(eu, 0, [{ repository: repo, reference: "stable", agoMs: HOUR_MS }]));
+  const flood = Array.from({ length: 101 }, async (_, edge) => {
+    const tags = Array.from({ length: EDGE_PULLS_MAX })
+      .keys()
+      .map((tag) => `${edge}.${tag}`);
+    return await reporting(
+      eu,
+      edge + 1,
+      Array.from(tags, (reference) => ({ repository: repo, reference, agoMs: 0 })),
+    );
+  });
+  expect((await cluster.world.run(Promise.all(flood))).at(-1)?.pullsRecorded).toBe(false);
+  await eu.stop();
+  await eu.start();
+
+  expect(await pullsAt(eu)).toEqual({ minutesAgo: 2, completeSinceMs: 0 });
+});
+
+test("a hub limits the rate of reports, its edges and its waits, and does without a member that is too old", async () => {
+  const cluster = BlobCluster.unstarted(["eu-1", "us-1", "ap-1"]);
+  const [eu, us] = [cluster.at("eu-1"), cluster.at("us-1")];
+  for (const member of [eu, us]) await member.start();
+  await cluster.at("ap-1").start({ tunables: { protocol: { min: 1, max: 4 } } });
+  await cluster.world.runFor(5_000);
+  const waits = Promise.all(Array.from({ length: EDGE_WAITS_MAX }, async () => await waiting(eu)));
+  await expect(waiting(eu)).rejects.toThrow("already wait");
+  await cluster.world.run(waits);
+  for (let number = 0; number < EDGES_MAX; number += 1) await reporting(eu, number);
+
+  await expect(reporting(eu, 0)).rejects.toThrow("only just reported");
+  await expect(reporting(eu, EDGES_MAX)).rejects.toThrow("this hub has 5000 edges");
+  const { edges, unanswered } = await us.run(async ({ manageEdges }) => await manageEdges.list(SIGNAL));
+  expect([new Set(edges.map(({ name }) => name)).size, unanswered]).toEqual([EDGES_MAX, []]);
+});
+
+test("an edge whose reports are refused warns once, and goes on following", async () => {
+  const { world, eu, edge, link } = await startHub(["eu-1"]);
+  link.onRequest = ({ call }) => {
+    if (call === "report") throw new UpstreamError("denied", "403");
+    return undefined;
+  };
+  await world.runFor(120_000);
+  await push(eu, `${repo}:v2`, built("second"));
+  await world.runFor(5_000);
+
+  expect(await edge.run(async ({ manifestTags }) => await manifestTags.tag(repo, parseTag("v2")))).toBeDefined();
+  expect(edge.telemetry.told.filter(({ event }) => event.includes("reports"))).toHaveLength(1);
+});
