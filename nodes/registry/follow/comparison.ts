@@ -53,7 +53,7 @@ export class Comparison {
     const wants = this.#wants.all;
     await this.#wants.load();
     await this.#settleUnlisted();
-    const listed = await followedTags(this.#deps, this.scope, (tag) => wants.get(tag)?.isPulled === true);
+    const listed = await followedTags(this.#deps, this.scope, (tag) => this.isPulled(tag));
     const withdrawn: Digest[] = [];
     await this.#forEach(listed, async (tag) => {
       const before = wants.get(tag)?.digest;
@@ -89,6 +89,10 @@ export class Comparison {
     if (this.#followsUntagged()) await this.#addUntagged(images, withdrawn);
     await this.#wants.save(signal);
     return images;
+  }
+
+  isPulled(tag: Tag): boolean {
+    return this.#wants.all.get(tag)?.isPulled === true;
   }
 
   /** Stores their wants too. Only a download tells the platforms of an index, so this is asked as a job goes on. */

@@ -200,7 +200,7 @@ export class RepositoryFollower {
     const demandFor = (digest: Digest): Demand => ({
       ...common,
       tags: wanted.get(digest) ?? [],
-      isNewest: digest === newest,
+      isUrgent: digest === newest || wanted.get(digest)?.some((tag) => common.comparison.isPulled(tag)) === true,
     });
     for (const image of this.#queued) if (!wanted.has(image.digest)) this.#cancel(image);
     const images = new Map<Digest, WantedImage>();

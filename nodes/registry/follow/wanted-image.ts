@@ -40,7 +40,8 @@ export type ImageContext = {
 export type Demand = {
   readonly comparison: Comparison;
   readonly tags: readonly Tag[];
-  readonly isNewest: boolean;
+  /** It is the newest of its repository, or a client has asked for it. */
+  readonly isUrgent: boolean;
   /** `change` trusts what was found whole before, `round` reads it again, and `forced` also ends pauses. */
   readonly occasion: "change" | "round" | "forced";
 };
@@ -109,7 +110,7 @@ export class WantedImage implements Job {
     // The job meets the same failure, and reports it.
     const isHeld = !hadJob && (await this.#isInStore(demand).catch(() => false));
     // A new tag or signature for an image that is here takes no time.
-    const isRelease = demand.isNewest || this.#whole.has(this.digest) || (hadJob && this.priority === "release");
+    const isRelease = demand.isUrgent || this.#whole.has(this.digest) || (hadJob && this.priority === "release");
     const before = this.priority;
     if (isHeld) return this.#noteHeld();
     if (this.isHeld || this.isBlocked) this.behindSinceMs = deps.clock.wallMs();
@@ -201,7 +202,8 @@ export class WantedImage implements Job {
     };
     if (this.tags.length > 0 && (await writableTags()).length === 0) throw failures[0];
     const wasHeld = (await deps.metadata.reader.manifest(copy.from.repo, digest)) !== undefined;
-    if (this.tags.length === 0 && !this.#whole.has(digest)) this.#expectSpaceForUntagged();
+    const wasWhole = this.#whole.has(digest);
+    if (this.tags.length === 0 && !wasWhole) this.#expectSpaceForUntagged();
     const own = await this.#complete(copy, { digest, platforms: this.#demand.comparison.scope.rule.platforms });
 
     // A pipeline signs after its push, so these are taken from the latest list.
@@ -216,7 +218,7 @@ export class WantedImage implements Job {
       }
     });
     await this.#noteAbsences(comparison, own);
-    if (wasHeld) await this.#expectNotBlocked(copy);
+    if (wasWhole) await this.#expectNotBlocked(copy);
     for (const tag of new Set(await writableTags()).intersection(new Set(tags))) {
       if (await copier.moveTag(copy, tag, digest, wasHeld)) counts.copied += 1;
     }
@@ -266,7 +268,7 @@ export class WantedImage implements Job {
     await expectTagWritable(metadata.reader, policy.current(), { repo, tag }, this.digest);
   }
 
-  /** A Meridian's gate may block by now what it let pass when the manifest was copied. */
+  /** A Meridian's gate may block by now what it let pass when the image was copied. */
   async #expectNotBlocked({ from, signal }: Copy): Promise<void> {
     const { deps } = this.#context;
     if (!deps.upstreamAccess.isMeridian(from.rule) || this.tags.length === 0) return;

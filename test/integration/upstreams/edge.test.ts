@@ -167,7 +167,7 @@ test("the administrator of an edge with accounts can set its policy and delete i
   await pushImage(hub.client, "v1");
   await using edge = await startSecuredNode({ config: { follow: { url: `http://${hub.registry}` } } });
   const path = `/v2/${REPO}/manifests/v1`;
-  await eventually(async () => (await edge.admin.get(path)).status === 200);
+  await eventually(async () => (await edge.admin.get(`/v2/${REPO}/tags/list`)).body.includes("v1"));
 
   const replies = [
     await edge.admin.api("PUT", "policies", { text: 'quotas: [{ match: "**", size: 1GiB }]' }),
