@@ -55,13 +55,18 @@ export class ImageCopier {
   async copy(copy: Copy, image: Selection): Promise<void> {
     const { metadata } = this.#deps;
     const { repo } = copy.from;
-    await walkManifests(image, async (digest) => {
-      const isTop = digest === image.digest;
-      const { manifest, absent } = await this.#manifest(copy, digest, isTop);
+    const [, ...children] = await walkManifests(image, async (digest) => {
+      const { manifest, absent } = await this.#manifest(copy, digest, digest === image.digest);
       await forEachConcurrently(blobsOf(manifest, absent), BLOBS_AT_ONCE, async (blob) => await this.#blob(copy, blob));
-      await (isTop ? endDeferral(metadata, { repo, digest }) : markPlatform(metadata, { repo, digest }, "expected"));
       return manifest;
     });
+    // Not one by one: an index counts as resident once its platforms in use are.
+    await forEachConcurrently(
+      children,
+      BLOBS_AT_ONCE,
+      async (digest) => await markPlatform(metadata, { repo, digest }, "expected"),
+    );
+    await endDeferral(metadata, { repo, digest: image.digest });
   }
 
   /** Call it once the image is whole. Reports whether it has moved the tag. `wasHeld`: the manifest, before the copy. */

@@ -28,7 +28,16 @@ export async function walkManifests(
     const manifest = await visit(digest);
     if (manifest === undefined || manifest.children.length === 0) return;
     const children = childrenFor(manifest, platforms).filter((child) => visited.size < visited.add(child).size);
-    await forEachConcurrently(children, PLATFORMS_AT_ONCE, async (child) => await descend(child, depth + 1));
+    // Attestations come last. Placement counts them as in use, so they alone would make the index look resident.
+    const platformImages = new Set(
+      manifest.children.filter(({ platform }) => isRunnable(platform)).map((one) => one.digest),
+    );
+    const { images = [], others = [] } = Object.groupBy(children, (child) =>
+      platformImages.has(child) ? "images" : "others",
+    );
+    for (const group of [images, others]) {
+      await forEachConcurrently(group, PLATFORMS_AT_ONCE, async (child) => await descend(child, depth + 1));
+    }
   };
   await descend(top, 0);
   return [...visited];

@@ -2,9 +2,9 @@ import { expect, test } from "vitest";
 import { blockedAt, UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import { parseDigest } from "../../../shared/oci/digest.ts";
 import { parseReference, parseRepositoryName } from "../../../shared/oci/reference.ts";
-import { artifact, config, EMPTY, image, layer } from "../../support/fixtures/oci-fixtures.ts";
+import { artifact, config, descriptorOf, EMPTY, image, index, layer } from "../../support/fixtures/oci-fixtures.ts";
 import { Signer, signatureTag } from "../../support/security/signer.ts";
-import { BlobCluster, type Member } from "../../support/simulated/blob-cluster.ts";
+import { BlobCluster, type Member, SIGNAL } from "../../support/simulated/blob-cluster.ts";
 import { type Built, built, push, statusAt } from "../exports/exporting.ts";
 import { Following, policyOf, ROUND_MS } from "./following.ts";
 
@@ -60,6 +60,28 @@ test("a HEAD during a download is answered, but sets no tag, and the edge is beh
   expect(await statusAt(edge)).toMatchObject({ state: "behind", behind: 1 });
   await pass(6);
   expect([(await statusAt(edge)).state, await tags()]).toEqual(["current", { stable: old, v42: digest }]);
+});
+
+test("an index is not resident at an edge while only some of its platforms have arrived", async () => {
+  const hub = await BlobCluster.start(["eu-1"]);
+  const attestation: Built = [artifact(large("arm")[0], "application/vnd.in-toto+json"), [EMPTY]];
+  const parts = [built("amd"), large("arm"), attestation];
+  for (const part of parts) await push(hub.at("eu-1"), "shop/app", part);
+  const platforms = [
+    { os: "linux", architecture: "amd64" },
+    { os: "linux", architecture: "arm64" },
+  ];
+  const entries = parts.map(([manifest], at) => ({ ...descriptorOf(manifest), platform: platforms[at] }));
+  const digest = await push(hub.at("eu-1"), "shop/app:v1", [index(entries), []]);
+  const { edge, pass } = await start(hub);
+  const regions = async () =>
+    (await edge.run(async ({ clusterView }) => await clusterView.replication(APP, parseReference(digest), SIGNAL)))
+      .regions;
+
+  await pass(5);
+  expect(await regions()).not.toMatchObject([{ level: "resident" }]);
+  await pass(10);
+  expect(await regions()).toMatchObject([{ level: "resident" }]);
 });
 
 test("a rollback ends the download of the withdrawn image, also across a restart", async () => {
