@@ -7,6 +7,7 @@ import { forEachConcurrently } from "../../../shared/collections/for-each-concur
 import { LOST_TAGS } from "../../../shared/crdt/lost-tags.ts";
 import { isTag, type RepositoryName, type Tag } from "../../../shared/oci/reference.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
+import { wantOf } from "../upstreams/followed-tags.ts";
 import {
   digestAtUpstream,
   type FollowedRepository,
@@ -26,6 +27,7 @@ type Absence = {
   readonly unlisted: readonly Tag[];
   /** Whether this node has made no comparison since it began to follow. */
   readonly isFirst: boolean;
+  readonly isPlan?: boolean;
   readonly signal: AbortSignal;
 };
 
@@ -76,10 +78,15 @@ function hasHistory({ upstreamAccess }: ListingDeps, { from, listing }: Pick<Abs
 
 async function withoutRecordedDelete(
   deps: ListingDeps,
-  { from, listing, unlisted, signal }: Absence,
+  { from, listing, unlisted, isPlan = false, signal }: Absence,
 ): Promise<Set<Tag>> {
   const isDeleted = async (tag: Tag): Promise<boolean> => {
-    if (listing.versions !== undefined) return (await recordedDelete(deps, from, tag, signal)) !== undefined;
+    if (listing.versions !== undefined) {
+      if (isPlan) return (await recordedDelete(deps, from, tag, signal)) !== undefined;
+      // Only a delete that the comparison has stored keeps a node that is behind from bringing the tag back.
+      const want = await wantOf(deps.metadata.reader, from.repo, tag);
+      return want !== undefined && want.digest === undefined;
+    }
     const current = (await historyAtUpstream(deps, from, tag, signal)).find(({ isCurrent }) => isCurrent);
     return current !== undefined && current.to === undefined;
   };

@@ -61,7 +61,7 @@ async function planRule(deps: Deps, followed: Followed, signal: AbortSignal): Pr
   const planOne = async (from: FollowedRepository): Promise<void> => {
     const listing = await listTags(deps, from, signal);
     if (!listing.exists && listing.held.length === 0) plan.problem ??= `${remote} has no repository ${from.remote}`;
-    await planRepository(deps, { from, rule: followed.rule, listing, signal }, plan);
+    await planRepository(deps, { from, rule: followed.rule, listing, isPlan: true, signal }, plan);
   };
   await attempt(`${remote} could not be asked`, async () => {
     const all = await repositoriesOf(deps, followed, await listedNames(deps, followed, signal));

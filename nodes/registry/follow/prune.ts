@@ -19,6 +19,7 @@ import { readCacheFacts } from "../../storage/images/cache-facts.ts";
 import { RepositoryGraph, subjectOfTag } from "../../storage/images/repository-graph.ts";
 import type { Store } from "../../storage/rows/view.ts";
 import { DeleteManifest, type DeleteManifestDeps, type DeleteManifestRequest } from "../manifests/delete-manifest.ts";
+import { wantOf } from "../upstreams/followed-tags.ts";
 import { digestAtUpstream, type FollowedRepository, type Listing, type ListingDeps } from "./listing.ts";
 import { lostTags } from "./lost-tags.ts";
 import { UnprunedError } from "./problems.ts";
@@ -35,6 +36,8 @@ export type PruneScope = {
   readonly from: FollowedRepository;
   readonly rule: FollowRule;
   readonly listing: Listing;
+  /** No comparison has stored the wants of this list. */
+  readonly isPlan?: boolean;
   readonly signal: AbortSignal;
 };
 
@@ -185,7 +188,11 @@ async function isDeleted(
   { from, listing, confirmed, signal }: Pruning,
   digest: Digest,
 ): Promise<boolean> {
-  if (listing.versions !== undefined) return (await recordedDelete(deps, from, digest, signal)) !== undefined;
+  if (listing.versions !== undefined) {
+    // The delete of what is wanted must be stored first, by a comparison.
+    if ((await wantOf(deps.metadata.reader, from.repo, digest))?.digest !== undefined) return false;
+    return (await recordedDelete(deps, from, digest, signal)) !== undefined;
+  }
   try {
     if ((await digestAtUpstream(deps, from, { kind: "digest", digest }, signal)) === undefined) return true;
     confirmed.add(digest);

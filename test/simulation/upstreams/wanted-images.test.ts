@@ -159,6 +159,23 @@ test("a node that lacks only a rollback, a signature or a delete undoes none of 
   expect(await statusAt(edge)).toMatchObject({ state: "current" });
 });
 
+test("a deleted tag does not come back when a balancer sends only some questions to a node that is behind", async () => {
+  const { hub, eu, link, old, pass, tags } = await withRelease(["eu-1", "us-1"]);
+  const us = hub.at("us-1");
+  await push(eu, "shop/app:withdrawn", built("old"));
+  await pass(10);
+  hub.isolate(us);
+  const answering = [us];
+  link.balance(({ call }) => (call === "tombstone" ? answering.shift() : undefined) ?? eu);
+  await remove(eu, "withdrawn");
+  for (let seconds = 0; seconds < 10 && "withdrawn" in (await tags()); seconds += 1) await pass(1);
+
+  link.routeTo(us);
+  await pass(10);
+
+  expect(await tags()).toEqual({ stable: old });
+});
+
 test("a 404 from a Meridian without versions deletes no signature whose delete it has not announced", async () => {
   const it = await Following.start();
   it.source.isMeridian = true;
