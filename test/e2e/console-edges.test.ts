@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { axeFindings, launchBrowser } from "../support/clients/browser.ts";
-import { reportAsEdge } from "../support/fixtures/edge-report.ts";
+import { reportAsEdge } from "../support/clients/edge-report.ts";
 import { needs } from "../support/runner/requirements.ts";
 import { startTestNode } from "../support/test-node.ts";
 

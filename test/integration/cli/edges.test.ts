@@ -1,8 +1,8 @@
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { type } from "../../support/clients/cli-session.ts";
+import { reportAsEdge } from "../../support/clients/edge-report.ts";
 import { jsonOf } from "../../support/clients/registry-client.ts";
-import { reportAsEdge } from "../../support/fixtures/edge-report.ts";
 import { startConfiguredNode } from "../../support/servers/configured-node.ts";
 import { type Scripted, startScriptedServer } from "../../support/servers/scripted-server.ts";
 import { temporaryFolder } from "../../support/temporary-folder.ts";
