@@ -4,14 +4,17 @@
  * default interval.
  */
 import { randomBytes, randomUUID } from "node:crypto";
+import { lookup } from "node:dns";
 import { setMaxListeners } from "node:events";
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { getCACertificates, setDefaultCACertificates } from "node:tls";
+import { createSecureContext, getCACertificates, setDefaultCACertificates } from "node:tls";
+import { buildConnector } from "undici";
 import { basicAuthorization } from "../../nodes/platform/registry-client/http/message.ts";
 import { systemClock } from "../../nodes/platform/system/system-clock.ts";
 import { AuthFile } from "../../nodes/platform/upstreams/auth-file.ts";
+import type { Network } from "../../nodes/platform/upstreams/dialer.ts";
 import { HttpUpstreams } from "../../nodes/platform/upstreams/http-upstreams.ts";
 import type { EdgesJson } from "../../shared/api/edges.ts";
 import { formatHostPort } from "../../shared/host-port.ts";
@@ -41,6 +44,9 @@ export async function judgeIdleEdges(): Promise<readonly Judgement[]> {
     const hub = await startHub(pool);
     const edges = await Array.fromAsync({ length: EDGES }, async (_, at) => await addEdge(pool, hub, `shop-${at}`));
     const beforeMiB = await residentMiB(hub.pid);
+
+    // The edges log in one after the other, because this process cannot make a thousand handshakes at once.
+    for (const { client } of edges) await client.catalog({ url: hub.url, project: "" }, AbortSignal.timeout(EVERY_MS));
 
     const stopping = new AbortController();
     const { signal } = stopping;
@@ -94,17 +100,23 @@ async function startHub(pool: ServerPool) {
     if (!reply.ok) throw new Error(`${path}: ${await reply.text()}`);
     return await reply.text();
   };
-  return { url, pid, images, call };
+  // By default each client would parse all of the system's CAs.
+  const secureContext = createSecureContext({ ca: authority.ca });
+  const network: Network = {
+    lookup,
+    connector: (resolve) => buildConnector({ allowH2: false, lookup: resolve, secureContext }),
+  };
+  return { url, pid, images, call, network };
 }
 
-async function addEdge(pool: ServerPool, { url, call }: Hub, node: string): Promise<Edge> {
+async function addEdge(pool: ServerPool, { url, call, network }: Hub, node: string): Promise<Edge> {
   const { token }: { readonly token: string } = JSON.parse(await call("/api/v1/robots", { name: node }));
   await call("/api/v1/access/grant", { who: node, rights: ["pull"], match: "bench/**" });
   const file = join(pool.folder, `${node}.json`);
   await writeFile(file, JSON.stringify({ auths: { [new URL(url).host]: { username: node, password: token } } }));
   const authFile = new AuthFile(file, { environment: {}, clock: systemClock });
   await authFile.reload();
-  return { node, client: new HttpUpstreams({ environment: {}, authFile }) };
+  return { node, client: new HttpUpstreams({ environment: {}, authFile, network }) };
 }
 
 async function listForever({ client }: Edge, { url }: Hub, firstMs: number, signal: AbortSignal): Promise<never> {
