@@ -3,6 +3,7 @@ import type { Node } from "../../nodes/node.ts";
 import type {
   UpstreamBlobRead,
   UpstreamChange,
+  UpstreamEvent,
   UpstreamRangeRead,
   UpstreamRoot,
   UpstreamSource,
@@ -129,8 +130,9 @@ export class HubPort implements Upstreams {
     return await this.#ask({ call: "report" }, signal, accept);
   }
 
-  changes(_: UpstreamRoot, agoMs: number, signal: AbortSignal): AsyncIterable<UpstreamChange | undefined> {
-    return this.#send({ call: "changes" }, signal, async function* events({ operations }, open) {
+  changes(_: UpstreamRoot, agoMs: number, signal: AbortSignal): AsyncIterable<UpstreamEvent> {
+    return this.#send({ call: "changes" }, signal, async function* events({ operations, self }, open) {
+      yield { node: self.node };
       const messages = operations.events.stream.read(
         { cursor: undefined, agoMs, isFollowing: true, isWanted: ({ type }) => EVENT_TYPES.has(type) },
         open,

@@ -34,6 +34,9 @@ export type UpstreamDigests = {
 /** A delete has no `to`. */
 export type UpstreamMove = { readonly to: string | undefined; readonly atMs: number; readonly isCurrent: boolean };
 
+/** `node` begins a stream, and names the node that sends it. `undefined` is a sign of life. */
+export type UpstreamEvent = UpstreamChange | { readonly node: string } | undefined;
+
 export type UpstreamChange = {
   readonly remote: RepositoryName;
   /** A manifest. */
@@ -100,12 +103,8 @@ export type Upstreams = {
   readonly history: (source: UpstreamSource, tag: Tag, signal: AbortSignal) => Promise<readonly UpstreamMove[]>;
   /** The registries that it caches; `undefined` if it does not tell. */
   readonly upstreamsOf: (root: UpstreamRoot, signal: AbortSignal) => Promise<readonly HubUpstream[] | undefined>;
-  /** Begins `agoMs` ago, and ends with the login. Yields `undefined` as a sign of life. */
-  readonly changes: (
-    root: UpstreamRoot,
-    agoMs: number,
-    signal: AbortSignal,
-  ) => AsyncIterable<UpstreamChange | undefined>;
+  /** Begins `agoMs` ago, and ends with the login. */
+  readonly changes: (root: UpstreamRoot, agoMs: number, signal: AbortSignal) => AsyncIterable<UpstreamEvent>;
   /** Sends an edge's report to its hub, a Meridian; `undefined` if that takes none. */
   readonly report: (root: UpstreamRoot, report: EdgeReport, signal: AbortSignal) => Promise<EdgeReceipt | undefined>;
   /** As the registry last reported it. With `remote`: nothing if that repository has no limit. */

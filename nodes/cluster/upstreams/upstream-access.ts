@@ -27,8 +27,8 @@ import type { Ports } from "../../ports/ports.ts";
 import type { RelayedQuestion, UpstreamAnswer, UpstreamQuestion } from "../../ports/upstream-questions.ts";
 import type {
   UpstreamBlobRead,
-  UpstreamChange,
   UpstreamDigests,
+  UpstreamEvent,
   UpstreamManifest,
   UpstreamMove,
   UpstreamRangeRead,
@@ -154,7 +154,7 @@ export class UpstreamAccess {
     return await this.#deps.upstreams?.upstreamsOf(rootOf(rule), signal);
   }
 
-  async *changes(rule: UpstreamRule, agoMs: number, signal: AbortSignal): AsyncGenerator<UpstreamChange | undefined> {
+  async *changes(rule: UpstreamRule, agoMs: number, signal: AbortSignal): AsyncGenerator<UpstreamEvent> {
     this.counters.noteRequest(rule);
     yield* this.#deps.upstreams?.changes(rootOf(rule), agoMs, signal) ?? [];
   }

@@ -5,7 +5,7 @@
  */
 import { LRUCache } from "lru-cache";
 import { backoffMs } from "../../../shared/backoff.ts";
-import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
+import { isBlockedAtUpstream, UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { UpstreamSource, Upstreams } from "../../ports/upstreams.ts";
 
@@ -57,6 +57,8 @@ export class UpstreamBackoff {
   }
 
   failed(call: UpstreamCall, error: UpstreamError): void {
+    // A signature or a scan may open the gate at any moment, and a Meridian meters nothing.
+    if (isBlockedAtUpstream(error)) return;
     this.#pause(requestKey(call), error);
     if (error.kind !== "limited" && !(error.kind === "unreachable" && this.#noteUnreachable(call))) return;
     // Readers of other repositories get this error, so it must not name the one that failed.

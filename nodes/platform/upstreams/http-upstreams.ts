@@ -14,8 +14,8 @@ import { isTag, type Reference, type RepositoryName, type Tag } from "../../../s
 import type {
   RateLimit,
   UpstreamBlobRead,
-  UpstreamChange,
   UpstreamDigests,
+  UpstreamEvent,
   UpstreamManifest,
   UpstreamMove,
   UpstreamRangeRead,
@@ -179,7 +179,7 @@ export class HttpUpstreams implements Upstreams {
     return await answerOf(root, this.#api(root.url, root.project).upstreams(signal));
   }
 
-  async *changes(root: UpstreamRoot, agoMs: number, signal: AbortSignal): AsyncGenerator<UpstreamChange | undefined> {
+  async *changes(root: UpstreamRoot, agoMs: number, signal: AbortSignal): AsyncGenerator<UpstreamEvent> {
     try {
       yield* this.#api(root.url, root.project).changes(root.project, agoMs, signal);
     } catch (cause) {

@@ -12,7 +12,13 @@ import { jsonIn } from "../../../shared/encoding/json-in.ts";
 import { PAGE_ENTRIES_MAX } from "../../../shared/limits.ts";
 import { type Digest, isDigest } from "../../../shared/oci/digest.ts";
 import { isRepositoryName, isTag, type RepositoryName, type Tag } from "../../../shared/oci/reference.ts";
-import type { ListedManifest, UpstreamChange, UpstreamDigests, UpstreamMove } from "../../ports/upstreams.ts";
+import type {
+  ListedManifest,
+  UpstreamChange,
+  UpstreamDigests,
+  UpstreamEvent,
+  UpstreamMove,
+} from "../../ports/upstreams.ts";
 import type { Sender } from "../registry-client/client.ts";
 import { isFromMeridian } from "../registry-client/http/message.ts";
 import { readLists } from "../registry-client/http/read-lists.ts";
@@ -80,11 +86,13 @@ export class MeridianApi {
     return whole && upstreams;
   }
 
-  async *changes(project: string, agoMs: number, signal: AbortSignal): AsyncGenerator<UpstreamChange | undefined> {
+  async *changes(project: string, agoMs: number, signal: AbortSignal): AsyncGenerator<UpstreamEvent> {
     const url = new URL(`${API_PREFIX}/events?types=${EVENT_TYPES}&since=${Math.ceil(agoMs / 1000)}s`, this.#base);
     const request = { method: "GET", url, scopes: ["registry:catalog:*"] } as const;
     const response = await this.#sender.send(request, signal);
     if (response.status !== 200) throw await failureOf(request, response);
+    const node = response.header("meridian-node");
+    if (node !== undefined) yield { node };
     const texts: string[] = [];
     const parser = createParser({
       maxBufferSize: EVENT_LENGTH_MAX,

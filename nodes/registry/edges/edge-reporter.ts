@@ -15,6 +15,7 @@ import {
 import { backoffMs } from "../../../shared/backoff.ts";
 import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
+import { isRepositoryName } from "../../../shared/oci/reference.ts";
 import type { UpstreamRule } from "../../../shared/policy/sections/upstreams.ts";
 import { VERSION } from "../../../shared/version.ts";
 import type { WatchDisk } from "../../cluster/health/watch-disk.ts";
@@ -39,7 +40,7 @@ type Deps = UnreportedPullsDeps &
   Pick<Ports, "clock" | "timers" | "random" | "telemetry"> & {
     readonly hub: UpstreamRule;
     readonly upstreams: Pick<Upstreams, "isMeridian" | "report">;
-    readonly follow: Pick<Follow, "held" | "onChanged" | "reports">;
+    readonly follow: Pick<Follow, "heldCount" | "confirm" | "onChanged" | "reports">;
     readonly metadata: Metadata;
     readonly watchDisk: Pick<WatchDisk, "space">;
     readonly workers: Pick<Workers, "add">;
@@ -80,7 +81,7 @@ export class EdgeReporter {
     const { clock, metadata } = this.#deps;
     this.#instance ??= await openEdgeInstance(metadata);
     const { pulls, confirm } = await this.#pulls.next();
-    const { status, answers } = this.#describe();
+    const { status, answers } = await this.#describe();
     const summary = JSON.stringify([status.state, status.state === "current" && status.images, answers]);
     if (clock.monotonicMs() < this.#dueMs && summary === this.#summary) return;
     this.#summary = summary;
@@ -123,10 +124,13 @@ export class EdgeReporter {
     return await within(timers, TIMEOUT_MS, send, signal);
   }
 
-  #describe(): Pick<EdgeReport, "status" | "answers"> {
+  async #describe(): Promise<Pick<EdgeReport, "status" | "answers">> {
     const { follow, hub, metadata, watchDisk } = this.#deps;
     const [rule] = hub.follow;
-    const held = follow.held();
+    const answers = await Array.fromAsync(this.#questions, async ({ id, repository, reference }) => {
+      const digest = isRepositoryName(repository) ? await follow.confirm(repository, reference) : undefined;
+      return digest === undefined ? { id } : { id, digest };
+    });
     const progress = follow.reports().find((one) => one.rule === "follow");
     const problem = progress?.problems[0];
     const status = {
@@ -135,20 +139,13 @@ export class EdgeReporter {
       state: progress === undefined ? "unknown" : stateOf(progress),
       match: rule?.match.pattern ?? "**",
       ...(rule?.tags && { tags: rule.tags.pattern }),
-      images: held.length,
+      images: follow.heldCount(),
       behind: progress?.behind ?? 0,
       ...(problem && {
         problem: [problem.repository ?? [], problem.message].flat().join(": ").slice(0, EDGE_PROBLEM_LENGTH_MAX),
       }),
       ...watchDisk.space,
     };
-    const answers = this.#questions.map(({ id, repository, reference }) => {
-      const image = held.find(
-        ({ repo, digest, tags }) =>
-          repo === repository && (digest === reference || tags.some((tag) => tag === reference)),
-      );
-      return image === undefined ? { id } : { id, digest: image.digest };
-    });
     return { status, answers };
   }
 

@@ -14,10 +14,10 @@ import { visitAll } from "../../cluster/runtime/visit-all.ts";
 import type { Ports } from "../../ports/ports.ts";
 import { subjectOfTag } from "../../storage/images/repository-graph.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
-import { manifestsIfWhole } from "./image-parts.ts";
+import { type ImagePartsDeps, manifestsIfWhole } from "./image-parts.ts";
 import { answered, digestAtUpstream, type ListingDeps } from "./listing.ts";
 import { followedTags, newestFirst } from "./newest-first.ts";
-import { OutdatedError } from "./problems.ts";
+import { OutdatedError, type Problem } from "./problems.ts";
 import type { PruneScope } from "./prune.ts";
 import { StoredWants } from "./stored-wants.ts";
 import { isOutdated, recordedDelete } from "./upstream-versions.ts";
@@ -26,7 +26,8 @@ const QUESTIONS_AT_ONCE = 4;
 /** How long an image that has not arrived stays wanted when the nodes that answer know nothing of it. */
 const UNLISTED_WANT_MS = 3_600_000;
 
-type Deps = ListingDeps & Pick<Ports, "clock"> & { readonly metadata: Metadata };
+type Deps = ListingDeps & ImagePartsDeps & Pick<Ports, "clock"> & { readonly metadata: Metadata };
+type KnownImage = { readonly isHeld: boolean; readonly problem: Problem | undefined };
 export type Attachment = { readonly digest: Digest; readonly tag: Tag | undefined };
 
 export class Comparison {
@@ -47,13 +48,17 @@ export class Comparison {
   }
 
   /** Stores the wants, and returns the images with their tags: newest first, the untagged ones last. */
-  async wantedImages(isHeld: (digest: Digest) => boolean): Promise<ReadonlyMap<Digest, readonly Tag[]>> {
+  async wantedImages(known: ReadonlyMap<Digest, KnownImage>): Promise<ReadonlyMap<Digest, readonly Tag[]>> {
     const { timers } = this.#deps;
     const { from, rule, listing, signal } = this.scope;
     const wants = this.#wants.all;
     await this.#wants.load();
     await this.#settleUnlisted();
-    const listed = await followedTags(this.#deps, this.scope, (tag) => this.isPulled(tag));
+    const isHeld = (digest: Digest): boolean => known.get(digest)?.isHeld === true;
+    const listed = await followedTags(this.#deps, this.scope, {
+      isPulled: (tag) => this.isPulled(tag),
+      isBlocked: (digest) => known.get(digest)?.problem?.kind === "blocked",
+    });
     const withdrawn: Digest[] = [];
     await this.#forEach(listed, async (tag) => {
       const before = wants.get(tag)?.digest;
@@ -180,7 +185,7 @@ export class Comparison {
     if (here?.value.kind === "removed" && here.hlc > want.hlc) return true;
     if (Math.abs(clock.wallMs() - wallMsOf(want.hlc)) < UNLISTED_WANT_MS) return false;
     if (!isDigest(name)) return here?.value.kind !== "tag";
-    return (await manifestsIfWhole(reader, from, { digest: name, platforms: rule.platforms })) === undefined;
+    return (await manifestsIfWhole(this.#deps, from, { digest: name, platforms: rule.platforms })) === undefined;
   }
 
   /** Retention would delete an untagged image as often as it is copied, and so would `unusedFor` in a cluster. */

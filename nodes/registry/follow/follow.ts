@@ -6,8 +6,8 @@ import type { SyncReport, SyncRule } from "../../../shared/api/sync.ts";
 import { decodeKey, decodeRegister } from "../../../shared/crdt/change.ts";
 import { isFromUpstream, isRetentionDelete, targetOf, winnerOf } from "../../../shared/crdt/register.ts";
 import { WANTED_IMAGES } from "../../../shared/crdt/wanted-images.ts";
-import type { Digest } from "../../../shared/oci/digest.ts";
-import { isRepositoryName, type RepositoryName, type Tag } from "../../../shared/oci/reference.ts";
+import { type Digest, isDigest } from "../../../shared/oci/digest.ts";
+import { isRepositoryName, type RepositoryName } from "../../../shared/oci/reference.ts";
 import { fingerprintOf } from "../../../shared/policy/fingerprint.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
 import { type UpstreamRule, upstreamOf } from "../../../shared/policy/sections/upstreams.ts";
@@ -19,6 +19,7 @@ import type { SyncWork } from "../../cluster/sync/sync-work.ts";
 import type { Replacement } from "../../storage/rows/view.ts";
 import { FollowOwner, type FollowOwnerDeps } from "./follow-owner.ts";
 import { Follower, type FollowerDeps } from "./follower.ts";
+import { manifestsIfWhole } from "./image-parts.ts";
 import { type ListenDeps, listen } from "./listen.ts";
 import { describeRule, followedIn } from "./listing.ts";
 import type { RepositoryFollower } from "./repository-follower.ts";
@@ -34,8 +35,6 @@ type FollowDeps = FollowerDeps &
     readonly membership: Pick<Membership, "onChanged">;
     readonly startCatchUp: Pick<StartCatchUp, "check">;
   };
-
-export type HeldImage = { readonly repo: RepositoryName; readonly digest: Digest; readonly tags: readonly Tag[] };
 
 type Running = { readonly followers: readonly Follower[]; readonly stop: AbortController };
 
@@ -79,11 +78,26 @@ export class Follow implements SyncWork {
     return this.#followers().map((follower) => follower.report());
   }
 
-  /** The wanted images that are whole here with their attachments, and the tags that serve them. */
-  held(): readonly HeldImage[] {
-    return this.#repositories().flatMap(({ from: { repo }, images }) =>
-      [...(images?.values() ?? [])].filter(({ isHeld }) => isHeld).map(({ digest, tags }) => ({ repo, digest, tags })),
-    );
+  /** How many wanted images are whole here with their attachments. */
+  heldCount(): number {
+    return this.#repositories()
+      .flatMap(({ images }) => [...(images?.values() ?? [])])
+      .filter(({ isHeld }) => isHeld).length;
+  }
+
+  /** Returns the digest that this edge serves for a tag or digest without its hub, once its disk has shown the layers. */
+  async confirm(repo: RepositoryName, reference: string): Promise<Digest | undefined> {
+    const [repository] = this.#followers().flatMap(({ repositories }) => repositories.get(repo) ?? []);
+    const wanted = repository?.images
+      ?.values()
+      .find(({ digest, tags }) => digest === reference || tags.some((tag) => tag === reference));
+    // A platform or a replaced release is here without being wanted.
+    const digest = wanted?.digest ?? reference;
+    if (repository?.images === undefined || wanted?.isHeld === false || !isDigest(digest)) return undefined;
+    const image = { digest, platforms: repository.from.rule.follow[0]?.platforms };
+    if ((await manifestsIfWhole(this.#deps, repository.from, image, "files")) !== undefined) return digest;
+    if (wanted !== undefined) repository.noteDeleted(digest);
+    return undefined;
   }
 
   /** The top manifests that the rules want, held or not; `undefined` until the repository has been compared. */

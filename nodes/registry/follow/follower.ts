@@ -82,10 +82,9 @@ export class Follower {
     const { timers, clock } = this.#deps;
     const { signal, rule } = this.#context;
     this.#begin(async () => {
-      for (let failures = 0; !signal.aborted; ) {
+      while (!signal.aborted) {
         await this.#round("round");
-        failures = this.#problem === undefined ? 0 : failures + 1;
-        const pauseMs = this.#problem === undefined ? rule.everyMs : retryPauseMs(rule, [this.#problem], failures);
+        const pauseMs = this.#problem === undefined ? rule.everyMs : retryPauseMs(this.#context, this.#problem);
         await this.#roundWanted.nextWithin(timers, pauseMs, signal);
       }
     });

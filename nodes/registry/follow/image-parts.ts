@@ -8,11 +8,17 @@ import { type Manifest, readManifest } from "../../../shared/oci/manifest.ts";
 import { platformDistance } from "../../../shared/oci/platform-match.ts";
 import { isHub, type UpstreamRepository } from "../../../shared/policy/sections/upstreams.ts";
 import { EMPTY_JSON } from "../../../shared/security/content-kind.ts";
+import type { Blobs } from "../../storage/blobs/blobs.ts";
 import { isDeferred, platformUse } from "../../storage/images/platform-use.ts";
-import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
+import type { Metadata } from "../../storage/metadata/metadata.ts";
 import { ATTESTED } from "../upstreams/used-platforms.ts";
 
 const PLATFORMS_AT_ONCE = 4;
+
+export type ImagePartsDeps = {
+  readonly metadata: Pick<Metadata, "reader">;
+  readonly blobs: Pick<Blobs, "readableSize" | "confirm">;
+};
 
 /** `platforms` is `undefined` for all. */
 export type Selection = { readonly digest: Digest; readonly platforms: readonly Platform[] | undefined };
@@ -52,10 +58,12 @@ export function blobsOf({ blobs, others }: Manifest, absent: readonly Digest[]):
  * enough that the upstream has sent it and that placement, which keeps its copies, counts the image as in use.
  */
 export async function manifestsIfWhole(
-  reader: MetadataReader,
+  deps: ImagePartsDeps,
   { repo, rule }: UpstreamRepository,
   image: Selection,
+  evidence: "rows" | "files" = "rows",
 ): Promise<readonly Digest[] | undefined> {
+  const { reader } = deps.metadata;
   const hasBlobs = async (digest: Digest, manifest: Manifest): Promise<boolean> => {
     const isIdle =
       digest === image.digest
@@ -64,7 +72,8 @@ export async function manifestsIfWhole(
     // Some clients never upload the empty blob.
     const blobs = blobsOf(manifest, await reader.absentParts(repo, digest)).filter((blob) => blob !== EMPTY_JSON);
     if (isIdle || (await reader.unprovenAmong(repo, blobs)).size > 0) return false;
-    for (const blob of isHub(rule) ? blobs : []) if ((await reader.blobSize(blob)) === undefined) return false;
+    if (evidence === "files") return (await deps.blobs.confirm(blobs)).size === blobs.length;
+    for (const blob of isHub(rule) ? blobs : []) if ((await deps.blobs.readableSize(blob)) === undefined) return false;
     return true;
   };
   const incomplete: Digest[] = [];

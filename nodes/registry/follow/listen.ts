@@ -1,7 +1,7 @@
 /**
  * Reads the events of an upstream that is a Meridian, for all rules that follow it. The stream ends with each token. It is
- * resumed by time and not by position, which works at any node behind a balancer. After a longer gap, a round takes the
- * place of the events that were missed.
+ * resumed by time and not by position, which works at any node behind a balancer. After a longer gap, or at another
+ * node, a round takes the place of the events that were missed.
  */
 import { backoffMs } from "../../../shared/backoff.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
@@ -33,16 +33,23 @@ export async function listen(
   // By the wall clock, which also runs while the machine is suspended.
   let heardMs = clock.wallMs();
   let failures = 0;
+  let node: string | undefined;
   const noteGap = (): void => {
     for (const follower of followers) follower.noteGap();
   };
   while (await isRecognized(deps, upstream, signal)) {
     const gapMs = Math.abs(clock.wallMs() - heardMs);
-    const isLost = failures > 0 || gapMs > GAP_MS_MAX;
+    let isLost = failures > 0 || gapMs > GAP_MS_MAX;
     let isOpen = false;
     let problem = "the stream has ended at once";
     try {
       for await (const change of upstreamAccess.changes(upstream, isLost ? OVERLAP_MS : gapMs + OVERLAP_MS, signal)) {
+        if (change !== undefined && "node" in change) {
+          // The node before may have been behind by more than the overlap.
+          isLost ||= node !== undefined && node !== change.node;
+          ({ node } = change);
+          continue;
+        }
         if (!isOpen && isLost) noteGap();
         isOpen = true;
         heardMs = clock.wallMs();

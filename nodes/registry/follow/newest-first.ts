@@ -8,11 +8,14 @@ import { subjectOfTag } from "../../storage/images/repository-graph.ts";
 import type { Listing, ListingDeps } from "./listing.ts";
 import type { PruneScope } from "./prune.ts";
 
+/** `newest` does not count a tag that a gate at the upstream blocks, or a site could be left without any release. */
+type Exceptions = { readonly isPulled: (tag: Tag) => boolean; readonly isBlocked: (digest: Digest) => boolean };
+
 /** Returns the listed tags that the rule follows, newest first. One that is here or was pulled stays beyond `newest`. */
 export async function followedTags(
   deps: ListingDeps,
   { from, rule, listing }: PruneScope,
-  isPulled: (tag: Tag) => boolean = () => false,
+  exceptions?: Exceptions,
 ): Promise<readonly Tag[]> {
   const own: Tag[] = [];
   await visitAll(deps.timers, listing.tags.keys(), (tag) => followRuleOf(from, tag) === rule && own.push(tag));
@@ -20,7 +23,13 @@ export async function followedTags(
   const { newest } = rule;
   if (newest === undefined) return sorted;
   const held = new Set(listing.held);
-  return sorted.filter((tag, at) => (at < newest && subjectOfTag(tag) === undefined) || held.has(tag) || isPulled(tag));
+  let left = newest;
+  return sorted.filter((tag) => {
+    if (left === 0 || subjectOfTag(tag) !== undefined) return held.has(tag) || exceptions?.isPulled(tag) === true;
+    const digest = listing.tags.get(tag);
+    if (digest === undefined || exceptions?.isBlocked(digest) !== true) left -= 1;
+    return true;
+  });
 }
 
 /** The tags of signatures come last. */

@@ -2,7 +2,6 @@
  * Follows one repository for one rule. A comparison only says what is wanted, and does not wait for the jobs, so the next one
  * can cancel them. Pruning does wait for those of tags: a site must not lose a release while its successor is on the way.
  */
-import { backoffMs } from "../../../shared/backoff.ts";
 import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
 import { OneAtATime } from "../../../shared/collections/one-at-a-time.ts";
@@ -40,9 +39,14 @@ export type RuleContext = Omit<ImageContext, "onJobEnded"> & {
   readonly onChanged: () => void;
 };
 
-export function retryPauseMs({ everyMs }: FollowRule, problems: readonly Problem[], failures: number): number {
-  const maxMs = problems.some(({ kind }) => kind === "unreachable") ? Math.min(everyMs, OUTAGE_RETRY_MS_MAX) : everyMs;
-  return backoffMs({ firstMs: RETRY_MS_FIRST, maxMs }, failures);
+/** As long as the problem is old, so the pauses double, and an old problem does not delay the retry of a new one. */
+export function retryPauseMs({ rule, deps }: RuleContext, { kind, sinceMs }: Problem): number {
+  const ageMs = Math.abs(deps.clock.wallMs() - sinceMs);
+  return Math.min(
+    Math.max(RETRY_MS_FIRST, ageMs),
+    rule.everyMs,
+    kind === "unreachable" ? OUTAGE_RETRY_MS_MAX : Number.POSITIVE_INFINITY,
+  );
 }
 
 export class RepositoryFollower {
@@ -66,14 +70,15 @@ export class RepositoryFollower {
   #pruneProblem: Problem | undefined;
   #tagProblems: ReadonlyMap<string, Problem> = new Map();
   #looksLeft = 0;
-  #failures = 0;
+  /** Whether a gate has just blocked one of the `newest` tags, so that an older one must take its place. */
+  #needsSubstitute = false;
   #isDistrusted = false;
   #isComparing = false;
   /** Since when a comparison, or the prune after its jobs, has been owed. */
   #unfinishedSinceMs: number | undefined;
 
   constructor(context: RuleContext, from: FollowedRepository) {
-    this.#context = { ...context, onJobEnded: (image) => this.#afterJob(image) };
+    this.#context = { ...context, onJobEnded: (image, isNewlyBlocked) => this.#afterJob(image, isNewlyBlocked) };
     this.from = from;
     this.distrust();
   }
@@ -134,7 +139,9 @@ export class RepositoryFollower {
   /** The jobs go on after it. */
   async compare(occasion: Demand["occasion"]): Promise<void> {
     await this.#comparisons.run(async () => {
-      const depth = occasion === "change" && this.#isDistrusted ? "round" : occasion;
+      let depth = occasion === "change" && this.#isDistrusted ? "round" : occasion;
+      if (depth === "change" && this.#needsSubstitute && this.#looksLeft === 0) depth = "substitute";
+      this.#needsSubstitute = false;
       this.dueMs = Number.POSITIVE_INFINITY;
       this.#looksLeft = Math.max(0, this.#looksLeft - 1);
       this.#isDistrusted = false;
@@ -142,7 +149,6 @@ export class RepositoryFollower {
       this.#listProblem = await this.#attempt(async () => await this.#compare(depth), this.#listProblem);
       this.#isComparing = false;
       this.#isDistrusted ||= this.#listProblem !== undefined;
-      this.#failures = this.problems().length === 0 ? 0 : this.#failures + 1;
       if (this.#looksLeft > 0) this.compareIn(SECOND_LOOK_MS);
       else this.#retry(this.problems());
     });
@@ -152,6 +158,10 @@ export class RepositoryFollower {
   /** Resolves when each job has succeeded or failed, and pruning is done. */
   async settled(): Promise<void> {
     if (this.#queued.size > 0) await this.#idle.promise;
+    while (this.#needsSubstitute) {
+      await this.compare("change");
+      if (this.#queued.size > 0) await this.#idle.promise;
+    }
     await this.#comparisons.run(async () => await this.#prunes.run(async () => await this.#pruneIfDue()));
   }
 
@@ -168,7 +178,7 @@ export class RepositoryFollower {
     const scope = { from, rule, signal, listing: await listTags(deps, from, signal) };
     this.#listing = scope.listing;
     const comparison = new Comparison(deps, scope);
-    const wanted = await comparison.wantedImages((digest) => this.images?.get(digest)?.isHeld === true);
+    const wanted = await comparison.wantedImages(this.images ?? new Map());
     const absent = rule.prunes ? await absentTags(deps, scope, this.images === undefined) : undefined;
     if (absent !== undefined) await recordLost(deps, scope, absent.lost);
     await this.#want(wanted, { comparison, occasion });
@@ -234,7 +244,11 @@ export class RepositoryFollower {
     this.#idle = Promise.withResolvers();
   }
 
-  #afterJob(image: WantedImage): void {
+  #afterJob(image: WantedImage, isNewlyBlocked: boolean): void {
+    if (isNewlyBlocked && this.#context.rule.newest !== undefined) {
+      this.#needsSubstitute = true;
+      this.compareIn(0);
+    }
     this.#dequeue(image);
     if (image.problem !== undefined) this.#retry([image.problem]);
     this.#beginPrune();
@@ -278,14 +292,14 @@ export class RepositoryFollower {
       this.#pruneProblem = await this.#attempt(async () => await prune(deps, pruning), this.#pruneProblem);
       if (this.#pruneProblem !== undefined) this.#retry([this.#pruneProblem]);
     }
-    const isOwed = this.#isDistrusted || this.#awaitsTags() || this.#isComparing;
+    const isOwed = this.#isDistrusted || this.#needsSubstitute || this.#awaitsTags() || this.#isComparing;
     if (!isOwed) this.#unfinishedSinceMs = undefined;
   }
 
   #retry(problems: readonly Problem[]): void {
     const { rule } = this.#context;
-    const pauseMs = retryPauseMs(rule, problems, Math.max(1, this.#failures));
-    if (problems.length > 0 && pauseMs < rule.everyMs) this.compareIn(pauseMs);
+    const pauseMs = problems.reduce((least, one) => Math.min(least, retryPauseMs(this.#context, one)), rule.everyMs);
+    if (pauseMs < rule.everyMs) this.compareIn(pauseMs);
   }
 
   async #attempt(work: () => Promise<void>, before: Problem | undefined): Promise<Problem | undefined> {

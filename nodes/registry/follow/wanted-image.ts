@@ -16,7 +16,7 @@ import { expectTagWritable } from "../policy/immutable-tags.ts";
 import { answersIn, noteAnswers } from "../upstreams/absent-attachments.ts";
 import type { Attachment, Comparison } from "./comparison.ts";
 import type { Copy, ImageCopier, ImageCopierDeps } from "./image-copier.ts";
-import { manifestsIfWhole, type Selection } from "./image-parts.ts";
+import { type ImagePartsDeps, manifestsIfWhole, type Selection } from "./image-parts.ts";
 import type { Job, JobQueue, Priority } from "./job-queue.ts";
 import { answered } from "./listing.ts";
 import { kindOf, type Problem, type ProblemLog } from "./problems.ts";
@@ -25,7 +25,7 @@ const ATTACHMENTS_AT_ONCE = 4;
 /** Untagged images leave this much free for releases, or half of a smaller disk. */
 const RELEASE_SPACE_BYTES = 10 * 1024 ** 3;
 
-export type WantedImageDeps = ImageCopierDeps & { readonly watchDisk: Pick<WatchDisk, "space"> };
+export type WantedImageDeps = ImageCopierDeps & ImagePartsDeps & { readonly watchDisk: Pick<WatchDisk, "space"> };
 
 /** What the images of one repository share. */
 export type ImageContext = {
@@ -34,7 +34,7 @@ export type ImageContext = {
   readonly queue: JobQueue;
   readonly problems: ProblemLog;
   readonly counts: { copied: number };
-  readonly onJobEnded: (image: WantedImage) => void;
+  readonly onJobEnded: (image: WantedImage, isNewlyBlocked: boolean) => void;
 };
 
 export type Demand = {
@@ -42,8 +42,11 @@ export type Demand = {
   readonly tags: readonly Tag[];
   /** It is the newest of its repository, or a client has asked for it. */
   readonly isUrgent: boolean;
-  /** `change` trusts what was found whole before, `round` reads it again, and `forced` also ends pauses. */
-  readonly occasion: "change" | "round" | "forced";
+  /**
+   * `change` trusts what was found whole before, `round` reads it again, and `forced` also ends pauses. `substitute` is like
+   * `change`, but leaves blocked images alone.
+   */
+  readonly occasion: "substitute" | "change" | "round" | "forced";
 };
 
 export class WantedImage implements Job {
@@ -106,7 +109,8 @@ export class WantedImage implements Job {
     const { deps, queue } = this.#context;
     const demand = this.#demand;
     const hadJob = this.isQueued;
-    if (!hadJob && demand.occasion !== "change") this.#whole.clear();
+    if (this.isBlocked && demand.occasion === "substitute") return;
+    if (!hadJob && ["round", "forced"].includes(demand.occasion)) this.#whole.clear();
     // The job meets the same failure, and reports it.
     const isHeld = !hadJob && (await this.#isInStore(demand).catch(() => false));
     // A new tag or signature for an image that is here takes no time.
@@ -130,6 +134,7 @@ export class WantedImage implements Job {
   async run(signal: AbortSignal): Promise<void> {
     const { problems, onJobEnded } = this.#context;
     const { from } = this.#demand.comparison.scope;
+    const wasBlocked = this.problem?.kind === "blocked";
     // A comparison during the job may have added a tag or a signature.
     while (this.isQueued) {
       const [demand, isForced] = [this.#demand, this.#isForced];
@@ -152,7 +157,7 @@ export class WantedImage implements Job {
         this.isQueued = this.#isForced;
       }
     }
-    onJobEnded(this);
+    onJobEnded(this, this.isBlocked && !wasBlocked);
   }
 
   #noteHeld(): void {
@@ -167,7 +172,7 @@ export class WantedImage implements Job {
     const whole = new Map<Digest, readonly Digest[]>();
     const lacking: Digest[] = [];
     const inspect = async (image: Selection, names: readonly Tag[]): Promise<readonly Digest[]> => {
-      const manifests = this.#whole.get(image.digest) ?? (await manifestsIfWhole(deps.metadata.reader, from, image));
+      const manifests = this.#whole.get(image.digest) ?? (await manifestsIfWhole(deps, from, image));
       if (manifests === undefined) lacking.push(image.digest);
       else whole.set(image.digest, manifests);
       for (const tag of lacking.length === 0 ? names : []) {
@@ -237,7 +242,7 @@ export class WantedImage implements Job {
   async #complete(copy: Copy, image: Selection): Promise<readonly Digest[]> {
     const { deps, copier } = this.#context;
     await copier.copy(copy, image);
-    const manifests = await manifestsIfWhole(deps.metadata.reader, copy.from, image);
+    const manifests = await manifestsIfWhole(deps, copy.from, image);
     if (manifests === undefined) {
       throw new RegistryError("UNAVAILABLE", undefined, { message: `a part of ${image.digest} could not be stored` });
     }

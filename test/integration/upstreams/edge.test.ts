@@ -105,7 +105,6 @@ test("an edge says that a gate at the hub blocks an image, and blames no login",
   const keys = { data: newData(), upstreamAuthFile, follow: { url: `http://${hub.registry}` } };
   await using edge = await startConfiguredNode(keys);
 
-  // The second pull of each meets the pause after a failure.
   for (const reference of ["v1", "v1", manifest.digest, manifest.digest]) {
     await expectBlocked(`${edge.registry}/v2/${REPO}/manifests/${reference}`, hub.registry);
   }

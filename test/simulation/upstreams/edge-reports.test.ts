@@ -109,6 +109,27 @@ test("a wait names an edge that has not heard of the release, or cannot download
   expect(await world.run(waiting(eu))).toEqual([false, "shop-1: it lacks the image"]);
 });
 
+test("a wait by digest is confirmed for a release that a tag has replaced", async () => {
+  const { cluster, world, eu, digest } = await startHub(["eu-1"]);
+  await cluster.startEdge("shop-2", { tags: "stable" });
+  await world.runFor(10_000);
+  await push(eu, `${repo}:stable`, built("second"));
+  await world.runFor(5_000);
+
+  expect(await world.run(waiting(eu, digest))).toEqual([true, "shop-1: reached", "shop-2: reached"]);
+});
+
+test("a wait does not confirm an image whose layer has vanished from the edge's disk, until it is copied again", async () => {
+  const { world, eu, edge, link } = await startHub(["eu-1"]);
+  link.balance(({ call }) => (call === "readBlob" ? undefined : eu));
+  for (const digest of edge.disk.image().keys()) await world.run(edge.disk.remove(digest));
+
+  expect(await world.run(waiting(eu))).toEqual([false, "shop-1: it lacks the image"]);
+  link.routeTo(eu);
+  await world.runFor(60_000);
+  expect(await world.run(waiting(eu))).toEqual([true, "shop-1: reached"]);
+});
+
 test("after a rollback, a wait does not believe the report from before the withdrawn release", async () => {
   const { world, eu, link } = await startHub(["eu-1"]);
   expect(await world.run(waiting(eu))).toEqual([true, "shop-1: reached"]);

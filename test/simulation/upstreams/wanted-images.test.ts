@@ -133,6 +133,41 @@ test("an edge is behind while it downloads an image that a gate had blocked", as
   expect(await statusAt(edge)).toMatchObject({ state: "behind", behind: 1 });
 });
 
+test("`newest` does not count a blocked tag, which arrives as soon as it is signed", async () => {
+  const hub = await BlobCluster.start(["eu-1"]);
+  const eu = hub.at("eu-1");
+  for (const tag of ["v1", "v2", "v3"]) await push(eu, `shop/app:${tag}`, built(tag));
+  const { link, pass, tags } = await start(hub, { newest: 1, every: "1d" });
+  link.onRequest = ({ name }) => {
+    if (name === built("v3")[0].digest) throw blockedAt("the hub", "the image lacks a signature");
+  };
+  await pass(170);
+  await push(eu, "shop/app", built("another event"));
+  await pass(6);
+  expect.soft(Object.keys(await tags())).toEqual(["v2"]);
+
+  link.onRequest = () => undefined;
+  await push(eu, "shop/app", [artifact(built("v3")[0], "application/vnd.dev.sigstore.bundle.v0.3+json"), [EMPTY]]);
+  await pass(2);
+
+  expect(Object.keys(await tags())).toContain("v3");
+});
+
+test("after a failover from a node that was behind, the edge gets the release that it has missed", async () => {
+  const hub = await BlobCluster.start(["eu-1", "us-1"]);
+  await push(hub.at("eu-1"), "shop/app:stable", built("old"));
+  const { link, pass, tags } = await start(hub, { every: "1d" });
+  await pass(5);
+  hub.isolate(hub.at("us-1"));
+  const digest = await push(hub.at("us-1"), "shop/app:stable", built("missed"));
+  await pass(90);
+
+  link.routeTo(hub.at("us-1"));
+  await pass(5);
+
+  expect(await tags()).toEqual({ stable: digest });
+});
+
 test("a node that lacks only a rollback, a signature or a delete undoes none of them, also after a restart", async () => {
   const { hub, eu, edge, link, old, pass, tags, holds } = await withRelease(["eu-1", "us-1"]);
   const signature: Built = [artifact(built("old")[0], "application/spdx+json"), [EMPTY]];

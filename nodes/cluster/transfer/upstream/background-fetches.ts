@@ -1,7 +1,7 @@
 /** Decides whether a copy that no client waits for may go to an upstream. */
 import { LRUCache } from "lru-cache";
 import { backoffMs } from "../../../../shared/backoff.ts";
-import type { UpstreamError } from "../../../../shared/cluster/upstream-error.ts";
+import { isBlockedAtUpstream, type UpstreamError } from "../../../../shared/cluster/upstream-error.ts";
 import type { Clock } from "../../../ports/clock.ts";
 import type { Metadata } from "../../../storage/metadata/metadata.ts";
 import { isReachable, type PeerDirectory } from "../../membership/peer-directory.ts";
@@ -40,8 +40,8 @@ export class BackgroundFetches {
     return pause !== undefined && this.#deps.clock.monotonicMs() < pause.untilMs;
   }
 
-  noteFailure(blob: CachedBlob, { kind }: UpstreamError): void {
-    if (kind === "unreachable" || kind === "limited" || this.isPaused(blob)) return;
+  noteFailure(blob: CachedBlob, error: UpstreamError): void {
+    if (["unreachable", "limited"].includes(error.kind) || isBlockedAtUpstream(error) || this.isPaused(blob)) return;
     const failures = (this.#pauses.get(keyOf(blob))?.failures ?? 0) + 1;
     this.#pauses.set(keyOf(blob), { failures, untilMs: this.#deps.clock.monotonicMs() + backoffMs(RETRY, failures) });
   }
