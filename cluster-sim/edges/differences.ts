@@ -1,5 +1,4 @@
-/** How an edge, or the target of the export, differs from what the hub shows once all its nodes agree. */
-import type { SimTarget } from "../ports/sim-export-targets.ts";
+/** How an edge differs from what the hub shows once all its nodes agree. */
 import { type EdgeStore, imageName } from "./edge-store.ts";
 import { digestIn, type HubHistory } from "./hub-history.ts";
 
@@ -24,22 +23,5 @@ export function* differencesOfEdge(hub: HubHistory, edge: EdgeStore): Generator<
       const isSigned = hub.oracle.isLinked(repo, release.signature.digest);
       if (isSigned && !edge.isSigned(repo, release)) yield `${name} lacks the signature of ${imageName(digest)}`;
     }
-  }
-}
-
-/** The target takes only whole images, and keeps what the hub deletes. */
-export function* differencesOfTarget(hub: HubHistory, target: SimTarget, stripsPrefix: boolean): Generator<string> {
-  for (const key of hub.tags()) {
-    const digest = digestIn(hub.oracle.shown(key));
-    if (digest === undefined) continue;
-    const remote = `mirror/${stripsPrefix ? key.repo.replace("shop/", "") : key.repo}`;
-    const exported = target.tags.get(`${remote}:${key.tag}`);
-    if (exported !== digest) yield `${remote}:${key.tag} is ${imageName(exported)}, not ${imageName(digest)}`;
-    const { signature, signatureTag } = hub.releaseWith(digest);
-    const isSigned =
-      signatureTag === undefined
-        ? target.listedReferrers.has(`${remote}@${signature.digest}`)
-        : target.tags.get(`${remote}:${signatureTag}`) === signature.digest;
-    if (!isSigned && hub.oracle.isLinked(key.repo, signature.digest)) yield `${remote}:${key.tag} lacks its signature`;
   }
 }

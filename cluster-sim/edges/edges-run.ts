@@ -6,16 +6,16 @@
 import { parseReference, parseRepositoryName, parseTag } from "../../shared/oci/reference.ts";
 import type { NodeHost } from "../host/node-host.ts";
 import { type EdgePlan, type EdgeStep, isFault } from "../model/edge-plan.ts";
-import { SimTarget } from "../ports/sim-export-targets.ts";
 import type { RunOutcome, Telling } from "../report/outcome.ts";
 import { StepRun } from "../stories/step-run.ts";
 import type { Story } from "../stories/story.ts";
 import type { Checking } from "./checking.ts";
 import { statusOf } from "./current-state.ts";
-import { differencesOfEdge, differencesOfTarget } from "./differences.ts";
+import { differencesOfEdge } from "./differences.ts";
 import { inject, serverOn } from "./edge-faults.ts";
 import { EdgeSite } from "./edge-site.ts";
 import { checkWait } from "./edge-waits.ts";
+import { ExportedTags } from "./exported-tags.ts";
 import { HubHistory } from "./hub-history.ts";
 import { pull, releaseOf, write } from "./releases.ts";
 
@@ -29,7 +29,7 @@ export class EdgesRun {
   readonly #run: StepRun;
   readonly #plan: EdgePlan;
   readonly #checking: Checking;
-  readonly #target: SimTarget;
+  readonly #export: ExportedTags;
   readonly #hosts: readonly NodeHost[];
   readonly #sites: readonly EdgeSite[];
   #agreedAfterMs: number | undefined;
@@ -40,8 +40,11 @@ export class EdgesRun {
     const { deps, findings, count } = this.#run;
     const hub = new HubHistory(plan);
     this.#checking = { ...deps, hub, findings, count };
-    this.#target = new SimTarget(deps.world);
-    this.#hosts = this.#run.createCluster({ target: this.#target, onDurable: (op) => void hub.oracle.learn(op) });
+    this.#export = new ExportedTags(this.#checking, plan.stripsPrefix);
+    this.#hosts = this.#run.createCluster({
+      target: this.#export.target,
+      onDurable: (op) => void hub.oracle.learn(op),
+    });
     this.#sites = plan.filters.map(
       (filter, at) => new EdgeSite({ ...deps, ...this.#checking }, `edge${at}`, { ...filter, every: plan.every }),
     );
@@ -101,7 +104,7 @@ export class EdgesRun {
     const subject = isFault(kind) ? `for ${forMs} ms` : `${key.repo}:${key.tag} ${image.name}`;
     deps.note(host.name, `${kind} ${subject} (${site.host.name})`);
     if (isFault(kind)) {
-      return await inject({ ...deps, target: this.#target, hosts: this.#hosts }, { kind, host, site, forMs });
+      return await inject({ ...deps, target: this.#export.target, hosts: this.#hosts }, { kind, host, site, forMs });
     }
     if (kind === "pull") return await site.pull(key);
     if (kind === "pull-digest") return await site.host.ask(async (node) => await pull(node, key.repo, image.digest));
@@ -128,7 +131,7 @@ export class EdgesRun {
       const ops = [...hub.oracle.all()];
       const behind = this.#hosts.filter((host) => !ops.every(({ version }) => host.holds(version.dot)));
       const edges = await this.#differencesOfEdges();
-      const target = [...differencesOfTarget(hub, this.#target, this.#plan.stripsPrefix)];
+      const target = [...this.#export.differences()];
       if (behind.length + edges.length + target.length === 0) {
         this.#agreedAfterMs = world.nowMs - healedMs;
         return;

@@ -41,6 +41,7 @@ export type Invariant =
   | "current is true"
   | "a wait for edges is true"
   | "edges converge"
+  | "no exported tag goes back"
   | "exports converge"
   | "as the story says"
   | "no mistake of ours";

@@ -27,6 +27,8 @@ export class SimTarget {
   readonly withheld = new Set<string>();
   roundTripMs = 40;
   fault: (request: TargetRequest) => UpstreamError | undefined = () => undefined;
+  /** Called before `node` sets `NAME:TAG`. */
+  onTag: (name: string, digest: Digest, node: string) => void = () => undefined;
   readonly #timers: SimTimers;
 
   constructor(world: World) {
@@ -78,7 +80,9 @@ export class SimTarget {
           children.every(({ digest }) => this.manifests.has(`${target.remote}@${digest}`));
         if (!isWhole) throw new UpstreamError("invalid", "it lacks a part that the manifest names");
         this.manifests.set(`${target.remote}@${manifest.digest}`, manifest);
-        if (reference.kind === "tag") this.tags.set(key, manifest.digest);
+        if (reference.kind !== "tag") return;
+        this.onTag(key, manifest.digest, node);
+        this.tags.set(key, manifest.digest);
       },
       listAsReferrer: async (target, { digest }, signal) => {
         this.listedReferrers.add(await arrive("listAsReferrer", target, digest, signal));

@@ -7,6 +7,7 @@
 import type { Invariant } from "../../../cluster-sim/model/findings.ts";
 import type { Scenario } from "../../../cluster-sim/model/settings.ts";
 import { ACCOUNT_BUGS } from "./account-bugs.ts";
+import { EDGE_BUGS } from "./edge-bugs.ts";
 import { PLACEMENT_BUGS } from "./placement-bugs.ts";
 import { RELEASE_BUGS } from "./release-bugs.ts";
 import type { SourceChange } from "./source-change.ts";
@@ -757,5 +758,6 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
   ...PLACEMENT_BUGS,
   ...RELEASE_BUGS,
   ...UPSTREAM_BUGS,
+  ...EDGE_BUGS,
   ...ACCOUNT_BUGS,
 ];

@@ -1,0 +1,59 @@
+/** Checks the target of the export. It takes only whole images, and keeps what the hub deletes. */
+import type { Digest } from "../../shared/oci/digest.ts";
+import { hasSeen, type TagKey } from "../model/oracle.ts";
+import { SimTarget } from "../ports/sim-export-targets.ts";
+import type { Checking } from "./checking.ts";
+import { imageName } from "./edge-store.ts";
+import { digestIn } from "./hub-history.ts";
+
+export class ExportedTags {
+  readonly target: SimTarget;
+  readonly #deps: Checking;
+  readonly #stripsPrefix: boolean;
+
+  constructor(deps: Checking, stripsPrefix: boolean) {
+    this.#deps = deps;
+    this.#stripsPrefix = stripsPrefix;
+    this.target = new SimTarget(deps.world);
+    this.target.onTag = (name, digest, node) => this.#checkMove(name, digest, node);
+  }
+
+  /** How the target differs from what the hub shows once all its nodes agree. */
+  *differences(): Generator<string> {
+    const { hub } = this.#deps;
+    const { tags, listedReferrers } = this.target;
+    for (const key of hub.tags()) {
+      const digest = digestIn(hub.oracle.shown(key));
+      if (digest === undefined) continue;
+      const remote = this.#remoteOf(key);
+      const name = `${remote}:${key.tag}`;
+      if (tags.get(name) !== digest) yield `${name} is ${imageName(tags.get(name))}, not ${imageName(digest)}`;
+      const { signature, signatureTag } = hub.releaseWith(digest);
+      const isSigned =
+        signatureTag === undefined
+          ? listedReferrers.has(`${remote}@${signature.digest}`)
+          : tags.get(`${remote}:${signatureTag}`) === signature.digest;
+      if (!isSigned && hub.oracle.isLinked(key.repo, signature.digest)) yield `${name} lacks its signature`;
+    }
+  }
+
+  /** Each side of a partition exports its own pushes, so only a write that the target's has replaced counts as older. */
+  #checkMove(name: string, digest: Digest, node: string): void {
+    const { hub, findings, note, count } = this.#deps;
+    const key = hub.tags().find((one) => `${this.#remoteOf(one)}:${one.tag}` === name);
+    const before = this.target.tags.get(name);
+    const what = `${node} moves ${name} from ${imageName(before)} to ${imageName(digest)}`;
+    note(node, what);
+    if (key === undefined || before === undefined) return;
+    count("checked exports");
+    const writesOf = (image: Digest) => hub.oracle.writesTo(key).filter(({ version }) => digestIn(version) === image);
+    const isOlder = writesOf(before).every((held) =>
+      writesOf(digest).every(({ version }) => hasSeen(held, version.dot)),
+    );
+    if (isOlder) findings.add("no exported tag goes back", what);
+  }
+
+  #remoteOf({ repo }: TagKey): string {
+    return `mirror/${this.#stripsPrefix ? repo.replace("shop/", "") : repo}`;
+  }
+}
