@@ -29,6 +29,7 @@ export const EDGE_BUGS = [
     wrong: "? deleted : version",
     breaks: "nothing wanted is deleted",
     scenario,
+    seed: 3,
   },
   {
     name: "call an edge current while it downloads",
@@ -46,6 +47,7 @@ export const EDGE_BUGS = [
     wrong: "() => true",
     breaks: "a wait for edges is true",
     scenario,
+    seed: 63,
   },
   {
     name: "leave out images that are pinned by digest",
@@ -55,6 +57,7 @@ export const EDGE_BUGS = [
     wrong: "false",
     breaks: "edges converge",
     scenario,
+    seed: 2,
   },
   {
     name: "export a tag from a node that is behind",
@@ -63,6 +66,7 @@ export const EDGE_BUGS = [
     wrong: "return;",
     breaks: "no exported tag goes back",
     scenario,
+    seed: 4,
   },
   {
     name: "forget to export a rollback",
