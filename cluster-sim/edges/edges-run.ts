@@ -7,7 +7,7 @@ import { parseReference, parseRepositoryName, parseTag } from "../../shared/oci/
 import type { NodeHost } from "../host/node-host.ts";
 import { type EdgePlan, type EdgeStep, isFault } from "../model/edge-plan.ts";
 import type { RunOutcome, Telling } from "../report/outcome.ts";
-import { StepRun } from "../stories/step-run.ts";
+import { StepRun } from "../steps/step-run.ts";
 import type { Story } from "../stories/story.ts";
 import type { Checking } from "./checking.ts";
 import { statusOf } from "./current-state.ts";

@@ -11,7 +11,7 @@ import { type Conduct, LAYERS, type Read, type UpstreamStep } from "../model/ups
 import type { SimNetwork } from "../network/sim-network.ts";
 import type { SimUpstream } from "../ports/sim-upstreams.ts";
 import type { RunOutcome, Telling } from "../report/outcome.ts";
-import { StepRun } from "../stories/step-run.ts";
+import { StepRun } from "../steps/step-run.ts";
 import type { Story } from "../stories/story.ts";
 import type { World } from "../world.ts";
 import { CONFIG, DISHONEST, HONEST, LayerRequests, PRIVATE, SECRET_BYTES } from "./layer-requests.ts";

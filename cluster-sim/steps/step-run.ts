@@ -9,9 +9,9 @@ import { latencyMsBetween } from "../network/regions.ts";
 import { SimNetwork } from "../network/sim-network.ts";
 import { SimUpstreams } from "../ports/sim-upstreams.ts";
 import type { RunOutcome, Telling } from "../report/outcome.ts";
+import type { Story } from "../stories/story.ts";
 import { Trace } from "../trace.ts";
 import { World } from "../world.ts";
-import type { Story } from "./story.ts";
 
 const ignore = (): void => undefined;
 
