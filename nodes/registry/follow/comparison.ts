@@ -9,13 +9,13 @@ import { WANTED_IMAGES, type Want, wantName } from "../../../shared/crdt/wanted-
 import { type Digest, isDigest } from "../../../shared/oci/digest.ts";
 import type { Tag } from "../../../shared/oci/reference.ts";
 import { firstMatch } from "../../../shared/policy/rule.ts";
-import { followRuleOf, isHub } from "../../../shared/policy/sections/upstreams.ts";
+import { followRuleOf } from "../../../shared/policy/sections/upstreams.ts";
 import { visitAll } from "../../cluster/runtime/visit-all.ts";
 import type { Ports } from "../../ports/ports.ts";
 import { subjectOfTag } from "../../storage/images/repository-graph.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import { type ImagePartsDeps, manifestsIfWhole } from "./image-parts.ts";
-import { answered, digestAtUpstream, type ListingDeps } from "./listing.ts";
+import { answered, digestAtUpstream, followsUntagged, type ListingDeps } from "./listing.ts";
 import { followedTags, newestFirst } from "./newest-first.ts";
 import { OutdatedError, type Problem } from "./problems.ts";
 import type { PruneScope } from "./prune.ts";
@@ -48,7 +48,10 @@ export class Comparison {
   }
 
   /** Stores the wants, and returns the images with their tags: newest first, the untagged ones last. */
-  async wantedImages(known: ReadonlyMap<Digest, KnownImage>): Promise<ReadonlyMap<Digest, readonly Tag[]>> {
+  async wantedImages(
+    known: ReadonlyMap<Digest, KnownImage>,
+    isRound: boolean,
+  ): Promise<ReadonlyMap<Digest, readonly Tag[]>> {
     const { timers } = this.#deps;
     const { from, rule, listing, signal } = this.scope;
     const wants = this.#wants.all;
@@ -91,7 +94,10 @@ export class Comparison {
         images.getOrInsert(digest, []).push(tag);
       }
     });
-    if (this.#followsUntagged()) await this.#addUntagged(images, withdrawn);
+    // Clients push the platforms of an index before it, when nothing tells yet which of them the rule leaves out.
+    const isDue = (digest: Digest): boolean =>
+      rule.platforms === undefined || isRound || known.has(digest) || wants.has(digest);
+    if (this.#followsUntagged()) await this.#addUntagged(images, listing.untagged.filter(isDue), withdrawn);
     await this.#wants.save(signal);
     return images;
   }
@@ -188,17 +194,21 @@ export class Comparison {
     return (await manifestsIfWhole(this.#deps, from, { digest: name, platforms: rule.platforms })) === undefined;
   }
 
-  /** Retention would delete an untagged image as often as it is copied, and so would `unusedFor` in a cluster. */
+  /** An edge's own retention would delete them again. */
   #followsUntagged(): boolean {
     const { from, rule } = this.scope;
     const hasRetention = firstMatch(this.#deps.policy.current().retention, from.repo) !== undefined;
-    return isHub(from.rule) && rule.tags === undefined && rule.newest === undefined && !hasRetention;
+    return followsUntagged({ upstream: from.rule, rule }) && !hasRetention;
   }
 
-  async #addUntagged(images: Map<Digest, Tag[]>, withdrawn: readonly Digest[]): Promise<void> {
+  async #addUntagged(
+    images: Map<Digest, Tag[]>,
+    listed: readonly Digest[],
+    withdrawn: readonly Digest[],
+  ): Promise<void> {
     const { listing } = this.scope;
     const wants = this.#wants.all;
-    const untagged = new Set(await newestFirst(this.#deps, listing, listing.untagged));
+    const untagged = new Set(await newestFirst(this.#deps, listing, listed));
     await this.#forEach(untagged, async (digest) => await this.#settle(digest));
     for (const digest of withdrawn) {
       if (untagged.has(digest)) this.#wants.set(digest, { ...wants.get(digest), isWithdrawn: true });

@@ -87,7 +87,7 @@ export class Follow implements SyncWork {
 
   /** Returns the digest that this edge serves for a tag or digest without its hub, once its disk has shown the layers. */
   async confirm(repo: RepositoryName, reference: string): Promise<Digest | undefined> {
-    const [repository] = this.#followers().flatMap(({ repositories }) => repositories.get(repo) ?? []);
+    const [repository] = this.#following(repo);
     const wanted = repository?.images
       ?.values()
       .find(({ digest, tags }) => digest === reference || tags.some((tag) => tag === reference));
@@ -102,7 +102,7 @@ export class Follow implements SyncWork {
 
   /** The top manifests that the rules want, held or not; `undefined` until the repository has been compared. */
   wantedIn(repo: RepositoryName): ReadonlySet<Digest> | undefined {
-    const followed = this.#followers().flatMap(({ repositories }) => repositories.get(repo) ?? []);
+    const followed = this.#following(repo);
     if (followed.length === 0 || followed.some(({ images }) => images === undefined)) return undefined;
     return new Set(followed.flatMap(({ images }) => [...(images?.keys() ?? [])]));
   }
@@ -131,9 +131,7 @@ export class Follow implements SyncWork {
 
   /** Clients, on any node, pull followed tags that are not wanted yet, and delete images that are. */
   #noteWrite({ scope, key: encoded, before, after }: Replacement): void {
-    const followed = isRepositoryName(scope)
-      ? this.#followers().flatMap(({ repositories }) => repositories.get(scope) ?? [])
-      : [];
+    const followed = isRepositoryName(scope) ? this.#following(scope) : [];
     if (followed.length === 0 && scope !== WANTED_IMAGES.name) return;
     const [key, written] = [decodeKey(encoded), winnerOf(decodeRegister(after))];
     if (written === undefined) return;
@@ -154,6 +152,11 @@ export class Follow implements SyncWork {
 
   #followers(): readonly Follower[] {
     return [...this.#running.values()].flatMap(({ followers }) => followers);
+  }
+
+  /** One for each rule that matches the repository. */
+  #following(repo: RepositoryName): readonly RepositoryFollower[] {
+    return this.#followers().flatMap(({ repositories }) => repositories.get(repo) ?? []);
   }
 
   #repositories(): readonly RepositoryFollower[] {

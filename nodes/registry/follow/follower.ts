@@ -67,7 +67,7 @@ export class Follower {
       rule: followed.rule,
       copier: new ImageCopier(deps),
       queue: new JobQueue(deps.workers, signal, isHub(followed.upstream)),
-      problems: new ProblemLog(deps, describeRule(followed)),
+      problems: new ProblemLog(deps, followed),
       counts: { copied: 0, pruned: 0 },
       mayPrune: () => this.#problem === undefined,
       isListening: () => this.#isListening,

@@ -4,7 +4,8 @@
  */
 import type { Workers } from "../../cluster/runtime/worker.ts";
 
-const JOBS_AT_ONCE = 16;
+/** Each untagged job checks the free space only when it begins. */
+const SLOTS = { release: 16, backlog: 16, untagged: 2 };
 
 const PRIORITIES = ["release", "backlog", "untagged"] as const;
 export type Priority = (typeof PRIORITIES)[number];
@@ -57,7 +58,7 @@ export class JobQueue {
         if (job.isExclusive && this.#mayInterrupt) this.#interruptBelow(priority);
         // A download can be resumed only when the cancelled one has let go of its file.
         if (this.#stopping.aborted || this.#running.values().some(({ signal }) => signal.aborted)) return;
-        if (this.#runningAt(priority).length >= JOBS_AT_ONCE) return;
+        if (this.#runningAt(priority).length >= SLOTS[priority]) return;
         jobs.delete(job);
         this.#start(job);
       }

@@ -57,6 +57,11 @@ export function describeRule({ upstream, rule }: Followed): SyncRule {
   return { kind: "follow", rule: name, match: rule.match.pattern, remote: upstream.url };
 }
 
+/** Only an edge does: in a cluster, `unusedFor` and retention would delete such an image as often as it is copied. */
+export function followsUntagged({ upstream, rule }: Followed): boolean {
+  return isHub(upstream) && rule.tags === undefined && rule.newest === undefined;
+}
+
 /** Returns the repository for a name at the upstream, if the rule is about it. */
 export function repositoryFor(
   { policy }: Pick<ListingDeps, "policy">,

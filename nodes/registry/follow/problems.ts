@@ -6,8 +6,10 @@ import { messageOf, RegistryError } from "../../../shared/oci/errors.ts";
 import type { Ports } from "../../ports/ports.ts";
 import { OutOfSpaceError } from "../../storage/writer/disk-full.ts";
 import { QuotaExceededError } from "../policy/quotas.ts";
+import { describeRule, type Followed, followsUntagged } from "./listing.ts";
 
 const MESSAGE_LENGTH_MAX = 500;
+const UNTAGGED_ADVICE = '; this edge keeps the untagged images of its hub: delete them there, or set follow.tags: "*"';
 
 /** A guard has stopped `prune`. */
 export class UnprunedError extends Error {}
@@ -22,11 +24,13 @@ export type Problem = Subject & { readonly kind: string; readonly message: strin
 export class ProblemLog {
   readonly #deps: Pick<Ports, "clock" | "telemetry">;
   readonly #rule: SyncRule;
+  readonly #diskAdvice: string;
   #lastLogged: string | undefined;
 
-  constructor(deps: Pick<Ports, "clock" | "telemetry">, rule: SyncRule) {
+  constructor(deps: Pick<Ports, "clock" | "telemetry">, followed: Followed) {
     this.#deps = deps;
-    this.#rule = rule;
+    this.#rule = describeRule(followed);
+    this.#diskAdvice = followsUntagged(followed) ? UNTAGGED_ADVICE : "";
   }
 
   /** `before` is the problem that the subject had until now. @throws {InvariantError} if that is the cause. */
@@ -46,7 +50,12 @@ export class ProblemLog {
     const isVague = cause instanceof RegistryError && cause.code === "UNAVAILABLE" && cause.cause === undefined;
     if (isVague && before !== undefined && kind !== "disk" && before.kind !== "disk") return before;
     const sinceMs = before?.sinceMs ?? this.#deps.clock.wallMs();
-    return { ...subject, kind, message: `${rule}: ${why}`.slice(0, MESSAGE_LENGTH_MAX), sinceMs };
+    return {
+      ...subject,
+      kind,
+      message: `${rule}: ${why}${kind === "disk" ? this.#diskAdvice : ""}`.slice(0, MESSAGE_LENGTH_MAX),
+      sinceMs,
+    };
   }
 
   /** The next failure is logged even if it repeats the last. */

@@ -146,7 +146,10 @@ export class RepositoryFollower {
       this.#looksLeft = Math.max(0, this.#looksLeft - 1);
       this.#isDistrusted = false;
       this.#isComparing = true;
-      this.#listProblem = await this.#attempt(async () => await this.#compare(depth), this.#listProblem);
+      this.#listProblem = await this.#attempt(
+        async () => await this.#compare(depth, occasion !== "change"),
+        this.#listProblem,
+      );
       this.#isComparing = false;
       this.#isDistrusted ||= this.#listProblem !== undefined;
       if (this.#looksLeft > 0) this.compareIn(SECOND_LOOK_MS);
@@ -170,7 +173,7 @@ export class RepositoryFollower {
     for (const image of this.#queued) this.#cancel(image);
   }
 
-  async #compare(occasion: Demand["occasion"]): Promise<void> {
+  async #compare(occasion: Demand["occasion"], isRound: boolean): Promise<void> {
     const { deps, rule, signal, problems, isListening } = this.#context;
     const { from } = this;
     this.#toPrune = undefined;
@@ -178,7 +181,7 @@ export class RepositoryFollower {
     const scope = { from, rule, signal, listing: await listTags(deps, from, signal) };
     this.#listing = scope.listing;
     const comparison = new Comparison(deps, scope);
-    const wanted = await comparison.wantedImages(this.images ?? new Map());
+    const wanted = await comparison.wantedImages(this.images ?? new Map(), isRound);
     const absent = rule.prunes ? await absentTags(deps, scope, this.images === undefined) : undefined;
     if (absent !== undefined) await recordLost(deps, scope, absent.lost);
     await this.#want(wanted, { comparison, occasion });
@@ -264,8 +267,11 @@ export class RepositoryFollower {
     });
   }
 
-  /** A job that has failed before may need the room that pruning makes. */
+  /** A failed job may need the room that pruning makes, so only a release that the upstream fails to send is awaited. */
   #awaitsTags(): boolean {
+    const [newest] = this.images?.values() ?? [];
+    const isUnavailable = ["unreachable", "limited", "missing"].includes(newest?.problem?.kind ?? "");
+    if (isUnavailable && newest?.hasArrived === false && newest.tags.length > 0) return true;
     return this.#queued.values().some(({ tags, hasFailed }) => tags.length > 0 && !hasFailed);
   }
 

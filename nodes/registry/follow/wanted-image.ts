@@ -11,6 +11,7 @@ import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Tag } from "../../../shared/oci/reference.ts";
 import type { WatchDisk } from "../../cluster/health/watch-disk.ts";
+import type { Ports } from "../../ports/ports.ts";
 import { OutOfSpaceError } from "../../storage/writer/disk-full.ts";
 import { expectTagWritable } from "../policy/immutable-tags.ts";
 import { answersIn, noteAnswers } from "../upstreams/absent-attachments.ts";
@@ -25,7 +26,9 @@ const ATTACHMENTS_AT_ONCE = 4;
 /** Untagged images leave this much free for releases, or half of a smaller disk. */
 const RELEASE_SPACE_BYTES = 10 * 1024 ** 3;
 
-export type WantedImageDeps = ImageCopierDeps & ImagePartsDeps & { readonly watchDisk: Pick<WatchDisk, "space"> };
+export type WantedImageDeps = ImageCopierDeps &
+  ImagePartsDeps &
+  Pick<Ports, "disk"> & { readonly watchDisk: Pick<WatchDisk, "space"> };
 
 /** What the images of one repository share. */
 export type ImageContext = {
@@ -79,8 +82,13 @@ export class WantedImage implements Job {
     return this.behindSinceMs === undefined;
   }
 
+  /** Whether it is whole, apart from its attachments and tags. */
+  get hasArrived(): boolean {
+    return this.#whole.has(this.digest);
+  }
+
   get isExclusive(): boolean {
-    return !this.#whole.has(this.digest) && (!this.hasFailed || this.problem?.kind === "unreachable");
+    return !this.hasArrived && (!this.hasFailed || this.problem?.kind === "unreachable");
   }
 
   /** A gate's refusal is no failure: most images are signed or scanned a moment after their push. */
@@ -114,7 +122,7 @@ export class WantedImage implements Job {
     // The job meets the same failure, and reports it.
     const isHeld = !hadJob && (await this.#isInStore(demand).catch(() => false));
     // A new tag or signature for an image that is here takes no time.
-    const isRelease = demand.isUrgent || this.#whole.has(this.digest) || (hadJob && this.priority === "release");
+    const isRelease = demand.isUrgent || this.hasArrived || (hadJob && this.priority === "release");
     const before = this.priority;
     if (isHeld) return this.#noteHeld();
     if (this.isHeld || this.isBlocked) this.behindSinceMs = deps.clock.wallMs();
@@ -207,8 +215,8 @@ export class WantedImage implements Job {
     };
     if (this.tags.length > 0 && (await writableTags()).length === 0) throw failures[0];
     const wasHeld = (await deps.metadata.reader.manifest(copy.from.repo, digest)) !== undefined;
-    const wasWhole = this.#whole.has(digest);
-    if (this.tags.length === 0 && !wasWhole) this.#expectSpaceForUntagged();
+    const wasWhole = this.hasArrived;
+    if (this.tags.length === 0 && !wasWhole) await this.#expectSpaceForUntagged();
     const own = await this.#complete(copy, { digest, platforms: this.#demand.comparison.scope.rule.platforms });
 
     // A pipeline signs after its push, so these are taken from the latest list.
@@ -281,12 +289,11 @@ export class WantedImage implements Job {
     await answered(deps, async (limit) => await deps.upstreamAccess.manifest(from, reference, limit), signal);
   }
 
-  #expectSpaceForUntagged(): void {
-    const { space } = this.#context.deps.watchDisk;
-    if (space === undefined) return;
-    const keptBytes = Math.min(RELEASE_SPACE_BYTES, (space.totalBytes + UPLOAD_FREE_BYTES_MIN) / 2);
-    if (space.freeBytes >= keptBytes) return;
-    const message = `untagged images are not copied with less than ${formatSize(keptBytes)} free on the disk; follow.tags: "*" leaves them out`;
+  async #expectSpaceForUntagged(): Promise<void> {
+    const { totalBytes = Number.POSITIVE_INFINITY } = this.#context.deps.watchDisk.space ?? {};
+    const keptBytes = Math.min(RELEASE_SPACE_BYTES, (totalBytes + UPLOAD_FREE_BYTES_MIN) / 2);
+    if ((await this.#context.deps.disk.freeBytes()) >= keptBytes) return;
+    const message = `untagged images are not copied with less than ${formatSize(keptBytes)} free on the disk`;
     throw new OutOfSpaceError("UNAVAILABLE", undefined, { message });
   }
 }

@@ -1,11 +1,13 @@
 import { expect, test } from "vitest";
 import { blockedAt, UpstreamError } from "../../../shared/cluster/upstream-error.ts";
+import { UPLOAD_FREE_BYTES_MIN } from "../../../shared/limits.ts";
 import { parseDigest } from "../../../shared/oci/digest.ts";
 import { parseReference, parseRepositoryName } from "../../../shared/oci/reference.ts";
 import { artifact, config, descriptorOf, EMPTY, image, index, layer } from "../../support/fixtures/oci-fixtures.ts";
 import { Signer, signatureTag } from "../../support/security/signer.ts";
 import { BlobCluster, type Member, SIGNAL } from "../../support/simulated/blob-cluster.ts";
 import { type Built, built, push, statusAt } from "../exports/exporting.ts";
+import { leaveFree } from "../space/uploader.ts";
 import { Following, policyOf, ROUND_MS } from "./following.ts";
 
 const APP = parseRepositoryName("shop/app");
@@ -211,6 +213,34 @@ test("a deleted tag does not come back when a balancer sends only some questions
   expect(await tags()).toEqual({ stable: old });
 });
 
+test("a deleted release stays while the hub fails to send its successor", async () => {
+  const { eu, link, old, pass, tags } = await withRelease();
+  link.balance(({ call }) => (call === "readBlob" ? undefined : eu));
+  const digest = await push(eu, "shop/app:v2", built("v2"));
+  await remove(eu, old);
+
+  await pass(60);
+  expect(await tags()).toEqual({ stable: old });
+  link.routeTo(eu);
+  await pass(70);
+  expect(await tags()).toEqual({ v2: digest });
+});
+
+test("a platform that the rule leaves out is not copied because it is pushed before its index", async () => {
+  const hub = await BlobCluster.start(["eu-1"]);
+  await push(hub.at("eu-1"), "shop/app:v1", built("v1"));
+  const { pass, holds } = await start(hub, { platforms: ["linux/amd64"], every: "1m" });
+  await pass(10);
+
+  for (const seed of ["arm", "pinned"]) await push(hub.at("eu-1"), "shop/app", built(seed));
+  await pass(10);
+  const entry = { ...descriptorOf(built("arm")[0]), platform: { os: "linux", architecture: "arm64" } };
+  await push(hub.at("eu-1"), "shop/app:v2", [index([entry]), []]);
+  await pass(60);
+
+  expect([await holds(built("arm")), await holds(built("pinned"))]).toEqual([false, true]);
+});
+
 test("a 404 from a Meridian without versions deletes no signature whose delete it has not announced", async () => {
   const it = await Following.start();
   it.source.isMeridian = true;
@@ -239,6 +269,24 @@ test.for([
   await remove(hub.at("eu-1"), pinned);
   await pass(5);
   expect(await holds(built("pinned"))).toBe(false);
+});
+
+test("untagged images leave room for a release", async () => {
+  const hub = await BlobCluster.start(["eu-1"]);
+  await push(hub.at("eu-1"), "shop/app:stable", built("old"));
+  const { edge, pass, tags, holds } = await start(hub);
+  await pass(30);
+  leaveFree(edge, UPLOAD_FREE_BYTES_MIN + 3_000_000);
+
+  await push(hub.at("eu-1"), "shop/app", large("pinned"));
+  await pass(15);
+  const digest = await push(hub.at("eu-1"), "shop/app:stable", large("next"));
+  await pass(15);
+
+  expect([await tags(), await holds(large("pinned"))]).toEqual([{ stable: digest }, false]);
+  expect((await statusAt(edge)).problems).toMatchObject([
+    { kind: "disk", message: expect.stringContaining("follow.tags") },
+  ]);
 });
 
 test("the newest image has the link to itself, also when it is pushed amid a backlog", async () => {
