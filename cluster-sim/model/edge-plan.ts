@@ -52,8 +52,9 @@ export function planEdges(prng: Prng, nodes: readonly NodeId[], safetyMs: number
     const kinds = isDue ? WRITES : prng.pick([EDITS, READS, faults]);
     const kind = prng.pick<EdgeStep["kind"]>(kinds);
     const tag = prng.pick(["v1", "v1", "v1", "v1", "v2", "v3", "latest"]);
-    if (isDue)
+    if (isDue) {
       pushes.push({ repo: prng.chance(0.9) ? "shop/app" : "shop/web", tag, image: firstImage + pushes.length });
+    }
     const subject = prng.pick(pushes.slice(isDue || prng.chance(0.4) ? -1 : -5));
     const where = { node: prng.pick(nodes), edge: prng.integer(0, filters.length - 1) };
     const forMs = prng.integer(1_000, 6_000);
