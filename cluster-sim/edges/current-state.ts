@@ -38,6 +38,7 @@ export class CurrentState {
     return () => {
       const tags = listing?.tags.map(({ tag, digest }) => `${tag.slice(0, 10)}=${imageName(digest)}`) ?? [];
       this.#deps.note(this.#edge.host.name, `${node.self.node} lists ${repo}: ${tags.join(" ")}`);
+      if (listing !== undefined) this.#noteUnsigned(listing);
       this.#listings.set(repo, { listing, atMs: this.#deps.world.nowMs });
     };
   };
@@ -51,6 +52,13 @@ export class CurrentState {
       if (listing === undefined || world.nowMs - atMs < COMPARE_MS) continue;
       count("checked states");
       for (const what of this.#lacking(repo, listing)) findings.add("current is true", what);
+    }
+  }
+
+  #noteUnsigned({ tags, referrers }: Listing): void {
+    const listed = new Set([...tags, ...referrers].map(({ digest }) => digest));
+    for (const { digest } of tags) {
+      if (!listed.has(this.#deps.hub.releaseWith(digest).signature.digest)) this.#edge.listedUnsigned.add(digest);
     }
   }
 

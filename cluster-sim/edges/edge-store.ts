@@ -11,6 +11,8 @@ import type { Release } from "./releases.ts";
 
 export class EdgeStore {
   readonly oracle = new Oracle();
+  /** Images that a node has listed to it under a tag without their signature: a pull there fetches a tag out of order. */
+  readonly listedUnsigned = new Set<Digest>();
   readonly host: NodeHost;
   readonly filter: EdgeFilter;
 

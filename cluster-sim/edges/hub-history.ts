@@ -68,7 +68,7 @@ export class HubHistory {
     );
   }
 
-  /** Whether every node that shows the image under the tag has its signature, because one node wrote both in turn. */
+  /** Whether replication delivers the signature before the tag, because one node wrote both in turn. */
   wasSignedFirst(key: TagKey, { image, signature }: Release): boolean {
     const signings = this.oracle.writesTo({ kind: "manifest", repo: key.repo, digest: signature.digest });
     const isSigned = ({ dot }: Version): boolean =>

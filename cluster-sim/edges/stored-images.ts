@@ -53,7 +53,11 @@ export class StoredImages {
     const release = hub.releaseWith(digest);
     if (!edge.isWhole(key.repo, digest)) {
       findings.add("a served tag is whole", `${edge.describe(key)}, which lacks a part`);
-    } else if (hub.wasSignedFirst(key, release) && !edge.isSigned(key.repo, release)) {
+    } else if (
+      hub.wasSignedFirst(key, release) &&
+      !edge.listedUnsigned.has(digest) &&
+      !edge.isSigned(key.repo, release)
+    ) {
       findings.add("a served tag is whole", `${edge.describe(key)}, which lacks its signature`);
     }
   }

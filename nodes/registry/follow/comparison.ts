@@ -206,7 +206,7 @@ export class Comparison {
     listed: readonly Digest[],
     withdrawn: readonly Digest[],
   ): Promise<void> {
-    const { listing } = this.scope;
+    const { from, rule, listing } = this.scope;
     const wants = this.#wants.all;
     const untagged = new Set(await newestFirst(this.#deps, listing, listed));
     await this.#forEach(untagged, async (digest) => await this.#settle(digest));
@@ -220,10 +220,15 @@ export class Comparison {
       if (isWithdrawn === true && images.has(name)) this.#wants.set(name, want);
       if (listing.versions?.has(name) !== true || outdated.has(name)) untagged.add(name);
     });
-    await visitAll(this.#deps.timers, untagged, (digest) => {
+    for (const digest of untagged) {
       const want = wants.get(digest);
-      if (want?.digest !== undefined && want.isWithdrawn !== true) images.getOrInsert(digest, []);
-    });
+      // The last bytes of a withdrawn image may have been faster than the rollback, or a client has pulled it.
+      const isLeftOut =
+        want?.isWithdrawn === true &&
+        (await manifestsIfWhole(this.#deps, from, { digest, platforms: rule.platforms }, "files")) === undefined;
+      if (want?.digest !== undefined && !isLeftOut) images.getOrInsert(digest, []);
+      await this.#deps.timers.yieldIfDue();
+    }
   }
 
   async #referrersOf(subject: Digest): Promise<readonly Digest[]> {
