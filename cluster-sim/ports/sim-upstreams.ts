@@ -302,11 +302,8 @@ export class SimUpstreams {
         stream(this.at(url).sendRange({ node, call: "readRange", remote, name: read.digest }, read, process, signal)),
       tags: async (source, signal, onProgress) => {
         const upstream = this.at(source.url);
-        const tags = (await ask(source, "tags", "", signal))?.tags
-          .keys()
-          .filter((tag) => !upstream.unlisted.has(tag))
-          .toArray()
-          .toSorted();
+        const all = (await ask(source, "tags", "", signal))?.tags.keys().toArray();
+        const tags = all?.filter((tag) => !upstream.unlisted.has(tag)).toSorted();
         if (upstream.tagPageMs !== undefined) {
           await whileAlive(upstream.sendPages(tags?.length ?? 0, signal, onProgress));
         }

@@ -7,7 +7,6 @@ import { artifact, config, descriptorOf, EMPTY, image, index, layer } from "../.
 import { Signer, signatureTag } from "../../support/security/signer.ts";
 import { BlobCluster, type Member, SIGNAL } from "../../support/simulated/blob-cluster.ts";
 import { type Built, built, push, statusAt } from "../exports/exporting.ts";
-import { leaveFree } from "../space/uploader.ts";
 import { Following, policyOf, ROUND_MS } from "./following.ts";
 
 const APP = parseRepositoryName("shop/app");
@@ -276,7 +275,7 @@ test("untagged images leave room for a release", async () => {
   await push(hub.at("eu-1"), "shop/app:stable", built("old"));
   const { edge, pass, tags, holds } = await start(hub);
   await pass(30);
-  leaveFree(edge, UPLOAD_FREE_BYTES_MIN + 3_000_000);
+  edge.storageFaults.takenBytes += edge.disk.reserve.freeBytes() - UPLOAD_FREE_BYTES_MIN - 3_000_000;
 
   await push(hub.at("eu-1"), "shop/app", large("pinned"));
   await pass(15);
