@@ -1,7 +1,7 @@
 declare const brand: unique symbol;
 
 /**
- * A value that one parser has vouched for. Brands are minted by type guards in the file that owns the value,
- * never by assertion, so holding a `Digest` proves that somebody parsed it.
+ * A nominal type for a validated value. Only type guards in the file that defines the type create one, never a cast, so
+ * a `Digest` is always a string that was parsed.
  */
 export type Brand<Value, Name extends string> = Value & { readonly [brand]: Name };

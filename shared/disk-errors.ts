@@ -2,7 +2,7 @@
 import { UNAVAILABLE_RETRY_AFTER_SECONDS } from "./limits.ts";
 import { RegistryError } from "./oci/errors.ts";
 
-/** The disk has no room for the bytes. What was written before is still there. */
+/** The disk is full. What was written before is still there. */
 export class DiskFullError extends Error {
   override readonly name = "DiskFullError";
 }
@@ -23,7 +23,7 @@ export class TooManyFilesError extends Error {
   override readonly name = "TooManyFilesError";
 }
 
-/** A remote blob store is unreachable, throttles or refuses. That says nothing about any blob, and fences nobody. */
+/** A remote blob store is down, throttling or denying access. No blob counts as lost, and the node is not fenced. */
 export class BlobStoreUnavailableError extends RegistryError {
   constructor(reason: string, cause?: unknown) {
     const message = `the blob store is unavailable: ${reason}`;

@@ -65,7 +65,7 @@ export function counted(count: number, noun: string): string {
   return `${count.toLocaleString("en")} ${count === 1 ? noun : `${noun.replace(/(?<=[^aeiou])y$/, "ie")}s`}`;
 }
 
-/** Characters by which text from elsewhere could move the cursor or hide other text. */
+/** Control characters with which untrusted text could move the cursor or hide other text. */
 const UNSAFE = /[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/gu;
 
 export function safeText(text: string): string {

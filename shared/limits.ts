@@ -45,7 +45,7 @@ export const TAG_LENGTH_MAX = 128;
 /** distribution-spec asks for at least ten `tag` parameters on one manifest push. */
 export const TAG_PARAMETERS_MAX = 64;
 export const REQUEST_TARGET_LENGTH_MAX = 8 * KIB;
-/** Of a request's head: 16 KiB, and a `Range` of `RANGES_PER_REQUEST_MAX` ranges with offsets of twelve digits. */
+/** Maximum size of request headers: 16 KiB, plus a `Range` with `RANGES_PER_REQUEST_MAX` twelve-digit ranges. */
 export const HEADER_BYTES_MAX = (16 + 26) * KIB;
 export const HEADERS_MAX = 100;
 /** Connections of the registry's listener. Each costs some ten KiB and a file handle. */
@@ -59,12 +59,12 @@ export const PAGE_ENTRIES_DEFAULT = 100;
 export const PAGE_ENTRIES_MAX = 1_000;
 /** Maximum size of a page of referrers; oras and containerd read no more. */
 export const REFERRERS_PAGE_BYTES_MAX = 4 * MIB;
-/** Referrers of other types that one page passes over. Beyond that it ends, even if it is empty. */
+/** Bytes of filtered-out referrers that one page may skip. Then the page ends, even if it is empty. */
 export const REFERRERS_SKIPPED_BYTES_MAX = 4 * REFERRERS_PAGE_BYTES_MAX;
 
-/** Memory for manifests that are still arriving and answers that wait for their readers: sixteen of the largest. */
+/** Memory for buffering incoming manifests and unsent responses: sixteen of the largest. */
 export const HELD_BYTES_MAX = 16 * MANIFEST_BYTES_MAX;
-/** Up to this size they do not count, and never have to give way. */
+/** Buffers up to this size do not count against that limit, and are never evicted. */
 export const HELD_SMALL_BYTES = 16 * KIB;
 
 /** Maximum size of a request body of the management API. */
@@ -72,12 +72,9 @@ export const API_BODY_BYTES_MAX = MIB;
 export const API_BODY_VALUES_MAX = 10_000;
 
 export const UPLOAD_SESSIONS_MAX = 10_000;
-/** Upload sessions of one address: a client that opens them and never comes back leaves room for the others. */
+/** Upload sessions per address, so that a client that abandons them cannot use up all slots. */
 export const UPLOAD_SESSIONS_PER_CLIENT_MAX = 5_000;
-/**
- * How long an upload session may be idle before it is removed. A day is enough for the slowest honest push to come
- * back.
- */
+/** How long an upload session may be idle before it is removed. A day is enough for the slowest push to resume. */
 export const UPLOAD_IDLE_MS_MAX = 24 * 60 * 60 * 1000;
 /**
  * How long an upload session without a byte may be idle before it is removed. Clients create one with each push to
@@ -89,10 +86,10 @@ export const UPLOAD_EMPTY_IDLE_MS_MAX = 60 * 60 * 1000;
  * and hour.
  */
 export const UPLOAD_TOUCH_MS = 60 * 60 * 1000;
-/** Silence after which an upload, or a push without its manifest, gives way to bytes that need its room. */
+/** Idle time after which an upload, or a push without its manifest, may be removed to free disk space. */
 export const UPLOAD_ABANDONED_MS = 60 * 1000;
 export const UPLOAD_SWEEP_MS = 10 * 60 * 1000;
-/** Requests that may wait for one session. Honest clients send one at a time. */
+/** Requests that may wait for one session. Normal clients send one at a time. */
 export const UPLOAD_WAITERS_MAX = 8;
 export const UPLOAD_RETRY_AFTER_SECONDS = 60;
 /**
@@ -100,19 +97,16 @@ export const UPLOAD_RETRY_AFTER_SECONDS = 60;
  */
 export const UPLOAD_FREE_BYTES_MIN = 256 * MIB;
 export const DISK_FULL_RETRY_AFTER_SECONDS = 60;
-/**
- * Disk space that is held by files of the node, and released when others have filled the disk, to finish what was
- * begun.
- */
+/** Disk space that the node reserves in files, and releases on a full disk to finish writes in progress. */
 export const RESERVE_BYTES = 64 * MIB;
 export const RESERVE_PARTS = 8;
-/** Parts that are released only for deletes and collection: whoever has filled the disk may take the others too. */
+/** Parts that are released only for deletes and GC, because the process that filled the disk may use up the rest. */
 export const RESERVE_PARTS_FOR_DELETES = 3;
 /** Free space that must be left beside a batch of metadata for it to begin: LevelDB also writes in the background. */
 export const COMMIT_SPACE_BYTES = 8 * MIB;
 /**
  * Free space that must be left beside a checkpoint of the journal, for the batches that come in meanwhile. With less,
- * the checkpoint is given up.
+ * the checkpoint is aborted.
  */
 export const CHECKPOINT_LEAVES_BYTES = 2 * COMMIT_SPACE_BYTES;
 /** Free inodes below which a file system counts as full: a batch may have to create a file, and LevelDB three. */
@@ -129,8 +123,7 @@ export const UPLOAD_SLOTS_MAX = 16;
 export const RANGES_PER_REQUEST_MAX = 1_024;
 
 /**
- * How long the sender of a body, or the reader of a response, may make no progress before it is given up. The total
- * time is never limited: 2 GB over a slow line is honest.
+ * Idle timeout for request and response bodies. There is no total timeout, because 2 GB over a slow link is legitimate.
  */
 export const BODY_IDLE_MS_MAX = 60_000;
 /**
@@ -233,7 +226,7 @@ export const RPC_WINDOW_BYTES = 16 * MIB;
  */
 export const JOURNAL_SEGMENT_BYTES = 16 * MIB;
 /**
- * A segment may be so many times as long while its batches average `JOURNAL_BULK_BATCH_BYTES`, as in a catch-up, and
+ * A segment may be this many times larger while its batches average `JOURNAL_BULK_BATCH_BYTES`, as in a catch-up, and
  * the disk is far from full. Each segment ends in a flush, after which LevelDB rewrites tens of megabytes of a large
  * store, however little was flushed.
  */
@@ -265,7 +258,7 @@ export const SCRUB_ROUND_MS = 25 * 24 * 60 * 60 * 1000;
 /** How late a pause of the scrubber must end to show that the machine is busy, and how much longer it then lasts. */
 export const SCRUB_LATE_MS = 50;
 export const SCRUB_BEHIND_MS = 250;
-/** Turns of the writer that may share one synced batch. */
+/** Transactions that may share one synced batch. */
 export const TRANSACTIONS_PER_COMMIT_MAX = 256;
 /** Ops kept per origin, at least, for cheap catch-up; a node that is further behind is served from the live index. */
 export const OP_LOG_OPS_MAX = 20_000;
@@ -283,7 +276,7 @@ export const CLOCK_OFFSET_REFUSED_MS = 500;
  * a battery.
  */
 export const CLOCK_EARLIEST_MS = 1_735_689_600_000;
-/** How far an origin's clock may be ahead. Ops from further ahead are kept aside until their time has come. */
+/** How far an origin's clock may be ahead. Later ops are quarantined until the local clock catches up. */
 export const CLOCK_PARKED_MS = 60_000;
 
 /**
@@ -309,7 +302,7 @@ export const POOL_CONNECTIONS_MAX = 64;
  * borrow what is free.
  */
 export const PEER_CONNECTIONS_MAX = 2 * 4 * PEERS_MAX + 64;
-/** Members that are remembered, including those that left or were evicted, because an old rumour may still name them. */
+/** Members that are remembered, including those that left or were evicted, because stale gossip may still name them. */
 export const MEMBERS_MAX = 1_024;
 /** Accusers that are named with a suspicion; two regions among them are enough. */
 export const MEMBER_ACCUSERS_MAX = 8;
@@ -317,9 +310,9 @@ export const MEMBER_FEATURES_MAX = 32;
 export const MEMBER_LABEL_LENGTH_MAX = 63;
 /** Maximum length of an advertised URL or `host:port`. */
 export const MEMBER_ADDRESS_LENGTH_MAX = 512;
-/** Blobs of a leaving node that another queues at most. */
+/** Maximum number of blobs that a node queues to take over from a leaving node. */
 export const KEPT_WAITING_MAX = 10_000;
-/** Items of news that one probe, its answer or one push carries besides its own purpose. */
+/** Membership updates that are piggybacked on one probe, acknowledgement or push. */
 export const NEWS_PER_MESSAGE_MAX = 6;
 /**
  * Maximum number of origins in a version vector. Each data directory that ever wrote is one, for ever. With their hash
@@ -338,18 +331,18 @@ export const MISS_PROBE_TIMEOUT_MS = 2_000;
 export const VERSION_WAIT_MS_MAX = 2_000;
 export const VERSION_RETRY_AFTER_SECONDS = 1;
 /**
- * Other nodes that are tried, one after the other, when this one still lacks what a read's caller has seen, and how
- * long each may be silent: it may wait as well.
+ * How many nodes a read is forwarded to, in sequence, if this one is behind the caller's version, and the timeout for
+ * each. That node may have to wait for the version too.
  */
 export const READ_FORWARDS_MAX = 2;
 export const READ_FORWARD_MS_MAX = 5_000;
 /** Maximum size of a forwarded response: a manifest, or a page of any list. */
 export const FORWARDED_READ_BYTES_MAX = 8 * MIB;
-/** Repositories are spread over this many lanes, each with a sum that two nodes compare. */
+/** Anti-entropy hashes repositories into this many lanes (buckets), each with a checksum that two nodes compare. */
 export const AUDIT_LANES = 4_096;
 export const AUDIT_LANES_PER_GROUP = 64;
 export const AUDIT_GROUPS = AUDIT_LANES / AUDIT_LANES_PER_GROUP;
-/** Pause between two audits of a node, each with a peer drawn at random. */
+/** Interval between anti-entropy rounds, each with a random peer. */
 export const AUDIT_PERIOD_MS = 60_000;
 /**
  * Registers read between two pauses while the sums are computed. A million take about half a minute. A request
@@ -366,7 +359,7 @@ export const VERIFY_DIFFERENCES_TOLD_MAX = 100;
 export const VERIFY_TIMEOUT_MS_DEFAULT = 10_000;
 export const VERIFY_TIMEOUT_MS_MAX = 5 * 60 * 1000;
 
-/** How long nodes keep what `meridian wait` has asked them about, for the deployment that follows. */
+/** How long nodes pin an image after `meridian wait`, for the deployment that follows. */
 export const WAIT_LEASE_MS = 15 * 60 * 1000;
 
 /** Digests that one request between nodes may name. */
@@ -380,7 +373,7 @@ export const UNAVAILABLE_RETRY_AFTER_SECONDS = 5;
 /** Peers asked at once who holds a blob; the next nearest are asked only when none of these does. */
 export const HOLDERS_ASKED_MAX = 16;
 export const HOLDER_SEARCH_TIMEOUT_MS = 2_000;
-/** How long a holder may be silent when there is no other: a chunk, which arrives whole, takes as long at 11 KB/s. */
+/** Stall timeout for the last remaining holder. One chunk takes this long at 11 KB/s. */
 export const BLOB_FETCH_LAST_STALL_MS = 25_000;
 /** How often all holders are tried without progress in between. */
 export const BLOB_FETCH_ROUNDS_MAX = 7;
@@ -397,7 +390,7 @@ invariant(RECEIVED_CHANGES_PER_SECOND > CHANGES_PER_SECOND_MAX, "an origin that 
 invariant(RECEIVED_CHANGES_BURST >= OP_LOG_OPS_MAX, "nor is one whose log was not read for a while");
 invariant(RPC_REQUESTS_BYTES_MAX >= 4 * RPC_MESSAGE_BYTES_MAX, "the largest request has room beside others");
 invariant(RPC_BLOB_CHUNK_BYTES < RPC_MESSAGE_BYTES_MAX, "a blob chunk fits in a message");
-// A reader must be told that no holder is left before it gives up by itself.
+// A fetch must report that no holder is left before its reader times out.
 invariant(
   BLOB_FETCH_PAUSE_MS * 2 ** (BLOB_FETCH_ROUNDS_MAX - 1) +
     HOLDER_SEARCH_TIMEOUT_MS * BLOB_FETCH_ROUNDS_MAX +

@@ -1,6 +1,6 @@
 import type { Subnet } from "./cluster/subnet.ts";
 
-/** The addresses at which clouds hand out a machine's credentials, in every form that can lead there. */
+/** The subnets of cloud metadata services, which serve a machine's credentials, in all IPv4 and IPv6 forms. */
 export const LINK_LOCAL_SUBNETS: readonly Subnet[] = [
   // A BlockList applies this to IPv4-mapped addresses too.
   { address: "169.254.0.0", prefix: 16, family: "ipv4" },

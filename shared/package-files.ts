@@ -1,4 +1,4 @@
-/** Where the package's own files are. The bundle moves code into other files, so no other module may go by its own URL. */
+/** Locates the package's files. Bundling moves code, so no other module may rely on `import.meta.url`. */
 const IS_BUNDLED = !import.meta.url.endsWith(".ts");
 
 /** `path` is relative to the root of the package. */

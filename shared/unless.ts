@@ -1,4 +1,4 @@
-/** Turns a failure that the caller expects into absence. */
+/** Converts an expected exception into `undefined`. */
 
 type ErrorClass = abstract new (...args: never[]) => Error;
 

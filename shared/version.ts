@@ -1,2 +1,2 @@
-/** Version that `meridian version` prints and nodes tell each other; a test holds it equal to that of package.json. */
+/** The version that `meridian version` prints and nodes advertise. A test compares it with package.json. */
 export const VERSION = "0.3.0";

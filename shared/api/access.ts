@@ -20,9 +20,9 @@ export const ACCESS_KINDS = [
   "catalog",
   /** Any account: facts about the cluster that name no repository. */
   "observe",
-  /** Any account; the handler decides by whose password or grants are concerned. */
+  /** Any account; the handler checks whose password or grants the request affects. */
   "account",
-  /** Administrators of any glob; the handler keeps them within it. */
+  /** Administrators of any repository glob; the handler limits them to that glob. */
   "team",
   /** Cluster administrators. */
   "manage",

@@ -34,7 +34,7 @@ export type PersonJson = Static<typeof PersonSchema>;
 
 export const UsersSchema = Type.Object({
   users: Type.Array(AccountSchema),
-  // Apart, because clients of earlier releases refuse a list with an unknown kind.
+  // A separate list, because older clients reject `users` if it has an unknown kind.
   people: Type.Optional(
     Type.Array(PersonSchema, { description: "Those who have logged in by single sign-on, if any." }),
   ),

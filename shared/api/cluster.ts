@@ -154,7 +154,7 @@ export const ReleasedSchema = Type.Object({
 export const MEMBER_ACTIONS = ["evict", "admit", "leave", "drain", "undrain"] as const;
 export type MemberAction = (typeof MEMBER_ACTIONS)[number];
 
-/** The refusal of a leave when either node is too old to forward it. Released nodes send this very text. */
+/** The error for a leave request that either node is too old to forward. Released nodes send this exact text. */
 export const ASK_THE_NODE = "only a node itself can leave; send this request to the node that is to leave";
 
 export const MemberChangeSchema = Type.Object(

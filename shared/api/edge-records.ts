@@ -1,4 +1,4 @@
-/** What the members of a hub tell each other about its edges, and the parsers of that JSON and of a receipt. */
+/** The records about edges that a hub's members exchange, and parsers for them and for the reply to a report. */
 import { type Static, Type } from "typebox";
 import { Compile } from "typebox/schema";
 import { unlessInvalid } from "../unless.ts";
@@ -22,11 +22,11 @@ const RECORD = Type.Object({
 });
 export type EdgeRecord = Static<typeof RECORD>;
 
-/** A position in the changes of the process with this nonce. */
+/** A position in one process's sequence of record changes. `nonce` identifies the process. */
 const CURSOR = Type.Object({ nonce: Type.String(), position: Type.Number() });
 export type EdgeCursor = Static<typeof CURSOR>;
 
-/** `edges` is the number that the caller knows, and `questions` are those of its own clients. */
+/** `edges` is how many edges the caller knows. `questions` are the images that its clients are waiting for. */
 const REQUEST = Type.Object({ after: CURSOR, edges: Type.Number(), questions: EdgeQuestionsSchema });
 export type EdgeRecordsRequest = Static<typeof REQUEST>;
 

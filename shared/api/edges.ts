@@ -1,4 +1,4 @@
-/** What edges report to their hub, and what the hub tells about them. A report has ages, because its clock may be wrong. */
+/** Edge reports, and the hub's API about its edges. Reports use ages, because an edge's clock may be wrong. */
 import { type Static, Type } from "typebox";
 import { count } from "./fields.ts";
 
@@ -8,7 +8,7 @@ export const EDGE_QUESTIONS_MAX = 100;
 export const EDGE_PROBLEM_LENGTH_MAX = 300;
 export const EDGE_PERIOD_MS_MIN = 5_000;
 export const EDGE_PERIOD_MS_MAX = 60_000;
-/** A hub's node refuses a report that follows the last one sooner. */
+/** Minimum interval between two reports from one edge. The hub rejects an earlier one. */
 export const EDGE_REPORT_GAP_MS = 250;
 export const EDGE_SILENT_MS = 3 * EDGE_PERIOD_MS_MAX;
 

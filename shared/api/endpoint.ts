@@ -1,7 +1,7 @@
 /**
- * An endpoint record is the one place that spells a method and a path of the management API. The records lie beside their
- * schemas, in tables named `…_API`, and server, command line and console take their types from them.
- * This file loads no typebox.
+ * An endpoint record is the only definition of a method and a path of the management API. The records are next to their
+ * schemas, in tables named `…_API`, and server, command line and console take their types from them. This file loads no
+ * typebox.
  */
 import type { Static, TSchema } from "typebox";
 
@@ -22,7 +22,7 @@ export type Endpoint = {
   readonly path: string;
   readonly query?: TSchema;
   readonly body?: TSchema;
-  /** Absent when the answer is plain bytes. */
+  /** Absent when the response is raw bytes. */
   readonly response?: TSchema;
 };
 

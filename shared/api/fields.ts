@@ -8,7 +8,7 @@
 
 import { type TInteger, Type } from "typebox";
 
-/** Options of a request body: an unknown key is a mistake. Responses stay open, so that they can grow. */
+/** Schema options for request bodies: unknown keys are errors. Responses allow them, so fields can be added. */
 export const CLOSED = { additionalProperties: false } as const;
 
 export function count(description: string): TInteger {

@@ -5,7 +5,7 @@ import { Check } from "typebox/schema";
 import { count } from "./fields.ts";
 import { PurgeRequestSchema, PurgeResultSchema } from "./purge.ts";
 
-/** What one node can be asked for. `retain` runs retention, and `run` a cycle. */
+/** The actions that one node can perform. `retain` runs retention, and `run` a collection cycle. */
 export const GC_ACTIONS = ["status", "plan", "retain", "run"] as const;
 export type GcAction = (typeof GC_ACTIONS)[number];
 

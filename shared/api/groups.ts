@@ -3,10 +3,10 @@ import { GROUP_NAME_RULE, isGroupName } from "../auth/group.ts";
 import { checkedString } from "../yaml/fields.ts";
 import { CLOSED } from "./fields.ts";
 
-/** So that the names of one change fit into its audit entry. */
+/** Limit per request, so that all member names fit into one audit entry. */
 const MEMBERS_MAX = 500;
 
-// In the body, because a provider's names may have slashes.
+// Sent in the body and not in the path, because an identity provider's group names may contain slashes.
 const GROUP = checkedString(isGroupName, GROUP_NAME_RULE, { description: "Name of the group, without `group:`." });
 const MEMBER = Type.String({ maxLength: 320, description: "Name of an account." });
 

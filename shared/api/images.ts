@@ -1,4 +1,4 @@
-/** Repositories and images as a person browses them. */
+/** Endpoints for browsing repositories and images. */
 
 import { type Static, Type } from "typebox";
 import { AUTHOR_FIELDS, count, ImageQuerySchema, NEXT_PAGE, PageQuerySchema } from "./fields.ts";

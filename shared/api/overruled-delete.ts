@@ -11,7 +11,7 @@ export const DeletedSchema = Type.Object({
 });
 export type DeletedJson = Static<typeof DeletedSchema>;
 
-/** Named `repo:tag@reference`. `tagged` is the timestamp of the tag's write. */
+/** Deletes that a concurrent tag write overrode (add-wins), by `repo:tag@reference`. `tagged` is its timestamp. */
 export const OVERRULED = defineCollection(
   "overruled-deletes",
   Type.Object({ tagged: Type.String(), deleted: DeletedSchema }),

@@ -1,4 +1,4 @@
-/** The vulnerability scan of an image, and what the security gate makes of it. */
+/** The vulnerability scan of an image, and the security gate's decision. */
 import { type Static, Type } from "typebox";
 
 import { CLOSED, count } from "./fields.ts";

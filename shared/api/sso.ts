@@ -2,8 +2,8 @@ import { type Static, Type } from "typebox";
 import { CLOSED } from "./fields.ts";
 
 /**
- * The `kind` in the `detail` of a refusal that is about one attempt or one way to log in, so another may still work. A
- * refusal of the person, or of what the provider says of them, has none.
+ * The `detail.kind` of an error that affects only one login attempt or flow, so that another may still work. An error
+ * that rejects the user or their claims has no `kind`.
  */
 export const FLOW_REFUSAL = "flow";
 

@@ -1,4 +1,4 @@
-/** How far the `follow` and `exports` rules of the policy have got. */
+/** Progress of the policy's `follow` and `exports` rules. */
 import { type Static, Type } from "typebox";
 import { count } from "./fields.ts";
 
@@ -33,7 +33,7 @@ const PROGRESS_FIELDS = {
   problems: Type.Array(PROBLEM, { description: `The oldest first, at most ${SYNC_PROBLEMS_MAX}.` }),
 };
 
-/** What a node that works on a rule tells the others. */
+/** One node's progress on a rule, as reported to its peers. */
 export const SyncReportSchema = Type.Object({ ...RULE_FIELDS, ...PROGRESS_FIELDS });
 export type SyncReport = Static<typeof SyncReportSchema>;
 export const SyncReportsSchema = Type.Array(SyncReportSchema);

@@ -53,7 +53,7 @@ const ACTIVITY = {
   ),
 };
 
-/** What one node tells the others. */
+/** One node's upstream statistics, as reported to its peers. */
 export const UpstreamReportsSchema = Type.Array(
   Type.Object({ prefix: Type.String(), url: Type.String(), ...ACTIVITY }),
 );

@@ -1,11 +1,11 @@
-/** Names of accounts, and the cluster-wide documents that hold accounts, rights and the audit log. */
+/** Names of accounts, and the cluster-wide documents that hold accounts, permissions and the audit log. */
 
 import { type Static, Type } from "typebox";
 import { defineCollection } from "../crdt/document.ts";
 import { ANONYMOUS, RIGHTS } from "./caller.ts";
 import { STORED_OIDC } from "./oidc-rule.ts";
 
-/** The first user, who always has every right. */
+/** The first user, who always has every permission. */
 export const ADMIN = "admin";
 
 export const ACCOUNT_NAME_RULE = `up to 64 letters, digits and . _ @ + -, other than "${ANONYMOUS}"`;
@@ -14,7 +14,7 @@ export function isAccountName(name: string): boolean {
   return /^[A-Za-z0-9][\w.@+-]{0,63}$/.test(name) && name !== ANONYMOUS;
 }
 
-/** For each origin, its last removal of the name that the writer had seen: see `removal.ts`. */
+/** For each origin, the sequence number of its last removal of the name that the writer had seen (`removal.ts`). */
 export const SEEN_REMOVALS = Type.Record(Type.String(), Type.Number());
 export type SeenRemovals = Static<typeof SEEN_REMOVALS>;
 
@@ -23,9 +23,9 @@ export const ACCOUNT = Type.Object({
   hash: Type.String(),
   expiresMs: Type.Optional(Type.Number()),
   after: Type.Optional(SEEN_REMOVALS),
-  /** Of a user whose password was changed: see `identityOf`. */
+  /** Set once a user's password has changed: see `identityOf`. */
   identity: Type.Optional(Type.String()),
-  /** Of a renewed robot: the hash that it was added with, and earlier tokens in their overlap. See `robot-tokens.ts`. */
+  /** Set for a renewed robot: its original token's hash, and old tokens that are still valid (`robot-tokens.ts`). */
   firstHash: Type.Optional(Type.String()),
   replaced: Type.Optional(Type.Array(Type.Object({ hash: Type.String(), expiresMs: Type.Number() }))),
 });
@@ -37,13 +37,13 @@ const GRANT = Type.Object({
   right: Type.Enum(RIGHTS),
   match: Type.String(),
   after: Type.Optional(SEEN_REMOVALS),
-  /** Made for a provider's account or group, so it does not hold for a local one that takes the name. */
+  /** The grantee is an identity provider's account or group. A local one of the same name does not get the grant. */
   isForProvider: Type.Optional(Type.Boolean()),
-  /** Made for the team's robot with this ID. Such a robot has no other grants. */
+  /** The ID of the team robot that the grant is for. Such a robot has no other grants. */
   teamRobot: Type.Optional(Type.String()),
 });
 export type Grant = Static<typeof GRANT>;
-/** One document for each right, so that changes of different rights never conflict. */
+/** One document per permission, so that changes to different permissions never conflict. */
 export const GRANTS = defineCollection("auth/grants", GRANT);
 
 export function grantName({ who, right, match }: Grant): string {
@@ -73,5 +73,5 @@ const AUDIT_ENTRY = Type.Object({
 });
 export type AuditEntry = Static<typeof AUDIT_ENTRY>;
 export const AUDIT_LOG = defineCollection("auth/audit", AUDIT_ENTRY);
-/** A node that has ever been a member holds one of the first entries. */
+/** How many of the oldest audit entries nodes compare. Any current or former member has one of them. */
 export const AUDIT_ENTRIES_COMPARED = 100;

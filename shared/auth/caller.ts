@@ -1,11 +1,11 @@
-/** Rights on a repository. `admin` includes the others, and lets its holder grant and revoke there. */
+/** Permissions on a repository. `admin` includes the others, and lets its holder grant and revoke there. */
 export const RIGHTS = ["pull", "push", "delete", "admin"] as const;
 export type Right = (typeof RIGHTS)[number];
 
 /** The name of a caller without credentials. */
 export const ANONYMOUS = "anonymous";
 
-/** Who makes a request. Every answer is by the accounts and rights as they are now, so a long stream can ask again. */
+/** The client of a request. Methods use the current accounts and permissions, so a long stream can check again. */
 export type Caller = {
   readonly name: string;
   /** Whether the caller has an account, or needs none because accounts are off. */
@@ -14,10 +14,10 @@ export type Caller = {
   readonly isClusterAdmin: () => boolean;
   /** Like `isClusterAdmin`, whatever the token is limited to. It must not decide access by itself. */
   readonly hasAdminAccount: () => boolean;
-  /** Whether the account has the right, and the request's token opens it. */
+  /** Whether the account has the permission, and the token's scope includes it. */
   readonly may: (right: Right, repo: string) => boolean;
-  /** Whether lists show the repository: the account may pull it, and the request's token opens the catalog. */
+  /** Whether lists show the repository: the account may pull it, and the token's scope includes the catalog. */
   readonly mayList: (repo: string) => boolean;
-  /** @throws {RegistryError} `UNAUTHORIZED` with `message`, if the account has the right and only its token lacks it. */
+  /** @throws {RegistryError} `UNAUTHORIZED` if the account has the permission, but the token's scope omits it. */
   readonly askForScope: (right: Right, repo: string, message: string) => void;
 };

@@ -1,4 +1,4 @@
-/** The patterns by which a configuration names the claims that a token must have. */
+/** Matches a token's claims against the patterns in the configuration. */
 
 import { isJsonObject } from "../encoding/json.ts";
 

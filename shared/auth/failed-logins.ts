@@ -1,4 +1,4 @@
-/** Sums of failed logins. Each node overwrites a fixed number of documents in turn, so their space is bounded for ever. */
+/** Daily totals of failed logins. Each node reuses a fixed ring of documents, so their storage is bounded. */
 
 import { type Static, Type } from "typebox";
 import { defineCollection } from "../crdt/document.ts";

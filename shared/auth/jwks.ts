@@ -10,14 +10,14 @@ const DEPTH_MAX = 8;
 const KEYS_MAX = 32;
 /** Source: RFC 7518, section 3.3. */
 const RSA_BITS_MIN = 2048;
-/** Only these replicate, in this order, so that a key is the same however its file is laid out. */
+/** Only these fields are replicated, in this order, so a key's hash does not depend on the file's layout. */
 const PUBLIC_FIELDS = ["kty", "kid", "alg", "crv", "n", "e", "x", "y"];
 
 type KeySet = { readonly keys: readonly IssuerKey[]; readonly problems: readonly string[] };
 
 /**
- * Returns the keys for signatures. An unusable one is skipped, because it must not keep a removed key valid.
- * @throws {Error} when it is no key set. No message quotes the file: the wrong one may hold a secret.
+ * Returns the signing keys. An unusable key is skipped, because rejecting the file would keep removed keys valid.
+ * @throws {Error} if it is not a key set. Messages never quote the file: a wrong file may hold a secret.
  */
 export function parseJwks(bytes: Uint8Array): KeySet {
   const read = listIn(bytes).map((key, index) => publicKeyOf(key, index + 1));

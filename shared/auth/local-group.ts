@@ -16,7 +16,7 @@ const GROUP_MEMBER = Type.Object({
   /** The removals of the group, and those of the member's name, that the writer had seen. */
   after: SEEN_REMOVALS,
   memberAfter: SEEN_REMOVALS,
-  /** Of a user or robot: see `identityOf`. */
+  /** Set if the member is a local user or robot: see `identityOf`. */
   identity: Type.Optional(Type.String()),
 });
 export type GroupMember = Static<typeof GROUP_MEMBER>;
@@ -28,8 +28,8 @@ export function groupMemberName(group: string, member: string): string {
 }
 
 /**
- * Tells accounts of one name apart where no removal is on record: both sides of a cut added the name, or an older
- * release removed it. Such a release drops the identity when it sets a password, and the user then leaves its groups.
+ * Distinguishes accounts of the same name when no removal is recorded: both sides of a partition added it, or an older
+ * release removed it. An older release drops the identity when it sets a password, so the user loses its groups.
  */
 export function identityOf(account: StoredAccount): string {
   return account.identity ?? hashSecret(firstHashOf(account));

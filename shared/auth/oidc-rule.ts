@@ -14,21 +14,22 @@ export type IssuerKey = Static<typeof ISSUER_KEY>;
 const RULE = Type.Object({
   issuer: Type.String(),
   audience: Type.String(),
-  /** Each value is a pattern, or again such a mapping. */
+  /** Each value is a pattern, or a nested mapping of patterns. */
   claims: Type.Record(Type.String(), Type.Unknown()),
   name: Type.String(),
   session: Type.Optional(Type.String()),
 });
 export type OidcRule = Static<typeof RULE> & {
-  /** Take the place of discovery, also if there are none. */
+  /** Keys from a JWKS file. They replace OIDC discovery, even if the list is empty. */
   readonly keys?: readonly IssuerKey[];
 };
 export type ConfiguredRule = Static<typeof RULE> & { readonly jwksFile?: string };
 
 /**
- * Older releases drop all accounts of a node that publishes a nested claim. They would also ignore a JWKS file and trust
- * discovery, where one issuer's name may lead to another Kubernetes cluster. So such a rule is stored under `extended`,
- * inside one that has no issuer and accepts nothing. So is every later rule of its issuer, which would catch its tokens.
+ * Older releases drop all accounts of a node that publishes a nested claim. They would also ignore a JWKS file and
+ * trust discovery, where one issuer's name may lead to another Kubernetes cluster. So such a rule is stored under
+ * `extended`, inside one that has no issuer and accepts nothing. So is every later rule of its issuer, which would
+ * match its tokens.
  */
 const STORED_RULE = Type.Object({
   ...RULE.properties,
@@ -41,7 +42,7 @@ export const STORED_OIDC = Type.Object({
   oidc: Type.Array(STORED_RULE),
   /** For each JWKS file, the hashes of its keys. A rule's `keySet` is a position in this list. */
   keySets: Type.Optional(Type.Array(Type.Array(Type.String()))),
-  /** By hash. */
+  /** The keys of all JWKS files, by `hashOfKey`. */
   issuerKeys: Type.Optional(Type.Record(Type.String(), ISSUER_KEY)),
 });
 type StoredOidc = Static<typeof STORED_OIDC>;
@@ -72,8 +73,8 @@ export function storedOidc(
 }
 
 /**
- * Returns a rule once for each of its keys, so that a key's logins end with it and those of the others go on.
- * Without a JWKS file, `identity` is the text that older releases hash, so they accept the rule's bearer tokens.
+ * Yields a rule once per key, so that removing a key revokes only the logins made with it. Without a JWKS file,
+ * `identity` is the text that older releases hash, so they accept the rule's bearer tokens.
  */
 export function* rulesIn({ oidc, keySets, issuerKeys }: StoredOidc): Generator<{ rule: OidcRule; identity: string }> {
   for (const stored of oidc) {

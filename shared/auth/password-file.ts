@@ -1,14 +1,14 @@
 /**
- * Ends the tokens of `admin` when a node's `adminPasswordFile` changes. Nodes may have different files or none, and a
- * token must not help to guess the password, so the credential's ID cannot be a hash of it. Instead each node counts the
- * changes of its own file, and the ID has the sum. It only grows, so going back to a password revives no token.
+ * Revokes the tokens of `admin` when a node's `adminPasswordFile` changes. Nodes may have different files or none, and
+ * a token must not help to guess the password, so the credential's ID cannot be a hash of it. Instead each node counts
+ * the changes of its own file, and the ID has the sum. It only grows, so going back to a password revives no token.
  */
 import type { ClusterDocument } from "../crdt/document.ts";
 import type { Providers } from "./account.ts";
 
 type Published = ClusterDocument<Providers> | undefined;
 
-/** Returns what a node has to publish whose file now has this fingerprint, or that has no file. */
+/** Returns the record that a node publishes for its password file. `fingerprint` is `undefined` without a file. */
 export function passwordFileRecord(
   published: Published,
   fingerprint: string | undefined,
@@ -21,7 +21,7 @@ export function passwordFileRecord(
   return changes === 0 ? {} : { passwordFile: { changes } };
 }
 
-/** Until the first change it is the ID that earlier releases use. */
+/** Returns the credential ID for `admin`. Until a file first changes, it equals the ID that older releases use. */
 export function passwordFileId(own: Providers, others: readonly Published[]): string {
   const changes = others.reduce((sum, published) => sum + changesIn(published), own.passwordFile?.changes ?? 0);
   return changes === 0 ? "password-file" : `password-file-${changes}`;
@@ -31,7 +31,7 @@ function changesIn(published: Published): number {
   return Math.max(0, ...recordsIn(published).map(({ changes }) => changes));
 }
 
-/** A node that was wiped may have written concurrently with its earlier self. */
+/** Reads all concurrent versions, because a wiped node's write does not replace its earlier one. */
 function recordsIn(published: Published): readonly NonNullable<Providers["passwordFile"]>[] {
   return published?.versions.flatMap(({ value }) => value?.passwordFile ?? []) ?? [];
 }

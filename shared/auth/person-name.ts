@@ -1,6 +1,6 @@
 /**
- * Somebody who logs in by single sign-on is called `LABEL~ID`. The ID stands for issuer and subject, and the label is
- * only for readers. No other account or actor has a name of this form, and Docker takes it as a user name.
+ * A single sign-on user is named `LABEL~ID`. The ID is derived from issuer and subject; the label is only for display.
+ * No other account or actor has a name of this form, and Docker accepts it as a user name.
  */
 
 export const PERSON_ID_LENGTH = 16;

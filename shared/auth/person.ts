@@ -1,7 +1,7 @@
 /**
- * The replicated record of somebody who logs in by single sign-on. It holds the groups, which would make a password too
- * long for credential helpers, and the logins, so that each can be ended. A document for each login would leave a
- * tombstone for each. Concurrent versions merge: all their logins hold, unless one version has ended them.
+ * The replicated record of a single sign-on user. It holds the groups, which would make a password too long for
+ * credential helpers, and the logins, so that each can be revoked. One document per login would leave a tombstone for
+ * each. Concurrent versions merge: a login is valid unless some version has revoked it.
  */
 
 import { hash } from "node:crypto";
@@ -19,9 +19,9 @@ const LOGIN = Type.Object({
   expiresMs: Type.Number(),
   /** The key that signs its password. */
   keyId: Type.String(),
-  /** An ended login is kept until it expires, because a concurrent version may still list it. */
+  /** A revoked login is kept until it expires, because a concurrent version may still list it. */
   isEnded: Type.Optional(Type.Boolean()),
-  /** Where it is used, for the person who chooses one to revoke. Logins of earlier releases have none. */
+  /** Where the login is used, to help the user choose one to revoke. Absent in logins of older releases. */
   label: Type.Optional(Type.String()),
 });
 export type PersonLogin = Static<typeof LOGIN>;
@@ -29,11 +29,11 @@ export type PersonLogin = Static<typeof LOGIN>;
 const PERSON = Type.Object({
   issuer: Type.String(),
   subject: Type.String(),
-  /** As the provider gave them at `lastLoginMs`. They count for all logins. */
+  /** The groups that the provider reported at `lastLoginMs`. They apply to all logins. */
   groups: Type.Array(Type.String()),
   lastLoginMs: Type.Number(),
   logins: Type.Array(LOGIN),
-  /** Logins that started up to then have made room for later ones, and have ended. */
+  /** Logins that started at or before this time were evicted by `PERSON_LOGINS_MAX`, and are invalid. */
   droppedUpToMs: Type.Number(),
   /** See `removal.ts`. */
   after: Type.Record(Type.String(), Type.Number()),
@@ -45,8 +45,8 @@ export const PEOPLE = defineCollection("auth/people", PERSON);
 export type Vouched = Pick<Person, "issuer" | "subject" | "groups"> & { readonly label: string };
 
 /**
- * A code that a person has confirmed is listed as a login for which nothing is signed. The terminal that collects its
- * password ends that entry, so "used once" merges like a logout, also at nodes of earlier releases.
+ * A confirmed device code is stored as a login that has no credentials. The CLI revokes that entry when it fetches its
+ * password, so single use replicates like a logout, also to nodes of older releases.
  */
 export function confirmationId(request: string): string {
   return `code:${request}`;
@@ -63,14 +63,14 @@ export function usableLogins({ logins }: Person, keys: readonly SigningKey[], no
   );
 }
 
-/** 80 bits, so that even somebody who can choose a subject finds none with another person's ID. */
+/** 80 bits, so that an attacker who can choose a subject cannot collide with another user's ID. */
 export function personIdOf({ issuer, subject }: Pick<Person, "issuer" | "subject">): string {
   const bits = BigInt(`0x${hash("sha256", JSON.stringify([issuer, subject])).slice(0, 20)}`);
   return bits.toString(32).padStart(PERSON_ID_LENGTH, "0");
 }
 
 export function mergePerson(all: readonly Person[]): Person | undefined {
-  // A new login may arrive ahead of the removal before it, and must not pass its stamp on to removed logins.
+  // A new login may replicate before the removal that preceded it, and must not revive the removed logins.
   const versions = all.filter((version) => all.every((other) => hasSeenAll(version, other.after)));
   // Not the latest write: that may be a logout at a node that still had earlier groups.
   const [latest] = versions.toSorted((left, right) => right.lastLoginMs - left.lastLoginMs);
@@ -83,7 +83,7 @@ export function mergePerson(all: readonly Person[]): Person | undefined {
   return { ...latest, droppedUpToMs, logins: [...logins.values()] };
 }
 
-/** Leaves out expired logins, the oldest of too many, and the groups once no login needs them. */
+/** Drops expired logins, the oldest ones over the limit, and the groups once no login is left. */
 export function prunePerson(person: Person, isExpired: (login: PersonLogin) => boolean): Person {
   const logins = person.logins
     .filter((login) => !isExpired(login))

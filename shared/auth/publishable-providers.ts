@@ -1,13 +1,13 @@
 /**
- * Keeps what a node publishes of its htpasswd users, OIDC rules and keys within one document. A record that cannot be
- * written would leave what was removed valid at the peers. So of files that are too large, only removals are published.
+ * Limits a node's published htpasswd users, OIDC rules and keys to the size of one document. If the write failed,
+ * removed credentials would stay valid at the peers. So when the files are too large, only removals are published.
  */
 
 import { DOCUMENT_BYTES_MAX } from "../crdt/document.ts";
 import { formatSize } from "../format.ts";
 import type { Providers } from "./account.ts";
 
-/** Returns why `record` cannot be published, if so. */
+/** Returns an error message if `record` is too large to publish. */
 export function overflowOf(record: Providers): string | undefined {
   if (bytesOf(record) <= DOCUMENT_BYTES_MAX) return undefined;
   const { htpasswd, oidc, ...rest } = record;
@@ -21,7 +21,7 @@ export function publishable(own: Providers, published: Providers): Providers {
   const htpasswd = own.htpasswd.filter(({ name, hash }) => lines.has(`${name}:${hash}`));
   const keys = Object.entries(own.issuerKeys ?? {}).filter(([hash]) => published.issuerKeys?.[hash] !== undefined);
   const withoutAdditions = { ...own, htpasswd, issuerKeys: Object.fromEntries(keys) };
-  // All rules or none: without one of them, its tokens would go to a later one.
+  // Publish all rules or none: if one were missing, a later rule could match its tokens.
   const withoutRules = { ...withoutAdditions, oidc: [], keySets: [], issuerKeys: {} };
   const fitting = [withoutAdditions, withoutRules].find((record) => overflowOf(record) === undefined);
   return fitting ?? { ...withoutRules, htpasswd: [] };

@@ -1,7 +1,7 @@
 /**
- * Makes the removal of an account final. A delete alone is not: a new account of the same name overwrites it, and then
- * competes by the clock with what the old one did beyond a cut. So each removal also writes a register that nothing
- * else overwrites, and an account or grant counts only if its writer had seen every removal of its name.
+ * Makes the removal of an account final. A plain delete is not: a new account of the same name overwrites it, and then
+ * competes by timestamp with the old account's writes across a partition. So each removal also writes a separate
+ * register, and an account or grant is valid only if its writer had seen every removal of its name.
  */
 
 import { type Static, Type } from "typebox";
@@ -10,20 +10,20 @@ import type { SeenRemovals } from "./account.ts";
 
 const REMOVAL = Type.Object({
   after: Type.Record(Type.String(), Type.Number()),
-  /** IDs of the htpasswd lines that had the name. The account hid them, and its removal must not uncover them. */
+  /** IDs of htpasswd lines with the same name. The account shadowed them, and its removal must not enable them. */
   hidden: Type.Array(Type.String()),
 });
 export type Removal = Static<typeof REMOVAL>;
 /** By the account's name. */
 export const REMOVALS = defineCollection("auth/removals", REMOVAL);
 
-/** By the ID that an htpasswd line or OIDC rule had when a node dropped it. If it comes back, it gets another. */
+/** Removed htpasswd lines and OIDC rules, by credential ID. One that is added again gets a new ID. */
 export const RETIRED_CREDENTIALS = defineCollection("auth/retired", Type.Object({}));
 
 type Stamped = { readonly after?: SeenRemovals };
 type Removals = ClusterDocument<Removal> | undefined;
 
-/** Returns the stamp for a write. An account may arrive ahead of the removal before it, so its stamp counts too. */
+/** Returns `after` for a new write. It includes the account's, which may name removals that are still in transit. */
 export function seenRemovals(removals: Removals, account: Stamped | undefined): SeenRemovals {
   const seen = { ...account?.after };
   for (const { dot, value } of removals?.versions ?? []) {
@@ -34,7 +34,7 @@ export function seenRemovals(removals: Removals, account: Stamped | undefined): 
   return seen;
 }
 
-/** Returns the values that count, the latest first. None if any version is a delete, whatever the clocks say. */
+/** Returns the valid values, latest first. Empty if any version is a delete, regardless of timestamps. */
 export function valuesInForce<Value extends Stamped>(
   versions: readonly DocumentVersion<Value>[],
   removals: Removals,
@@ -51,7 +51,7 @@ export function hasSeenAll({ after = {} }: Stamped, removals: SeenRemovals): boo
 }
 
 function hasSeen({ value, hlc }: DocumentVersion<Stamped>, removal: DocumentVersion<Removal>): boolean {
-  // Older releases write no stamp, which leaves only the clock.
+  // Older releases write no `after`, so fall back to timestamps.
   if (value?.after === undefined) return hlc > removal.hlc;
   return (value.after[removal.dot.origin] ?? 0) >= removal.dot.seq;
 }

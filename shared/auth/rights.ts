@@ -12,7 +12,7 @@ export type GroupsByMember = Pick<ReadonlyMap<string, readonly string[]>, "get">
 const EVERYTHING = "**";
 const LITERAL_ROOT = /^[a-z0-9][\w.-]*(?=\/|$)/;
 
-/** Evaluates a set of grants. What `anonymous` may do, everybody may, and what a group may do, its members may. */
+/** Evaluates a set of grants. Grants to `anonymous` apply to every account, and grants to a group to its members. */
 export class Rights {
   readonly grants: readonly Grant[];
   readonly #byName: ReadonlyMap<string, readonly Grant[]>;
@@ -20,7 +20,7 @@ export class Rights {
   readonly #globs = new Map<string, Glob>();
   readonly #compiled = new Map<string, GrantsByRoot>();
 
-  /** `admins` have every right without a grant. */
+  /** `admins` have every permission without a grant. */
   constructor(grants: readonly Grant[], admins: readonly string[], groups: GroupsByMember = new Map()) {
     this.#groups = groups;
     this.grants = grants;
@@ -37,7 +37,7 @@ export class Rights {
     return [...names].flatMap((name) => this.#byName.get(name) ?? []);
   }
 
-  /** Returns a grant that gives the right on a repository. */
+  /** Returns a grant that gives the permission on a repository. */
   find(who: string, right: Right, repo: string): Grant | undefined {
     const byRoot = this.#compiled.getOrInsertComputed(who, () => this.#compile(who));
     const slash = repo.indexOf("/");
@@ -48,13 +48,16 @@ export class Rights {
     )?.grant;
   }
 
-  /** Returns a grant that gives the right on all that a glob can match. Errs towards none: only `PREFIX/**` contains other globs. */
+  /**
+   * Returns a grant that gives the permission on every repository that the glob can match. Conservative: only
+   * `PREFIX/**` is taken to contain other globs.
+   */
   covering(who: string, right: Right, match: string): Grant | undefined {
     if (isRepositoryName(match)) return this.find(who, right, match);
     return this.of(who).find((grant) => gives(grant, right) && contains(grant.match, match));
   }
 
-  /** Whether the name itself has a right, apart from those of its groups and of everybody. */
+  /** Whether the account has grants of its own, not counting those of its groups and of `anonymous`. */
   hasGrants(who: string): boolean {
     return this.#byName.has(who);
   }
@@ -67,7 +70,7 @@ export class Rights {
     return this.covering(who, "admin", EVERYTHING) !== undefined;
   }
 
-  /** So that a member of many groups does not try all their globs at each request. Keeps the order of `of`. */
+  /** Indexes the grants, so that a request need not try every glob of every group. Preserves their order. */
   #compile(who: string): GrantsByRoot {
     const anywhere: CompiledGrant[] = [];
     const byRoot = new Map<string | undefined, CompiledGrant[]>([[undefined, anywhere]]);
@@ -81,7 +84,7 @@ export class Rights {
   }
 }
 
-/** Whether `outer` matches all that `inner` can. Errs towards no, as `covering` does. */
+/** Whether `outer` matches everything that `inner` can. Conservative: false when in doubt. */
 export function isWithin(inner: string, outer: string): boolean {
   return isRepositoryName(inner) ? compileGlob(outer).matches(inner) : contains(outer, inner);
 }

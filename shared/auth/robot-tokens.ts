@@ -1,6 +1,6 @@
 /**
- * Which tokens a robot has. Of concurrent renewals each has handed out a token, so all of these hold. A token that they
- * replaced holds only as long as every one of them allows, so ending a leaked token cannot lose by the clock.
+ * Determines a robot's valid tokens. Each concurrent renewal has issued a token, so all of those are valid. A replaced
+ * token stays valid only while every renewal allows it, so revoking a leaked token cannot lose a conflict.
  */
 
 import type { StoredAccount } from "./account.ts";
@@ -11,11 +11,11 @@ export type AccountSecret = {
   readonly isReplaced?: true;
 };
 
-/** `versions` are those in force, the latest first. A user, and a robot that was never renewed, have one secret. */
+/** `versions` are the valid ones, latest first. A user, or a robot that was never renewed, has one secret. */
 export function secretsOf(versions: readonly StoredAccount[]): readonly AccountSecret[] {
   const [latest] = versions;
   if (latest === undefined) return [];
-  // Robots that were added concurrently share only their name, and the latest has it.
+  // Robots that were added concurrently under one name are different robots, and the latest wins.
   const renewals = versions.filter((version) => firstHashOf(version) === firstHashOf(latest));
   const replaced = (latest.replaced ?? []).flatMap(({ hash }): AccountSecret[] => {
     const ends = renewals.flatMap((one) => one.replaced?.find((token) => token.hash === hash)?.expiresMs ?? []);
@@ -28,7 +28,10 @@ export function firstHashOf({ hash, firstHash = hash }: StoredAccount): string {
   return firstHash;
 }
 
-/** Returns the tokens that outlast a renewal. None gains time, and one that has ended is left out, for nodes whose clock is behind. */
+/**
+ * Returns the old tokens that stay valid after a renewal. No expiry is extended. Expired tokens are dropped, so that a
+ * node with a slow clock does not accept them.
+ */
 export function overlapping(
   tokens: readonly AccountSecret[],
   nowMs: number,

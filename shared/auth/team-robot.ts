@@ -1,8 +1,8 @@
 /**
- * Robots that are confined to a glob, and managed by whoever has `admin` on it. They are kept apart from other accounts,
- * each in a document of its own, and their grants name that document. So nothing that a team's administrator writes,
- * even beyond a cut, replaces or removes another account or takes over its rights. Releases that would not confine such
- * a robot do not read it.
+ * Robots that are confined to a glob, and managed by its administrators. Each has its own document, separate from other
+ * accounts, and its grants name that document. So no write of a team administrator, even during a partition, can
+ * replace or remove another account or take over its permissions. Older releases, which would not confine such a robot,
+ * do not read this collection.
  */
 
 import { type Static, Type } from "typebox";
@@ -21,12 +21,12 @@ export type TeamRobot = {
   readonly versions: readonly StoredTeamRobot[];
 };
 
-/** Robots of one name sort by age, and the oldest has the name. */
+/** IDs with the same name sort by creation time. The oldest robot owns the name. */
 export function teamRobotId(name: string, nowMs: number, identity: string): string {
   return `${name} ${new Date(nowMs).toISOString()} ${identity}`;
 }
 
-/** `removals` are those of other accounts of the name, which end a robot that they hid. */
+/** `removals` are those of ordinary accounts of the same name. They also remove a robot that the account shadowed. */
 export function teamRobotIn(
   document: ClusterDocument<StoredTeamRobot>,
   removals: ClusterDocument<Removal> | undefined,

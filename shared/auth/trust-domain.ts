@@ -1,6 +1,6 @@
 /**
- * A trust domain is the set of nodes that go by the same accounts. Its ID is made when accounts are turned on, and nodes
- * exchange data only within it. The cluster's name would not do: a node with an empty disk has that too.
+ * A trust domain is the set of nodes that share the same accounts. Its ID is made when accounts are turned on, and
+ * nodes exchange data only within it. The cluster's name is not enough: a node with an empty disk has that too.
  */
 
 import { type Static, Type } from "typebox";
@@ -9,18 +9,18 @@ import { defineCollection } from "../crdt/document.ts";
 import { decodeVersionVector, VersionVector } from "../crdt/version-vector.ts";
 import { unlessInvalid } from "../unless.ts";
 
-/** In place of an ID: accounts are off, or are being turned on. Such nodes exchange data with each other. */
+/** Special domain ID: accounts are off, or are being turned on. Such nodes exchange data with each other. */
 export const NO_DOMAIN = "none";
-/** In place of an ID: the node has met a domain, and exchanges nothing until it may join. */
+/** Special domain ID: the node has contacted a domain, and exchanges no data until it may join. */
 export const WAITING = "waiting";
-/** In place of an ID, on the calls by which a node looks at a stranger without applying anything. */
+/** Special domain ID for the calls that inspect an untrusted node without applying its data. */
 export const INSPECTING = "inspecting";
 
 export function isDomainId(domain: string): boolean {
   return domain !== NO_DOMAIN && domain !== WAITING;
 }
 
-/** One document with the ID, for nodes that get their data from a release whose greeting has none. */
+/** One document with the ID, for nodes that get their data from a release whose handshake has none. */
 export const DOMAINS = defineCollection("auth/domain", Type.Object({ id: Type.String() }));
 export const DOMAIN_NAME = "current";
 
@@ -29,7 +29,7 @@ const EVICTIONS = Type.Record(Type.String(), Type.Number());
 export type Evictions = Static<typeof EVICTIONS>;
 
 const ADMITTED = Type.Object({
-  /** The domain whose administrator decided; it counts in no other. */
+  /** The domain of the administrator who admitted the node. The admission is valid only there. */
   by: Type.String(),
   from: Type.String(),
   /** The version vector of the admitted node, in base64. */
@@ -55,7 +55,7 @@ const DOMAIN_REPORT = Type.Object({
   evictions: EVICTIONS,
   admissions: Type.Array(ADMITTED),
 });
-/** What a node tells a stranger that inspects it. */
+/** A node's response to an inspection from another trust domain. */
 export type DomainReport = Static<typeof DOMAIN_REPORT>;
 
 export function isDomainReport(json: unknown): json is DomainReport {

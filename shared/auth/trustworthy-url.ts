@@ -1,6 +1,6 @@
 import { isLoopbackHost } from "../host-port.ts";
 
-/** Keys that are fetched without TLS could be replaced on the way. */
+/** Requires HTTPS or loopback, because keys that are fetched without TLS could be replaced in transit. */
 export function isTrustworthyUrl(text: string): boolean {
   const url = URL.parse(text);
   return (

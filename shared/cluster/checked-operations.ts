@@ -1,4 +1,4 @@
-/** What clients need of a node, with the words that follow "cannot". Each is also the name of a health check. */
+/** Operations that clients depend on, each with its text for "cannot …". Each key also names a health check. */
 const DOING = {
   "commit-metadata": "commit metadata",
   "read-metadata": "read metadata",
@@ -10,7 +10,7 @@ const DOING = {
 
 export type CheckedOperation = keyof typeof DOING;
 
-/** A fenced node does none of these, and pulls do without them. */
+/** A fenced node performs none of these operations, and pulls do not need them. */
 export const WRITING_OPERATIONS: readonly CheckedOperation[] = ["commit-metadata", "store-layer", "apply-changes"];
 
 function isChecked(operation: string): operation is CheckedOperation {

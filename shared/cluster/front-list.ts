@@ -1,9 +1,9 @@
 /**
- * How a file of `meridian config front` tells the nodes which addresses it lists: HAProxy in a header of its health
- * checks, nginx in that of each request, and gdnsd, which can set none, in the query of its checks.
+ * A load balancer configured by `meridian config front` reports its backends to the nodes: HAProxy in a header of its
+ * health checks, nginx in a header of each request, and gdnsd, which cannot set headers, in the query of its checks.
  *
- * The text is `PROGRAM.REGION.FALLBACKS.ADDRESSES`, as in `haproxy.eu.eu,us.1f2e3d4c,5b6a7988`. It has addresses and not
- * names, because a node behind a listed load balancer is not missing, and one that has moved is.
+ * The format is `PROGRAM.REGION.FALLBACKS.ADDRESSES`, as in `haproxy.eu.eu,us.1f2e3d4c,5b6a7988`. It uses addresses and
+ * not node names, because a node behind a listed load balancer is not missing, and one that has moved is.
  */
 import { digestOf } from "../oci/digest.ts";
 
@@ -12,16 +12,16 @@ export const FRONT_LIST_PARAMETER = "front";
 export const FRONT_PROGRAMS = ["haproxy", "nginx", "gdnsd"] as const;
 export type FrontProgram = (typeof FRONT_PROGRAMS)[number];
 
-/** nginx reads no longer parameter than 4 KiB. That is enough for 400 addresses. */
+/** nginx limits a parameter to 4 KiB, which is enough for 400 addresses. */
 const LENGTH_MAX = 4_000;
 
 export type FrontList = {
   readonly program: FrontProgram;
-  /** Of its clients. */
+  /** The region of the load balancer's clients. */
   readonly region: string;
-  /** The only regions that it is meant to list; empty for all. */
+  /** The regions that the configuration is restricted to; empty for all. */
   readonly regions: readonly string[];
-  /** From `addressHash`. */
+  /** The `addressHash` of each backend. */
   readonly addresses: readonly string[];
 };
 

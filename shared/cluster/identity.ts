@@ -78,11 +78,11 @@ export type NodeIdentity = {
   readonly nonce: string;
 };
 
-/** How many earlier starts a nonce names, each by the tail of its nonce. Its other eight digits are random. */
+/** A nonce contains the last digits of this many previous nonces. Its other eight digits are random. */
 export const TRACED_STARTS = 2;
 const NONCE_TAIL_DIGITS = 4;
 
-/** Returns the digits with which the next start's nonce begins: the tails of those before it, the later first. */
+/** Returns the prefix of the next start's nonce: the last digits of the previous nonces, latest first. */
 export function inheritedDigits(nonce: string): string {
   return nonce.slice(-NONCE_TAIL_DIGITS) + nonce.slice(0, (TRACED_STARTS - 1) * NONCE_TAIL_DIGITS);
 }
@@ -90,8 +90,8 @@ export function inheritedDigits(nonce: string): string {
 type Start = Pick<NodeIdentity, "boot" | "nonce">;
 
 /**
- * Reports whether `later` is `earlier`, or one of the next two starts on the data directory that it left, even if that has
- * taken a new origin since. A start on an older copy of the directory is neither.
+ * Whether `later` is `earlier`, or one of the next two starts on the same data directory, even with a new origin. False
+ * for a start on an older copy of the directory.
  */
 export function descendsFrom(later: Start, earlier: Start): boolean {
   if (earlier.nonce === "") return false;

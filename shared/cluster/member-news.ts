@@ -1,7 +1,6 @@
 /**
- * Binary encoding of news about members, for messages between nodes, for the store, and for the digest by which two
- * nodes find out whether they know the same. Each description carries its length, and fields at its end that this
- * version does not know are skipped: a newer node may send more.
+ * Binary encoding of membership updates: for gossip, for storage, and for the digest that two nodes compare. Each
+ * description is length-prefixed, and unknown trailing fields are skipped, so a newer node may send more.
  */
 import { ByteReader, ByteWriter, MalformedBytesError } from "../encoding/bytes.ts";
 import { sha256 } from "../encoding/sha256.ts";
@@ -36,10 +35,7 @@ export function decodeMemberNews(bytes: Uint8Array): readonly MemberNews[] {
   return news;
 }
 
-/**
- * Returns 16 bytes that are equal for two lists exactly when they say the same about the same nodes. Accusers do not
- * count.
- */
+/** Returns a 16-byte hash of the membership state, independent of order. Accusers are not included. */
 export function digestOfMembers(news: readonly MemberNews[]): Uint8Array {
   const writer = new ByteWriter();
   for (const { node, incarnation, standing, evictions } of news.toSorted(byName)) {

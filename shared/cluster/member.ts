@@ -15,8 +15,8 @@ export const MEMBER_STATUSES = [...MEMBER_STANDINGS, "evicted"] as const;
  * - `alive`: answers, or nobody has claimed otherwise.
  * - `suspect`: did not answer some node, and may still refute the suspicion. Treat it as alive.
  * - `dead`: accused from two regions and silent since. It is expected to come back, and still belongs to the cluster.
- * - `left`: left the cluster in good order.
- * - `evicted`: given up by an operator.
+ * - `left`: left the cluster gracefully.
+ * - `evicted`: removed by an operator.
  */
 export type MemberStatus = (typeof MEMBER_STATUSES)[number];
 
@@ -40,12 +40,12 @@ export function isBelievedAlive(status: MemberStatus): boolean {
 export const MEMBER_ROLES = ["full", "cache", "witness"] as const;
 export type MemberRole = (typeof MEMBER_ROLES)[number];
 
-/** Properties of a node that its operator sets, for those who choose between nodes. */
+/** Operator-defined properties of a node, used to select nodes. */
 export type MemberLabels = {
   /** Failure domain: nodes of one zone fail together. Empty when not set. */
   readonly zone: string;
   readonly role: MemberRole;
-  /** Room for layers; `undefined` when not set. */
+  /** Disk space for layers; `undefined` when not set. */
   readonly capacityBytes: number | undefined;
   /** Cost of traffic out of the node, in the operator's own words; empty when not set. */
   readonly costClass: string;
@@ -56,7 +56,7 @@ export type MemberDescription = {
   readonly region: Region;
   readonly origin: Origin;
   readonly boot: number;
-  /** Names this start; see `NodeIdentity`. */
+  /** Identifies this start; see `NodeIdentity`. */
   readonly nonce: string;
   readonly protocol: { readonly min: number; readonly max: number };
   readonly advertise: { readonly registry: string; readonly peer: string };
@@ -66,13 +66,13 @@ export type MemberDescription = {
   readonly features: readonly string[];
 };
 
-/** What one node tells another about a third, or about itself. */
+/** A gossip update about one member, which may be the sender. */
 export type MemberNews = {
   readonly node: NodeId;
   /** Version of what the node says about itself; only the node itself raises it. */
   readonly incarnation: number;
   readonly standing: MemberStanding;
-  /** Nodes that got no answer from it; with `suspect` and `dead`. */
+  /** The nodes whose probes it failed. Set for `suspect` and `dead`. */
   readonly accusers: readonly NodeId[];
   /**
    * Counts the evictions and admissions by operators: an odd number means evicted. The higher number wins, whatever the
@@ -91,7 +91,7 @@ export type ClusterMember = NodeIdentity & {
   readonly registry: string;
   readonly isSelf: boolean;
   readonly status: MemberStatus;
-  /** What the node says about itself with a higher incarnation replaces everything that was said with a lower one. */
+  /** Version of the node's own state. An update with a higher incarnation replaces all with a lower one. */
   readonly incarnation: number;
   readonly labels: MemberLabels;
   readonly protocol: { readonly min: number; readonly max: number };
@@ -104,20 +104,20 @@ export function isEvicted({ evictions }: Pick<MemberNews, "evictions">): boolean
   return evictions % 2 === 1;
 }
 
-/** Counters rise by one at a time, and by a few at a start. No honest one gets this high, so no clock is asked. */
+/** Counters rise in small steps, so no correct one gets this high. Up to here, the clock is not consulted. */
 const COUNTED_HONESTLY_MAX = 2 ** 32;
 
 /**
- * Reports whether the counters in `news` may be believed at `wallMs`. A false claim is refuted with a higher number, so
- * there must always be a higher one that others believe. The limit therefore rises by one each millisecond. With a
- * fixed limit, a liar would name the limit itself; with one above the last known number, it would climb in steps until
- * the victim no longer believes what it has to refute. Where clocks differ, a refutation is late by as much.
+ * Whether an update's counters are plausible at `wallMs`. A false claim is refuted with a higher number, so a higher
+ * acceptable number must always exist. The limit therefore rises by one each millisecond. A malicious node could send a
+ * fixed limit itself, and could climb past a relative one in steps until the victim rejects the claim that it has to
+ * refute. Clock skew delays a refutation by the same amount.
  */
 export function isCredible({ incarnation, evictions }: MemberNews, wallMs: number): boolean {
   return Math.max(incarnation, evictions) <= Math.max(COUNTED_HONESTLY_MAX, wallMs);
 }
 
-/** Returns a number below 0 when `left` is older news of the node than `right`, and 0 when neither is newer. */
+/** Compares two updates about one node: negative if `left` is older, and 0 if neither is newer. */
 export function compareNews(
   left: Pick<MemberNews, "incarnation" | "standing">,
   right: Pick<MemberNews, "incarnation" | "standing">,
@@ -126,5 +126,5 @@ export function compareNews(
   return MEMBER_STANDINGS.indexOf(left.standing) - MEMBER_STANDINGS.indexOf(right.standing);
 }
 
-/** Among the features of a member that has `readOnly: true`. */
+/** The feature that a member with `readOnly: true` advertises. */
 export const READ_ONLY_FEATURE = "read-only";

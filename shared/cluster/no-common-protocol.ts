@@ -1,6 +1,6 @@
 /**
- * The refusal of a caller with which a node shares no version of the protocol. Its text is all that the caller learns of
- * that node. Every release sends this very text, so it must not change.
+ * The error for a caller that shares no protocol version with a node. The caller learns the node's name and versions
+ * only by parsing this text. Every release sends it, so it must not change.
  */
 type Speaker = { readonly node: string; readonly protocol: { readonly min: number; readonly max: number } };
 
@@ -11,7 +11,7 @@ export function noCommonProtocol({ node, protocol: ours }: Speaker, caller: Spea
   return `no protocol version in common: ${node} speaks ${ours.min} to ${ours.max}, ${caller.node} ${theirs.min} to ${theirs.max}`;
 }
 
-/** Returns the node that has refused; `undefined` for any other text. */
+/** Parses the rejecting node's name and versions from the error; `undefined` for any other text. */
 export function refuserIn(message: string): Speaker | undefined {
   const [, node, min, max] = REFUSAL.exec(message) ?? [];
   return node === undefined ? undefined : { node, protocol: { min: Number(min), max: Number(max) } };

@@ -36,7 +36,7 @@ export class PeerError extends Error {
   }
 }
 
-/** Refuses a caller whose name and origin are known at another address: it has just moved, or there is a copy. */
+/** Rejects a caller whose name and origin are in use at another address: it has just moved, or was cloned. */
 export class OriginInUseError extends RegistryError {
   readonly copyAddress: string;
 

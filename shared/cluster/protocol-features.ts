@@ -1,9 +1,9 @@
-/** What each version of the protocol between nodes can do. Code asks for a feature by name, and never for a number. */
+/** The features of each peer protocol version. Code checks for a feature by name, never for a version number. */
 
 import { invariant } from "../invariant.ts";
 import { PROTOCOL_VERSION_MAX } from "../limits.ts";
 
-/** The first protocol version with each feature. A feature that is one call has the name of that call. */
+/** The first protocol version with each feature; an RPC's feature has its name. Comments say what such a node does. */
 export const FIRST_PROTOCOL_WITH = {
   /** Applies documents, obeys the policy, enforces accounts and pins blobs. */
   documents: 2,
@@ -26,15 +26,15 @@ export const FIRST_PROTOCOL_WITH = {
   gateModes: 3,
   /** Obeys `never` when it hands over unreferenced blobs. */
   handOverRules: 3,
-  /** Judges the deletes that race with a write. */
+  /** Applies add-wins to deletes that are concurrent with a write. */
   overrule: 3,
-  /** Its retention reads the marks of an undelete. */
+  /** Honours undelete markers in retention. */
   restoreMarks: 3,
   /** Reports the gaps of a scan, and obeys them. */
   scanGaps: 3,
-  /** Keeps a request for a scan. An older scanner drops it with its next result, which would pass for the answer. */
+  /** Preserves a rescan request. An older scanner clears it with its next result, even one that predates it. */
   scanRequests: 3,
-  /** Accepts sessions, and robot tokens in their overlap. */
+  /** Accepts session passwords, and a renewed robot's old tokens during the overlap. */
   sessions: 3,
   /** Spreads copies over zones, and makes up for missing regions. */
   spreading: 3,
@@ -54,10 +54,10 @@ export const FIRST_PROTOCOL_WITH = {
   keepImages: 4,
   /** Obeys an identity in `signedBy`, and `trustedRoot`. */
   keyless: 4,
-  /** Compares the part of a range that it has passed on, if the holder breaks off. */
+  /** Verifies the bytes of a range that it has already forwarded, if the holder fails midway. */
   rangeChecks: 4,
   repositoryPulls: 4,
-  /** Lets a cached manifest grant only the blobs that its upstream has sent, also as a fetcher or a gateway. */
+  /** Serves a cached manifest's blobs only if the upstream has sent them, also as a fetcher or a gateway. */
   sentMarks: 4,
   /** Takes a path in the `url` of an upstream. */
   upstreamPaths: 4,
@@ -77,7 +77,7 @@ invariant(Math.max(...Object.values(FIRST_PROTOCOL_WITH)) <= PROTOCOL_VERSION_MA
 
 export type ProtocolFeature = keyof typeof FIRST_PROTOCOL_WITH;
 
-/** `node` is a greeting, or a member as gossip describes it. */
+/** `node` is a handshake, or a member's description from gossip. */
 export function supports(node: { readonly protocol: { readonly max: number } }, feature: ProtocolFeature): boolean {
   return node.protocol.max >= FIRST_PROTOCOL_WITH[feature];
 }

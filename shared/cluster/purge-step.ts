@@ -1,4 +1,4 @@
-/** What nodes ask of each other during a purge. `PurgeRequest` in blobs.proto describes the steps. */
+/** Peer requests and responses of a purge. `PurgeRequest` in blobs.proto describes the steps. */
 import type { Digest } from "../oci/digest.ts";
 import type { RepositoryName } from "../oci/reference.ts";
 
@@ -20,15 +20,15 @@ export type PurgeStep =
 
 export type PurgeItem = {
   readonly digest: Digest;
-  /** What its removal has freed. */
+  /** Bytes freed by removing it. */
   readonly bytes: number;
-  /** In a list: why it has to stay. */
+  /** For a list step: the images, tags or pins that prevent its removal. */
   readonly keptBy: readonly string[];
 };
 
 export type PurgeAnswer = {
   readonly items: readonly PurgeItem[];
-  /** In a list: whether more can go once these have. */
+  /** For a list step: whether more items can be removed after these. */
   readonly hasMore?: boolean;
   /** Why the step was not done. */
   readonly problem?: string | undefined;

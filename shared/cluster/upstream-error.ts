@@ -21,7 +21,7 @@ export class UpstreamError extends Error {
 
 const BLOCKED = "blocked by the security policy of ";
 
-/** The refusal of a gate at a Meridian. Its message marks it, because only that and the kind reach a peer. */
+/** An upstream Meridian's security gate denied the pull. Marked in the message, as peers get only that and `kind`. */
 export function blockedAt(server: string, why: string): UpstreamError {
   return new UpstreamError("denied", `${BLOCKED}${server}: ${why}`);
 }

@@ -1,6 +1,6 @@
 /**
  * A set of strings in constant memory, which may claim to have a string that was never added. All bits of a string are
- * in one word, so that a question costs one access to memory.
+ * in one word, so that a lookup costs one memory access.
  *
  * Source: Putze, Sanders, Singler, "Cache-, Hash- and Space-Efficient Bloom Filters" (WEA 2007), on blocked filters.
  */
@@ -12,7 +12,7 @@ const SCATTER = 0x9e37_79b9;
 export class BloomFilter {
   readonly #words: Int32Array;
 
-  /** With two bytes for each string, about one answer in sixty is wrong. */
+  /** With two bytes per string, the false positive rate is about one in sixty. */
   constructor(bytes: number) {
     this.#words = new Int32Array(Math.ceil(bytes / Int32Array.BYTES_PER_ELEMENT));
   }

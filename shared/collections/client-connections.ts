@@ -6,15 +6,15 @@ type Socket = {
 /** How many connections a listener holds open, in all and from one client. */
 export type ConnectionLimits = { readonly connections: number; readonly connectionsPerClient: number };
 
-/** A connection that is refused is told why, and stays open for a while. One that is dropped is closed at once. */
+/** `refuse` keeps the connection open briefly to send an error. `drop` closes it immediately. */
 export type ConnectionDecision = "serve" | "refuse" | "drop";
 
-/** Refused connections that may be open, as a share of those that may be served. Each holds a file. */
+/** Limit on open refused connections, as a fraction of the connection limit. Each uses a file descriptor. */
 const REFUSED_SHARE_MAX = 1 / 4;
 
 /**
- * Counts connections by client, so that a client that opens more and more takes none from the others. A client is an
- * IPv4 address or the first 64 bits of an IPv6 address, because whoever has one address of such a network has them all.
+ * Counts connections per client, so that one client cannot starve the others. A client is an IPv4 address or an IPv6
+ * /64, because one host usually controls a whole /64.
  */
 export class ClientConnections {
   readonly #limits: ConnectionLimits;
@@ -31,12 +31,12 @@ export class ClientConnections {
     return this.#open;
   }
 
-  /** Refused connections are counted apart, or a client could take the others' places by being refused. */
+  /** Refused connections are counted separately, so that they cannot use up other clients' slots. */
   admit(socket: Socket, isProxy = false): ConnectionDecision {
     const client = clientOf(socket.remoteAddress);
     const held = this.#byClient.get(client) ?? 0;
     const { connections, connectionsPerClient } = this.#limits;
-    // A trusted proxy speaks for many clients.
+    // A trusted proxy carries many clients, so it has no per-client limit.
     if (this.#open >= connections || (held >= connectionsPerClient && !isProxy)) return this.#refuse(socket);
     this.#byClient.set(client, held + 1);
     this.#open += 1;

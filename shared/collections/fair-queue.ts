@@ -1,7 +1,7 @@
 /**
- * Runs a bounded number of tasks at once, so that a crowd that asks for one costly thing neither multiplies its memory
- * nor holds up everybody else. Each name is hashed to one of a few lanes, in which tasks take turns.
- * Source: McKenney, "Stochastic Fairness Queueing" (INFOCOM 1990).
+ * Runs a bounded number of tasks at once, so that many requests for one expensive item neither multiply memory use nor
+ * block other requests. Each name hashes to one of a few lanes, and each lane runs its tasks serially. Source:
+ * McKenney, "Stochastic Fairness Queueing" (INFOCOM 1990).
  */
 
 import { sha256 } from "../encoding/sha256.ts";

@@ -1,6 +1,6 @@
 import { pMapIterable } from "p-map";
 
-/** Yields the results of `map` in order, and works on at most `limit` items that were not asked for yet. */
+/** Yields the results of `map` in order, and runs at most `limit` items ahead of the consumer. */
 export function mappedAhead<Item, Result>(
   items: Iterable<Item> | AsyncIterable<Item>,
   limit: number,

@@ -14,7 +14,7 @@ export type Entry<Item> = {
   /** Number of entries that were added before; of two due at the same time, the one added first comes first. */
   readonly order: number;
   readonly item: Item;
-  /** Index in the heap; only the agenda changes it. */
+  /** Index in the heap. Only `TimerQueue` changes it. */
   place: number;
 };
 

@@ -1,4 +1,4 @@
-/** Gives out its newest and its oldest item in turn, so that a newcomer passes a long queue and nothing waits for ever. */
+/** Alternates between LIFO and FIFO, so that a new item skips a long backlog and no item starves. */
 export class TwoEndedQueue<Item> {
   readonly #items: Item[] = [];
   #wasNewest = false;

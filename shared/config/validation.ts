@@ -32,7 +32,7 @@ function exposureProblems(config: NodeConfig): readonly Problem[] {
     const address = config.listen[name];
     if (address === undefined) return [];
     const missing = missingProtection(name, config);
-    // Whoever can join as a peer can read and change the accounts.
+    // Any peer can read and change the accounts, so `insecure` cannot waive peer TLS when there are accounts.
     const isWaivable = name !== "peer" || config.auth === undefined;
     if (isLoopbackHost(address.host) || missing.length === 0 || (config.insecure && isWaivable)) return [];
     const remedy = isWaivable
@@ -63,7 +63,7 @@ function collisionProblems(config: NodeConfig): readonly Problem[] {
   });
 }
 
-/** Requests to the mirror are told from all others by their port or their host name alone. */
+/** Mirror requests are recognized only by their port or host name, so those must be unique. */
 function mirrorProblems({ listen, advertise, mirrorHosts = [] }: NodeConfig): readonly Problem[] {
   const sharing = LISTENERS.filter((name) => listen[name].port !== 0 && listen[name].port === listen.mirror?.port);
   const own = [

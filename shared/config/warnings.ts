@@ -1,4 +1,4 @@
-/** What a node starts with, although it is hardly what was meant. */
+/** Warns of settings that are valid, but probably unintended. */
 import { formatHostPort, hostnameOf, isLoopbackHost } from "../host-port.ts";
 import type { NodeConfig } from "./sections.ts";
 

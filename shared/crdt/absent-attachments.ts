@@ -2,8 +2,8 @@ import { Type } from "typebox";
 import { defineCollection } from "./document.ts";
 
 /**
- * What an upstream lacked for a cached manifest when it last answered, by `REPOSITORY@DIGEST`. An entry is the suffix of a
- * tag `sha256-…`, which may be empty, or `referrers`.
+ * Negative cache: the attachments of a cached manifest that the upstream did not have at the last check, by
+ * `REPOSITORY@DIGEST`. An entry is the suffix of a `sha256-…` tag, which may be empty, or `referrers`.
  */
 export const ABSENT_ATTACHMENTS = defineCollection(
   "absent-attachments",

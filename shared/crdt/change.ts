@@ -48,7 +48,7 @@ export function opOf(key: RegisterKey, version: Version, seen: Context, content?
   return { key, register: new EncodedRegister({ versions: [version], context }), content };
 }
 
-/** Returns a manifest's bytes if they are small enough to travel with its register. */
+/** Returns a manifest's bytes if they are small enough to be sent inline with its register. */
 export function travelling(content: Uint8Array | undefined): Uint8Array | undefined {
   return content !== undefined && content.length <= MANIFEST_INLINE_BYTES_MAX ? content : undefined;
 }
@@ -71,9 +71,8 @@ const KEY_KINDS = new Map(Object.values(REGISTER_KINDS).map((entry) => [entry.co
 const VALUE_KINDS = ["removed", "tag", "manifest", "linked", "document", "sparse-manifest"] as const;
 
 /**
- * Returns a function that reads a name, or throws `refusal`. In the changes of one writer most names repeat, and to
- * compare them costs a fraction of making, checking and later hashing another string. So it remembers the last one,
- * which changes no result.
+ * Returns a function that reads a name, or throws `refusal`. It caches the last name: most names repeat within one
+ * writer's changes, and a comparison is much cheaper than allocating, validating and later hashing a new string.
  */
 function nameReader<Name extends string>(
   isName: (text: string) => text is Name,
@@ -139,8 +138,8 @@ export function asOp(op: Change): Op {
 }
 
 /**
- * A register that keeps its encoded form. One that changes is encoded for its row, for the sum over the state and for
- * the audit, and the one that it replaces has just been decoded from its bytes.
+ * A register that caches its encoding. A changed register is encoded for its row, the state hash and anti-entropy, and
+ * the register that it replaces has just been decoded from bytes.
  */
 class EncodedRegister implements Register {
   readonly versions: Register["versions"];
@@ -241,7 +240,7 @@ function readRegister(reader: ByteReader): Register {
  */
 function readVersions(reader: ByteReader): readonly Version[] {
   const count = reader.readVarint();
-  // Nearly always so, and V8 gives a list that grows room for seventeen.
+  // The common case. An array literal avoids the 17 slots that V8 allocates at the first `push`.
   if (count === 1) return [readVersion(reader)];
   const versions: Version[] = [];
   for (let left = count; left > 0; left -= 1) {

@@ -1,5 +1,5 @@
 import { Type } from "typebox";
 import { defineCollection } from "./document.ts";
 
-/** Cached images that only a HEAD has asked for, by `REPOSITORY@DIGEST`. The first GET deletes the mark. */
+/** Marks cached images that were requested only by HEAD, by `REPOSITORY@DIGEST`. The first GET deletes the mark. */
 export const DEFERRED_IMAGES = defineCollection("deferred-images", Type.Object({}));

@@ -14,7 +14,7 @@ import type { Register, RegisterKey, RegisterValue, Version } from "./register.t
 import { latestFirst } from "./register.ts";
 import { isDocumentName } from "./register-kinds.ts";
 
-/** A register travels whole in one message, with room for many siblings. */
+/** A register is sent in one message, which must fit many concurrent versions. */
 export const DOCUMENT_BYTES_MAX = 256 * 1024;
 
 export type Collection<Value> = { readonly name: string; readonly isValue: (json: unknown) => json is Value };
@@ -22,7 +22,7 @@ export type Collection<Value> = { readonly name: string; readonly isValue: (json
 /** `schema` should allow unknown keys, so that later releases can add some. */
 export function defineCollection<Schema extends TSchema>(name: string, schema: Schema): Collection<Static<Schema>> {
   invariant(isRepositoryName(name), "a collection is named like a repository");
-  // Interpreting the schema takes longer than all else in reading a verdict.
+  // Compiled, because interpreting the schema would dominate the cost of reading a scan verdict.
   let validator: Validator<Schema> | undefined;
   const isValue = (json: unknown): json is Static<Schema> => {
     validator ??= Compile(schema);

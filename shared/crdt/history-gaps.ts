@@ -1,8 +1,8 @@
 /**
- * What the histories of one node may lack. A catch-up skips replaced ops without saying which tags they moved, and an op
- * does not name the move of its own origin that it replaced. So a missing move leaves no trace in the others, and a node
- * keeps the ranges of ops among which it has skipped some. A peer that holds those ops without having skipped them has
- * every such move, so after a copy of its histories only what both have skipped is left.
+ * Tracks which tag moves may be missing from a node's histories. A catch-up skips superseded ops without naming their
+ * tags, and an op does not name the move of its own origin that it replaced. So a missing move cannot be detected
+ * later, and the node records the ranges in which it skipped ops. A peer that did not skip them has those moves, so
+ * after copying its histories only the ranges that both nodes skipped remain.
  */
 import { isOrigin, type Origin } from "../cluster/identity.ts";
 import { ByteReader, ByteWriter, MalformedBytesError } from "../encoding/bytes.ts";
@@ -20,7 +20,7 @@ export type HistoryGaps = {
   readonly skipped: VersionVector;
   /** No move after this Unix time is missing. */
   readonly untilMs: number;
-  /** The `untilMs` that an earlier release left. It may stand for former tags that no node noted, so it outlasts `skipped`. */
+  /** The `untilMs` from an older release. It may cover former tags that no node recorded, so it outlives `skipped`. */
   readonly inheritedMs: number;
   /** Counts the additions to `skipped`. A copy that began before one does not cover it. */
   readonly round: number;

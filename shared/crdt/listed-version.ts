@@ -1,12 +1,13 @@
 /**
- * The version of a tag or manifest as a Meridian lists it to followers: the timestamp of the write that is shown, and the
- * register's causal context, as `HLC ORIGIN:SEQ ORIGIN:SEQ…` with the timestamp in 16 hex digits. The context tells a node
- * that is behind from a rollback without any clock. As within a cluster, the timestamp only ranks concurrent writes.
+ * The version of a tag or manifest as a Meridian lists it to followers: the timestamp of the write that is shown, and
+ * the register's causal context, as `HLC ORIGIN:SEQ ORIGIN:SEQ…` with the timestamp in 16 hex digits. The context
+ * distinguishes a lagging node from a rollback without any clock. As within a cluster, the timestamp only ranks
+ * concurrent writes.
  */
 import type { Brand } from "../brand.ts";
 import { type Register, registerOf, sameDot, type Version, winnerOf } from "./register.ts";
 
-/** Their byte order is that of their timestamps. */
+/** Listed versions sort by timestamp when compared as strings. */
 export type ListedVersion = Brand<string, "ListedVersion">;
 
 const FORMAT = /^[0-9a-f]{16}(?: [0-9a-f]{16}:\d{1,15}){1,4096}$/;
@@ -24,7 +25,7 @@ export function listedVersionOf(register: Register, shown: Version): ListedVersi
   return isListedVersion(text) ? text : undefined;
 }
 
-/** Whether the node that lists `version` knows every write behind `other`. */
+/** Whether the causal context of `version` includes that of `other`. */
 export function hasSeen(version: ListedVersion, other: ListedVersion): boolean {
   if (version === other) return true;
   const seen = new Map(dotsOf(version));

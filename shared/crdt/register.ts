@@ -88,7 +88,7 @@ export function joinContexts(left: Context, right: Context): Context {
  * when the other side holds it too or has never heard of it. Applying an op is the same merge, with a register that
  * holds the op's one version. Versions come out in dot order, so equal states are equal values.
  *
- * One dot should have one content. A node that finds a second one sets the origin's changes aside until an operator
+ * One dot should have one content. A node that finds a second one quarantines the origin's changes until an operator
  * releases them. After that all nodes must still converge, so the greater of the two contents stays: for each dot,
  * unknown < either < overwritten.
  */
@@ -188,22 +188,22 @@ export function targetOf(version: Version | undefined): Digest | undefined {
   return version?.value.kind === "tag" ? version.value.digest : undefined;
 }
 
-/** Returns the timestamp of the move that a push of `digest` repeats. A push that ends a conflict is a move of its own. */
+/** Returns the timestamp of the move that a push of `digest` repeats. A push that ends a conflict is a new move. */
 export function repeatedMove(register: Register, digest: Digest): Hlc | undefined {
   const winner = winnerOf(register);
   if (winner === undefined || register.versions.some((version) => targetOf(version) !== digest)) return undefined;
   return repeatsOf(winner.value) ?? winner.hlc;
 }
 
-/** Begins the actor of a delete that a retention rule made; the rule follows. */
+/** Prefix of the actor of a delete by retention. The rule's name follows. */
 export const RETENTION_ACTOR_PREFIX = "retention: ";
 
-/** Such a delete loses against every concurrent write: had retention seen that write, it would not have deleted. */
+/** A retention delete loses to every concurrent write: had retention seen that write, it would not have deleted. */
 export function isRetentionDelete({ value, author }: Version): boolean {
   return value.kind === "removed" && author.actor.startsWith(RETENTION_ACTOR_PREFIX);
 }
 
-/** Begins the actor of a write that caches what an upstream has; its prefix follows. No account has such a name. */
+/** Prefix of the actor of a write to an upstream's cache. The upstream's prefix follows. Not a valid account name. */
 export const UPSTREAM_ACTOR_PREFIX = "upstream: ";
 
 export function isFromUpstream({ author }: Pick<Version, "author">): boolean {
@@ -211,8 +211,8 @@ export function isFromUpstream({ author }: Pick<Version, "author">): boolean {
 }
 
 /**
- * Reports whether the siblings of a tag say different things. Two pushes of the same digest do not. Without any push
- * nothing is at stake, because the next check of the upstream settles the tag.
+ * Whether a tag's concurrent versions have different targets. Without a client's push among them there is no conflict,
+ * because the next check of the upstream resolves the tag.
  */
 export function isDisputed({ versions }: Register): boolean {
   return (

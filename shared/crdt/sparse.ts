@@ -11,7 +11,7 @@ import { GRANTS_NO_BLOB } from "./upstream-proof.ts";
 
 /** An op with this many digests and an inline manifest still fits in a batch. */
 export const ABSENT_PARTS_MAX = 200;
-/** Room in an op for its key, author and context. */
+/** Bytes reserved in an op for its key, author and context. */
 const OP_ENVELOPE_BYTES = 4_096;
 
 /**
@@ -36,7 +36,7 @@ function roomFor(absent: readonly Digest[], manifestBytes: number): number {
   return Math.floor((OP_BATCH_BYTES_MAX - OP_ENVELOPE_BYTES - inlineBytes) / digestBytes);
 }
 
-/** A part is absent only if all concurrent pushes lacked it: one that had it was promised that it is kept. */
+/** A part is absent only if it was absent in all concurrent pushes: a push that included it relies on it. */
 export function absentPartsOf({ versions }: Register): readonly Digest[] {
   let absent: readonly Digest[] | undefined;
   for (const { value } of versions) {

@@ -4,10 +4,10 @@ import { defineCollection } from "./document.ts";
 
 const HLC = Type.String({ pattern: "^[0-9]{1,19}$" });
 
-/** By `NAME:TAG` or `NAME@DIGEST`. Without `written`, it is about the very next write of its transaction. */
+/** Undelete markers, by `NAME:TAG` or `NAME@DIGEST`. Without `written`, one applies to its transaction's next write. */
 export const RESTORES = defineCollection("restores", Type.Object({ written: Type.Optional(HLC), pushed: HLC }));
 
-/** By repository. `began` is added at the end: the timestamp of the first write. `earlier` has the latest first. */
+/** Repository deletes, by name. `began`, the first write's timestamp, is set at the end. `earlier` is latest first. */
 export const REPOSITORY_DELETES = defineCollection(
   "repository-deletes",
   Type.Object({

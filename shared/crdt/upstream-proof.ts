@@ -1,6 +1,6 @@
 /**
- * Anybody can publish a manifest that names the digest of a private layer. So a manifest from an upstream grants no blob:
- * a blob is readable below a prefix once that upstream has sent its bytes, which a replicated mark records.
+ * An attacker can publish a manifest that names a private layer's digest. So an upstream's manifest grants no access to
+ * blobs: a blob is readable below a prefix only once that upstream has sent it, which a replicated marker records.
  */
 import { Type } from "typebox";
 import { type Digest, digestOf } from "../oci/digest.ts";
@@ -8,17 +8,17 @@ import type { RepositoryName } from "../oci/reference.ts";
 import { defineCollection } from "./document.ts";
 import type { Register } from "./register.ts";
 
-/** The marks, by `markName`. They are never deleted. */
+/** Markers of the blobs that an upstream has sent, by `markName`. They are never deleted. */
 export const SENT_BLOBS = defineCollection("sent-blobs", Type.Object({}));
 
 /**
- * Among the absent parts of a link, says that the manifest grants no blob. It is part of the link because no node may see
- * the manifest without it, and has this form because release 0.2.0 stores it, and keeps it when it renews the link.
- * What that release has cached lacks it, and so stays readable without marks.
+ * A sentinel among a link's absent parts: the manifest grants no access to blobs. It is in the link so that no node
+ * sees the manifest without it, and is a digest so that release 0.2.0 stores and preserves it. Manifests that 0.2.0
+ * cached have no sentinel, so their blobs stay readable without markers.
  */
 export const GRANTS_NO_BLOB: Digest = digestOf(Buffer.from("meridian: this manifest grants no blob"));
 
-/** One write that grants is enough: whoever made it has shown the blobs. */
+/** One version without the sentinel is enough, because its writer had access to the blobs. */
 export function grantsBlobs({ versions }: Register): boolean {
   return versions.some(({ value }) => value.kind === "manifest" && value.absent?.includes(GRANTS_NO_BLOB) !== true);
 }
@@ -27,12 +27,12 @@ export function markName(prefix: string, digest: Digest): string {
   return `${prefix} ${digest}`;
 }
 
-/** Names a mark for one repository alone. No prefix ends in a slash. */
+/** Returns the name of a marker for a single repository. It cannot collide, because no prefix ends in a slash. */
 export function repositoryMarkName(repo: RepositoryName, digest: Digest): string {
   return markName(`${repo}/`, digest);
 }
 
-/** The marks that count for a repository. The policy is not asked, so what is cached outlasts its upstream's rule. */
+/** Returns the markers that apply to a repository. Ignores the policy, so cached blobs outlive an upstream's rule. */
 export function markNamesFor(repo: RepositoryName, digest: Digest): readonly string[] {
   const prefixes = Array.from(repo.matchAll(/\//g), ({ index }) => repo.slice(0, index));
   // The hub of an edge has the empty prefix.

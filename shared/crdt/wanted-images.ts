@@ -1,4 +1,4 @@
-/** What follow rules want: the last accepted word of the upstream on each tag, referrer and untagged image. */
+/** The desired state of follow rules: the upstream's last accepted listing of each tag, referrer and untagged image. */
 import { type Static, Type } from "typebox";
 import { type Digest, isDigest } from "../oci/digest.ts";
 import type { RepositoryName, Tag } from "../oci/reference.ts";
@@ -8,16 +8,16 @@ import { isListedVersion, type ListedVersion } from "./listed-version.ts";
 const DIGEST = Type.Unsafe<Digest>(Type.Refine(Type.String(), (text) => isDigest(text)));
 
 const WantSchema = Type.Object({
-  /** Absent after a delete, whose version keeps a node that is behind from bringing the image back. */
+  /** Absent in a tombstone, whose version keeps a lagging upstream node from bringing the image back. */
   digest: Type.Optional(DIGEST),
   version: Type.Optional(Type.Unsafe<ListedVersion>(Type.Refine(Type.String(), (text) => isListedVersion(text)))),
-  /** Of the upstream that has listed the version. */
+  /** The upstream that listed `version`. */
   url: Type.Optional(Type.String()),
-  /** Of a referrer. */
+  /** Set for a referrer. */
   subject: Type.Optional(DIGEST),
-  /** A client has pulled the tag before it was held, so `newest` does not leave it out. */
+  /** A client pulled the tag before it was copied, so it is exempt from the `newest` limit. */
   isPulled: Type.Optional(Type.Boolean()),
-  /** A rollback took the image's tag before it had arrived. */
+  /** A rollback moved the tag away before the image was fully copied. */
   isWithdrawn: Type.Optional(Type.Boolean()),
 });
 export type Want = Static<typeof WantSchema>;

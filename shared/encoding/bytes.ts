@@ -11,7 +11,7 @@ const UTF8_DECODER = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 /** Enough for a register of one version, and for a move of a tag. */
 const CAPACITY_START = 256;
 const NOTHING = Buffer.alloc(0);
-/** To be shared, because V8 takes longer to make an empty array of bytes than a view of a full one. */
+/** Shared, because V8 takes longer to allocate an empty byte array than to create a view. */
 export const NO_BYTES: Uint8Array = new Uint8Array();
 /**
  * Length up to which a string is copied by a loop, which is faster than a native call, and has a length prefix of one
@@ -177,7 +177,7 @@ export class ByteReader {
     }
   }
 
-  /** Passes over the next string if it is `text`, but never one that is long or not ASCII. Reports whether it did. */
+  /** Skips the next string if it is `text`, but never one that is long or not ASCII. Reports whether it did. */
   skipStringIf(text: string): boolean {
     const bytes = this.#bytes;
     const start = this.#at + 1;

@@ -1,6 +1,6 @@
 /**
- * Reads a JSON object that is too large to parse at once. It cuts the wanted lists between their entries, and gives the
- * pieces to `parseJson`. All else that is nested in the object's fields is skipped, and not checked.
+ * A streaming reader for a JSON object that is too large to parse at once. It splits selected top-level arrays between
+ * entries, and passes the pieces to `parseJson`. Other nested values are skipped without validation.
  */
 import { isJsonArray, isJsonObject, type JsonObject, parseJson } from "./json.ts";
 
@@ -9,12 +9,12 @@ const [OPENING_ARRAY, CLOSING_ARRAY, OPENING_OBJECT, CLOSING_OBJECT] = [0x5b, 0x
 const BRACKETS = [Buffer.from("["), Buffer.from("]")] as const;
 /** A piece ends with the first entry that reaches this size. */
 const PIECE_BYTES = 16 * 1024;
-/** Of a piece, and of the object's own fields. */
+/** Limit on the values in one piece, and on the top-level fields. */
 const VALUES_MAX = 50_000;
 const DEPTH_MAX = 32;
 const NAME_BYTES_MAX = 128;
 
-/** By the name of a field that holds a list, what receives its entries. */
+/** Callbacks for the entries of top-level arrays, by field name. */
 export type EntryReaders = ReadonlyMap<string, (entry: unknown) => void>;
 
 export class JsonOutline {
@@ -32,7 +32,7 @@ export class JsonOutline {
     this.#readers = readers;
   }
 
-  /** Keeps parts of `chunk`. @throws {SyntaxError} */
+  /** Retains views of `chunk`, so the caller must not reuse it. @throws {SyntaxError} */
   write(chunk: Uint8Array): void {
     let start = 0;
     for (let at = 0; at < chunk.length; at += 1) {

@@ -1,6 +1,6 @@
 import { createHash, hash } from "node:crypto";
 
-/** Where parts are joined, up to the size at which a hash object costs less. No call reads what another has left. */
+/** Scratch buffer for joining small inputs. Above this size, an incremental hash is cheaper. */
 const JOINED = new Uint8Array(4_096);
 
 /** Returns the 32 bytes of SHA-256 over `parts`, one after the other. */
@@ -8,7 +8,7 @@ export function sha256(...parts: readonly Uint8Array[]): Buffer {
   return Buffer.from(hashOf(parts, "latin1"), "latin1");
 }
 
-/** Width of `sha128`, and of the sums of such hashes that stand for sets. */
+/** Width of `sha128`, and of set hashes, which are sums of such values. */
 export const SUM_BITS = 128;
 
 /** Returns the first half of SHA-256 over `parts`, as an unsigned big-endian number. */

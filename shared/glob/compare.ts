@@ -1,4 +1,4 @@
-/** Compares globs by their text. An exact comparison takes exponential time, so each answer errs to one side. */
+/** Compares globs by their text. An exact comparison takes exponential time, so the results are conservative. */
 import type { Glob } from "./glob.ts";
 
 /** A stored glob may begin with `./`, which means nothing. */

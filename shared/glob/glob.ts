@@ -21,7 +21,7 @@ const NEGATION = /^\^\(\?!(.*)\)\.\*\$$/;
 const CHECKS_AFTER_DOT = /(?<=\\\.)(?:\(\?!\\\.\{0,1\}\(\?:\\\/\|\$\)\)|\(\?=\.\))+/g;
 
 export function compileGlob(pattern: string): Glob {
-  // Most globs of a draft are never asked.
+  // Compiled lazily, because most globs of a draft policy are never matched.
   let matcher: Glob["matches"] | undefined;
   return {
     pattern,

@@ -9,7 +9,7 @@ import type { Glob } from "./glob.ts";
 
 const LENGTH_MAX = 1024;
 const ALTERNATIVES = /\{([^{}]*,[^{}]*)\}/g;
-/** What no identity has, and what shows that a regular expression was meant. */
+/** Rejects characters that no identity has, and syntax that suggests a regular expression. */
 const REFUSED = /[^!-~]|[{}\\^|?]|\*{3}|\$$|(?:^|[/@])\.[*+]/;
 const WILDCARDS: Readonly<Record<string, string>> = { "**": ".*", "*": "[^/]*" };
 

@@ -1,4 +1,4 @@
-/** Finds the glob that somebody probably meant by one that matches none of the names. */
+/** Suggests a correction for a glob that matches no existing name. */
 import { nearestTo } from "../yaml/nearest.ts";
 import { compileGlob, isWellFormedGlob } from "./glob.ts";
 import { type GlobKind, globProblem } from "./syntax.ts";

@@ -8,7 +8,7 @@ import { quoted } from "../yaml/problem.ts";
 
 export type GlobKind = "repository" | "tag";
 
-/** `spellings` are what may have been meant. Those that are accepted are offered. */
+/** `spellings` are candidate corrections. The valid ones are suggested to the user. */
 type Fault = { readonly why: string; readonly spellings?: readonly string[] };
 
 export const GLOB_CHARACTERS = {
@@ -22,7 +22,7 @@ const CLASS = /\[[^\]]*\]/g;
 const CLASS_MEMBERS = /^\[\^?(?!\])-?(?:[0-9]-[0-9]|[a-z]-[a-z]|[A-Z]-[A-Z]|[\w.])*-?\]$/;
 const ALPHANUMERIC = "0123456789abcdefghijklmnopqrstuvwxyz";
 const NAME_CHARACTERS = { repository: `${ALPHANUMERIC}-_.`, tag: `${ALPHANUMERIC}${ALPHANUMERIC.toUpperCase()}_-.` };
-/** A `**` that picomatch does not let stand for no component: beside a brace or comma, or last and after a star. */
+/** A `**` for which picomatch requires at least one component: beside a brace or comma, or last and after a star. */
 const NONEMPTY_GLOBSTAR = /(?<=[{,])\*\*|\*\*(?=[{},])|(?<=(?<!\*)\*\/)\*\*(?=(?:\/\*\*)*$)/g;
 /** Marks such a `**` while braces are expanded. */
 const NONEMPTY = "%";
@@ -102,7 +102,7 @@ function regexFault(glob: string): Fault {
   return { why: "a glob is not a regular expression", spellings: [glob.replace(/^\^/, "").replaceAll(".*", "*")] };
 }
 
-/** Multiplies out balanced braces; `undefined` when that makes too many. */
+/** Expands balanced braces; `undefined` if that gives too many alternatives. */
 export function expand(glob: string): readonly string[] | undefined {
   const open: { readonly before: readonly string[]; readonly choices: string[] }[] = [];
   let current = [""];

@@ -23,7 +23,7 @@ export const REGISTRY_ERRORS = {
 
 export type RegistryErrorCode = keyof typeof REGISTRY_ERRORS;
 
-/** One refusal inside a larger one, such as each blob that a manifest names and nobody holds. */
+/** One entry of an error response, such as one of several missing blobs. */
 export type Refusal = { readonly code: RegistryErrorCode; readonly detail?: unknown };
 
 export type RegistryErrorOptions = {
@@ -37,7 +37,10 @@ export type RegistryErrorOptions = {
   readonly cause?: unknown;
 };
 
-/** A refusal: the client can act on it. Rendered as an OCI error document in one place, `nodes/http/response/reply-error.ts`. */
+/**
+ * An error that the client can act on. Rendered as an OCI error document in one place,
+ * `nodes/http/response/reply-error.ts`.
+ */
 export class RegistryError extends Error {
   override readonly name = "RegistryError";
   readonly code: RegistryErrorCode;

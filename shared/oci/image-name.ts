@@ -58,7 +58,7 @@ export function formatImageName({ registry, repo, tag, digest }: ImageName): str
   return `${host}${repo}${tag === undefined ? "" : `:${tag}`}${digest === undefined ? "" : `@${digest}`}`;
 }
 
-/** Spells a name for the management API, which then needs no guess as to where the repository begins. */
+/** Formats a name for the management API with a placeholder host, so that the repository is unambiguous. */
 export function formatForApi(name: ImageName): string {
   return formatImageName({ ...name, registry: ANY_HOST });
 }

@@ -1,7 +1,7 @@
 /**
- * What a manifest says, read once at the edge. The registry never writes a manifest: it stores, hashes and serves the
- * bytes as they came. It reads them only here, to know which content must exist before the manifest is accepted, what
- * refers to what, and what kind of thing it is.
+ * Parses and validates manifests. The registry never writes a manifest: it stores, hashes and serves the bytes as they
+ * came. It reads them only here, to know which content must exist before the manifest is accepted, what refers to what,
+ * and what kind of thing it is.
  *
  * The hard part is that all clients must read a document in the same way. CVE-2021-41190: bytes that hold both `layers`
  * and `manifests` are an image to one client and an index to another, under the same digest and signature. So a
@@ -137,7 +137,7 @@ export function parseManifest(bytes: Uint8Array, contentType: string | undefined
 }
 
 /**
- * For a manifest that enters the cluster, before it is parsed. Those that are stored may have more.
+ * Limits the distinct fields of a new manifest, before it is parsed. Stored manifests may have more.
  * @throws {RegistryError} `MANIFEST_INVALID`
  */
 export function expectFewFields(bytes: Uint8Array): void {

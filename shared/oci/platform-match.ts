@@ -16,7 +16,7 @@ const FAMILIES: ReadonlyMap<string, { readonly baseline: string; readonly alsoRu
   ["arm64", { baseline: "v8", alsoRuns: { architecture: "arm", variant: "v8" } }],
   ["arm", { baseline: "v7" }],
 ]);
-/** Farther than any variant of the same architecture. */
+/** Distance penalty for another architecture: more than for any variant of the same one. */
 const OTHER_ARCHITECTURE = 100;
 /** Armv9.0 includes Armv8.5, 9.1 includes 8.6, and so on. */
 const ARM9_LEAD = 5;

@@ -33,7 +33,7 @@ export const ADDED_KEYS: Readonly<Record<string, number>> = {
   "upstreams[].follow[].newest": FIRST_PROTOCOL_WITH.followNewest,
 };
 
-/** A value that older nodes refuse under a key that they know. They are shown the section without that rule. */
+/** A value that older nodes reject under a known key. Their text of the policy omits that rule. */
 const UPSTREAM_PATH = { name: "a path in upstreams[].url", protocol: FIRST_PROTOCOL_WITH.upstreamPaths };
 
 /**
@@ -67,7 +67,7 @@ function reducedText(document: object, protocol: number): string {
   const known = withoutAddedKeys(document, "", { protocol, dropped: new Map() });
   // A key that is left out may be the one that keeps an image, so an older node deletes nothing.
   const json = JSON.stringify({ ...known, retention: undefined });
-  // The reader takes this character, unless it is escaped, for a wrong encoding.
+  // The YAML reader treats an unescaped U+FFFD as an encoding error.
   return `${REDUCED_NOTE}${json.replaceAll("\uFFFD", String.raw`\uFFFD`)}\n`;
 }
 
@@ -91,7 +91,7 @@ function withoutAddedKeys(mapping: object, prefix: string, reduction: Reduction)
   const kept: [string, unknown][] = [];
   for (const [key, value] of Object.entries(mapping)) {
     const path = `${prefix}${key}`;
-    // First, because an added section may have keys that were added later still.
+    // Recurse first, because an added section may contain keys that were added later.
     const reduced = reduce(value, path);
     const protocol = ADDED_KEYS[path];
     if (protocol === undefined || protocol <= reduction.protocol) kept.push([key, reduced]);

@@ -1,4 +1,4 @@
-/** What the rules mean for one image. */
+/** Evaluates the policy's rules for one image. */
 import type { Region } from "../cluster/identity.ts";
 import type { RepositoryName, Tag } from "../oci/reference.ts";
 import type { Policy } from "./policy.ts";

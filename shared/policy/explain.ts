@@ -1,4 +1,4 @@
-/** Names the rules that an image meets, for `meridian policy test`. */
+/** Lists the rules that apply to an image, for `meridian policy test`. */
 
 import type { PolicyTestJson } from "../api/policies.ts";
 import type { Region } from "../cluster/identity.ts";

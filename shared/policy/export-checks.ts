@@ -1,4 +1,4 @@
-/** What `policy plan` and `apply` refuse in the `exports` section, and what they point out. */
+/** Errors and warnings of `policy plan` and `apply` for the `exports` section. */
 import type { PolicyWarningJson, RemovedProtectionJson } from "../api/policies.ts";
 import { mayOverlap } from "../glob/compare.ts";
 import type { Glob } from "../glob/glob.ts";
@@ -12,7 +12,7 @@ const section = "exports";
 
 export function* exportProblems({ exports }: Policy): Generator<Problem> {
   for (const [at, rule] of exports.entries()) {
-    // Released nodes have accepted rules without it that meet at the target.
+    // Older releases accepted colliding rules without `stripPrefix`, so those must stay valid.
     if (rule.stripPrefix === undefined) continue;
     const path = [section, at, "stripPrefix"];
     if (!rule.match.pattern.startsWith(`${rule.stripPrefix}/`)) {
@@ -34,7 +34,7 @@ function mayCollide(one: ExportRule, other: ExportRule): boolean {
   return mayOverlap(namesAtTarget(one), namesAtTarget(other));
 }
 
-/** Whether `inner` renames a folder just as `outer` does, so that equal names at the target have one source. */
+/** Whether `inner` renames a prefix just as `outer` does, so that equal names at the target have one source. */
 function renamesAlike(outer: ExportRule, inner: ExportRule): boolean {
   const [wide, narrow] = [renamingOf(outer), renamingOf(inner)];
   return narrow.added.startsWith(wide.added) && narrow.removed === wide.removed + narrow.added.slice(wide.added.length);

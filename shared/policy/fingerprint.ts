@@ -1,4 +1,4 @@
-/** Tells which repositories an edit of the policy concerns, so that the others need no second look. */
+/** Finds the repositories that a policy edit affects, so that the others need not be evaluated again. */
 import { KeyObject } from "node:crypto";
 import { sha256 } from "../encoding/sha256.ts";
 import { compileGlob } from "../glob/glob.ts";
@@ -13,7 +13,7 @@ export type RepositoryScope = "all" | readonly string[];
 
 export type RuleFingerprint = { readonly match: string; readonly hash: string };
 
-/** What conclusions about images rest on. `global` concerns every image, a rule those in the repositories that it matches. */
+/** Hashes of the inputs to an evaluation. `global` affects every image, a rule only the repositories it matches. */
 export type Fingerprint = { readonly global: string; readonly rules: readonly RuleFingerprint[] };
 
 /** Equal for sections that differ only in comments and layout. `hash` covers all of `rules`. */
@@ -27,7 +27,7 @@ export function fingerprintOf(...lists: readonly (readonly Rule[])[]): SectionFi
   return { hash: hashOf(rules), rules };
 }
 
-/** Returns the repositories that may be judged otherwise now; `undefined` if there are none. */
+/** Returns the repositories whose evaluation may have changed; `undefined` if there are none. */
 export function changedScope(before: Fingerprint | undefined, now: Fingerprint): RepositoryScope | undefined {
   if (before?.global !== now.global) return "all";
   const [old, rules] = [before.rules, now.rules];
@@ -53,10 +53,10 @@ export function matcherOf(scope: RepositoryScope): ((repo: RepositoryName) => bo
   return (repo) => globs.some((glob) => glob.matches(repo));
 }
 
-/** Takes what `fingerprintOf` allows in a rule. */
+/** Accepts the same kinds of values as `fingerprintOf`. */
 export function hashOf(value: unknown): string {
   const text = JSON.stringify(value, (_, part: unknown): unknown => {
-    // A key has no fields, so all would look alike.
+    // A `KeyObject` has no enumerable fields, so all keys would hash the same.
     if (part instanceof KeyObject) return part.export({ type: "spki", format: "pem" });
     return part instanceof Map || part instanceof Set ? Array.from<unknown>(part) : part;
   });

@@ -41,9 +41,9 @@ export const POLICY_SCHEMA = closedObject({
 export type PolicyDocument = Static<typeof POLICY_SCHEMA>;
 
 export type Policy = {
-  /** Only for `UNKNOWN_POLICY`. */
+  /** True only for `UNKNOWN_POLICY`. */
   readonly isUnknown: boolean;
-  /** What the rules were made from; in a conflict, the winner. */
+  /** The source of the rules; in a conflict, the winning version. */
   readonly document: PolicyDocument;
   readonly replication: readonly ReplicationRule[];
   /** The rules that contain a `never`, including those of conflicting versions. All that match apply. */
@@ -55,7 +55,7 @@ export type Policy = {
   readonly quotas: readonly QuotaRule[];
   /** The section of each conflicting version that has one. An image must pass them all. */
   readonly security: readonly (readonly SecurityRule[])[];
-  /** In a conflict those of the winner, which admit a name only if every version with that prefix does. */
+  /** In a conflict, the winner's upstreams. They allow a name only if every version with that prefix does. */
   readonly upstreams: readonly UpstreamRule[];
   /** Nothing can be pushed below these. Includes the prefixes of conflicting versions. */
   readonly upstreamPrefixes: readonly string[];
@@ -94,7 +94,7 @@ export function withHub(policy: Policy, hub: UpstreamRule | undefined): Policy {
 
 export const DEFAULT_POLICY = parsePolicy({});
 
-/** In force at a node that has no readable policy. Its `never` stops copies and scans; requests meet `expectKnown`. */
+/** Used by a node that has no readable policy. Its `never` stops copies and scans; `expectKnown` rejects requests. */
 export const UNKNOWN_POLICY: Policy = {
   ...parsePolicy({ replication: [{ match: "**", regions: { "*": "never" } }] }),
   isUnknown: true,
@@ -132,7 +132,7 @@ export function mergeConflicting(winner: Policy, losers: readonly Policy[]): Pol
 export type PolicyView = {
   /** Returns the same object until the policy changes; `DEFAULT_POLICY` before the first one is applied. */
   readonly current: () => Policy;
-  /** Names the versions behind `current()`, alike on all nodes and across restarts; empty before the first. */
+  /** Identifies the versions behind `current()`, equally on all nodes and across restarts. Empty without a policy. */
   readonly revision: () => string;
   readonly wasApplied: () => boolean;
   /** Why nothing may be deleted or evicted by `current()`: edits conflict, or one cannot be read. */

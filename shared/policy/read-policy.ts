@@ -1,4 +1,4 @@
-/** Reads a policy that somebody wrote, and checks what its schema cannot. */
+/** Parses a policy file, and runs the checks that its schema cannot express. */
 
 import type { Region } from "../cluster/identity.ts";
 import { formatSize } from "../format.ts";
@@ -19,7 +19,7 @@ import { upstreamProblems } from "./upstream-checks.ts";
 
 /** Leaves room in the stored document for JSON's escapes. */
 const POLICY_BYTES_MAX = 100 * 1024;
-/** The limit with each alias written out. */
+/** The size limit after YAML aliases are expanded. */
 const EXPANDED_SIZE_MAX = 16 * POLICY_BYTES_MAX;
 
 /** `regions` are those that have members. Mistakes are in the order of their lines. */

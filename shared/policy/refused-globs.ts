@@ -9,7 +9,7 @@ const GLOB_KEYS: ReadonlyMap<string | number | undefined, GlobKind> = new Map([
   ["keepTags", "tag"],
 ]);
 
-/** Finds the globs that a new policy may not have, and a stored one may. */
+/** Finds globs that are invalid in a new policy, but tolerated in a stored one. */
 export function* refusedGlobs(document: PolicyDocument): Generator<Problem> {
   // Aliases can repeat a glob many times.
   const known = new Map<string, string | undefined>();

@@ -15,9 +15,9 @@ import { describeUnsatisfiable } from "./unsatisfiable-rules.ts";
 export type PolicyPast = {
   /** Regions whose last member has left or was evicted. */
   readonly formerRegions?: readonly string[] | undefined;
-  /** An edit may keep what this says, also when the regions have changed since. */
+  /** The current policy. An edit may keep its settings, even if the regions have changed since. */
   readonly inForce?: Policy | undefined;
-  /** Whether the text is that of a stored version. It may have what was accepted then. */
+  /** Whether the text is a stored version, which may contain anything that was valid when it was applied. */
   readonly isStored?: boolean;
 };
 
@@ -37,7 +37,7 @@ export function* regionProblems(policy: Policy, regions: readonly Region[], past
       return;
     }
     if (rule?.regions.get(name) !== "never") return;
-    // A typing error does harm only if it leaves open a region on which the rule is silent.
+    // A misspelt `never` is harmful only if it leaves a region allowed that the rule does not name.
     const open = real.filter((region) => !rule.regions.has(region) && modeInRule(rule, region) !== "never");
     const likely = likelyRegion(name, open);
     if (likely === undefined) return;
@@ -55,7 +55,7 @@ export function* regionProblems(policy: Policy, regions: readonly Region[], past
   }
 }
 
-/** Lists what `regionProblems` lets pass, but has no effect or cannot be met with these regions. */
+/** Warns of valid rules that have no effect, or cannot be met, with these regions. */
 export function regionWarnings(policy: Policy, regions: readonly Region[]): PolicyWarningJson[] {
   const absent = Object.entries(regionsBySection(policy)).flatMap(([section, names]) =>
     [...new Set(names).difference(new Set([OTHER_REGIONS, ...regions]))].map((name) => ({
@@ -95,7 +95,7 @@ function shortage(rule: ReplicationRule, path: KeyPath, regions: readonly Region
   return [{ path: [...path, "writeConcern", "regions"], message }];
 }
 
-/** Reports whether the rule in force for the same images lacks at least as many regions. */
+/** Whether the current rule for the same images already falls short by at least as many regions. */
 function isNoWorse(rule: ReplicationRule, inForce: Policy | undefined, regions: readonly Region[]): boolean {
   const lacking = (one: ReplicationRule): number => one.writeConcern.regions - allowedBy(one, regions).length;
   const old = inForce?.replication.find(

@@ -1,6 +1,7 @@
 /**
- * What a change of the policy takes away: by removing, narrowing or weakening a rule, or by putting a weaker one before it.
- * It is about all possible names, not only today's. Where globs cannot be compared, the protection is listed.
+ * Lists the protections that a policy change removes: by removing, narrowing or weakening a rule, or by putting a
+ * weaker one before it. It covers all possible names, not only today's. Where globs cannot be compared, the protection
+ * is listed.
  */
 
 import type { RemovedProtectionJson } from "../api/policies.ts";
@@ -20,7 +21,7 @@ import type { RetentionRule } from "./sections/retention.ts";
 import type { SecurityRule } from "./sections/security.ts";
 import { upstreamLosses } from "./upstream-checks.ts";
 
-/** What an image loses when it meets `next`, or no rule, in place of `old`. `isWider`: no old rule includes `next`. */
+/** The protections lost when `next`, or no rule, applies instead of `old`. `isWider`: no old rule includes `next`. */
 type Losses<Kind> = (old: Kind, next: Kind | undefined, isWider: boolean) => readonly (string | false)[];
 
 /** Comparing costs the square of the length of a section's globs. This is enough for some 200 rules. */
@@ -93,7 +94,7 @@ function compareRules<Kind extends Rule>(
   after: readonly Kind[],
   lossesOf: Losses<Kind>,
 ): readonly RemovedProtectionJson[] {
-  // No image of a new rule got further than this among the old ones.
+  // For each new rule, the index of the first old rule that covers it. Later old rules never applied to its images.
   const reach = new Map(after.map((next) => [next, before.findIndex((old) => includes(old, next))]));
   return before.flatMap((old, index) => {
     if (before.slice(0, index).some((earlier) => includes(earlier, old))) return [];
@@ -186,7 +187,7 @@ const tagLosses: Losses<RetentionRule> = ({ keep: old, tags: counted }, next, is
   if (next?.keep === undefined) return [];
   if (old === undefined) return ["its tags are no longer all kept"];
   const { images = 0, last, forMs = 0, tags } = next.keep;
-  // By their text alone, because these lists have no limit.
+  // Compare patterns as strings, because these lists are unbounded.
   const kept = new Set(tags.map(({ pattern }) => pattern));
   return [
     isWider && "tags that it left out can be deleted",
@@ -211,7 +212,7 @@ const untaggedLosses: Losses<RetentionRule> = ({ untaggedMs = Number.POSITIVE_IN
   next?.untaggedMs !== undefined && next.untaggedMs < untaggedMs && "untagged manifests are deleted sooner",
 ];
 
-/** A rule for some of the repositories gives them room of their own. */
+/** A narrower rule gives its repositories a separate quota, which raises the total. */
 const quotaLosses: Losses<QuotaRule> = (old, next) => [
   (next === undefined || next.limitBytes > old.limitBytes || !includes(next, old)) &&
     `it may hold more than ${formatSize(old.limitBytes)}`,

@@ -1,4 +1,4 @@
-/** What `policy plan` and `apply` point out in the `security` section. */
+/** Warnings of `policy plan` and `apply` for the `security` section. */
 import type { PolicyWarningJson } from "../api/policies.ts";
 import type { TrustedIdentity } from "../security/signers.ts";
 import type { Policy } from "./policy.ts";

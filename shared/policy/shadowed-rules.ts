@@ -11,7 +11,7 @@ import { formatRule, IMAGE_SECTIONS, parseRule, type Rule, ruleJson } from "./ru
 import { type BandwidthRule, minutesOf } from "./sections/bandwidth.ts";
 import { OTHER_REGIONS } from "./sections/replication.ts";
 
-/** For each section. A comparison costs the product of two lengths; this is enough for 500 rules with short globs. */
+/** Work budget per section. A comparison costs the product of two lengths; this covers 500 rules with short globs. */
 const STEPS_MAX = 60_000_000;
 const GLOB_WEIGHT = 8;
 const ALTERNATIVES_MAX = 16;
@@ -31,7 +31,7 @@ export function shadowedRules({ document, bandwidth }: Policy): PolicyWarningJso
         });
         break;
       }
-      // `never` holds wherever its rule stands.
+      // `never` applies regardless of rule order.
       const modes = "regions" in written ? Object.values(written.regions ?? {}) : [];
       const hasNever = modes.includes("never");
       const isOnlyNever = hasNever && new Set(modes).size === 1 && Object.keys(written).length === 2;
@@ -87,7 +87,7 @@ class EarlierRules {
   }
 }
 
-/** Only a star matches a character that no name has, and that star then matches whatever stands in its place. */
+/** Replaces the inner wildcards by `%`. Only an outer star can match that, and it then matches any text there. */
 function coversStars(outer: Glob, { pattern }: Glob): boolean {
   return !/[?[!]/.test(outer.pattern) && !/[[{!]|\*\*/.test(pattern) && outer.matches(pattern.replaceAll(/[*?]/g, "%"));
 }

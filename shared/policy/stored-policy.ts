@@ -13,9 +13,9 @@ const EXTENSION = Type.Object({ text: Type.String(), keys: Type.Array(Type.Strin
 export type Extension = Static<typeof EXTENSION>;
 
 const STORED_POLICY = Type.Object({
-  /** One more than the highest that its author knew. Concurrent edits can share a number. */
+  /** One more than the highest version that the writer had seen. Concurrent edits can share a number. */
   version: Type.Integer({ minimum: 1 }),
-  /** The last of the texts is the YAML as it was written, with its comments. This one every release reads. */
+  /** The text that every release reads. The text for the highest protocol is the original YAML, with comments. */
   text: Type.String(),
   /** For protocol 3, whose nodes read it whatever its `protocol` says. */
   extended: Type.Optional(EXTENSION),
@@ -29,7 +29,7 @@ const STORED_POLICY = Type.Object({
 export type StoredPolicy = Static<typeof STORED_POLICY>;
 
 export const POLICY = defineCollection("policy", STORED_POLICY);
-/** With the schema of `POLICY`, a version of another form would look like no policy. */
+/** Reads the policy without a schema. With `POLICY`, a version in an unknown format would look like no policy. */
 export const ANY_POLICY = defineCollection(POLICY.name, Type.Unknown());
 export const POLICY_NAME = "current";
 export const POLICY_HISTORY = defineCollection("policy-history", STORED_POLICY);
@@ -48,7 +48,7 @@ export function policyVersionsOf(document: ClusterDocument<StoredPolicy> | undef
   );
 }
 
-/** Of a version with keys of a later release, it returns the part that this one can obey. */
+/** Returns the original text, or the reduced one for this release if the policy uses keys of a later release. */
 export function writtenTextOf(stored: StoredPolicy): string {
   return extensionsOf(stored).findLast(({ protocol }) => protocol <= PROTOCOL_VERSION_MAX)?.text ?? stored.text;
 }

@@ -1,4 +1,4 @@
-/** Finds replication rules that need more regions than may hold their images. It goes by globs, not by today's names. */
+/** Finds replication rules that need more regions than may hold their images. It compares globs, not existing names. */
 import type { Region } from "../cluster/identity.ts";
 import { covers } from "../glob/compare.ts";
 import type { Glob } from "../glob/glob.ts";

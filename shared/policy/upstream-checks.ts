@@ -1,4 +1,4 @@
-/** What `policy plan` and `apply` refuse in the `upstreams` section, and what they point out. */
+/** Errors and warnings of `policy plan` and `apply` for the `upstreams` section. */
 import type { PolicyWarningJson, RemovedProtectionJson } from "../api/policies.ts";
 import { formatDuration } from "../format.ts";
 import { covers, mayOverlap } from "../glob/compare.ts";

@@ -1,10 +1,10 @@
-/** The names under which clients ask for an upstream's repository, and the one name that it has in the cluster. */
+/** Maps the names that clients use for an upstream's repository to its canonical name in the cluster. */
 import { isDockerHub } from "../oci/docker-hub.ts";
 import type { UpstreamRule } from "./sections/upstreams.ts";
 
 type Upstream = Pick<UpstreamRule, "prefix" | "url">;
 
-/** By its prefix too, because `url` may be another mirror of Docker Hub. */
+/** Also checks the prefix, because `url` may be another mirror of Docker Hub. */
 export function servesDockerHub(upstream: Upstream): boolean {
   return isDockerHub(upstream.prefix) || isDockerHub(hostOf(upstream));
 }
@@ -46,7 +46,7 @@ function isHostName(prefix: string): boolean {
   return prefix.includes(".") && !prefix.includes("/");
 }
 
-/** With the path of a project, which thus never stands for the whole host. */
+/** Includes the project path, if any, so that a project's upstream never matches the bare host. */
 function hostOf({ url }: Upstream): string {
   return url.slice(url.indexOf("//") + 2);
 }

@@ -1,4 +1,4 @@
-/** Tells from its bytes what a blob is. Runtimes do the same with layers, whatever their media types. */
+/** Detects a blob's format from its bytes. Runtimes do the same with layers, regardless of media type. */
 import { bufferOf } from "../encoding/bytes.ts";
 
 const TAR_HEADER_BYTES = 512;
@@ -13,7 +13,7 @@ const NOT_TEXT = /[^\t\n\r -\u00ff]/;
 
 export type BlobFormat = "archive" | "text" | "cose" | "weights" | "binary";
 
-/** Text is read to its end, because lazy pulls find an archive by its footer. Anything else ends the reading. */
+/** Reads text to the end, because lazy-pulling runtimes find an archive by its footer. Stops early for binary data. */
 export async function formatOf(chunks: AsyncIterable<Uint8Array>): Promise<BlobFormat> {
   let head = Buffer.alloc(0);
   let isText = true;

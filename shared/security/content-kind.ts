@@ -1,4 +1,6 @@
-/** What a manifest claims to be. A claim to be no image counts only once the `Classifier` has read the content. */
+/**
+ * Classifies a manifest by its media types. "Not an image" is trusted only after the `Classifier` reads the content.
+ */
 import { JsonOutline } from "../encoding/json-outline.ts";
 import type { Descriptor } from "../oci/descriptor.ts";
 import { digestOf } from "../oci/digest.ts";
@@ -64,7 +66,7 @@ export function claimsModel(manifest: ImageManifest): boolean {
   return isModelConfig && !claimsImageConfig(manifest) && !manifest.layers.some(isFilesystemLayer);
 }
 
-/** False if it takes no reading to rule that out: the digest of the config shows that it is empty. */
+/** False if the manifest alone rules out an image, as when the config has the digest of `{}`. */
 export function mayBeImage(manifest: Manifest | undefined): boolean {
   if (manifest?.kind !== "image") return false;
   return manifest.config.digest !== EMPTY_JSON || claimsImageConfig(manifest) || contentKindOf(manifest) === "image";
@@ -75,15 +77,15 @@ export function hasRootFilesystem(config: Uint8Array): boolean {
 }
 
 /**
- * Reports whether a config lists other layers than these, which are not compressed. A runtime that has them already
- * downloads nothing.
+ * Whether the config's `diff_ids` name anything but these uncompressed layers. A runtime that has the named layers
+ * cached would run them without a download.
  */
 export function listsOtherLayers(config: Uint8Array, layers: readonly Descriptor[]): boolean {
   const own = new Set(["", ...layers.map(({ digest }) => `"${digest}"`)]);
   return diffIdListsIn(config).some((ids) => ids.some((id) => !own.has(id)));
 }
 
-/** Reports whether a config lists these layers, which are not compressed, and in no place fewer or others. */
+/** Whether every `diff_ids` list in the config is exactly these uncompressed layers. */
 export function listsExactly(config: Uint8Array, layers: readonly Descriptor[]): boolean {
   const own = layers.map(({ digest }) => `"${digest}"`).join();
   const lists = diffIdListsIn(config);
@@ -100,7 +102,7 @@ function diffIdListsIn(config: Uint8Array): readonly (readonly string[])[] {
     .toArray();
 }
 
-/** A runtime may take a manifest of an unknown type for what its fields, or an index above it, suggest. */
+/** A runtime may infer the type of an unknown manifest from its fields, or from a parent index. */
 export function hasImageFields(manifest: Uint8Array): boolean {
   return mayHaveField(manifest, /^(?:layers|fsLayers|manifests)$/iu);
 }

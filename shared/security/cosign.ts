@@ -17,7 +17,7 @@ const CERTIFICATE_ANNOTATION = "dev.sigstore.cosign/certificate";
 const LOG_ENTRY_ANNOTATION = "dev.sigstore.cosign/bundle";
 const SIMPLE_SIGNING_ARTIFACT = "application/vnd.dev.cosign.artifact.sig.v1+json";
 const BUNDLE = "application/vnd.dev.sigstore.bundle.v0.3+json";
-/** An attestation by the same key differs only in this, and approves nothing. */
+/** An attestation by the same key differs only in its predicate type, and must not count as a signature. */
 const SIGNATURE_PREDICATE = "https://sigstore.dev/cosign/sign/v1";
 /** With the payload, this bounds what one verification has to decode. */
 const ANNOTATION_LENGTH_MAX = 64 * 1024;
@@ -41,17 +41,17 @@ const StatementSchema = Type.Object({
   subject: Type.Array(Type.Object({ digest: Type.Record(Type.String(), Type.String()) })),
 });
 
-/** What a layer says, before anything is verified. */
+/** The parsed, still unverified content of a signature layer. */
 type Claim = {
   readonly isForImage: boolean;
   readonly message: Uint8Array;
   /** In base64. */
   readonly signature: string;
-  /** Only if it has a certificate. */
+  /** Set if the signature has a certificate. */
   readonly keyless: KeylessSignature | undefined;
 };
 
-/** `fault` is the rest of a sentence about the signature. A layer that is none, such as an attestation, has no fault. */
+/** `fault` completes "the signature …". It is absent if the layer is not a signature, such as an attestation. */
 export type SignatureCheck = { readonly isValid: boolean; readonly fault?: string; readonly isProvenance?: true };
 
 const NO_SIGNATURE: SignatureCheck = { isValid: false };

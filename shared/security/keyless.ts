@@ -1,7 +1,7 @@
 /**
  * Verifies keyless signatures from what they carry and a trusted root: the certificate's chain, the entry in the
- * transparency log, and that the certificate was valid when the log or a timestamp authority saw the signature. No
- * service and no clock is asked, so every node comes to the same result, also years later.
+ * transparency log, and that the certificate was valid when the log or a timestamp authority saw the signature. It uses
+ * no network and no clock, so every node comes to the same result, also years later.
  */
 import { X509Certificate } from "node:crypto";
 import { BUNDLE_V01_MEDIA_TYPE, type Bundle, bundleFromJSON } from "@sigstore/bundle";
@@ -54,7 +54,7 @@ export type KeylessSignature =
       readonly logEntry: string | undefined;
     };
 
-/** Returns why the signature does not count, as the rest of a sentence about it; `undefined` if it does. */
+/** Returns why the signature is rejected, to complete "the signature …"; `undefined` if it is valid. */
 export function keylessFault(signature: KeylessSignature, { identities, trustedRoot }: Signers): string | undefined {
   if (trustedRoot === undefined) return "cannot be verified, because the policy has no trustedRoot";
   const signer = verifiedSigner(signature, trustedRoot);
@@ -72,7 +72,7 @@ export function keylessFault(signature: KeylessSignature, { identities, trustedR
   return isFromTrusted ? undefined : `is from another repository (${shown(source ?? "its certificate names none")})`;
 }
 
-/** Returns the fault if there is no such signer. */
+/** Returns the verified signer, or the reason why verification failed. */
 function verifiedSigner(signature: KeylessSignature, root: TrustedRoot): Identity | string {
   try {
     const trust = trustOf(root);
@@ -94,7 +94,7 @@ function verifiedSigner(signature: KeylessSignature, root: TrustedRoot): Identit
   }
 }
 
-/** Finds what is cheap to find, so that the library parses only certificates that an authority of the root has signed. */
+/** Runs the cheap checks first, so that the library parses only certificates that a trusted CA has signed. */
 function materialFault({ verificationMaterial }: Bundle, { issuers }: Trust): string | undefined {
   const { content, tlogEntries } = verificationMaterial;
   if (tlogEntries.length === 0) return "has no entry in a transparency log";
@@ -103,7 +103,7 @@ function materialFault({ verificationMaterial }: Bundle, { issuers }: Trust): st
   const [first] = content.$case === "certificate" ? [content.certificate] : content.x509CertificateChain.certificates;
   const der = first?.rawBytes ?? Buffer.alloc(0);
   const leaf = parseCertificate(der);
-  // OpenSSL ignores what stands beside a certificate.
+  // Compare the raw bytes, because OpenSSL ignores data around a certificate.
   const isIssued =
     leaf.raw.equals(der) && issuers.some(({ subject, publicKey }) => subject === leaf.issuer && leaf.verify(publicKey));
   return isIssued

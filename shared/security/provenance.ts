@@ -1,4 +1,4 @@
-/** Recognizes build provenance, which users take for a signature. That only words a refusal, so labels are enough. */
+/** Detects build provenance, which users mistake for a signature. It only affects an error text, so labels suffice. */
 import type { Manifest } from "../oci/manifest.ts";
 
 /** Where a Sigstore bundle's manifest, BuildKit's layers and those of `cosign attest` name the type of a statement. */

@@ -1,4 +1,4 @@
-/** What the command line and the console both say of a search for vulnerabilities. */
+/** Texts about a vulnerability search, shared by the CLI and the console. */
 
 import type { AffectedImageJson, ListedFinding, VulnerabilitiesJson } from "../api/vulnerabilities.ts";
 import { counted } from "../format.ts";

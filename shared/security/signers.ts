@@ -23,7 +23,7 @@ export type TrustedIdentity = {
 export type Signers = {
   readonly keys: readonly KeyObject[];
   readonly identities: readonly TrustedIdentity[];
-  /** Only with `identities`, so that a new root leaves the decisions of other rules alone. */
+  /** Set only if there are `identities`, so that a new root does not invalidate the decisions of other rules. */
   readonly trustedRoot: TrustedRoot | undefined;
 };
 

@@ -1,4 +1,4 @@
-/** Tells from reports that list all packages what Trivy could not judge, and whether an SBOM can stand in for its image. */
+/** Uses Trivy's package lists to find what it could not scan, and whether a rescan can use the SBOM alone. */
 import type { ScanGap } from "../api/scans.ts";
 import { findingsIn, type TrivyPackage, type TrivyReport } from "./trivy-formats.ts";
 
@@ -22,8 +22,8 @@ export function gapsIn(report: TrivyReport): readonly ScanGap[] {
 }
 
 /**
- * Reports whether the SBOM gives the image's findings with any database. Equal findings today do not show that: all that
- * advisories are selected by has to survive. `log` is that of the image's scan.
+ * Whether scanning the SBOM equals scanning the image, with any database. Equal findings today are not enough: the SBOM
+ * must preserve every field that advisories match on. `log` is the output of the image's scan.
  */
 export function survivesInSbom(ofImage: TrivyReport, ofSbom: TrivyReport, log: string): boolean {
   const family = ofImage.Metadata?.OS?.Family;

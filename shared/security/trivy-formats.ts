@@ -3,7 +3,7 @@ import { type Static, Type } from "typebox";
 import { type Finding, SEVERITIES } from "../api/scans.ts";
 import { readJson } from "./read-json.ts";
 
-/** Of a report or an SBOM, which are held in memory. */
+/** Maximum size of a report or an SBOM, which are held in memory. */
 export const SCAN_OUTPUT_BYTES_MAX = 128 * 1024 * 1024;
 
 const TEXT = Type.Optional(Type.String());
@@ -57,7 +57,7 @@ const DatabaseSchema = Type.Object({
   VulnerabilityDB: Type.Optional(Type.Object({ UpdatedAt: TEXT })),
 });
 
-/** @throws when it is no report, which must not read as clean. */
+/** @throws if the bytes are not a report, so that bad output never counts as a clean scan. */
 export function parseReport(bytes: Uint8Array): TrivyReport {
   const report = readJson(ReportSchema, bytes);
   if (report === undefined) throw new Error("the scanner's output is not a Trivy report of schema version 2");

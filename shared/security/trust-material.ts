@@ -44,7 +44,7 @@ export function trustedRootProblems(root: TrustedRoot): readonly Problem[] {
     const { material } = trustOf(root);
     const messages = {
       tlogs: root.tlogs.map(schemeProblem),
-      // RFC 6962, section 2.1.4, has no other.
+      // RFC 6962, section 2.1.4, allows no other key types.
       ctlogs: material.ctlogs.map(({ publicKey }) =>
         ["ec", "rsa"].includes(publicKey.asymmetricKeyType ?? "") ? undefined : "must have an ECDSA or RSA key",
       ),
@@ -74,7 +74,7 @@ function schemeProblem({ publicKey: { keyDetails } }: Log): string | undefined {
     : undefined;
 }
 
-/** Follows the chain from its first certificate, as the library does from one that this has issued. */
+/** Walks the chain from its first certificate to the root, as the library does for a leaf. */
 function chainProblem(chain: Chain): string | undefined {
   const path = new Set(chain.slice(0, 1));
   for (const certificate of path) {

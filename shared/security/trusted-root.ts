@@ -1,6 +1,6 @@
 /**
- * Sigstore's `trusted_root.json`: the authorities and logs that vouch for keyless signatures. Stored policies must fit
- * the schema, so further checks belong in `trust-material.ts`. Source: sigstore/protobuf-specs, sigstore_trustroot.proto.
+ * Sigstore's `trusted_root.json`: the CAs and logs that vouch for keyless signatures. Stored policies must fit the
+ * schema, so further checks belong in `trust-material.ts`. Source: sigstore/protobuf-specs, sigstore_trustroot.proto.
  */
 import { createPublicKey, type KeyObject, X509Certificate } from "node:crypto";
 import { type Static, Type } from "typebox";

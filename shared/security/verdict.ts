@@ -18,7 +18,7 @@ import { isRepositoryName, type RepositoryName } from "../oci/reference.ts";
 
 /** Author of verdicts and reports. No account can have this name. */
 export const SCANNER_ACTOR = "meridian:scanner";
-/** For each severity. Those beyond it are counted, but cannot be ignored. */
+/** Limit per severity. Further vulnerabilities are counted, but the policy's `ignore` cannot apply to them. */
 const LISTED_IDS_MAX = 500;
 
 const AttachmentSchema = Type.Object({ manifest: Type.String(), blob: Type.String() });
@@ -47,18 +47,18 @@ const ResultSchema = Type.Object({
   sbomSuffices: Type.Optional(Type.Boolean()),
   /** Taken from another repository at the push. A scanner has yet to bring the report and the SBOM. */
   isInherited: Type.Optional(Type.Boolean()),
-  /** Of a manifest that was pushed without some layers. It says nothing about a whole copy. */
+  /** The image was pushed without some layers, so the result does not apply to a complete copy. */
   isSparse: Type.Optional(Type.Boolean()),
 });
 export type ScanResult = Static<typeof ResultSchema>;
 
 const VerdictSchema = Type.Object({
-  /** Of the last scan that succeeded. A later failure keeps it, so that a vulnerable image stays blocked. */
+  /** The last successful scan. A later failure keeps it, so that a vulnerable image stays blocked. */
   result: Type.Optional(ResultSchema),
   failure: Type.Optional(Type.Object({ ...ATTEMPT, cause: Type.String(), attempts: Type.Integer({ minimum: 1 }) })),
   /** A scanner has read the content, and no runtime can run it. Other nodes need not fetch it to know. */
   isNoImage: Type.Optional(Type.Boolean()),
-  /** Names a request to read the layers again. Only an attempt that began after it removes it. */
+  /** ID of a pending request to rescan the layers. Only a scan that started after the request clears it. */
   request: Type.Optional(Type.String()),
 });
 export type Verdict = Static<typeof VerdictSchema>;
@@ -66,7 +66,7 @@ export type Verdict = Static<typeof VerdictSchema>;
 /** Named `REPOSITORY@DIGEST`. */
 export const VERDICTS = defineCollection("scans", VerdictSchema);
 
-/** Returns `undefined` for a register that is no verdict. */
+/** Returns `undefined` if the register is not a verdict. */
 export function imageOfVerdict(
   key: RegisterKey,
 ): { readonly repo: RepositoryName; readonly digest: Digest } | undefined {
@@ -92,7 +92,7 @@ export function verdictOf({ versions }: ClusterDocument<Verdict>): Verdict | und
 
 /**
  * Returns the gap through which `result` may have lost findings of `other`: a scanner without the Java index must not
- * clear what another has found in a JAR. That does not hold back a new finding that is worse than all the lost ones.
+ * clear what another has found in a JAR. Returns nothing if a new finding is more severe than all lost ones.
  */
 export function gapHiding(
   result: Pick<ScanResult, "ids" | "gaps">,
@@ -111,19 +111,19 @@ export function gapHiding(
 }
 
 /**
- * Reports whether a scanner with this database leaves the result alone. Older releases replace a result only with a
- * newer database, and this one renews theirs only with one as new, so they never take turns.
+ * Whether a scanner with this database can skip the image. Older releases rescan only with a newer database, and this
+ * one replaces their results only with one at least as new, so they never overwrite each other in a loop.
  */
 export function isCurrent(result: ScanResult, databaseMs: number): boolean {
   return result.databaseMs === databaseMs ? isFinal(result) : result.databaseMs > databaseMs;
 }
 
-/** Reports whether a scanner of this release has stored it. */
+/** Whether the result is neither inherited from another repository nor written by an older release. */
 export function isFinal({ gaps, isInherited }: ScanResult): boolean {
   return gaps !== undefined && isInherited !== true;
 }
 
-/** Reports whether the result of a copy is ahead in its database or its quality, and behind in neither. */
+/** Whether the result from another repository has a newer database or higher quality, and is worse in neither. */
 export function isBetter(ofCopy: ScanResult, than: ScanResult | undefined): boolean {
   const leads = [ofCopy.databaseMs - (than?.databaseMs ?? 0), qualityOf(ofCopy) - qualityOf(than)];
   if (ofCopy.isSparse === true || gapHiding(ofCopy, than) !== undefined) return false;

@@ -20,7 +20,7 @@ export type ClusterFacts = {
   readonly lag: LagJson["entries"];
   /** `undefined` if the node did not list them. */
   readonly conflicts: ConflictsJson | undefined;
-  /** Those that the client has met on its way to the node. */
+  /** The certificates that the client saw when it connected, which may be a proxy's. */
   readonly met?: readonly HeldCertificate[];
 };
 

@@ -47,7 +47,7 @@ export function* conflictAlerts(page: ConflictsJson | undefined): Iterable<Alert
   const { conflicts, overruledDeletes = [], next } = page;
   const imagesOf = (tags: readonly { readonly name: string; readonly tag: string }[]) =>
     Array.from(new Set(tags.map(({ name, tag }) => `${name}:${tag}`)), (image) => ({ image }));
-  // Overruled deletes follow the last conflict.
+  // The API lists overridden deletes after the last conflict.
   const over = next === undefined ? "" : "more than ";
   if (conflicts.length > 0) {
     const summary = `${overruledDeletes.length === 0 ? over : ""}${counted(conflicts.length, "tag conflict")}`;

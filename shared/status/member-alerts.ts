@@ -31,7 +31,7 @@ export function* memberAlerts(cluster: ClusterJson, lag: LagJson["entries"]): It
   yield critical("stranded", summary, { node: self, images, imageCount: stranded.count });
 }
 
-/** Of an address in a node's `join`: a node that has moved from there, or a typing error, is missed for ever. */
+/** The alert for a `join` address that never responded. A stale or mistyped address raises it until it is removed. */
 export function neverAnswered(address: string): Alert {
   const advice = "if there is no node there any more, remove it from `join` on the node you asked";
   return warning("never-answered", `${address} has never answered, so its region is not known`, { advice });
@@ -67,7 +67,7 @@ function* linkAlerts(member: MemberJson, self: string, lag: LagJson["entries"]):
 function* reportAlerts({ node, writeRefusal: cause, failing = [], drained }: MemberJson): Iterable<Alert> {
   if (cause !== undefined) yield critical("refuses-pushes", `${node} refuses pushes`, { node, cause });
   for (const { operation, reason, needsRestart } of failing) {
-    // The refusal may be this very sentence.
+    // Skip the failure if the alert above already reports it.
     if (cause === `it ${cannot(operation)}: ${reason}`) continue;
     const restart = needsRestart ? { advice: "remove that cause; it needs a restart" } : {};
     yield critical("operation-failing", `${node} ${cannot(operation)}`, { node, cause: reason, ...restart });

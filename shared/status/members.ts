@@ -6,7 +6,7 @@ export function nameOf({ node, address }: MemberJson): string {
   return node ?? address;
 }
 
-/** It left or was evicted: nothing waits for it. */
+/** Whether the member has left or was evicted. */
 export function isGone({ status }: MemberJson): boolean {
   return status !== undefined && !isOfCluster(status);
 }
@@ -16,7 +16,7 @@ export function hasReported({ uptimeMs }: MemberJson): boolean {
   return uptimeMs !== undefined;
 }
 
-/** A node that is too old does not tell its version, and the one that it told last may be from before a downgrade. */
+/** A node that is too old does not report its version, and the last known one may predate a downgrade. */
 export function versionLabel({ tooOld, version }: MemberJson): string | undefined {
   return tooOld === undefined ? version : `protocol ${tooOld.protocol}`;
 }

@@ -4,7 +4,7 @@ import type { WorkerJson } from "../api/workers.ts";
 import { counted } from "../format.ts";
 import { type Alert, critical, warning } from "./alert.ts";
 
-/** Fewer failures in a row are left to the retries. */
+/** Fewer consecutive failures raise no alert, because a retry may succeed. */
 const WORKER_FAILURES_MIN = 3;
 const ROBOTS_LISTED_MAX = 5;
 const UNAPPLIED = {

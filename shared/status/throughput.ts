@@ -9,7 +9,7 @@ export type LinkThroughput = {
 
 /**
  * Returns the best rate that a node of `target` has measured from one of `source`. The rates are not added up, because
- * they may be of the same line at different times.
+ * they may measure the same link at different times.
  */
 export function throughputBetween(
   links: readonly LinkThroughput[],

@@ -9,7 +9,7 @@ type Target = NonNullable<ReturnType<Alias["resolve"]>>;
 /** `size` includes what aliases bring in. */
 type Resolved = { readonly node?: Target; readonly size: number };
 
-/** What a value counts for, besides its characters. */
+/** Fixed size that each YAML node adds, besides its characters. */
 const NODE_SIZE = 8;
 const GROWTH_MAX = 100;
 

@@ -1,4 +1,4 @@
-/** What `config check` says about the certificates that a configuration names. It reads no key. */
+/** The warnings of `config check` about the configured certificates. It reads no private key. */
 import type { NodeConfig } from "../../../shared/config/config.ts";
 import { messageOf } from "../../../shared/oci/errors.ts";
 import { alertSentence } from "../../../shared/status/alert.ts";

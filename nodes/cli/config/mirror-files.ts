@@ -22,8 +22,8 @@ export type Mirrors = {
 type MirrorFile = { readonly path: string; readonly lines: readonly string[] };
 
 /**
- * Outlasts a lost packet; containerd's own 30 s stall each pull at a silent node. `server` keeps those, because the time
- * includes the lookup of the name, and a slow resolver must not fail every host.
+ * Long enough for a retransmit; containerd's default of 30 s stalls each pull at a hung node. `server` keeps the
+ * default, because the timeout includes the DNS lookup, and a slow resolver must not fail every host.
  */
 const DIAL_TIMEOUT = "3s";
 
@@ -45,7 +45,7 @@ function containerd(mirrors: Mirrors): MirrorFile {
     `dial_timeout = ${quote(DIAL_TIMEOUT)}`,
     ...ca,
   ]);
-  // Only pushes go to the upstream itself: a pull that fell back to it would pass by `allow` and the gates.
+  // Only pushes go to the upstream itself: a pull that fell back to it would bypass `allow` and the gates.
   if (upstream !== undefined) hosts.push("", `[host.${quote(originOf(upstream))}]`, 'capabilities = ["push"]');
   const writable = endpoints.filter(({ origin }) => !readOnly.includes(origin));
   const server = (upstream === undefined ? [...writable, ...endpoints] : endpoints)

@@ -1,4 +1,4 @@
-/** What a mirror list or a front does that its reader would not expect. */
+/** Warnings about surprising effects of a mirror list or a load balancer's configuration. */
 import { POLICIES_API, type PolicyStateJson } from "../../../shared/api/policies.ts";
 import { POLICY_SCHEMA, parsePolicy } from "../../../shared/policy/policy.ts";
 import { modeInRule, type ReplicationRule } from "../../../shared/policy/sections/replication.ts";
@@ -7,7 +7,7 @@ import type { ManagementClient } from "../remote/management-client.ts";
 import { EXIT, hasExitCode, unlessFailing } from "../terminal/cli-error.ts";
 import type { NodeAddress } from "./nearest-nodes.ts";
 
-/** Names the addresses of the list that nodes of several regions advertise: a client cannot choose a region there. */
+/** Warns of listed addresses that several regions advertise, because a client cannot choose a region there. */
 export function* sharedAddressWarnings(listed: readonly NodeAddress[], all: readonly NodeAddress[]): Generator<string> {
   const origins = new Set(listed.map(({ url }) => url.origin));
   for (const origin of origins) {
@@ -19,8 +19,8 @@ export function* sharedAddressWarnings(listed: readonly NodeAddress[], all: read
 }
 
 /**
- * Names what the clients of `region` get from a fallback although their own region refuses it. A runtime asks the next
- * mirror after a 403 too; a front sends them there only during a failover.
+ * Warns of images that are `never` in `region`, but that its clients can pull from a fallback. A runtime tries the next
+ * mirror even after a 403; a load balancer uses a fallback only during a failover.
  */
 export async function neverWarnings(
   client: ManagementClient,
@@ -63,7 +63,7 @@ function* servedDespiteNever(
   }
 }
 
-/** The `never` of a version that has lost a conflict holds too. Returns `undefined` if one cannot be read. */
+/** Includes versions that lost a conflict, whose `never` still applies. `undefined` if one is unreadable. */
 function neverRulesOf({ current, conflicts }: PolicyStateJson): readonly ReplicationRule[] | undefined {
   const versions = [...(current === undefined ? [] : [current]), ...conflicts];
   const read = versions.map(({ text }) => readYaml(text, POLICY_SCHEMA));

@@ -1,4 +1,4 @@
-/** Orders a cluster's nodes by their distance from a region, for mirror lists and fronts. */
+/** Orders a cluster's nodes by their distance from a region, for mirror lists and load balancers. */
 import { InvalidArgumentError } from "commander";
 import type { ClusterJson, LagJson, MemberJson } from "../../../shared/api/cluster.ts";
 import { isRegion } from "../../../shared/cluster/identity.ts";
@@ -15,7 +15,7 @@ export type NodeAddress = {
   readonly readOnly?: boolean;
 };
 
-/** Every node gives the same answer to this, because `lag` has the round trips between all pairs. */
+/** The same from every node, because `lag` has the round-trip times between all pairs. */
 export type Distances = { readonly cluster: ClusterJson; readonly lag: LagJson };
 
 /** Nodes that are down or drained are included, because the files outlive an outage. */

@@ -19,7 +19,7 @@ export function parseMirrors(list: string): readonly MirrorAddress[] {
   });
 }
 
-/** Of several upstreams for one host, it keeps the one that the nodes choose. */
+/** If several upstreams serve one host, keeps the one that the nodes would choose. */
 export function mirroredUpstreams(rules: readonly UpstreamJson[]): readonly MirroredUpstream[] {
   return rules.flatMap((rule) => {
     const host = originalHostOf(rule);

@@ -52,7 +52,7 @@ export function readS3({ prefix = "", forcePathStyle = false, redirect = false, 
   return { ...keys, prefix: segmentsOf(prefix).join("/"), forcePathStyle, redirect };
 }
 
-/** Redirected pulls do not pass through the node, so it has nothing to keep. */
+/** Returns 0 with `redirect`: those pulls bypass the node, so it has nothing to cache. */
 export function diskCacheBytesOf({ redirect, diskCacheSize = DISK_CACHE_DEFAULT }: S3Config): number {
   return redirect ? 0 : bytesOf(diskCacheSize);
 }

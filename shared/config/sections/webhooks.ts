@@ -5,7 +5,7 @@ import { repositoryGlobField } from "../../glob/glob.ts";
 import { closedObject } from "../../yaml/fields.ts";
 import { section } from "../section.ts";
 
-/** Not 400, which many receivers also answer to a wrong signature. */
+/** Excludes 400, which many receivers also return for a wrong signature. */
 export const REJECT_ON_DEFAULT: readonly number[] = [413, 422];
 
 function isEndpoint(text: string): boolean {

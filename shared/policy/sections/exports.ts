@@ -24,7 +24,7 @@ export const EXPORT_RULE = closedObject({
 export type ExportRule = Rule & {
   /** An origin and perhaps a path, without a slash at the end. */
   readonly to: string;
-  /** Whole components of a name, without a slash at the end. */
+  /** Complete path components, without a trailing slash. */
   readonly stripPrefix: string | undefined;
   readonly overridesNever: boolean;
 };
@@ -40,13 +40,13 @@ export function exportedName(rule: ExportRule, repo: RepositoryName): string | u
   return repo.startsWith(removed) ? `${added}${repo.slice(removed.length)}` : undefined;
 }
 
-/** What the rule takes from the start of each name, and what it puts there. Each is empty or ends with a slash. */
+/** The prefixes that the rule removes from and adds to each name. Each is empty or ends with a slash. */
 export function renamingOf({ to, stripPrefix }: ExportRule): { readonly removed: string; readonly added: string } {
   const path = projectOf(new URL(to));
   return { removed: stripPrefix === undefined ? "" : `${stripPrefix}/`, added: path === "" ? "" : `${path}/` };
 }
 
-/** Equal for all addresses of one registry. */
+/** Returns the canonical host, which is the same for all of Docker Hub's aliases. */
 export function registryOf(address: string): string {
   const { host } = new URL(address);
   return isDockerHub(host) ? "docker.io" : host;

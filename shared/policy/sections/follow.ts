@@ -26,7 +26,7 @@ export const FOLLOW_RULE = closedObject({
   prune: Type.Optional(Type.Boolean({ description: "Delete what the upstream has deleted." })),
 });
 
-/** `match` is on the name at the upstream. */
+/** `match` applies to the repository name at the upstream. */
 export type FollowRule = Rule & {
   /** `undefined` for all. */
   readonly platforms: readonly Platform[] | undefined;
@@ -49,7 +49,7 @@ export function parseFollowRule(rule: Static<typeof FOLLOW_RULE>, index: number,
   };
 }
 
-/** Returns the names that a glob spells out, or `undefined` if only a catalogue can tell them. */
+/** Expands a glob into literal names; `undefined` if it has wildcards, and so needs the upstream's catalog. */
 export function namesIn(pattern: string): readonly RepositoryName[] | undefined {
   const alternatives = expand(pattern);
   return alternatives?.every(isRepositoryName) === true ? [...new Set(alternatives)] : undefined;

@@ -39,7 +39,7 @@ export type WriteConcern = {
 export type ReplicationRule = Rule & {
   readonly regions: ReadonlyMap<string, ReplicationMode>;
   readonly copies: number;
-  /** Unless it is, more nodes keep the image when there are too few regions for `minRegions`. */
+  /** If false, extra nodes keep the image when there are too few regions for `minRegions`. */
   readonly isCopiesSet: boolean;
   readonly minRegions: number;
   readonly writeConcern: WriteConcern;

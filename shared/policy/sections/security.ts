@@ -42,7 +42,7 @@ export type SecurityRule = Rule & {
   readonly blockSeverity: Severity | undefined;
   readonly blocksUnscanned: boolean;
   readonly blocksUnsupported: boolean;
-  /** A pusher can make a layer unreadable for the scanner, which must be no way around `unscanned`. */
+  /** A pusher can make a layer unreadable for the scanner, which must not bypass `unscanned`. */
   readonly blocksPartlyRead: boolean;
   readonly exceptions: readonly { readonly id: string; readonly lastDay: number }[];
   /** `undefined` if no signature is required. */

@@ -13,7 +13,7 @@ import { FOLLOW_RULE, type FollowRule, parseFollowRule } from "./follow.ts";
 
 const DEFAULT_TAG_TTL = "5m";
 const FOLLOW_RULES_MAX = 500;
-/** The prefix is part of the actor of what is cached. */
+/** Writes to the cache have the prefix in their actor name, whose length is limited. */
 const PREFIX_LENGTH_MAX = ACTOR_LENGTH_MAX - UPSTREAM_ACTOR_PREFIX.length;
 
 /** A wrong `prefix` or `url` is not quoted, because it may hold a password. */
@@ -40,7 +40,7 @@ export type UpstreamRule = Rule & {
   readonly prefix: string;
   /** An origin and perhaps the path of a project, without a slash at the end. */
   readonly url: string;
-  /** On the name at the upstream. */
+  /** Matched against the repository name at the upstream. */
   readonly allow: Glob;
   readonly tagTtlMs: number;
   readonly unusedForMs: number | undefined;
@@ -73,7 +73,7 @@ export function parseUpstreamRule(rule: Static<typeof UPSTREAM_RULE>, index: num
   };
 }
 
-/** Whether it comes from `serve --follow`, and not from the policy. */
+/** Whether the upstream is an edge's hub, which comes from `serve --follow` and not from the policy. */
 export function isHub({ prefix }: Pick<UpstreamRule, "prefix">): boolean {
   return prefix === "";
 }

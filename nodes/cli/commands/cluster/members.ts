@@ -34,7 +34,7 @@ const COLUMNS: readonly Column[] = [
   { title: "VERSION" },
 ];
 
-/** A node that leaves tries for a minute, and an older one sends no progress meanwhile. */
+/** A leaving node tries to hand over for a minute, and older releases send no progress meanwhile. */
 const LEAVE_ANSWER_MS_MAX = 90_000;
 
 export function define(program: Command, session: Session): void {
@@ -127,7 +127,7 @@ async function change(action: MemberAction, node: string, options: ServerOptions
   const client = await findServer(options, session);
   const removal = removalOf(action, node);
   const count = async () => removal && (await unlessUncounted(removal, client, session));
-  // The count reads every image. A drain may be urgent, and is easy to undo, so it does not wait for that.
+  // Finding the affected pulls reads every image. A drain may be urgent and is easy to undo, so it goes first.
   const before = action === "drain" ? undefined : await count();
   const outcome =
     action === "leave"
@@ -142,7 +142,7 @@ async function change(action: MemberAction, node: string, options: ServerOptions
   if (failing !== undefined) warnOfFailingPulls(failing, session);
 }
 
-/** A count that fails must not fail the change. */
+/** Only warns on an error, because this check must not block the membership change. */
 async function unlessUncounted(
   removal: Removal,
   client: ManagementClient,

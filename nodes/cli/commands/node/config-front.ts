@@ -146,7 +146,7 @@ function sharedOf({ shared, node }: ClusterJson): URL {
   throw usageError(`${node} has no shared name`, "set advertise.shared at every node, or give --shared URL");
 }
 
-/** The nodes of a region may advertise one load balancer. @throws {CliError} for an address that a front cannot use. */
+/** Removes duplicates, as a region's nodes may share a load balancer. @throws {CliError} for an unusable address. */
 function distinctAddresses(nodes: readonly NodeAddress[], shared: URL): readonly NodeAddress[] {
   return [...Map.groupBy(nodes, ({ url }) => url.origin).values()].flatMap((alike) => {
     const names = alike.map(({ node }) => node).join(", ");

@@ -1,14 +1,14 @@
-/** What the configuration of a proxy or a DNS server before the nodes is made from. */
+/** Types and constants shared by the generators of load balancer and DNS configurations. */
 import { isIP } from "node:net";
 import { formatHostPort, hostnameOf } from "../../../../shared/host-port.ts";
 import { usageError } from "../../terminal/cli-error.ts";
 import type { NodeAddress } from "../nearest-nodes.ts";
 
 export const CHECK_PATH = "/healthz/region";
-/** Tells a node that only sends its clients away from one that is gone. */
+/** Liveness check. It distinguishes a drained or unhealthy node from one that is down. */
 export const LIVE_PATH = "/livez";
 
-/** Outlasts `meridian wait` and a write concern, during which a node sends nothing. */
+/** Idle timeout. It exceeds `meridian wait` and a write concern, during which a node sends nothing. */
 export const SILENCE_MAX = "1h";
 
 export type FrontFile = {
@@ -19,7 +19,7 @@ export type FrontFile = {
 };
 
 export type Proxy = {
-  /** What clients type. */
+  /** The cluster's shared URL, which clients use. */
   readonly shared: URL;
   /** The proxy's own region first, the others by distance. */
   readonly nodes: readonly NodeAddress[];
@@ -27,9 +27,9 @@ export type Proxy = {
   readonly listen: string;
   /** Path of the certificate and key for `shared`. */
   readonly certPath: string;
-  /** Path of the authority of the nodes' certificates. */
+  /** Path of the CA certificate that verifies the nodes. */
   readonly caPath: string;
-  /** Tells the nodes which of them the file lists; see `front-list.ts`. */
+  /** The encoded backend list that is sent to the nodes; see `backend-list.ts`. */
   readonly list: string;
 };
 
@@ -51,7 +51,7 @@ export function byRegion<Node extends NodeAddress>(nodes: readonly Node[]): read
   return [...Map.groupBy(nodes, ({ region }) => region)];
 }
 
-/** @throws {CliError} for an address, which neither DNS nor the proxies' check of a certificate can use. */
+/** @throws {CliError} for an IP address, because DNS and the proxies' certificate checks need a host name. */
 export function expectHostName(shared: URL): string {
   if (isIP(hostnameOf(shared)) === 0) return shared.hostname;
   throw usageError(`the shared name ${shared.host} is an address`, "give advertise.shared, or --shared, a host name");

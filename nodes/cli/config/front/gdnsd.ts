@@ -1,4 +1,4 @@
-/** gdnsd answers the shared name with the nearest region that is green. Source: gdnsd.config(5), gdnsd-plugin-geoip(8). */
+/** gdnsd resolves the shared name to the nearest healthy region. Source: gdnsd.config(5), gdnsd-plugin-geoip(8). */
 import { isIPv6 } from "node:net";
 import { FRONT_LIST_PARAMETER } from "../../../../shared/cluster/front-list.ts";
 import { byRegion, CHECK_PATH, type FrontFile, LIVE_PATH } from "./front.ts";
@@ -19,11 +19,11 @@ export type Dns = {
   readonly checkPort: number;
   /** host:port, if not port 53 on all addresses. */
   readonly listen: string | undefined;
-  /** Tells the nodes which of them the file lists; see `front-list.ts`. */
+  /** The encoded backend list that is sent to the nodes; see `backend-list.ts`. */
   readonly list: string;
 };
 
-/** Each region is listed twice: as long as it is green, and after all others as long as it answers at all. */
+/** Each region is listed twice: with the health check, and as a last resort with only the liveness check. */
 export function gdnsd({ name, nodes, subnets, checkPort, listen, list }: Dns): FrontFile {
   const regions = byRegion(nodes);
   const order = (names: readonly string[]): string => `[${[...names, ...names.map(whileRed)].join(", ")}]`;
@@ -61,12 +61,12 @@ export function gdnsd({ name, nodes, subnets, checkPort, listen, list }: Dns): F
   return { path: "/etc/gdnsd/config", lines, movesWithinSeconds: MOVES_WITHIN_SECONDS };
 }
 
-/** A region's name has no dot. */
+/** Cannot collide with a region's name, which has no dot. */
 function whileRed(region: string): string {
   return `${region}.red`;
 }
 
-/** By default a region counts as down, and all its addresses are answered, once more than half of them fail. */
+/** `up_thresh` is low because by default gdnsd marks a region down, and returns all its addresses, if half fail. */
 function datacenter(nodes: readonly ResolvedNode[], service: string): string {
   const addresses = [...new Set(nodes.flatMap((node) => node.addresses))];
   const families = Map.groupBy(addresses, (address) => (isIPv6(address) ? "addrs_v6" : "addrs_v4"));

@@ -1,6 +1,6 @@
 /**
- * HAProxy ends TLS and routes each request anew. If it passed TLS through, a client's open connection would stay at a
- * node that has turned red, and the nodes would count all clients as one. Source: HAProxy's configuration manual.
+ * HAProxy terminates TLS and routes each request separately. If it passed TLS through, a client's open connection would
+ * stay at an unhealthy node, and the nodes would count all clients as one. Source: HAProxy's configuration manual.
  */
 import { FRONT_LIST_HEADER } from "../../../../shared/cluster/front-list.ts";
 import type { NodeAddress } from "../nearest-nodes.ts";
@@ -22,7 +22,7 @@ import {
  */
 const MOVES_WITHIN_SECONDS = { tls: 4, plain: 6 };
 
-/** While DNS fails or lacks a name, a node keeps its last address, for as long as HAProxy's timers allow. */
+/** If a DNS lookup fails, a node keeps its last address for as long as HAProxy's timers allow. */
 const RESOLVERS = [
   "resolvers meridian",
   "  parse-resolv-conf",
@@ -43,7 +43,7 @@ type Backend = {
 export function haproxy(proxy: Haproxy): FrontFile {
   const { shared, nodes, listen, certPath } = proxy;
   const regions = byRegion(nodes).map(([region, own]): Backend => ({ name: `meridian-${region}`, own, backups: [] }));
-  // A refused connection is tried again only within its backend, so the next region stands in the first one.
+  // HAProxy retries a refused connection only within a backend, so the second region is a backup in the first.
   const backends = regions.flatMap((backend, rank) => {
     if (rank === 0) return [{ ...backend, backups: regions[1]?.own ?? [] }];
     return rank === 1 ? [] : [backend];

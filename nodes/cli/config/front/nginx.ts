@@ -1,6 +1,6 @@
 /**
- * nginx has no active checks: it leaves a node when a connection to it fails. So it opens one for each request, and a
- * hung node fails the TLS handshake. Source: nginx's ngx_http_proxy_module and ngx_http_upstream_module.
+ * nginx has no active checks: it marks a node down when a connection to it fails. So it opens one for each request, and
+ * a hung node fails the TLS handshake. Source: nginx's ngx_http_proxy_module and ngx_http_upstream_module.
  */
 
 import { FRONT_LIST_HEADER } from "../../../../shared/cluster/front-list.ts";
@@ -10,7 +10,7 @@ import { byRegion, expectHostName, type FrontFile, hostPortOf, isTls, type Proxy
 
 const CONNECT_SECONDS = 2;
 
-/** nginx has one rank of backups. By these weights the nearest that works gets 99 % of the requests. */
+/** nginx has only one tier of backups. With these weights, the nearest working one gets 99 % of the requests. */
 const BACKUP_WEIGHTS = [1_000_000, 10_000, 100];
 
 /** @throws {CliError} when only some nodes have TLS. */

@@ -1,4 +1,4 @@
-/** Looks up the nodes' names for a front's file. One that has no address must not keep the front from serving the others. */
+/** Resolves node host names for a load balancer's configuration. One unresolvable name must not break the others. */
 import { lookup, Resolver } from "node:dns/promises";
 import { isIP } from "node:net";
 import { hostnameOf, isLoopbackHost } from "../../../../shared/host-port.ts";
@@ -13,8 +13,8 @@ const HINT = "run this where the nodes' names resolve as they do for the front's
 export type ResolvedNode = NodeAddress & { readonly addresses: readonly string[] };
 
 /**
- * Returns the nodes whose names HAProxy may look up while it runs. It asks only DNS then, and would give up a node that
- * this machine knows from /etc/hosts or a search domain.
+ * Returns the nodes whose names HAProxy can resolve at run time. It then uses only DNS, and would drop a node that this
+ * machine resolves through /etc/hosts or a search domain.
  */
 export async function inDns(nodes: readonly NodeAddress[], session: Session): Promise<ReadonlySet<string>> {
   const named = nodes.filter(({ url }) => isIP(hostnameOf(url)) === 0 && !isLoopbackHost(hostnameOf(url)));
@@ -30,7 +30,7 @@ export async function inDns(nodes: readonly NodeAddress[], session: Session): Pr
   return new Set(found.flat());
 }
 
-/** Leaves out the names at which nginx would refuse to start. If no name resolves, this is not nginx's network. */
+/** Omits unresolvable names, which stop nginx from starting. If none resolves, nginx must be on another network. */
 export async function resolvable(nodes: readonly NodeAddress[], session: Session): Promise<readonly NodeAddress[]> {
   const resolved = await Promise.all(nodes.map(resolve));
   if (resolved.some(hasAddress)) return withoutUnresolved(resolved, session);
@@ -38,7 +38,7 @@ export async function resolvable(nodes: readonly NodeAddress[], session: Session
   return nodes;
 }
 
-/** For a file that has addresses. @throws {CliError} when no node has one, or one is only this machine's own. */
+/** Resolves the nodes to IP addresses. @throws {CliError} if none resolves, or a name resolves to loopback. */
 export async function withAddresses(nodes: readonly NodeAddress[], session: Session): Promise<readonly ResolvedNode[]> {
   const resolved = await Promise.all(nodes.map(resolve));
   if (!resolved.some(hasAddress)) throw usageError(`cannot look up ${nodes.map(({ node }) => node).join(", ")}`, HINT);
