@@ -7,7 +7,7 @@ import { invariant } from "../../shared/invariant.ts";
 import { parseDuration } from "../../shared/units.ts";
 import { FORMATS, type Format } from "./terminal/output.ts";
 
-/** Longest time without a byte, unless `--timeout` says another. */
+/** The default idle timeout, which `--timeout` overrides. */
 export const IDLE_MS_DEFAULT = 60_000;
 
 export type OutputOptions = { readonly format: Format; readonly quiet?: true };
@@ -62,14 +62,14 @@ export function timeoutOption(description: string, defaultMs: number): Option {
   return option.argParser(durationOf).default(defaultMs, formatDuration(defaultMs));
 }
 
-/** Milliseconds. */
+/** Parses a duration option into milliseconds. */
 export function durationOf(text: string): number {
   const ms = parseDuration(text);
   if (ms === undefined) throw new InvalidArgumentError("Write a number with a unit, such as 300ms, 30s or 5m.");
   return ms;
 }
 
-/** Refuses 0, which would mean for ever to a socket. */
+/** Rejects 0, which a socket treats as no timeout. */
 function idleMsOf(text: string): number {
   const ms = durationOf(text);
   if (ms === 0) throw new InvalidArgumentError("No server answers in no time.");

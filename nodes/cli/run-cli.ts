@@ -74,7 +74,7 @@ Exit codes: 0 done, 1 failed, 2 usage, 3 not found, 4 denied, 5 conflict or prec
   6 only some regions, 7 timed out, 8 unreachable.
 `;
 
-/** No word at all, and `--help`, show the help; any other first word is a mistake. */
+/** Shows the help for no arguments or `--help`. Any other first argument is an unknown command. */
 function refuseUnknown(program: Command, words: readonly string[]): void {
   const [first] = words;
   if (first === undefined) return program.help({ error: true });

@@ -13,7 +13,7 @@ export function draftPath(path: string): string {
   return `${path}.${randomUUID().slice(0, 8)}.partial`;
 }
 
-/** Writes a draft and renames it, so that the file is never there in part. */
+/** Replaces a file atomically, by writing a temporary file and renaming it. */
 export async function replaceFile(
   path: string,
   content: string | Uint8Array | AsyncIterable<Uint8Array>,
@@ -39,7 +39,7 @@ export async function withFileLock(path: string, update: () => Promise<void>): P
   }
 }
 
-/** The library's own retries would also wait on errors that never pass, such as a read-only folder. */
+/** Polls for the lock, because the library would also retry permanent errors, such as a read-only directory. */
 async function acquire(path: string): Promise<() => Promise<void>> {
   const { lock } = await import("proper-lockfile");
   for (let waitedMs = 0; waitedMs < 2 * LOCK_STALE_MS; waitedMs += LOCK_POLL_MS) {

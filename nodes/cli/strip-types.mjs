@@ -1,5 +1,5 @@
 /**
- * Lets Node run sources that npm has installed: below a folder `node_modules` it refuses to strip types by itself. The
+ * Lets Node run sources that npm has installed: below a directory `node_modules` it refuses to strip types by itself. The
  * launcher loads this first, into every thread and every process that Meridian starts.
  */
 import { readFileSync } from "node:fs";

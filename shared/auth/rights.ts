@@ -48,10 +48,7 @@ export class Rights {
     )?.grant;
   }
 
-  /**
-   * Returns a grant that gives the permission on every repository that the glob can match. Conservative: only
-   * `PREFIX/**` is taken to contain other globs.
-   */
+  /** Returns a grant that gives the permission on all that a glob can match. Only `PREFIX/**` contains other globs. */
   covering(who: string, right: Right, match: string): Grant | undefined {
     if (isRepositoryName(match)) return this.find(who, right, match);
     return this.of(who).find((grant) => gives(grant, right) && contains(grant.match, match));

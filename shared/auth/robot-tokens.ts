@@ -28,10 +28,7 @@ export function firstHashOf({ hash, firstHash = hash }: StoredAccount): string {
   return firstHash;
 }
 
-/**
- * Returns the old tokens that stay valid after a renewal. No expiry is extended. Expired tokens are dropped, so that a
- * node with a slow clock does not accept them.
- */
+/** Returns the old tokens that survive a renewal. Extends none, and drops expired ones in case a clock is slow. */
 export function overlapping(
   tokens: readonly AccountSecret[],
   nowMs: number,

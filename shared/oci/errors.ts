@@ -37,10 +37,7 @@ export type RegistryErrorOptions = {
   readonly cause?: unknown;
 };
 
-/**
- * An error that the client can act on. Rendered as an OCI error document in one place,
- * `nodes/http/response/reply-error.ts`.
- */
+/** An error that the client can act on. `nodes/http/response/reply-error.ts` renders it as an OCI error. */
 export class RegistryError extends Error {
   override readonly name = "RegistryError";
   readonly code: RegistryErrorCode;

@@ -1,6 +1,4 @@
-/**
- * Classifies a manifest by its media types. "Not an image" is trusted only after the `Classifier` reads the content.
- */
+/** Classifies a manifest by its media types. "Not an image" is trusted only once the `Classifier` has read it. */
 import { JsonOutline } from "../encoding/json-outline.ts";
 import type { Descriptor } from "../oci/descriptor.ts";
 import { digestOf } from "../oci/digest.ts";

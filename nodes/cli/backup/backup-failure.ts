@@ -14,7 +14,7 @@ const FAILURES = [
   [MalformedBytesError, EXIT.failed, "try again, and look at the node's log"],
 ] as const;
 
-/** Turns a failure of a backup or restore in `folder` into one that a person can act on. */
+/** Turns a failure of a backup or restore in `directory` into one that a person can act on. */
 export function backupFailure(cause: unknown, folder: string): unknown {
   for (const [kind, exitCode, hint] of FAILURES) {
     if (cause instanceof kind) return new CliError({ exitCode, what: cause.message, where: folder, hint, cause });

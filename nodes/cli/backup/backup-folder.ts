@@ -1,5 +1,5 @@
 /**
- * A folder of backups of one node. Snapshots share the blobs, so each blob is copied once:
+ * A directory of backups of one node. Snapshots share the blobs, so each blob is copied once:
  *
  *   snapshots/NAME.json       describes a snapshot; written last, so a snapshot exists whole or not at all
  *   snapshots/NAME.metadata   its metadata (`storage/backup/metadata-dump.ts`)
@@ -34,20 +34,20 @@ const SnapshotSchema = Type.Object({
   fetched: Type.Array(DigestSchema),
   /** Blobs that should be in the snapshot, and that no node could provide. */
   missing: Type.Array(DigestSchema),
-  // Earlier releases did not write the rest.
+  // The fields below are absent in snapshots of older releases.
   region: Type.Optional(Type.String()),
   /** Whether it was taken with `--all`. */
   all: Type.Optional(Type.Boolean()),
-  /** Nodes whose latest changes it may lack, despite `--all`. */
+  /** Nodes whose latest changes may be missing from the snapshot, despite `--all`. */
   behind: Type.Optional(Type.Array(Type.String())),
-  /** Earlier snapshots with changes that the node no longer knew; the last of each history. */
+  /** Earlier snapshots with changes that the node has since lost, as by a wipe; the last one before each loss. */
   forgotten: Type.Optional(Type.Array(Type.String())),
 });
 type Snapshot = Static<typeof SnapshotSchema>;
 
 export type OpenSnapshot = Snapshot & {
   readonly images: DumpedImages;
-  /** Its blobs under `blobs/`. */
+  /** The snapshot's blobs under `blobs/`. */
   readonly files: ReadonlySet<Digest>;
 };
 
@@ -60,7 +60,7 @@ export class BackupFolder {
     this.#snapshots = join(root, "snapshots");
   }
 
-  /** @throws {CliError} when the folder holds something else. */
+  /** @throws {CliError} when the directory holds something else. */
   async create(): Promise<void> {
     const names = (await namesIn(this.root)) ?? [];
     const other = names.find((name) => name !== "lost+found" && !name.startsWith("."));
@@ -106,7 +106,7 @@ export class BackupFolder {
     return { ...snapshot, images, files };
   }
 
-  /** @throws {CliError} for the metadata of a later release, of which this one cannot tell what it needs. */
+  /** @throws {CliError} for a newer data format, in which this release cannot find the referenced blobs. */
   expectReadable({ dataFormat, version }: Snapshot["source"]): void {
     if (dataFormat <= DATA_FORMAT) return;
     const what = `the backup has the data format ${dataFormat}, and this version reads up to ${DATA_FORMAT}`;
@@ -151,10 +151,10 @@ export class BackupFolder {
     await writeJson(this.#snapshots, `${name}.json`, { ...snapshot, checksum: checksumOf(snapshot) });
   }
 
-  /** Also removes metadata without a description, which an interrupted run leaves. Files of others are left alone. */
+  /** Also removes metadata without a description, which an interrupted run leaves. Unrelated files are kept. */
   async removeSnapshots(names: readonly string[]): Promise<void> {
     const kept = (await this.names()).filter((name) => !names.includes(name));
-    // Sorted, so that a description goes before its metadata.
+    // Sorted, so that a description is removed before its metadata.
     for (const file of (await readdir(this.#snapshots)).toSorted()) {
       const [name = ""] = file.split(".");
       if (DESCRIPTION.test(`${name}.json`) && !kept.includes(name)) await rm(join(this.#snapshots, file));

@@ -1,7 +1,7 @@
 /**
- * Decides what `--keep` removes. Age alone is no reason: a snapshot goes only if a later one that stays replaces it. That
- * one must know all its changes, and must not lack a part of an image that the earlier one could provide. The rule
- * compares contents and remembers nothing, so repeating a run does not wear it down.
+ * Decides which snapshots `--keep` removes. An old snapshot is removed only if a retained later one supersedes it: that
+ * one must have all its changes, and every image part that the old one could provide. The rule compares contents and
+ * keeps no state, so repeated runs do not weaken it.
  */
 import type { IncompleteImage } from "../../storage/backup/dumped-images.ts";
 import type { BackupFolder, OpenSnapshot } from "./backup-folder.ts";
@@ -68,9 +68,9 @@ async function lossBetween(earlier: OpenSnapshot, later: OpenSnapshot): Promise<
   return image && { reason: "content", detail: `it has parts of ${nameOf(image)} that the latest snapshot lacks` };
 }
 
-/** Finds an image that still exists in `later`, and lacks a part there that `earlier` has. */
+/** Finds an image that still exists in `later`, but is missing a part there that `earlier` has. */
 async function imageNeeding(earlier: OpenSnapshot, later: OpenSnapshot): Promise<IncompleteImage | undefined> {
-  // A plain backup follows its node, which evicts copies that others hold. Otherwise that of a cache would only grow.
+  // A plain backup drops the blobs that its node has evicted. Otherwise the backup of a cache would grow for ever.
   const followsEvictions =
     earlier.all === false && later.all === false && (await earlier.images.origin()) === (await later.images.origin());
   const missing = new Set(later.missing);

@@ -43,7 +43,7 @@ export type RestoreResult = Gaps & {
   readonly damaged: readonly Digest[];
   /** Nodes whose latest changes the snapshot may lack. */
   readonly behind: readonly string[];
-  /** Earlier snapshots in the folder with changes that this one does not know. */
+  /** Earlier snapshots in the directory with changes that are missing from this one. */
   readonly forgotten: readonly string[];
 };
 

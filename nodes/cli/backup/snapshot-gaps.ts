@@ -57,7 +57,7 @@ export function describeImage(image: IncompleteImage): string {
   return `${nameOf(image)}: ${first}${image.lacks.length > 1 ? ` (and ${image.lacks.length - 1} more)` : ""}`;
 }
 
-/** Returns whole lines; none without gaps. */
+/** Returns newline-terminated lines; an empty string if there are no gaps. */
 export function describeGaps({ incomplete, excluded }: Gaps): string {
   return (
     section("images that cannot be pulled from it alone", incomplete.map(describeImage)) +

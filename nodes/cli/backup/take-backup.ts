@@ -1,4 +1,4 @@
-/** Adds a snapshot of a running node to a backup folder. `registry/backup/backups.ts` says why it is consistent. */
+/** Adds a snapshot of a running node to a backup directory. `registry/backup/backups.ts` says why it is consistent. */
 import { join } from "node:path";
 import { lock } from "proper-lockfile";
 import { BACKUP_LEASE_MS, BACKUPS_API, type BackupJson } from "../../../shared/api/backups.ts";
@@ -36,7 +36,7 @@ type Written = Gaps & {
   readonly missing: readonly Digest[];
   /** Nodes whose latest changes may be missing. `undefined` without `--all`, or if the node is too old to say. */
   readonly behind: readonly string[] | undefined;
-  /** Earlier snapshots with changes that the node no longer knows. */
+  /** Earlier snapshots with changes that the node has since lost, as by a wipe. */
   readonly forgotten: readonly string[];
 };
 export type BackupResult = Written & Pruned;
@@ -44,7 +44,7 @@ export type BackupResult = Written & Pruned;
 export async function takeBackup(run: BackupRun): Promise<BackupResult> {
   const { folder, keep, signal } = run;
   await using cleanup = new AsyncDisposableStack();
-  // A backup that was begun at the wrong node ends by itself.
+  // Safe at any node: the lease of a backup that was started at the wrong one expires.
   const source = await (await clientForFolder(run)).request(BACKUPS_API.begin, { isHarmless: true }, signal);
   const client = run.client.at(source.node);
   cleanup.use(holdLease(client, source.id, signal));
@@ -63,7 +63,7 @@ async function writeSnapshot(run: BackupRun, source: BackupJson): Promise<Writte
   const caughtUp = all ? await catchUp(run, source.id) : undefined;
   const name = await folder.nextName(Date.now());
   const first = await copyState(run, source.id, name);
-  // A layer that was fetched from its upstream just now is readable only by a mark, which the first dump lacks.
+  // A layer just fetched from an upstream is readable only with its `SENT_BLOBS` marker, which the first dump predates.
   const isMarkMissing = all && !absentBlobs(first.gaps.incomplete).isDisjointFrom(first.files);
   const second = isMarkMissing ? await copyState(run, source.id, name) : undefined;
   const { region, metadata, images, elsewhere, fetched, missing, files, gaps } = second ?? first;
@@ -109,7 +109,7 @@ async function catchUp({ client, signal }: BackupRun, id: string): Promise<{ beh
   return await unlessFailing([EXIT.notFound], call);
 }
 
-/** Only the previous snapshot and those that it names are compared: it continues all the others. */
+/** Compares only the previous snapshot and those in its `forgotten` list, because it supersedes all others. */
 async function forgottenBy(folder: BackupFolder, images: DumpedImages): Promise<string[]> {
   const previous = (await folder.names()).at(-1);
   if (previous === undefined) return [];
@@ -133,7 +133,7 @@ async function copyBlobs(
     run.signal.throwIfAborted();
     if (await hasBlob(run, digest, sizes.get(digest))) return;
     const size = await copyBlob(run, id, digest).catch(async (cause: unknown) => {
-      // A node breaks off when it finds the bytes corrupt, or loses their holder. Asked again, it has others or none.
+      // A node aborts the download if the blob is corrupt or its holder is lost. A retry gets another copy, or a 404.
       if (!hasExitCode(cause, EXIT.unreachable)) throw cause;
       return await copyBlob(run, id, digest);
     });
@@ -145,7 +145,7 @@ async function copyBlobs(
 }
 
 async function hasBlob(run: BackupRun, digest: Digest, size: number | undefined): Promise<boolean> {
-  // `--all` vouches for the restore, and `--keep` gives up other snapshots for this one, so neither can trust a size.
+  // `--all` promises a full restore, and `--keep` deletes older snapshots, so both hash blobs and do not trust sizes.
   const { folder, verify = run.all === true || run.keep !== undefined } = run;
   if (verify) return (await faultOf(folder.blobPath(digest), digest)) === undefined;
   const found = await sizeOf(folder.blobPath(digest));
@@ -183,7 +183,7 @@ function holdLease(client: ManagementClient, id: string, signal: AbortSignal): A
   };
 }
 
-/** One run's pruning would remove the blobs that another has just copied. */
+/** Excludes concurrent runs, because one run's pruning would remove the blobs that another has just copied. */
 async function lockFolder(root: string): Promise<() => Promise<void>> {
   try {
     return await lock(root, { lockfilePath: join(root, ".lock") });
@@ -194,7 +194,7 @@ async function lockFolder(root: string): Promise<() => Promise<void>> {
   }
 }
 
-/** Behind a name of several nodes, the backup goes to the node whose snapshots the folder holds. */
+/** Behind a load balancer, addresses the node that the directory's earlier snapshots came from. */
 async function clientForFolder({ client, folder, signal }: BackupRun): Promise<ManagementClient> {
   const before = client.node === undefined ? await lastSource(folder) : undefined;
   if (before === undefined) return client;

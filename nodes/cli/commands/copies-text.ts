@@ -1,4 +1,4 @@
-/** What `status` and `verify` say about the copies of images, beside their alerts. */
+/** The summary of image copies that `status` and `verify` print before their alerts. */
 
 import type { CopiesJson } from "../../../shared/api/copies.ts";
 import { counted, formatSize } from "../../../shared/format.ts";

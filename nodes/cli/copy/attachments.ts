@@ -12,7 +12,7 @@ import { EXIT, unlessFailing } from "../terminal/cli-error.ts";
 
 export type Attachment = { readonly digest: Digest; readonly tag?: Tag };
 
-/** Mirroring tools tag images by their digests in the same form, but the entries of those have no subject. */
+/** Whether a `sha256-…` tag is a referrers index. Mirroring tools use such tags too, for indexes without subjects. */
 export async function isReferrersList(tag: Tag, image: ImageReader, signal: AbortSignal): Promise<boolean> {
   const { kind, children } = manifestIn(image.root);
   if (!isDigestTag(tag) || kind !== "index" || tag === referrersTag(image.root.digest)) {

@@ -94,7 +94,7 @@ export class AllTagsCopy {
         const outcome = await this.#attempt(`${name}:${tag}`, async () => {
           if (!isTag(tag)) throw invalidName(tag);
           const image = await repository.readTag(tag);
-          // The copy may not need the part that cannot be read, and reports it otherwise.
+          // Ignore an unreadable part here: if the copy needs it, the copy reports the error.
           const builtMs = await unlessFailing([EXIT.notFound, EXIT.denied], builtMsOf(image, signal));
           read.set(tag, { tag, image, builtMs });
         });

@@ -1,13 +1,13 @@
 /**
- * The index under a referrers tag is not copied, so the target cannot give it back. But clients write it in few ways, and
- * one with the same digest proves that the source lists nothing new, without a metered request.
+ * Reconstructs a source's referrers index from the target's referrers, to save a rate-limited GET. The index itself is
+ * never copied, but clients serialize it in few ways, and a matching digest proves that the source has nothing new.
  */
 import type { JsonObject } from "../../../shared/encoding/json.ts";
 import { type Digest, digestOf } from "../../../shared/oci/digest.ts";
 import { OCI_IMAGE_INDEX } from "../../../shared/oci/media-types.ts";
 import type { ManifestContent } from "../../platform/registry-client/content.ts";
 
-/** Ours, that of image-spec's Go types, and go-containerregistry's with and without annotations. */
+/** Field orders of Meridian, image-spec's Go types, and go-containerregistry with and without annotations. */
 const FIELD_ORDERS = [
   ["mediaType", "digest", "size", "artifactType", "annotations"],
   ["mediaType", "digest", "size", "annotations", "artifactType"],

@@ -1,4 +1,4 @@
-/** Keeps `keepLast` from deleting the releases that only the target has, after older ones were copied on top of them. */
+/** Re-pushes newer tags that only the target has, so that `keepLast` does not delete them before the copied ones. */
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { Tag } from "../../../shared/oci/reference.ts";
 import type { Repository } from "../../platform/registry-client/referrers.ts";
@@ -33,7 +33,7 @@ export async function renewNewerTags(
       left.push(tag);
       continue;
     }
-    // Retention may have removed the tag during the copy. One that somebody has moved must not go back.
+    // Retention may have removed the tag during the copy. If a client has moved it, it must not be moved back.
     const current = (await client.find(repo, byTag(tag), signal))?.digest;
     const condition = current === undefined ? { "if-none-match": "*" } : { "if-match": `"${digest}"` };
     if ((current ?? digest) === digest) {

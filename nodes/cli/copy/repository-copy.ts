@@ -30,10 +30,10 @@ export type CopySettings = {
 
 export type CopiedTag = { readonly digest: Digest; readonly outcome: "copied" | "replaced" | "skipped" };
 
-/** Attachments that were copied, those that the target still lacks, and the repositories that may have more. */
+/** Counts of copied and uncopied attachments. `unknown` lists repositories whose attachments could not be listed. */
 export type ReferrerCounts = { readonly copied: number; readonly left: number; readonly unknown?: readonly string[] };
 
-/** After any other failure, the next image would fail too. */
+/** False for timeouts, connection errors and rate limits, after which the next image would fail too. */
 export function concernsOneImage(cause: unknown): cause is Explained {
   if (!isExplained(cause) || exitCodeOf(cause) === EXIT.timedOut) return false;
   return !(cause instanceof UnreachableError || cause instanceof RateLimitError);
@@ -70,18 +70,18 @@ export class RepositoryCopy {
     return { copied: this.#copied.size, left: this.#left.size, ...unknown };
   }
 
-  /** Moves the tags that the target lacks to the front, so that an allowance is not used up on checking the others. */
+  /** Sorts the tags that are missing at the target first, so that the rate limit is not spent on the others. */
   async missingFirst(tags: readonly string[]): Promise<readonly string[]> {
     if (tags.length < 2) return tags;
     const listing = Array.fromAsync(this.target.client.tags(this.target.repo, this.#session.signal));
-    // The copy itself reports a target that fails.
+    // Ignore errors here: the copy itself reports them.
     const held = new Set(await unlessFailing(Object.values(EXIT), listing));
-    // A target with the referrers API never gets the tags of lists.
+    // Referrers tags go last too, because a target with the referrers API never stores them.
     const rank = (tag: string): number => Number(held.has(tag) || isDigestTag(tag));
     return tags.toSorted((one, other) => rank(one) - rank(other));
   }
 
-  /** The target's tags, other than `copied`, that retention now takes for older than those written here. */
+  /** The target's other tags, which retention now ranks as older than the copied ones. */
   overtakenBy(copied: readonly string[]): readonly OwnTag[] {
     if (this.#previousMs !== Infinity) return [];
     const written = new Set(copied);
@@ -94,10 +94,7 @@ export class RepositoryCopy {
     return transferred;
   }
 
-  /**
-   * Reads every manifest that `copyTag` will need. If the source's allowance ends at a later tag, this one can still be
-   * copied.
-   */
+  /** Prefetches the manifests for `copyTag`, so that this tag can be copied even if a later one hits a rate limit. */
   async readTag(tag: Tag): Promise<ImageReader> {
     const whole = await this.#images.byTag(tag);
     try {
@@ -105,7 +102,7 @@ export class RepositoryCopy {
       if (await isReferrersList(tag, whole, signal)) await this.#readAttachments(manifestIn(whole.root).children);
       else await this.#readParts(isCosignTag(tag) ? whole : await forPlatform(whole, this.#settings.platform, signal));
     } catch (cause) {
-      // `copyTag` meets any other failure again, after it has copied what it can.
+      // `copyTag` reports per-image errors later, after it has copied what it can.
       if (!concernsOneImage(cause)) throw cause;
     }
     return whole;
@@ -125,7 +122,9 @@ export class RepositoryCopy {
     }
   }
 
-  /** Copies a tag unless the target has it already; its attachments may be new all the same. Call it oldest first. */
+  /**
+   * Copies a tag unless the target has it, and any new attachments in either case. Call it for the oldest tag first.
+   */
   async copyTag(tag: Tag, whole: ImageReader): Promise<CopiedTag> {
     const { signal } = this.#session;
     const { digest } = whole.root;
@@ -150,7 +149,7 @@ export class RepositoryCopy {
     const isSkipped = existing === digest || (existing !== undefined && (await this.#wouldLoseSignatures(image, tag)));
     const name = imageIn(this.target, { tag, digest });
     const isOrdered = tag !== undefined && !isCosignTag(tag);
-    // Read before a write lets retention delete some. A write does not need them, so it goes on without.
+    // Read the target's tags before a push lets retention delete some. A push does not need them, so it ignores errors.
     if (isOrdered) {
       this.#before ??= (await unlessFailing(isSkipped ? [] : Object.values(EXIT), this.#readPushes())) ?? new Map();
     }
@@ -169,7 +168,7 @@ export class RepositoryCopy {
     return existing === undefined ? "copied" : "replaced";
   }
 
-  /** A proxy may pass on /v2/ alone. Then only what this run writes is known to be later. */
+  /** Reads the target's push times. Empty if a proxy forwards only /v2/; then only this run's pushes are ordered. */
   async #readPushes(): Promise<ReadonlyMap<string, OwnTag>> {
     if (!this.target.client.isMeridian) return new Map();
     const states = await unlessFailing([EXIT.notFound, EXIT.denied], readTagStates(this.target, this.#session.signal));
@@ -181,7 +180,7 @@ export class RepositoryCopy {
     );
   }
 
-  /** Pushes a tag again that retention would take for older than the one before it. Other registries may refuse that. */
+  /** Re-pushes a tag whose push time is before the previous tag's. Only at Meridian: others may reject a re-push. */
   async #keepOrder({ root }: ImageReader, tag: Tag): Promise<void> {
     const { client, repo } = this.target;
     const { signal } = this.#session;

@@ -1,6 +1,6 @@
 /**
- * Reads the images of a copy's source with few GETs of manifests, which Docker Hub counts. A HEAD is free and tells the
- * digest; what the target has under that digest is read there, and nothing is read twice.
+ * Reads source images with few manifest GETs, which count against Docker Hub's rate limit. A HEAD is free and returns
+ * the digest; if the target has that digest, the manifest is read there. Nothing is read twice.
  */
 import { type Digest, isDigest } from "../../../shared/oci/digest.ts";
 import type { Tag } from "../../../shared/oci/reference.ts";
@@ -13,8 +13,7 @@ import { EXIT, hasExitCode, unlessFailing } from "../terminal/cli-error.ts";
 import { type Attachment, attachmentsOf } from "./attachments.ts";
 import { rebuildReferrersList } from "./rebuild-referrers-list.ts";
 
-/** A gate, for one, may keep the target from giving back what it has. */
-/** Harbor's refusal of an image that it blocks is a `conflict`. */
+/** Errors with which a target may withhold a manifest, as for a security gate. Harbor's maps to `conflict`. */
 const UNREADABLE = [EXIT.notFound, EXIT.denied, EXIT.conflict];
 
 export class SourceImages {
@@ -32,7 +31,7 @@ export class SourceImages {
 
   async byTag(tag: Tag): Promise<ImageReader> {
     const { client, repo } = this.#source;
-    // A node counts nothing. After a refusal the GET yields the better error: the response to a HEAD has no body.
+    // Skip the HEAD without a rate limit. If it is denied, the GET gives a better error, because it has a body.
     const found = this.#isSourceFree
       ? undefined
       : await unlessFailing([EXIT.denied], client.find(repo, byTag(tag), this.#signal, "read"));

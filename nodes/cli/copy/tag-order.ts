@@ -1,6 +1,6 @@
 /**
- * Orders tags by age, because `keepLast` at the target goes by the order of pushes. The distribution API does not tell when
- * a tag was pushed, so the date of the build stands in, and the version in the name where that says nothing.
+ * Orders tags by age, because `keepLast` at the target uses the push order. The distribution API has no push times, so
+ * this uses the build date, or else the version number in the tag.
  */
 import { buffer } from "node:stream/consumers";
 import { isJsonObject } from "../../../shared/encoding/json.ts";
@@ -18,7 +18,7 @@ const NUMERIC = new Intl.Collator("en", { numeric: true });
 
 export type DatedTag = { readonly tag: string; readonly builtMs: number | undefined };
 
-/** Tags without a date keep their places in the order of versions; the others share theirs out by date. */
+/** Sorts by version, then reorders the dated tags by date among their own positions. */
 export function oldestFirst<Dated extends DatedTag>(tags: readonly Dated[]): readonly Dated[] {
   const byVersion = tags.toSorted((left, right) => compareVersions(left.tag, right.tag));
   const byDate = byVersion

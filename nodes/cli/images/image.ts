@@ -17,7 +17,7 @@ export type ImageReader = {
   ) => AsyncIterable<Uint8Array>;
   /** Reports whether the source holds a part. Left out by sources that hold no optional parts. */
   readonly has?: (descriptor: SupportedDescriptor, signal: AbortSignal) => Promise<boolean>;
-  /** Tells manifests from blobs where the media type does not. Left out by sources that hold no such parts. */
+  /** Whether a part of an unknown media type is stored as a manifest. Absent if the source has no such parts. */
   readonly holdsAsManifest?: (descriptor: SupportedDescriptor, signal: AbortSignal) => Promise<boolean>;
   readonly close: () => Promise<void>;
 };

@@ -1,7 +1,7 @@
 /**
- * Makes up an image, so that nobody needs Docker to try a registry: an index of two platforms, each with a config and
- * one small layer. If a size is given, both share another layer with a file of that size. The name and the size
- * determine every byte: the same sample has the same digests everywhere and at any time.
+ * Generates an image, for trying a registry without Docker: an index of two platforms, each with a config and one small
+ * layer. If a size is given, both share another layer with a file of that size. The name and the size determine every
+ * byte: the same sample has the same digests everywhere and at any time.
  */
 import { createCipheriv, createHash, hash } from "node:crypto";
 import { invariant } from "../../../shared/invariant.ts";
@@ -105,7 +105,7 @@ class Sample {
   }
 }
 
-/** For a short name and less than 8 GiB. tar-stream pads its numbers otherwise, which would change every sample's digest. */
+/** Only for short names and sizes under 8 GiB. tar-stream pads numbers differently, which would change the digests. */
 export function tarHeader(path: string, size: number): Buffer {
   const block = Buffer.alloc(BLOCK_BYTES);
   const [nobody, octalSize] = ["0000000", size.toString(8).padStart(11, "0")];

@@ -1,9 +1,9 @@
 /**
- * Indexes the regular files of a tar archive, so that a layer is read where it lies. Libraries only read in sequence.
+ * Indexes the regular files of a tar archive, so that a layer is read in place. Libraries only read sequentially.
  *
- * An archive may be hostile. Nothing is extracted here, but another tool may extract the same file, so
- * absolute paths, `..` and devices are refused. So is a name that occurs twice with different content, because tools
- * differ in which of the two they take. Links are followed inside the archive only.
+ * An archive may be hostile. Nothing is extracted here, but another tool may extract the same file, so absolute paths,
+ * `..` and devices are refused. So is a name that occurs twice with different content, because tools differ in which of
+ * the two they take. Links are followed inside the archive only.
  *
  * Format: POSIX.1-2017 `pax`, "ustar Interchange Format"; GNU's long names and base-256 sizes.
  */
@@ -18,7 +18,7 @@ const ENTRIES_MAX = 100_000;
 /** Long names and pax headers: metadata, never content. */
 const EXTENSION_BYTES_MAX = 1024 * 1024;
 
-/** The archive is damaged, cut short, or holds what no image needs. */
+/** The archive is corrupt or truncated, or has an unsafe entry. */
 export class TarError extends Error {
   override readonly name = "TarError";
 }
@@ -205,7 +205,7 @@ async function hashOf(file: FileHandle, entry: TarEntry): Promise<string> {
   return hash.digest("hex");
 }
 
-/** @throws {TarError} when the path would lead out of the folder it is extracted in. */
+/** @throws {TarError} when the path would lead out of the directory it is extracted in. */
 function checkedName(path: string): string {
   const name = path.replace(/^(?:\.\/)+/, "").replace(/\/$/, "");
   if (path.startsWith("/") || name.includes("\\") || name.includes("\0")) {

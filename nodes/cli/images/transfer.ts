@@ -30,13 +30,13 @@ export type Transferred = {
 };
 
 type Closure = {
-  /** Each after those it names; the image itself is the last. */
+  /** Children before their parents; the root is last. */
   readonly manifests: ManifestContent[];
   readonly blobs: Map<string, SupportedDescriptor>;
   readonly external: Set<string>;
 };
 
-/** @throws {CliError} and whatever reader and writer throw; then the writer has been told to discard. */
+/** @throws {CliError} and any error of the reader or writer, after calling `writer.discard()`. */
 export async function transferImage(
   reader: ImageReader,
   writer: ImageWriter,
@@ -142,7 +142,7 @@ async function* readVerified(
     );
   } catch (cause) {
     if (resumes === 0 || !(cause instanceof ContentMismatchError)) throw cause;
-    // The image may be intact: a node breaks off when it finds its copy corrupt, and then serves another one.
+    // The image may be intact: a node aborts a download when it finds its copy corrupt, and then serves another one.
     const what = `the download broke, and its parts do not fit: ${cause.message}`;
     throw new UnreachableError({ kind: "unreachable", what, where: reader.root.digest, hint: "try again", cause });
   }

@@ -54,7 +54,7 @@ export class LabControl {
     throw strange(this.#url("requests"));
   }
 
-  /** Makes the load also go through the addresses of these regions' clients, and of no others. Opens the front. */
+  /** Sends load through the load balancers of exactly these regions, too. Starts the load balancers if needed. */
   async setClients(regions: readonly string[], signal: AbortSignal): Promise<void> {
     await this.#post("clients", { regions }, signal);
   }

@@ -139,7 +139,7 @@ async function askCluster(lab: Lab, load: Load): Promise<string> {
   return `${labStatusText(statusOfLab(lab, load))}\n${cluster}`.trimEnd();
 }
 
-/** Asks the first node that runs. */
+/** Sends the query to the first running node. */
 async function askAny(
   lab: Lab,
   ask: (client: ManagementClient, signal: AbortSignal) => Promise<string>,
@@ -199,7 +199,7 @@ function labOptions({
       const access = new LabAccess(dataDirectory);
       return {
         ...(secure === true || access.isSecure ? await access.secure(node) : {}),
-        // Every scanner downloads a database of its own.
+        // Only the first node scans, because each scanner downloads its own database.
         ...(scan === true && node === first.name ? { scanner: { trivy: {} } } : {}),
       };
     },

@@ -31,7 +31,7 @@ const DISCARDING_WRITER: ImageWriter = {
   discard: async () => await Promise.resolve(),
 };
 
-/** A retry would hide a refusal from a drill. */
+/** Never retries, because that would hide failed requests from a drill. */
 class SingleAttemptClient extends HttpClient {
   override readonly mayResume = false;
   /** The name of the node that answered last. */
@@ -46,7 +46,7 @@ class SingleAttemptClient extends HttpClient {
 
 export type LabClient = LoadClient & { readonly management: (registry: string) => ManagementClient };
 
-/** One platform of a sample: the lab's nodes and their load share one machine. */
+/** Uses only one platform of a sample, because the lab's nodes and their load share one machine. */
 async function smallImage(name: string, signal: AbortSignal): Promise<ImageReader> {
   const sample = await sampleImage(name);
   const [platform] = manifestIn(sample.root).children;
@@ -79,7 +79,7 @@ export function createLoadClient(access?: LabAccess): LabClient {
   };
 }
 
-/** A front chooses a node for each connection, so one that is kept alive would never follow the health checks. */
+/** Opens new connections: the load balancer picks a node per connection, so a reused one would never fail over. */
 function connect(urlOf: (registry: string) => URL, options: HttpClientOptions): OneImageClient {
   const agents = agentsOf(options);
   const http = new SingleAttemptClient({ ...options, agents });
@@ -90,7 +90,7 @@ function connect(urlOf: (registry: string) => URL, options: HttpClientOptions): 
   };
 }
 
-/** Trusts the lab's authority alone. Loading the system's for each connection would stall the lab's lines and front. */
+/** Trusts only the lab's CA. Loading the system's CAs per connection would stall the proxies in this process. */
 function agentsOf({ idleMs, ca }: HttpClientOptions): Agents {
   return new Agents({ idleMs, authorities: ca === undefined ? undefined : () => [ca] });
 }

@@ -1,4 +1,4 @@
-/** Waits until each region has as much of an image as the policy promises. It only asks, and so causes no copy. */
+/** Waits until an image has replicated as far as the policy requires. It only polls, so it triggers no copy. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { REPLICATION_API, type ReplicationJson } from "../../../shared/api/replication.ts";
 import { formatDuration } from "../../../shared/format.ts";

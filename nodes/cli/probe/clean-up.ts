@@ -1,4 +1,4 @@
-/** Removes what a run has stored, and nothing that somebody else has made of it since. */
+/** Removes what a probe has stored, but not tags or images that other clients have created from it. */
 import { TAGS_API } from "../../../shared/api/tags.ts";
 import { counted } from "../../../shared/format.ts";
 import { addressOf } from "../../platform/registry-client/address.ts";
@@ -9,7 +9,7 @@ import { ManagementClient } from "../remote/management-client.ts";
 import { EXIT, type Explained, hasExitCode, isExplained } from "../terminal/cli-error.ts";
 import type { ProbeImage } from "./probe-image.ts";
 
-/** `command` removes it, unless it goes by itself. */
+/** Something that could not be removed. `command` removes it, and is absent if it expires automatically. */
 export type Leftover = { readonly what: string; readonly cause: Explained; readonly command?: string };
 
 export async function cleanUp(image: ProbeImage, http: Sender, signal: AbortSignal): Promise<readonly Leftover[]> {
@@ -27,7 +27,7 @@ async function removeImage(image: ProbeImage, http: Sender, signal: AbortSignal)
   const { place, tag, manifest } = image;
   const name = `${addressOf(place.base)}/${place.repo}`;
   const exact = `${name}@${manifest.digest}`;
-  // Unlike a DELETE by digest, this refuses to take other tags along, and first learns of pushes at other nodes.
+  // Unlike a DELETE by digest, this fails if the image has other tags, and first catches up with other nodes.
   const call = { params: { name: place.repo, digest: manifest.digest }, json: { tags: [tag] } };
   const cause = await refusalOf(new ManagementClient(place.base, http).request(TAGS_API.deleteImage, call, signal));
   if (cause === undefined) return [];
@@ -53,7 +53,7 @@ async function removeBlobs(image: ProbeImage, http: Sender, signal: AbortSignal)
   return [];
 }
 
-/** Also resolves when it is not there, or no longer names `ifMatch`. */
+/** Also succeeds if the resource is absent, or no longer matches `ifMatch`. */
 async function remove(
   image: ProbeImage,
   http: Sender,

@@ -1,6 +1,6 @@
 /**
- * Names the mistake of a proxy that an answer shows. A node puts `Meridian-Node` on every answer, so an answer without
- * it was written by whatever stands before the nodes.
+ * Diagnoses proxy misconfigurations from responses. A node sets `Meridian-Node` on every response, so one without that
+ * header came from a proxy.
  */
 import { API_PREFIX } from "../../../shared/api/endpoint.ts";
 import { formatSize } from "../../../shared/format.ts";
@@ -15,7 +15,7 @@ import {
 import { type FailureKind, RemoteError, unlessRemoteFails } from "../../platform/registry-client/remote-error.ts";
 
 export const HEALTH_PATH = "/healthz/region";
-/** Besides `/v2/`, which every recipe for a registry forwards. */
+/** Meridian's paths besides `/v2/`. Generic proxy configurations for registries often omit them. */
 const OWN_PATHS = ["/token", API_PREFIX, HEALTH_PATH];
 const GATEWAY_STATUSES = [502, 503, 504];
 const PAGE_BYTES_MAX = 64 * 1024;
@@ -28,7 +28,7 @@ export const DROPPED_AUTHORIZATION = {
 
 type Mistake = { readonly what: string; readonly hint: string; readonly kind?: FailureKind };
 
-/** @throws {RemoteError} unless a node gave the answer, or the storage that a node redirects to. */
+/** @throws {RemoteError} unless the response came from a node, or from the blob store that a node redirected to. */
 export async function expectFromNode(request: HttpRequest, response: HttpResponse): Promise<void> {
   const isElsewhere = response.url.origin !== request.url.origin;
   const isBlobRead = request.method === "GET" && /\/blobs\/[^/]+[:%][^/]+$/.test(request.url.pathname);
@@ -47,7 +47,7 @@ export function expectSoundChallenge(request: HttpRequest, response: HttpRespons
   throw errorOf(mistake, request, response);
 }
 
-/** @throws {RemoteError} unless the answer says that an upload goes on under the name that the client has used. */
+/** @throws {RemoteError} unless an upload's `Location` has the same origin as the request. */
 export function expectOwnLocation(request: HttpRequest, response: HttpResponse): void {
   const { url } = request;
   const location = response.header("location");

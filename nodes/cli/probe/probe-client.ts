@@ -1,6 +1,6 @@
 /**
- * The registry client without what would hide a fault: each request is sent once, after a new lookup and on a new
- * connection. It looks at every answer, also those of the login.
+ * A registry client that hides no faults: it sends each request once, with a new DNS lookup and connection. It checks
+ * every response for proxy errors, including those of authentication.
  */
 import { Authenticator } from "../../platform/registry-client/auth/authenticator.ts";
 import type { Credentials } from "../../platform/registry-client/auth/credentials.ts";
@@ -8,13 +8,13 @@ import type { Sender } from "../../platform/registry-client/client.ts";
 import type { HttpRequest, HttpResponse } from "../../platform/registry-client/http/message.ts";
 import { expectFromNode, expectSoundChallenge } from "./diagnose.ts";
 
-/** How long a write may go on after Ctrl-C. One that was broken off could take effect after the clean-up. */
+/** How long a write may continue after Ctrl-C. An aborted one could take effect after the clean-up. */
 const WRITE_GRACE_MS = 2_000;
 
 export type Responder = { readonly node: string; readonly region: string };
 
 export type Access = {
-  /** It must answer no challenge, and keep no connection. */
+  /** Must not handle authentication challenges or reuse connections. */
   readonly http: Sender;
   readonly credentials: Credentials | undefined;
 };
@@ -40,7 +40,7 @@ export class ProbeClient implements Sender {
     });
   }
 
-  /** Resolves with any status of a node. @throws {RemoteError} that names the cause */
+  /** Resolves with a node's response, whatever its status. @throws {RemoteError} with a diagnosis */
   async send(request: HttpRequest, signal: AbortSignal): Promise<HttpResponse> {
     return await this.#authenticator.send(request, signal);
   }

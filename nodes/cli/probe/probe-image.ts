@@ -1,7 +1,7 @@
 /**
- * The image that one run pushes and pulls, and the record of what the registry holds of it. Its tag and its content are
- * random, so neither belongs to anybody else. Uploads are written out here, because the registry client skips a blob
- * that is there, repeats an upload that fails, and sends no chunks.
+ * The image that a probe pushes and pulls, and a record of which parts the registry has stored. Its tag and content are
+ * random, so they collide with nothing. Uploads are implemented here, because the registry client skips existing blobs,
+ * retries failed uploads, and sends no chunks.
  */
 import { randomBytes } from "node:crypto";
 import { buffer } from "node:stream/consumers";
@@ -38,7 +38,7 @@ export class ProbeImage {
   readonly openUploads = new Set<URL>();
   readonly storedBlobs = new Set<Digest>();
   readonly #sample: ImageReader;
-  /** Without those that were refused. */
+  /** Manifest pushes that were sent and not rejected with a 4xx. */
   #manifestPushes = 0;
 
   private constructor(place: Place, tag: Tag, sample: ImageReader, manifest: ManifestContent) {
@@ -68,7 +68,7 @@ export class ProbeImage {
     await this.finishUpload(http, { session: await this.startUpload(http, signal), blob }, signal);
   }
 
-  /** Sends two chunks, and ends the upload without a body. A node keeps the address of a session. */
+  /** Sends two chunks, and finishes the upload without a body. A node's session URL never changes. */
   async uploadInChunks(http: Sender, blob: SupportedDescriptor, signal: AbortSignal): Promise<void> {
     const all = await buffer(this.#sample.blob(blob, signal));
     const half = Math.ceil(all.length / 2);

@@ -16,13 +16,13 @@ export type StepName =
   | "health"
   | "clean-up";
 
-/** `not used` is for what the cluster does without, such as accounts; `left` for what the clean-up may not remove. */
+/** `not used`: the cluster has the feature off, such as accounts. `left`: the clean-up could not remove everything. */
 export type StepResult = "passed" | "failed" | "not examined" | "not used" | "left";
 
 export type Step = {
   readonly step: StepName;
   readonly result: StepResult;
-  /** Those that answered its requests. */
+  /** The nodes that answered the step's requests. */
   readonly nodes: readonly string[];
   readonly tookMs: number;
   /** What was seen, or the cause of the failure. */
@@ -34,7 +34,7 @@ export type Step = {
 const RESULT_WIDTH = 14;
 const STEP_WIDTH = 16;
 
-/** Steps are printed as they end, and causes are long, so this is no table. */
+/** Formats one step. Not a table, because steps are printed as they finish, and errors are long. */
 export function stepText({ step, result, nodes, tookMs, detail, where, hint }: Step): string {
   const by = nodes.length === 0 ? "" : ` [${nodes.join(", ")}; ${formatDuration(tookMs)}]`;
   const indent = " ".repeat(RESULT_WIDTH + STEP_WIDTH);

@@ -1,4 +1,4 @@
-/** The steps of a probe. One runs whenever those that it needs have succeeded, so that a run finds several mistakes. */
+/** The steps of a probe. Each runs if its prerequisites have succeeded, so that one run can find several problems. */
 
 import { ACCOUNTS_API } from "../../../shared/api/accounts.ts";
 import { pathOf } from "../../../shared/api/endpoint.ts";
@@ -28,14 +28,14 @@ import type { ProbeImage } from "./probe-image.ts";
 import type { Step, StepName } from "./report.ts";
 
 type Outcome = Pick<Step, "result" | "detail" | "hint">;
-/** A text alone says what was seen by a step that has passed. */
+/** Runs one step. A string means that it passed, and describes what it observed. */
 type Examine = (signal: AbortSignal) => Promise<string | Outcome>;
 
 export type StepsDeps = {
   readonly access: Access;
   readonly image: ProbeImage;
   readonly timeoutMs: number;
-  /** For the image's arrival in the regions. */
+  /** How long to wait for the image to replicate. */
   readonly waitMs: number;
   readonly onStep: (step: Step) => void;
 };
@@ -111,7 +111,7 @@ export class Steps {
   readonly #tls: Examine = async (signal) => {
     const { host, hostname, protocol } = this.#base;
     if (protocol === "https:") {
-      // Any answer will do: the connection is refused unless the certificate is good.
+      // Any response is a pass, because the TLS handshake fails for a bad certificate.
       (
         await this.#deps.access.http.send({ method: "HEAD", url: new URL("/v2/", this.#base), attemptsMax: 1 }, signal)
       ).discard();
@@ -156,7 +156,7 @@ export class Steps {
     if (credentials === undefined) {
       return { result: "not used", detail: "no login is stored, so the probe is anonymous" };
     }
-    // A request for a token that has lost its login gets an anonymous token, which passes the ping.
+    // If a proxy drops the credentials, the node issues an anonymous token, which passes the ping. So check the name.
     const asked = new ManagementClient(this.#base, this.#client).request(ACCOUNTS_API.whoami, {}, signal);
     const { name = credentials.username } = (await unlessFailing([EXIT.failed, EXIT.unreachable], asked)) ?? {};
     if (name !== ANONYMOUS) return `as ${name}`;
@@ -237,7 +237,7 @@ export class Steps {
     const left = await cleanUp(image, this.#client, signal);
     if (left.length === 0) return "removed what the probe has stored";
     const detail = left.map(({ what, cause }) => `${what}: ${cause.message}`).join("; ");
-    // Rights and rules may keep an image, and what has no manifest goes by itself.
+    // Not a failure: an image that permissions or the policy protect, or blobs and uploads, which expire.
     const stuck = left.find(
       ({ command, cause }) => command !== undefined && !hasExitCode(cause, EXIT.denied, EXIT.conflict),
     );

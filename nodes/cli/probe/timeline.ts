@@ -1,14 +1,14 @@
 /**
- * Turns what a watch saw into interruptions and moves. It has no clock: times are milliseconds since the watch began.
+ * Derives outages and failovers from the results of `probe --watch`. Times are milliseconds since the watch began.
  *
- * A balancer may give each request to another node, so a change of the answering node is no move yet. Clients have
- * moved when a node gets no more requests.
+ * A load balancer may send each request to a different node, so a change of node is not yet a failover. A failover has
+ * happened when a node gets no more requests.
  */
 import type { Responder } from "./probe-client.ts";
 
-/** A node has stopped answering when the others have given this many answers for each node in use. */
+/** A node is out of rotation after this many consecutive responses from others, per active node. */
 const ANSWERS_PER_TURN = 16;
-/** The first attempt to meet a node's failure begins up to this long after its last answer. */
+/** The first failed attempt may start up to this long after a failed node's last response. */
 const NOTICE_MS = 1_000;
 
 export type Operation = "push" | "pull";
@@ -16,7 +16,7 @@ export type Attempt = {
   readonly operation: Operation;
   readonly startedMs: number;
   readonly endedMs: number;
-  /** Of the request that failed, which ends the attempt. */
+  /** The error that ended the attempt; `undefined` if it succeeded. */
   readonly cause: string | undefined;
 };
 
@@ -26,9 +26,9 @@ export type Interruption = { readonly atMs: number; readonly tookMs: number | un
 export type Move = {
   readonly from: string;
   readonly to: string;
-  /** Of the first answer after the last one of `from`. */
+  /** Time of the first response after the last one from `from`. */
   readonly atMs: number;
-  /** The first sign of trouble. Without one, as after a change of a DNS record, the client cannot time the move. */
+  /** The first sign of trouble. Without one, as after a change of a DNS record, the client cannot time the failover. */
   readonly after: "red check" | "failed request" | undefined;
   readonly tookMs: number | undefined;
 };
@@ -60,7 +60,7 @@ export class Timeline {
   readonly #ended: Stay[] = [];
   readonly #nodes = new Map<string, Responder & { answers: number }>();
 
-  /** Returns a line for each change that the answer shows. */
+  /** Records a response, and returns a line for each node that has entered or left the rotation. */
   answered(responder: Responder, atMs: number): readonly string[] {
     const { node, region } = responder;
     this.#nodes.getOrInsert(node, { ...responder, answers: 0 }).answers += 1;
@@ -78,7 +78,7 @@ export class Timeline {
     return lines;
   }
 
-  /** Notes the health check of a node that has just answered. Returns a line if its colour has changed. */
+  /** Records the health check of a node that has just responded. Returns a line if its health has changed. */
   checked(node: string, isGreen: boolean, atMs: number): readonly string[] {
     const stay = this.#current.get(node);
     if (stay === undefined || isGreen === (stay.redSinceMs === undefined)) return [];
@@ -92,7 +92,7 @@ export class Timeline {
 
   summary(): Summary {
     const interruptions = interruptionsIn(this.#attempts);
-    // The watch may end before the others have answered often enough; a node in use would have had its turn by then.
+    // Use a lower threshold at the end of the watch; a node in rotation would still have responded by then.
     const leaving = this.#current
       .values()
       .filter(({ missed }) => missed >= (ANSWERS_PER_TURN * this.#current.size) / 4);
@@ -116,7 +116,7 @@ export class Timeline {
   }
 }
 
-/** Goes by when attempts began, because one at a hung node fails long after later ones have succeeded elsewhere. */
+/** Orders attempts by start time, because one at a hung node fails long after later ones have succeeded. */
 function interruptionsIn(attempts: readonly Attempt[]): readonly Interruption[] {
   const interruptions: Interruption[] = [];
   let open: { atMs: number; failed: number } | undefined;
@@ -129,7 +129,7 @@ function interruptionsIn(attempts: readonly Attempt[]): readonly Interruption[] 
       continue;
     }
     const servedMs = served.size === 2 ? Math.max(...served.values()) : Infinity;
-    // Beside a dead node that is still in rotation, some attempts succeed.
+    // Merge nearby failures: while a dead node is still in rotation, some attempts succeed.
     if (open !== undefined && startedMs > servedMs + 2 * NOTICE_MS) {
       interruptions.push({ ...open, tookMs: servedMs - open.atMs });
       open = undefined;

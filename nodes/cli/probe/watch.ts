@@ -1,7 +1,7 @@
 /**
- * Keeps pushing and pulling through a name. Attempts begin on a schedule and overlap, so one that hangs delays no other.
- * Each logs in anew. Every push sends the same layer and the same manifest again, which the node checks and records
- * anew: so a watch of any length leaves one image, also where it may not delete or move a tag.
+ * `probe --watch`: pushes and pulls continuously. Attempts start on a schedule and overlap, so a hung one delays no
+ * other, and each authenticates again. Every push sends the same layer and manifest, which the node verifies and
+ * records again. So a watch of any length leaves one image, even where it may not delete or move a tag.
  */
 import { setMaxListeners } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -14,7 +14,7 @@ import type { ProbeImage } from "./probe-image.ts";
 import { type Move, type Operation, type Summary, Timeline } from "./timeline.ts";
 
 const PERIOD_MS = 500;
-/** A cause is printed again after this long. */
+/** Minimum interval between two printings of the same error. */
 const REPEAT_MS = 5_000;
 
 export type WatchDeps = {
@@ -24,7 +24,7 @@ export type WatchDeps = {
 };
 export type Watched = Summary & {
   readonly durationMs: number;
-  /** Attempts that Ctrl-C broke off. They count neither as failed nor as served, but may have been at a hung node. */
+  /** Attempts that Ctrl-C aborted. They count as neither failed nor successful, but may have been at a hung node. */
   readonly brokenOff: { readonly count: number; readonly longestMs: number };
 };
 
@@ -33,7 +33,7 @@ export class Watch {
   readonly #timeline = new Timeline();
   readonly #startedMs = performance.now();
   readonly #printedMs = new Map<string, number>();
-  /** When each attempt began that has not ended. */
+  /** The attempts in flight. */
   readonly #open = new Set<{ readonly startedMs: number }>();
 
   constructor(deps: WatchDeps) {
@@ -85,7 +85,7 @@ export class Watch {
     await this.#attempt("pull", async (client) => await image.pull(client, [image.parts.smallLayer], signal));
   }
 
-  /** A drain fails no request, so only the check tells when it began. Clients do not ask it, so its failure counts for nothing. */
+  /** Polls the health check, the only sign of a drain. Its errors are ignored, because real clients do not call it. */
   async #check(signal: AbortSignal): Promise<void> {
     const ask = async (): Promise<void> => {
       const url = new URL(HEALTH_PATH, this.#deps.image.place.base);

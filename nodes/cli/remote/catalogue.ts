@@ -3,7 +3,7 @@ import type { RegistryClient } from "../../platform/registry-client/registry-cli
 import { RemoteError } from "../../platform/registry-client/remote-error.ts";
 import { CliError, EXIT, unlessFailing } from "../terminal/cli-error.ts";
 
-/** Lists the repositories. Docker Hub refuses that to everybody and Harbor to most accounts, so a login may not help. */
+/** Lists the repositories. Docker Hub always denies that, and Harbor for most accounts, so a login may not help. */
 export async function readCatalogue(client: RegistryClient, signal: AbortSignal): Promise<readonly string[]> {
   try {
     return await Array.fromAsync(client.catalog(signal));

@@ -57,7 +57,7 @@ export async function speaksTls(url: URL, signal: AbortSignal): Promise<boolean>
     await once(socket, "secureConnect", { signal });
     return true;
   } catch (cause) {
-    // An untrusted certificate is TLS all the same. The request that follows judges it, and reports any other failure.
+    // A certificate error still means TLS. The next request verifies the certificate, and reports any other failure.
     return /CERT|SIGNATURE/.test(codeOf(cause) ?? "");
   } finally {
     socket.destroy();

@@ -5,8 +5,8 @@ import { jsonIn } from "../../../shared/encoding/json-in.ts";
 import { type HttpResponse, protocolFailure } from "../../platform/registry-client/http/message.ts";
 
 /**
- * Reads the events of a long call, and returns the response that it would have had without them. That is what an older
- * node sends at once.
+ * Reads the progress events of a long call, and returns its result as an ordinary response. An older node sends no
+ * events, and its response is returned unchanged.
  */
 export async function followProgress(
   response: HttpResponse,

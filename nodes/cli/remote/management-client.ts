@@ -34,11 +34,11 @@ const NODES_TRIED_MAX = 10;
 type ApiCall<Of extends Endpoint> = InputOf<Of> & CallOptions;
 
 type CallOptions = Pick<HttpRequest, "isAtMostOnce"> & {
-  /** Asks the node to report on a long call. */
+  /** Requests progress events for a long call, and shows them here. */
   readonly progress?: CountLine;
   /** 1 turns off the retries after 429 and 503. */
   readonly attemptsMax?: number;
-  /** It does no harm if another node than `node` carries the call out. */
+  /** The call is safe even if a node other than `node` executes it. */
   readonly isHarmless?: true;
 };
 
@@ -105,7 +105,7 @@ export class ManagementClient {
     return response;
   }
 
-  /** Tries again while a load balancer chooses nodes that cannot pass the request on, or are too old to know how. */
+  /** Retries while a load balancer picks nodes that cannot forward the request, or are too old to. */
   async #send(request: HttpRequest, isHarmless: boolean, signal: AbortSignal): Promise<HttpResponse> {
     // Some balancers choose once for each connection.
     const again = { ...request, headers: { ...request.headers, connection: "close" } };
@@ -143,7 +143,7 @@ export class ManagementClient {
     signal: AbortSignal,
     options: CallOptions = {},
   ): Promise<MemberChangedJson> {
-    // A node that answers that it can't leave has already tried for a minute.
+    // Do not retry a leave: the node has already tried for a minute before it fails.
     const once = asked.action === "leave" ? { attemptsMax: 1 } : {};
     return await this.request(CLUSTER_API.changeMember, { json: asked, ...once, ...options }, signal);
   }

@@ -6,7 +6,7 @@ import { type Chain, registryDates } from "../../platform/tls/chain.ts";
 /** A root is its own `issuerCertificate`, and a certificate whose issuer is unknown has none. */
 type Linked = PeerCertificate & { readonly issuerCertificate?: Linked };
 
-/** The certificates that a command has met in its handshakes. Only a client sees that of a proxy. */
+/** Collects the server certificates from a command's TLS handshakes. Only a client can see a proxy's certificate. */
 export class MetCertificates {
   readonly #met = new Map<string, { readonly holder: string; readonly chain: Chain }>();
 
@@ -17,7 +17,7 @@ export class MetCertificates {
     }));
   };
 
-  /** Leaves out what is not valid now: the handshake has succeeded, so it was not needed. */
+  /** Omits certificates that are not currently valid: the handshake succeeded, so it did not need them. */
   list(): readonly HeldCertificate[] {
     return [...this.#met.values()]
       .flatMap(({ holder, chain }) =>

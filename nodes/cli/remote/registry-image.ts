@@ -66,7 +66,7 @@ export function imageIn(
   return { client, host: client.host, repo, reference, hasReference, name, told: formatImageName(name) };
 }
 
-/** A host of one word gets its port: without it, it would be read as the start of a repository's name. */
+/** Adds the port to a host without a dot, which would otherwise be parsed as part of the repository name. */
 function registryNameOf({ host, protocol }: URL): string {
   if (isDockerHub(host)) return "docker.io";
   return /[.:]|^localhost$/.test(host) ? host : `${host}:${protocol === "https:" ? 443 : 80}`;
@@ -84,7 +84,7 @@ export async function readFromRegistry(
   purpose: "pull" | "inspect" = "pull",
 ): Promise<ImageReader> {
   const root = await client.manifest(repo, reference, signal, purpose);
-  // A copy walks the image twice, and some registries ration manifest reads.
+  // Cache manifests: a copy walks the image twice, and some registries rate-limit manifest reads.
   const manifests = new Map<Digest, Promise<ManifestContent>>();
   return readerOf(
     { client, repo },

@@ -1,8 +1,8 @@
-/** The usual hint after a lost answer is "try again". It is wrong for a command whose second run does something else. */
+/** The usual hint after a lost response is "try again", which is wrong for a command that is not idempotent. */
 import { isConnectionReset } from "../../platform/registry-client/http/network-failure.ts";
 import { RemoteError } from "../../platform/registry-client/remote-error.ts";
 
-/** Replaces the hint of each failure after which the change may have been made. `detail` is that of the refusal. */
+/** Replaces the hint of errors after which the change may have been applied. `detail` is from the error response. */
 export async function withRetryHint<Value>(
   hint: string | ((detail: unknown) => string),
   change: Promise<Value>,
@@ -16,7 +16,7 @@ export async function withRetryHint<Value>(
   }
 }
 
-/** After a 412, an earlier attempt or somebody else has made a change, which may be the same one. */
+/** After a 412, an earlier attempt or another client has made a change, which may be the same one. */
 function mayBeChanged({ kind, status = 0, cause }: RemoteError): boolean {
   return kind === "timedOut" || status === 412 || status >= 500 || isConnectionReset(cause);
 }

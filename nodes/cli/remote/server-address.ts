@@ -7,7 +7,7 @@ import { type Session, variable } from "../terminal/session.ts";
 
 const SERVER_DEFAULT = "127.0.0.1:5000";
 
-/** Returns `MERIDIAN_SERVER`, else the address of the running lab's first node that is up, else that of a node by default. */
+/** Returns `MERIDIAN_SERVER`, else the first live node of a running lab, else the default address. */
 export async function defaultServer(environment: Session["environment"]): Promise<string> {
   const text = variable(environment, "MERIDIAN_SERVER");
   if (text !== undefined) return text;

@@ -1,4 +1,4 @@
-/** What only Meridian tells about tags: when they were pushed and pulled. */
+/** Reads the push and pull times of tags, which only Meridian's API provides. */
 import { REPOSITORIES_API, type TagsJson } from "../../../shared/api/repositories.ts";
 import type { Repository } from "../../platform/registry-client/referrers.ts";
 import { ManagementClient } from "./management-client.ts";

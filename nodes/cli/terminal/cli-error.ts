@@ -43,14 +43,14 @@ export class CliError extends Error {
   }
 }
 
-/** A command line or an input that is wrong as a whole, and at no one place. */
+/** An invalid command line or input, with no location to report. */
 export function usageError(what: string, hint: string): CliError {
   return new CliError({ exitCode: EXIT.usage, what, where: undefined, hint });
 }
 
 export type Explained = CliError | RemoteError;
 
-/** Anything else that a command throws is our own mistake. */
+/** Whether the user can act on the error. Anything else that a command throws is a bug. */
 export function isExplained(cause: unknown): cause is Explained {
   return cause instanceof RemoteError || cause instanceof CliError;
 }

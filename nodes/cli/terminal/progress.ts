@@ -30,13 +30,13 @@ export function createProgress(session: Session, isQuiet: boolean | undefined): 
   return session.err.isTerminal ? new BarProgress(session) : new LineProgress(session);
 }
 
-/** For transfers that nobody watches. */
+/** Prints nothing. */
 export const SILENT_PROGRESS: Progress = {
   start: () => ({ advance: () => undefined, restart: () => undefined, finish: () => undefined }),
   end: () => undefined,
 };
 
-/** One line with what a node has counted so far, for a call whose end is unknown. */
+/** A progress line with a node's running counts, for a call whose total is unknown. */
 export type CountLine = { readonly show: (counts: readonly string[]) => void; readonly end: () => void };
 
 export function createCountLine({ err }: Session, isQuiet: boolean | undefined): CountLine {

@@ -26,7 +26,7 @@ export async function confirm(session: Session, question: string, isConfirmed: b
 /** Returns the next line of input, or the empty string when the input ends first. */
 export async function askLine(session: Session, prompt: string, { isSecret = false } = {}): Promise<string> {
   const { input, signal } = session;
-  // In terminal mode readline takes over the echo, which then goes nowhere.
+  // In terminal mode readline does the echoing, so discarding its output hides a password.
   const output = new Writable({ write: (_chunk, _encoding, done) => done() });
   const lines = createInterface({ input, output, signal, terminal: isSecret });
   session.err.write(prompt);

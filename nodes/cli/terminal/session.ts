@@ -1,6 +1,6 @@
 /**
- * What a command knows of the terminal it was typed in. Commands take it as an argument and touch no global, so that
- * tests run them inside their own process and see exactly what a person would.
+ * A command's standard streams, environment and interrupt signal. Commands use no globals, so tests can run them
+ * in-process and see exactly what a user would.
  */
 export type Sink = {
   readonly write: (data: string | Uint8Array) => void;

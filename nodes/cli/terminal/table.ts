@@ -7,7 +7,7 @@ export type Alignment = "left" | "right";
 export type Column = { readonly title: string; readonly align?: Alignment };
 
 const GAP = "  ";
-/** Longer cells are cut; `--format json` shows all of them. */
+/** Longer cells are truncated; `--format json` shows them in full. */
 const CELL_LENGTH_MAX = 100;
 
 /** The lines of a table, titles first; every line ends in a newline. */

@@ -12,7 +12,7 @@ export function apiCommand(parent: Command, usage: string, description: string):
   return withServerOption(withWireOptions(withOutputOptions(parent.command(usage)))).description(description);
 }
 
-/** Makes one call and prints its response, as `textOf` words it unless another format is asked for. */
+/** Makes one API call and prints the response. `textOf` renders it for the table format. */
 export async function printCall<Of extends JsonEndpoint>(
   session: Session,
   options: ServerOptions,
@@ -24,7 +24,7 @@ export async function printCall<Of extends JsonEndpoint>(
   return value;
 }
 
-/** Shows all examples in the help of `parent`, and in that of each subcommand its own. */
+/** Adds all examples to the help of `parent`, and each subcommand's examples to its own help. */
 export function addExamples(parent: Command, lines: Parameters<typeof examples>[0]): void {
   parent.addHelpText("after", examples(lines));
   for (const command of parent.commands) {

@@ -65,7 +65,7 @@ async function printEvents(options: EventsOptions, session: Session): Promise<vo
     follow: `${follow}`,
     rejected: rejected ? "true" : undefined,
   } as const;
-  // At another node, as behind a load balancer, the stream resumes a minute early.
+  // Removes duplicates: after a reconnect to another node, the stream resumes a minute early.
   const printed = new LRUCache<string, true>({ max: REMEMBERED_EVENTS_MAX });
   let after: string | undefined;
   for (;;) {

@@ -13,7 +13,7 @@ export type FailingPulls = Removal & {
   /** For a drain, also the nodes that are drained already: they are likely to be stopped together. */
   readonly nodes: readonly string[];
   readonly isLastNode: boolean;
-  /** What has nothing to tell is `undefined`. */
+  /** Fields for the JSON output; `undefined` where there is nothing to report. */
   readonly json: {
     readonly lastCopies: LastCopiesJson | undefined;
     readonly refusedPulls: readonly RefusedPullsJson[] | undefined;

@@ -34,7 +34,7 @@ export function lagText({ entries }: LagJson): string {
   return `${formatTable(columns, rows)}${entries.some(isUnknown) ? "?: this node did not answer\n" : ""}`;
 }
 
-/** The target could not be asked. */
+/** Whether the target node did not respond. */
 function isUnknown({ pendingOps, lagMs }: LagEntry): boolean {
   return pendingOps === undefined || lagMs === undefined;
 }

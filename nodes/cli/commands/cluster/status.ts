@@ -66,7 +66,7 @@ export async function askFacts(client: ManagementClient, signal: AbortSignal): P
   return { cluster, lag: entries, conflicts };
 }
 
-/** All nodes could be asked and agree. */
+/** Whether all members responded with the same state hash. */
 export function isConverged(cluster: ClusterJson): boolean {
   const members = presentMembers(cluster);
   const [first] = members;

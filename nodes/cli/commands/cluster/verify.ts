@@ -67,7 +67,7 @@ async function verify(options: VerifyOptions, session: Session): Promise<void> {
     value: hashed === undefined ? outcome : { ...outcome, hashed },
     text: verifyText(outcome),
   });
-  // Beside the verdict, on standard error: scripts read the table as one row for each node.
+  // Write this to standard error, because scripts expect one row per node on standard output.
   if (options.format === "table" && outcome.copies !== undefined) {
     note(session, options.quiet, (copiesText(outcome.copies) + alertsText(copyAlerts(outcome.copies))).trimEnd());
   }
@@ -139,7 +139,7 @@ function valuesOf(values: readonly HeldJson[]): string {
   return values.length === 0 ? "nothing" : values.map(({ value, node }) => `${shortened(value)} by ${node}`).join(", ");
 }
 
-/** Cuts a digest to the part that people compare. */
+/** Abbreviates a digest to 12 hex digits. */
 function shortened(value: string): string {
   return value.length > 20 ? value.slice(0, 19) : value;
 }

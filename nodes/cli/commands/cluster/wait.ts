@@ -42,9 +42,9 @@ type WaitOptions = OutputOptions & {
 };
 
 export const WAIT_MS_DEFAULT = 5 * 60 * 1000;
-/** The longest single request: a node that dies meanwhile is noticed, and its successor asked. */
+/** Limit on one long poll, so that a dead node is noticed and the next request can reach another. */
 const QUESTION_MS_MAX = 20_000;
-/** Time that a node may take beyond `--timeout`: it asks the others once more. */
+/** Extra time beyond `--timeout`, in which the node queries its peers a last time. */
 const ANSWER_MS_MAX = 5_000;
 const LEVEL_DEFAULT: Level = "pullable";
 
@@ -104,7 +104,7 @@ async function wait(text: string, options: WaitOptions, session: Session): Promi
   else throw notAtEdges(asked, outcome, options.timeout) ?? notReached(image.told, asked, outcome, options.timeout);
 }
 
-/** It is probably a typing error. The wait goes on all the same, because the region may be about to join. */
+/** An unknown region is probably a typo. The wait continues anyway, because the region may be about to join. */
 function warnOfUnknownRegions(wanted: "all" | readonly string[], { regions }: WaitOutcomeJson, session: Session): void {
   const known = regions.map(({ region }) => region).toSorted();
   const unknown = wanted === "all" ? [] : wanted.filter((name) => !known.includes(name));

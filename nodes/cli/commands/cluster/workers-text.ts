@@ -1,4 +1,4 @@
-/** What `status` says about the background work of the node that it has asked. */
+/** The table of background workers in `status --verbose`. */
 import type { ClusterJson } from "../../../../shared/api/cluster.ts";
 import { lastErrorOf } from "../../../../shared/status/node-alerts.ts";
 import { type Column, formatTable, safeText } from "../../terminal/table.ts";

@@ -21,7 +21,7 @@ type Asked = Omit<WaitRequestJson, "timeoutMs">;
 export const EDGE_REQUEST_MS_MAX = 60 * 60_000;
 const RETRY_MS = 1_000;
 
-/** Asks without waiting, so that a mistake shows at once. */
+/** Sends one request with a zero timeout, so that a usage error is reported immediately. */
 export async function askEdgesNow(client: ManagementClient, asked: Asked, session: Session): Promise<WaitOutcomeJson> {
   const outcome = await ask(client, { ...asked, timeoutMs: 0 }, session.signal);
   if (outcome.edges?.length === 0) warn(session, `${noEdge(asked)}. Waiting in case one reports`);
@@ -38,7 +38,7 @@ export async function askEdgesUntil(
   const isOver = (): boolean => endMs - performance.now() <= RETRY_MS;
   while (true) {
     const leftMs = Math.max(1, endMs - performance.now());
-    // The parts are equal, because a short last one would name edges that had no time to answer.
+    // Split the wait into equal requests, because a short last one would report edges that had no time to respond.
     const partMs = Math.round(leftMs / Math.ceil(leftMs / EDGE_REQUEST_MS_MAX));
     try {
       const outcome = await ask(client, { ...asked, timeoutMs: partMs }, signal);
@@ -56,7 +56,7 @@ function isTransient(cause: unknown): boolean {
 }
 
 async function ask(client: ManagementClient, json: WaitRequestJson, signal: AbortSignal): Promise<WaitOutcomeJson> {
-  // The client's own retries would start the timeout anew.
+  // Disable the HTTP client's retries, which would restart the timeout.
   const retries = json.timeoutMs === 0 ? {} : { attemptsMax: 1, isAtMostOnce: true };
   const outcome = await client.request(REPLICATION_API.wait, { json, ...retries }, signal).catch((cause: unknown) => {
     if (cause instanceof RemoteError && cause.message.startsWith("edges is not a known key")) return undefined;
@@ -80,7 +80,7 @@ export function awaitedEdgesText(edges: readonly AwaitedEdgeJson[]): string {
   return `\nconfirmed by ${(edges.length - lacking.length).toLocaleString("en")} of ${counted(edges.length, "edge")}\n${table}`;
 }
 
-/** Returns `undefined` if the edges are not what the wait has failed for. */
+/** Returns `undefined` if the wait did not fail because of the edges. */
 export function notAtEdges(asked: Asked, { image, edges }: WaitOutcomeJson, timeoutMs: number): CliError | undefined {
   if (edges === undefined) return undefined;
   if (edges.length === 0) {

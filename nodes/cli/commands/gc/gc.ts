@@ -17,7 +17,7 @@ import type { Session } from "../../terminal/session.ts";
 import { clusterText, type GcCommand, whyText } from "./gc-text.ts";
 import { definePurge } from "./purge.ts";
 
-/** For a purge, and from an older server, nothing comes until every node has finished. */
+/** Long, because a purge, or an older server, sends nothing until every node has finished. */
 const CYCLE_TIMEOUT_MS = 3_600_000;
 
 type Subcommand = {

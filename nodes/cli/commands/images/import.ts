@@ -69,7 +69,7 @@ async function listTags(client: RegistryClient, repo: RepositoryName, signal: Ab
   try {
     return await Array.fromAsync(client.tags(repo, signal));
   } catch (cause) {
-    // distribution lists repositories that never had a tag, and then does not know them.
+    // The CNCF registry lists repositories that never had a tag, and then returns 404 for their tags.
     const isMissing = hasExitCode(cause, EXIT.notFound);
     if (isMissing && (await client.isUnknownRepository(repo, signal))) return [];
     throw cause;

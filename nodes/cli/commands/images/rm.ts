@@ -15,7 +15,7 @@ import { safeText } from "../../terminal/table.ts";
 import { tagsOfManifest } from "../tags/provenance.ts";
 
 type RmOptions = OutputOptions & WireOptions & { readonly yes?: true; readonly all?: true };
-/** What is left out, the registry cannot tell. */
+/** What refers to a manifest. A field is absent if the registry cannot report it. */
 type Uses = {
   readonly tags?: readonly string[] | undefined;
   readonly indexes?: readonly string[];
@@ -23,9 +23,9 @@ type Uses = {
 };
 
 const NO_USES: Uses = { tags: [], indexes: [] };
-/** The node answers only when the whole repository is deleted. */
+/** Timeout for `--all`: the node responds only after it has deleted the entire repository. */
 const ALL_TIMEOUT_MS = 60 * 60_000;
-/** What older nodes answer. The code alone does not tell: a node that refuses deletes sends it too. */
+/** The error of older nodes without this route. The code is not enough: `refuseDeletes` returns the same one. */
 const UNKNOWN_ROUTE = /^(?:the operation is unsupported|no such endpoint) \(UNSUPPORTED\)$/;
 
 export function define(program: Command, session: Session): void {
@@ -90,7 +90,7 @@ export function define(program: Command, session: Session): void {
     });
 }
 
-/** A tag goes alone, but cosign's older format has a signature only by its tag. */
+/** Removing a tag affects nothing else, unless it is a cosign `.sig` tag, which is the only link to a signature. */
 async function usesOfTag(managed: ManagedImage, tag: Tag, signal: AbortSignal): Promise<Uses> {
   if (!/^sha256-[0-9a-f]{64}\.sig$/.test(tag)) return NO_USES;
   const { client, repo, reference } = managed.image;
@@ -98,7 +98,7 @@ async function usesOfTag(managed: ManagedImage, tag: Tag, signal: AbortSignal): 
   return { ...NO_USES, signs: found && (await knownUses(managed, found.digest, signal)).signs };
 }
 
-/** Another registry's answer at a path of our API must not pass for "no other tags". */
+/** Queries only Meridian: another registry's response at the same path could be misread as "no other tags". */
 async function knownUses(managed: ManagedImage, digest: Digest, signal: AbortSignal): Promise<Uses> {
   const { client, image } = managed;
   const isMeridian = await unlessFailing([EXIT.denied], image.client.checkIsMeridian(image.repo, signal));
@@ -111,7 +111,7 @@ async function knownUses(managed: ManagedImage, digest: Digest, signal: AbortSig
   return { tags: uses.tags, indexes: uses.isCache === true ? [] : uses.indexes, signs: uses.signs };
 }
 
-/** Returns what goes or breaks with a manifest, besides the tag that the user has named. */
+/** Lists what removing the manifest also removes or breaks, besides the tag that the user named. */
 function effectsOf({ name, repo }: ManagedImage["image"], { tags, indexes }: Uses): readonly string[] {
   const others = tags?.filter((tag) => tag !== name.tag);
   const effects: string[] = [];
@@ -128,7 +128,7 @@ async function removeRepository({ client, image }: ManagedImage, options: RmOpti
     const what = "--all removes a whole repository, and takes no tag or digest";
     throw new CliError({ exitCode: EXIT.usage, what, where: image.told, hint: `leave out --all, or write ${where}` });
   }
-  // Others have an /api/v1 too, and would not know that a dry run is meant.
+  // Other registries also have an /api/v1, and might ignore `dryRun` and delete.
   if (!(await image.client.checkIsMeridian(image.repo, session.signal))) {
     const what = `--all needs a Meridian, and ${image.host} does not answer as one`;
     const hint =
@@ -165,7 +165,7 @@ function countsOf({ manifests, tags }: { readonly manifests: number; readonly ta
   return `${counted(manifests, "manifest")} and ${counted(tags, "tag")}`;
 }
 
-/** `latest` is a fair guess when reading, not when removing. */
+/** Unlike reads, `rm` does not default to the tag `latest`. */
 function nothingNamed(told: string): CliError {
   return usageError("no tag and no digest given", `to remove the tag latest, write ${told}`);
 }

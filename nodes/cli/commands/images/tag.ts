@@ -38,7 +38,7 @@ export function define(program: Command, session: Session): void {
     });
 }
 
-/** A gate lets those who may push read a blocked manifest, so the tagging itself does not show this. */
+/** Queries the security gate. Tagging does not reveal a block, because pushers may read blocked manifests. */
 async function whyBlocked({ client, image }: ManagedImage, digest: Digest, signal: AbortSignal) {
   if (!(await image.client.checkIsMeridian(image.repo, signal))) return undefined;
   const query = { image: `${image.repo}@${digest}`, findings: "false" } as const;

@@ -27,7 +27,7 @@ export function define(program: Command, session: Session): void {
       const tags: string[] = [];
       for await (const tag of client.tags(repo, session.signal)) tags.push(tag);
       const isLong = options.long === true;
-      // A proxy may pass on /v2/ alone, and the names are of use without the times.
+      // Ignore errors: a proxy may forward only /v2/, and the tag names are useful without the times.
       const states =
         client.isMeridian && (isLong || options.format !== "table")
           ? await unlessFailing(Object.values(EXIT), readTagStates({ client, repo }, session.signal))
@@ -50,7 +50,7 @@ function pullsOf({ tags, pullsCompleteSince, pullsMissingFrom }: TagsJson): obje
   };
 }
 
-/** It never says "never": a node of an earlier release records no pulls, and does not say so. */
+/** Prints "none known" and not "never", because older nodes silently record no pulls. */
 function tableOf({ tags }: TagsJson): string {
   return formatTable(
     COLUMNS,

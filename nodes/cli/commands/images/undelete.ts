@@ -67,7 +67,7 @@ async function listDeleted({ client, image, tag, digest = "" }: Target, { signal
     .filter((one) => tag === undefined || one.tags.includes(tag) || one.skippedTags.some((other) => other.tag === tag));
 }
 
-/** The answer only adds a note, so a failure counts as no. */
+/** Returns false on an error, because the result only controls a note. */
 async function hasDeleted({ client, image }: ManagedImage, { signal }: Session): Promise<boolean> {
   const call = { params: { name: image.repo }, query: { n: "1" }, attemptsMax: 1 };
   const page = await unlessFailing(Object.values(EXIT), client.request(DELETED_API.list, call, signal));
@@ -106,7 +106,7 @@ async function undelete(
   const params = { name: image.repo };
   let last: string | undefined;
   do {
-    // The first page chooses the delete that is undone, and `last` keeps the others to that one.
+    // The first request selects which delete to undo; `last` ties the following pages to it.
     const call = { params, json: { reference, last }, isAtMostOnce: reference === undefined && last === undefined };
     const page = await client.request(DELETED_API.undelete, call, signal);
     all.images.push(...page.images);

@@ -1,7 +1,7 @@
 /**
- * `login --sso` shows a code for the console, and one for the provider's device flow if that starts, and takes the first
- * that is confirmed. It cannot choose for the person: a provider may block its device flow only on the last page, and a
- * client that was registered for that flow alone has no console login. Only the node talks to the provider.
+ * `login --sso` shows a code for the console, and one for the provider's device flow if that starts, and takes the
+ * first that is confirmed. It cannot choose one in advance: a provider may block its device flow only on the last page,
+ * and a client that was registered for that flow alone has no console login. Only the node talks to the provider.
  */
 
 import { setTimeout as sleep } from "node:timers/promises";
@@ -67,14 +67,14 @@ async function byDeviceIfAllowed(node: ManagementClient, session: Session): Prom
   try {
     return await awaitLogin(node, SSO_API.pollDevice, started, session);
   } catch (cause) {
-    // A refusal of the person would be the same in the console.
+    // If the user was rejected, the console login would fail too.
     if (session.signal.aborted || !isExplained(cause) || !isAboutFlow(cause)) throw cause;
     warn(session, `the second code no longer works, so use the first: ${cause.message}`);
     return undefined;
   }
 }
 
-/** The node says so, or `awaitLogin` has seen the code expire. */
+/** Whether the error affects only this login flow: the node marked it so, or the code expired. */
 function isAboutFlow(error: Explained): boolean {
   const kind = "detail" in error && isJsonObject(error.detail) ? error.detail["kind"] : undefined;
   return kind === FLOW_REFUSAL || hasExitCode(error, EXIT.timedOut);
@@ -89,7 +89,7 @@ async function awaitLogin(
   const { signal } = session;
   const deadlineMs = Date.now() + expiresInMs;
   let pauseMs = intervalMs;
-  // The node counts from a moment earlier, and would refuse a poll at the very end.
+  // Stop one interval early: the node's deadline is slightly earlier, so it would reject a last-moment poll.
   while (Date.now() + pauseMs + intervalMs < deadlineMs) {
     await sleep(pauseMs, undefined, { signal });
     try {
@@ -99,7 +99,7 @@ async function awaitLogin(
     } catch (cause) {
       // A balancer has chosen a node of an earlier release.
       if (poll === SSO_API.pollTerminal && hasExitCode(cause, EXIT.notFound)) continue;
-      // The code outlasts a busy or restarting node.
+      // Keep polling: the code stays valid while a node is busy or restarting.
       if (signal.aborted || !hasExitCode(cause, EXIT.failed, EXIT.timedOut, EXIT.unreachable)) throw cause;
       warn(session, `${cause.message}; still waiting`);
       pauseMs += intervalMs;

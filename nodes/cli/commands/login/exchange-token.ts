@@ -16,7 +16,7 @@ export async function exchangeToken(
 ): Promise<SessionJson | undefined> {
   if (!isJwt(token)) return undefined;
   try {
-    // Other registries have such passwords too, and must not find them in the body of a request.
+    // Other registries also use JWTs as passwords, and must not be sent one in a request body.
     const response = await http.send({ method: "GET", url: new URL("/v2/", base) }, session.signal);
     response.discard();
     if (!isFromMeridian(response)) return undefined;

@@ -8,13 +8,13 @@ import { ManagementClient } from "../../remote/management-client.ts";
 import { CliError, exitCodeOf, isExplained } from "../../terminal/cli-error.ts";
 import type { Session } from "../../terminal/session.ts";
 
-/** Whether `login --sso` made this password. It works with any user name, so that does not tell. */
+/** Whether `login --sso` issued this password. Checks its claims, because it works with any user name. */
 export function isRevocable(secret: string): boolean {
   const claims = jsonIn(Buffer.from(/^mst_[\w-]+\.([\w-]+)\./.exec(secret)?.[1] ?? "", "base64url"));
   return isJsonObject(claims) && typeof claims["sub"] === "string" && isPersonName(claims["sub"]);
 }
 
-/** Reports whether the login still held. @throws {CliError} if it may hold still. */
+/** Returns whether the login was valid until now. @throws {CliError} if it may not have been revoked. */
 export async function revokeLogin(
   secret: string,
   address: string,

@@ -49,7 +49,7 @@ export function define(program: Command, session: Session): void {
     .action(async (options: ServeOptions) => await serve(options, session));
 }
 
-/** An empty or repeated value would be dropped without a word. */
+/** Rejects an empty or repeated option, which would otherwise be silently ignored. */
 function single(text: string, earlier: string | undefined): string {
   if (text !== "" && earlier === undefined) return text;
   throw new InvalidArgumentError("Give it once, and not empty.");
@@ -70,7 +70,8 @@ async function serve(options: ServeOptions, session: Session): Promise<void> {
     const asked = options.forceSolo === true ? { ...config, forceSolo: true } : config;
     let node = await runNode(options.rescue === true ? await rescueConfig(asked) : asked, log);
     greet(node, session);
-    // Only once: faulty memory or a faulty disk may damage each new store, and those set aside would fill the disk.
+    // Restart after store corruption only once: bad hardware may corrupt each new store, and the old ones fill the
+    // disk.
     let hasRestarted = false;
     for (let isOver = false; !isOver; ) {
       log.log("info", "the node is ready", node.addresses);
@@ -107,7 +108,7 @@ async function stopOf({ stopWithInput }: ServeOptions, { signal, input }: Sessio
   input.pause();
 }
 
-/** For a person who typed the command; programs read the log, or ask `/readyz`. */
+/** Prints a banner on a terminal only. Programs read the log, or poll `/readyz`. */
 function greet({ self, addresses, config }: RunningNode, session: Session): void {
   if (!session.err.isTerminal) return;
   const isReadOnly = config.isRescue === true || config.readOnly || config.follow !== undefined;
@@ -137,7 +138,7 @@ function firstCommands({ isRescue, follow, readOnly }: RunningNode["config"], re
 function dieOnBugs(log: Log, report: string): void {
   const die = (error: unknown): void => {
     log.log("error", "internal error: the node exits at once", { error, report });
-    // First, because the report waits for every thread.
+    // Flush first, because writing the crash report waits for every thread.
     log.flush();
     writeCrashReport(report, error);
     process.exit(EXIT.failed);

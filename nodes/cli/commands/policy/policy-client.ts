@@ -1,4 +1,4 @@
-/** What the commands on the policy share. */
+/** The API client and the file handling that the policy commands share. */
 
 import { buffer } from "node:stream/consumers";
 import type { Command } from "commander";
@@ -89,7 +89,7 @@ export class PolicyClient {
   }
 }
 
-/** Comments and `---` are what a template leaves that rendered nothing. */
+/** Treats comments and `---` as empty, because a template that rendered nothing leaves those. */
 function isEmpty(text: string): boolean {
   const document = parseYaml(text);
   return document.kind === "valid" && document.value === null;

@@ -69,7 +69,7 @@ async function scan(text: string, options: ScanOptions, session: Session): Promi
   const { client, image } = await findManagedImage(text, { ...options, timeout: IDLE_MS_DEFAULT }, session);
   const given = formatForApi(image.name);
   const request = options.again && (await client.request(SCANS_API.again, { json: { image: given } }, signal));
-  // The tag may move meanwhile, and a load balancer may choose a node that has not heard of the request.
+  // Poll by digest and `minVersion`: the tag may move, and a load balancer may pick a node without the rescan request.
   const ask = async (digest: string | undefined, findings: boolean): Promise<ScanJson> => {
     const name = digest === undefined ? given : `${ANY_HOST}/${image.repo}@${digest}`;
     const query = { image: name, findings: `${findings}`, minVersion: request?.version } as const;
@@ -133,7 +133,7 @@ function thresholdFailureOf({ platforms }: ScanJson, failOn: Severity): Failure 
   );
 }
 
-/** Without the report, the counts decide. */
+/** Falls back to the severity counts if the findings are unavailable. */
 function reaches({ findings, counts }: PlatformScanJson, threshold: Severity): boolean {
   return severitiesFrom(threshold).some(
     (level) =>

@@ -68,7 +68,7 @@ async function search(options: SearchOptions, session: Session): Promise<void> {
   }
 }
 
-/** What is doubtful about one page is so about the whole. */
+/** Merges the pages. A warning on any page applies to the entire result. */
 function joined(pages: readonly VulnerabilitiesJson[]): VulnerabilitiesJson {
   const coverage = pages[0]?.coverage;
   const times = pages.flatMap((page) => page.pullsCompleteSince ?? []);

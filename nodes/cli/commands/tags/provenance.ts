@@ -1,4 +1,4 @@
-/** Where an image came from, and what else it is called. Commands go on without either if it cannot be had. */
+/** Looks up an image's source repository, commit and other tags. All are best effort. */
 import { buffer } from "node:stream/consumers";
 import { TAGS_API } from "../../../../shared/api/tags.ts";
 import { isJsonObject } from "../../../../shared/encoding/json.ts";
@@ -18,12 +18,12 @@ const SOURCE_KEYS = {
   revision: ["org.opencontainers.image.revision", "org.label-schema.vcs-ref"],
   url: ["org.opencontainers.image.source", "org.label-schema.vcs-url"],
 };
-/** The config may be in a region that is cut off, and the rest of the answer is local. */
+/** Short, because the config blob may be in an unreachable region, while all other data is local. */
 const CONFIG_TIMEOUT_MS = 5_000;
 
 export type ImageSource = { readonly revision: string | undefined; readonly url: string | undefined };
 
-/** Returns `undefined` for a registry that cannot tell: only Meridian has an index from digests to tags. */
+/** Returns `undefined` for other registries: only Meridian has an index from digests to tags. */
 export async function tagsOfManifest(
   { client, image }: ManagedImage,
   digest: Digest,

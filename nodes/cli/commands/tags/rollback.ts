@@ -51,7 +51,7 @@ export function define(program: Command, session: Session): void {
     });
 }
 
-/** Only the refusal for the write concern has these fields. */
+/** Reads the tag's new digest from a write concern error, the only error with these fields. */
 function movedTo(detail: unknown): string | undefined {
   return isJsonObject(detail) && "required" in detail ? String(detail["digest"]) : undefined;
 }

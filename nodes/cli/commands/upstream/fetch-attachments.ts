@@ -10,7 +10,7 @@ import { ALL_PLATFORMS, type Fetched, type FetchOptions, fetchPlatforms } from "
 
 type Attachment = { readonly name: ImageName; readonly fetched: Fetched };
 
-/** `problem` is the first failure. It stops nothing, because an image is of use without its attachments. */
+/** `problem` is the first error. It is not fatal, because an image is usable without its attachments. */
 export async function fetchAttachments(
   image: ImageName,
   subjects: ReadonlySet<Digest>,

@@ -27,10 +27,10 @@ export type Warming = FetchOptions & {
 
 export type Warmed = { readonly digest: Digest; readonly regions: readonly string[] };
 
-/** Resolves when the regions know the image by this name, and store its platforms and attachments whole. @throws {Explained} */
+/** Resolves when the regions have the name, and all blobs of its platforms and attachments. @throws {UserError} */
 export async function warmImage(name: ImageName, warming: Warming): Promise<Warmed> {
   const { me, isRefresh, timeoutMs, session } = warming;
-  // The server would answer from the cache without saying so.
+  // Without the push permission, the server would silently ignore `--refresh`.
   if (isRefresh && !mayPush(me, name.repo)) {
     throw failure(
       EXIT.denied,
@@ -74,7 +74,7 @@ async function reachWhole(
   endMs: number,
   warming: Warming,
 ): Promise<Warmed> {
-  // An index counts as resident without the platforms that a region has not heard of yet.
+  // Wait for each platform: an index counts as resident even if a region has not received some of their manifests.
   for (const image of images) await reach({ ...name, tag: undefined, digest: image }, "resident", endMs, warming);
   while (true) {
     const known = await reach(name, "known", endMs, warming);

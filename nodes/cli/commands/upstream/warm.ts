@@ -104,7 +104,7 @@ async function prepare(options: WarmOptions, session: Session): Promise<Warming>
   return { base, http, api, me, regions, platforms, timeoutMs, isRefresh: options.refresh === true, session };
 }
 
-/** A typing error would cost the whole timeout for each image. */
+/** Validates region names first, because a typo would cost the full timeout for each image. */
 async function expectRegions(api: ManagementClient, wanted: readonly string[], signal: AbortSignal): Promise<void> {
   const known = new Set((await api.cluster(signal)).members.flatMap(({ region }) => region ?? []));
   const unknown = wanted.find((region) => !known.has(region));

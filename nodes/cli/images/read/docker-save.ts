@@ -1,6 +1,6 @@
 /**
  * Reads the formats of `docker save` that store no manifest: `manifest.json`, which names a config and layers by their
- * paths, and before Docker 1.10 `repositories`, which names the top of a chain of layer folders.
+ * paths, and before Docker 1.10 `repositories`, which names the top of a chain of layer directories.
  *
  * The reader makes an OCI manifest over the layers exactly as they are stored. Nothing is compressed, so the same
  * archive always gets the same digest. Source: moby/docker-image-spec, "Combined Image JSON + Filesystem Changeset

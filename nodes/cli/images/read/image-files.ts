@@ -1,16 +1,16 @@
-/** The files of a folder or an archive, so that each format is read by the same code from both. */
+/** The files of a directory or an archive, so that each format is read by the same code from both. */
 import { buffer } from "node:stream/consumers";
 import { isJsonObject, type JsonObject, parseJson } from "../../../../shared/encoding/json.ts";
 import { MANIFEST_JSON_DEPTH_MAX } from "../../../../shared/limits.ts";
 import { algorithmOf, type Digest, hexOf } from "../../../../shared/oci/digest.ts";
 import { damaged } from "../image-failure.ts";
 
-/** More than a manifest may have: `index.json` grows with every image. */
+/** Larger than the manifest limit, because `index.json` grows with every image. */
 const DOCUMENT_BYTES_MAX = 64 * 1024 * 1024;
 
 export type ImageFile = {
   readonly size: number;
-  /** A symbolic link in a folder, which may lead to any file of this machine. */
+  /** A symbolic link in a directory, which may lead to any file of this machine. */
   readonly isLink: boolean;
   readonly read: () => AsyncIterable<Uint8Array>;
 };

@@ -88,7 +88,7 @@ function readerOf(files: ImageFiles, root: ManifestContent): ImageReader {
   };
 }
 
-/** A layout stores manifests and blobs alike, so the content has to say it. */
+/** A layout stores manifests and blobs alike, so this inspects the content. */
 async function looksLikeManifest(
   files: ImageFiles,
   { digest, mediaType, size }: SupportedDescriptor,

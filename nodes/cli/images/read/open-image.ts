@@ -1,5 +1,5 @@
 /**
- * Opens an image in a folder or an archive. The content decides how it is read, not the prefix that the user typed.
+ * Opens an image in a directory or an archive. The content decides how it is read, not the prefix that the user typed.
  * Many archives have both `index.json` and `manifest.json`; only the first has all platforms and the true digest.
  */
 import { stat } from "node:fs/promises";

@@ -21,7 +21,7 @@ import type { FilePlace } from "../source-name.ts";
 import { manifestIn } from "../transfer.ts";
 import { INDEX_HEADER, indexEntry, LAYOUT_MARKER } from "./layout-writer.ts";
 
-/** The place's `reference` becomes the name of the image. @throws {CliError} */
+/** `location.reference` becomes the name of the image. @throws {CliError} */
 export async function createArchive(place: FilePlace): Promise<ImageWriter> {
   const { path } = place;
   refuseExisting(path);
@@ -104,10 +104,10 @@ class ArchiveWriter implements ImageWriter {
     if (this.#written.has(name)) return;
     this.#written.add(name);
     try {
-      // Without a time, the same image always gives the same archive.
+      // A fixed mtime makes the archive reproducible.
       await pipeline(chunks, this.#tar.entry({ name, size, mtime: new Date(0) }));
     } catch (cause) {
-      // A failure ends both sides. If the disk failed, the entry only knows that it was closed.
+      // If the disk failed, throw that error: the tar entry only reports a closed stream.
       await this.#saved;
       throw cause;
     }

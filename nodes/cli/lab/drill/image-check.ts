@@ -11,17 +11,17 @@ const PULLS_AT_ONCE = 16;
 
 export type MissingImage = {
   readonly push: RequestRecord;
-  /** No survivor serves it. Otherwise some do. */
+  /** True if no surviving node serves the image, false if only some do. */
   readonly isLost: boolean;
   readonly error: string;
 };
 
-/** Pulls and hashes acknowledged images from every survivor that may serve them. A tag says nothing about its layers. */
+/** Pulls and hashes each acknowledged image from every surviving node that may serve it, including its layers. */
 export class ImageCheck {
   readonly #deps: DrillDeps;
   readonly #recorder: Recorder;
   readonly #policy: Policy;
-  /** Outcomes since the last fault, which may have taken any copy; `undefined` for an image that all survivors served. */
+  /** Results since the last fault, which may have destroyed any copy; `undefined` if all survivors served the image. */
   readonly #outcomes = new Map<RequestRecord, MissingImage | undefined>();
   #faultsSeen = 0;
 

@@ -18,7 +18,7 @@ import { type CliError, usageError } from "../../terminal/cli-error.ts";
 
 export type Drill = {
   readonly name: string;
-  /** For a lab of its own. */
+  /** The topology to start if the drill needs its own lab. */
   readonly regions: readonly string[];
   readonly nodes: readonly NamedNode[];
   /** As YAML. */

@@ -17,11 +17,11 @@ export class Recorder {
   readonly startedAt = new Date();
   readonly faults: Fault[] = [];
   readonly lag: LagSample[] = [];
-  /** The kinds of requests that a step has begun. */
+  /** The kinds of load that the drill's steps have started. */
   readonly asked = new Set<RequestKind>();
   /** Successful pushes, also those since the previous drill. */
   readonly acknowledged: RequestRecord[] = [];
-  /** Those that began during the drill. */
+  /** The requests that began during the drill. */
   readonly #requests: RequestRecord[] = [];
   readonly #deps: DrillDeps;
   readonly #collecting = new OneAtATime();
@@ -99,7 +99,7 @@ export class Recorder {
     });
   }
 
-  /** The load's view is used, because a node behind a cut does not know what it is missing. */
+  /** Uses the load generator's measurement, because a partitioned node does not know what it is missing. */
   async #sampleLag(): Promise<void> {
     for (const { region, lagMs } of await this.survivors()) this.lag.push({ atMs: this.nowMs(), region, lagMs });
   }

@@ -58,10 +58,10 @@ async function applyPolicy(text: string, { lab, client, signal }: DrillDeps): Pr
   await client.management(node.registry).request(POLICIES_API.apply, { json: { text } }, signal);
 }
 
-/** That of an earlier drill stays in a running lab. */
+/** Reads the lab's current policy, which may be left over from an earlier drill. */
 async function policyInForce({ lab, client, signal }: DrillDeps): Promise<Policy> {
   for (const { state, registry } of (await lab.status(signal)).nodes) {
-    // A new node that is cut off knows none.
+    // Try each node, because a new one that is partitioned has no policy.
     const policy = state === "up" ? await client.policy(registry, signal).catch(() => undefined) : undefined;
     if (policy !== undefined) return policy;
   }
