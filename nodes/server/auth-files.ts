@@ -16,7 +16,7 @@ import { StartError } from "./start-error.ts";
 const RELOAD_MS = 2_000;
 
 /**
- * Gives the node the files of its `auth` section, and the htpasswd file again whenever it changes. Returns how to stop.
+ * Loads the files of the `auth` section, and reloads htpasswd on change. Returns a function that stops reloading.
  * @throws {StartError} when a file is unusable at the start.
  */
 export async function loadAuthFiles(
@@ -35,7 +35,7 @@ export async function loadAuthFiles(
   if (problem !== undefined) throw unusable("htpasswdFile", htpasswdFile, problem);
   directory.setFiles({ adminPassword, adminFingerprint, htpasswd: users });
 
-  // A bad line must not keep a removed user in, so the other lines are applied.
+  // Valid lines are applied despite invalid ones, so that a removed user always loses access.
   const reload = async (file: string): Promise<void> => {
     const latest = decodeText(await readBytes("htpasswdFile", file));
     if (latest === text) return;
@@ -92,7 +92,7 @@ async function readAdminPassword(file: string, log: Telemetry["log"]): Promise<s
   return password;
 }
 
-/** It replicates, so it is as slow as a user's hash. Other parameters would count as a change of every file. */
+/** The fingerprint is replicated, so it needs a slow hash. Changing `cost` would make every file look changed. */
 function fingerprintOf(password: string, owner: string): string {
   const cost = { memory: 19_456, passes: 2, parallelism: 1, tagLength: 32 };
   return argon2Sync("argon2id", { ...cost, message: password, nonce: `meridian password file ${owner}` }).toBase64();

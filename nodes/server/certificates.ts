@@ -13,13 +13,13 @@ import { StartError } from "./start-error.ts";
 export type Certificates = {
   readonly registry: TlsSource | undefined;
   readonly peer: PeerTls | undefined;
-  /** Says why clients refuse the registry's certificate at this time; `undefined` while they do not. */
+  /** Returns why clients would reject the registry's certificate now; `undefined` while it is valid. */
   readonly whyRefused: () => string | undefined;
   readonly list: () => readonly CertificateJson[];
   readonly close: () => void;
 };
 
-/** Loads the configured certificates, and follows their files until `close`. @throws {StartError} */
+/** Loads the configured certificates, and watches their files until `close`. @throws {StartError} */
 export async function openCertificates(config: NodeConfig, telemetry: Telemetry): Promise<Certificates> {
   const { node, tls, peers } = config;
   let registry: CertificateFiles | undefined;

@@ -1,7 +1,7 @@
 /**
- * What the process leaves out for `serve --rescue`. Each promise is kept at one place that all work has to pass, so new
- * work needs no check of its own: `createNode` starts no worker and fences the metadata, the blob store refuses writes,
- * and the node is given no means to reach a peer, a webhook or a scanner.
+ * Restrictions of `serve --rescue`. Each is enforced at one choke point, so new features need no check of their own:
+ * `createNode` starts no worker and fences the metadata, the blob store rejects writes, and the node gets no client for
+ * peers, webhooks or a scanner.
  */
 import { resolve } from "node:path";
 import { RegistryError } from "../../shared/oci/errors.ts";
@@ -32,7 +32,7 @@ export async function rescueConfig({ scanner: _unused, ...config }: RunConfig): 
   return { ...config, ...alone, webhooks: [], isRescue: true };
 }
 
-/** @throws {StartError} when nobody could ever log in: setting accounts up takes writes, and catching up takes peers. */
+/** @throws {StartError} when nobody could ever log in: creating accounts needs writes, and replicating them needs peers. */
 export function expectUsableAccounts({ operations }: Node, data: string): void {
   if (operations.accounts.phase !== "pending") return;
   throw new StartError({

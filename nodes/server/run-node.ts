@@ -52,10 +52,7 @@ import { expectUsableAccounts, NO_PEERS } from "./rescue.ts";
 import { StartError } from "./start-error.ts";
 import { stopServing } from "./stop-serving.ts";
 
-/**
- * How long the event loop may be blocked before the process ends. By then health checks and peers have long given it
- * up.
- */
+/** The watchdog ends the process after this long. Health checks and peers have timed out well before. */
 const EVENT_LOOP_BLOCKED_MS_MAX = 30_000;
 
 export type RunningNode = {
@@ -68,20 +65,20 @@ export type RunningNode = {
   };
   /** The configuration in use: with a free port in place of each port 0, and the limits that this machine allows. */
   readonly config: RunConfig;
-  /** Resolves when the node must be run anew: its store is damaged, and can only be repaired while it is closed. */
+  /** Resolves when the node must be restarted: its store is damaged, and can only be repaired while it is closed. */
   readonly needsRestart: Promise<void>;
-  /** Lets pushes and requests under way finish, then ends everything. Everything acknowledged is on the disk already. */
+  /** Lets in-flight pushes and requests finish, then shuts down. Everything acknowledged is on the disk already. */
   readonly stop: () => Promise<void>;
 };
 
 type Undo = (() => Promise<void> | void)[];
 
-/** Another process may take a free port before this node listens on it: once is bad luck, this often it is not. */
+/** Another process may bind a free port before this node does, so the start is retried. */
 const FREE_PORT_TRIES_MAX = 5;
 
 /**
  * Resolves when the node answers on all its listeners.
- * @throws {StartError} when it cannot start; then nothing of it stays.
+ * @throws {StartError} when it cannot start; all its resources are then released.
  */
 export async function runNode(written: RunConfig, log: Log): Promise<RunningNode> {
   const { others, ...fitted } = await limitsOnThisMachine(written, log);
@@ -136,7 +133,7 @@ function hasLostPort({ listen }: NodeConfig, cause: unknown): boolean {
   return Object.values(listen).some(({ port }) => port === 0) && codeOf(innermost(cause)) === "EADDRINUSE";
 }
 
-/** `undo` collects what must be taken back, in reverse order, if a later step fails. */
+/** `cleanup` collects the steps to run, in reverse order, if the start fails. */
 async function start(config: RunConfig, others: OtherConnections, log: Log, undo: Undo): Promise<RunningNode> {
   const metrics = new Metrics();
   const telemetry = telemetryOf(log, metrics);
@@ -183,7 +180,7 @@ async function start(config: RunConfig, others: OtherConnections, log: Log, undo
   node.start();
   await data.started();
   const { needsRestart, stop: stopMaintenance } = startMaintenance(data, world, node);
-  // Last, because its thread takes a processor from the start for as long as the rest of this function needs.
+  // Started last, because starting its thread would compete with the rest of the startup for CPU.
   const watchdog = startWatchdog({ blockedMsMax: EVENT_LOOP_BLOCKED_MS_MAX, log: telemetry.log });
 
   return {
@@ -218,7 +215,7 @@ function hasPeers({ isRescue, follow }: RunConfig): boolean {
   return isRescue !== true && follow === undefined;
 }
 
-/** A member's data has its cluster's secrets, and that cluster would wait for the node for good. */
+/** A member's data has its cluster's secrets, and that cluster would wait for the node indefinitely. */
 function expectNoMembers({ operations }: Node, data: string): void {
   if (operations.clusterView.members().every(({ isSelf }) => isSelf)) return;
   const what = "the data directory belongs to a member of a cluster, and an edge has no peers";
@@ -287,7 +284,7 @@ async function openListeners(
   return { http, peers };
 }
 
-/** Starts what the process does in the background for its files and its memory, beside the node. */
+/** Starts the process's background tasks: monitoring the metadata store, and returning freed memory. */
 function startMaintenance(
   { disk, kv, tables }: DataDirectory,
   world: Pick<Ports, "clock" | "timers" | "telemetry">,
@@ -306,7 +303,7 @@ function startMaintenance(
   };
 }
 
-/** Resolves when the store's tables are corrupt, else never. Repeats a check that fails, as without file handles. */
+/** Resolves when the store's tables are corrupt, else never. Retries a check that fails, such as on EMFILE. */
 async function tablesCorrupted(deps: WatchTablesDeps, signal: AbortSignal): Promise<void> {
   for (;;) {
     try {
@@ -363,7 +360,7 @@ function whyNot(wrapped: unknown): string {
   }
 }
 
-/** Replaces each port 0 by a free port: a node must know the addresses that it tells the others before it listens. */
+/** Replaces each port 0 by a free port: a node must know the addresses that it advertises before it listens. */
 async function withPorts(config: RunConfig): Promise<RunConfig> {
   const { registry, peer, ops, mirror } = config.listen;
   return {

@@ -1,8 +1,8 @@
 /**
- * The order in which a node stops answering, within one grace. Both listeners stay open until balancers have seen the
- * red check, and while pushes or downloads in ranges go on, because their next requests come on new connections, or
- * through other nodes. The peer listener closes last: it carries forwarded requests, and layers that other nodes pass on
- * to their clients.
+ * The order of a graceful shutdown, within one grace period. Both listeners stay open until load balancers have seen
+ * the failing health check, and while pushes or ranged downloads continue, because their next requests come on new
+ * connections or through other nodes. The peer listener closes last: it carries forwarded requests, and layers that
+ * other nodes relay to their clients.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Http } from "../http/server/server.ts";
@@ -10,12 +10,12 @@ import type { Node } from "../node.ts";
 import type { OpenedBlobStore } from "../platform/data-directory/open-blob-store.ts";
 import type { PeerServer } from "../rpc/server/server.ts";
 
-/** The part of the grace in which balancers may notice the stop. */
+/** The share of the grace period that load balancers get to detect the shutdown. */
 const NOTICE_SHARE = 1 / 4;
 const NOTICE_MS_MAX = 30_000;
-/** For the short requests that are running when a push has used up the grace. */
+/** Time left to short in-flight requests even if a push has used up the grace period. */
 const REQUESTS_MS_MIN = 1_000;
-/** Peers turn to another node at once; the time is for calls that they have just begun. */
+/** Peers fail over at once; this is for the calls that they have just started. */
 const PEER_GRACE_MS = 5_000;
 
 type Serving = {
@@ -39,7 +39,7 @@ export async function stopServing({ node, http, peers, store }: Serving, graceMs
   await node.finishPushes(leftMs());
   await withinGrace(http.rangesSent());
   const requestsMs = Math.max(REQUESTS_MS_MIN, leftMs());
-  // A write outlives its client, and would wait beyond the grace for a bucket that is down.
+  // A write outlives its client, and would wait beyond the grace period for an S3 bucket that is down.
   using _ = setTimeout(() => store.disconnect?.(), requestsMs);
   await http.stop(requestsMs);
   await withinGrace(peers?.blobsSent());

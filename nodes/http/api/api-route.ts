@@ -34,7 +34,7 @@ export function apiRoute<Of extends JsonEndpoint>(endpoint: Of, route: ApiRoute<
   });
 }
 
-/** Like `apiRoute`, for a change that the next command must find at any node. */
+/** Like `apiRoute`, but waits for the change to replicate, so that the client's next request sees it at any node. */
 export function changeApiRoute<Of extends JsonEndpoint>(
   endpoint: Of,
   route: ApiRoute<Of, NoInfer<ResponseOf<Of>>>,

@@ -6,7 +6,7 @@ import { apiRoute } from "./api-route.ts";
 import { pullCoverageJson } from "./last-pulls.ts";
 
 const PAGE_ENTRIES_DEFAULT = 25;
-/** Each costs a scan for its first tags. */
+/** Each entry costs a store scan for the repository's first tags. */
 const PAGE_ENTRIES_MAX = 100;
 
 export const CATALOG_ROUTE: Route = apiRoute(CATALOG_API.list, {
@@ -23,7 +23,7 @@ export const CATALOG_ROUTE: Route = apiRoute(CATALOG_API.list, {
       after,
       limit: Math.min(limit, PAGE_ENTRIES_MAX),
     };
-    // Only the scan is queued: other scans must not wait for this request's peers.
+    // Queue only the store scan, so that other scans do not wait for this request's peer calls.
     const all = await scans.run("", async () => await catalog.all());
     const { pulls, next, ...page } = await catalog.page(all, request, caller);
     return { ...page, ...(pulls && pullCoverageJson(pulls)), ...defined({ next }) };

@@ -1,4 +1,4 @@
-/** All tags and referrers of a repository may take tens of megabytes, so a long answer is written a piece at a time. */
+/** All tags and referrers of a repository may take tens of megabytes, so a long response is streamed in chunks. */
 import { setImmediate as nextTurn } from "node:timers/promises";
 import type { DigestsJson } from "../../../shared/api/repositories.ts";
 import type { Digests } from "../../registry/lists/list-digests.ts";

@@ -12,10 +12,10 @@ import type { Route } from "../request/call.ts";
 import { streamReply } from "../response/reply.ts";
 import { rawApiRoute } from "./api-route.ts";
 
-/** Longer than events are kept. */
+/** Longer than the retention of events. */
 const WHOLE_LOG = "365d";
 const CONTENT_TYPE = "text/event-stream";
-/** The last one keeps nginx from buffering the stream. */
+/** `X-Accel-Buffering` keeps nginx from buffering the stream. */
 const HEADERS = { "Content-Type": CONTENT_TYPE, "Cache-Control": "no-store", "X-Accel-Buffering": "no" };
 
 export const EVENTS_ROUTE: Route = rawApiRoute(EVENTS_API.stream, {
@@ -28,7 +28,7 @@ export const EVENTS_ROUTE: Route = rawApiRoute(EVENTS_API.stream, {
       refuse("after and Last-Event-ID must be the id of a message");
     }
     const isRejectedOnly = query.rejected === "true";
-    // The answer names endpoints, which the status too shows only to accounts.
+    // Rejected events name webhook endpoints, which only authenticated callers may see.
     if (isRejectedOnly && !caller.isAuthenticated()) throw new UnauthorizedError("rejected events need an account");
     const { since = isRejectedOnly ? WHOLE_LOG : undefined } = query;
     const agoMs =
@@ -57,12 +57,12 @@ function filterOf(caller: Caller, types: readonly string[] | undefined, match: s
   const isAsked = eventFilter(types, match);
   return (event) => {
     const { repository } = event.data;
-    // Rights first: the time that the caller's glob takes would tell something about hidden names.
+    // Check permissions first: the time that the caller's glob takes could leak hidden repository names.
     return (repository === undefined ? caller.isAuthenticated() : caller.mayList(repository)) && isAsked(event);
   };
 }
 
-/** Ends with the login, so that the client resumes with a new one instead of missing events. */
+/** Ends the stream when the login becomes invalid, so that the client reconnects instead of missing events. */
 async function* encoded(messages: AsyncIterable<EventMessage>, caller: Principal): AsyncIterable<Uint8Array> {
   for await (const { cursor, event } of messages) {
     if (!caller.isValid()) return;

@@ -69,7 +69,7 @@ export const IMAGE_ROUTES: readonly Route[] = [
   }),
 ];
 
-/** Only the scan is queued: other scans must not wait for this request's peers. */
+/** Queues only the store scan, so that other scans do not wait for this request's peer calls. */
 async function findTags(
   call: Call & { readonly query: QueryOf<typeof IMAGES_API.list> },
   { operations: { search, sortedTags }, scans }: HandlerDeps,
@@ -98,7 +98,7 @@ async function rowOf({ inspectImage, clusterView }: Operations, { repo, referenc
   return { ...summary, ...authorJson(version.hlc, version.author), sizeBytes, regions, hasSignature };
 }
 
-/** Adds last pulls and verdicts. A row is `undefined` if its image has gone meanwhile. */
+/** Adds last pulls and verdicts. A row is `undefined` if its image was deleted meanwhile. */
 async function listJson<Row extends TaggedDigest>(
   call: Call,
   operations: Operations,

@@ -1,4 +1,4 @@
-/** Relays the console's lab controls to the lab's control API, which answers no web page itself. */
+/** Proxies the console's fault-injection commands to the control API of `meridian lab`, which rejects browsers. */
 import type { Static, TSchema } from "typebox";
 import { Check } from "typebox/schema";
 import { LAB_API, LabDoneSchema, LabSchema } from "../../../shared/api/lab.ts";
@@ -35,7 +35,7 @@ function controlUrl({ headers }: Call, { labControlPort }: HandlerDeps): string 
   if (labControlPort === undefined) {
     throw new RegistryError("UNSUPPORTED", undefined, { status: 404, message: "this node is not part of a lab" });
   }
-  // A foreign site whose name resolves to loopback would pass the same-origin check.
+  // Guards against DNS rebinding: a site whose name resolves to loopback would pass the same-origin check.
   if (!isLoopbackHost(parseHostPort(headers.host ?? "")?.host ?? "")) {
     throw new RegistryError("DENIED", undefined, { message: "a lab is controlled through a loopback address only" });
   }

@@ -1,4 +1,4 @@
-/** The fields by which lists of tags show the last pulls. */
+/** JSON fields of tag lists: when an image was last pulled, and how complete the pull records are. */
 import type { PullCoverageJson } from "../../../shared/api/repositories.ts";
 import type { LastPulls } from "../../cluster/pulls/last-pulls.ts";
 import type { TaggedDigest } from "../../registry/lists/list-tag-states.ts";

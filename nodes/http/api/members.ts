@@ -35,7 +35,7 @@ export const MEMBER_ROUTES: readonly Route[] = [
       if (!needsOtherMember(call, deps)) return await CHANGE_ROUTE.handle(call, deps);
       const [other] = deps.operations.locateMember.reachable();
       const reply = other === undefined ? undefined : await forwardCommand(call, other, deps);
-      // The caller's rights were checked here, so a 403 is for this node: it is evicted, and may not know that yet.
+      // The caller is authorized already, so a 403 means that this node was evicted and may not know it yet.
       if (reply !== undefined && reply.status !== 403) return reply;
       const message = `${deps.self.node} cannot evict or admit itself, and no other member takes its requests`;
       throw misdirected(message, "give another node's own address as --server");
@@ -48,7 +48,7 @@ export const MEMBER_ROUTES: readonly Route[] = [
   }),
 ];
 
-/** Whether this node is to be evicted or admitted, which it cannot decide itself, and a load balancer has chosen it. */
+/** Whether a load balancer sent this node a request to evict or admit itself, which another member must decide. */
 function needsOtherMember(call: Call, deps: HandlerDeps): boolean {
   const { node, action } = isJsonObject(call.json) ? call.json : {};
   if (node !== deps.self.node || (action !== "evict" && action !== "admit")) return false;
@@ -56,7 +56,7 @@ function needsOtherMember(call: Call, deps: HandlerDeps): boolean {
   return !isOwnReturn && !isAddressed(call, deps);
 }
 
-/** Whether the client has asked for this very node. */
+/** Whether the client addressed this node specifically, rather than through a load balancer. */
 function isAddressed(call: Call, deps: HandlerDeps): boolean {
   if (call.headers[NODE_HEADER] !== undefined || call.source.forwardedBy !== undefined) return true;
   const asked = URL.parse(`${call.source.isHttps ? "https" : "http"}://${hostOf(call, deps)}`);

@@ -16,7 +16,7 @@ import { resolveImage } from "../request/parse-image.ts";
 import { authorJson, defined } from "../response/json-fields.ts";
 import { apiRoute, longApiRoute } from "./api-route.ts";
 
-/** An apply reports no progress, so it must answer before its client gives up. */
+/** Applying a policy streams no progress, so its scan of tags must end before the client times out. */
 const APPLY_TAGS_MS_MAX = 3_000;
 
 export const POLICY_ROUTES: readonly Route[] = [

@@ -29,7 +29,7 @@ export const REPOSITORY_ROUTES: readonly Route[] = [
     handle: async (call, { operations: { listTagStates }, scans }) => {
       const name = parseRepositoryName(pathParam(call, "name"));
       const page = parsePage(call.target.query, PAGE_ENTRIES_DEFAULT);
-      // Only the scan is queued: other scans must not wait for this request's peers.
+      // Queue only the store scan, so that other scans do not wait for this request's peer calls.
       const { entries, hasMore } = await scans.run(name, async () => {
         call.signal.throwIfAborted();
         return await listTagStates.run(name, page);
@@ -50,7 +50,7 @@ export const REPOSITORY_ROUTES: readonly Route[] = [
     summary: "All tags and referrers of a repository in one answer, for a registry that follows it",
     handle: async (call, { operations: { listDigests }, scans }) => {
       const name = parseRepositoryName(pathParam(call, "name"));
-      // Only the scan is queued: other scans must not wait for this request's upstream.
+      // Queue only the store scan, so that other scans do not wait for this request's upstream call.
       await listDigests.checkCachedTags(name);
       return await scans.run(name, async () => {
         call.signal.throwIfAborted();
@@ -92,7 +92,7 @@ export const REPOSITORY_ROUTES: readonly Route[] = [
     isScan: true,
     handle: async ({ target, caller }, { operations }) => {
       const page = parsePage(target.query, PAGE_ENTRIES_DEFAULT);
-      // Overruled deletes follow the last conflict, and only their cursors have an @.
+      // Deletes that a concurrent tag overrode are listed after the conflicts. Only their cursors contain an @.
       const isPastConflicts = page.after?.includes("@") === true;
       const { entries, hasMore } = await operations.listConflicts.run(isPastConflicts ? { limit: 0 } : page, caller);
       const rest = isPastConflicts ? page : { limit: hasMore ? 0 : page.limit };

@@ -9,7 +9,7 @@ import { authorJson, defined } from "../response/json-fields.ts";
 import { apiRoute } from "./api-route.ts";
 import { copiesJson } from "./copies.ts";
 
-/** One step looks at every file, the other at every image. The command line waits for both. */
+/** Timeouts for checking every blob file and for counting every image's copies. The CLI waits for both. */
 const CHECK_WAIT_MS = 4 * 60 * 1000;
 const COUNT_WAIT_MS = 4 * 60 * 1000;
 

@@ -23,12 +23,12 @@ export const VULNERABILITY_ROUTES: readonly Route[] = [
         id: parseTerm("id", query.id),
         package: parseTerm("package", query.package),
         severity: query.severity,
-        // A token for the catalog alone opens names, but not what is in the images.
+        // A catalog-only token may list names, but not the contents of images.
         isWanted: (repo: string) => caller.may("pull", repo) && glob.matches(repo),
         after: after === "" ? undefined : parseCursor(after),
         limit: Math.min(limit, PAGE_IMAGES),
       };
-      // Only the scan is queued: other scans must not wait for this request's peers.
+      // Queue only the store scan, so that other scans do not wait for this request's peer calls.
       const found = await scans.run("", async () => await searchVulnerabilities.run(search, signal));
       const { images, ...pulls } = await searchVulnerabilities.withLastPulls(found.images, signal);
       return { ...found, images, ...pullCoverageJson(pulls) };
@@ -36,7 +36,7 @@ export const VULNERABILITY_ROUTES: readonly Route[] = [
   }),
 ];
 
-/** A list or a wildcard would match nothing, which reads as good news. */
+/** Rejects lists and wildcards: they would match nothing, which looks like "no vulnerabilities". */
 function parseTerm(field: "id" | "package", text: string | undefined): string | undefined {
   const term = text?.trim();
   if (term === undefined || (field === "id" ? /^[^*?,\s]+$/ : /^[^*?,]+$/).test(term)) return term;

@@ -19,7 +19,7 @@ import { ANONYMOUS_LOGIN, type Login, Principal, type PrincipalDeps } from "./pr
 import { verifySession } from "./session-password.ts";
 import { UnauthorizedError } from "./unauthorized-error.ts";
 
-/** A login that has not arrived after this long may be lost with its node. A refusal lets the person log in again. */
+/** An SSO login that has not replicated here by then may be lost with its node. A 401 lets the user log in again. */
 const LOGIN_ARRIVAL_MS_MAX = 5 * 60_000;
 
 export type AuthenticatorDeps = PrincipalDeps &
@@ -36,7 +36,7 @@ export class Authenticator {
   readonly #deps: AuthenticatorDeps;
   readonly #throttle: LoginThrottle;
   readonly #byConnection = new WeakMap<Socket, { header: string; address: string | undefined; principal: Principal }>();
-  /** Both by a hash of client and credentials. */
+  /** Both maps are keyed by a hash of client and credentials. */
   readonly #verified = new LRUCache<string, Principal>({ max: 10_000 });
   readonly #verifying = new Map<string, Promise<Login | Refused>>();
   #oidc: Promise<OidcVerifier> | undefined;
@@ -47,7 +47,7 @@ export class Authenticator {
     this.#throttle = new LoginThrottle(deps.timers);
   }
 
-  /** Returns the caller if that takes no waiting. */
+  /** Returns the caller synchronously if it is anonymous, or this connection last sent the same valid credentials. */
   getCached(
     { headers: { authorization }, socket }: IncomingMessage,
     address: string | undefined,
@@ -82,7 +82,7 @@ export class Authenticator {
     const verified = await this.#verifyOnce(key, async () => await this.#checkPassword(name, password, client));
     if (verified instanceof Principal) return verified;
 
-    // A name that is no account may be a password typed into the wrong field.
+    // Unknown names are not logged: they may be passwords typed into the wrong field.
     const account = this.#deps.accounts.directory.current.byName.has(name) ? name : undefined;
     this.#deps.telemetry.log("warn", "a login failed", { account, client, problem: verified?.reason });
     this.#deps.accounts.failedLogins.count(account);
@@ -101,7 +101,7 @@ export class Authenticator {
       async () => await verifyToken(token, this.tokenContext()),
     );
     if (principal instanceof Principal) return principal;
-    // Mostly the client's mistake. Only the self-test can tell.
+    // Usually the client's mistake, but the node could be at fault. Its self-test decides which.
     this.#deps.outcomes.doubt("accept-token");
     throw new UnauthorizedError("the token is invalid, expired or revoked", "invalid_token");
   }
@@ -123,7 +123,7 @@ export class Authenticator {
     return principal;
   }
 
-  /** Sessions, robot tokens and OIDC tokens cannot be guessed, so valid ones never wait behind passwords. */
+  /** Sessions, robot tokens and OIDC tokens cannot be guessed, so valid ones bypass the login throttle. */
   async #checkPassword(name: string, password: string, client: string): Promise<Login | Refused> {
     const session = await verifySession(password, this.tokenContext());
     if (session !== undefined) return session;
@@ -139,7 +139,7 @@ export class Authenticator {
     const robot = candidates.find(({ kind, hash }) => kind === "robot" && isSameHash(hashSecret(password), hash));
     if (robot !== undefined) return loginBy(robot);
 
-    // A robot, an OIDC name or a person may have many credentials, and each would cost a slow hash.
+    // Skip robot, OIDC and SSO credentials: an account may have many, and each would cost a slow hash.
     const passwords = candidates.filter(({ kind }) => kind !== "robot" && kind !== "oidc" && kind !== "sso");
     const login = await this.#throttle.run(client, name, async () => {
       if (passwords.length === 0) await this.hasher.verify(password, undefined, client);

@@ -25,7 +25,7 @@ function isAllowed(caller: Principal, access: AccessKind, repo: string | undefin
   switch (access) {
     case "none":
       return true;
-    // An anonymous token will do, but no credentials will not: clients send theirs only after a challenge.
+    // An anonymous token passes, but a request without credentials does not: clients send theirs only after a 401.
     case "login":
     case "catalog":
       return caller.isValid();

@@ -1,6 +1,6 @@
 /**
- * Slows guessing. The attempts of one client at one name run one after another, with a pause that doubles with each
- * failure. Nobody is locked out: a lockout would let an attacker, or a job with an old password, shut out the owner.
+ * Slows password guessing. Attempts for one client and account name run serially, with exponential backoff. Nobody is
+ * locked out: a lockout would let an attacker, or a job with an old password, shut out the owner.
  */
 
 import { LRUCache } from "lru-cache";
@@ -19,7 +19,7 @@ type Attempts = { failures: number; readonly queue: OneAtATime };
 export class LoginThrottle {
   readonly #timers: Timers;
   readonly #attempts = new LRUCache<string, Attempts>({ max: 10_000 });
-  /** The client of each attempt that is under way. */
+  /** The client of each attempt in progress. */
   readonly #waiting: string[] = [];
 
   constructor(timers: Timers) {

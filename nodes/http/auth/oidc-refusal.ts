@@ -9,10 +9,10 @@ import type { OidcRule } from "../../../shared/auth/oidc-rule.ts";
 import { isJsonObject, type JsonObject } from "../../../shared/encoding/json.ts";
 import { quoted } from "../../../shared/yaml/problem.ts";
 
-/** Of the refusals by several rules, the one with the lowest `distance` explains most. */
+/** `distance` measures how far the token is from matching a rule. The closest rule's refusal is the one logged. */
 export type Refusal = { readonly reason: string; readonly distance: number };
 
-/** The issuer has signed the token, so no other key needs to be considered. */
+/** Values of `distance`. A valid signature is closest: it identifies the intended issuer. */
 const SIGNED = 0;
 const WRONG_SIGNATURE = 1;
 const UNKNOWN_KEY = 2;

@@ -42,9 +42,9 @@ export class OidcVerifier {
 
   /**
    * Logs in by the first rule that matches and whose keys verify the token. Kubernetes clusters often share one issuer
-   * name, and only their keys tell them apart. After a rule that has no keys to decide by, only rules of its name are
-   * tried: a broader one might give a stronger account.
-   * @throws {RegistryError} `UNAVAILABLE` when the issuer's keys cannot be had.
+   * name, and only their keys tell them apart. If a matching rule's keys are unavailable, only rules for the same
+   * account are tried next: a broader rule might grant a more privileged one.
+   * @throws {RegistryError} `UNAVAILABLE` when the issuer's keys cannot be fetched.
    */
   async verify(token: string, credentials: readonly Credential[], nowMs: number): Promise<Login | Refusal> {
     const claims = claimsOf(token);
@@ -110,7 +110,7 @@ export class OidcVerifier {
   }
 }
 
-/** For a token that one of `credentials` has verified. Keys do not count, so that a stale file lifts no limit. */
+/** Returns the shortest session of the rules that match a verified token. Ignores keys, which may be stale. */
 export function shortestSessionMs(token: string, credentials: readonly Credential[]): number {
   const claims = decodeJwt(token);
   return Math.min(

@@ -1,6 +1,6 @@
 /**
- * Hashes passwords one at a time, clients in turn, on a thread of its own. A flood of logins therefore takes at most
- * one core, and neither the event loop nor the thread pool that reads blobs.
+ * Hashes passwords one at a time, round-robin across clients, on a dedicated thread. A flood of logins therefore takes
+ * at most one core, and neither the event loop nor the thread pool that reads blobs.
  */
 
 import { randomBytes, timingSafeEqual } from "node:crypto";
@@ -23,7 +23,7 @@ export class PasswordHasher {
     return await this.#crypt(password, `${ARGON2_COST}${randomBytes(16).toBase64({ omitPadding: true })}$`, client);
   }
 
-  /** Without a slow hash to compare with it still computes one, so that the time does not show which names exist. */
+  /** Always computes a slow hash, even without one to compare, so that timing does not reveal which accounts exist. */
   async verify(password: string, hash: string | undefined, client: string): Promise<boolean> {
     if (hash?.startsWith("$") === true) return isSameHash(await this.#crypt(password, hash, client), hash);
     await this.hash(password, client);

@@ -11,12 +11,12 @@ export type Login = {
   readonly name: string;
   readonly credentialId: string;
   readonly expiresMs: number;
-  /** Of a bearer token or session: the key that signed it, and its scopes if it has any. */
+  /** For a bearer token or session: the signing key, and the scopes if there are any. */
   readonly keyId?: string | undefined;
   readonly scopes?: readonly Scope[] | undefined;
-  /** Of a bearer token that a client built on go-containerregistry has asked for: see `oci/pusher.ts`. */
+  /** Set on a bearer token that a go-containerregistry client requested: see `oci/pusher.ts`. */
   readonly isFromCrane?: boolean | undefined;
-  /** Of a login by single sign-on. */
+  /** For single sign-on: the replicated write that recorded the login. */
   readonly write?: LoginWrite | undefined;
 };
 
@@ -24,7 +24,7 @@ export const ANONYMOUS_LOGIN: Login = { name: ANONYMOUS, credentialId: "", expir
 
 export type PrincipalDeps = { readonly accounts: Accounts; readonly clock: Clock };
 
-/** A caller over HTTP. It stores no rights, so a revocation holds for cached logins and issued tokens at once. */
+/** An HTTP caller. Permissions are looked up on each use, so a revocation applies to issued tokens at once. */
 export class Principal implements Caller {
   readonly name: string;
   /** `undefined` for a request without credentials. */
@@ -41,7 +41,7 @@ export class Principal implements Caller {
   isValid(): boolean {
     const { accounts, clock } = this.#deps;
     if (this.login === undefined) return accounts.phase === "off";
-    // The node has given up the accounts by which this login was verified.
+    // The node has discarded the accounts against which this login was verified.
     if (accounts.phase === "pending") return false;
     const { name, credentialId, expiresMs, keyId } = this.login;
     const { byName, keys } = accounts.directory.current;
@@ -90,7 +90,7 @@ export class Principal implements Caller {
     return phase === "off" || (this.isValid() && directory.current.rights.administeredBy(this.name).length > 0);
   }
 
-  /** Ignores scopes, so it is for `authorize`; handlers ask `may`. */
+  /** Ignores scopes, so only `authorize` should use it; handlers call `may`. */
   hasRight(right: Right, repo: string): boolean {
     const { phase, directory } = this.#deps.accounts;
     if (phase !== "ready") return phase === "off";

@@ -14,7 +14,7 @@ export type Scope = Static<typeof ScopeSchema>;
 
 const CATALOG: Scope = { type: "registry", name: "catalog", actions: ["*"] };
 
-/** Returns what was requested and is allowed. Less than requested is no error. `namesOf` tells what a name may stand for. */
+/** Returns the subset of the requested scopes that is allowed. `aliasesOf` expands a repository name. */
 export function grantScopes(
   requested: readonly string[],
   caller: Pick<Caller, "may">,
@@ -33,7 +33,7 @@ export function grantScopes(
   });
 }
 
-/** Returns the scope to ask for; `undefined` where it takes a token without scopes. */
+/** Returns the scope that a challenge names; `undefined` if the route needs an unscoped token. */
 export function scopeFor(access: AccessKind, repo: string | undefined, also: readonly Right[] = []): Scope | undefined {
   if (access === "catalog") return CATALOG;
   if (repo === undefined || !isRepositoryName(repo) || !RIGHTS.some((right) => right === access)) return undefined;

@@ -1,6 +1,6 @@
 /**
- * A session is a password that expires. It is no refresh token, because every client can store and send a password.
- * It is signed like a bearer token but for another audience, so neither passes for the other.
+ * A session is a password that expires. It is used instead of a refresh token, because every client can store and send
+ * a password. It is signed like a bearer token but for another audience, so neither is accepted as the other.
  */
 
 import { signToken, type TokenContext, verifyToken } from "./bearer-token.ts";

@@ -3,10 +3,10 @@ import { RegistryError } from "../../../shared/oci/errors.ts";
 
 type Reason = "invalid_token" | "insufficient_scope";
 
-/** Answered with a challenge. */
+/** Becomes a 401 with a `WWW-Authenticate` challenge. */
 export class UnauthorizedError extends RegistryError {
   readonly reason: Reason | undefined;
-  /** What to ask for, besides what the route needs. */
+  /** A permission to add to the challenge's scope, besides what the route needs. */
   readonly right: Right | undefined;
 
   constructor(message: string, reason?: Reason, right?: Right) {

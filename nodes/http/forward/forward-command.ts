@@ -1,9 +1,9 @@
 /**
  * Management requests that one particular node must answer. A client behind a load balancer cannot choose the node that
- * it reaches, so it names the one that it means in `Meridian-Node`, and this node passes the request on.
+ * it reaches, so it names the target in `Meridian-Node`, and this node forwards the request.
  *
- * A node that cannot do so answers 421 and closes the connection: the client may try again, and the balancer then
- * chooses anew. Source: RFC 9110, section 15.5.20.
+ * A node that cannot do so answers 421 and closes the connection: the client may try again, and the balancer then picks
+ * a node again. Source: RFC 9110, section 15.5.20.
  */
 
 import { addAbortSignal, Readable } from "node:stream";
@@ -30,12 +30,12 @@ const REPLY_HEADERS: readonly string[] = [
   "X-Accel-Buffering",
 ];
 const REFUSAL_BYTES_MAX = 256 * 1024;
-/** A collection cycle may be silent for long. The request ends earlier when its client gives up, or the node is lost. */
+/** Garbage collection may send nothing for a long time. A client disconnect or a lost node aborts earlier. */
 const IDLE_MS = 60 * 60_000;
 
 /**
  * @returns the answer of the node that the client has named; `undefined` if that is this node, or none.
- * @throws {RegistryError} `UNAVAILABLE` (421) when that node cannot be asked.
+ * @throws {RegistryError} `UNAVAILABLE` (421) when that node cannot be reached.
  */
 export async function forwardToNamedNode(call: Call, route: Route, deps: HandlerDeps): Promise<Reply | undefined> {
   const name = headerOf(call, NODE_HEADER);
@@ -50,7 +50,7 @@ export async function forwardToNamedNode(call: Call, route: Route, deps: Handler
   throw misdirected(`${deps.self.node} does not reach ${name}`, `see meridian status, or give ${name}'s own address`);
 }
 
-/** @throws {RegistryError} `UNAVAILABLE` (421) when `target` cannot be asked, and (502) when it does not answer. */
+/** @throws {RegistryError} `UNAVAILABLE` (421) when `target` cannot be reached, and (502) when it does not answer. */
 export async function forwardCommand(call: Call, target: Destination, deps: HandlerDeps): Promise<Reply> {
   const { forwarder, self } = deps;
   const { node } = target;
@@ -77,7 +77,7 @@ export async function forwardCommand(call: Call, target: Destination, deps: Hand
     deps,
     async (request) => await forwarder.send(request, target, options),
   ).catch(unanswered);
-  // A body that is never sent ends with the client's request, as an error that nobody else would receive.
+  // An unsent body is aborted with the client's request, and its `error` event would be unhandled.
   answer.body.on("error", () => undefined);
   if (answer.headers[NODE_HEADER] !== node) {
     answer.body.destroy();

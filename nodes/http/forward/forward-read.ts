@@ -4,10 +4,9 @@
  * node that wrote that version, then to the nearest ones; they don't forward it again. If none can answer, the client
  * gets 503, never an older state.
  *
- * The request is forwarded as it came, over HTTP, so that the other node answers from all that it knows. To fetch
- * single registers by the peers' protocol would bring the tag, but not its page, its referrers or its history. Reads of
- * blobs are not forwarded: the content of a digest is the same everywhere, and would cross the ocean without being
- * stored here.
+ * The request is forwarded unchanged over HTTP, so that the other node answers from its full state. Fetching single
+ * registers over the peer protocol would get the tag, but not lists, referrers or history. Blob reads are not
+ * forwarded: their content is the same everywhere, and would cross regions without being stored here.
  */
 
 import { InvariantError } from "../../../shared/invariant.ts";
@@ -89,7 +88,7 @@ async function firstAnswer(
   budget: MemoryBudget,
 ): Promise<Reply | undefined> {
   for (const place of operations.nodesAhead.run(headerOf(call, MIN_VERSION))) {
-    // It may be gone, or as far behind: then the next is asked.
+    // Try the next node if this one is unreachable or also behind.
     const reply = await askedOf(place, call, forwarder, budget).catch((cause: unknown) => {
       if (cause instanceof InvariantError) throw cause;
       return undefined;

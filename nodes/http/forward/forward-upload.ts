@@ -22,7 +22,7 @@ const REPLY_HEADERS: readonly string[] = [
 ];
 /** An answer about an upload is empty or an error document. */
 const REPLY_BYTES_MAX = 64 * 1024;
-/** Longer than a client, which sets the pace, may be silent, and longer than it takes to commit a blob. */
+/** Exceeds both the client's idle timeout and the time needed to commit a blob. */
 const IDLE_MS = 2 * BODY_IDLE_MS_MAX;
 
 /**
@@ -34,7 +34,7 @@ export async function forwardUpload(call: Call, holder: Destination, deps: Handl
   const headerNames = REQUEST_HEADERS.filter((name) => body !== null || name !== "content-length");
   try {
     return await untilLoss(call, holder.node, deps, async (request) => {
-      // The other node may answer before it has read everything; then that answer counts and the rest stays unsent.
+      // The holder may respond before it has read the full body. That response is used, and the rest is not sent.
       const answer = await deps.forwarder.send(request, holder, { headerNames, idleMs: IDLE_MS, body });
       const bytes = await bytesIn(answer, REPLY_BYTES_MAX);
       return withOwnRealm(bytesReply(answer.statusCode, headersIn(answer, REPLY_HEADERS), bytes), call, deps);

@@ -1,4 +1,4 @@
-/** Reads another node's answer to a forwarded request. */
+/** Reads another node's response to a forwarded request. */
 import type { Dispatcher } from "undici";
 import type { MemoryBudget } from "../limits/memory-budget.ts";
 import type { Headers } from "../response/reply.ts";
@@ -12,7 +12,7 @@ export function headersIn({ headers }: Dispatcher.ResponseData, names: readonly 
   );
 }
 
-/** Reads the whole body. Rejects when it is longer than `bytesMax`, or has to make room in `budget`. */
+/** Reads the whole body. Rejects when it is longer than `bytesMax`, or is evicted from `budget`. */
 export async function bytesIn(
   { body }: Dispatcher.ResponseData,
   bytesMax: number,

@@ -1,7 +1,7 @@
 import type { NodeId } from "../../../shared/cluster/identity.ts";
 import type { Call, HandlerDeps } from "../request/call.ts";
 
-/** Gives `forward` the call with a signal that also aborts when `node` stays out of reach: one that hangs closes nothing. */
+/** Runs `forward`, and aborts it if `node` stays unreachable: a hung node never closes its connections. */
 export async function untilLoss<Answer>(
   call: Call,
   node: NodeId,

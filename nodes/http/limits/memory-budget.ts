@@ -1,18 +1,18 @@
 /**
- * Limits the memory that waits for clients: manifests that have not arrived in full, and answers that have not been
- * read. Each may be four mebibytes, and there may be thousands. When the budget is used up, what has waited longest is
- * evicted. Refusing the newest would let a dozen stalled clients lock everybody else out.
+ * Limits the memory buffered for slow clients: partly received manifests and unread responses. Each may be 4 MiB, and
+ * there may be thousands. Over budget, the least recently active buffer is evicted. Rejecting the newest instead would
+ * let a dozen stalled clients lock out all others.
  */
 import { HELD_SMALL_BYTES } from "../../../shared/limits.ts";
 
-/** Makes a request fail, so that it lets go of its memory. */
+/** Fails a request, which releases its memory. */
 type Evict = () => void;
 
 type Held = { bytes: number; readonly holders: Set<Evict> };
 
 export class MemoryBudget {
   readonly #bytesMax: number;
-  /** In the order in which each last grew, or got another holder. */
+  /** In LRU order: an entry moves to the end when it grows or gains a holder. */
   readonly #held = new Map<object, Held>();
   #bytes = 0;
 
@@ -21,8 +21,8 @@ export class MemoryBudget {
   }
 
   /**
-   * Notes that a request holds `memory`, which has `bytes` by now. It counts once however many share it, and not at all
-   * while it is small. May evict any request, this one too.
+   * Records that a request holds `memory`, currently `bytes` long. Shared memory counts once, and small buffers are not
+   * counted. May evict any request, including this one.
    */
   hold(memory: object, bytes: number, evict: Evict): void {
     if (bytes <= HELD_SMALL_BYTES) return;

@@ -8,7 +8,7 @@ const PARSER_ERROR = -1;
 /**
  * Closes a connection in the middle of a flood. Node's parser would go on to the end of what it has read, which may be
  * 2,400 requests or 10,000 chunks: two thousand such connections blocked the node for half a minute. There is no public
- * way to stop it, so its callbacks are taken away.
+ * way to stop it, so its callbacks are removed.
  */
 export function cutOff(socket: Socket): void {
   if (socket.destroyed) return;
@@ -18,6 +18,6 @@ export function cutOff(socket: Socket): void {
   const slot = String(Reflect.get(parser.constructor, "kOnBody"));
   const onBody = parser[slot];
   Object.assign(parser, { incoming: null, onIncoming: () => PARSER_ERROR, [slot]: null });
-  // The parser will serve another connection, and Node resets only the other two.
+  // Node reuses the parser for another connection, and resets `incoming` and `onIncoming` but not the body callback.
   socket.prependOnceListener("close", () => Object.assign(parser, { [slot]: onBody }));
 }

@@ -22,9 +22,9 @@ import { isOllama, withOllamaLocation } from "./ollama.ts";
 
 /** A year, because the content of a digest never changes. */
 const CACHE_CONTROL = "max-age=31536000";
-/** Each range of a blob that is elsewhere costs a round trip. For more ranges than this, the blob is fetched. */
+/** Each range of a blob on another node costs a round trip. For more ranges than this, the blob is fetched. */
 const REMOTE_RANGES_MAX = 16;
-/** A smaller range is taken for the read of a lazy runtime, which a stop does not wait for. */
+/** A smaller range is assumed to come from a lazy-pulling runtime, which a graceful shutdown does not wait for. */
 const PIECE_BYTES_MIN = 128 * 1024;
 
 export async function getBlob(call: Call, deps: HandlerDeps): Promise<Reply> {
@@ -127,7 +127,7 @@ function firstSpanOf(call: Call, digest: Digest, size: number): ByteSpan | undef
   return asked.kind === "whole" ? { start: 0, end: size } : asked.spans[0];
 }
 
-/** Reports whether the request looks like one of a download in ranges that has more to come. */
+/** Reports whether the request looks like one part of a ranged download, with more parts to follow. */
 function isPiece(asked: RequestedRange, size: number): boolean {
   const [span, ...others] = asked.kind === "partial" ? asked.spans : [];
   return span !== undefined && others.length === 0 && span.end < size && span.end - span.start >= PIECE_BYTES_MIN;

@@ -1,6 +1,6 @@
 import type { Call } from "../request/call.ts";
 
-/** Trivy, when it scans a registry from outside, would keep every image in use. */
+/** Whether a read must not count as a pull. An external Trivy scan would otherwise mark every image as in use. */
 export function isInspecting({ headers }: Pick<Call, "headers">): boolean {
   return (
     isManaging({ headers }) ||
@@ -13,7 +13,7 @@ export function isFollowing({ headers }: Pick<Call, "headers">): boolean {
   return headers["meridian-purpose"] === "follow";
 }
 
-/** Commands such as `rm` ask what the cluster has, which must not make it fetch from an upstream. */
+/** Whether a CLI command such as `rm` is looking up stored content, which must not trigger an upstream fetch. */
 export function isManaging({ headers }: Pick<Call, "headers">): boolean {
   return headers["meridian-purpose"] === "inspect";
 }

@@ -26,7 +26,7 @@ export async function getReferrers(call: Call, deps: HandlerDeps): Promise<Reply
   return await withStaleness(listReferrers, call, deps);
 }
 
-/** That there is no such repository may be as stale as a list. */
+/** Adds staleness headers, also to a 404: "no such repository" can be as stale as a list. */
 async function withStaleness(list: typeof listTags, call: Call, deps: HandlerDeps): Promise<Reply> {
   const repo = parseRepositoryName(pathParam(call, "name"));
   const headers = stalenessHeaders(await deps.operations.awaitFreshness.stalenessMs({ tag: undefined, listOf: repo }));

@@ -31,20 +31,20 @@ import { isKnown, replyToError } from "../response/reply-error.ts";
 import { isFollowing, isInspecting, isManaging } from "./inspecting.ts";
 import { pusherOf } from "./pusher.ts";
 
-/** Serves the bytes and the type as they were pushed, whatever `Accept` says: what a digest names has one form. */
+/** Serves the bytes and the type as they were pushed, whatever `Accept` says: converting would change the digest. */
 export async function getManifest(call: Call, deps: HandlerDeps): Promise<Reply> {
   return await readManifest(call, deps, "run");
 }
 
 /**
- * A client that sends `Meridian-Min-Version` is not checking before a push, so its HEAD is answered like a GET: what is
- * known but out of reach is 503, not 404.
+ * A client that sends `Meridian-Min-Version` is not checking before a push, so its HEAD is answered like a GET: a
+ * manifest that exists only on unreachable nodes is 503, not 404.
  */
 export async function headManifest(call: Call, deps: HandlerDeps): Promise<Reply> {
   return await readManifest(call, deps, headerOf(call, MIN_VERSION) === undefined ? "head" : "run");
 }
 
-/** That there is no such tag may be as stale as any other answer, and says so as well. */
+/** A 404 for a tag also gets staleness headers, because it can be as stale as any other response. */
 async function readManifest(call: Call, { operations }: HandlerDeps, how: "run" | "head"): Promise<Reply> {
   const { pullManifest, repeatedPush, clusterView, policy } = operations;
   const repo = parseRepositoryName(pathParam(call, "name"));
@@ -72,8 +72,8 @@ async function readManifest(call: Call, { operations }: HandlerDeps, how: "run" 
 }
 
 /**
- * skopeo runs no image, and looks up with a GET what it is to delete. Anybody can claim its name, but that counts only
- * without accounts, where anybody can change the policy as well.
+ * Whether the client only resolves the manifest. skopeo runs no image, and uses a GET before a delete. Its user agent
+ * can be forged, but matters only without accounts, where any client can change the policy anyway.
  */
 function isLookup({ method, headers }: Call): boolean {
   return method === "HEAD" || headers["user-agent"]?.startsWith("skopeo/") === true;
@@ -113,7 +113,7 @@ function replyWith(
   { headers }: Pick<Call, "headers">,
   view: Pick<HandlerDeps["operations"]["clusterView"], "stalenessMs">,
 ): Reply {
-  // What a digest names never changes, so it cannot be old.
+  // Content read by digest is immutable, so it is never stale.
   const age = tag === undefined ? {} : stalenessHeaders(view.stalenessMs(tag));
   const validators = { "Docker-Content-Digest": digest, ETag: entityTagOf(digest), ...versionHeader(token), ...age };
   switch (evaluateConditions(headers, digest)) {
@@ -137,7 +137,7 @@ export async function putManifest(call: Call, { operations, largePushes }: Handl
   const request = { repo, reference, tags, contentType: call.headers["content-type"], precondition, actor: call.actor };
   const push: QueuedPush = async (commit) => {
     const bytes = await body.take();
-    // A client can hold its body back until its rights have ended.
+    // Authorize again: a client can delay its body until after its permissions were revoked.
     authorize(call.caller, "push", repo);
     expectFewFields(bytes);
     return await commit({ ...request, bytes });
@@ -173,7 +173,7 @@ function manifestLocation(repo: RepositoryName, digest: string): string {
   return `/v2/${repo}/manifests/${digest}`;
 }
 
-/** Parses the reference of a read or a delete: text that cannot be a tag is an unknown manifest, not a mistake. */
+/** Parses the reference of a read or a delete: text that cannot be a tag is an unknown manifest, not a 400. */
 function referenceToRead(text: string): Reference {
   if (text.includes(":")) return { kind: "digest", digest: parseDigest(text) };
   if (isTag(text)) return { kind: "tag", tag: text };

@@ -1,5 +1,6 @@
 /**
- * Tells whether the HEAD of a manifest is the first step of a push. What clients send, by their sources:
+ * Detects whether the HEAD of a manifest is the first step of a push. What clients send, according to their source
+ * code:
  *
  * - containerd, and with it BuildKit, nerdctl and Docker's containerd store: before a push, `Accept` has the one type that
  *   is being pushed, and a wildcard. The HEAD that resolves a pull lists four types.
@@ -8,8 +9,8 @@
  * - oras asks by digest whether a manifest exists, and by any reference to describe one. It always sends a tag.
  * - Docker's classic store, skopeo and podman send every manifest.
  *
- * A token for pushing proves no push by itself: scripts ask for every action and then look up each tag, or give the token
- * to crane or cosign, and our challenges tell some readers to ask for it, so that they get past a gate.
+ * A push-scoped token alone does not prove a push: scripts request every action and then look up tags, or pass the
+ * token to crane or cosign, and our challenges make some readers request it to get past the security gate.
  */
 
 import type { Digest } from "../../../shared/oci/digest.ts";
@@ -43,7 +44,7 @@ export function pusherOf(
   policy: Pick<PolicyView, "current">,
 ): Pusher | undefined {
   const pusher = byRequest(call, asked, policy);
-  // Nobody pushes to the repository of an upstream.
+  // A pull-through cache repository accepts no pushes.
   return pusher === undefined || upstreamOf(policy.current().upstreams, asked.repo) !== undefined ? undefined : pusher;
 }
 

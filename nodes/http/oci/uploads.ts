@@ -1,7 +1,7 @@
 /**
  * Uploads over HTTP. A session lives on the node that opened it, which its identifier names. Any other node forwards
  * requests to that one, so clients behind a load balancer need no sticky sessions. Locations are relative and name no
- * host: clients refuse to send credentials, or to go at all, to another one. `ollama.ts` has the exception.
+ * host: clients refuse to send credentials, or even to connect, to another host. `ollama.ts` has the exception.
  */
 
 import { ANONYMOUS } from "../../../shared/auth/caller.ts";
@@ -26,7 +26,7 @@ export async function postUpload(call: Call, deps: HandlerDeps): Promise<Reply> 
   const algorithm = call.target.query.first("digest-algorithm");
   if (algorithm !== undefined) parseDigestAlgorithm(algorithm);
   const isWhole = call.target.query.all("digest").length > 0;
-  // A mount would have to wait for the end of the body too, and without keeping it could not fall back on it.
+  // Skip the mount: it would have to consume the body first, and could then not fall back to uploading it.
   if (isWhole && call.body.isUnread) return await pushWhole(repo, call, deps);
   await call.body.skip();
   const mounted = await mount(repo, call, deps);
@@ -113,7 +113,7 @@ async function inSession(
     return withOllamaLocation(await answer({ repo, id, range: () => rangeOf(call) }), call, deps);
   } catch (error) {
     if (!(error instanceof RegistryError) || error.status !== 416) throw error;
-    // The client is out of step: the headers tell it how far the session has come, so that it can go on from there.
+    // The client's offset is wrong. The headers give the session's offset, from which it can resume.
     const status = await deps.operations.uploads.status(repo, id);
     return withHeaders(replyToError(error), headersOf(repo, status));
   }

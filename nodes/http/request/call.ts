@@ -33,17 +33,17 @@ export type Call = {
   /** The query and the JSON body, if the route has schemas for them. */
   readonly query: unknown;
   readonly json: unknown;
-  /** What `Route.image` has named. It is resolved once, so that the handler gets what was authorized. */
+  /** The image that `Route.image` returned. Resolved once, so that the handler gets what was authorized. */
   readonly image?: NamedImage;
   readonly caller: Principal;
   /** The caller's name, as history shows it. */
   readonly actor: string;
-  /** The client whose limits the request counts towards. */
+  /** Identifies the client, by its address, for rate and connection limits. */
   readonly client: string;
   readonly source: RequestSource;
   /** Fixed for the request, so that a new policy cannot give a name another meaning after it was authorized. */
   readonly upstreams: readonly UpstreamRule[];
-  /** Aborts when the client goes away or the node stops waiting. */
+  /** Aborts when the client disconnects or the shutdown grace period ends. */
   readonly signal: AbortSignal;
 };
 
@@ -62,7 +62,7 @@ export type HandlerDeps = {
   /** `advertise.shared`, if it is set. */
   readonly sharedUrl?: string | undefined;
   readonly renderMetrics: () => Promise<RenderedMetrics>;
-  /** Absent outside a lab. */
+  /** Set only for a node of `meridian lab`. */
   readonly labControlPort?: number | undefined;
   readonly openApi: () => object;
   /** Costly work is queued by repository: scans, and pushes of large manifests. */
@@ -77,9 +77,9 @@ export type Listener = "registry" | "ops";
 export const METHODS = ["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE"] as const;
 export type Method = (typeof METHODS)[number];
 
-/** The part of a request that an immediate answer may depend on: no query, no body, no range, nothing to wait for. */
+/** The part of a request that the fast path may use. Such a request has no query, body or range. */
 export type CacheableRead = Pick<Call, "params" | "headers" | "caller"> & {
-  /** A longer body is not sent at once. */
+  /** A larger response is left to the handler. */
   readonly bytesMax: number;
 };
 
@@ -91,14 +91,14 @@ export type Route = {
   /** The image to whose repository `access` applies, if the query or the body names it instead of the path. */
   readonly image?: (call: Call) => string | undefined;
   readonly schema?: FastifySchema;
-  /** The handler reads the body itself, and changes nothing before its end. Others begin only after that end. */
+  /** The handler reads the body itself, and commits nothing before its end. Other handlers start after the body. */
   readonly readsBody?: true;
-  /** Of a JSON body; `API_BODY_BYTES_MAX` by default. */
+  /** Size limit of a JSON body; `API_BODY_BYTES_MAX` by default. */
   readonly bodyBytesMax?: number;
   /** Queues the handler behind other scans of the repository: a page may take mebibytes, so few are built at once. */
   readonly isScan?: boolean;
   readonly handle: (call: Call, deps: HandlerDeps) => Promise<Reply> | Reply;
-  /** Returns what `handle` would, when that takes no waiting; else `undefined`. */
+  /** Returns what `handle` would, if it is available synchronously; else `undefined`. */
   readonly getCached?: (read: CacheableRead, deps: HandlerDeps) => Reply | undefined;
 };
 

@@ -16,10 +16,10 @@ type RefusedRequest = {
   readonly params: ReadonlyMap<string, string> | undefined;
 };
 
-/** Tools that tag, sign or combine images, and give up at a second challenge to one request. */
+/** Tools that tag, sign or combine images, and fail if one request is challenged twice. */
 export const CHALLENGED_ONCE = /^(?:oras|notation|buildx)\b/;
 
-/** crane and the other tools on go-containerregistry, which ask for each token with the rights of one operation. */
+/** crane and the other tools on go-containerregistry, which scope each token to one operation. */
 export function isCrane(headers: Call["headers"]): boolean {
   return headers["user-agent"]?.includes("go-containerregistry") === true;
 }
@@ -50,7 +50,7 @@ export function challengeHeader(
   return { "WWW-Authenticate": `Bearer ${parameters.join(",")}` };
 }
 
-/** For a forwarded request: the other node has named itself, by an address that may be for nodes only. */
+/** Rewrites the realm of a forwarded response: the other node's address may be unreachable for clients. */
 export function withOwnRealm(reply: Reply, call: Call, deps: HandlerDeps): Reply {
   const challenge = reply.headers["WWW-Authenticate"]?.replace(/realm="[^"]*"/, () => `realm="${realmOf(call, deps)}"`);
   return challenge === undefined ? reply : withHeaders(reply, { "WWW-Authenticate": challenge });
@@ -60,7 +60,7 @@ function realmOf(call: Pick<Call, "headers" | "source">, deps: HandlerDeps): str
   return `${call.source.isHttps ? "https" : "http"}://${hostOf(call, deps)}/token`;
 }
 
-/** What reads a manifest if it turns out to be blocked. A token gets only those rights that its account has. */
+/** Permissions needed to read a manifest that the security gate blocks. The token gets only those of its account. */
 function rightsInAdvance({ request, route }: RefusedRequest): readonly Right[] {
   const isManifestRead = route?.access === "pull" && route.path.endsWith("/manifests/<reference>");
   return isManifestRead && CHALLENGED_ONCE.test(request.headers["user-agent"] ?? "") ? ["push", "delete"] : [];

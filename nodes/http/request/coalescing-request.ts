@@ -1,8 +1,7 @@
 /**
- * Node makes a buffer of every chunk of a body, which costs some 400 bytes however short it is, and limits only the
- * bytes that wait to be read. So a client that sends one byte per chunk fills 25 MiB with each connection, or has an
- * upload take a slot and wake a thread for every byte. Here short chunks are joined. Each still costs time, so a body
- * that consists of them is reported.
+ * Joins short body chunks. Node allocates a buffer for every chunk, at about 400 bytes of overhead, and applies
+ * backpressure only by payload bytes. One-byte chunks would fill 25 MiB per connection, or cost an upload a write
+ * buffer and a thread wake-up per byte. Each chunk still costs CPU time, so an excess is reported.
  */
 import { IncomingMessage } from "node:http";
 import type { Socket } from "node:net";
@@ -11,16 +10,16 @@ import { ByteWriter } from "../../../shared/encoding/bytes.ts";
 
 /** Fewer bytes than this wake a reader only when the event loop has read all that has arrived. */
 const CHUNK_BYTES_MIN = 128;
-/** Size up to which chunks are joined that would have to wait anyway. */
+/** While the reader is behind, chunks are joined up to this size. */
 const JOINED_BYTES_MAX = 4 * 1024;
-/** A body may have one chunk for each `CHUNK_BYTES_MIN`, and this many more in a row. Those beyond are reported. */
+/** Token bucket: a body earns one chunk for each `CHUNK_BYTES_MIN` bytes, and can save up this many. */
 const CHUNKS_FREE = 16;
 
 export class CoalescingRequest extends IncomingMessage {
-  /** Called with the connection for each chunk beyond that. */
+  /** Called for each chunk that exceeds the token bucket. */
   onTinyChunk: ((socket: Socket) => void) | undefined;
   #chunksLeft = CHUNKS_FREE;
-  /** Bytes behind those that wait in the stream. */
+  /** Joined bytes that are not yet in the stream's buffer. */
   #joined: ByteWriter | undefined;
   #isWakeDue = false;
 
@@ -39,7 +38,7 @@ export class CoalescingRequest extends IncomingMessage {
   }
 
   override read(size?: number): unknown {
-    // A stream asks itself for 0 bytes to keep its source going.
+    // Streams call `read(0)` internally to refill their buffer.
     if (size !== 0) this.#flush();
     return super.read(size);
   }
@@ -50,7 +49,7 @@ export class CoalescingRequest extends IncomingMessage {
     else this.onTinyChunk?.(this.socket);
   }
 
-  /** The client may now wait for an answer. A reader that has bytes left to read will come for these by itself. */
+  /** Flushes to an idle reader, since the client may be awaiting a response. A busy reader flushes in `read`. */
   #wake(): void {
     this.#isWakeDue = false;
     if (this.readableLength === 0) this.#flush();

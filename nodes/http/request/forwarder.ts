@@ -1,10 +1,10 @@
 /**
- * Forwards a client's request to another node exactly as it came, so that the two nodes can't read it differently.
- * Under mutual TLS it goes to that node's peer port; otherwise to its advertised registry URL.
+ * Forwards a client's request to another node unchanged, so that both nodes parse it the same way. Under mutual TLS it
+ * goes to that node's peer port; otherwise to its advertised registry URL.
  *
- * That URL is unverified, and the client chooses the path. So that the two can't use this node to read from a third
- * server, only answers of nodes are passed back, and link-local addresses, where clouds hand out credentials, are not
- * dialled. Source: OWASP, "Server-Side Request Forgery Prevention".
+ * That URL is unverified, and the client chooses the path. To prevent SSRF, only responses from Meridian nodes are
+ * returned, and link-local addresses, where clouds hand out credentials, are not dialled. Source: OWASP, "Server-Side
+ * Request Forgery Prevention".
  */
 import { once } from "node:events";
 import { BlockList } from "node:net";
@@ -91,7 +91,7 @@ export class Forwarder {
   }
 
   async #poolOf(to: Destination): Promise<Pool> {
-    // Loaded late: many nodes never forward a request.
+    // Loaded lazily: many nodes never forward a request.
     const undici = await import("undici");
     const [origin, connect] =
       this.#tls === undefined

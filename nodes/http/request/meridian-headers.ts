@@ -1,7 +1,7 @@
 import type { CausalToken } from "../../../shared/crdt/causal-token.ts";
 import type { Headers } from "../response/reply.ts";
 
-/** The answer to a read of a tag carries a warning when this node may lack writes older than this. */
+/** A tag read gets a `Warning` header when this node may be missing writes older than this. */
 export const STALENESS_WARNING_MS = 30_000;
 
 /** Request headers, in lower case as Node gives them: a version that the answer must include, and its maximum age. */
@@ -14,7 +14,7 @@ export function versionHeader(token: CausalToken | undefined): Headers {
 }
 
 /**
- * Says how old the answer to the read of a tag may be, if that is known, and warns when it may be too old.
+ * Returns the maximum staleness of a tag read, if known, and a warning when it is too high.
  * Source: RFC 7234, section 5.5.
  */
 export function stalenessHeaders(stalenessMs: number): Headers {

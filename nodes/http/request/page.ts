@@ -7,7 +7,7 @@ import { PAGE_ENTRIES_MAX } from "../../../shared/limits.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Query } from "./target.ts";
 
-/** `Default` is the limit of a client that names none: a number, or `undefined` where something else ends a page. */
+/** `Default` is the limit without `n`: a number, or `undefined` if the page is limited by size instead. */
 export type PageRequest<Default extends number | undefined = number> = {
   /** Maximum number of entries; 0 gets an empty page. */
   readonly limit: number | Default;
@@ -19,7 +19,7 @@ const DIGITS = /^[0-9]{1,16}$/;
 
 /**
  * `n` above the largest page is clamped; the caller sees it in the link.
- * @throws {RegistryError} `UNSUPPORTED` (400) when `n` is no whole number of 0 or more.
+ * @throws {RegistryError} `UNSUPPORTED` (400) when `n` is not a non-negative integer.
  */
 export function parsePage<Default extends number | undefined>(
   query: Query,

@@ -7,11 +7,11 @@ import { canonicalName } from "../../../shared/policy/upstream-names.ts";
 import type { Call, HandlerDeps, NamedImage } from "./call.ts";
 
 /**
- * A registry's host in front is ignored. But `a.b/app` and `localhost/app` are also names of repositories, so a first
- * part without a port belongs to the name if the registry has that repository, or an upstream with that prefix.
+ * A leading registry host is ignored. But `a.b/app` and `localhost/app` are also names of repositories, so a first part
+ * without a port belongs to the name if the registry has that repository, or an upstream with that prefix.
  *
- * Only a repository that the caller may pull counts, or the answer would show that it exists. The host of the request
- * is always a host, lest a repository that is named after it stand in for another.
+ * Only a repository that the caller may pull counts, or the answer would show that it exists. The request's own `Host`
+ * is always stripped, so that a repository named after it cannot shadow another.
  */
 export async function resolveImage(
   text: string,

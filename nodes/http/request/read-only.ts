@@ -10,7 +10,7 @@ import type { Route } from "./call.ts";
 /** Routes that change nothing although they take a POST. */
 const QUERIES: ReadonlySet<string> = new Set(["/token", pathOf(POLICIES_API.test), pathOf(POLICIES_API.planRetention)]);
 
-/** Logins, and the operation of nodes, with the routes below them. A route that is not listed counts as a write. */
+/** Login and node-maintenance routes, which a read-only node still serves. Any other route counts as a write. */
 const UPKEEP = [
   "/sessions",
   "/sso",
@@ -31,7 +31,7 @@ const EDGE_WITHOUT_ACCOUNTS = "it is an edge without accounts; set auth to chang
 
 const IMAGES = ["/v2/", `${API_PREFIX}/repositories/`];
 
-/** Answers with a status after which clients do not try again. @throws {HttpError} 405 */
+/** Rejects a write with a status that clients do not retry. @throws {HttpError} 405 */
 export function expectPermitted({ method, path }: Route, restrictions: Operations["restrictions"]): void {
   if (method === "GET" || method === "HEAD" || QUERIES.has(path)) return;
   const why = whyRefused(method, `${path}/`, restrictions);
@@ -53,8 +53,8 @@ function refusal(why: string): HttpError {
 }
 
 /**
- * An edge may have accounts and a policy of its own, which no other node could change for it, and copies that it cannot
- * prune. Without accounts anybody could change them, and an upstream in its policy would replace the hub's images.
+ * An edge with accounts accepts changes to its own accounts and policy, and deletes of copies that it cannot prune.
+ * Without accounts any client could make these, and replace the hub's images by adding an upstream to the policy.
  */
 function whyRefused(method: string, path: string, restrictions: Operations["restrictions"]): string | undefined {
   const { isRescue, isReadOnly, hubUrl, hasAccounts } = restrictions;

@@ -1,11 +1,11 @@
 import type { Clock } from "../../ports/clock.ts";
 
-/** Checks that are further apart do not come from a balancer. */
+/** Health checks that are further apart are assumed not to come from a load balancer. */
 const INTERVAL_MS_MAX = 35_000;
-/** Checks that end sooner come from a script that waits for a start. */
+/** Polling for less than this is assumed to be a script that waits for the node to start. */
 const POLLED_MS_MIN = 1_000;
 
-/** Remembers the answers to `/healthz/region`, so that the node knows what balancers and DNS servers take it for. */
+/** Records responses to `/healthz/region`, so that the node knows whether load balancers and DNS route to it. */
 export class RegionChecks {
   readonly #clock: Clock;
   #green: { readonly firstMs: number; readonly lastMs: number } | undefined;
@@ -23,12 +23,12 @@ export class RegionChecks {
     this.#lastMs = nowMs;
   }
 
-  /** Whether the last answer was red, and recent enough to be in effect. */
+  /** Whether the last health check failed, recently enough to be in effect. */
   get isSeenRed(): boolean {
     return this.#redSinceMs !== undefined && this.#clock.monotonicMs() - this.#lastMs <= INTERVAL_MS_MAX;
   }
 
-  /** Returns how much of `noticeMs` is left since the check turned red; 0 if nobody polls it. */
+  /** Returns how much of `noticeMs`, a load balancer's time to detect a failing check, is left; 0 if none polls. */
   noticeLeftMs(noticeMs: number): number {
     const green = this.#recentGreen();
     if (green === undefined || green.lastMs - green.firstMs < POLLED_MS_MIN) return 0;

@@ -1,7 +1,7 @@
 /**
  * Reads the body of a request at the client's pace. The total time of an upload is not bounded, since 2 GB on a slow
- * line is legitimate, but a client that sends next to nothing while the node waits for it is given up. Only the time
- * spent waiting for the client counts: a busy disk costs it nothing.
+ * line is legitimate, but a client that sends next to nothing while the node waits for it is timed out. Only the time
+ * spent waiting for the client counts: a busy disk causes no timeout.
  *
  * Nothing is read before a handler asks for it. A client that sent `Expect: 100-continue` gets its 100 only then, so a
  * refusal reaches it before it sends the body.
@@ -22,7 +22,7 @@ import type { MemoryBudget } from "../limits/memory-budget.ts";
 /** Bytes within `BODY_IDLE_MS_MAX` that count as progress: a byte a minute must not hold a connection. */
 export const BODY_PROGRESS_BYTES_MIN = 1024;
 
-/** The client went away in the middle: there is nobody left to answer. */
+/** The client disconnected mid-request, so no response can be sent. */
 export class ClientGoneError extends Error {
   override readonly name = "ClientGoneError";
 }
@@ -39,7 +39,7 @@ export type RequestBodyDeps = Pick<Ports, "clock" | "timers"> & {
 
 /** A body that has arrived, and counts towards the budget until it is taken. */
 export type BufferedBody = {
-  /** Resolves when there is time to parse it. @throws {RegistryError} `TOOMANYREQUESTS` if it has had to make room. */
+  /** Resolves when the event loop has time to parse it. @throws {RegistryError} `TOOMANYREQUESTS` if evicted. */
   readonly take: () => Promise<Uint8Array>;
 };
 
@@ -69,7 +69,7 @@ export class RequestBody {
     return this.#deps.request.complete;
   }
 
-  /** Whether the head announces a body, and nobody has asked for it yet. */
+  /** Whether the headers announce a body that no handler has started to read. */
   get isUnread(): boolean {
     const isAnnounced = (this.declaredBytes ?? 0) > 0 || this.#deps.request.headers["transfer-encoding"] !== undefined;
     return isAnnounced && !this.#hasBegun;
@@ -120,7 +120,8 @@ export class RequestBody {
 
   /**
    * Like `chunks`, at a third of the cost for a large body, but each chunk is only valid until the next is asked for.
-   * Chunks are joined until they have `bytesMin`: each costs an upload a slot and a message to a thread, however short.
+   * Chunks are joined until they have `bytesMin`: each costs an upload a write buffer and a message to a thread,
+   * however short.
    */
   async *borrowedChunks(bytesMin = BODY_PROGRESS_BYTES_MIN): AsyncGenerator<Uint8Array> {
     let begun: Uint8Array | undefined;
@@ -129,21 +130,21 @@ export class RequestBody {
       begun = joined.length < bytesMin ? joined : undefined;
       if (begun !== undefined) continue;
       yield joined;
-      // Otherwise the chunk shares its memory with others.
+      // Free only a chunk that owns its entire buffer; a smaller one shares it with others.
       if (chunk.length === chunk.buffer.byteLength) freeMemory(chunk.buffer);
     }
     if (begun !== undefined) yield begun;
   }
 
-  /** Returns the whole body. @throws {RegistryError} as `gather` and `BufferedBody.take` do. */
+  /** Returns the whole body. @throws {RegistryError} as `buffer` and `BufferedBody.take` do. */
   async read(bytesMax: number): Promise<Uint8Array> {
     return await (await this.gather(bytesMax)).take();
   }
 
   /**
-   * Receives the whole body. The caller has to take it, but may wait for something first.
+   * Buffers the entire body. The caller must eventually call `take`, which releases it from the memory budget.
    * @throws {RegistryError} `SIZE_INVALID` (413) as soon as it is known to exceed `bytesMax`; `TOOMANYREQUESTS` when it
-   * has to make room for others; else as `chunks`.
+   * is evicted from the budget; else as `chunks`.
    */
   async gather(bytesMax: number): Promise<BufferedBody> {
     if ((this.declaredBytes ?? 0) > bytesMax) throw tooLarge(bytesMax);
@@ -217,7 +218,7 @@ export class RequestBody {
     return parts;
   }
 
-  /** Keeps the connection open when the caller stops reading early, so that the client can still be told why. */
+  /** Keeps the connection open when the caller stops reading early, so that the client can still get an error response. */
   #parts(): AsyncIterator<Uint8Array> {
     const parts: AsyncIterable<Uint8Array> = this.#deps.request.iterator({ destroyOnReturn: false });
     return parts[Symbol.asyncIterator]();
@@ -225,13 +226,13 @@ export class RequestBody {
 }
 
 /**
- * Measures how long the node has waited for a client, and gives it up after `idleMs`. There is one timer for each body:
- * one for each chunk would cost more than the chunk.
+ * Measures how long the node has waited for a client, and aborts after `idleMs`. There is one timer for each body: one
+ * for each chunk would cost more than the chunk.
  */
 class IdleTimer {
   readonly #deps: Pick<RequestBodyDeps, "clock" | "timers" | "idleMs">;
   #timer: Timer;
-  /** Time waited since the last progress, without the wait that is under way. */
+  /** Time waited since the last progress, excluding the current wait. */
   #waitedMs = 0;
   #bytesOfStep = 0;
   #waitingSinceMs: number | undefined;
@@ -243,12 +244,11 @@ class IdleTimer {
     this.#timer = deps.timers.after(deps.idleMs, () => this.#check());
   }
 
-  /** Whether the client was given up. */
   get isOver(): boolean {
     return this.#refusal !== undefined;
   }
 
-  /** Waits for `answer`. @throws {RegistryError} when the client is given up first. */
+  /** Counts the wait for `work` as idle time. @throws {RegistryError} on a timeout or an abort. */
   async during<T>(answer: Promise<T>): Promise<T> {
     const { promise, resolve, reject } = Promise.withResolvers<T>();
     this.#reject = reject;
@@ -266,7 +266,7 @@ class IdleTimer {
     if (this.#bytesOfStep >= BODY_PROGRESS_BYTES_MIN) this.#waitedMs = this.#bytesOfStep = 0;
   }
 
-  /** Makes the wait that is under way fail, or else the next. */
+  /** Fails the current wait, or else the next. */
   giveUp(refusal: RegistryError): void {
     this.#refusal = refusal;
     this.#reject(refusal);

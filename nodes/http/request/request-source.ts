@@ -42,7 +42,7 @@ export class RequestSources {
     }
   }
 
-  /** Records that `node` has proved itself on this connection. */
+  /** Records that `node` has authenticated by mutual TLS on this connection. */
   addPeer(socket: Socket, node: NodeId): void {
     this.#peerSockets.set(socket, node);
   }
@@ -85,7 +85,7 @@ export class RequestSources {
     };
   }
 
-  /** Asked for each request, because a connection outlives an eviction. @throws {RegistryError} `DENIED` */
+  /** Checked for each request, because a connection outlives an eviction. @throws {RegistryError} `DENIED` */
   expectNotEvicted(socket: Socket): void {
     const node = this.#peerSockets.get(socket);
     if (node === undefined || this.#peers?.isEvicted(node) !== true) return;

@@ -94,8 +94,8 @@ function decodePercent(text: string): string | undefined {
 
 /**
  * The parameters of a query. A broken encoding is left as it is, so that a parameter nobody uses never causes a
- * refusal; whoever reads the value validates it. `+` stays a plus: none of our values can contain a space, while clients
- * send media types and foreign tags with a bare plus.
+ * refusal; the handler that reads the value validates it. `+` stays a plus: none of our values can contain a space,
+ * while clients send media types and foreign tags with a bare plus.
  */
 export class Query {
   readonly #values = new Map<string, string[]>();

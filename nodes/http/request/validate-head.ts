@@ -2,14 +2,14 @@ import type { IncomingMessage } from "node:http";
 
 import { HEADERS_MAX } from "../../../shared/limits.ts";
 
-/** Only `Range` may need all that the parser accepts. */
+/** Header size limit apart from `Range`, the only header that needs the parser's higher limit. */
 const BYTES_WITHOUT_RANGE_MAX = 16 * 1024;
 /** An IP literal or a name, which may be empty, and a port. Source: RFC 9110, section 7.2; RFC 3986, section 3.2.2. */
 const HOST = /^(?:\[[\w.:%~-]+\]|[\w.~%!$&'()*+,;=-]*)(?::\d*)?$/;
 
 export type HeadProblem = { readonly reason: string; readonly status: number; readonly message: string };
 
-/** What Node's parser accepts and nobody should. Runs for every request, so it allocates nothing. */
+/** Rejects invalid headers that Node's parser accepts. Runs for every request, so it allocates nothing. */
 export function validateHead(
   { rawHeaders, httpVersionMajor, httpVersionMinor, headers }: IncomingMessage,
   target: string,
@@ -27,7 +27,7 @@ export function validateHead(
   }
 
   const hosts = countHosts(rawHeaders);
-  // HAProxy sends a check no Host unless it is told one, whichever version it names.
+  // By default HAProxy's health checks have no Host header, even with HTTP/1.1.
   const isHostNeeded = httpVersionMinor > 0 && target !== "/healthz/region";
   if (hosts > 1 || (hosts === 0 && isHostNeeded)) {
     return { reason: "host", status: 400, message: hosts > 1 ? "more than one Host header" : "no Host header" };

@@ -19,7 +19,7 @@ export function causeOfError(error: unknown): string {
   return fitForLog(`${messages.join(": ")}${detail}`);
 }
 
-/** Without an error behind it, a 5xx is a health check or another node's answer, and its body says why. */
+/** A 5xx without a `cause` is a failed health check or a forwarded response, so its body gives the reason. */
 export function causeOfReply({ cause, body }: Reply): string {
   if (cause !== undefined) return cause;
   const text = body.kind === "bytes" ? Buffer.from(body.bytes.subarray(0, LENGTH_MAX)).toString().trim() : "";

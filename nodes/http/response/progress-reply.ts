@@ -1,4 +1,4 @@
-/** The answer to a long call. Its events also keep the client and proxies from taking the connection for idle. */
+/** Streams a long call's progress as server-sent events, which also prevent idle timeouts in clients and proxies. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { type OnRead, PROGRESS_TYPE, type ProgressUnit } from "../../../shared/api/progress.ts";
 import { type Reply, streamReply } from "./reply.ts";
@@ -6,7 +6,7 @@ import { isFault, replyToError } from "./reply-error.ts";
 
 const PERIOD_MS = 250;
 
-/** A call that is refused at once gets the status of its error, as without progress. */
+/** A call that fails before the first event gets an ordinary error response. */
 export function progressReply(work: (onRead: OnRead) => Promise<unknown>): Reply {
   const headers = { "Content-Type": PROGRESS_TYPE, "Cache-Control": "no-store", "X-Accel-Buffering": "no" };
   return streamReply(headers, async function* events() {
@@ -22,7 +22,7 @@ export function progressReply(work: (onRead: OnRead) => Promise<unknown>): Reply
       yield event("progress", read);
       if (outcome === undefined) continue;
       yield outcome.status === "fulfilled" ? event("result", outcome.value) : errorEvent(outcome.reason);
-      // The edge logs it.
+      // Rethrow an internal error, so that `Responder` logs it.
       if (outcome.status === "rejected" && isFault(outcome.reason)) throw outcome.reason;
       return;
     }

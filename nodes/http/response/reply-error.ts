@@ -1,10 +1,10 @@
 /**
- * Turns every failure into an answer. A refusal has a code, a message and details, in the document that
- * distribution-spec ("Error Codes") describes. Anything else is a fault of this program or its machine: the client
- * learns that it happened and may try again, and the log says why.
+ * Turns every failure into a response. A `RegistryError` has a code, a message and details, in the document that
+ * distribution-spec ("Error Codes") describes. Anything else is an internal error: the client gets a generic 500 and
+ * may retry, and the log has the cause.
  *
- * The specification has no code for a fault. `UNAVAILABLE` is used, because clients retry it, as they should, while
- * docker gives up at once on `UNSUPPORTED` and skopeo pushes another format on `MANIFEST_INVALID`.
+ * The specification has no code for an internal error. `UNAVAILABLE` is used, because clients retry it, as they should,
+ * while docker gives up at once on `UNSUPPORTED` and skopeo pushes another format on `MANIFEST_INVALID`.
  */
 
 import { TooManyFilesError } from "../../../shared/disk-errors.ts";
@@ -52,12 +52,12 @@ export function replyToError(error: unknown): Reply {
   return error.status < 500 ? reply : { ...reply, cause: causeOfError(error) };
 }
 
-/** Reports whether this refuses a HEAD for content that is known but out of reach. It has no body to say so. */
+/** Whether the error is a HEAD's 404 for content on unreachable nodes. A HEAD has no body that could say so. */
 export function isKnown({ detail }: RegistryError): boolean {
   return typeof detail === "object" && detail !== null && "known" in detail;
 }
 
-/** Lists the refusal and the further ones that it carries, up to a bound: an answer must not amplify its request. */
+/** Lists the error and those attached to it, up to a limit that prevents response amplification. */
 export function errorDocument(error: RegistryError): ErrorDocument {
   const first = entryOf({ code: error.code, detail: error.detail }, error.message);
   return { errors: [first, ...error.others.slice(0, ERRORS_TOLD_MAX - 1).map((other) => entryOf(other))] };
@@ -72,7 +72,6 @@ function cannotRead(cause: DamagedRowError): RegistryError {
   });
 }
 
-/** Reports whether the failure is a fault, and not a refusal. */
 export function isFault(error: unknown): boolean {
   return !(error instanceof RegistryError);
 }

@@ -1,7 +1,6 @@
 /**
- * An answer as a value. Handlers return one and write nothing: how many bytes `Content-Length` announces, what a HEAD
- * leaves out and when a connection must end is decided in `send-reply.ts` and by the fast path, when the status is
- * final.
+ * An HTTP response as a value. Handlers return one and write nothing. `send-reply.ts` and the fast path set
+ * `Content-Length`, omit the body of a HEAD and decide whether to close the connection, once the status is final.
  */
 import { unreachable } from "../../../shared/invariant.ts";
 import type { Sendfile } from "../../cluster/transfer/sendfile.ts";
@@ -23,7 +22,7 @@ export type Body =
       /** Called once, whether or not `chunks` was. */
       readonly close: () => Promise<void>;
     }
-  /** A stream of unknown length. An endless one is cut when the node begins to stop. */
+  /** A stream of unknown length. An endless one is aborted when shutdown begins. */
   | {
       readonly kind: "chunked";
       readonly chunks: (signal: AbortSignal) => AsyncIterable<Uint8Array>;
@@ -34,9 +33,9 @@ export type Reply = {
   readonly status: number;
   readonly headers: Headers;
   readonly body: Body;
-  /** Of a refusal, for the log. */
+  /** The error code, for the log. */
   readonly code?: string;
-  /** Of a 5xx, for the log. It may say more than the client is told. */
+  /** The cause of a 5xx, for the log. It may contain details that the client does not get. */
   readonly cause?: string;
 };
 
@@ -93,7 +92,7 @@ export function withHeaders(reply: Reply, headers: Headers): Reply {
 
 const WARNING_LENGTH_MAX = 512;
 
-/** Adds to the reply's warnings. The text may be another server's, so it is cut and made fit for a quoted string. */
+/** Adds to the reply's warnings. The text may be another server's, so it is truncated and sanitized for a quoted string. */
 export function withWarning(reply: Reply, text: string | undefined): Reply {
   if (text === undefined) return reply;
   const warning = `299 - "${text.slice(0, WARNING_LENGTH_MAX).replaceAll(/[^ -~]|["\\]/g, "'")}"`;

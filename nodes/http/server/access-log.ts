@@ -10,9 +10,9 @@ import type { Exchange } from "./exchange.ts";
 export type Outcome = {
   /** The status that was sent, or `CLIENT_GONE`. */
   readonly status: number;
-  /** Error code of the refusal or the fault. */
+  /** Set if the request failed. */
   readonly code: string | undefined;
-  /** Of a 5xx, or of a response that broke off. */
+  /** The cause of a 5xx or of an aborted response. */
   readonly cause?: string | undefined;
   /** Where a blob came from, as in `Meridian-Source`. */
   readonly source?: string | undefined;

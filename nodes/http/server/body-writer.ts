@@ -20,7 +20,7 @@ export class BodyWriter {
   readonly #length: number;
   #sentBytes = 0;
   #giveUp: (cause: ClientGoneError) => void = () => undefined;
-  /** The system could not send it: trying again with each chunk would cost more than it saves. */
+  /** After one sendfile failure the rest is written normally: a retry for each chunk would cost more than it saves. */
   #hasSendfileFailed = false;
   readonly #onAbort = (): void => this.#giveUp(new ClientGoneError(LEFT));
 
@@ -39,7 +39,7 @@ export class BodyWriter {
     return this.#sentBytes === this.#length;
   }
 
-  /** Resolves when the system has taken the bytes: only then may their memory be used again. */
+  /** Resolves when the kernel has accepted the bytes: only then may their memory be used again. */
   async send(chunk: Uint8Array): Promise<void> {
     const { response, timers, idleMs, signal } = this.#deps;
     if (chunk.length === 0) return;

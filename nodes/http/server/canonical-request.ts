@@ -1,9 +1,9 @@
 /**
- * Gives a request the cluster's name of its repository, before rights are checked: by `ns`, by the mirror address, and
- * with Docker Hub's `library/`. Handlers, challenges and the nodes to which it is forwarded see only that name.
+ * Resolves a request's repository to its canonical name before authorization, using `ns`, the mirror address and Docker
+ * Hub's `library/`. Handlers, challenges and the nodes to which it is forwarded see only that name.
  *
  * At the mirror address every name belongs to an upstream, and elsewhere none does unless its prefix or `ns` says so.
- * Nothing is tried in two places, so nobody can shadow a private image with a public one, or the reverse.
+ * There is no fallback between the two, so nobody can shadow a private image with a public one, or the reverse.
  */
 
 import { RegistryError } from "../../../shared/oci/errors.ts";
@@ -20,7 +20,7 @@ import { HttpError } from "../response/reply-error.ts";
 import { PROBE_PATHS } from "../site/health.ts";
 import type { Routed } from "./router.ts";
 
-/** Besides the pulls. */
+/** Paths that the mirror address serves besides pulls. */
 const MIRROR_PATHS: ReadonlySet<string> = new Set(["/v2/", "/token", ...PROBE_PATHS]);
 
 export type Renaming = { readonly asked: string; readonly name: string; readonly namespace: string | undefined };

@@ -19,8 +19,8 @@ export function commonHeaders({ node, region }: HandlerDeps["self"], rawTarget: 
 }
 
 /**
- * Sends back `ns`, which names the registry whose mirror a client takes this node for. It may select one of the
- * policy's upstreams, but this node never connects to a host that a client names.
+ * Echoes `ns`, the registry for which the client uses this node as a mirror. It may select one of the policy's
+ * upstreams, but this node never connects to a host that a client names.
  * Source: distribution-spec, "Registry Proxying".
  */
 export function withNamespace(reply: Reply, { path, query }: Target): Reply {

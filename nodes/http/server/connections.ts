@@ -37,7 +37,7 @@ export function limitConnections(
       return;
     }
     telemetry.count("meridian_http_rejected_total", { reason: "connections" });
-    // Under TLS, saying why would cost a handshake.
+    // Under TLS, sending a 429 would cost a handshake.
     if (admission === "refuse" && !(server instanceof TlsServer)) refuseConnection(socket, timers);
     else socket.destroy();
   });
@@ -60,7 +60,7 @@ export function trackConnections(server: Server): () => void {
 export function manageTls(server: Server, source: TlsSource | undefined, telemetry: Telemetry): void {
   if (!(server instanceof TlsServer)) return;
   source?.onChange((material) => server.setSecureContext(material));
-  // First, or the failure would be answered like a malformed request.
+  // Prepended, or the failure would be handled as a malformed request.
   server.prependListener("tlsClientError", ({ code }: NodeJS.ErrnoException, socket: TLSSocket) => {
     telemetry.log("debug", "a TLS handshake with a client failed", { remote: socket.remoteAddress, problem: code });
     // A TCP health check ends as a reset.

@@ -17,7 +17,7 @@ export class Exchange {
   params: ReadonlyMap<string, string> | undefined;
   renaming: Renaming | undefined;
   caller: Caller | undefined;
-  /** Both are set only if the cache does not answer. */
+  /** These two are set only if the fast path does not handle the request. */
   wire: Wire | undefined;
   call: Call | undefined;
   readonly source: RequestSource;

@@ -1,5 +1,5 @@
 /**
- * The cache step of the pipeline: an authorized read whose response is in memory is answered in the same turn. Most
+ * The cache step of the pipeline: an authorized read whose response is in memory is answered synchronously. Most
  * requests of a registry are such reads, and a promise, an abort signal and a timer for each would cost more than the
  * response. A request with a body, a range, a version to wait for or a query other than `ns` goes on to its handler.
  */
@@ -16,7 +16,7 @@ import type { ResponderDeps } from "./responder.ts";
 import type { Routed } from "./router.ts";
 import { WriteBatch } from "./write-batch.ts";
 
-/** Answers of the fast path that may wait for their readers. Beyond that, it leaves all but small ones to the slow path. */
+/** Responses that may be buffered for slow readers. Beyond that, only small responses take the fast path. */
 export const FAST_ANSWERS_HELD_MAX = 16;
 
 /** Request headers that may change the answer, announce a body, or ask for an interim answer. */
@@ -100,8 +100,8 @@ export class FastPath {
   }
 
   /**
-   * Delays the next request on the connection until the system has taken the answer, and gives up a reader that has
-   * stopped. Only the socket's own timer can tell: it begins anew whenever the system has taken some more.
+   * Delays the connection's next request until the kernel has accepted the response, and disconnects a stalled reader.
+   * Only the socket's own timeout can detect one, because it restarts whenever a write makes progress.
    */
   #hold(socket: Socket, response: ServerResponse): void {
     const { telemetry, idleMs = BODY_IDLE_MS_MAX } = this.#deps;
@@ -114,7 +114,7 @@ export class FastPath {
     socket.setTimeout(idleMs, giveUp);
     response.once("close", () => {
       socket.off("timeout", giveUp);
-      // Unless the server has set its own timeout for the connection, which is idle by then.
+      // Clear the timeout, unless the server has already replaced it with its keep-alive timeout.
       if (socket.timeout === idleMs) socket.setTimeout(0);
       this.#unsent.delete(taken.promise);
       taken.resolve(undefined);

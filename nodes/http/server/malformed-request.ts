@@ -54,7 +54,7 @@ export type MalformedDeps = Pick<Ports, "timers" | "telemetry"> & {
  */
 export function answerMalformed(error: ParseError, socket: Socket, deps: MalformedDeps): void {
   const { pipelining, timers, telemetry } = deps;
-  // Whatever arrives after the refusal fails again, but was answered already.
+  // Bytes that arrive after the error response cause further parse errors, which need no response.
   if (socket.writableEnded) return;
   const isGone = error.code === "ECONNRESET" || !socket.writable;
   if (!isGone && pipelining.isAnswerDue(socket, () => answerMalformed(error, socket, deps))) return;
@@ -67,14 +67,13 @@ export function answerMalformed(error: ParseError, socket: Socket, deps: Malform
   writeRefusal(socket, failure, timers, isHead(error));
 }
 
-/** Node tells only the packet in which parsing failed. Earlier requests in it end with an empty line. */
+/** Node reports only the packet in which parsing failed. Earlier requests in it end with an empty line. */
 function isHead({ rawPacket, bytesParsed }: ParseError): boolean {
   if (!Buffer.isBuffer(rawPacket)) return false;
   const requests = rawPacket.toString("latin1", 0, bytesParsed).trim().split("\r\n\r\n");
   return /^HEAD(?: |$)/.test(requests.at(-1) ?? "");
 }
 
-/** Refuses CONNECT: this is no proxy. */
 export function refuseConnect(socket: Socket, deps: Omit<MalformedDeps, "telemetry">): void {
   const { pipelining, timers } = deps;
   // Node no longer listens to this socket, and an `error` event without a listener would end the process.

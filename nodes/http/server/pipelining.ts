@@ -15,7 +15,7 @@ export const PIPELINED_REQUESTS_MAX = 100;
 /** The same for all connections together. Each takes some kibibytes, and up to 128 with a body. */
 export const PIPELINED_IN_ALL_MAX = 512;
 
-/** Any client gets this far: its next request may arrive while the node still cleans up after the last. */
+/** Always allowed: even without pipelining, a request may arrive while the node cleans up after the previous one. */
 const ORDINARY_LENGTH = 2;
 
 type Connection = {
@@ -26,14 +26,14 @@ type Connection = {
 
 export class Pipelining {
   readonly #connections = new WeakMap<Socket, Connection>();
-  /** Responses after which a refusal is sent on their connection. */
+  /** Responses that already have a `deferUntilResponded` callback. */
   readonly #awaited = new WeakSet<ServerResponse>();
   /** Requests that wait behind another waiting one, on all connections. */
   #pipelined = 0;
 
   /**
-   * Calls `start` when the earlier requests of the connection have left: at once if there are none, and never if the
-   * connection ends first. Returns false when too many are waiting.
+   * Calls `start` when the earlier requests of the connection have finished: at once if there are none, and never if
+   * the connection ends first. Returns false when too many are waiting.
    */
   enter(socket: Socket, response: ServerResponse, start: () => void): boolean {
     const connection = this.#connections.getOrInsertComputed(socket, () => ({
@@ -77,8 +77,8 @@ export class Pipelining {
   }
 
   /**
-   * Reports whether a complete request on `socket` still waits for its answer, which a refusal of the bytes behind it
-   * must not replace. If so, `then` runs once after that answer, however often this is called meanwhile.
+   * Returns whether a complete request on `socket` still awaits its response, which must precede the error for any
+   * malformed bytes after it. If so, `then` runs once after that response, however often this is called meanwhile.
    */
   isAnswerDue(socket: Socket, then: () => void): boolean {
     const response = this.#connections.get(socket)?.latest;

@@ -110,7 +110,7 @@ export class RequestPipeline {
     const problem = validateHead(request.raw, exchange.rawTarget);
     if (problem !== undefined) {
       telemetry.count("meridian_http_rejected_total", { reason: problem.reason });
-      // A request that can be read in two ways is the last on its connection.
+      // Close the connection after an ambiguous request, to prevent request smuggling.
       throw new HttpError("UNSUPPORTED", undefined, { ...problem, headers: { Connection: "close" } });
     }
     const asked = router.resolve(request, this.#targetOf(exchange.rawTarget));
@@ -123,7 +123,10 @@ export class RequestPipeline {
     return routed;
   }
 
-  /** With accounts, a stranger must not raise an alert. The proxies replace a client's header, but pass on its query. */
+  /**
+   * Records which nodes a load balancer reports as its backends. With accounts, an anonymous client must not raise an
+   * alert, so only a trusted proxy's header counts: proxies replace a client's header, but pass on its query.
+   */
   #noteFront({ headers, socket }: IncomingMessage, inQuery: string | undefined): void {
     const { listener, sources, handlerDeps } = this.#deps;
     const { accounts, clusterView } = handlerDeps.operations;
@@ -161,7 +164,7 @@ export class RequestPipeline {
     const { headers } = request.raw;
     const { source } = exchange;
     exchange.caller = caller;
-    // Node goes on parsing a connection that was refused, as for a head that took too long.
+    // Node keeps parsing a connection that was already rejected, for example after a header timeout.
     if (!request.raw.socket.writable) throw new ClientGoneError("the client went away");
     if (route.schema !== undefined && route.method !== "GET") expectSameOrigin({ headers, source });
     // A repository in the query or the body is known, and authorized, only after parsing.
@@ -208,7 +211,7 @@ export class RequestPipeline {
       authorize(call.caller, route.access, image.repo);
       call = { ...call, image };
     } else if (isSkipped || hasWaited || call.json !== undefined) {
-      // A client can hold its body back until its rights have ended.
+      // Authorize again: a client can delay its body until after its permissions were revoked.
       authorize(call.caller, route.access, call.params.get("name"));
     }
 
@@ -229,7 +232,7 @@ function needsCatchUp({ access, path }: Route): boolean {
 async function parseBody(request: FastifyRequest): Promise<unknown> {
   const { route, call } = admittedOf(request);
   if (route.schema?.body === undefined) return undefined;
-  // These learn from the body which right is needed.
+  // For these routes the body determines the required permission, so it is read before authorization.
   const isBeforeRights = route.image !== undefined || route.access === "account" || route.access === "team";
   return await readJson(call, isBeforeRights ? UNAUTHORIZED_BODY_BYTES_MAX : route.bodyBytesMax);
 }

@@ -28,7 +28,7 @@ export type ResponderDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
   readonly handlerDeps: HandlerDeps;
   /** How long a body or a reader may be idle; `BODY_IDLE_MS_MAX` unless a test shortens it. */
   readonly idleMs?: number;
-  /** Memory that may wait for clients; `HELD_BYTES_MAX` unless a test lowers it. */
+  /** Memory that may be buffered for slow clients; `HELD_BYTES_MAX` unless a test lowers it. */
   readonly heldBytesMax?: number;
 };
 
@@ -51,7 +51,7 @@ export class Responder {
     this.#loopBudget = new LoopBudget(deps.clock);
   }
 
-  /** DNS or a load balancer moves a client to another node only with its next connection. */
+  /** Whether responses close their connections: DNS or a load balancer can only move a client when it reconnects. */
   get isClosing(): boolean {
     const { operations, regionChecks } = this.#deps.handlerDeps;
     return this.#isClosing || operations.departures.isLeaving || regionChecks.isSeenRed;
@@ -174,7 +174,6 @@ export class Responder {
   }
 }
 
-/** Reports whether nobody is left to read the answer. */
 function isGone(error: unknown, { signal }: Wire): boolean {
   return error instanceof ClientGoneError || signal.aborted;
 }

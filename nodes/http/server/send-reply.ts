@@ -1,13 +1,13 @@
 /**
  * Writes every answer that the fast path does not. The length is set here, when the status is final: an error, a 304 or
- * a HEAD that carried the length of what it did not send would leave client and server out of step on the connection.
+ * a HEAD that carried the length of what it did not send would desynchronize the connection.
  *
  *   GET and others     Content-Length if known, 0 when there is nothing; 204 and 304 have none (RFC 9110, 8.6)
  *   HEAD               the length that GET would carry; none for an error
  *
- * A body that fails half-way ends in a destroyed connection, never in a clean end: the client must not take what it has
- * for the whole. A request whose body nobody read is answered first, then drained for a moment, then closed; closing at
- * once would reset the connection, and the answer would be lost.
+ * A body that fails half-way ends in a destroyed connection, never in a clean end: the client must not mistake a
+ * partial body for a complete one. A request whose body nobody read is answered first, then drained for a moment, then
+ * closed; closing at once would reset the connection, and the answer would be lost.
  */
 import { invariant } from "../../../shared/invariant.ts";
 import { BLOB_READ_CHUNK_BYTES } from "../../../shared/limits.ts";
@@ -80,7 +80,7 @@ function chunksOf(body: Body, signal: AbortSignal, sendfile: Sendfile): AsyncIte
   return body.chunks(signal, sendfile)[Symbol.asyncIterator]();
 }
 
-/** Splits bytes into pieces as large as disk reads, because the time limit for a reader applies to each piece. */
+/** Chunks are as large as disk reads, because the reader's idle timeout applies to each chunk. */
 async function* inPieces(bytes: Uint8Array): AsyncGenerator<Uint8Array> {
   for (let at = 0; at < bytes.length; at += BLOB_READ_CHUNK_BYTES) {
     yield await Promise.resolve(bytes.subarray(at, at + BLOB_READ_CHUNK_BYTES));

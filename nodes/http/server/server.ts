@@ -47,7 +47,7 @@ import { Pipelining } from "./pipelining.ts";
 import { RequestPipeline } from "./request-pipeline.ts";
 import { Router } from "./router.ts";
 
-/** Unread bytes of a body at which its socket is paused. One more than a read brings, or each read would pause it. */
+/** High-water mark of a request body. One byte more than a socket read, or every read would pause the socket. */
 const BODY_BUFFERED_BYTES_MAX = 64 * 1024 + 1;
 
 export type HttpDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
@@ -71,13 +71,13 @@ export type HttpDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
   readonly limits?: ConnectionLimits;
   /** Connections to the ops listener, of which one client may have a quarter; `OPS_CONNECTIONS_MAX` by default. */
   readonly opsConnections?: number;
-  /** Milliseconds after which a silent body or reader is given up; `BODY_IDLE_MS_MAX` unless a test shortens it. */
+  /** Milliseconds after which a stalled upload or download times out; `BODY_IDLE_MS_MAX` unless a test shortens it. */
   readonly idleMs?: number;
   /** Bytes; `HELD_BYTES_MAX` unless a test lowers it. */
   readonly heldBytesMax?: number;
   /** Milliseconds in which a request's head must arrive; `HEADERS_TIMEOUT_MS` unless a test shortens it. */
   readonly headsMs?: number;
-  /** Milliseconds that requests under way get if `stop` names none; `STOP_GRACE_MS_MAX` unless a test shortens it. */
+  /** Default grace period of `stop`; `STOP_GRACE_MS_MAX` unless a test shortens it. */
   readonly stopGraceMs?: number;
 };
 
@@ -87,19 +87,18 @@ export type Http = {
   /** Takes a verified connection of the peer listener, on which another node forwards requests. */
   readonly serveForwarded: (socket: TLSSocket) => void;
   readonly health: () => Health;
-  /** Sends clients elsewhere: the probes fail, and each response ends its connection. Requests are still served. */
+  /** Starts draining: health checks fail, and each response closes its connection. Requests are still served. */
   readonly announceStop: () => void;
-  /** Returns how much of `noticeMs` a balancer that polls `/healthz/region` still needs to see it red; 0 without one. */
+  /** Returns how much of `noticeMs` a balancer that polls `/healthz/region` still needs to see it fail; 0 without one. */
   readonly noticeLeftMs: (noticeMs: number) => number;
-  /** Resolves when the blobs that clients are downloading in ranges now are no longer requested. */
+  /** Resolves when the ranged blob downloads that are now in progress have ended. */
   readonly rangesSent: () => Promise<void>;
-  /** Takes no more connections, gives requests under way `graceMs`, then closes. A second call does nothing. */
+  /** Takes no more connections, gives in-flight requests `graceMs`, then closes. A second call does nothing. */
   readonly stop: (graceMs?: number) => Promise<void>;
 };
 
-/** How often Node looks for heads that are late. */
 const HEADS_CHECKED_MS = 1_000;
-/** How long a stop leaves connections open on which no request runs: one may be on its way. */
+/** How long shutdown keeps idle connections open, because a request may be in transit. */
 const UNUSED_MS = 1_000;
 
 type Opened = {
@@ -124,7 +123,7 @@ async function openLogins({ sso, ...deps }: HttpDeps): Promise<Pick<HandlerDeps,
   return { authenticator, sso: new SingleSignOn(sso, { ...deps, accounts, authenticator }) };
 }
 
-/** @throws when an address cannot be listened on; then neither listener stays. */
+/** @throws when an address cannot be listened on; then all listeners are closed. */
 export async function startHttp(deps: HttpDeps): Promise<Http> {
   let isStopping = false;
   let registryAddress = deps.listen.registry;
@@ -209,7 +208,7 @@ async function open(
   const requestPipeline = new RequestPipeline({ ...deps, listener, router, sources, pipelining, handlerDeps });
   await collectOpenApi(app);
   requestPipeline.install(app);
-  // A request with `Expect` is handled like any other, but its body comes only after it was asked for.
+  // A request with `Expect` is handled like any other, but its body comes only after `100 Continue`.
   for (const event of ["checkContinue", "checkExpectation"]) {
     app.server.on(event, (request: IncomingMessage, response: ServerResponse) => app.routing(request, response));
   }

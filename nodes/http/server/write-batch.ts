@@ -2,8 +2,8 @@
  * Sends the small TLS responses of one turn of the event loop together, after all of its requests have been read. With
  * many connections that takes about a third less processor time than to alternate between requests and writes.
  *
- * A TLS socket reports a write a turn later, even if the kernel took it at once. Only then can a busy client be told
- * from a stalled one.
+ * A TLS socket reports a write a turn later, even if the kernel took it at once. Only then can a stalled client be
+ * detected.
  */
 import type { Socket } from "node:net";
 import type { Exchange } from "./exchange.ts";
@@ -35,7 +35,7 @@ export class WriteBatch {
     this.#report();
   }
 
-  /** Node ends a socket as soon as its client half-closes, so the response must be written before Node hears of that. */
+  /** Node ends a socket as soon as its client half-closes, so the response must be written before Node handles `end`. */
   #watch(socket: Socket): void {
     if (this.#watched.has(socket)) return;
     this.#watched.add(socket);

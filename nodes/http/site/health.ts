@@ -1,9 +1,10 @@
 /**
  * Five health checks that look alike but ask different things. *Live*: should the process be kept? A node that cannot
- * write still serves reads, and a restart would not repair its disk. *Started*: has it recovered? *Ready*: is this
- * node in working order? That never depends on another node. *Region*: should a load balancer send it traffic? Not if
- * clients would do better at another node. A peer that is down turns neither red, or one cut would do so everywhere.
- * *Serving*: should it get pulls? A node that cannot write still should, and one that has not caught up should not.
+ * write still serves reads, and a restart would not repair its disk. *Started*: has it recovered? *Ready*: is this node
+ * in working order? That never depends on another node. *Region*: should a load balancer send it traffic? Not if
+ * clients would do better at another node. An unreachable peer fails neither check, or one partition would fail them on
+ * every node. *Serving*: should it get pulls? A node that cannot write still should, and one that has not caught up
+ * should not.
  */
 
 import { REACH_CHECK_PATH, REACHES_MEMBER_HEADER } from "../../../shared/cluster/reach-check.ts";
@@ -75,7 +76,7 @@ function regionHealth(call: Call, deps: HandlerDeps): Reply {
   return reply;
 }
 
-/** With `?verbose` each check on a line of its own; one that passes may still say what the node can't do at the moment. */
+/** Lists the failing checks, or all with `?verbose`. A passing check may still report a degraded function. */
 function checksReply({ target }: Call, checks: readonly HealthCheck[]): Reply {
   const failing = checks.filter(({ isPassing }) => !isPassing);
   const shown = target.query.all("verbose").length > 0 ? checks : failing;

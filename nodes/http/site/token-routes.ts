@@ -12,7 +12,7 @@ import type { Call, HandlerDeps, Route } from "../request/call.ts";
 import { isCrane } from "../request/challenge.ts";
 import { jsonReply, type Reply } from "../response/reply.ts";
 
-/** Long, because a revocation does not wait for it. */
+/** The lifetime can be long, because a revocation applies to issued tokens at once. */
 const LIFETIME_MS = 3_600_000;
 const FORM_BYTES_MAX = 32 * 1024;
 
@@ -39,7 +39,7 @@ async function postToken({ headers, body, client, source }: Call, deps: HandlerD
   return await issue(await logIn(credentials, { client, source }, deps), form, { headers, source }, deps);
 }
 
-/** Docker gives a mirror its user's login at Docker Hub (moby/moby#42022), and goes to Docker Hub if that is refused. */
+/** Docker sends a mirror its Docker Hub credentials (moby/moby#42022), and bypasses the mirror on a 401. */
 async function logIn(
   credentials: ReturnType<typeof parseBasic>,
   { client, source }: Pick<Call, "client" | "source">,

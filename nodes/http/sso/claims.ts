@@ -6,7 +6,7 @@ import { isJsonObject } from "../../../shared/encoding/json.ts";
 import { formatSize } from "../../../shared/format.ts";
 import type { SsoSettings } from "./settings.ts";
 
-/** About 3,000 GUIDs, and half of what a document may hold. */
+/** About 3,000 GUIDs, and half of the size limit of a replicated account document. */
 const GROUPS_BYTES_MAX = 128 * 1024;
 
 type Claims = Readonly<Record<string, unknown>>;
@@ -24,7 +24,7 @@ export function isComplete(claims: Claims, { groupsClaim, require = {} }: Rules)
   return labelIn(claims) !== undefined && needed.every((name) => claims[name] !== undefined);
 }
 
-/** Returns no groups, and the reason, if they cannot be told. */
+/** Returns no groups, and the reason, if they cannot be determined. */
 export function groupsIn(claims: Claims, name: string): { readonly groups: string[]; readonly problem?: string } {
   if (claims[name] === undefined && isLeftOut(claims, name)) {
     const problem = `the provider left out the claim ${name}, as for a person in too many groups; have it send only the groups of this application`;
@@ -37,7 +37,7 @@ export function groupsIn(claims: Claims, name: string): { readonly groups: strin
       problem: `the claim ${name} is neither a text nor a list of texts; check auth.sso.groupsClaim`,
     };
   }
-  // No grant can name the others.
+  // Drop invalid group names: no grant can refer to them.
   const groups = [...new Set(listed)].filter((group) => isGroupName(group));
   if (Buffer.byteLength(JSON.stringify(groups)) <= GROUPS_BYTES_MAX) return { groups };
   const problem = `the claim ${name} is larger than ${formatSize(GROUPS_BYTES_MAX)}; have the provider send fewer groups`;
@@ -46,7 +46,7 @@ export function groupsIn(claims: Claims, name: string): { readonly groups: strin
 
 /** Returns the keys of `require` that the claims do not meet. */
 export function unmetIn(claims: Claims, groups: readonly string[], { require = {} }: Rules): string[] {
-  // Many providers let people type in any address. Some send the mark as a text.
+  // Only a verified email counts, as many providers accept any address. Some send `email_verified` as a string.
   const email = matchesClaim("true", claims["email_verified"]) ? claims["email"] : undefined;
   const confirmed: Claims = { ...claims, email, groups };
   return Object.entries(require)

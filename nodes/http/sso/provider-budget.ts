@@ -9,7 +9,7 @@ const CLIENT_RATES = {
   startDevice: { perSecond: 0.2, burst: 20 },
   pollDevice: { perSecond: 2, burst: 30 },
 } as const;
-/** All clients together get as much as this many. */
+/** The node-wide rate limit is this multiple of one client's. */
 const CLIENTS_PER_NODE = 10;
 
 type Step = keyof typeof CLIENT_RATES;

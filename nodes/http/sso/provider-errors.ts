@@ -34,7 +34,7 @@ export function isFlowBlocked(error: unknown): boolean {
   return error instanceof openid.ClientError && error.cause instanceof Response;
 }
 
-/** Leaves out the provider's own description, which is not for strangers. */
+/** Omits the provider's own description, which unauthenticated callers must not see. */
 export function describe(error: unknown): string {
   const own = ownErrorIn(error);
   if (own !== undefined) return own.message;

@@ -31,7 +31,7 @@ export type Answer = {
   readonly person: Vouched;
   /** The keys of `auth.sso.require` that the person does not meet. */
   readonly unmet: readonly string[];
-  /** Why some claims are not known. The person then has no groups that those would have named. */
+  /** Why some claims could not be read. Groups from those claims are then missing. */
   readonly problem: string | undefined;
 };
 
@@ -107,7 +107,7 @@ export class Provider {
     });
   }
 
-  /** Asks once. Source: RFC 8628, section 3.5. */
+  /** Polls once. Source: RFC 8628, section 3.5. */
   async pollDevice(deviceCode: string, scopeChoice: number): Promise<Answer | "authorization_pending" | "slow_down"> {
     return await this.#call(
       async (configuration) => {
@@ -155,8 +155,9 @@ export class Provider {
   }
 
   /**
-   * What to ask for, and what to try after each `invalid_scope`: Keycloak and GitLab publish scopes that they refuse to
-   * a client. The node does not remember a refusal, because any browser can claim one, and all would lose their groups.
+   * The scopes to request, followed by the fallbacks after each `invalid_scope`: Keycloak and GitLab publish scopes
+   * that they refuse to a client. The node does not remember a refusal, because any browser can claim one, and all
+   * users would lose their groups.
    */
   #scopeChoices(configuration: openid.Configuration): readonly string[] {
     const { scopes } = this.#settings;
@@ -166,7 +167,7 @@ export class Provider {
     return choices.filter((scope) => hasGroups || !scope.endsWith("groups"));
   }
 
-  /** `secrets` are those that the call sends, besides the client's. */
+  /** `secrets` are redacted from the log, as is the client secret. */
   async #call<Result>(
     call: (configuration: openid.Configuration) => Promise<Result>,
     secrets: readonly (string | null)[] = [],

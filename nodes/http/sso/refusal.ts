@@ -1,6 +1,6 @@
 import { RegistryError } from "../../../shared/oci/errors.ts";
 
-/** Not 401, which clients would answer with credentials. It has no `cause`, because that may hold tokens. */
+/** A 403, because clients would retry a 401 with credentials. It has no `cause`, which could contain tokens. */
 export function refusal(why: string, detail: object = {}): RegistryError {
   const hint = "log in again; if that fails too, show this to the registry's administrator";
   return new RegistryError("DENIED", { hint, ...detail }, { message: `single sign-on failed: ${why}` });

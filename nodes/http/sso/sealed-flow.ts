@@ -1,6 +1,6 @@
 /**
- * The client keeps the state of a login that is under way, encrypted with a key of the cluster. So any node can finish
- * it, only the client that began it can, and no node stores anything for an anonymous client.
+ * The client keeps the state of a login in progress, encrypted with a key of the cluster. So any node can finish it,
+ * only the client that began it can, and no node stores anything for an anonymous client.
  */
 
 import { hkdfSync } from "node:crypto";
@@ -15,7 +15,7 @@ import type { SsoSettings } from "./settings.ts";
 
 const HEADER = { alg: "dir", enc: "A128CBC-HS256" } as const;
 
-/** Issuer and client are sealed in, so that a node with another provider never sends it the code. */
+/** The state is bound to issuer and client, so that a node never sends the code to a different provider. */
 export type FlowContext = TokenContext & Pick<SsoSettings, "issuer" | "clientId">;
 
 export async function sealFlow(flow: object, lifetimeMs: number, context: FlowContext): Promise<string> {

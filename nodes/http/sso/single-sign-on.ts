@@ -1,7 +1,7 @@
 /**
- * The ways to log in. The provider's authorization code earns a token for the console, a password, or the confirmation
- * of a terminal's code; its device flow earns a password. Each asks the provider anew and passes `#admit`. No login
- * earns another, so none can be extended, and `auth.sso.require` holds for all.
+ * The SSO login flows. An authorization code is exchanged for a console token, a password, or the confirmation of a CLI
+ * login; the device flow yields a password. Each authenticates at the provider and passes `#admit`. No login can be
+ * exchanged for another, so none can be extended, and `auth.sso.require` applies to all.
  */
 
 import { Type } from "typebox";
@@ -60,7 +60,7 @@ export class SingleSignOn {
     this.#budget = new ProviderBudget(deps.clock);
   }
 
-  /** The caller only picks among the configured addresses, so no request decides where a code goes. */
+  /** The caller only picks among the configured addresses, so no request decides where the authorization code is sent. */
   async startBrowser(origin: string, scopeChoice = 0): Promise<BrowserFlowJson> {
     const { consoleOrigins } = this.#settings;
     if (!consoleOrigins.includes(origin)) {
@@ -79,7 +79,7 @@ export class SingleSignOn {
     return await passwordOf(await this.#finish(returned, client, { label: returned.label }));
   }
 
-  /** Does not ask the provider. `origin` is the address that the terminal knows, which need not be the console's. */
+  /** Does not contact the provider. `origin` is the address that the terminal knows, which need not be the console's. */
   async startTerminal(origin: string): Promise<DeviceFlowJson> {
     const { consoleOrigins } = this.#settings;
     const { request, code } = newRequest(this.#context());
@@ -140,7 +140,7 @@ export class SingleSignOn {
     });
   }
 
-  /** The node that finishes the login needs the key, which may be new. */
+  /** Waits for the key to replicate: it may be new, and another node may finish the login. */
   async #seal(flow: object, lifetimeMs: number): Promise<string> {
     const sealed = await sealFlow(flow, lifetimeMs, this.#context());
     await this.#deps.accounts.loginReplication.wait();
@@ -171,7 +171,7 @@ export class SingleSignOn {
     const { accounts, telemetry } = this.#deps;
     const { person, unmet, problem } = answer;
     if (unmet.length > 0) {
-      // A fault of the provider does not show that the person has lost anything.
+      // Revoke existing logins only if all claims were read: a provider failure does not prove lost access.
       if (problem === undefined) await accounts.personLogins.endAllOf(person);
       const why = `${person.label} may not use this registry: auth.sso.require is not met for ${unmet.join(" and ")}`;
       const hint = "log in at the provider with another account, or ask the registry's administrator";

@@ -1,7 +1,7 @@
 /**
- * What a terminal shows while it waits for a login through the console: a link with a request, and a code to type there.
- * The code is a MAC of the request, so any node can check it and none stores anything for an anonymous client. It is
- * not in the link, and no route tells it, so a link from a stranger confirms nothing.
+ * What a terminal shows while it waits for a login through the console: a link with a request, and a code to type
+ * there. The code is a MAC of the request, so any node can check it and none stores anything for an anonymous client.
+ * It is not in the link, and no route reveals it, so a phishing link alone cannot confirm a login.
  */
 
 import { createHmac, randomBytes, timingSafeEqual } from "node:crypto";

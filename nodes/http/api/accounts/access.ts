@@ -17,7 +17,7 @@ import { parsePage } from "../../request/page.ts";
 import { authorJson, defined } from "../../response/json-fields.ts";
 import { apiRoute, changeApiRoute } from "../api-route.ts";
 
-/** This release's command refuses a whole answer if one `who` is longer, as a group's may be. */
+/** The 0.1.0 CLI rejects the entire response if a `who` (grantee) exceeds this length, as a group name can. */
 const EARLIER_CLIENT = { userAgent: "meridian/0.1.0", whoLengthMax: 64 };
 
 export const ACCESS_ROUTES: readonly Route[] = [
@@ -95,7 +95,7 @@ export const ACCESS_ROUTES: readonly Route[] = [
   }),
 ];
 
-/** A time without a zone is refused: `Date.parse` would take that of this node. */
+/** A time without a zone is rejected, because `Date.parse` would assume this node's time zone. */
 function parseTime(field: string, text = ""): number | undefined {
   if (text === "") return undefined;
   const atMs = /^\d{4}-\d\d-\d\d(?:T[\d:.]+(?:Z|[+-]\d\d:\d\d))?$/.test(text) ? Date.parse(text) : Number.NaN;
@@ -123,7 +123,7 @@ function rightsOf({ operations: { accounts } }: HandlerDeps): Rights {
   return accounts.directory.current.rights;
 }
 
-/** A token with scopes does not show what else its account may do. */
+/** A scoped token lists only its scopes, so that it does not reveal the account's other permissions. */
 function usableGrants(caller: Principal, rights: Rights): readonly Grant[] {
   const { name: who, login } = caller;
   if (login?.scopes === undefined) return rights.of(who);
@@ -142,7 +142,7 @@ function visibleTo(viewer: string, grants: readonly Grant[], rights: Rights): re
   return grants.filter((grant) => own.has(grant) || rights.covering(viewer, "admin", grant.match) !== undefined);
 }
 
-/** Another team's robot is as unknown as a name that nobody has. */
+/** Another team's robot gets the same error as a missing account, so that its existence stays hidden. */
 function expectKnown(who: string, viewer: string, repo: string, { operations }: HandlerDeps): void {
   const { byName, groups, teamRobots } = operations.accounts.directory.current;
   const group = groupIn(who);
@@ -155,7 +155,7 @@ function expectKnown(who: string, viewer: string, repo: string, { operations }: 
   if (!byName.has(who) || !isSeen) throw unknownAccount(who);
 }
 
-/** Any name may be a provider's group, so a mistyped one cannot be refused. */
+/** A mistyped group name only causes a warning, because any name could be a group of the SSO provider. */
 function warningFor(who: string, { operations }: HandlerDeps): string | undefined {
   const name = groupIn(who) ?? "";
   const group = operations.accounts.directory.current.groups.get(name);

@@ -1,4 +1,4 @@
-/** A group may have rights anywhere, so only cluster administrators see and change its members. */
+/** A group may have permissions on any repository, so only cluster administrators see and change its members. */
 import { GROUPS_API } from "../../../../shared/api/groups.ts";
 import type { Route } from "../../request/call.ts";
 import { apiRoute, changeApiRoute } from "../api-route.ts";

@@ -14,7 +14,7 @@ export const SESSION_ROUTES: readonly Route[] = [
       const { name, credentialId, keyId } = login;
       const credentials = accounts.directory.current.byName.get(name) ?? [];
       const rule = credentials.find(({ id }) => id === credentialId)?.oidc;
-      // What the cluster has signed itself could otherwise be extended for ever.
+      // Reject the cluster's own tokens (they have a `keyId`), or a session could renew itself indefinitely.
       if (rule === undefined || keyId !== undefined) {
         throw new RegistryError("DENIED", undefined, { message: "only a token of an OIDC issuer starts a session" });
       }

@@ -61,7 +61,7 @@ export const SSO_ROUTES: readonly Route[] = [
     summary: "Returns a password once the person has confirmed",
     handle: async ({ json, client }, deps) => await (await ssoOf(deps)).pollDevice(json.flow, client),
   }),
-  // The secret is in the body, because a 401 would not tell an ended login from one that this node does not know yet.
+  // The secret is in the body: a 401 could not distinguish a revoked login from one that has not replicated here yet.
   apiRoute(SSO_API.logOut, {
     ...FOR_STRANGERS,
     summary: "Ends a login of single sign-on, and its tokens, in all regions",

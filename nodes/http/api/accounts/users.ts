@@ -33,7 +33,7 @@ export const USER_ROUTES: readonly Route[] = [
     summary: "Adds a user, without rights",
     handle: async ({ json: { name, password }, actor, caller, client }, { operations, authenticator }) => {
       const hash = await authenticator.hasher.hash(password, client);
-      // Hashes wait in a queue, and the caller may have been removed meanwhile.
+      // Authorize again: hashing is queued, and the caller may have been removed meanwhile.
       authorize(caller, "manage", undefined);
       await operations.manageAccounts.add(actor, name, { kind: "user", hash });
       return accountJson({ name, kind: "user" });
@@ -91,7 +91,7 @@ export const USER_ROUTES: readonly Route[] = [
   removalRoute("robot"),
 ];
 
-/** Only a cluster administrator's request ever reaches the accounts that are not confined. */
+/** Callers other than cluster administrators can manage only team robots, never cluster-wide accounts. */
 function isForTeam({ caller }: Call, name: string, { accounts }: HandlerDeps["operations"]): boolean {
   return !caller.isClusterAdmin() || accounts.directory.current.teamRobots.has(name);
 }
@@ -117,7 +117,7 @@ function removalRoute(kind: StoredAccount["kind"]): Route {
 
 function listAccounts({ operations: { accounts } }: HandlerDeps): readonly AccountJson[] {
   accounts.expectReady();
-  // After concurrent renewals, the token that expires first stands for the robot.
+  // Concurrent renewals leave a robot several tokens. The list shows the one that expires first.
   const current = accounts.directory.current.credentials
     .filter(({ kind, isReplaced }) => kind !== "sso" && isReplaced !== true)
     .toSorted((left, right) => (right.expiresMs ?? 0) - (left.expiresMs ?? 0));
