@@ -1,4 +1,4 @@
-/** Reads a dump in place. Its rows are in key order, so the last key of each batch is enough to find any of them. */
+/** Reads a backup's metadata dump without loading it. Rows are in key order, so each batch's last key is the index. */
 import { LRUCache } from "lru-cache";
 import { invariant } from "../../../shared/invariant.ts";
 import type { KvEntry } from "../../ports/kv.ts";

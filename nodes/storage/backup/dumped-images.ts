@@ -13,7 +13,7 @@ import type { View } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
 import { decodeSelf } from "../schema/rows.ts";
 
-/** `absent`: the repository has the blob, but its bytes are not in the snapshot, or its upstream had not sent them. */
+/** `absent`: the repository links the blob, but its bytes are not in the snapshot, or were never fetched from upstream. */
 export type LackingPart = Pick<Part, "kind" | "digest"> & { readonly reason: "absent" | "deleted" | "awaited" };
 
 export type IncompleteImage = {
@@ -72,10 +72,10 @@ export class DumpedImages {
     return files.has(blob) || (await this.reader.blob(blob))?.isInline === true;
   }
 
-  /** Reports whether this node knew every change that `earlier` knew, so that what it lacks of those was deleted. */
+  /** Reports whether this dump includes every change of `earlier`, so that anything missing from it was deleted. */
   async continues(earlier: DumpedImages): Promise<boolean> {
     if (!(await this.#changes()).covers(await earlier.#changes())) return false;
-    // The vector does not show rows that were lost to damage. A register is never removed, not even by a delete.
+    // A version vector does not show rows that were lost to damage. A register is never removed, even by a delete.
     for (const span of keys.allRegisters()) {
       for await (const { key } of earlier.reader.view.rows(span)) {
         if ((await this.reader.view.get(keys.keyOf(key))) === undefined) return false;
@@ -125,7 +125,7 @@ export class DumpedImages {
     }
   }
 
-  /** Yields the manifests of which only a tag has arrived, as when another node wrote that than took the push. */
+  /** Yields manifests whose tag has arrived but not their link, as when different nodes took the tag and the push. */
   async *#taggedOnly(): AsyncGenerator<ManifestName, void> {
     for await (const { key } of this.reader.view.rows(keys.allWaiters())) {
       const waiter = keys.waiterOf(key);

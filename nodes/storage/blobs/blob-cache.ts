@@ -9,19 +9,18 @@ import type { ByteSpan } from "../../../shared/oci/byte-range.ts";
 import { type Digest, hasDigest } from "../../../shared/oci/digest.ts";
 import type { StoredBlob } from "../../ports/blob-store.ts";
 
-/** Blobs of medium size that are remembered as read once. */
+/** How many medium-sized blobs are remembered as having been read once. */
 const BLOBS_SEEN_ONCE_MAX = 4_096;
 
-/** Loads under way at which no medium-sized blob is added. */
+/** With this many loads in progress, no further medium-sized blob is loaded. */
 const LOADING_MAX = 2;
 
 /**
- * Cache of blobs that were read lately. A digest always names the same bytes, so nothing here can be stale. Whether a
+ * Cache of blobs that were read recently. A digest always names the same bytes, so nothing here can be stale. Whether a
  * repository has the blob, and whether this node still has it, is looked up in the metadata before a byte is served.
  *
- * Bytes are hashed before they are kept: that reveals what is corrupt on the disk, and makes sure that everything here
- * is right. A medium-sized blob is kept only when it is read a second time, because hashing costs as much as sending,
- * and most are read once.
+ * Bytes are hashed before they are cached, which detects corruption on the disk. A medium-sized blob is cached only
+ * when it is read a second time, because hashing costs as much as sending, and most are read once.
  */
 export class BlobCache {
   readonly #blobs = new LRUCache<string, Uint8Array>({ maxSize: BLOB_MEMORY_BYTES_MAX });
@@ -41,7 +40,7 @@ export class BlobCache {
     return false;
   }
 
-  /** Reads and keeps all of `blob`. Returns `undefined` when the bytes do not match the digest. */
+  /** Reads and caches all of `blob`. Returns `undefined` when the bytes do not match the digest. */
   async load(digest: Digest, blob: StoredBlob): Promise<Uint8Array | undefined> {
     this.#loading += 1;
     const bytes = await readWhole(blob).finally(() => (this.#loading -= 1));
@@ -50,7 +49,7 @@ export class BlobCache {
     return bytes;
   }
 
-  /** Returns `blob`, read from memory while it is here. Chunks are copies, so a stalled reader holds only one. */
+  /** Wraps `blob` to read from the cache while it is cached. Chunks are copies, so a stalled reader retains only one. */
   inFrontOf(digest: Digest, blob: StoredBlob): StoredBlob {
     const copyOf = (start: number, end: number): Uint8Array | undefined => {
       const bytes = this.get(digest)?.subarray(start, Math.min(end, start + SMALL_BLOB_BYTES_MAX));
@@ -71,12 +70,12 @@ export class BlobCache {
     };
   }
 
-  /** Keeps bytes that the caller has hashed and that nobody changes. */
+  /** Caches bytes that the caller has verified. They must not be modified afterwards. */
   keepHashed(digest: Digest, bytes: Uint8Array): void {
     this.#blobs.set(digest, bytes, { size: Math.max(1, bytes.length) });
   }
 
-  /** Must be called when the bytes on the disk are removed or in doubt. */
+  /** Must be called when the bytes on the disk are removed or may be corrupt. */
   forget(digest: Digest): void {
     this.#blobs.delete(digest);
   }

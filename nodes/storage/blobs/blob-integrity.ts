@@ -5,8 +5,8 @@
  * queue of blobs to fetch again, and the node no longer claims to have it. If the store refuses to move the bytes,
  * they stay without a row until a valid copy replaces them.
  *
- * A blob that cannot be read is fetched again too, but keeps its row and its bytes: the error may pass, and the copy may
- * be the last. If the error is the disk's own, it also fences the node.
+ * A blob that cannot be read is fetched again too, but keeps its row and its bytes: the error may be transient, and the
+ * copy may be the last. A hardware error also fences the node (makes it read-only).
  *
  * Bytes without a row are *orphaned*. They are hashed and adopted: mostly a crash has left them, but after a loss of
  * the metadata they may be the last copies of all images.
@@ -26,12 +26,12 @@ import type { BlobState } from "./blob-state.ts";
 import type { Tally } from "./file-sum.ts";
 import { watchReads } from "./watch-reads.ts";
 
-/** Where wrong bytes were found: in a row, or in the store under this stamp, which is `undefined` if there were none. */
+/** Where corrupt bytes were found: in a row, or in the file version `stamp`, which is `undefined` for a missing file. */
 type Place = "row" | { readonly stamp: string | undefined };
 
 type Finding = { readonly size?: number; readonly found: number | string };
 
-/** In `unreadable`, marks a missing file whose loss is about to be written. No peer should wait for a try to open it. */
+/** Retry time in `unreadable` for a missing file whose loss is about to be recorded. No peer should wait for a retry. */
 const NO_RETRY = Number.POSITIVE_INFINITY;
 
 export class BlobIntegrity {
@@ -45,7 +45,7 @@ export class BlobIntegrity {
     this.#removal = removal;
   }
 
-  /** Finds orphaned blobs, and missing ones, which it counts. */
+  /** Finds orphaned and missing blobs. Returns the number of missing ones. */
   async compareWithStore(signal?: AbortSignal): Promise<number> {
     const missing = await this.findMissing(signal);
     await this.loseMissing(missing, signal);
@@ -53,9 +53,9 @@ export class BlobIntegrity {
   }
 
   /**
-   * Walks the rows and the store, both in the order of their digests, and notes orphaned blobs on the way. With a `tally`
-   * it sums up the rows, and passes over touched blobs: the two lists show them at different times. The others are then
-   * certainly missing, and stop counting as copies at once.
+   * Merge-joins the rows with the store's listing, in digest order, and records orphaned blobs. With a `tally` it also
+   * sums the rows, and skips blobs modified since startup, which the two lists show at different times. The remaining
+   * blobs are then certainly missing, and stop counting as copies at once.
    */
   async findMissing(signal?: AbortSignal, tally?: Tally): Promise<readonly Digest[]> {
     const { store, metadata } = this.#state;
@@ -79,7 +79,7 @@ export class BlobIntegrity {
     return vanished;
   }
 
-  /** Writes the loss of those blobs that are still missing. */
+  /** Durably marks as lost those blobs that are still missing. */
   async loseMissing(missing: readonly Digest[], signal?: AbortSignal): Promise<void> {
     const { unreadable } = this.#state;
     for (const digest of missing) {
@@ -118,16 +118,16 @@ export class BlobIntegrity {
     });
   }
 
-  /** Gives up a lost blob that no repository has, and frees its quarantined bytes. */
+  /** Stops trying to recover a lost blob that no repository links, and frees its quarantined bytes. */
   async forgetLost(digest: Digest): Promise<void> {
     const { metadata, lost, orphaned, unreadable } = this.#state;
-    // Its row would count as a copy again.
+    // Record the loss first, or the blob's row would count as a copy again.
     if (unreadable.get(digest) === NO_RETRY) await this.loseMissing([digest]);
     await this.#state.exclusively(digest, async () => {
-      // Its file cannot be opened. The next try to adopt it would only lose it again.
+      // The file cannot be opened, so the next attempt to adopt it would only mark it as lost again.
       if (orphaned.has(digest)) return;
       const { result: isForgotten } = await metadata.transact(metadata.self.node, async (transaction) => {
-        // The blob may have been referenced, or stored again, since the caller looked.
+        // The blob may have been referenced, or stored again, since the caller checked.
         if (!lost.has(digest) || (await transaction.repositoryOfBlob(digest)) !== undefined) return false;
         transaction.forgetLostBlob(digest);
         return true;
@@ -135,7 +135,7 @@ export class BlobIntegrity {
       if (!isForgotten) return;
       const retryAtMs = unreadable.get(digest);
       await this.#release(digest);
-      // An unreadable blob keeps its row, so `readableSize` must go on doubting it.
+      // An unreadable blob keeps its row, so `Blobs.readableSize` must still treat it as suspect.
       if (retryAtMs !== undefined) unreadable.set(digest, retryAtMs);
     });
   }
@@ -164,7 +164,7 @@ export class BlobIntegrity {
     return await unlessDamaged(this.#state.metadata.reader.blobBytes(digest));
   }
 
-  /** @throws `cause` when it says nothing about this blob. */
+  /** @throws `cause` when the failure is not specific to this blob. */
   noteUnreadable(digest: Digest, cause: unknown): "unreadable" {
     if (cause instanceof InvariantError || cause instanceof BlobStoreUnavailableError) throw cause;
     const { metadata, lost, verified, telemetry } = this.#state;
@@ -178,10 +178,10 @@ export class BlobIntegrity {
     return "unreadable";
   }
 
-  /** Marks the blob as lost, unless what was found at `place` has been replaced or removed since. */
+  /** Marks the blob as lost, unless the bytes at `location` have been replaced or removed since. */
   async lose(digest: Digest, place: Place, finding: Finding): Promise<undefined> {
     const { metadata, verified, unreadable } = this.#state;
-    // First, because the rest needs a disk that takes writes.
+    // This comes first, because the remaining steps need a writable disk.
     verified.distrust(digest);
     if (metadata.fenceReason() !== undefined) {
       this.#report(digest, finding);
@@ -197,7 +197,7 @@ export class BlobIntegrity {
       } catch (cause) {
         const refusal = this.#state.refusalOf(cause);
         if (!(refusal instanceof Error && refusal.cause instanceof DiskFullError)) throw refusal;
-        // It must stop counting as a copy all the same.
+        // The disk is full, but the blob must still stop counting as a copy.
         return this.#state.addUnreadable(digest);
       }
       const isAnnounced = unreadable.get(digest) === NO_RETRY;
@@ -215,7 +215,7 @@ export class BlobIntegrity {
     }
   }
 
-  /** Ends a loss, and frees the corrupt bytes if the store allows it. */
+  /** Clears the blob's lost state, and frees the corrupt bytes if the store allows it. */
   async #release(digest: Digest): Promise<void> {
     const { store } = this.#state;
     this.#state.deleteLost(digest);
@@ -227,7 +227,7 @@ export class BlobIntegrity {
     }
   }
 
-  /** Logs a refusal of the store. @throws what concerns the whole node: a bug, or a disk that is full or fails. */
+  /** Logs an error of the store. @throws errors that affect the whole node: a bug, or a full or failing disk. */
   #tolerate(digest: Digest, event: string, cause: unknown): void {
     const refusal = this.#state.refusalOf(cause);
     if (refusal !== cause || cause instanceof InvariantError) throw refusal;

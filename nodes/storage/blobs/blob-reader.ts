@@ -1,10 +1,10 @@
 /**
- * Opens blobs and checks them on the way. At every opening the stored size is compared with the metadata, and
- * `verified-blobs.ts` decides when the bytes are hashed. A blob that fails either check is lost (`blob-integrity.ts`).
+ * Opens blobs and verifies them. On every open the stored size is compared with the metadata, and `verified-blobs.ts`
+ * decides when the bytes are hashed. A blob that fails either check is lost (`blob-integrity.ts`).
  *
  * A remote store keeps its own checksums, and every byte read from it takes time and may be billed. So its blobs are
- * hashed only while they are served whole, and the scrubber only checks their sizes. Clients' pulls go through
- * the disk cache; every other reader needs to know what the store has, or would push out what clients pull.
+ * hashed only while they are served whole, and the scrubber only checks their sizes. Clients' pulls go through the disk
+ * cache; every other reader needs to know what the store has, or would evict what clients pull.
  */
 import { HASHED_FIRST_BYTES_MAX, SMALL_BLOB_BYTES_MAX } from "../../../shared/limits.ts";
 import type { ByteSpan } from "../../../shared/oci/byte-range.ts";
@@ -19,7 +19,7 @@ import type { BlobCheck, Pace } from "./running-check.ts";
 import { newCacheName } from "./staging-names.ts";
 import { brokenRead, verifyReads } from "./watch-reads.ts";
 
-/** What one request to a remote store counts for in the scrubber's pace. */
+/** The bytes that one request to a remote store is charged against the scrubber's rate limit. */
 const REMOTE_CHECK_COST_BYTES = 1024 * 1024;
 
 export type { Pace };
@@ -27,23 +27,23 @@ export type { Pace };
 /** A `routine` check does not download the blobs of a remote store. */
 export type ScrubDepth = "full" | "routine";
 
-/** `size` reads no bytes. `pull` also hashes a file that a pull would hash: a changed one, or after a start. */
+/** `size` reads no bytes. `pull` also hashes the file if a pull would: when it has changed, or after a restart. */
 export type ConfirmDepth = "size" | "pull";
 
 /**
- * What the caller will do with a blob, which spares a remote store requests. It may still read anything. With a plan, a
- * large file is hashed while it is read. Without one it is hashed first, for a caller that only asks whether it opens.
+ * How the caller intends to read a blob: a hint that saves requests to a remote store. With a plan, a large file is
+ * hashed while it is read. Without one it is hashed first, for a caller that only checks whether the blob opens.
  */
 export type ReadPlan = {
-  /** Returns what it reads first of a blob of that size, if anything. */
+  /** Returns the range that the caller reads first, if any, given the blob's size. */
   readonly firstSpan: (size: number) => ByteSpan | undefined;
-  /** Whether it serves a client's pull, which may be redirected or use the disk cache. */
+  /** Whether the read serves a client's pull, which may be redirected or use the disk cache. */
   readonly isPull?: boolean;
   /** Whether to open only what is in memory, in a row or in the disk cache. */
   readonly isCachedOnly?: boolean;
   /** Whether the bytes go to a node that hashes the whole blob, so that a large file need not be hashed here. */
   readonly isHashedByReader?: boolean;
-  /** Aborts when that client leaves, so that it does not keep a shared download alive. */
+  /** Aborts when the client disconnects, so that it does not keep a shared download alive. */
   readonly signal?: AbortSignal;
 };
 
@@ -64,7 +64,7 @@ export class BlobReader {
 
   async open(digest: Digest, plan?: ReadPlan): Promise<StoredBlob | undefined> {
     const { store, metadata, cache, lost, orphaned } = this.#state;
-    // An object that was reported missing may be back, and no start looks for it.
+    // An object that was reported missing may be back, and startup does not list a remote store.
     if (store.isRemote && lost.has(digest)) orphaned.add(digest);
     if (orphaned.has(digest)) await this.#integrity.adopt(digest);
     const row = await metadata.reader.blob(digest);
@@ -74,7 +74,7 @@ export class BlobReader {
     if (cached !== undefined) return inMemory(cached);
     if (row.isInline) return await this.#openRow(digest, row.size);
     if (plan?.isCachedOnly === true) return await this.#state.diskCache?.open(digest);
-    // A file that has failed once must prove itself before it is served, or counts as a copy again.
+    // A file that has failed once is hashed completely before it is served, or counts as a copy again.
     if (!store.isRemote && plan !== undefined && row.size > HASHED_FIRST_BYTES_MAX && !this.#state.isDoubted(digest)) {
       return await this.#openLargeFile(digest, row.size, plan);
     }
@@ -139,7 +139,7 @@ export class BlobReader {
     if (typeof blob === "string") return undefined;
     if (plan.isHashedByReader === true || verified.isTrusted(digest, blob.stamp)) return blob;
     return verified.checkWhileRead(digest, blob, async (result) => {
-      // Before the read fails, so that the client's next try is served from another node.
+      // Marked as lost before the read fails, so that the client's retry is served from another node.
       if (result === "corrupt") await this.#loseCorrupt(digest, blob);
       throw brokenRead(digest, result);
     });
@@ -173,7 +173,7 @@ export class BlobReader {
       size,
       name: newCacheName(metadata.self, this.#random),
       download: async () => {
-        // A removal that came before the cache knew of this copy has not ended it.
+        // The blob may have been removed before the cache registered this download.
         if ((await metadata.reader.blob(digest)) === undefined) return undefined;
         const blob = await this.#openSized(digest, size, { span: wholeSpan(size) });
         return typeof blob === "string" ? undefined : blob;
@@ -182,7 +182,7 @@ export class BlobReader {
       onHashed: async (isValid, stamp) => {
         if (isValid) return verified.trust(digest, stamp);
         verified.distrust(digest);
-        // The fault may be the local disk's, so the object is judged by a read of its own.
+        // The local disk may be at fault, so the remote object is verified by a separate read.
         await this.scrub(digest, async () => undefined, "full");
       },
     };
@@ -193,7 +193,7 @@ export class BlobReader {
     const isWanted = cache.wants(digest, size);
     const blob = await this.#openSized(digest, size, isWanted ? { span: wholeSpan(size) } : first);
     if (typeof blob === "string") return undefined;
-    // Asked again, because other loads may have begun meanwhile.
+    // Checked again, because other loads may have begun meanwhile.
     if (isWanted && cache.wants(digest, size)) return await this.#load(digest, blob);
     if (verified.isTrusted(digest, blob.stamp)) return blob;
     if (!store.isRemote) return (await this.#isValid(digest, blob)) ? blob : undefined;

@@ -1,14 +1,14 @@
 /**
- * Removes blobs in an order that a crash may cut anywhere: one batch replaces the blob's row by a removal mark, the
- * bytes are removed, and the mark is dropped. Without the mark, leftover bytes would be adopted again; with the bytes
- * going first, the leftover row would be reported as corruption.
+ * Removes blobs in a crash-safe order: one batch replaces the blob's row by a removal mark, the bytes are removed, and
+ * the mark is dropped. Without the mark, leftover bytes would be adopted again; with the bytes going first, the
+ * leftover row would be reported as corruption.
  */
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Transaction } from "../writer/transaction.ts";
 import type { BlobState } from "./blob-state.ts";
 
-/** Decides, in the transaction that drops the blob's row, whether it may go. It may write further rows. */
+/** Decides whether the blob may be removed, in the transaction that drops its row. May write further rows. */
 export type RemovalCheck = (transaction: Transaction) => Promise<boolean>;
 
 export class BlobRemoval {
@@ -62,7 +62,7 @@ export class BlobRemoval {
     if ((await diskCache?.remove(digest)) === false) {
       throw new RegistryError("UNAVAILABLE", { digest }, { message: "the cached copy of a blob cannot be removed" });
     }
-    // A version that knows no marks may have stored the blob again.
+    // An older release, which ignores removal marks, may have stored the blob again.
     if ((await metadata.reader.blob(digest)) === undefined) {
       await this.#state.guarded(async () => await store.remove(digest));
     }

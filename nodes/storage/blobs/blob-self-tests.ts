@@ -1,6 +1,6 @@
 /**
  * The self-tests for storing and reading layers: see `protocol/outcomes.ts`. They get their own view of the ports, so
- * that their calls can be told from those of clients, and bypass the caches in memory.
+ * that their calls are tracked separately from those of clients, and bypass the caches in memory.
  *
  * A *sample* is a few random bytes, stored without a row and removed at once. No client can have a blob of that digest.
  * One that a crash leaves is adopted and collected like any other orphaned blob.
@@ -18,7 +18,7 @@ import { newFetchName } from "./staging-names.ts";
 const SAMPLE_BYTES = 32;
 /** Reading fails only if this many blobs cannot be read: a single one may just be damaged. */
 const BLOBS_TRIED = 3;
-/** Bounds the search for them among inline blobs. */
+/** Limits how many rows of inline blobs are skipped in the search for blobs to read. */
 const ROWS_SEARCHED_MAX = 1_000;
 const FIRST_BYTE = { start: 0, end: 1 };
 
@@ -29,7 +29,7 @@ export class BlobSelfTests {
   readonly #random: Random;
   /** Blobs that an earlier test still waits for. Each such read holds a thread. */
   readonly #reading = new Set<Digest>();
-  /** The next test goes on after this blob, so that a few damaged ones do not fail every test. */
+  /** The next test continues after this blob, so that a few damaged ones do not fail every test. */
   #lastTried: Digest | undefined;
 
   constructor(state: BlobState, random: Random) {
@@ -37,7 +37,7 @@ export class BlobSelfTests {
     this.#random = random;
   }
 
-  /** Takes a sample through everything that an upload or a copy may need. */
+  /** Runs a sample through every storage call that an upload or a copy may need. */
   async store(ports: BlobPorts): Promise<void> {
     await ports.diskCache?.trim();
     await ports.disk.freeBytes();
@@ -60,9 +60,9 @@ export class BlobSelfTests {
     });
   }
 
-  /** A sample that cannot be stored says nothing about reading. That fails only if other blobs are there to decide. */
+  /** Failing to store the sample says nothing about reads, so it rejects only if other blobs can decide the test. */
   async #readSample(ports: BlobPorts, hasOthers: boolean): Promise<void> {
-    // A store must be able to say that it lacks a blob. A bucket that has lost its marker cannot.
+    // A store must be able to report a blob as absent. A bucket that has lost its marker object cannot.
     await ports.blobStore.open(digestOf(this.#random.bytes(SAMPLE_BYTES)));
     const sample = { isStored: false };
     const reading = this.#withSample(ports, async (digest) => {
@@ -137,7 +137,7 @@ export class BlobSelfTests {
   }
 }
 
-/** Spares the lock its reads of the blob's row. */
+/** Lock option that skips reading the blob's row: a sample has none. */
 const NO_ROW = { isInline: true };
 
 async function readFirstByte({ blobStore, diskCache }: BlobPorts, digest: Digest): Promise<void> {

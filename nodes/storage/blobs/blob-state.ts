@@ -18,7 +18,7 @@ type BlobStateDeps = Pick<Ports, "clock" | "telemetry"> & {
   readonly diskCache?: DiskCache | undefined;
 };
 
-/** What reading, writing, repairing and removing blobs share: what is known in memory, and a lock for each digest. */
+/** In-memory state and per-digest mutexes, shared by the code that reads, writes, repairs and removes blobs. */
 export class BlobState {
   readonly store: BlobStore;
   readonly metadata: Metadata;
@@ -26,12 +26,12 @@ export class BlobState {
   readonly cache = new BlobCache();
   readonly diskCache: DiskCache | undefined;
   readonly verified: VerifiedBlobs;
-  /** A remote store has none, because a start does not list it. */
+  /** `undefined` for a remote store, which is not listed at startup. */
   readonly fileSum: FileSum | undefined;
   readonly lost = new Set<Digest>();
   /**
-   * Those lost blobs that only failed to be read, or whose loss has not been written, with the monotonic time from
-   * which they are tried again. They are in no durable queue.
+   * The subset of `lost` that only failed to be read, or whose loss is not recorded yet, each with the monotonic time
+   * of its next retry. Not persisted.
    */
   readonly unreadable = new Map<Digest, number>();
   readonly orphaned = new Set<Digest>();
@@ -47,7 +47,7 @@ export class BlobState {
     this.fileSum = store.isRemote ? undefined : new FileSum(metadata);
   }
 
-  /** Runs `task` while nobody else changes what is stored under `digest`. `isInline` spares a read if it makes no file. */
+  /** Runs `task` under the digest's mutex. `isInline`: the task creates no file, so `fileSum` need not read the row. */
   async exclusively<Result>(digest: Digest, task: () => Promise<Result>, { isInline = false } = {}): Promise<Result> {
     const fileSum = isInline ? undefined : this.fileSum;
     const lock = this.#locks.get(digest) ?? new OneAtATime();
@@ -63,7 +63,7 @@ export class BlobState {
     await this.metadata.transact(this.metadata.self.node, async (transaction) => change(transaction));
   }
 
-  /** A failing disk fences the node. A full disk or too many open files are worth a retry. Other errors pass through. */
+  /** Maps a disk error to the client's error: retryable if space or descriptors ran out. A failing disk fences the node. */
   refusalOf(cause: unknown): unknown {
     if (cause instanceof DiskFullError) return diskFull(undefined, cause);
     if (cause instanceof TooManyFilesError) return tooManyFiles(cause);
@@ -93,7 +93,7 @@ export class BlobState {
     this.addLost(digest);
   }
 
-  /** Whether the blob is lost, or is unreadable and was given up because no repository has it. */
+  /** Whether the blob is lost, or is unreadable and no longer being recovered because no repository links it. */
   isDoubted(digest: Digest): boolean {
     return this.lost.has(digest) || this.unreadable.has(digest);
   }

@@ -1,10 +1,10 @@
 /**
  * Blobs that are durable on this node. The blob store holds their bytes, the metadata their digests and sizes. Only the
- * order of writes keeps the two consistent: **durable before named, named before acknowledged.** A crash in between
- * leaves bytes without a row; the other order could leave a row without bytes. Small blobs are stored inline, as rows:
- * one batch makes both durable, and no order is needed.
+ * order of writes keeps the two consistent: **sync the bytes, then commit the row, then acknowledge.** A crash in
+ * between leaves bytes without a row; the other order could leave a row without bytes. Small blobs are stored inline,
+ * as rows: one batch makes both durable, and no order is needed.
  *
- * This file stores blobs, and is the entry to reading, repairing and removing them.
+ * This file stores blobs, and is the entry point for reading, repairing and removing them.
  */
 
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
@@ -53,13 +53,13 @@ export type BlobsDeps = {
   readonly clock: Clock;
   readonly random: Random;
   readonly telemetry: Telemetry;
-  /** Maximum size of inline blobs; `BLOB_INLINE_BYTES_MAX` unless a simulation draws another. */
+  /** Maximum size of inline blobs; `BLOB_INLINE_BYTES_MAX` unless a simulation picks another. */
   readonly blobInlineBytesMax?: number;
   /** How long an upload, mount or HEAD pins a blob. */
   readonly graceMs?: number;
 };
 
-/** Pause between two tries of an unreadable blob for peers: each may hash all of it, while they wait for an answer. */
+/** Backoff before an unreadable blob is retried for a peer: each retry may hash the whole blob while the peer waits. */
 const READ_AGAIN_MS = 10_000;
 const CONFIRM_CONCURRENCY = 16;
 
@@ -77,7 +77,7 @@ export class Blobs {
   readonly ageClock: AgeClock;
   readonly pins: Pins;
   readonly selfTests: BlobSelfTests;
-  /** Sum of all commits of this process. */
+  /** Total size of the blobs that this process has committed. */
   committedBytes = 0;
   readonly #deps: BlobsDeps;
   readonly #state: BlobState;
@@ -126,7 +126,7 @@ export class Blobs {
     return this.#state.fileSum?.tally === undefined;
   }
 
-  /** Resolves when `isCompared` and the losses are written. A remote store is not asked: see `auditRemote`. */
+  /** Compares the blob files with their rows, and records missing ones as lost. For a remote store see `auditRemote`. */
   async compare(signal?: AbortSignal): Promise<void> {
     await this.#comparisons.run(async () => {
       const { fileSum, store } = this.#state;
@@ -143,14 +143,14 @@ export class Blobs {
         missing = await this.#integrity.findMissing(signal, tally);
         fileSum.atStart = tally.sum;
       }
-      // The listings say nothing about these. The map is copied, because repairs go on adding to it.
+      // The listings skip blobs modified since startup. The map is copied, because repairs keep adding to it.
       for (const [digest, hadFile] of new Map(tally.touched)) if (hadFile) await this.#reader.confirm(digest, "size");
       fileSum.tally = undefined;
       await this.#integrity.loseMissing(missing, signal);
     });
   }
 
-  /** What the disk cache takes. It counts as free, because the cache shrinks whenever `space` looks at the disk. */
+  /** Size of the disk cache. It counts as free, because the cache is trimmed whenever `space` measures the disk. */
   get reclaimableBytes(): number {
     return this.#deps.diskCache?.bytes() ?? 0;
   }
@@ -160,7 +160,7 @@ export class Blobs {
     return this.#state.lost;
   }
 
-  /** Blobs that may be in the store without a row. `adopt` settles each. */
+  /** Blobs that may be in the store without a row. Pass each to `adopt`. */
   get orphaned(): ReadonlySet<Digest> {
     return this.#state.orphaned;
   }
@@ -183,7 +183,7 @@ export class Blobs {
 
   /** Opens the blob if it is here and valid; see `ReadPlan`. The caller closes it. @throws {BlobStoreUnavailableError} */
   async open(digest: Digest, plan?: ReadPlan): Promise<StoredBlob | undefined> {
-    // Only then is the blob checked in full before it opens.
+    // Only a blob that was already suspect is hashed in full before it opens.
     const wasDoubted = this.#state.isDoubted(digest);
     const blob = await this.#reader.open(digest, plan);
     if (blob !== undefined) this.pins.touch(digest);
@@ -209,8 +209,8 @@ export class Blobs {
   }
 
   /**
-   * Returns those of the blobs that the store really has, for an answer that somebody will rely on: a row outlives a
-   * file that was removed behind the node's back. What is missing is lost afterwards. A store that is down has none.
+   * Returns those of the blobs that are really in the store: a row outlives a file that was removed externally. Missing
+   * blobs are marked as lost. While the store is unavailable, none is confirmed.
    */
   async confirm(digests: readonly Digest[], depth: ConfirmDepth = "size"): Promise<ReadonlySet<Digest>> {
     const confirmed = new Set<Digest>();
@@ -230,7 +230,7 @@ export class Blobs {
     return await stamping.catch((cause: unknown) => void this.#integrity.noteUnreadable(digest, cause));
   }
 
-  /** Checks a blob against its digest; a corrupt or missing one is lost afterwards. Returns `undefined` without a row. */
+  /** Verifies a blob, and marks it as lost if it is corrupt or missing. Returns `undefined` if it has no row. */
   async scrub(digest: Digest, pace: Pace, depth: ScrubDepth = "full"): Promise<BlobCheck | undefined> {
     return await this.#reader.scrub(digest, pace, depth);
   }
@@ -250,7 +250,7 @@ export class Blobs {
     await this.#integrity.adopt(digest);
   }
 
-  /** Gives up a lost blob that no repository has. */
+  /** Stops trying to recover a lost blob that no repository links. */
   async forgetLost(digest: Digest): Promise<void> {
     await this.#integrity.forgetLost(digest);
   }
@@ -263,7 +263,7 @@ export class Blobs {
     return await this.#removal.remove(digest, mayRemove);
   }
 
-  /** Frees corrupt bytes that were set aside under `digest`, if there are any. */
+  /** Frees corrupt bytes that were quarantined under `digest`, if there are any. */
   async releaseQuarantined(digest: Digest): Promise<void> {
     await this.#state.guarded(async () => await this.#state.store.release(digest));
   }
@@ -281,7 +281,7 @@ export class Blobs {
    */
   async stage(bytes = 0): Promise<IncomingBytes> {
     const { metadata, random } = this.#deps;
-    // Checked first: a client that gets the bytes as they arrive would else see this error in place of the last.
+    // Checked first, or a client that streams the bytes as they arrive would get this error instead of the last chunk.
     const fence = metadata.fenceReason();
     if (fence !== undefined) throw writesEnded(fence);
     await this.space.expect(bytes);
@@ -289,7 +289,7 @@ export class Blobs {
   }
 
   /**
-   * Holds a large new manifest to the disk's margin. A small one may use it, to complete a push whose layers are here.
+   * Checks the free space for a large new manifest. A small one may use the safety margin, so that a push can complete.
    * @throws {RegistryError} `UNAVAILABLE`
    */
   async expectRoomForManifest(digest: Digest, bytes: number): Promise<void> {
@@ -309,8 +309,8 @@ export class Blobs {
   }
 
   /**
-   * Stores the staged bytes as the blob `digest`, and gives it to `repo` if there is one. The caller has verified the
-   * digest. The blob is durable and named when this resolves.
+   * Stores the staged bytes as the blob `digest`, and links it to `repo` if there is one. The caller has verified the
+   * digest. The bytes and the row are durable when this resolves.
    * @throws {RegistryError} `UNAVAILABLE` when the disk is full or the node is fenced; with `repo`, also while it leaves.
    * @throws {BlobStoreUnavailableError} after which the staging is still open, and may be committed again.
    */
@@ -318,11 +318,11 @@ export class Blobs {
     await this.commitWith(staging, digest, { repo, actor: actor ?? this.#deps.metadata.self.node });
   }
 
-  /** Like `commit`. Returns the token of the op that has brought a deleted blob back; no other commit makes one. */
+  /** Like `commit`. Returns a causal token if the commit restored a deleted blob; no other commit makes an op. */
   async commitWith(staging: IncomingBytes, digest: Digest, options: CommitOptions): Promise<CausalToken | undefined> {
     const commit = async (): Promise<CausalToken | undefined> => {
       const few = staging.few();
-      // The last check before the bytes get their name, even if the caller has checked them.
+      // The final check before the bytes are stored under the digest, even if the caller has verified them.
       invariant((await staging.digest(algorithmOf(digest))) === digest, "only bytes of the digest are stored under it");
       if (this.#removal.isPending(digest)) await this.#removal.finish(digest);
       const size = staging.size();
@@ -358,7 +358,7 @@ export class Blobs {
     else await this.#makeDurable(staging, digest);
     await this.#trustWritten(digest, size);
     const name = async (transaction: Transaction): Promise<void> => {
-      // A leave that began while the file was being synced does not see this blob.
+      // If the node began to leave the cluster while the file was being synced, its hand-over would miss this blob.
       if (repo !== undefined) this.#deps.metadata.writeGate.expectNone("leaving");
       transaction.storeBlob(digest, size, few);
       if (this.lost.has(digest)) transaction.forgetLostBlob(digest);

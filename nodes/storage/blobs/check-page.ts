@@ -11,7 +11,7 @@ import type { BlobIntegrity } from "./blob-integrity.ts";
 import type { BlobReader } from "./blob-reader.ts";
 import type { BlobState } from "./blob-state.ts";
 
-/** Both take about a second. */
+/** A page of either kind takes about a second. */
 const PAGE_BLOBS = { deep: 500, plain: 5_000 };
 const PAGE_HASHED_BYTES = 256 * 1024 * 1024;
 /** More would take all the threads that read files for clients. */
@@ -24,7 +24,7 @@ export async function checkPage(
   { after, isDeep }: StoreCheckRequest,
   signal: AbortSignal,
 ): Promise<StoreCheckPage> {
-  // One request lists a thousand objects.
+  // Listing a remote store is cheaper than checking each blob: one request covers a thousand objects.
   if (!isDeep && state.store.isRemote) {
     return { next: undefined, blobs: 0, bytes: 0, faults: await integrity.compareWithStore(signal) };
   }
@@ -35,7 +35,7 @@ export async function checkPage(
     const isValid = isDeep
       ? (await reader.scrub(digest, async () => signal.throwIfAborted(), "full")) === "valid"
       : await reader.confirm(digest, "size");
-    // Otherwise it was collected meanwhile.
+    // A blob that is neither lost nor has a row was garbage-collected meanwhile, which is no fault.
     if (!isValid && (state.lost.has(digest) || (await state.metadata.reader.blob(digest)) !== undefined)) faults += 1;
   });
   return { next: isLast ? undefined : digests.at(-1), blobs: digests.length, bytes, faults };

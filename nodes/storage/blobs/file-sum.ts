@@ -1,9 +1,9 @@
 /**
- * The XOR of the digests whose rows name a file. A clean stop saves it, so that the next start can check the blob folder
- * by listing it, without reading a row.
+ * A checksum of the set of blob files: the XOR of the digests whose rows refer to a file. A clean stop saves it, so
+ * that the next start can verify the blob directory by listing it, without reading a row.
  *
- * Blobs come and go during that listing. So it is compared as of the start: a blob that is touched before the listing
- * reaches it counts as its row said then.
+ * Blobs are added and removed during that listing, so the comparison is made as of startup: a blob that is modified
+ * before the listing reaches it counts according to its row at startup.
  */
 import { bufferOf } from "../../../shared/encoding/bytes.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
@@ -12,9 +12,9 @@ import type { Metadata } from "../metadata/metadata.ts";
 import { unlessDamaged } from "../schema/envelope.ts";
 import * as keys from "../schema/keys.ts";
 
-/** Sums up a listing in the order of digests. */
+/** Computes the checksum of a listing, which must be in digest order. */
 export class Tally {
-  /** Blobs that may have changed since the start, and whether their rows named a file then. */
+  /** Blobs that may have changed since startup, and whether their rows referred to a file then. */
   readonly touched = new Map<Digest, boolean>();
   sum = 0n;
   #last = "";
@@ -39,7 +39,7 @@ export class Tally {
 }
 
 export class FileSum {
-  /** `undefined` while it is not known. */
+  /** The checksum at startup; `undefined` while it is not known. */
   atStart: bigint | undefined;
   /** Dropped when files and rows have been compared. */
   tally: Tally | undefined = new Tally();
@@ -50,7 +50,7 @@ export class FileSum {
     this.#metadata = metadata;
   }
 
-  /** Takes only the sum of the run just before. A store that has lost rows has a new origin. */
+  /** Accepts only a checksum saved by the previous boot under the same origin: losing rows changes the origin. */
   async load(): Promise<void> {
     const { reader, self } = this.#metadata;
     const row = await unlessDamaged(reader.view.get(keys.BLOB_FILE_SUM));

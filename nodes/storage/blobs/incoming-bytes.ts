@@ -1,11 +1,10 @@
 /**
- * Incoming bytes that may turn out to be few. Up to a limit they stay in memory and need no file; if they stay within
- * it to the end, they become a row of the metadata store, which is durable in the batch that names them. The first byte
- * beyond the limit moves all of them to a file, and so does a caller who needs them to outlive the process before they
- * are named.
+ * Staging for an incoming blob of unknown size. Up to a limit the bytes stay in memory; if the blob ends within it, it
+ * is stored *inline*, as a row of the metadata store, in the batch that records the blob. The first byte beyond the
+ * limit spills everything to a file, and so does a caller that needs uncommitted bytes to survive a restart.
  *
- * This avoids a synced file for each small blob: its data, its name and its folder would take a sync each, whereas the
- * rows of many pushes share one.
+ * This avoids a synced file for each small blob: its data, its name and its directory would take a sync each, whereas
+ * the rows of many pushes share one.
  */
 import { hash } from "node:crypto";
 import { OneAtATime } from "../../../shared/collections/one-at-a-time.ts";
@@ -26,7 +25,7 @@ export class IncomingBytes implements Staging {
   readonly #deps: IncomingDeps;
   readonly #fewBytesMax: number;
   readonly #turns = new OneAtATime();
-  /** All bytes, while they are few. If there is a file, it holds them too. */
+  /** All bytes, while they fit inline. If there is a file, it holds them too. */
   #few: Uint8Array | undefined = NOTHING;
   #file: Staging | undefined;
   #hasEnded = false;
@@ -45,12 +44,12 @@ export class IncomingBytes implements Staging {
     return incoming;
   }
 
-  /** Returns all bytes while they are few, otherwise `undefined`. They must not be changed. */
+  /** Returns all bytes if they fit inline, otherwise `undefined`. They must not be modified. */
   few(): Uint8Array | undefined {
     return this.#few;
   }
 
-  /** Announces `bytes`. If they are not few, the file is created before the first of them arrives. */
+  /** Declares the expected size. If it is too large to be inline, the file is created before the first byte arrives. */
   async expect(bytes: number): Promise<void> {
     if (bytes > this.#fewBytesMax) await this.#turn(async () => void (await this.#toFile()));
   }
@@ -59,7 +58,7 @@ export class IncomingBytes implements Staging {
     return this.#file?.size() ?? this.#few?.length ?? 0;
   }
 
-  /** @throws {RegistryError} `UNAVAILABLE` when the bytes would reach into the margin of the disk. */
+  /** @throws {RegistryError} `UNAVAILABLE` when the bytes would use the disk's safety margin. */
   async append(bytes: Uint8Array): Promise<void> {
     await this.#turn(async () => {
       const few = this.#few;
@@ -81,7 +80,7 @@ export class IncomingBytes implements Staging {
     await this.#turn(async () => {
       invariant(size >= 0 && size <= this.size(), "bytes are cut back to what there is");
       await this.#onFile(async (file) => await file.truncate(size));
-      // What is left may be few enough again, but is only in the file.
+      // The remainder may fit inline again, but once spilled it is only in the file.
       this.#few = this.#few?.subarray(0, size);
       if (size === 0) this.#few = NOTHING;
     });
@@ -94,7 +93,7 @@ export class IncomingBytes implements Staging {
     });
   }
 
-  /** Readers that have started go on after the staging has ended; none can start then. */
+  /** Readers that have started continue after the staging has ended; none can start then. */
   async *read(span: ByteSpan): AsyncGenerator<Uint8Array, void> {
     this.#expectOpen();
     invariant(span.end <= this.size(), "what is read has been written");
@@ -154,7 +153,7 @@ export class IncomingBytes implements Staging {
     return file;
   }
 
-  /** Runs `task` on the file, if there is one. If a failure costs the file bytes, the copy in memory is dropped. */
+  /** Runs `task` on the file, if there is one. If a failure changes the file's size, the copy in memory is dropped. */
   async #onFile(task: (file: Staging) => Promise<void>): Promise<void> {
     const file = this.#file;
     if (file === undefined) return;

@@ -3,10 +3,10 @@ import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { MetadataReader } from "../reader/metadata-reader.ts";
 import * as keys from "../schema/keys.ts";
 
-/** Uploads that no manifest names yet have no index by digest, so each repository costs a seek. */
+/** Uploads that no manifest references yet are not indexed by digest, so each repository costs a seek. */
 const REPOSITORIES_SEARCHED_MAX = 1_000;
 
-/** Finds a repository that has the blob among those that `isEligible`, for a mount that names none. */
+/** Finds an eligible repository that has the blob, for a mount request without a `from` parameter. */
 export async function findMountSource(
   reader: MetadataReader,
   digest: Digest,

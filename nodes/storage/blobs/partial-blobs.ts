@@ -1,6 +1,6 @@
 /**
  * Keeps the bytes of interrupted background copies, so that the next attempt resumes, also after a restart. They are
- * staged under a name that follows from the digest. Nothing here is synced: the digest of the whole blob decides.
+ * staged under a name derived from the digest. Nothing here is synced: the digest is verified at the end.
  */
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { StagingArea, StagingName } from "../../ports/staging.ts";
@@ -24,7 +24,7 @@ export type PartialBlobsDeps = {
 };
 
 export class PartialBlobs {
-  /** Is told the size that the holder gives for a background copy, and may throw to refuse it. */
+  /** Called with the size that the source node states for a background copy. May throw to reject the copy. */
   onCopy: (blob: SizedBlob) => void = () => {};
   readonly #deps: PartialBlobsDeps;
   readonly #inUse = new Set<StagingName>();
@@ -36,7 +36,7 @@ export class PartialBlobs {
     this.#deps = deps;
   }
 
-  /** Finds what earlier processes left. */
+  /** Finds the partial blobs that earlier processes left. */
   start(): void {
     this.#inBackground(async () => {
       for (const { name, size } of await this.#deps.disk.staged()) if (isPartialName(name)) this.#keep(name, size);
@@ -96,7 +96,7 @@ export class PartialBlobs {
     this.#inBackground(async () => {
       const isWorthIt = staging.size() >= (this.#kept.get(name)?.size ?? RESUMABLE_BYTES_MIN);
       if (!isWorthIt || this.#inUse.has(name) || this.#kept.size >= KEPT_MAX) return;
-      // While it is open: if a write has failed, the caller can still discard it.
+      // Flushed before closing, so that the caller can still discard the staging if a write has failed.
       await staging.settle();
       await staging.close();
       await this.#deps.disk.rename(staging.name, name);
@@ -113,7 +113,7 @@ export class PartialBlobs {
     this.#arrivals.set(digest, all);
   }
 
-  /** Resolves when what is expected of the blob has been stored, adopted or dropped. */
+  /** Resolves when the bytes announced by `expect` have been stored, adopted or dropped. */
   async arrival(digest: Digest): Promise<void> {
     await this.#arrivals.get(digest);
   }
@@ -122,19 +122,19 @@ export class PartialBlobs {
     return this.#arrivals.has(digest) || this.#kept.has(partialName(digest));
   }
 
-  /** Removes what is kept of the blob. If that fails, `has` stays true. */
+  /** Removes the partial copy of the blob. If that fails, `has` stays true. */
   async discard(digest: Digest): Promise<void> {
     await this.arrival(digest);
     this.#inBackground(async () => await this.#discard(partialName(digest)));
     await this.#housekeeping;
   }
 
-  /** Returns the size of what is kept and not in use. */
+  /** Returns the total size of the partial blobs that are not in use. */
   spareBytes(): number {
     return [...this.#kept].reduce((sum, [name, { size }]) => sum + (this.#inUse.has(name) ? 0 : size), 0);
   }
 
-  /** Removes all that is kept, if that frees `lackingBytes`. Reports whether it has. */
+  /** Removes all unused partial blobs, if that frees at least `shortfallBytes`. Reports whether any was removed. */
   async giveUp(lackingBytes: number): Promise<boolean> {
     const kept = [...this.#kept].filter(([name]) => !this.#inUse.has(name));
     if (this.spareBytes() < lackingBytes) return false;

@@ -1,9 +1,9 @@
 /**
- * Pins keep a blob for whoever was told that it is here, and the time of its last use orders evictions. A lease only
- * keeps a blob from being evicted as a lazy copy.
+ * A pin protects a blob from garbage collection after a client or peer was told that it exists here. A lease only
+ * protects it from eviction as a cached copy. The time of last use orders evictions.
  *
- * All times of garbage collection are running time (`expiry/age-clock.ts`), so neither a jump of the wall clock nor a
- * long downtime expires a pin or a grace period early.
+ * All times are cumulative uptime (the running time of `expiry/age-clock.ts`), so neither a jump of the wall clock nor
+ * a long downtime expires a pin or a grace period early.
  */
 import { LRUCache } from "lru-cache";
 import type { Digest } from "../../../shared/oci/digest.ts";
@@ -17,7 +17,7 @@ import { decodeNumber, encodeNumber } from "../schema/rows.ts";
 import type { Transaction } from "../writer/transaction.ts";
 import { readMark } from "./garbage-mark.ts";
 
-/** Pins are written this much longer than asked for, so that most renewals need no write. */
+/** Pins last this fraction longer than requested, so that most renewals need no write. */
 const PIN_SLACK = 1 / 8;
 /** A pin at another node must outlast the calls and the commit that rely on it, however short the grace period is. */
 const REMOTE_PIN_MS_MIN = 10_000;
@@ -52,7 +52,7 @@ export class Pins {
     this.#deps.ageClock.saveRunningTime(transaction);
   }
 
-  /** Reports, from memory, whether a durable pin covers a client that asks now. */
+  /** Reports, without a read, whether a durable client pin still lasts for a full grace period. */
   coversClient(digest: Digest): boolean {
     return (this.#durableClientPins.get(digest) ?? 0) >= this.nowMs() + this.#deps.graceMs;
   }
@@ -71,11 +71,11 @@ export class Pins {
     return true;
   }
 
-  /** Pins durably; returns false if the blob is not here. @throws {RegistryError} when the store takes no writes. */
+  /** Pins durably; returns false if the blob is not here. @throws {RegistryError} when the store accepts no writes. */
   async pin(digest: Digest, holder: Holder, forMs: number): Promise<boolean> {
     const { metadata } = this.#deps;
     const untilMs = this.nowMs() + forMs;
-    // A purge goes by the mark alone. It is read first, because a removal takes both the mark and the pin.
+    // A purge ignores pins and checks only the garbage mark. The mark is read first, because a removal deletes both.
     const isMarked = holder === "peer" && (await readMark(metadata.reader.view, digest)) !== undefined;
     if (!isMarked && (await this.expiry(digest, holder)) > untilMs) return true;
     const { result } = await metadata.transact(metadata.self.node, async (transaction) => {
@@ -89,7 +89,7 @@ export class Pins {
     return result;
   }
 
-  /** Like `pin`, but a full or fenced node still vouches for a blob whose grace period has not begun. */
+  /** Like `pin`, but a node that cannot write still succeeds for a blob whose grace period has not begun. */
   async pinOrTrustGrace(digest: Digest, holder: Holder, forMs: number): Promise<boolean> {
     try {
       return await this.pin(digest, holder, forMs);
@@ -100,7 +100,7 @@ export class Pins {
     }
   }
 
-  /** Leases durably, and returns those that are still here. A store that takes no writes leases nothing. */
+  /** Leases the blobs durably, and returns those that are still stored. A node that cannot write leases nothing. */
   async lease(digests: ReadonlySet<Digest>, forMs: number): Promise<ReadonlySet<Digest>> {
     const { metadata } = this.#deps;
     const untilMs = this.nowMs() + forMs;

@@ -3,14 +3,14 @@
  *
  * A range has no digest of its own, and may be the part that completes a download. So it is sent at once too, but its
  * end waits until the rest of the file is hashed. That can take minutes, and proxies close a silent connection, so the
- * held bytes leave in step with the hash, the last one after it. Checksums for each block would spare the wait, but
- * files that are already stored have none.
+ * withheld bytes trickle out as the hash advances, the last one after it. Checksums for each block would avoid the
+ * wait, but files that are already stored have none.
  */
 import type { ByteSpan } from "../../../shared/oci/byte-range.ts";
 import type { StoredBlob } from "../../ports/blob-store.ts";
 import type { RunningCheck } from "./running-check.ts";
 
-/** At least one byte for each second of the longest hash. */
+/** The withheld tail: enough to send at least one byte a second during the longest hash. */
 const HELD_BYTES_MAX = 16 * 1024;
 
 export type Checking = {
@@ -43,7 +43,7 @@ export async function* readWhileChecking(
 async function* inStepWithCheck(held: Uint8Array, { check, expectValid }: Checking): AsyncGenerator<Uint8Array, void> {
   const { leftBytes } = check;
   const validating = expectValid();
-  // The reader may leave before the result.
+  // The reader may stop before the result, which must not become an unhandled rejection.
   validating.catch(() => undefined);
   let sent = 0;
   for (await check.progress(); check.result === undefined; await check.progress()) {

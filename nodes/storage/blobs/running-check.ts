@@ -1,6 +1,6 @@
 /**
- * One hash of one file, which all its readers share. Whoever has read the next bytes adds them, so a file that is sent
- * whole is not read a second time, and many readers cost one hash. `finish` reads what no reader has brought.
+ * An incremental hash of one file, shared by all its readers. Any reader that has the next bytes adds them, so a file
+ * that is sent in full is read only once, and many readers cost one hash. `finish` reads the remainder itself.
  */
 import { createHash, type Hash } from "node:crypto";
 
@@ -11,10 +11,10 @@ import type { Clock } from "../../ports/clock.ts";
 /** Far below the idle limits of proxies, clients and peers. */
 const PROGRESS_EVERY_MS = 1_000;
 
-/** `unreadable`: the disk returned an error, which may pass. */
+/** `unreadable`: the disk returned an error, which may be transient. */
 export type BlobCheck = "valid" | "corrupt" | "unreadable";
 
-/** Is waited for after each chunk that was read. */
+/** A rate limiter: awaited after each chunk that was read. */
 export type Pace = (bytes: number) => Promise<void>;
 
 type RunningCheckDeps = { readonly clock: Clock; readonly onResult: (result: BlobCheck) => void };
@@ -46,7 +46,7 @@ export class RunningCheck {
     return this.#size - this.#hashedBytes;
   }
 
-  /** Hashes the part of `chunk`, read at offset `at`, that comes next, if it has one. */
+  /** Hashes the part of `chunk`, read at offset `at`, that continues the bytes hashed so far, if there is such a part. */
   add(at: number, chunk: Uint8Array): void {
     if (this.#result !== undefined || at > this.#hashedBytes || at + chunk.length <= this.#hashedBytes) return;
     this.#hash.update(chunk.subarray(this.#hashedBytes - at));
@@ -73,7 +73,7 @@ export class RunningCheck {
     try {
       for (;;) {
         const next = await readNext(chunks);
-        // A reader may have brought the last bytes meanwhile.
+        // A reader may have added the last bytes meanwhile.
         if (this.result !== undefined) return this.result;
         if (next === "unreadable") return this.#settle(next);
         if (next === undefined) return this.#compare();
@@ -104,7 +104,7 @@ export class RunningCheck {
   }
 }
 
-/** Reads the next chunk. An error of the disk is an answer here, whereas one of the caller's `pace` is not. */
+/** Reads the next chunk. Separate, so that a disk error becomes a result while an error from `pace` propagates. */
 async function readNext(chunks: AsyncIterator<Uint8Array>): Promise<Uint8Array | "unreadable" | undefined> {
   try {
     const next = await chunks.next();

@@ -1,22 +1,22 @@
 /**
- * Names of staged bytes. Those of uploads and of background copies outlive the process; all others belong to the start
- * that began them. So after a crash the name alone tells whether somebody may still want the bytes.
+ * Names of staging files. Those of uploads and of background copies outlive the process; all others belong to the boot
+ * that created them. So after a crash the name alone shows whether the file may still be needed.
  */
 import type { NodeIdentity } from "../../../shared/cluster/identity.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { Random } from "../../ports/random.ts";
 import type { StagingName } from "../../ports/staging.ts";
 
-/** One start of one node. */
+/** One run of a node's process. */
 type Start = Pick<NodeIdentity, "node" | "boot">;
 
 const PARTIAL_PREFIX = "partial-";
 const CACHE_SUFFIX = "-cache";
 const NAME_BYTES = 12;
-/** Characters of a node's name that fit beside the rest. */
+/** How many characters of the node's name fit into a staging name. */
 const NODE_LENGTH_MAX = 20;
 
-/** Returns a name for bytes that only `start` will finish. */
+/** Returns a name for a download that does not outlive the process `start`. */
 export function newFetchName(start: Start, random: Random): StagingName {
   return prefixOf(start) + Buffer.from(random.bytes(NAME_BYTES)).toString("hex");
 }
@@ -44,7 +44,7 @@ export function isPartialName(name: StagingName): boolean {
   return name.startsWith(PARTIAL_PREFIX);
 }
 
-/** Reports whether nobody will come for what is staged under `name`: neither `start` nor one of `uploads`. */
+/** Reports whether the file belongs neither to the current process `start`, nor to an upload or a partial blob. */
 export function isAbandoned(name: StagingName, start: Start, uploads: ReadonlySet<StagingName>): boolean {
   return !name.startsWith(prefixOf(start)) && !uploads.has(name) && !isPartialName(name);
 }

@@ -10,24 +10,24 @@ import type { Disk } from "../../ports/disk.ts";
 import type { Staging } from "../../ports/staging.ts";
 import { diskFull } from "../writer/disk-full.ts";
 
-/** How long a reading of the free space is relied on, minus the bytes that uploads were promised since. */
+/** How long a measurement of the free space is cached. Bytes reserved since then are subtracted from it. */
 export const DISK_SPACE_CACHED_MS_MAX = 100;
-/** What files may have accepted and not yet written, so that no reading of the free space shows it. */
+/** The most that staging files may have buffered and not yet written, which no measurement shows. */
 const UNWRITTEN_BYTES_MAX = UPLOAD_SLOTS_MAX * UPLOAD_SLOT_BYTES;
-/** A refusal of more than this says more about the upload than about the disk. */
+/** Rejecting a larger upload than this is not reported as a shortage of disk space. */
 const ORDINARY_BYTES_MAX = 1024 ** 3;
-/** How long a refusal counts while smaller uploads fit. */
+/** How long a rejection is reported as a shortage while smaller uploads still fit. */
 const REFUSAL_KEPT_MS = 5 * 60_000;
 
 /**
- * Free space on the disk without the margin, which the metadata store needs to finish what it has begun. Every staged
- * byte passes `append`, whoever sends it and whatever size was stated for it.
+ * Admits uploads by free disk space, leaving a safety margin that the metadata store needs to finish its writes. Every
+ * staged byte passes through `append`, whatever its source and declared size.
  *
- * Asking the system costs as much as storing a small blob, so an answer is believed for a moment, less what was promised
- * since. But nothing is refused without asking again, nor while something can be given up.
+ * Measuring costs as much as storing a small blob, so a measurement is cached briefly, less the bytes reserved since.
+ * Nothing is rejected without a fresh measurement, or while space can be reclaimed.
  */
 export class UploadSpace {
-  /** Gives up bytes that nobody is likely to come back for, and reports whether there were any. */
+  /** Deletes staged bytes that are unlikely to be resumed, and reports whether there were any. */
   makeRoom: (lackingBytes: number) => Promise<boolean> = async () => await Promise.resolve(false);
   /** Returns the most that `makeRoom` can free. */
   spareBytes: () => Promise<number> = async () => await Promise.resolve(0);
@@ -38,7 +38,7 @@ export class UploadSpace {
   #freeBytes = 0;
   #seenMs = Number.NEGATIVE_INFINITY;
   #promisedBytes = 0;
-  /** Of the calls of `append` that have not ended. */
+  /** Total size of the `append` calls in progress. */
   #appendingBytes = 0;
   #looking: Promise<void> | undefined;
   /** The last refusal, with the free space that would have avoided it. */
@@ -49,14 +49,14 @@ export class UploadSpace {
     this.#clock = clock;
   }
 
-  /** Promises space for `bytes`. @throws {RegistryError} `UNAVAILABLE` when they would reach into the margin. */
+  /** Reserves space for `bytes`. @throws {RegistryError} `UNAVAILABLE` when they would use the safety margin. */
   async expect(bytes = 0): Promise<void> {
     await this.#promise(bytes, 0);
   }
 
   /**
-   * Refuses a stated size that would not fit even if all were given up that can be. Promises and frees nothing.
-   * @throws {RegistryError} as `expect` does.
+   * Rejects a declared size that would not fit even after reclaiming all that is possible. Reserves and frees nothing.
+   * @throws {RegistryError} as `reserve` does.
    */
   async expectPossible(bytes: number): Promise<void> {
     if (this.#needsLook(bytes)) await this.#look();
@@ -67,12 +67,12 @@ export class UploadSpace {
     if (this.#lackingFor(bytes) > spareBytes) throw this.#refuse(bytes);
   }
 
-  /** Appends to a staged file if the bytes fit. @throws {RegistryError} as `expect` does. */
+  /** Appends to a staged file if the bytes fit. @throws {RegistryError} as `reserve` does. */
   async append(file: Pick<Staging, "append" | "settle">, bytes: Uint8Array): Promise<void> {
     await this.#promise(bytes.length, bytes.length);
     try {
       await file.append(bytes);
-      // Near the margin, a reading of the free space has to show all that was appended.
+      // Near the margin, flush, so that the next measurement includes all appended bytes.
       if (this.#lackingFor(UNWRITTEN_BYTES_MAX + UPLOAD_SPACE_CHECK_BYTES) > 0) await file.settle();
     } finally {
       this.#appendingBytes -= bytes.length;
@@ -80,8 +80,8 @@ export class UploadSpace {
   }
 
   /**
-   * Says that a blob of ordinary size was refused, and would be again. Uploads never reach into the margin, so a disk
-   * that they fill stays just above it, and the free space alone would not show that they fail.
+   * Describes the shortage if a blob of ordinary size was rejected, and would be again. Uploads never use the margin,
+   * so a disk that they fill stays just above it, and the free space alone would not show that they fail.
    */
   async shortage(): Promise<string | undefined> {
     if (this.#refusal === undefined) return undefined;
@@ -106,7 +106,7 @@ export class UploadSpace {
     if (this.#needsLook(bytes)) await this.#look();
     while (this.#lackingFor(bytes) > 0) {
       const wasFreed = await this.makeRoom(this.#lackingFor(bytes));
-      // The reading may have shown an append that was still running, which then counts twice.
+      // The measurement may have included an append that was still running, which then counts twice.
       if (wasFreed || this.#promisedBytes > 0) await this.#look();
       if (!wasFreed && this.#lackingFor(bytes) > 0) throw this.#refuse(bytes);
     }
@@ -123,7 +123,7 @@ export class UploadSpace {
     return UPLOAD_FREE_BYTES_MIN + this.#promisedBytes + bytes - this.#freeBytes;
   }
 
-  /** Asks the disk once for all callers that wait. */
+  /** Measures the free space. Concurrent callers share one measurement. */
   async #look(): Promise<void> {
     this.#looking ??= this.#ask().finally(() => {
       this.#looking = undefined;

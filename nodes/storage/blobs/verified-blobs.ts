@@ -3,10 +3,10 @@
  *
  * Disks may return other bytes than they were given, and hashing costs more than sending, so it can't be done for every
  * reader. Instead, no read of a blob is completed before this process has hashed all of it. It is hashed again whenever
- * its stamp says that the file was written to, and when the last time was too long ago; a scrubber hashes what nobody
- * asks for. So nothing that happens to a file while the node is down, or through the file system while it is up, ends
- * in a complete answer. What is corrupted on the disk after it was hashed is found by the scrubber, and by the client,
- * who hashes too. Small blobs are not handled here: they are hashed on their way into memory and served from there.
+ * its stamp (a file version) changes, and when the last hash is too old; a scrubber hashes blobs that are not read. So
+ * nothing that happens to a file while the node is down, or through the file system while it is up, goes unnoticed.
+ * What is corrupted on the disk after it was hashed is found by the scrubber, and by the client, who hashes too. Small
+ * blobs are not handled here: they are hashed on their way into memory and served from there.
  *
  * A large file is hashed while it is sent (`read-while-checking.ts`), because nobody waits minutes for a first byte. Any
  * other is hashed first: if it is corrupt, the same request is served from another node, and the client never notices.
@@ -51,18 +51,18 @@ export class VerifiedBlobs {
     return verified?.stamp === stamp && this.#clock.monotonicMs() - verified.atMs < BLOB_VERIFIED_MS_MAX;
   }
 
-  /** Hashes all of `blob`. Callers that ask meanwhile share the answer. Waits for `pace` after each chunk. */
+  /** Hashes all of `blob`. Concurrent callers share the result. Awaits `pace` after each chunk. */
   async check(digest: Digest, blob: StoredBlob, pace?: Pace): Promise<BlobCheck> {
-    // A check with `pace` takes its time, and is not shared with readers who wait.
+    // A rate-limited check is slow, so waiting readers do not share it.
     if (pace !== undefined) return await this.#begin(digest, blob).finish(blob, pace);
     const { check, leave } = this.#join(digest, blob);
     return await check.finish(blob).finally(leave);
   }
 
   /**
-   * Returns `blob`, which is hashed while it is read; so without `sendTo`. Unless it is valid, `onFailed` is called once,
-   * and its reads throw what that throws. `close` waits for a hash that a read was waiting for: a client that has given
-   * up finds the blob verified when it comes back.
+   * Wraps `blob` so that it is hashed while it is read, which rules out `sendTo`. If it is invalid, `onFailed` is
+   * called once, and reads throw its error. `close` lets a hash finish that a read was waiting for, so a client that
+   * timed out finds the blob verified when it retries.
    */
   checkWhileRead(digest: Digest, blob: StoredBlob, onFailed: (result: BlobCheck) => Promise<never>): StoredBlob {
     const { check, leave } = this.#join(digest, blob);
@@ -84,7 +84,7 @@ export class VerifiedBlobs {
     };
   }
 
-  /** A check that all its users have left is forgotten. */
+  /** Shares the running check of the blob, or starts one. Checks are reference-counted. */
   #join(digest: Digest, blob: StoredBlob): { readonly check: RunningCheck; readonly leave: () => void } {
     const name = `${digest} ${blob.stamp}`;
     const known = this.#underWay.get(name);

@@ -4,7 +4,7 @@ import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { StoredBlob } from "../../ports/blob-store.ts";
 import type { BlobCheck } from "./running-check.ts";
 
-/** A read has given bytes of a blob that then turned out not to match its digest. */
+/** A read has returned bytes of a blob that then turned out not to match its digest. */
 export class CorruptBlobError extends RegistryError {}
 
 /** The error for a reader of a blob that has failed its check. */
@@ -13,7 +13,7 @@ export function brokenRead(digest: Digest, result: BlobCheck): RegistryError {
   return new Refusal("UNAVAILABLE", { digest }, { message: `the stored blob is ${result}` });
 }
 
-/** Returns `blob`, but tells `onFailed` whenever its bytes can't be read. The reader gets the error all the same. */
+/** Wraps `blob` to call `onFailed` whenever a read fails. The reader still gets the error. */
 export function watchReads(blob: StoredBlob, onFailed: (cause: unknown) => void): StoredBlob {
   const fail = (cause: unknown): never => {
     onFailed(cause);
@@ -33,7 +33,7 @@ export function watchReads(blob: StoredBlob, onFailed: (cause: unknown) => void)
   };
 }
 
-/** Returns `blob`, but hashes every read of all of it. A read of corrupt bytes fails in place of its last chunk. */
+/** Wraps `blob` to hash every full read. A read of corrupt bytes throws instead of yielding its last chunk. */
 export function verifyReads(
   blob: StoredBlob,
   digest: Digest,

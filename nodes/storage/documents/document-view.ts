@@ -1,4 +1,4 @@
-/** A small collection of documents, kept in memory for readers that cannot wait. */
+/** An in-memory copy of a small collection of replicated documents, for synchronous reads. */
 
 import { decodeKey, decodeRegister } from "../../../shared/crdt/change.ts";
 import type { ClusterDocument, Collection } from "../../../shared/crdt/document.ts";
@@ -41,7 +41,7 @@ export class DocumentView<Value> {
     return [...this.#documents.keys()].toSorted().flatMap((name) => this.get(name) ?? []);
   }
 
-  /** Calls `listener`, which must not throw, after each batch that changed documents. Returns how to unsubscribe. */
+  /** Calls `listener`, which must not throw, after each batch that changed documents. Returns an unsubscribe function. */
   onChange(listener: (names: ReadonlySet<string>) => void): () => void {
     this.#listeners.add(listener);
     return () => this.#listeners.delete(listener);

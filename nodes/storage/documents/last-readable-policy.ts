@@ -1,4 +1,4 @@
-/** The last policy that this node could read, in a row of its own: the register keeps only the newest. */
+/** Persists the last policy that this release could parse, as a fallback: the replicated register keeps only the newest. */
 
 import { isJsonArray } from "../../../shared/encoding/json.ts";
 import { InvariantError } from "../../../shared/invariant.ts";

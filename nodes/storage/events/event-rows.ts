@@ -1,6 +1,6 @@
 /**
  * The rows of a node's event log: a transactional outbox. An event is written in the batch of the change that it
- * reports, so neither is ever durable without the other. Events are numbered from 1, on each node by itself.
+ * reports, so neither is ever durable without the other. Events are numbered from 1, separately on each node.
  */
 import type { EventData, EventType } from "../../../shared/api/events.ts";
 import { ByteReader, ByteWriter, bufferOf } from "../../../shared/encoding/bytes.ts";
@@ -15,7 +15,7 @@ export type RegistryEvent = {
   readonly id: string;
   readonly type: EventType;
   readonly timeMs: number;
-  /** Whether it happened on this node, which then sends it to the webhooks. */
+  /** Whether the event happened on this node, which then sends it to the webhooks. */
   readonly isLocal: boolean;
   readonly data: EventData;
 };
@@ -27,7 +27,7 @@ export type EventRow = RegistryEvent & {
   readonly rejectedBy?: readonly string[];
 };
 
-/** How many events a consumer has rejected lately, and when the last. */
+/** How many events a consumer has rejected recently, and the time of the last rejection. */
 export type Rejections = { readonly count: number; readonly lastMs: number };
 
 export function decodeRejections(bytes: Uint8Array): Rejections {
@@ -41,7 +41,7 @@ export function decodeEvent(bytes: Uint8Array): EventRow {
   return row;
 }
 
-/** The checksum of the row vouches for the other fields. */
+/** The row's checksum was verified, so the other fields need no validation. */
 function isEventRow(row: unknown): row is EventRow {
   return typeof row === "object" && row !== null && "seq" in row;
 }
@@ -60,7 +60,7 @@ export class EventWriter {
     this.#wallMs = wallMs;
   }
 
-  /** Inside `Overlay.decide`. Skips an event that has expired, as most have that a new node catches up on. */
+  /** Inside `Overlay.decide`. Skips an expired event; most events of a new node's catch-up are expired. */
   append(event: RegistryEvent): void {
     if (event.timeMs < this.#wallMs - EVENT_RETENTION_MS) return;
     const head = decodeHead(this.#rows.at(keys.EVENTS_HEAD));
@@ -78,7 +78,7 @@ export class EventWriter {
     this.#rows.put(keys.eventConsumerRow(consumer), encodeNumber(position));
   }
 
-  /** The mark is in the event's own row, so it expires with it, also under a release that knows no marks. */
+  /** The rejection is stored in the event's row, so it expires with the event, even under a release that ignores it. */
   async markRejected(seq: number, by: string): Promise<void> {
     const stored = await this.#rows.get(keys.eventRow(seq));
     if (stored === undefined) return;
@@ -94,7 +94,7 @@ export class EventWriter {
     this.#rows.put(keys.UNREACHABLE_REGIONS, Buffer.from(regions.join()));
   }
 
-  /** A push writes its manifest and then its tag. Receivers of `image.pushed` want both. */
+  /** A push writes its manifest and then its tag. This adds the tag to the preceding `image.pushed` event. */
   #nameTagOfPush(seq: number, { repository, digest, tag }: EventData): void {
     const written = this.#rows.writtenTo(keys.eventRow(seq));
     if (written === undefined || tag === undefined) return;

@@ -1,4 +1,4 @@
-/** The events that follow from a change of a register. Their ids come from dots, so all nodes agree on them. */
+/** Derives events from a change of a register. Their ids come from the op's dot, so all nodes agree on them. */
 import type { EventData, EventType } from "../../../shared/api/events.ts";
 import type { NodeIdentity } from "../../../shared/cluster/identity.ts";
 import { wallMsOf } from "../../../shared/crdt/hlc.ts";
@@ -42,7 +42,7 @@ export function eventsOf(
 
   const scan = finishedScan(key, before, after);
   if (scan !== undefined) return [event("scan.finished", scan.data, scan.version)];
-  // A report is not an image that anybody would deploy.
+  // A scan report is stored as an image, but is not deployable, so it gets no image events.
   if (winner.author.actor === SCANNER_ACTOR) return [];
 
   if (key.kind === "manifest" && isNewWinner) {
@@ -60,7 +60,7 @@ export function eventsOf(
   if (isNewWinner) events.push(event("tag.moved", previous === undefined ? tag : { ...tag, previous }));
   if (isNewConflict) {
     const losers = after.versions.flatMap((version) => targetOf(version) ?? []).filter((other) => other !== digest);
-    // Every node notices a conflict. That of the winner reports it, even if it has taken a new origin since.
+    // Every node detects a conflict. The node that wrote the winner reports it, even if its origin has changed since.
     const isLocal = winner.author.node === self.node;
     events.push({ ...event("tag.conflict", { ...tag, losers }), id: `${idOf(winner)}-conflict`, isLocal });
   }

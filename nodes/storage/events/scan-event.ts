@@ -6,7 +6,7 @@ import { imageOfVerdict, VERDICTS, type Verdict, verdictOf } from "../../../shar
 
 type FinishedScan = { readonly version: Omit<Version, "value">; readonly data: Omit<EventData, "node" | "region"> };
 
-/** Returns what `scan.finished` says. A repeated scan with the same outcome is no event: every database update has many. */
+/** Returns the data of a `scan.finished` event. A rescan with the same outcome makes none: database updates cause many. */
 export function finishedScan(key: RegisterKey, before: Register, after: Register): FinishedScan | undefined {
   const image = imageOfVerdict(key);
   if (image === undefined) return undefined;

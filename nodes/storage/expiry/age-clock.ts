@@ -1,7 +1,7 @@
 /**
- * The clock of everything that goes by age. It keeps the *running time*: the ms for which this data directory has been in
- * use, which is saved with every row that mentions it, and can only be slower than real time. Pins, grace and trash
- * count in it. Stamps of the wall clock are judged by `protocol/ages.ts`, for which it notes the jumps of that clock.
+ * The clock for all age-based expiry. It keeps the *running time*: the cumulative uptime of this data directory in ms,
+ * which is saved with every row that refers to it, and can only lag real time. Pins, grace periods and the trash use it.
+ * It also records jumps of the wall clock, which `protocol/ages.ts` needs to compute the age of wall-clock timestamps.
  */
 import { wallMsOf } from "../../../shared/crdt/hlc.ts";
 import { ByteReader, ByteWriter } from "../../../shared/encoding/bytes.ts";
@@ -16,7 +16,7 @@ import type { Transaction } from "../writer/transaction.ts";
 
 /** After a crash, the running time that was not saved looks like a jump. */
 export const AGE_CLOCK_SAVE_MS = 10 * 60_000;
-/** The two clocks are not read at the same instant. Smaller gains add up until they count. */
+/** The two clocks are not read at the same instant. Smaller drifts accumulate until they reach this. */
 const JUMP_MS_MIN = 1_000;
 
 type AgeClockDeps = {
@@ -40,7 +40,7 @@ export class AgeClock {
   /** Continues from earlier processes. Must precede the writes of this one, whose clock may be wrong. */
   async recover(): Promise<void> {
     const { view } = this.#deps.metadata.reader;
-    // What is stamped while the clock is behind looks old after the correction, which must therefore be noticed.
+    // A timestamp written while the clock is behind looks old after the correction, so every write checks for a jump.
     this.#deps.metadata.rowSource().onWritten(() => void this.#observe());
     // Starting from zero only makes pins and periods last longer.
     const running = await unlessDamaged(view.get(keys.RUNNING_TIME));
@@ -77,7 +77,7 @@ export class AgeClock {
     return new Ages(this.#observe(), this.#jumps);
   }
 
-  /** The wall clock, for a stamp that is not stored at once. */
+  /** Returns the wall-clock time and checks for a jump, for a timestamp that is not stored at once. */
   stampMs(): number {
     return this.#observe().wallMs;
   }
@@ -86,7 +86,7 @@ export class AgeClock {
     transaction.putLocal(keys.RUNNING_TIME, encodeNumber(this.runningMs()));
   }
 
-  /** A jump that is not saved is found again at the next start, and doubted anew. */
+  /** A jump that is not saved is detected again at the next start, which restarts its waiting period. */
   saveIn(transaction: Transaction): void {
     this.#observe();
     const row = new ByteWriter().writeVarint(this.#last.wallMs).writeVarint(this.#last.runningMs);

@@ -1,10 +1,10 @@
-/** Builds the index of `registers/undeleted-index.ts` while writes go on: drops what is there, then passes the registers. */
+/** Rebuilds the index of `registers/undeleted-index.ts` online: deletes its old rows, then scans the registers. */
 import type { Kv } from "../../ports/kv.ts";
 import type { Metadata } from "../metadata/metadata.ts";
 import { INDEX_COMPLETE, readIndexState } from "../registers/undeleted-index.ts";
 import * as keys from "../schema/keys.ts";
 
-/** Clients' writes wait for a page. */
+/** Small, because clients' writes wait while a page is processed. */
 const PAGE_ROWS = 128;
 /** In the order of their keys, so one key says how far a build has got. */
 const STAGES = [
@@ -14,13 +14,13 @@ const STAGES = [
   { span: keys.tagRegisters(), isStale: false },
 ];
 
-/** Does one page. Returns false if there was nothing left to do. */
+/** Processes one page. Returns false if there was nothing left to do. */
 export async function buildIndexPage(metadata: Metadata, kv: Pick<Kv, "entries">): Promise<boolean> {
   const state = await readIndexState(metadata.reader.view);
   const stage = STAGES.find(({ span }) => state < span.to);
   if (stage === undefined) return false;
   const { from, to } = stage.span;
-  // Below the views, so that a damaged row of the old index is dropped like any other.
+  // Read without verifying checksums, so that a damaged row of the old index is deleted like any other.
   const range = { from: keys.bytesOf(state < from ? from : state), to: keys.bytesOf(to), limit: PAGE_ROWS };
   const page = (await Array.fromAsync(kv.entries(range))).flat().map(({ key }) => keys.keyOf(key));
   const last = page[PAGE_ROWS - 1];

@@ -1,4 +1,4 @@
-/** Deletes old entries of the audit log. They are registers: rows that were only dropped would come back from peers. */
+/** Expires old entries of the audit log. They are replicated, so they need tombstones, or peers would restore them. */
 import { AUDIT_ENTRIES_COMPARED, AUDIT_LOG } from "../../../shared/auth/account.ts";
 import { decodeRegister } from "../../../shared/crdt/change.ts";
 import { wallMsOf } from "../../../shared/crdt/hlc.ts";
@@ -6,7 +6,7 @@ import { winnerOf } from "../../../shared/crdt/register.ts";
 import type { Metadata } from "../metadata/metadata.ts";
 import * as keys from "../schema/keys.ts";
 
-/** Does one page. Returns where the next begins, if there is one. */
+/** Processes one page. Returns where the next begins, if there is one. */
 export async function expireAuditLog(
   metadata: Metadata,
   { beforeMs }: { readonly beforeMs: number },
@@ -19,7 +19,7 @@ export async function expireAuditLog(
   const expired = page.filter(({ value }) => {
     const entry = winnerOf(decodeRegister(value));
     if (entry?.value.kind !== "document") return false;
-    // By these, admission tells how old a cluster is and who has been a member.
+    // Each origin's first entry stays: admission uses them to tell the cluster's age and its past members.
     const isFounding = from === undefined && origins.size < origins.add(entry.dot.origin).size;
     return !isFounding && wallMsOf(entry.hlc) < beforeMs;
   });

@@ -1,9 +1,9 @@
 /**
- * Drops the histories of tags that were removed long ago. All moves before the removal go: with a hole in it, a history
- * would name the wrong manifest for that time. Nothing replicated changes.
+ * Drops the histories of tags that were removed long ago. All moves before the removal are deleted: with a hole in it,
+ * a history would name the wrong manifest for that time. Nothing replicated changes.
  *
- * A peer may supply the moves again after a gap. So they also go if the tag has been pushed since, provided that it had
- * stayed removed for the whole age.
+ * A peer may supply the moves again after a gap. So they are also deleted if the tag has been pushed since, provided
+ * that it had stayed removed for the whole age.
  */
 import { wallMsOf } from "../../../shared/crdt/hlc.ts";
 import { isCovered, targetOf } from "../../../shared/crdt/register.ts";
@@ -22,10 +22,10 @@ import type { Transaction } from "../writer/transaction.ts";
 
 const PAGE_MOVES = 64;
 
-/** What happened before `beforeMs` is `ageMs` old. */
+/** `beforeMs` is the cutoff: anything earlier is at least `ageMs` old. */
 export type Age = { readonly ageMs: number; readonly beforeMs: number };
 
-/** Does one page. Returns where the next begins, if there is one. */
+/** Processes one page. Returns where the next begins, if there is one. */
 export async function expireHistories(
   metadata: Metadata,
   age: Age,

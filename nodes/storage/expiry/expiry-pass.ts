@@ -1,15 +1,15 @@
-/** The row that says when the last pass of an expiry began, and how far it has got. */
+/** Stores the progress of an expiry job: when its last pass began, and where it continues. */
 import { ByteReader, ByteWriter } from "../../../shared/encoding/bytes.ts";
 import type { View } from "../rows/view.ts";
 import { unlessDamaged } from "../schema/envelope.ts";
 import * as keys from "../schema/keys.ts";
 import type { Transaction } from "../writer/transaction.ts";
 
-/** Release 0.2.0 keeps readings of the clocks there. Zeros make it expire nothing early. */
+/** Release 0.2.0 stores clock readings in these fields. With zeros, it expires nothing early after a downgrade. */
 const UNUSED_FIELDS = 3;
 
 export type ExpiryPass = {
-  /** Running time, as in `age-clock.ts`. */
+  /** When the pass began, in running time (`age-clock.ts`). */
   readonly runningMs: number;
   /** `undefined` when the pass has ended. */
   readonly next: keys.Key | undefined;

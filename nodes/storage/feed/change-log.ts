@@ -1,6 +1,6 @@
 /**
- * The log behind the image feed. A batch appends its own changes, so no crash can lose one. Changes are numbered on each
- * node by itself; a *position* is the number of changes before it.
+ * The log behind the image feed. A batch appends its own changes, so no crash can lose one. Changes are numbered
+ * separately on each node; a *position* is the number of changes before it.
  */
 import { bufferOf } from "../../../shared/encoding/bytes.ts";
 import { invariant } from "../../../shared/invariant.ts";
@@ -11,9 +11,9 @@ import { decodeNumber, encodeNumber } from "../schema/rows.ts";
 import { changesIn, type ImageChange } from "./image-changes.ts";
 
 const ROW_CHANGES_MAX = 256;
-/** Most changes of a push are about its blobs, and cost a subscriber little. A step's fixed cost needs many to pay off. */
+/** Large, to amortize a subscriber's fixed cost for each page: most changes concern blobs, and are cheap. */
 const PAGE_CHANGES_MAX = 4_096;
-/** Changes of a page that name a manifest. Every row must fit. */
+/** The most manifest changes in a page. Must be at least the size of a row. */
 const PAGE_MANIFESTS_MAX = ROW_CHANGES_MAX;
 /** The latest changes stay in memory, where all subscribers that keep up read them. */
 const RECENT_CHANGES_MAX = 8_192;
@@ -41,7 +41,7 @@ export class ChangeLog {
     return this.#head;
   }
 
-  /** Calls `listener` when changes are durable, before their transactions are answered. */
+  /** Calls `listener` when changes are durable, before their transactions resolve. */
   onAppended(listener: (changes: readonly ImageChange[]) => void): void {
     this.#listeners.add(listener);
   }
@@ -111,9 +111,9 @@ async function pageOf(parts: AsyncIterable<readonly ImageChange[]>): Promise<rea
 }
 
 /**
- * Records that this start keeps the log. The cursors are dropped unless `lastBoot` did too: an older release may have run
- * in between. It is `undefined` for a store that was restored, copied or has lost rows.
- * @returns whether the rows that older releases do not keep are up to date.
+ * Records that this boot maintains the log. The cursors are dropped unless `lastBoot` did too: an older release may
+ * have run in between. `lastBoot` is `undefined` for a store that was restored, copied or has lost rows.
+ * @returns whether the rows that older releases do not maintain are up to date.
  */
 export async function resumeChangeLog(rows: Overlay, lastBoot: number | undefined, boot: number): Promise<boolean> {
   const [logged, head] = [await readNumber(rows, keys.FEED_BOOT), await readNumber(rows, keys.FEED_HEAD)];
@@ -129,7 +129,7 @@ async function readNumber(view: View, key: keys.Key): Promise<number | undefined
   return row === undefined ? undefined : decodeNumber(row);
 }
 
-/** The checksum of the row vouches for the items. */
+/** The row's checksum was verified, so the items need no validation. */
 function isChangeList(value: unknown): value is readonly ImageChange[] {
   return Array.isArray(value);
 }

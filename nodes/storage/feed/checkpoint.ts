@@ -1,4 +1,4 @@
-/** The row that says how far each subscriber of the image feed has got. */
+/** Stores the cursor of each subscriber of the image feed, all in one row. */
 import { bufferOf } from "../../../shared/encoding/bytes.ts";
 import { invariant } from "../../../shared/invariant.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
@@ -43,7 +43,7 @@ export type Cursor = {
   readonly position: number;
   /** Changes whenever changes were skipped. */
   readonly epoch: string;
-  /** Absent while no image counts as seen. */
+  /** Identifies the settings under which the subscriber has seen the images. Absent if it has seen none. */
   readonly fingerprint?: Fingerprint | undefined;
   readonly sweep?: Sweep | undefined;
   /** Wall-clock time at which the last daily sweep began. */
@@ -53,7 +53,7 @@ export type Cursor = {
 export type KeptValues = Readonly<Record<string, string>>;
 
 export type Checkpoint = {
-  /** The start that wrote this when it stopped, if one did. */
+  /** The boot number, if this checkpoint was written at a clean stop. */
   readonly stoppedBoot?: number | undefined;
   readonly kept?: Readonly<Record<string, KeptValues>>;
   /** The log has no rows up to this position. */
@@ -73,7 +73,7 @@ export function writeCheckpoint(writer: LocalWriter, checkpoint: Checkpoint, tri
   for (const end of trimmed) writer.deleteLocal(keys.changesRow(end));
 }
 
-/** Returns the ends of the first rows of the log between two positions, damaged ones included. */
+/** Returns the end positions of the oldest log rows between `tail` and `upto`, damaged rows included. */
 export async function rowsToTrim(kv: Pick<Kv, "entries">, tail: number, upto: number): Promise<readonly number[]> {
   if (upto <= tail) return [];
   const { from, to } = keys.changesBetween(tail, upto);
@@ -81,7 +81,7 @@ export async function rowsToTrim(kv: Pick<Kv, "entries">, tail: number, upto: nu
   return (await Array.fromAsync(groups, (group) => group.map(({ key }) => keys.seqOf(key)))).flat();
 }
 
-/** The checksum of the row vouches for the other fields. */
+/** The row's checksum was verified, so the other fields need no validation. */
 function isCheckpoint(value: unknown): value is Checkpoint {
   return typeof value === "object" && value !== null && "cursors" in value;
 }

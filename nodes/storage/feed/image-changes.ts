@@ -41,7 +41,7 @@ export function changesIn(rows: readonly Write[]): readonly ImageChange[] {
   return [...changes.values()];
 }
 
-/** The letters are those of `schema/keys.ts`. */
+/** The letters are the table prefixes of `schema/keys.ts`. */
 function changesOf({ key, value }: Write): readonly ImageChange[] {
   if (key.startsWith(VERDICT_PREFIX)) {
     const image = imageOfVerdict(keys.registerOfRow(keys.bytesOf(key)));
@@ -81,8 +81,8 @@ function manifestsOf(letter: string, key: Uint8Array, value: Uint8Array | undefi
     return value === undefined ? [] : decodeTagRow(value).register.versions.flatMap((one) => targetOf(one) ?? []);
   }
   if (letter !== "r") return [keys.digestPart(key, 1)];
-  // A new row means that the manifest has become complete. A deleted one may leave a child without its index. It may as
-  // well name a blob, which readers then do not find among the manifests.
+  // A new reference row means that the manifest has become complete. A deleted one may leave a child without its index.
+  // The digest may also be a blob's, which readers then simply do not find among the manifests.
   const digest = keys.partsOf(key)[value === undefined ? 0 : 2] ?? "";
   return isDigest(digest) ? [digest] : [];
 }

@@ -1,5 +1,5 @@
 /**
- * Finds the deleted blobs that are garbage although a manifest names them. Such a blob normally stays, so that its
+ * Finds the deleted blobs that are garbage although a manifest references them. Such a blob normally stays, so that its
  * image can be repaired. But a region that the policy bars from the repository (`never`) must not keep the blob, and
  * cannot evict it as a surplus copy either: a deleted blob has no replicas that could confirm the eviction.
  */
@@ -29,7 +29,7 @@ export async function findBarredDeletes(
   return found;
 }
 
-/** Reports whether the blob is here and named, but only in barred repositories that have deleted it. */
+/** Reports whether the blob is stored and referenced, but only in barred repositories that have deleted it. */
 export async function isBarredDelete(reader: MetadataReader, digest: Digest, isBarred: IsBarred): Promise<boolean> {
   if ((await reader.blob(digest)) === undefined || (await reader.contentRow(digest)) !== undefined) return false;
   let isNamed = false;

@@ -9,7 +9,7 @@ import * as keys from "../schema/keys.ts";
 import { decodeNumber } from "../schema/rows.ts";
 import type { Transaction } from "../writer/transaction.ts";
 
-/** Reports whether the digest is still marked as garbage, and no manifest has named it since the scan. */
+/** Reports whether the digest is still marked as garbage, and no manifest has referenced it since the scan. */
 export async function isStillGarbage({ view }: Transaction, digest: Digest): Promise<boolean> {
   for await (const { key } of view.rows(keys.manifestsNaming(digest))) {
     if (keys.digestPart(key, 2) !== digest) return false;
@@ -27,7 +27,7 @@ export async function dropContent(transaction: Transaction, digest: Digest): Pro
   }
 }
 
-/** Drops the garbage mark, the pins, and the index rows by which a linked blob names itself. */
+/** Drops the garbage mark, the pins, and the index rows by which a linked blob references itself. */
 export async function dropGarbageRows(transaction: Transaction, pins: Pins, digest: Digest): Promise<void> {
   for (const { key } of await Array.fromAsync(transaction.view.rows(keys.manifestsNaming(digest)))) {
     if (keys.digestPart(key, 2) === digest) transaction.deleteLocal(keys.keyOf(key));

@@ -124,7 +124,7 @@ async function keepManifestsInUse(scope: Scope, tree: Tree, top: Digest, keep: K
   }
 }
 
-/** Keeps the parts that other manifests name, even deleted ones: a purge must leave other images restorable. */
+/** Keeps the parts that other manifests reference, even deleted ones: a purge must leave other images restorable. */
 async function keepSharedParts({ tableScan, reader }: Scope, tree: Tree, keep: Keep): Promise<void> {
   const namers = new Map<Digest, Digest[]>();
   const counts = new Map<Digest, number>();

@@ -1,7 +1,7 @@
 /**
  * Lists a batch of this node's garbage for `gc purge --trash`, whether in its grace period or in the trash. Two kinds
- * are listed as kept. A pinned blob that no deleted manifest names may belong to a push in progress, unless that push
- * is known to be abandoned. A deleted index whose children are still served is all that leads a purge to them.
+ * are listed as kept. A pinned blob that no deleted manifest references may belong to a push in progress, unless that
+ * push is known to be abandoned. A deleted index whose children are still served is all that leads a purge to them.
  */
 import { PURGE_LISTED_MAX } from "../../../shared/api/purge.ts";
 import type { PurgeAnswer, PurgeItem } from "../../../shared/cluster/purge-step.ts";
@@ -53,7 +53,7 @@ export async function listTrash(
     if (needed.has(digest) || servedChildren.has(digest) || batch.size >= BATCH_DIGESTS) continue;
     batch.add(digest);
     unproven.delete(digest);
-    // Includes parts that only peers hold: once every node has removed the manifest, its parts would pass for uploads.
+    // Includes parts that only peers hold: once every node has removed the manifest, its parts would look like uploads.
     for (const part of parts.filter((one) => !batch.has(one))) {
       batch.add(part);
       if (!lost.has(part) && !orphaned.has(part) && (await reader.blob(part)) === undefined) unproven.add(part);

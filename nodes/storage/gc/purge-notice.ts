@@ -1,7 +1,7 @@
 /**
- * Stores *purge notices*: when this node was told that some node is purging a digest. A purge does not honour pins. So
- * a push reads the notice in its transaction, and distrusts every earlier answer that the digest exists, whether this
- * node or its client got that answer. `cluster/gc/purge-steps.ts` shows why that is enough.
+ * Stores *purge notices*: when this node learnt that some node is purging a digest. A purge ignores pins. So a push
+ * reads the notice in its transaction, and distrusts every earlier confirmation that the digest exists, whether this
+ * node or its client received it. `cluster/gc/purge-steps.ts` shows why that is enough.
  */
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { Pins } from "../blobs/pins.ts";

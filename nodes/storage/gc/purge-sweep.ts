@@ -1,7 +1,7 @@
 /**
  * Removes given digests from this node for a purge, without waiting for pins, the grace period or the trash. As in
- * `sweep.ts`, a digest goes only if it was marked before a barrier, a scan after the barrier finds it unreferenced, and
- * the mark is still there in the removing transaction. The caller passes the barrier between `mark` and the removal.
+ * `sweep.ts`, a digest is removed only if it was marked before a barrier, a scan after the barrier finds it unreferenced,
+ * and the mark is still there in the removing transaction. The caller passes the barrier between `mark` and the removal.
  */
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";

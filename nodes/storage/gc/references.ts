@@ -22,7 +22,7 @@ const ANY_DIGEST = /sha256:[0-9a-f]{64}|sha512:[0-9a-f]{128}/g;
 export const ANY_REPOSITORY = "*";
 
 export type References = {
-  /** Every needed digest. With a repository as the scope: the digests that manifests of that repository name. */
+  /** Every needed digest. With a repository as the scope: the digests that manifests of that repository reference. */
   readonly needed: FingerprintSet;
   /** Manifests that some repository has. */
   readonly live: FingerprintSet;
@@ -72,7 +72,7 @@ export async function eachLiveManifest(
   });
 }
 
-/** Returns a live manifest whose bytes, or a child's, have not arrived. Such a manifest could name any blob. */
+/** Returns a live manifest whose bytes, or a child's, have not arrived. Such a manifest could reference any blob. */
 export async function findIncomplete(view: View): Promise<Digest | undefined> {
   for await (const { key } of view.rows(keys.allWaiters())) {
     if (keys.waiterOf(key).kind === "repository") return keys.digestPart(key, 0);

@@ -1,4 +1,4 @@
-/** Stores when retention has to look at each repository again. Rows sort by that time, so only due ones are read. */
+/** Stores when retention has to evaluate each repository again. Rows sort by that time, so only due ones are read. */
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { Kv } from "../../ports/kv.ts";
 import { unlessDamaged } from "../schema/envelope.ts";

@@ -1,6 +1,6 @@
 /**
  * Finds the children that a deleted index has left behind. Deleting an index does not delete its children: they stay
- * served, with their layers, as images without a tag. A purge names them, so that nobody takes their bytes for gone.
+ * served, with their layers, as images without a tag. A purge lists them, so that the operator knows that they remain.
  */
 import { wallMsOf } from "../../../shared/crdt/hlc.ts";
 import { winnerOf } from "../../../shared/crdt/register.ts";

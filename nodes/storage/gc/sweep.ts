@@ -2,9 +2,9 @@
  * One pass of garbage collection over this node's blobs and manifests. The pass moves each unreferenced digest on by at
  * most one stage (grace period, trash, removed), and then drops the marks, links and notices that are outdated.
  *
- * Writes go on during the pass, so its scan may be outdated. A garbage mark therefore counts only when a later pass
+ * Writes continue during the pass, so its scan may be outdated. A garbage mark therefore counts only when a later pass
  * finds the digest still unreferenced. The transaction that acts on the mark checks that the mark is still there, and
- * that no manifest has named the digest since.
+ * that no manifest has referenced the digest since.
  */
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { type GarbageMark, type GarbagePeriods, type GarbageStage, stageAt } from "../../protocol/garbage.ts";
@@ -135,7 +135,7 @@ export class Sweep {
     );
   }
 
-  /** Drops links of uploads and mounts that no manifest of their repository names. Garbage keeps its links to the end. */
+  /** Drops links of uploads and mounts that no manifest of their repository references. Garbage keeps its links to the end. */
   async #dropStaleLinks({ needed }: References): Promise<void> {
     const { metadata, blobs, stableAtMs, periods } = this.#deps;
     // Links from a release without pins get one grace period.

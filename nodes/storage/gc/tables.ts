@@ -1,4 +1,4 @@
-/** Iterates over the whole tables that collection and purges read. `TableScan` pauses, so the node keeps answering. */
+/** Iterates over the whole tables that collection and purges read. `TableScan` pauses, so the node stays responsive. */
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { SizedBlob } from "../images/repository-graph.ts";

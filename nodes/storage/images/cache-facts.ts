@@ -1,4 +1,4 @@
-/** Tells cached from pushed content by the actors of its registers, and reads what `unusedFor` needs to know. */
+/** Distinguishes cached from pushed content by who wrote its registers, and reads the inputs of the `unusedFor` rule. */
 import { wallMsOf } from "../../../shared/crdt/hlc.ts";
 import { isDisputed, isFromUpstream, targetOf, type Version, winnerOf } from "../../../shared/crdt/register.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
@@ -51,7 +51,7 @@ export async function readCacheFacts(
       writes.push(...moves.versions.filter((version) => targetOf(version) === digest));
       isPinned ||= isDisputed(moves) || firstMatch(immutable, repo, tag) !== undefined;
       if (winner === undefined || (subjectOfTag(tag) ?? digest) !== digest) continue;
-      // The loser of two concurrent refreshes stays in the tag's register, so it can go only after the tag.
+      // The loser of two concurrent refreshes stays in the tag's register, so it can be deleted only after the tag.
       if ((targetOf(winner) ?? digest) === digest) tags.push({ tag, digest, dot: winner.dot, hlc: winner.hlc });
       else isPinned = true;
     }
@@ -67,7 +67,7 @@ export async function readCacheFacts(
   return { manifests };
 }
 
-/** A report belongs to its image, and a repair to the tag that needed it, so neither counts by itself. */
+/** Scan reports and add-wins repairs are written by the registry itself, so they do not count as pushes. */
 function isPush(version: Version): boolean {
   const { actor } = version.author;
   return version.value.kind !== "removed" && !isFromUpstream(version) && ![SCANNER_ACTOR, REPAIR_ACTOR].includes(actor);

@@ -9,7 +9,7 @@ import type { ManifestName } from "./repository-graph.ts";
 
 const MARKS: readonly Collection<unknown>[] = [ABSENT_ATTACHMENTS, DEFERRED_IMAGES, USED_PLATFORMS];
 
-/** Deletes what the cache has noted about a manifest that is about to be deleted. It would be outdated if the manifest returned. */
+/** Deletes the pull-through cache's records of a manifest that is being deleted. They would be stale if it returned. */
 export async function deleteCacheMarks(transaction: Transaction, manifest: ManifestName): Promise<void> {
   const { versions } = await transaction.register({ kind: "manifest", ...manifest });
   if (!versions.some(isFromUpstream)) return;

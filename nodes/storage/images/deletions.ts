@@ -1,6 +1,6 @@
 /**
  * What this node remembers of deleted manifests and tags. A tombstone does not say what it replaced, and older releases
- * write tombstones too, so each node keeps that by itself: a manifest's last link in a row, a tag's in its history.
+ * write tombstones too, so each node records that locally: a manifest's last link in a row, a tag's in its history.
  */
 
 import { decodeRegister } from "../../../shared/crdt/change.ts";
@@ -21,7 +21,7 @@ export type TagRemoval = Pick<Version, "hlc" | "author"> & {
   readonly tag: Tag;
   /** Whether the tag has not been written since. */
   readonly isLast: boolean;
-  /** `undefined` if this node never saw what was removed, or may lack the move that set it. */
+  /** `undefined` if this node never saw what was removed, or may be missing the move that set it. */
   readonly from: { readonly digest: Digest; readonly written: Hlc; readonly pushed: Hlc } | undefined;
 };
 
@@ -33,7 +33,7 @@ export async function lastLink(reader: MetadataReader, { repo, digest }: Manifes
   const register = row === undefined ? current : decodeRegister(row);
   const link = winnerOf(register);
   if (link?.value.kind !== "manifest") return undefined;
-  // Kept among the absent parts, so that whoever restores the link learns of it, also from a peer.
+  // `GRANTS_NO_BLOB` is listed among the absent parts, so that it reaches an undelete, even one on a peer.
   const absent = [...absentPartsOf(register), ...(grantsBlobs(register) ? [] : [GRANTS_NO_BLOB])];
   return { digest, mediaType: link.value.mediaType, absent, pushed: link.hlc };
 }
@@ -45,7 +45,7 @@ export async function* tagRemovalsIn(reader: MetadataReader, repo: RepositoryNam
   }
 }
 
-/** Answers a peer. */
+/** Answers a peer's request for what the given deleted manifests and tags last held. */
 export async function lastValues(
   reader: MetadataReader,
   { repo, digests, tags }: LastValuesQuestion,

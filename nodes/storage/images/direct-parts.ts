@@ -1,6 +1,6 @@
 /**
- * Decides which descriptors of one manifest are parts of its image, and whether each is a manifest or a blob. It goes by
- * the repository's registers alone, never by the bytes that this node happens to hold, so all nodes decide alike.
+ * Decides which descriptors of one manifest are parts of its image, and whether each is a manifest or a blob. It uses
+ * only the repository's registers, never the bytes that this node happens to hold, so all nodes decide alike.
  *
  * - Config, layers and entries are *required*. An entry of an unknown type is a manifest if it was pushed as one.
  * - Foreign layers, and whatever a manifest of an unknown type lists, are *optional*: parts only if they were pushed.
@@ -16,7 +16,7 @@ import type { MetadataReader } from "../reader/metadata-reader.ts";
 export type Part = {
   readonly kind: "manifest" | "blob";
   readonly digest: Digest;
-  /** As the manifest above it says. */
+  /** As declared by the parent manifest. */
   readonly size: number;
   /** `awaited`: a manifest that has not arrived. A blob is `linked` wherever its bytes are. */
   readonly state: "linked" | "deleted" | "awaited";

@@ -107,7 +107,7 @@ export class Images {
       if (!(await reader.linksBlob(repo, blob))) continue;
       const graph = kept?.repo === repo ? kept.graph : this.graphOf(repo);
       const roots = await graph.rootsOf(digest);
-      // To find the index of a cached platform, it has read all links of the repository.
+      // Reuse the graph: to find the index of a cached platform, it has read all links of the repository.
       if (roots.some(({ authors }) => authors.some((author) => isFromUpstream({ author })))) kept = { repo, graph };
       yield* roots;
     }
@@ -145,7 +145,7 @@ export class Images {
   }
 }
 
-/** Like those of an idle platform, the blobs of a deferred image are neither placed nor missed. */
+/** Omits the blobs of a deferred image (see `isDeferred`): they are neither replicated nor reported as missing. */
 async function withoutDeferredBlobs(view: View, image: Image): Promise<Image> {
   const { repo, digest, cachedAtMs, blobs, ownBlobs } = image;
   if (cachedAtMs === undefined || !(await isDeferred(new MetadataReader(view), repo, digest))) return image;

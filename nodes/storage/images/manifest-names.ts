@@ -13,7 +13,7 @@ export const PAGE_MANIFESTS = 256;
 export type ManifestFilter = {
   readonly isWanted?: ((repo: RepositoryName) => boolean) | undefined;
   readonly pushedSinceMs?: number | undefined;
-  /** For an answer on which data is given up, and which must therefore not rest on an index. Reads tombstones. */
+  /** Scans the registers, tombstones included, instead of the index. For callers that delete data based on the result. */
   readonly isFromRegisters?: boolean;
 };
 
@@ -37,7 +37,7 @@ const INDEX: Table = {
   rowOf: ({ repo, digest }) => keys.undeletedManifestRow(repo, digest),
 };
 
-/** Lists the manifests that are not deleted, in the order of their keys. Reads none of an unwanted repository. */
+/** Lists the manifests that are not deleted, in key order. Reads none of an unwanted repository. */
 export async function manifestsAfter(
   store: Store,
   after: ManifestName | undefined,

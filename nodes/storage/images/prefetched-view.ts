@@ -5,14 +5,14 @@ import type { Row, RowsOptions, Store, View } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
 import type { ManifestName } from "./repository-graph.ts";
 
-/** A range with more rows than this for each manifest is mostly about others, and is not kept. */
+/** A range with more rows than this for each manifest mostly covers other manifests, and is not prefetched. */
 const ROWS_PER_MANIFEST_MAX = 4;
 
 type Range = keys.KeySpan & { readonly rows: readonly (Row & { readonly name: keys.Key })[] };
 
 /**
- * The rows around one page of manifests, read in a few calls. Each single read is a trip through the thread pool, and an
- * image needs about ten. What was not prefetched is read from the store.
+ * Prefetches the rows for one page of manifests in a few calls. Each single read is a trip through the thread pool, and
+ * an image needs about ten. What was not prefetched is read from the store.
  */
 export class PrefetchedView implements View {
   readonly #store: Store;
@@ -23,7 +23,7 @@ export class PrefetchedView implements View {
     this.#store = store;
   }
 
-  /** `names` are in the order of their keys. */
+  /** `names` are in key order. */
   static async around(store: Store, names: readonly ManifestName[]): Promise<View> {
     const [first, last] = [names[0], names.at(-1)];
     if (first === undefined || last === undefined || first === last) return store;
@@ -76,7 +76,7 @@ export class PrefetchedView implements View {
   }
 }
 
-/** A page of large manifests would take a gibibyte. */
+/** Only small manifests are prefetched: a page of large ones would take a gibibyte. */
 function isSmall(link: Uint8Array | undefined): boolean {
   const value = link === undefined ? undefined : winnerOf(decodeRegister(link))?.value;
   return value?.kind === "manifest" && value.size <= MANIFEST_INLINE_BYTES_MAX;

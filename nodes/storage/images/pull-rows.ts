@@ -1,4 +1,4 @@
-/** When clients last pulled tags and manifests from this node. The rows are not replicated, and go with what they name. */
+/** When clients last pulled tags and manifests from this node. The rows are local, and are deleted with their subject. */
 
 import { type NodeIdentity, parseOrigin } from "../../../shared/cluster/identity.ts";
 import { ByteReader, ByteWriter } from "../../../shared/encoding/bytes.ts";
@@ -22,11 +22,11 @@ const ROWS = { pull: keys.lastPullRow, push: keys.notedPushRow, wait: keys.lastW
 
 export type Start = Pick<NodeIdentity, "origin" | "boot" | "nonce">;
 
-/** Written by a process that has stored all its pulls and ends. */
+/** Written at a clean stop, after all pulls have been stored. */
 export type PullCheckpoint = {
   readonly boot: number;
   readonly completeSinceMs: number;
-  /** The latest of each member, this node included. */
+  /** The latest known boot of each member, this node included. */
   readonly starts: readonly Start[];
 };
 
@@ -39,7 +39,7 @@ export async function readPulls(
   return rows.map((row) => (row === undefined ? 0 : decodeNumber(row)));
 }
 
-/** Returns the last pull from each repository after `after`. A page ends with a repository, once it has read `rowsMax`. */
+/** Returns the last pull from each repository after `after`. Stops at the first repository boundary after `rowsMax` rows. */
 export async function readRepositoryPulls(
   store: Pick<Store, "groups">,
   after: RepositoryName | undefined,
@@ -54,14 +54,14 @@ export async function readRepositoryPulls(
       if (repo !== last && read >= rowsMax) return { pulledMs, next: last };
       last = repo;
       read += 1;
-      // The key of a noted push or a wait has a third part.
+      // The key of a `push` or a `wait` has a third part.
       if (keys.partsOf(key).length === 2) pulledMs.set(repo, Math.max(pulledMs.get(repo) ?? 0, decodeNumber(value)));
     }
   }
   return { pulledMs, next: undefined };
 }
 
-/** Leaves out noted pushes and waits. */
+/** Leaves out the kinds `push` and `wait`. */
 export async function* readAllPulls(view: View): AsyncGenerator<Pull> {
   for await (const { key, value } of view.rows(keys.pullsAfter(undefined))) {
     const [, name = "", otherKind] = keys.partsOf(key);

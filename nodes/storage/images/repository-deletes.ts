@@ -1,4 +1,4 @@
-/** When each repository was deleted as a whole, so that undoing one such delete leaves what others had deleted. */
+/** Records when each repository was deleted as a whole, so that undoing that delete does not undo other deletes. */
 
 import { type Hlc, hlcOf } from "../../../shared/crdt/hlc.ts";
 import { REPOSITORY_DELETES } from "../../../shared/crdt/undelete-documents.ts";
@@ -8,10 +8,10 @@ import type { Transaction } from "../writer/transaction.ts";
 
 export type RepositoryDelete = { readonly began: Hlc; readonly ended: Hlc | undefined };
 
-/** Bounds the document. Images of older deletes still come back by tag or digest. */
+/** Limits the document's size. Images of older deletes can still be restored by tag or digest. */
 const EARLIER_DELETES_MAX = 100;
 
-/** The latest first. Only that one may lack its end. */
+/** Newest first. Only the newest may be unfinished. */
 export async function repositoryDeletes(
   reader: MetadataReader,
   repo: RepositoryName,
@@ -25,7 +25,7 @@ export async function repositoryDeletes(
   ];
 }
 
-/** Continues one that was interrupted. */
+/** Does nothing if an interrupted delete is still open, which the caller then continues. */
 export async function beginRepositoryDelete(transaction: Transaction, repo: RepositoryName): Promise<void> {
   const earlier = await repositoryDeletes(transaction, repo);
   if (earlier.some(({ ended }) => ended === undefined)) return;

@@ -3,7 +3,7 @@
  * (see `direct-parts.ts`), and *attachments* such as signatures. An attachment names its subject, or has a tag that does
  * (`sha256-<hex>.sig`, as cosign writes it). A manifest is a root if it has a tag of its own, or is below no other.
  *
- * Only `gc/references.ts` decides the same by itself, so that a mistake here cannot cost a layer.
+ * Only `gc/references.ts` computes this independently, so that a bug here cannot lose a layer.
  */
 
 import { LRUCache } from "lru-cache";
@@ -38,17 +38,17 @@ export type ImageRoot = ManifestName & {
   readonly tags: readonly Tag[];
   /** Who pushed or tagged it. */
   readonly authors: readonly Author[];
-  /** When the last of them did, as a Unix time by that node's clock. */
+  /** Unix time of the last push or tag, by the writer's clock. */
   readonly writtenMs: number;
 };
 
 export type ImageContents = {
   readonly blobs: readonly SizedBlob[];
-  /** Those that a pull needs: without the blobs of attachments. */
+  /** The blobs that a pull needs: without those of attachments. */
   readonly ownBlobs: readonly SizedBlob[];
   /** Parts that a pull needs and the repository does not serve. An image that has any cannot be pulled. */
   readonly unserved: readonly Part[];
-  /** Deleted blobs of its attachments. Their deleted children are no fault: a list of referrers may be outdated. */
+  /** Deleted blobs of attachments. Deleted children of attachments are no defect: a referrers list may be outdated. */
   readonly unservedAttached: readonly Part[];
   /** When the last of its manifests came from an upstream, if any did. The bytes of their blobs follow later. */
   readonly cachedAtMs?: number;
@@ -70,17 +70,17 @@ export type Linked = {
   readonly pushes: readonly Version[];
 };
 
-/** Remembers which kinds of rows the repository has none of, so an instance serves one batch of questions only. */
+/** Caches manifests and empty key ranges without invalidation, so use an instance for one batch of queries only. */
 export class RepositoryGraph {
   readonly #reader: MetadataReader;
   readonly #repo: RepositoryName;
   /** A manifest is needed several times in a row, and is costly to parse. */
   readonly #recent = new LRUCache<Digest, Linked>({ max: 16 });
-  /** Kept apart, so that the children of a wide index do not evict it. */
+  /** A separate cache, so that the many children of a large index do not evict the index. */
   readonly #recentLarge = new LRUCache<Digest, Linked>({ max: 4 });
   readonly #reading = new Map<Digest, Promise<Linked | undefined>>();
   readonly #hasRows = new Map<keys.Key, Promise<boolean>>();
-  /** By child, the parents that no index lists: sparse ones that were pushed without it, and those of unknown types. */
+  /** By child, the parents missing from `keys.REFERENCES`: sparse ones pushed without it, and those of unknown types. */
   #unindexed: Promise<ReadonlyMap<Digest, readonly Digest[]>> | undefined;
 
   constructor(view: View, repo: RepositoryName) {
@@ -149,7 +149,7 @@ export class RepositoryGraph {
     return this.#below(digest, new Set());
   }
 
-  /** Returns the parts that a manifest names itself. It need not be linked, so this also tells what a deleted one needs. */
+  /** Returns the parts that a manifest references directly. The manifest may be deleted. */
   async directPartsOf(named: Pick<Linked, "manifest" | "absent">): Promise<readonly Part[]> {
     const hasBlobRegisters = await this.#hasAny(keys.blobRegistersIn(this.#repo));
     return await directParts({ reader: this.#reader, repo: this.#repo, hasBlobRegisters }, named);
@@ -169,7 +169,7 @@ export class RepositoryGraph {
     return late;
   }
 
-  /** Returns the manifests that a served one names itself, deleted ones included. */
+  /** Returns the direct children of a served manifest, deleted ones included. */
   async childrenOf(digest: Digest): Promise<readonly Part[]> {
     const linked = await this.linked(digest);
     if (linked === undefined || linked.manifest?.kind === "image") return [];
@@ -196,7 +196,7 @@ export class RepositoryGraph {
     );
   }
 
-  /** Returns the tags that show the manifest or may, those that attach it included. */
+  /** Returns the tags that resolve to the manifest or may come to, including attachment tags. */
   async tagsOf(digest: Digest): Promise<readonly Tag[]> {
     // Decoded while they are read, because there may be a hundred thousand.
     const tags: Tag[] = [];
@@ -215,13 +215,13 @@ export class RepositoryGraph {
   async *parentsOf(part: Digest): AsyncGenerator<Digest, void> {
     for await (const { key } of this.#paged(keys.namedBy(part, this.#repo))) {
       const parent = keys.digestPart(key, 2);
-      // A blob that is marked as linked names itself.
+      // An explicitly linked blob is indexed as referencing itself.
       if (parent !== part) yield parent;
     }
   }
 
   /**
-   * Yields the served manifests that have a blob as an optional part. No index lists these, so this reads the whole
+   * Yields the served manifests that have a blob as an optional part. These are not indexed, so this reads the whole
    * repository, but only for the few blobs that a push has marked as linked.
    */
   async *optionalParentsOf(blob: Digest): AsyncGenerator<Digest, void> {
@@ -232,7 +232,7 @@ export class RepositoryGraph {
     }
   }
 
-  /** Like `optionalParentsOf`, but spares the search for a blob that some manifest requires, such as a mounted layer. */
+  /** Like `optionalParentsOf`, but skips the search for a blob that some manifest requires, such as a mounted layer. */
   async *parentsUnlessRequired(blob: Digest): AsyncGenerator<Digest, void> {
     if ((await this.parentsOf(blob).next()).done === true) yield* this.optionalParentsOf(blob);
   }
@@ -306,7 +306,7 @@ export class RepositoryGraph {
     }
   }
 
-  /** An attachment is fetched whole, also if an index lists it. */
+  /** An attachment is never idle: it is fetched completely, even if an index lists it. */
   async #isIdlePlatform(digest: Digest, { manifest, pushes }: Linked): Promise<boolean> {
     if (manifest?.kind !== "image" || manifest.subject !== undefined || manifest.layers.length === 0) return false;
     return pushes.some(isFromUpstream) && (await platformUse(this.#reader, this.#repo, digest)) === "idle";
@@ -338,7 +338,7 @@ export class RepositoryGraph {
     const found = await this.#withSubjects(digest);
     if (found === undefined) return undefined;
     const parents = await Array.fromAsync(this.parentsOf(digest));
-    // A cached index always comes before its children.
+    // A cached index is always stored before its children, so it is sparse.
     if (found.root.authors.some((author) => isFromUpstream({ author }))) {
       for await (const parent of this.unindexedParentsOf(digest)) parents.push(parent);
     }
@@ -403,7 +403,7 @@ export function targetsIn(tagRow: Uint8Array): readonly Digest[] {
   return decodeTagRow(tagRow).register.versions.flatMap((version) => targetOf(version) ?? []);
 }
 
-/** Returns the manifest that a tag such as `sha256-<hex>.sig` attaches its own to. */
+/** Returns the subject digest that a tag such as `sha256-<hex>.sig` encodes. */
 export function subjectOfTag(tag: Tag): Digest | undefined {
   const hex = ATTACHMENT_TAG.exec(tag)?.[1];
   return hex === undefined ? undefined : parseDigest(`sha256:${hex}`);

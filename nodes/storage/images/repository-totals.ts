@@ -6,9 +6,9 @@ import { decodeTagRow } from "../schema/rows.ts";
 import { servedManifests } from "./served-manifests.ts";
 
 export type RepositoryTotal = {
-  /** Its manifests and the blobs that they name, each once, by the sizes that they state. */
+  /** The declared sizes of the repository's manifests and their blobs, each digest once. */
   sizeBytes: number;
-  /** The last write of a manifest or tag that it still has; 0 for none. */
+  /** The last write of a manifest or tag that is not deleted; 0 for none. */
   pushedMs: number;
 };
 

@@ -1,6 +1,6 @@
 /**
- * Tells retention which writes were made by an undelete. They look like pushes, so an old tag would count as the newest
- * and displace a real release. A mark names the timestamp of its write, so a later push makes it void.
+ * Marks the writes of an undelete for retention. They look like pushes, so an old tag would count as the newest and
+ * displace a real release. A mark holds the timestamp of its write, so a later push invalidates it.
  */
 import { documentKey, documentValue } from "../../../shared/crdt/document.ts";
 import { type Hlc, hlcOf } from "../../../shared/crdt/hlc.ts";
@@ -12,7 +12,7 @@ import type { MetadataReader } from "../reader/metadata-reader.ts";
 import type { Transaction } from "../writer/transaction.ts";
 import type { ManifestName } from "./repository-graph.ts";
 
-/** Follows the write of the manifest, and precedes those of its tags. */
+/** Call after writing the manifest, and before writing its tags. */
 export async function markRestored(transaction: Transaction, name: ManifestName, pushed: Hlc): Promise<void> {
   const written = String(winnerOf(await transaction.register({ kind: "manifest", ...name }))?.hlc);
   await transaction.putDocument(RESTORES, nameOf(name), { written, pushed: String(pushed) });
@@ -25,7 +25,7 @@ export async function restoreTag(transaction: Transaction, name: TagName, digest
   await transaction.set({ kind: "tag", ...name }, { kind: "tag", digest }, undefined, true);
 }
 
-/** Returns when a client pushed what was `written` then; `undefined` unless an undelete wrote it. */
+/** If the write at `written` was an undelete, returns the time of the original push. */
 export async function originalPush(
   reader: MetadataReader,
   name: TagName | ManifestName,

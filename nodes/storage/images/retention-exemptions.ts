@@ -1,4 +1,4 @@
-/** What retention leaves although its rules would take it. */
+/** Exempts recently restored images and certain signed indexes from retention rules. */
 import { type Hlc, wallMsOf } from "../../../shared/crdt/hlc.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { securityRulesFor } from "../../../shared/policy/evaluate.ts";
@@ -11,10 +11,10 @@ import type { View } from "../rows/view.ts";
 import { RepositoryGraph } from "./repository-graph.ts";
 import { hasRestores, originalPush } from "./restore-marks.ts";
 
-/** Time to change the rule, or to give the image a tag that stays. */
+/** Gives the user time to change the rule, or to give the image a tag that is retained. */
 const RESTORED_KEPT_MS = 7 * 24 * 60 * 60 * 1000;
 
-/** A restored tag does not count at first, and afterwards counts from its original push. `exemptUntilMs` is the next such change. */
+/** A restored tag is exempt at first, and then ages from its original push. `exemptUntilMs`: when the next exemption ends. */
 export async function withExemptions(
   view: View,
   policy: Policy,
@@ -47,7 +47,7 @@ export async function withExemptions(
   return { ...facts, tags, manifests, exemptUntilMs };
 }
 
-/** Returns the indexes whose signature may be all that lets an immutable child pass the gate. Verifies none. */
+/** Returns the indexes whose signature an immutable child may need to pass the security gate. Verifies no signature. */
 async function signedIndexes(
   view: View,
   policy: Policy,

@@ -1,9 +1,9 @@
 /**
- * Reads what retention needs to know of a repository.
+ * Reads a repository's inputs to the retention rules.
  *
- * When a manifest lost its tag is taken from the tags' histories. These may not say: they are trimmed, and may have
- * gaps. Then the last change of any tag stands in, which is never too early. In a busy repository
- * that time keeps moving, so its first value is stored as a *mark*, which a later push of the manifest invalidates.
+ * When a manifest lost its tag is taken from the tags' histories. These may be incomplete: they are trimmed, and may
+ * have gaps. Then the last change of any tag is used instead, which is never too early. In a busy repository that time
+ * keeps moving, so its first value is stored as a *mark*, which a later push of the manifest invalidates.
  */
 
 import type { Origin } from "../../../shared/cluster/identity.ts";
@@ -42,14 +42,14 @@ type Entry = {
   firstPushMs: number;
   isProtected: boolean;
   untaggedSinceMs: number;
-  /** Whether a history has the tag that its last push gave it. */
+  /** Whether a tag history records the tag from the manifest's last push. */
   isInHistory: boolean;
 };
 
 type Source = { readonly view: Store; readonly origin: Origin; readonly ages: Ages };
 
 /**
- * Reads no tombstones, unless the fate of a manifest depends on removed tags that the index does not name.
+ * Reads no tombstones, unless the decision about a manifest depends on removed tags that the index does not list.
  * Returns `undefined` while a manifest has not arrived completely: what it keeps alive is unknown.
  */
 export async function readRetentionFacts(
@@ -77,10 +77,10 @@ export async function readRetentionFacts(
   if (doubtful.length === 0) return facts;
   const { unreachable } = decideRetention(policy, await withExemptions(view, policy, facts, ages), NO_PULLS, ages);
   for (const [digest, entry] of doubtful) {
-    // More tags only lengthen the terms, except for a manifest that seems never to have had one.
+    // Unknown former tags can only lengthen retention, except for a manifest that seems never to have been tagged.
     const seemsNeverTagged = withUnknownTags.has(digest) && entry.formerTags.length + entry.parents.length === 0;
     if (unreachable.has(digest) || seemsNeverTagged) return await read();
-    // Its tag may expire before the caller decides.
+    // The manifest's tag may expire before the caller decides.
     entry.isProtected = true;
   }
   return facts;

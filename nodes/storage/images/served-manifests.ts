@@ -1,4 +1,4 @@
-/** Reads all manifests of a range of repositories in few trips to the store, for sums and lists over them. */
+/** Reads all manifests of a range of repositories in batches, for totals and listings. */
 import { decodeRegister } from "../../../shared/crdt/change.ts";
 import type { Hlc } from "../../../shared/crdt/hlc.ts";
 import { winnerOf } from "../../../shared/crdt/register.ts";
@@ -16,7 +16,7 @@ const BATCH_MANIFESTS_MAX = 256;
 type Link = ManifestName & { readonly mediaType: string; readonly size: number; readonly hlc: Hlc };
 export type ServedManifest = Link & Pick<Linked, "manifest">;
 
-/** Yields them in groups, in the order of their keys, from `first` up to and including `last`. */
+/** Yields batches in key order, for the repositories from `first` up to and including `last`. */
 export async function* servedManifests(
   store: Store,
   first: RepositoryName,

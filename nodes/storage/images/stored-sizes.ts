@@ -6,7 +6,7 @@ import { decodeBlob, decodeContent } from "../schema/rows.ts";
 /** Manifests may be mebibytes each. */
 const MANIFESTS_AT_ONCE = 32;
 
-/** Returns the sizes of the blobs and manifests among `digests` that are stored here, in few reads and past the cache. */
+/** Returns the sizes of the locally stored blobs and manifests among `digests`. Batches its reads, and caches nothing. */
 export async function storedSizes(
   store: Pick<Store, "getMany">,
   digests: readonly Digest[],

@@ -26,7 +26,7 @@ export async function undeletedRows(store: Store, repo: RepositoryName): Promise
   if ((await store.get(keys.lastDeleteRow(repo))) === undefined) return undefined;
   return await fromIndex(store, async () => {
     const counted = await new MetadataReader(store).repositoryRow(repo);
-    // Tags first: one that is removed in between is then found with its manifest.
+    // Tags are read first: a tag that is removed between the two scans is then listed in its manifest's row.
     const tags = (await Array.fromAsync(store.groups(keys.undeletedTagsOf(repo, undefined)))).flat();
     const manifests = (await Array.fromAsync(store.groups(keys.undeletedManifestsIn(repo)))).flat();
     const lastDelete = await store.get(keys.lastDeleteRow(repo));

@@ -1,9 +1,9 @@
 /**
- * Makes room for the metadata on a disk that may be full. A batch that fails half-way ends the node's right to write.
- * Lack of room would be a poor reason for that, because nothing is lost and it passes. So before a batch is begun there
- * must be room for it and for what LevelDB does behind it. If there is not, most of the reserve is given up; if that is
- * not enough, the batch is refused as a whole. Others may take the room between the check and the write. Then the
- * write fails, the whole reserve is given up, and the write is tried once more.
+ * Ensures free space for metadata commits. A batch that fails half-way makes the node read-only, which would be too
+ * harsh for a full disk: nothing is lost, and the condition is transient. So a batch begins only if there is space for
+ * it and for LevelDB's background work. If there is not, most of the *reserve* (preallocated disk space) is released;
+ * if that is not enough, the batch is rejected. Other writers may use the space between the check and the write. Then
+ * the write fails, the whole reserve is released, and the write is retried once.
  */
 import { DiskFullError } from "../../../shared/disk-errors.ts";
 import {
@@ -36,8 +36,8 @@ export class CommitSpace {
   }
 
   /**
-   * Checks the room for a checkpoint of `bytes`, which can wait. It has to leave what batches need, or one of them
-   * would use up the reserve because of it. It need not leave more, because a checkpoint frees room when it is whole.
+   * Checks the free space for a journal checkpoint of `bytes`, which is not urgent. It must leave what commits need, or
+   * they would use up the reserve. It need not leave more, because a finished checkpoint frees space.
    * @throws {DiskFullError} when there is less.
    */
   async expectBeside(bytes: number): Promise<void> {
@@ -47,8 +47,8 @@ export class CommitSpace {
   }
 
   /**
-   * Performs `write`. If there was no room for it, gives up the reserve and tries again. A `repeatable` write is tried
-   * again after any error on a full disk, because lack of room may have caused it.
+   * Runs `write`. On `DiskFullError`, after which an `undone` write has left nothing behind, releases the reserve and
+   * retries. A `repeatable` write is retried after any error while the disk is full, which may have caused it.
    */
   async writing(kind: "undone" | "repeatable", write: () => Promise<void>): Promise<void> {
     try {

@@ -1,7 +1,7 @@
 /**
- * What the store says about the journal, in a row that every batch updates: which batches have been written to the
- * store, and which of them a power cut can't take any more. The row itself is not synced. If a power cut takes it, an
- * older one is found, and more batches are replayed than necessary.
+ * The store's position in the journal, in a row that every batch updates: which batches have been written to the store,
+ * and which of them would survive a power failure. The row itself is not synced. If its last update is lost, recovery
+ * finds an older one, and replays more batches than necessary.
  */
 import { ByteReader, ByteWriter } from "../../../shared/encoding/bytes.ts";
 import { unlessThrows } from "../../../shared/unless.ts";

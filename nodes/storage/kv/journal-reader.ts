@@ -1,18 +1,17 @@
-/** Reads one file of the journal, and tells damage from an append that a crash has torn. See `journal-record.ts`. */
+/** Reads one journal file, and distinguishes corruption from a torn final append. See `journal-record.ts`. */
 import { decodeStart, HEAD_BYTES, headAt, type JournalRecord, linkAfter, recordAt } from "./journal-record.ts";
 
 export type Found =
-  /** `end` is the offset behind the record. `isLinked`: it follows the record before it, or opens the file. */
+  /** `end` is the offset after the record. `isLinked`: it continues the hash chain, or is the file's first record. */
   | { readonly kind: "record"; readonly record: JournalRecord; readonly end: number; readonly isLinked: boolean }
-  /** From offset `at` to the end of the file nothing is whole: the last append was cut off. */
+  /** No intact record from offset `at` to the end of the file: the last append was interrupted. */
   | { readonly kind: "torn"; readonly at: number }
-  /** The record at offset `at` is damaged. Whole records behind it follow. */
+  /** The record at offset `at` is damaged, and intact records follow it. */
   | { readonly kind: "damaged"; readonly at: number };
 
 /**
- * Yields the records of `chunks`, which are a file from its beginning. Records stay valid. `journal` is the identity of
- * the journal if it is known from elsewhere, otherwise empty. With it, records are found even behind a damaged
- * beginning.
+ * Yields the records of a file, read from its beginning as `chunks`. The caller may retain them. `journal` is the
+ * journal's id if it is already known, otherwise empty. With it, records are found even after a damaged first record.
  */
 export async function* readRecords(
   chunks: AsyncIterable<Uint8Array>,
@@ -38,7 +37,7 @@ export async function* readRecords(
       source.skip(HEAD_BYTES + record.payload.length);
       const isLinked = link === undefined || Buffer.compare(record.previous, link) === 0;
       if (record.kind === "start") ({ id } = decodeStart(record.payload));
-      // The record that opens a file is not part of the sequence, which does not depend on how it is cut into files.
+      // A file's start record is not part of the hash chain, so the chain does not depend on file boundaries.
       link = record.kind === "start" ? record.previous : linkAfter(record);
       yield { kind: "record", record, end: source.at, isLinked };
     }
@@ -54,14 +53,14 @@ async function recordAhead(source: Ahead, id: Uint8Array): Promise<JournalRecord
 }
 
 /**
- * Returns the distance to the next record, past a damaged one. If the damaged record's head is readable, it tells the
+ * Returns the distance to the next record, past a damaged one. If the damaged record's header is readable, it gives the
  * length; otherwise every offset is tried. Returns `undefined` when nothing follows.
  */
 async function bytesToNextRecord(source: Ahead, id: Uint8Array): Promise<number | undefined> {
   const broken = headAt(await source.peek(HEAD_BYTES), 0, id);
   if (broken !== undefined) {
     const length = HEAD_BYTES + broken.length;
-    // Appends are synced one by one, so a record with anything behind it was once whole.
+    // Appends are synced one by one, so a record that is followed by any bytes was once intact.
     return (await source.peek(length + 1)).length > length ? length : undefined;
   }
   const rest = await source.peekAll();
@@ -72,7 +71,7 @@ async function bytesToNextRecord(source: Ahead, id: Uint8Array): Promise<number 
   return undefined;
 }
 
-/** Input whose next bytes can be looked at before they are taken. */
+/** A byte stream with lookahead. */
 class Ahead {
   readonly #chunks: AsyncIterator<Uint8Array>;
   #buffer = Buffer.alloc(0);

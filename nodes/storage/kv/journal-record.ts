@@ -1,17 +1,18 @@
 /**
  * Encodes and decodes one record of the journal.
  *
- *   length of the payload (4) · checksum of this head (4) · checksum of the payload (4) · kind (1) · previous link (16)
+ *   length of the payload (4) · checksum of this header (4) · checksum of the payload (4) · kind (1) · previous link (16)
  *   payload
  *
- * The *link* after a record is a hash over the link before it, the kind and the payload. Each record carries the link
- * before it, so that records can't be dropped, repeated, swapped or taken from another journal without notice.
+ * Records form a hash chain: the *link* after a record is a hash over the link before it, the kind and the payload. Each
+ * record carries the link before it, so that records can't be dropped, repeated, swapped or taken from another journal
+ * without notice.
  *
- * The head has a checksum of its own because two kinds of bad records must be told apart. An append that a power cut
+ * The header has a checksum of its own because two kinds of bad records must be told apart. An append that a power failure
  * has torn is harmless, because it was never acknowledged. A record that was damaged later had been acknowledged. What
- * follows tells which it is: appends are synced one after the other, so only the last can be torn. A readable head says
- * where its record ends; if it is unreadable, the reader searches for whole records behind it. All checksums start from
- * the journal's identity, so that nobody can push a manifest with bytes that the search takes for a record.
+ * follows tells which it is: appends are synced one after the other, so only the last can be torn. A readable header says
+ * where its record ends; if it is unreadable, the reader searches for intact records after it. All checksums are seeded
+ * with the journal's id, so that nobody can push a manifest with bytes that the search takes for a record.
  *
  * The checksum is zlib's CRC-32, which is native in Node; CRC-32C would be written in JavaScript and cost ten times as
  * much. It guards single records against accidents. The links, which are SHA-256, guard the sequence.
@@ -45,7 +46,7 @@ export function linkAfter({ kind, previous, payload }: JournalRecord): Uint8Arra
   return sha256(previous, Uint8Array.of(KINDS.indexOf(kind)), payload).subarray(0, LINK_BYTES);
 }
 
-/** `id` is the journal's identity. The checksums of a `start` record do without it, because that record tells it. */
+/** `id` is the journal's id. It does not seed the checksums of a `start` record, from which readers learn it. */
 export function encodeRecord({ kind, previous, payload }: JournalRecord, id: Uint8Array): Uint8Array {
   invariant(previous.length === LINK_BYTES, "a link has its length");
   const bytes = Buffer.allocUnsafe(HEAD_BYTES + payload.length);
@@ -60,7 +61,7 @@ export function encodeRecord({ kind, previous, payload }: JournalRecord, id: Uin
 
 export type Head = { readonly kind: RecordKind; readonly length: number };
 
-/** Returns the head at offset `at`; `undefined` when there is no head of this journal. */
+/** Returns the record header at offset `at`; `undefined` when there is no valid header of this journal. */
 export function headAt(bytes: Buffer, at: number, id: Uint8Array): Head | undefined {
   if (at + HEAD_BYTES > bytes.length) return undefined;
   const kind = KINDS[bytes.readUInt8(at + KIND_AT)];
@@ -70,7 +71,7 @@ export function headAt(bytes: Buffer, at: number, id: Uint8Array): Head | undefi
   return { kind, length: head.readUInt32BE(LENGTH_AT) };
 }
 
-/** Returns the record whose head `headAt` has read; `undefined` when its payload is not what was written. */
+/** Returns the record whose header `headAt` has read; `undefined` when its payload is truncated or corrupt. */
 export function recordAt(bytes: Buffer, at: number, { kind, length }: Head, id: Uint8Array): JournalRecord | undefined {
   const payload = bytes.subarray(at + HEAD_BYTES, at + HEAD_BYTES + length);
   if (payload.length !== length) return undefined;

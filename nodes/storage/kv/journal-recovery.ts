@@ -1,16 +1,16 @@
 /**
- * Brings the metadata store up to the end of its journal.
+ * Crash recovery: replays the journal into the metadata store.
  *
- * The store may lack any of the batches since its last flush. All of them are replayed, in order and whole. That
- * restores the store, because the last writer of every row is either among them or before the flush. If the store is
- * gone, damaged or belongs to another journal, it is put aside, and a new one is filled from the last checkpoint and
- * the batches after it.
+ * The store may be missing any of the batches since its last flush. All of them are replayed in order. That restores
+ * the store, because the last writer of every row is either among them or before the flush. If the store is gone,
+ * damaged or belongs to another journal, it is put aside, and a new one is filled from the last checkpoint and the
+ * batches after it.
  *
  * A torn end of the journal is harmless, because that batch was never acknowledged. Three things can be wrong with the
- * journal. (1) A batch is damaged that the store had flushed: nothing is lost, and the journal begins anew with a
+ * journal. (1) A batch is damaged that the store had flushed: nothing is lost, and the journal restarts with a
  * checkpoint. (2) The journal ends before what the store has flushed: the same. (3) A batch is damaged or missing that
- * the store may not have: the store is used as it is, but it is *suspect*. A node must not go on under its old origin
- * then, because it may have forgotten what it has told others.
+ * the store may not have: the store is used as it is, but it is *suspect*. A node must not continue under its old
+ * origin then, because it may have forgotten ops that it has sent to peers.
  */
 import { DiskFullError } from "../../../shared/disk-errors.ts";
 import type { JournalFiles } from "../../ports/journal-files.ts";
@@ -29,14 +29,14 @@ import {
   START_BYTES_MAX,
 } from "./journal-record.ts";
 
-/** What recovery found. A text is never empty; `undefined` means that it did not happen. */
+/** What recovery found. Each string is a non-empty reason; `undefined` means that the event did not occur. */
 export type RecoveryReport = {
   /** Number of batches that were written to the store again. */
   readonly replayed: number;
   readonly rebuilt: string | undefined;
   /** Why acknowledged rows may be missing. */
   readonly lost: string | undefined;
-  /** Why the journal can't rebuild the store, though the store is whole. */
+  /** Why the journal can't rebuild the store, though the store is intact. */
   readonly journalDamage: string | undefined;
 };
 
@@ -61,11 +61,11 @@ type Opened = JournalPart & { readonly id: Uint8Array | undefined; readonly link
 export type RecoveryOptions = {
   /** Identity for a new journal, when there is none that can be continued. */
   readonly newId: Uint8Array;
-  /** Whether earlier processes have written here: then it is a loss to find neither a store nor a journal. */
+  /** Whether the directory was used before. If so, finding neither a store nor a journal means data loss. */
   readonly isUsed: boolean;
 };
 
-/** Leaves no store open when it rejects, so that the caller can make room and try again. */
+/** Leaves no store open when it rejects, so that the caller can free space and retry. */
 export async function recoverStore(
   files: JournalFiles,
   place: RowStorePlace,
@@ -96,7 +96,7 @@ async function recover(files: JournalFiles, place: Opening, { newId, isUsed }: R
   if (parts.length === 0) return await startJournal(place, opened, { mark, newId, isUsed });
 
   const checkpoint = parts.findLast(({ kind }) => kind === "checkpoint");
-  // If no file of the journal tells its identity, the mark in the store does.
+  // If no journal file has a readable id, the one in the store's mark is used.
   const id = checkpoint?.id ?? parts.find((part) => part.id !== undefined)?.id ?? mark?.id ?? newId;
   const newTail = (): Tail => new Tail(files, parts, id);
   const why = whyRebuild(opened, mark, newTail());
@@ -106,7 +106,7 @@ async function recover(files: JournalFiles, place: Opening, { newId, isUsed }: R
   await tail.cutTorn();
 
   const { end, damage, lost = gap } = tail.outcome(believed);
-  // A start died while it replaced the journal. Batches that were appended to a segment of the old one would be lost.
+  // A process crashed while replacing the journal. Batches appended to a segment of the old one would be lost.
   const hasForeign = parts.some((part) => isForeign(part, id));
   const startsFresh = lost !== undefined || damage !== undefined || hasForeign;
   return {
@@ -126,18 +126,18 @@ async function openStore(files: JournalFiles, place: RowStorePlace): Promise<Row
     return await place.open();
   } catch (cause) {
     if (!(cause instanceof DiskFullError)) throw cause;
-    // An earlier process may have died over a checkpoint, which is as large as the store. This one has the lock.
+    // A crash may have left a draft checkpoint, as large as the store. This process holds the lock, so it may remove it.
     await files.remove(CHECKPOINT_DRAFT);
     return await place.open();
   }
 }
 
 /**
- * Writes to `store` what it lacks according to its `mark`; without one, everything.
+ * Replays the batches that `store` is missing according to its `mark`; without a mark, all batches.
  *
- * A first pass looks for damage in the batches that would be replayed, before any of them is written. The store most
- * likely has them all. To replay only those before a gap would set back rows that were last written in the gap: what
- * was deleted would return. So if there is a gap, only batches that the store has never seen are written.
+ * A dry run looks for damage in the batches that would be replayed, before any of them is written. The store most
+ * likely has them all. To replay only those before a gap would revert rows that were last written in the gap: what was
+ * deleted would return. So if there is a gap, only batches that the store has never seen are written.
  */
 async function bringUpToDate(
   store: RowStore,
@@ -218,7 +218,7 @@ async function openParts(files: JournalFiles): Promise<readonly Opened[]> {
   return opened.toSorted((left, right) => left.number - right.number);
 }
 
-/** Reports whether the file is left of a journal that was given up. One with an unreadable identity counts as ours. */
+/** Reports whether the file is left over from a replaced journal. A file with an unreadable id counts as ours. */
 function isForeign(part: Opened, id: Uint8Array): boolean {
   return part.id !== undefined && Buffer.compare(part.id, id) !== 0;
 }
@@ -258,9 +258,9 @@ class Tail {
   #from = 0;
   /** Number of the last batch in the store. */
   #seq = 0;
-  /** Number of the last batch that the files have shown. */
+  /** Number of the last batch that was read from the files. */
   #read = 0;
-  /** Link after the batch `#read`; `undefined` until a file has told it. */
+  /** The hash chain after batch `#read`; `undefined` until it has been read from a file. */
   #link: Uint8Array | undefined;
   #torn: { readonly name: string; readonly at: number } | undefined;
   #lost: string | undefined;
@@ -273,7 +273,7 @@ class Tail {
     this.#segments = parts.filter((part) => part.kind === "segment" && !isForeign(part, id));
   }
 
-  /** Reports whether the batch after `seq` can be here; also if a store without it is the best that can be had. */
+  /** Reports whether the segments reach back to the batch after `seq`. True without a checkpoint: no rebuild is better. */
   reaches(seq: number): boolean {
     if (this.#checkpoint === undefined) return true;
     const first = this.#segments[0]?.number ?? this.#checkpoint.number + 1;
@@ -304,7 +304,7 @@ class Tail {
     for (const segment of segments) await this.#readSegment(store, segment, segment === segments.at(-1));
   }
 
-  /** Cuts off what a torn append has left, because it would look like damage once something follows it. */
+  /** Truncates a torn append, which would look like corruption once another record follows it. */
   async cutTorn(): Promise<void> {
     if (this.#torn === undefined) return;
     const { name, at } = this.#torn;
@@ -312,7 +312,7 @@ class Tail {
     else await this.#files.truncate(name, at);
   }
 
-  /** `mark` is that of the store, if it was believed. */
+  /** `mark` is the store's mark, or `undefined` if the store was rebuilt. */
   outcome(mark: JournalMark | undefined): {
     readonly end: JournalEnd;
     readonly lost: string | undefined;
@@ -342,7 +342,7 @@ class Tail {
 
   async #readSegment(store: StoreWriter, { name, number, size }: Opened, isLast: boolean): Promise<void> {
     if (number > this.#seq + 1) this.#miss(number - 1, `the batches before ${name} are in no file`);
-    // A segment may begin before the first wanted batch; up to there it is read only for its links.
+    // A segment may begin before the first wanted batch; up to there it is read only to verify the hash chain.
     let next = number;
     /** Set after a damaged record, until the number of the next one tells which batch it was. */
     let broken: string | undefined;
@@ -372,7 +372,7 @@ class Tail {
     if (broken !== undefined) this.#miss(next, broken);
   }
 
-  /** Takes over the link from which a segment goes on after batch `seq`. */
+  /** Verifies and adopts the hash chain value with which a segment continues after batch `seq`. */
   #follow(link: Uint8Array, seq: number): void {
     if (this.#link !== undefined && seq === this.#read && Buffer.compare(this.#link, link) !== 0) {
       this.#miss(seq, `batch ${seq} is not the one that the next segment follows`);

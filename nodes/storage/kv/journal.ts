@@ -1,21 +1,21 @@
 /**
- * The journal, from which the metadata store can be rebuilt. The store, LevelDB, is fast and keeps rows in order, but
- * after a bit flip it may serve wrong data or lose acknowledged rows. So every batch is first appended to a file that
- * only ever grows, and only that file is synced.
+ * The write-ahead journal, from which the metadata store can be rebuilt. The store, LevelDB, is fast and keeps rows in
+ * order, but after a bit flip it may serve wrong data or lose acknowledged rows. So every batch is first appended to a
+ * file that only ever grows, and only that file is synced.
  *
  *   segment-0000000000000001      batches from 1 on, in order, until the segment is full
  *   segment-0000000000004711      batches from 4711 on
  *   checkpoint-0000000000004000   every row as it was after batch 4000
  *
- * A record is a batch as the store gets it: the sealed rows, with everything that follows from a change. The
- * alternative was to keep only the ops and merge them again. It halves the journal, but a rebuild would depend on every
- * version that ever merged, and there are no ops for what exists on this node alone: uploads, links and blobs. Rows are
- * absolute: writing a batch twice, or over a store that has later ones, does no harm as long as all later ones follow.
+ * A record is a batch as the store gets it: the checksummed rows, including all derived ones. The alternative was to
+ * keep only the ops and merge them again. It halves the journal, but a rebuild would depend on every version that ever
+ * merged, and there are no ops for what exists on this node alone: uploads, links and blobs. Replay is idempotent:
+ * writing a batch twice, or over a store that has later ones, does no harm as long as all later ones follow.
  *
  * A checkpoint replaces all batches before it. It is begun when the segments have outgrown the last checkpoint (and a
  * minimum) and half of the journal is outdated (`live-bytes.ts`). So the journal takes about twice the size of the live
- * rows, and three times while a checkpoint is being written. A checkpoint gets its name only when it is whole, and what
- * it replaces is removed after that.
+ * rows, and three times while a checkpoint is being written. A checkpoint is renamed into place only when it is
+ * complete, and what it replaces is removed after that.
  */
 import { invariant } from "../../../shared/invariant.ts";
 import type { JournalFile, JournalFileEntry, JournalFiles } from "../../ports/journal-files.ts";
@@ -47,7 +47,7 @@ function nameOf(kind: JournalPart["kind"], number: number): string {
   return `${kind}-${String(number).padStart(16, "0")}`;
 }
 
-/** Where a journal ends: the number of its last batch, and the link after it. */
+/** Where a journal ends: the number of its last batch, and the hash chain after it. */
 export type JournalEnd = { readonly id: Uint8Array; readonly seq: number; readonly link: Uint8Array };
 
 /** A journal that is open for writing. Calls must not overlap, but batches may be appended during `checkpoint`. */
@@ -85,15 +85,15 @@ export class Journal {
     return { segments: this.#segments.reduce((sum, { size }) => sum + size, 0), checkpoint };
   }
 
-  /** Continues the last segment, which must be whole up to its end. */
+  /** Continues the last segment, which must be intact up to its end. */
   async resume(): Promise<void> {
     const last = this.#segments.at(-1);
     if (last !== undefined) this.#file = await this.#files.open(last.name);
   }
 
   /**
-   * Appends the next batch, which is durable when this resolves. After a rejection with anything but a
-   * `DiskFullError`, the journal takes nothing more.
+   * Appends the next batch, which is durable when this resolves. After a rejection with anything but a `DiskFullError`,
+   * nothing more may be appended.
    */
   async append(writes: readonly KvWrite[]): Promise<void> {
     const file = this.#file ?? (await this.#begin());
@@ -119,20 +119,20 @@ export class Journal {
     await this.endSegment();
   }
 
-  /** Returns the last write to `key` if the journal has it whole. Reads it all; batches may be appended meanwhile. */
+  /** Returns the last write to `key`, unless damage may hide it. Scans the whole journal; appends may continue. */
   async lastWriteTo(key: Uint8Array): Promise<KvWrite | undefined> {
     return await this.#reading(async () => await this.#lastWriteTo(key));
   }
 
   /**
-   * Returns why the store could not be rebuilt from the journal, if it could not. Reads it all, and waits for `pause` now
-   * and then; batches may be appended meanwhile.
+   * Returns why the store could not be rebuilt from the journal, if it could not. Scans all files, and awaits `pause`
+   * periodically; batches may be appended meanwhile.
    */
   async damage(pause: () => Promise<void>): Promise<string | undefined> {
     return await this.#reading(async () => {
       let seq = 0;
       for (const part of this.#needed) {
-        // The checkpoint of this moment: it may have replaced the segments before this one.
+        // Uses the current checkpoint, which may meanwhile have replaced the earlier segments.
         const covered = Math.max(seq, this.#checkpoint?.number ?? 0);
         if (followsGap(part, covered)) return `the batches before ${part.name} are in no file`;
         const { bytes, batches } = await this.#wholeOf(part, pause);
@@ -143,7 +143,7 @@ export class Journal {
     });
   }
 
-  /** Whether the disk has failed to read some of it. */
+  /** Whether any journal file has had unreadable sectors. */
   get hasGaps(): boolean {
     return this.#parts.some(({ name }) => this.#files.hasGaps(name));
   }
@@ -159,7 +159,7 @@ export class Journal {
         if (found.record.kind === "batch") whole.batches += 1;
       }
     } catch (cause) {
-      // Nothing is whole of a file that is gone.
+      // A file that no longer exists has no intact prefix.
       if ((await this.#files.list()).some((file) => file.name === name)) throw cause;
     }
     return whole;
@@ -223,7 +223,7 @@ export class Journal {
     this.#parts = [...others, made].toSorted(byNumber);
   }
 
-  /** Removes every file but the last checkpoint, which needs none of them: they are damaged, or were given up. */
+  /** Removes every file but the last checkpoint, which needs none of them: they are damaged, or of a replaced journal. */
   async dropOthers(): Promise<void> {
     const checkpoint = this.#checkpoint;
     const others = this.#parts.filter((part) => part !== checkpoint);
@@ -242,7 +242,7 @@ export class Journal {
       const isReplaced =
         part.kind === "checkpoint" ? part.number < checkpoint.number : next !== undefined && next.number <= needed + 1;
       if (!isReplaced) continue;
-      // Forgotten before it is removed, so that a reader who meets the missing file knows why it is gone.
+      // Unlisted before it is removed, so that a reader that finds the file missing can tell that it was pruned.
       this.#parts = this.#parts.filter((other) => other !== part);
       await this.#files.remove(part.name);
     }

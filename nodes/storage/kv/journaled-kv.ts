@@ -8,10 +8,10 @@
  *
  * If the store returns a row damaged, or can't read it because its table is corrupt, the row is looked up in the
  * journal and repaired. That takes as long as reading the whole journal. The reader gets an error only if the journal
- * does not know the row either. But a scan of a range fails at once when it meets a row that can't be read.
+ * does not have the row either. But a scan of a range fails at once when it meets a row that can't be read.
  *
- * A failure of either ends all writing, even one of a read: `Metadata` fences the node, and the next start brings the two
- * together again. A full disk is no such failure, because `commit-space.ts` refuses a batch before it is begun.
+ * A failure of either ends all writing, even one of a read: `Metadata` fences the node, and the next start reconciles
+ * the two. A full disk is no such failure, because `commit-space.ts` refuses a batch before it is begun.
  */
 import { LRUCache } from "lru-cache";
 import { OneAtATime } from "../../../shared/collections/one-at-a-time.ts";
@@ -53,19 +53,19 @@ type Search = { readonly damaged: Damage; readonly found: Promise<Damage | undef
 export type JournaledKvDeps = Pick<Ports, "random" | "telemetry"> & {
   readonly files: JournalFiles;
   readonly place: RowStorePlace;
-  /** Reserve on the disk that holds both. */
+  /** Preallocated space on the disk of the journal and the store. */
   readonly reserve: Reserve;
   /** Rows that an earlier version kept beside the blobs, to salvage after a loss; not read otherwise. */
   readonly spares?: AsyncIterable<Remains>;
   /** Whether earlier processes have written here, according to a source other than the store. */
   readonly isUsed?: boolean;
-  /** Reports whether a value is what was written under the key; `isSealed` by default, as all metadata is sealed. */
+  /** Verifies a stored value. Defaults to `isSealed`, since all metadata is checksummed. */
   readonly isValid?: (key: Uint8Array, value: Uint8Array) => boolean;
   /** Called when the store has returned a damaged row: others may be gone from it without a trace. */
   readonly onDamaged?: () => void;
-  /** `JOURNAL_SEGMENT_BYTES`, unless a simulation draws another size. */
+  /** `JOURNAL_SEGMENT_BYTES`, unless a simulation picks another size. */
   readonly segmentBytes?: number;
-  /** Minimum bytes of batches for a checkpoint; `JOURNAL_CHECKPOINT_BYTES_MIN` unless a simulation draws another. */
+  /** Minimum bytes of batches for a checkpoint; `JOURNAL_CHECKPOINT_BYTES_MIN` unless a simulation picks another. */
   readonly checkpointBytesMin?: number;
   /** `JOURNAL_OUTDATED_PERCENT`, unless a simulation wants checkpoints of a store that only grows. */
   readonly outdatedPercent?: number;
@@ -86,7 +86,7 @@ export class JournaledKv implements Kv {
   readonly #turns = new OneAtATime();
   /** Runs one search at a time, because each reads the whole journal. */
   readonly #recoveries = new OneAtATime();
-  /** Searches by key: those under way, and those that found nothing and would find nothing again. */
+  /** Journal searches by key: those in progress, and a negative cache of those that found nothing. */
   readonly #searches = new LRUCache<string, Search>({ maxSize: SEARCHED_BYTES_MAX });
   /** Number of the last batch that has been written to the store. */
   #applied: number;
@@ -115,14 +115,14 @@ export class JournaledKv implements Kv {
     this.#flushed = end.seq;
   }
 
-  /** When it resolves, all that earlier processes acknowledged is there, or `report.lost` says that it may not be. */
+  /** Recovers every write that earlier processes acknowledged, or sets `report.lost` if some may be missing. */
   static async open(deps: JournaledKvDeps): Promise<JournaledKv> {
     const newId = deps.random.bytes(JOURNAL_ID_BYTES);
     const recovered = await recoverStore(deps.files, deps.place, { newId, isUsed: deps.isUsed ?? false });
     const kv = new JournaledKv(deps, recovered);
     try {
       await kv.#settle(recovered);
-      // Also repeats a salvage over which an earlier process died: the suspicion stays until the metadata is open.
+      // Also repeats a salvage that a crash interrupted: the `SUSPICION` row stays until the metadata is open.
       const isSuspect = (await recovered.store.get(bytesOf(SUSPICION))) !== undefined;
       if (isSuspect) await kv.#salvage(allRemains(deps));
       await deps.place.forget();
@@ -205,9 +205,9 @@ export class JournaledKv implements Kv {
   }
 
   /**
-   * Looks up in the journal a row that the store has returned damaged, or could not read. Callers who meet the same
+   * Looks up in the journal a row that the store has returned damaged, or could not read. Callers that hit the same
    * damage share one search.
-   * @returns the store's bytes when the journal does not know the row.
+   * @returns the store's bytes when the journal does not have the row.
    * @throws {DamagedRowError} when the store has none either.
    */
   async #recovered(key: Uint8Array, damaged: Damage): Promise<Uint8Array | undefined> {
@@ -226,7 +226,7 @@ export class JournaledKv implements Kv {
     }
   }
 
-  /** Returns `damaged` itself when the journal does not know. */
+  /** Returns `damaged` itself when the journal does not have the row. */
   async #search(key: Uint8Array, damaged: Damage): Promise<Damage | undefined> {
     return await this.#recoveries.run(async () => {
       const last = await this.#journal.lastWriteTo(key);
@@ -254,7 +254,7 @@ export class JournaledKv implements Kv {
         await this.#space.writing("repeatable", async () => await this.#store.write([...writes, this.#mark()]));
         this.#applied = this.#journal.seq;
         this.#live.note(writes);
-        // From here on the journal knows them.
+        // The journal now has these rows, so failed searches for them are outdated.
         if (this.#searches.size > 0) for (const { key } of writes) this.#searches.delete(keyOf(key));
         if (this.#isSegmentFull()) {
           await this.#journal.endSegment();
@@ -273,7 +273,7 @@ export class JournaledKv implements Kv {
     this.#maintain();
   };
 
-  /** Reads the whole journal, waiting for `pause` now and then. If it is damaged, it is written anew in the background. */
+  /** Reads the whole journal, waiting for `pause` periodically. If it is damaged, it is rewritten in the background. */
   async checkJournal(pause: () => Promise<void>): Promise<void> {
     const why = await this.#journal.damage(pause);
     if (why === undefined) return;
@@ -309,7 +309,7 @@ export class JournaledKv implements Kv {
     });
   };
 
-  /** Closes both as they are: the next start brings them into line. */
+  /** Closes the journal and the store without flushing: the next start reconciles them. */
   async #letGo(): Promise<void> {
     await this.#journal.close();
     await this.#store.close();
@@ -318,7 +318,7 @@ export class JournaledKv implements Kv {
   /** Makes durable what recovery has written, and continues the journal or begins a new one. */
   async #settle({ startsFresh, isMarked }: Recovered): Promise<void> {
     const { replayed, rebuilt, lost } = this.report;
-    // Written first, so that the new journal contains it: otherwise a crash could leave a store that nobody suspects.
+    // Written first, so that the new journal contains it. Otherwise a crash could hide that rows were lost.
     const key = bytesOf(SUSPICION);
     if (lost !== undefined) await this.#store.write([{ kind: "put", key, value: seal(key, Buffer.from(lost)) }]);
     if (replayed > 0 || rebuilt !== undefined || startsFresh) await this.#flush();
@@ -333,7 +333,7 @@ export class JournaledKv implements Kv {
     if (startsFresh) await this.#journal.dropOthers();
   }
 
-  /** Rescues what the journal lacks. */
+  /** Recovers from damaged stores the rows that are missing from the journal. */
   async #salvage(all: AsyncIterable<Remains>): Promise<void> {
     const found = await commitInGroups(this, salvaged(all, this.#store, this.#telemetry));
     this.#telemetry.log("info", "searched the damaged store for what the journal lacks", { found });
@@ -342,7 +342,7 @@ export class JournaledKv implements Kv {
   #isSegmentFull(): boolean {
     const { bytes, batches } = this.#journal.segment;
     if (bytes < this.#segmentBytes) return false;
-    // A longer segment takes more room to flush, and to replay.
+    // Bulk loads get longer segments, but only with ample free space, which flushing and replaying them needs.
     const isBulk = bytes >= batches * JOURNAL_BULK_BATCH_BYTES && this.#space.isAmple;
     return !isBulk || bytes >= JOURNAL_BULK_FACTOR * this.#segmentBytes;
   }
@@ -357,7 +357,7 @@ export class JournaledKv implements Kv {
     if (this.#broken !== undefined) throw new Error("a batch before this one has failed", { cause: this.#broken });
   }
 
-  /** Starts in the background what is due, unless it is under way. */
+  /** Starts a background flush if one is due and none is running. */
   #maintain(): void {
     if (!this.#isFlushDue || this.#maintenance !== undefined || this.#isClosed || this.#broken !== undefined) return;
     this.#maintenance = this.#keep().finally(() => {
@@ -366,23 +366,23 @@ export class JournaledKv implements Kv {
     });
   }
 
-  /** Flushes the store and shortens the journal. Never rejects: a failure that does not pass ends all writing. */
+  /** Flushes the store and compacts the journal. Never rejects: a permanent failure stops all writes. */
   async #keep(): Promise<void> {
     this.#isFlushDue = false;
     try {
-      // A power cut may take the mark of this flush. Then the one before counts, and the batches since then are needed.
+      // A power failure may lose this flush's mark, so the batches since the previous flush must stay in the journal.
       const needed = this.#flushed;
       await this.#space.expectFor([]);
       await this.#flushMarked();
       await (this.#isJournalDamaged ? this.#rewrite() : this.#shorten(needed));
     } catch (cause) {
       this.#tell("could not flush the metadata store", cause);
-      // The next full segment brings another try, and a start before that replays a little more.
+      // A transient failure is retried after the next full segment. A restart before then replays a little more.
       if (!isPassing(cause)) this.#fail(cause);
     }
   }
 
-  /** @throws {DurabilityError} for any failure, even lack of room: the store takes no writes until it is reopened. */
+  /** @throws {DurabilityError} for any failure, even a full disk: the store accepts no writes until it is reopened. */
   async #flushMarked(): Promise<void> {
     try {
       await this.#flush();
@@ -406,16 +406,16 @@ export class JournaledKv implements Kv {
     await this.#turns.run(async () => {
       this.#expectWhole();
       await this.#journal.endSegment();
-      // Twice: the next start must not only find all batches in the store, but also the mark that says so.
+      // Flushed twice: the next start must not only find all batches in the store, but also the mark that says so.
       await this.#flush();
       await this.#store.write([this.#mark()]);
       await this.#store.flush();
-      // With its damaged rows, as at a start.
+      // Damaged rows are copied too, as during recovery.
       await this.#journal.checkpoint(this.#journal.end(), putsOf(this.#whileSpaceLasts(this.#store.entries(ALL))));
       await this.#journal.dropOthers();
     });
     this.#isJournalDamaged = false;
-    // Only now, or every start would meet the same sectors.
+    // Reported only after the rewrite, or every start would hit the same bad sectors.
     if (hasGaps) throw new DurabilityError("the disk could not read the journal");
   }
 
@@ -429,10 +429,10 @@ export class JournaledKv implements Kv {
       await this.#expectSpaceForCheckpoint();
       await this.#checkpoint();
     } catch (cause) {
-      // A journal that is too long does no harm. The next full segment brings another try.
+      // A long journal does no harm. Compaction is retried after the next full segment.
       if (!isPassing(cause) && !(cause instanceof DamagedRowError)) throw cause;
       this.#tell("could not compact the journal", cause);
-      // Every try would fail at this row until the store is repaired.
+      // Every retry would fail at this row until the store is repaired.
       if (cause instanceof DamagedRowError) this.#onDamaged();
       return;
     }
@@ -462,7 +462,7 @@ export class JournaledKv implements Kv {
     }
   }
 
-  /** Checks the room on the disk, which others may fill. @throws {DiskFullError} before a batch would have no room. */
+  /** Passes `entries` on while checking the free space. @throws {DiskFullError} before commits would run out of it. */
   async *#whileSpaceLasts(entries: KvEntries): KvEntries {
     try {
       for await (const group of entries) {
@@ -487,12 +487,12 @@ async function* allRemains({ place, spares }: JournaledKvDeps): AsyncGenerator<R
   if (spares !== undefined) yield* spares;
 }
 
-/** Reports whether nothing was lost and a later try may succeed. */
+/** Reports whether nothing was lost and a retry may succeed. */
 function isPassing(cause: unknown): boolean {
   return cause instanceof DiskFullError || cause instanceof TooManyFilesError;
 }
 
-/** Returns `cause` if it tells of a damaged row. @throws `cause` otherwise. */
+/** Returns `cause` if it reports a damaged row. @throws `cause` otherwise. */
 function damageIn(cause: unknown): DamagedRowError {
   if (cause instanceof DamagedRowError) return cause;
   throw cause;
@@ -504,7 +504,7 @@ function readable(value: Damage | undefined): Uint8Array | undefined {
   return value;
 }
 
-/** Reports whether a row is damaged as before. A row that was written since can be read, wherever the old one is. */
+/** Reports whether a row still shows the same damage. A row that was overwritten since is readable again. */
 function isSame(present: Damage | undefined, before: Damage): boolean {
   if (present instanceof DamagedRowError) return before instanceof DamagedRowError;
   return present !== undefined && !(before instanceof DamagedRowError) && Buffer.compare(present, before) === 0;

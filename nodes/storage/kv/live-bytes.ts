@@ -1,8 +1,8 @@
 /**
- * Estimates how many bytes of what was written are still in the store: neither written over nor deleted. A checkpoint
+ * Estimates how many bytes of what was written are still in the store: neither overwritten nor deleted. A checkpoint
  * would copy them all, so it gains nothing while the store only grows, as in a catch-up.
  *
- * To know exactly, each write would have to read the row that it replaces. Instead a sample of the rows is followed. A
+ * To know exactly, each write would have to read the row that it replaces. Instead a sample of the rows is tracked. A
  * row is in it with a probability proportional to its size, by a hash of its key, so every later write to it finds it
  * again. Source: threshold sampling; Duffield, Lund, Thorup, "Learn More, Sample Less" (IEEE Trans. Inf. Theory, 2005).
  */

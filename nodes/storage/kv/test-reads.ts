@@ -1,7 +1,7 @@
 import type { Kv } from "../../ports/kv.ts";
 import * as keys from "../schema/keys.ts";
 
-/** The self-test of reading metadata: reads a row in each way that the store has. */
+/** The health self-test for metadata reads: calls each read method of the store once. */
 export async function testReads(kv: Kv): Promise<void> {
   const key = keys.bytesOf(keys.CLOSED_CEILING);
   await kv.get(key);

@@ -1,4 +1,4 @@
-/** The local rows of a hub about its edges, and of an edge about itself. */
+/** Unreplicated rows: a hub's record of each edge registry that reports to it, and an edge's own instance id. */
 import { type EdgeRecord, parseStoredEdgeRecord } from "../../../shared/api/edge-records.ts";
 import { bufferOf } from "../../../shared/encoding/bytes.ts";
 import type { Kv } from "../../ports/kv.ts";
@@ -33,7 +33,7 @@ export function deleteEdgeRecord(transaction: Transaction, id: string): void {
   transaction.deleteLocal(keys.edgeRow(id));
 }
 
-/** Returns the origin under which this edge first reported. A later origin would make it another edge at the hub. */
+/** Returns this edge's instance id: its first origin. Using a later origin would make the hub see a new edge. */
 export async function openEdgeInstance(metadata: Pick<Metadata, "reader" | "self" | "transact">): Promise<string> {
   const row = await unlessDamaged(metadata.reader.view.get(keys.EDGE_INSTANCE));
   if (row !== undefined) return bufferOf(row).toString("utf8");

@@ -8,13 +8,13 @@ import type { Reference, RepositoryName } from "../../../shared/oci/reference.ts
 import { RepositoryGraph } from "../images/repository-graph.ts";
 import type { MetadataReader } from "../reader/metadata-reader.ts";
 
-/** Limits of an answer with the children of an index, for which a client waits. Further ones come with their ops. */
+/** Limits on the children of an index in one response, because a client is waiting. The rest arrive by replication. */
 const MANIFESTS_MAX = 256;
 const BYTES_MAX = 256 * 1024;
 
 /**
- * Encodes the registers behind a reference for a peer that lacks them: the manifest with its bytes, then its children,
- * because an index is not shown without them, and last the tag.
+ * Encodes the registers of a tag or digest for a peer that is missing them: the manifest with its bytes, then its
+ * children, because an index is not served without them, and last the tag.
  */
 export async function lookUp(
   reader: MetadataReader,
@@ -44,7 +44,7 @@ async function manifestsFrom(
     const register = await reader.register(key);
     const link = winnerOf(register)?.value;
     if (link === undefined) continue;
-    // The bytes of a deleted manifest are still here. Only an index that names it has a use for them.
+    // A deleted manifest's bytes may still be stored. They are sent only as the child of an index.
     const content = link.kind === "manifest" || digest !== root ? await reader.content(digest) : undefined;
     bytes += content?.length ?? 0;
     if (bytes > BYTES_MAX && digest !== root) break;

@@ -1,7 +1,7 @@
 /**
- * The only way to change metadata. Every change goes through one writer and becomes one atomic, synced batch with the
- * log entry, the merged rows, their indexes and the version vector. A local push is stamped here and a remote op arrives
- * stamped: replication is not a second path. This file assembles the parts, whose methods are documented with them.
+ * The only way to change metadata. Every change goes through one writer and becomes one atomic, synced batch with the log
+ * entry, the merged rows, their indexes and the version vector. A local push gets its dot and timestamp here and a remote
+ * op arrives with them; both then take the same path. This file assembles the parts, which document their own methods.
  */
 
 import type { NodeIdentity } from "../../../shared/cluster/identity.ts";
@@ -37,7 +37,7 @@ import { RemoteApplier } from "./remote-applier.ts";
 import { ReplicationSource } from "./replication-source.ts";
 
 export type MetadataDeps = Pick<Ports, "kv" | "clock" | "random" | "telemetry"> & {
-  /** How many of the latest ops of each origin are kept; `OP_LOG_OPS_MAX` unless a simulation draws another. */
+  /** How many of the latest ops of each origin are kept; `OP_LOG_OPS_MAX` unless a simulation picks another. */
   readonly opLogOpsMax?: number;
   /** Decodes a change; `decodeChange` unless a simulation runs another version. */
   readonly read?: (bytes: Uint8Array) => Change;
@@ -45,13 +45,13 @@ export type MetadataDeps = Pick<Ports, "kv" | "clock" | "random" | "telemetry"> 
   readonly timers?: Ports["timers"];
   /** How many ops clients may make; unlimited when left out. */
   readonly writeRate?: Rate;
-  /** Is told of each attempt to apply what a peer has sent. */
+  /** Records each attempt to apply a peer's changes, for health checks. */
   readonly outcomes?: Pick<Outcomes, "begin" | "end">;
 };
 
 export type Recorded<Result> = {
   readonly result: Result;
-  /** Names what was written, for `Meridian-Version`; `undefined` when no register was written. */
+  /** Identifies what was written, for `Meridian-Version`; `undefined` when no register was written. */
   readonly token: CausalToken | undefined;
 };
 
@@ -66,9 +66,9 @@ type Parts = {
 };
 
 export class Metadata {
-  /** Why this node makes no ops for now. */
+  /** Temporarily blocks this node's own writes. */
   readonly writeGate: WriteGate;
-  /** Whether the origin was created at this start, so that nobody can remember anything of it. */
+  /** Whether this is the data directory's first boot, so that no peer can have ops of its origin. */
   readonly isNew: boolean;
   /** Reads what is durable. */
   readonly reader: MetadataReader;
@@ -76,7 +76,7 @@ export class Metadata {
   /** The durable rows, for background work: see `RowCache.passing`. */
   readonly passing: Store;
   readonly changeLog: CommittedState["changeLog"];
-  /** Changes that are durable and count as held, but were not applied. */
+  /** Changes that are stored and counted in the version vector, but could not be applied. */
   readonly unapplied: UnappliedChanges;
 
   readonly versionVector: CommittedState["versionVector"] = (...args) => this.#parts.state.versionVector(...args);
@@ -159,9 +159,9 @@ export class Metadata {
   }
 
   /**
-   * Gives `decide` a transaction on behalf of `actor`. If it throws, only this call is refused, and its writes are undone.
-   * Resolves when everything that the transaction wrote is durable. The rows behind `expected` are read before the transaction,
-   * together with those of all transactions that share its batch.
+   * Gives `decide` a transaction on behalf of `actor`. If it throws, only this call is refused, and its writes are
+   * undone. Resolves when everything that the transaction wrote is durable. The rows of the `expected` registers are
+   * prefetched, together with those of all transactions that share its batch.
    * @throws {RegistryError} `UNAVAILABLE` when the node is fenced.
    */
   async transact<Result>(
@@ -173,7 +173,7 @@ export class Metadata {
       return await this.#transactOnce(actor, decide, expected);
     } catch (cause) {
       if (!(cause instanceof WriteDeferredError)) throw cause;
-      // Not inside the transaction: a new origin needs the writer too.
+      // Waits outside the transaction, because switching to a new origin needs the writer too.
       await this.writeGate.resumed();
       return await this.transact(actor, decide, expected);
     }
@@ -207,9 +207,9 @@ export class Metadata {
   }
 
   /**
-   * Refuses now what a transaction that gives the blob to `repo` would refuse later, when the bytes of an upload are used up.
-   * @throws {RegistryError} `UNAVAILABLE` while the node leaves. For a deleted blob, which takes an op to come back, also
-   * during any other hold, and `TOOMANYREQUESTS`.
+   * Fails early if linking the blob to `repo` would be rejected, before a commit consumes the upload's bytes.
+   * @throws {RegistryError} `UNAVAILABLE` while the node leaves the cluster. Restoring a deleted blob needs an op, so
+   * that also fails during any other write hold, and with `TOOMANYREQUESTS`.
    */
   async expectLinkable(repo: RepositoryName, digest: Digest): Promise<void> {
     this.writeGate.expectNone("leaving");
@@ -220,7 +220,7 @@ export class Metadata {
   }
 
   /**
-   * Resolves when all transactions that were asked for so far are durable, or refused. `onSettled` is called before any later
+   * Resolves when all transactions submitted so far are durable, or refused. `onSettled` is called before any later
    * transaction runs.
    * @throws {RegistryError} as a transaction may.
    */
@@ -231,7 +231,7 @@ export class Metadata {
     });
   }
 
-  /** The self-test of commits. It writes a row again as it is, one whose batch wakes no listener. */
+  /** The health self-test for commits. Rewrites one row unchanged, chosen because its batch wakes no listener. */
   async testCommit(): Promise<void> {
     await this.#parts.writer.run(async (rows) => {
       const ceiling = await rows.get(keys.CLOSED_CEILING);
@@ -240,7 +240,7 @@ export class Metadata {
     });
   }
 
-  /** Closes the store once the writer has paused: no caller waits for a raised ceiling. */
+  /** Drains the writer, then closes the store: a write of the closed timestamp's ceiling may be in flight, unawaited. */
   async close(): Promise<void> {
     await this.#parts.writer.drained();
     await this.#deps.kv.close();

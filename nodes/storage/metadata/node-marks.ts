@@ -1,4 +1,4 @@
-/** Numbers that a node keeps about its place in the cluster. Unlike a saved state they outlast a new origin. */
+/** Durable numbers about this node's membership. Unlike those of `saved-state.ts`, they survive a change of origin. */
 
 import { unlessDamaged } from "../schema/envelope.ts";
 import * as keys from "../schema/keys.ts";

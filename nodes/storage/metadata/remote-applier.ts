@@ -1,4 +1,4 @@
-/** Runs the transactions that merge what peers send, and tracks what they could not merge: parked and unapplied ops. */
+/** Runs the transactions that merge what peers send, and tracks what they could not merge: quarantined and unapplied ops. */
 
 import type { Origin } from "../../../shared/cluster/identity.ts";
 import type { Change } from "../../../shared/crdt/change.ts";
@@ -48,11 +48,11 @@ export class RemoteApplier {
   }
 
   /**
-   * Merges what a peer has sent. Repeats change nothing, and ops behind a gap are left out, so any order and any number
-   * of deliveries is safe. Resolves when everything is durable: only then may it be acknowledged. Ops of an origin that
-   * can't be believed for now are kept aside: see `parked`.
-   * @throws {MalformedBytesError} when the peer's data is wrong, {OwnPastError} when it contains own ops that are not
-   * here; nothing of it is kept then.
+   * Merges what a peer has sent. Duplicates change nothing, and ops after a gap are skipped, so any order and any
+   * number of deliveries is safe. Resolves when everything is durable: only then may it be acknowledged. Ops of a
+   * quarantined origin are stored but not merged.
+   * @throws {MalformedBytesError} when the peer's data is wrong, {OwnPastError} when it contains ops of this node that
+   * are missing here; nothing of it is kept then.
    */
   async applyRemote(arrived: Arrived): Promise<void> {
     const { outcomes } = this.#deps;
@@ -83,13 +83,13 @@ export class RemoteApplier {
       await this.#merging(async (merger) => await merger.merge(arrived));
     } catch (cause) {
       if (!(cause instanceof EquivocationError) || arrived.kind !== "ops") throw cause;
-      // The transaction that found the two histories was undone.
+      // The transaction that detected the forked history was rolled back, so quarantining needs a new one.
       await this.#merging(async (merger) => await merger.parkForked(cause, arrived.batch));
     }
     await this.#reloadParked();
   }
 
-  /** Tries again to apply what earlier starts could not: this version may know more. */
+  /** Retries the changes that earlier processes could not apply: this release may understand them. */
   async retryUnapplied(): Promise<void> {
     for (const span of [keys.unappliedOps(), keys.unappliedRegisters()]) {
       let some: Unapplied[] = [];
@@ -103,27 +103,27 @@ export class RemoteApplier {
     }
   }
 
-  /** Returns the origins whose ops are kept aside, as of the last durable batch. */
+  /** Returns the quarantined origins, as of the last durable batch. */
   parked(): readonly Parked[] {
     return [...this.#parked.values()];
   }
 
-  /** Number of releases so far. A catch-up session notes it at its beginning, and passes it on at its end. */
+  /** Counts releases from quarantine. A catch-up session reads it when it begins, and passes it with its end frame. */
   get releases(): number {
     return this.#releases;
   }
 
-  /** Calls `listener` when the set of parked origins has changed, or the reason of one. Returns how to stop that. */
+  /** Calls `listener` when the quarantined origins or their reasons change. Returns a function that unsubscribes. */
   onParked(listener: () => void): () => void {
     this.#parkedListeners.add(listener);
     return () => this.#parkedListeners.delete(listener);
   }
 
   /**
-   * Merges what is parked of `origin`, and releases the origin. `isForced`: a person asks for it, so the timestamps do
-   * not matter. An origin with two histories goes on with the present one; the audit finds what differs by then, and
-   * merging settles it. Resolves when everything is durable.
-   * @returns whether the origin was parked.
+   * Merges the quarantined ops of `origin`, and releases it. `isForced`: an operator requested it, so timestamps are
+   * ignored. A forked origin continues with its current history; anti-entropy finds and merges the differences.
+   * Resolves when everything is durable.
+   * @returns whether the origin was quarantined.
    */
   async release(origin: Origin, isForced: boolean): Promise<boolean> {
     const parked = this.#parked.get(origin);
@@ -138,7 +138,7 @@ export class RemoteApplier {
     return true;
   }
 
-  /** Runs `merge` in a transaction. If a change makes it throw, the transaction is repeated carefully, and that change is held. */
+  /** Runs `merge` in a transaction. If a change throws, retries change by change, and stores that one as unapplied. */
   async #merging<Result>(merge: (merger: MergeRemote) => Promise<Result>, isCareful = false): Promise<Result> {
     let held: readonly Unapplied[] = [];
     try {
@@ -192,7 +192,7 @@ export class RemoteApplier {
   }
 }
 
-/** Reports whether the fault is in what was sent, or in who this node is. Applying works all the same. */
+/** Reports whether the error lies in the peer's data or this node's identity, and so is no failure of the applier. */
 function isRightlyRefused(cause: unknown): boolean {
   return refusalReason(cause) !== undefined || cause instanceof OwnPastError || cause instanceof EquivocationError;
 }

@@ -42,22 +42,22 @@ export class ReplicationSource {
     return await chainAt(this.#deps.stored, dot);
   }
 
-  /** Returns the next ops of `origin` from `seq` on; `undefined` when there are none yet, or the log has lost them. */
+  /** Returns the next ops of `origin` from `seq` on; `undefined` when there are none yet, or they were trimmed. */
   async opsFrom(origin: Origin, seq: number): Promise<OpBatch | undefined> {
     return await readBatch(this.#deps.stored, origin, seq);
   }
 
   /**
-   * Yields everything that is held here and not in `have`: ops if the log still has them, otherwise the live index, and
-   * last the end frame, which lets the caller move its heads. All of it is as of one moment between two batches.
+   * Yields everything that this node has beyond `have`: ops if the log still has them, otherwise the live index, and
+   * last the end frame, which lets the caller advance its version vector. All frames come from one snapshot.
    */
   async *missing(have: VersionVector): AsyncGenerator<PullFrame, void> {
     const scans = await this.#deps.writer.runReadOnly(async () => await scanMissing(this.#deps.stored, have));
-    // Past the cache of rows: each register is read once, and asking the cache for all would be a tenth of the work.
+    // Bypasses the row cache: each register is read once, and the cache lookups would be a tenth of the work.
     yield* sessionOf({ stored: new StoredView(this.#deps.kv), reader: this.#deps.reader }, scans, have);
   }
 
-  /** Encodes the registers behind a reference, with the manifests' bytes, for a peer that lacks them. */
+  /** Encodes the registers of a tag or digest, with the manifests' bytes, for a peer that is missing them. */
   async lookup(repo: RepositoryName, reference: Reference): Promise<readonly Uint8Array[]> {
     return await lookUp(this.#deps.reader, repo, reference);
   }
@@ -68,7 +68,7 @@ export class ReplicationSource {
     for await (const { key } of this.#deps.stored.rows(keys.allWaiters())) {
       const digest = keys.digestPart(key, 0);
       const waiter = keys.waiterOf(key);
-      // A tag waits for a manifest that nobody has linked yet. The op that does brings the bytes or says who has them.
+      // A tag waits for a manifest that is not linked yet. The linking op will carry the bytes or identify their holder.
       if (waiter.kind === "tags" || (await this.#deps.reader.contentRow(digest)) !== undefined) continue;
       const authors = wanted.get(digest) ?? [];
       wanted.set(digest, authors);
@@ -80,7 +80,7 @@ export class ReplicationSource {
     return [...wanted].map(([digest, authors]) => ({ digest, authors }));
   }
 
-  /** Reads every register as of the moment at which `begun` is called. No batch is under way then. */
+  /** Reads a snapshot of all registers. `onSnapshot` is called at the moment it is taken, between two batches. */
   async registers(begun: () => void = () => {}): Promise<AsyncIterable<RegisterRow>> {
     return await this.#deps.writer.runReadOnly(async () => {
       begun();

@@ -1,4 +1,4 @@
-/** What periodic passes leave for the next start. A state that is lost or damaged only makes its pass run earlier. */
+/** State that periodic jobs persist across restarts. If it is lost or damaged, the job only runs earlier. */
 import type { GcCycle } from "../../../shared/api/gc.ts";
 import { DiskFullError } from "../../../shared/disk-errors.ts";
 import { bufferOf } from "../../../shared/encoding/bytes.ts";
@@ -17,7 +17,7 @@ type States = {
   readonly audit: { readonly atMs: number; readonly stateHash: string; readonly sums: readonly string[] };
   readonly unnamed: {
     readonly blobs: readonly (SizedBlob & { readonly repos: readonly RepositoryName[] })[];
-    /** Saved as the process ended. */
+    /** Whether this was saved at a clean stop. */
     readonly isFinal: boolean;
   };
 };
@@ -25,7 +25,7 @@ type States = {
 type Saved<Name extends keyof States> = States[Name] & { readonly origin: string; readonly boot: number };
 type Writer = Pick<Metadata, "self" | "transact">;
 
-/** A restored or salvaged store has a new origin, and so no state. */
+/** Ignores state that was saved under another origin, as in a restored or salvaged store. */
 export async function readState<Name extends keyof States>(
   { reader, self }: Pick<Metadata, "reader" | "self">,
   name: Name,
@@ -46,7 +46,7 @@ export async function saveState<Name extends keyof States>(
   await writeIfPossible(metadata, async (transaction) => transaction.putLocal(keys.savedStateRow(name), row));
 }
 
-/** For notes of progress, without which a fenced node or one with a full disk goes on working. */
+/** A best-effort write for progress records: does nothing on a fenced (read-only) node or a full disk. */
 export async function writeIfPossible(
   metadata: Writer,
   write: (transaction: Transaction) => Promise<void>,
@@ -58,7 +58,7 @@ export async function writeIfPossible(
   }
 }
 
-/** The checksum of the row vouches for the fields. */
+/** The row's checksum was verified, so the fields need no validation. */
 function isSaved<Name extends keyof States>(value: unknown): value is Saved<Name> {
   return typeof value === "object" && value !== null;
 }

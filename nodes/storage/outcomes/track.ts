@@ -1,6 +1,6 @@
 import type { Call, Outcomes, SelfTest } from "../../protocol/outcomes.ts";
 
-/** Records `work` as an attempt, and returns it. Its caller therefore waits no longer than before. */
+/** Records the outcome of `work` for health checks. Returns the same promise, so tracking adds no latency. */
 export type Track = <Result>(call: Call, work: Promise<Result>) => Promise<Result>;
 
 /** With `selfTest`, the attempts are the steps of that test. */
@@ -15,7 +15,7 @@ export function trackIn(outcomes: Pick<Outcomes, "begin" | "end">, selfTest?: Se
   };
 }
 
-/** Records the wait for each item as an attempt. The time that the reader takes between two items is in none. */
+/** Tracks each `next()` of the iterator as an attempt, which excludes the time that the consumer spends between items. */
 export function trackEach<Item>(track: Track, call: Call, items: AsyncIterable<Item>): AsyncIterable<Item> {
   return {
     [Symbol.asyncIterator]: () => {

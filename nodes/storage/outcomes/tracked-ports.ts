@@ -1,6 +1,6 @@
 /**
- * The storage ports, with each call recorded as an attempt at the operation that needs it. Such a call waits for nothing
- * but the disk or the bucket, so a slow client, peer or upstream never shows here.
+ * Wraps the storage ports so that health checks see the outcome of each call, by operation. Such a call waits for
+ * nothing but the disk or the bucket, so a slow client, peer or upstream never shows here.
  *
  * The self-test of an operation has to call every method that is listed for it here, or it would pass while clients fail.
  * Methods for which no client waits are passed on as they are.
@@ -110,7 +110,7 @@ function trackedStore(store: BlobStore, track: Track): BlobStore {
   };
 }
 
-/** `fill` ends when its client leaves, and reads the store by calls that are tracked. */
+/** `fill` is not tracked: it aborts when its client disconnects, and its reads of the store are tracked anyway. */
 function trackedCache(cache: DiskCache, track: Track): DiskCache {
   const reading = callsOf("read-layer");
   const { bytes, fill, distrust, remove } = cache;
@@ -127,7 +127,7 @@ function trackedCache(cache: DiskCache, track: Track): DiskCache {
   };
 }
 
-/** `sendTo` goes at the client's pace. A `read` of the same file comes before it. */
+/** `sendTo` is not tracked: it runs at the client's pace, and a tracked `read` of the same file precedes it. */
 function trackedBlob(blob: StoredBlob, callOf: (method: string) => Call, track: Track): StoredBlob {
   const { url } = blob;
   return {

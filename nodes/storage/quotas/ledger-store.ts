@@ -1,4 +1,4 @@
-/** Loads and saves the ledgers of quotas, and removes the rows of those that were dropped. */
+/** Loads and saves quota ledgers (`quota-ledger.ts`), and deletes the rows of dropped ledgers. */
 import { bufferOf } from "../../../shared/encoding/bytes.ts";
 import { invariant } from "../../../shared/invariant.ts";
 import type { Kv } from "../../ports/kv.ts";
@@ -18,7 +18,7 @@ export class LedgerStore implements SubscriberRows {
   #ledgers: readonly QuotaLedger[];
   #saved: string;
   #created = 0;
-  /** Where the search for rows without a ledger goes on. */
+  /** Where the search for rows without a ledger continues. */
   #cleanup: { readonly from: keys.Key } | undefined = keys.quotaRows();
 
   private constructor(kv: Kv, rows: Store, nonce: string, saved: string) {
@@ -31,7 +31,7 @@ export class LedgerStore implements SubscriberRows {
     this.#ledgers = summaries.map((summary) => new QuotaLedger(rows, summary));
   }
 
-  /** The ledgers read from `rows`. `nonce` is that of this start. */
+  /** The ledgers read from `rows`. `nonce` is unique to this boot, and makes new ledger ids unique. */
   static async open(kv: Kv, rows: Store, nonce: string): Promise<LedgerStore> {
     const row = await unlessDamaged(new StoredView(kv).get(keys.QUOTA_LEDGERS));
     return new LedgerStore(kv, rows, nonce, row === undefined ? NO_LEDGERS : bufferOf(row).toString());
@@ -103,7 +103,7 @@ export class LedgerStore implements SubscriberRows {
   }
 }
 
-/** The checksum of the row vouches for the items. */
+/** The row's checksum was verified, so the items need no validation. */
 function isSummaryList(value: unknown): value is readonly LedgerSummary[] {
   return Array.isArray(value);
 }

@@ -1,6 +1,6 @@
 /**
- * The bytes that count against one quota: every digest once, however many manifests name it. A row for each manifest
- * lists what it was counted with, which makes counting idempotent, and outlasts the manifest's bytes.
+ * The bytes that count against one quota: every digest once, however many manifests reference it. A row for each
+ * manifest lists what it was counted with, which makes counting idempotent, and outlasts the manifest's bytes.
  *
  * Edits stay in memory until the image feed saves them with its cursor, so a push waits for no further write.
  */
@@ -15,34 +15,34 @@ import { decodeBlob } from "../schema/rows.ts";
 import { storedParts } from "./quota-parts.ts";
 
 export type LedgerSummary = {
-  /** Names its rows, and is never used again. */
+  /** The prefix of the ledger's keys. Never reused. */
   readonly id: string;
-  /** Stands for the repositories that it covers. */
+  /** Identifies the set of repositories that the ledger covers. */
   readonly scope: string;
   readonly usedBytes: number;
-  /** Until then, `usedBytes` is a lower bound. */
+  /** Whether all existing manifests have been counted. Until then, `usedBytes` is a lower bound. */
   readonly isBuilt: boolean;
 };
 
 type Count = {
   /** The size of the stored bytes, once it is known. */
   measured: number | undefined;
-  /** By the size that they state, oldest first. Manifests may disagree, and a wrong size must go with the last of them. */
+  /** Reference counts by declared size, oldest first. Manifests may disagree; a wrong size goes with its last reference. */
   readonly references: Map<number, number>;
 };
 
 export class QuotaLedger {
   readonly id: string;
   readonly scope: string;
-  /** Callers of the methods take turns here. */
+  /** Callers must hold this mutex around the methods. */
   readonly queue = new OneAtATime();
   /** Unsaved rows, as text. The empty text deletes a row. */
   readonly edits = new Map<keys.Key, string>();
   usedBytes: number;
   isBuilt: boolean;
-  /** One of its rows could not be read, so it has to be replaced. */
+  /** Set when a row could not be read. The ledger must then be rebuilt. */
   isDamaged = false;
-  /** The position in the change log up to which requests have brought it, ahead of the feed. */
+  /** The change log position up to which requests have updated the ledger, ahead of the feed. */
   position = 0;
   readonly #store: Store;
 
@@ -86,7 +86,7 @@ export class QuotaLedger {
     }
   }
 
-  /** Corrects the sizes of blobs that were counted before their bytes were here. One of its repositories must have each. */
+  /** Corrects the sizes of blobs that were counted before their bytes arrived. Each must be linked in the ledger's scope. */
   async measure(digests: readonly Digest[]): Promise<void> {
     for (const { digest, count, measured } of await this.#measurable(digests)) {
       this.#replace(digest, count, { ...count, measured });
@@ -127,7 +127,7 @@ export class QuotaLedger {
   }
 
   async #read(wanted: readonly keys.Key[]): Promise<readonly string[]> {
-    // Taken first, because a checkpoint during the read drops them.
+    // Edits are copied first, because a checkpoint during the read drops them.
     const edited = wanted.map((key) => this.edits.get(key));
     const unedited = wanted.filter((_, index) => edited[index] === undefined);
     try {

@@ -1,7 +1,7 @@
 /**
- * What a manifest adds to a quota: itself and the blobs that it names. Unlike the parts of an image, these include absent
- * and deleted blobs, which an upload can supply without a push of the manifest. For the same reason they include
- * foreign layers, with no size while the repository lacks them. Children count by themselves.
+ * What a manifest adds to a quota: itself and the blobs that it references. Unlike the parts of an image, these include
+ * absent and deleted blobs, which an upload can supply without a push of the manifest. For the same reason they include
+ * foreign layers, with no size while the repository lacks them. Child manifests are counted separately.
  */
 import { isSupported } from "../../../shared/oci/descriptor.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
@@ -20,7 +20,7 @@ const MANIFESTS_AT_ONCE = 16;
 export type QuotaPart = SizedBlob & { readonly isMeasured: boolean };
 export type SizedManifest = ManifestName & Pick<Linked, "size" | "manifest">;
 
-/** Goes by a blob's real size where it is stored, since a manifest may understate it, but reveals none of another repository. */
+/** Uses a stored blob's real size, which a manifest may understate, unless that would reveal another repository's blob. */
 export async function partsOf(
   store: Store,
   { repo, digest, size, manifest }: SizedManifest,

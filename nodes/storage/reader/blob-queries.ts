@@ -11,10 +11,10 @@ import * as keys from "../schema/keys.ts";
 import { type BlobRow, decodeBlob } from "../schema/rows.ts";
 import { ImageQueries } from "./image-queries.ts";
 
-/** Manifests that are read to learn who has pushed a blob that they name. */
+/** How many referencing manifests are read to find out who pushed a blob. */
 const AUTHORS_SAMPLED_MAX = 32;
 
-/** `unproven`: only cached manifests name the blob, and their upstream has not sent it. */
+/** `unverified`: only cached manifests reference the blob, and their upstream has not shown that it has the bytes. */
 export type BlobAccess = "granted" | "unproven" | "none";
 
 export class BlobQueries extends ImageQueries {
@@ -72,13 +72,13 @@ export class BlobQueries extends ImageQueries {
     return await Array.fromAsync(this.view.rows(keys.removedBlobs()), ({ key }) => keys.digestPart(key, 0));
   }
 
-  /** Returns a repository that names the blob or was given it, and has not deleted it since. */
+  /** Returns a repository that references or explicitly links the blob, and has not deleted it since. */
   async repositoryOfBlob(digest: Digest): Promise<RepositoryName | undefined> {
     for await (const repo of this.repositoriesOfBlob(digest)) return repo;
     return undefined;
   }
 
-  /** Yields every such repository. Reads one row for each, however many of its manifests name the blob. */
+  /** Yields every such repository. Reads one row for each, however many of its manifests reference the blob. */
   async *repositoriesOfBlob(digest: Digest): AsyncGenerator<RepositoryName, void> {
     for (let span = keys.manifestsNaming(digest); ; ) {
       const [row] = await Array.fromAsync(this.view.rows(span, { limit: 1 }));
@@ -89,7 +89,7 @@ export class BlobQueries extends ImageQueries {
     }
   }
 
-  /** Reports whether `repo` has the blob: uploaded or mounted here, or named by a manifest, and not deleted since. */
+  /** Reports whether `repo` has the blob: uploaded or mounted here, or referenced by a manifest, and not deleted since. */
   async linksBlob(repo: RepositoryName, digest: Digest): Promise<boolean> {
     const mark = winnerOf(await this.register({ kind: "blob", repo, digest }));
     if (mark?.value.kind === "removed") return await this.#isNamedAfter(mark, repo, digest);
@@ -98,11 +98,11 @@ export class BlobQueries extends ImageQueries {
     return false;
   }
 
-  /** Like `linksBlob`, but tells whether the repository's readers may have the bytes that the cluster holds. */
+  /** Like `linksBlob`, but also decides whether the repository's readers may get the bytes that the cluster holds. */
   async accessTo(repo: RepositoryName, digest: Digest): Promise<BlobAccess> {
     if (!(await this.linksBlob(repo, digest))) return "none";
     if ((await this.view.get(keys.blobLinkRow(repo, digest))) !== undefined) return "granted";
-    // The first row decides for a pushed repository, and the mark for most cached ones.
+    // Cheapest first: one reference decides for a pushed repository, and the verification mark for most cached ones.
     const isGranted =
       (await this.#isGrantedByNaming(repo, digest, { limit: 1 })) ||
       (await this.isProven(repo, digest)) ||
@@ -116,7 +116,7 @@ export class BlobQueries extends ImageQueries {
     return unproven;
   }
 
-  /** Reports whether the upstream above `repo` has sent the blob, or everybody knows its bytes. */
+  /** Reports whether the upstream of `repo` has sent the blob, or the blob is the well-known empty JSON object. */
   async isProven(repo: RepositoryName, digest: Digest): Promise<boolean> {
     if (digest === EMPTY_JSON) return true;
     for (const name of markNamesFor(repo, digest)) {
@@ -126,7 +126,7 @@ export class BlobQueries extends ImageQueries {
     return false;
   }
 
-  /** Reports whether the blob has no mark, and is granted by a manifest that release 0.2.0 has cached in `repo`. */
+  /** Reports whether the blob has no verification mark, but is granted by a manifest that release 0.2.0 cached in `repo`. */
   async isCachedWithoutMark(repo: RepositoryName, digest: Digest): Promise<boolean> {
     if (await this.isProven(repo, digest)) return false;
     for await (const { key } of this.view.rows(keys.namedBy(digest, repo))) {
@@ -136,7 +136,7 @@ export class BlobQueries extends ImageQueries {
     return false;
   }
 
-  /** Like `repositoriesOfBlob`, without those in which the blob is unproven. */
+  /** Like `repositoriesOfBlob`, without those in which the blob is unverified. */
   async *repositoriesGranting(digest: Digest): AsyncGenerator<RepositoryName, void> {
     for await (const repo of this.repositoriesOfBlob(digest)) {
       if ((await this.accessTo(repo, digest)) === "granted") yield repo;
@@ -167,15 +167,15 @@ export class BlobQueries extends ImageQueries {
     return (await this.holdsBlob(repo, digest)) || (await this.manifest(repo, digest)) !== undefined;
   }
 
-  /** Reports whether someone who did not know of the delete has since pushed the blob and a manifest that names it. */
+  /** Reports whether a manifest that references the blob was pushed after the delete, by a node that had not seen it. */
   async #isNamedAfter(removal: Version, repo: RepositoryName, digest: Digest): Promise<boolean> {
     for await (const version of this.#namings(repo, digest)) if (isLater(version, removal)) return true;
     return false;
   }
 
   /**
-   * Returns who pushed what names the blob in `repo`, one entry per node: these nodes are likely to hold it. Only a
-   * sample of the manifests is read, because a base layer is named by all of them, and a client is waiting.
+   * Returns the authors of the manifests that reference the blob, one per node: these nodes are likely to hold it. Only
+   * a sample of the manifests is read, because a base layer is referenced by all of them, and a client is waiting.
    */
   async blobAuthors(repo: RepositoryName, digest: Digest): Promise<readonly Author[]> {
     const authors = new Map<string, Author>();
@@ -184,7 +184,7 @@ export class BlobQueries extends ImageQueries {
     return [...authors.values()];
   }
 
-  /** Yields the writes of the manifests of `repo` that name the blob, and the one that links the blob by itself. */
+  /** Yields the versions of the manifests in `repo` that reference the blob, and of the blob's explicit link. */
   async *#namings(repo: RepositoryName, digest: Digest, options?: RowsOptions): AsyncGenerator<Version, void, void> {
     for await (const { key } of this.view.rows(keys.namedBy(digest, repo), options)) {
       const by = keys.digestPart(key, 2);

@@ -1,6 +1,6 @@
 /**
- * All tags of the repositories that were asked for lately. Unlike `QueryCache`, it reads only the changed rows again:
- * a repository with 10,000 tags is the kind that gets a push between any two looks.
+ * Caches all tags, with their timestamps, of recently listed repositories. Unlike `QueryCache`, it rereads only changed
+ * rows: a repository with 10,000 tags is likely to get a push between any two listings.
  */
 import { LRUCache } from "lru-cache";
 import type { Hlc } from "../../../shared/crdt/hlc.ts";
@@ -16,7 +16,7 @@ import { MetadataReader } from "./metadata-reader.ts";
 
 export const TAGS_KEPT_MAX = 200_000;
 export const REPOSITORIES_KEPT_MAX = 64;
-/** With so many changes since the last look, nobody is watching the repository. */
+/** A repository with this many changes since its last listing is evicted from the cache. */
 const CHANGED_MAX = 1_000;
 const TAGS_PER_READ = 250;
 
@@ -33,7 +33,7 @@ type Kept = { readonly tags: Promise<readonly DatedTag[]>; readonly changed: Set
 export class DatedTags {
   readonly #view: Store;
   readonly #lists: Lists;
-  /** By the group of the tags' keys. */
+  /** By repository, as `keys.groupOf` its tag keys. */
   readonly #kept = new LRUCache<string, Kept>({ max: REPOSITORIES_KEPT_MAX, maxSize: TAGS_KEPT_MAX });
 
   constructor(source: RowSource, lists: Lists) {
@@ -44,7 +44,7 @@ export class DatedTags {
     });
   }
 
-  /** Returns the tags that show a manifest, in any order. */
+  /** Returns the tags that resolve to a manifest, in any order. */
   async of(repo: RepositoryName): Promise<readonly DatedTag[]> {
     const counts = await new MetadataReader(this.#view).repositoryRow(repo);
     const group = keys.groupOf(keys.tagsOf(repo, undefined).from);

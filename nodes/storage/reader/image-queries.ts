@@ -41,13 +41,13 @@ export class ImageQueries {
     this.view = view;
   }
 
-  /** Returns what the tag shows: the winner or, until the winner's manifest has arrived, what it showed before. */
+  /** Resolves the tag: to its winning version or, until that version's manifest has arrived, to its previous target. */
   async tag(repo: RepositoryName, tag: Tag): Promise<TagState | undefined> {
     const { visible } = await this.tagRow(repo, tag);
     return visible?.value.kind === "tag" ? { digest: visible.value.digest, version: visible } : undefined;
   }
 
-  /** Returns the tag's last write, shown or not; `undefined` also if its manifest was deleted: nobody sends that. */
+  /** Returns the tag's last write, visible or not; `undefined` if its manifest was deleted, and so will never arrive. */
   async lastWrittenTo(repo: RepositoryName, tag: Tag): Promise<TagState | undefined> {
     const version = winnerOf((await this.tagRow(repo, tag)).register);
     if (version?.value.kind !== "tag") return undefined;
@@ -56,7 +56,7 @@ export class ImageQueries {
     return link?.value.kind === "removed" ? undefined : { digest, version };
   }
 
-  /** Reports whether the tag does not show its last write yet, because the manifest has not arrived. */
+  /** Reports whether the tag's last write is not visible yet, because its manifest has not arrived. */
   async isBehind(repo: RepositoryName, tag: Tag): Promise<boolean> {
     const { register, visible } = await this.tagRow(repo, tag);
     const winner = winnerOf(register);
@@ -65,8 +65,8 @@ export class ImageQueries {
   }
 
   /**
-   * Reports whether lists of `repo` may lack a write of an origin that `isMeant`, because a manifest has not arrived.
-   * The number of the write that waits says nothing: it may have replaced earlier ones that were never shown here.
+   * Reports whether listings of `repo` may omit a write of a relevant origin, because a manifest has not arrived. The
+   * waiting write's sequence number is ignored: it may have replaced earlier writes that were never visible here.
    */
   async listsLack(repo: RepositoryName, isMeant: (origin: Origin) => boolean): Promise<boolean> {
     const isWrittenBy = ({ context }: Register): boolean => context.keys().some(isMeant);
@@ -129,8 +129,8 @@ export class ImageQueries {
   }
 
   /**
-   * Lists the manifests of more than `bytesMin` bytes that are here and that a repository has or an index names. These
-   * do not travel in ops. Reads every link to a manifest; one that several repositories have is listed once for each.
+   * Lists the manifests of more than `bytesMin` bytes that are here and that a repository has or an index names. Ops do
+   * not carry their bytes. Reads every link to a manifest; one that several repositories have is listed once for each.
    */
   async *largeManifests(bytesMin: number): AsyncIterable<{ readonly digest: Digest; readonly size: number }> {
     for await (const { key, value } of this.view.rows(keys.manifestRegisters())) {
@@ -147,7 +147,7 @@ export class ImageQueries {
     return false;
   }
 
-  /** Lists the tags whose winner is the manifest, whether they show it or not. */
+  /** Lists the tags whose winning version points to the manifest, whether or not that version is visible yet. */
   async tagsAt(repo: RepositoryName, digest: Digest): Promise<readonly Tag[]> {
     const tags: Tag[] = [];
     for await (const { key } of this.view.rows(keys.tagsAt(repo, digest))) {
@@ -172,7 +172,7 @@ export class ImageQueries {
     return await readCheckedHistory(this.view, { repo, tag }, await this.tagRow(repo, tag));
   }
 
-  /** Lists the tags whose siblings disagree. `after` is the `repo:tag` at which the last page ended. */
+  /** Lists the tags whose concurrent versions disagree. `after` is the `repo:tag` at which the last page ended. */
   async conflicts({ after, limit }: Page): Promise<readonly Conflict[]> {
     const found: Conflict[] = [];
     if (limit <= 0) return found;

@@ -1,6 +1,6 @@
 /**
- * The lists that clients page through, a thousand rows at a time. They take the rows in the groups in which the store
- * reads them, because a promise for each row would be a third of a page's cost. So they show only what is durable.
+ * Paginated listings of tags, repositories and referrers. They process rows in the store's own batches, because a
+ * promise for each row would be a third of a page's cost. So they cannot see a transaction's uncommitted writes.
  */
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
@@ -23,7 +23,7 @@ export class Lists {
     this.#view = view;
   }
 
-  /** Tags that show a manifest, in byte order. */
+  /** Tags that resolve to a manifest, in byte order. */
   async tags(repo: RepositoryName, { after, limit }: Page): Promise<readonly Tag[]> {
     if (limit <= 0) return [];
     const undeleted = keys.undeletedTagsOf(repo, after);

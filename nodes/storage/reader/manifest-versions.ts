@@ -1,4 +1,4 @@
-/** All manifests of the repositories that followers have asked for lately. Like `DatedTags`, it reads only changes again. */
+/** Caches the manifest versions of repositories that following registries poll. Like `DatedTags`, it rereads only changes. */
 import { LRUCache } from "lru-cache";
 import { decodeRegister } from "../../../shared/crdt/change.ts";
 import { type ListedVersion, listedVersionOf } from "../../../shared/crdt/listed-version.ts";
@@ -13,13 +13,13 @@ import * as keys from "../schema/keys.ts";
 import { TAGS_KEPT_MAX } from "./dated-tags.ts";
 import { MetadataReader } from "./metadata-reader.ts";
 
-/** With so many changes since the last look, nobody is following the repository. */
+/** A repository with this many changes since its last listing is evicted from the cache. */
 const CHANGED_MAX = 1_000;
 
 type VersionedManifest = {
   readonly digest: Digest;
   readonly version: ListedVersion;
-  /** What an index lists; `undefined` until its bytes have arrived. */
+  /** The digests that an index lists; `undefined` until its bytes have arrived. */
   readonly entries: readonly string[] | undefined;
 };
 
@@ -29,7 +29,7 @@ type Kept = { readonly manifests: Promise<readonly VersionedManifest[]>; readonl
 export class ManifestVersions {
   readonly #store: Store;
   readonly #reader: MetadataReader;
-  /** By the group of the manifests' keys. */
+  /** By repository, as `keys.groupOf` its manifest keys. */
   readonly #kept = new LRUCache<string, Kept>({ maxSize: TAGS_KEPT_MAX });
 
   constructor(source: RowSource) {

@@ -1,4 +1,4 @@
-/** Reads what a node remembers for itself between starts. */
+/** Reads the node's unreplicated state that persists across restarts. */
 
 import type { MemberNews } from "../../../shared/cluster/member.ts";
 import { decodeMemberNews } from "../../../shared/cluster/member-news.ts";
@@ -14,7 +14,7 @@ export class NodeState {
     this.#view = view;
   }
 
-  /** Returns 0 if the row is absent or damaged: the signing key and the peers tell as well that accounts are on. */
+  /** Returns 0 if the row is absent or damaged: the signing key and the peers also show that accounts are on. */
   async accountsPhase(): Promise<number> {
     try {
       const row = await this.#view.get(keys.ACCOUNTS_PHASE);
@@ -36,7 +36,7 @@ export class NodeState {
     return row === undefined ? NO_SCRUB : decodeScrub(row);
   }
 
-  /** Returns the secret that signs the names of uploads; `undefined` before the first upload. */
+  /** Returns the secret that signs upload ids; `undefined` before the first upload. */
   async uploadSecret(): Promise<Uint8Array | undefined> {
     return await this.#view.get(keys.UPLOAD_SECRET);
   }
@@ -46,7 +46,7 @@ export class NodeState {
     for await (const { value } of this.#validRows(keys.allUploads(), onDamaged)) yield decodeUpload(value);
   }
 
-  /** Returns the highest incarnation in use; 0 in a store that never had one, or whose row is damaged. */
+  /** Returns the highest reserved gossip incarnation; 0 if the row is absent or damaged. */
   async incarnationsReserved(onDamaged: (error: DamagedRowError) => void): Promise<number> {
     try {
       const row = await this.#view.get(keys.INCARNATIONS);
@@ -65,12 +65,12 @@ export class NodeState {
       return row === undefined ? undefined : decodeNumber(row) === 1;
     } catch (cause) {
       if (!(cause instanceof DamagedRowError)) throw cause;
-      // The other members restore a true mark, whereas a false one would spread to them.
+      // Other members correct a wrong `false`, whereas a wrong `true` would spread to them.
       return false;
     }
   }
 
-  /** Yields what was last heard of each member. Damaged news, which comes again, is reported to `onDamaged`. */
+  /** Yields the last gossip about each member. Damaged rows are reported to `onDamaged`; gossip will replace them. */
   async *members(onDamaged: (error: DamagedRowError) => void): AsyncIterable<MemberNews> {
     for await (const { value } of this.#validRows(keys.allMembers(), onDamaged)) yield* decodeMemberNews(value);
   }

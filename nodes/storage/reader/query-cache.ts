@@ -1,12 +1,11 @@
 /**
- * Caches answers that were computed from rows, until one of those rows changes.
+ * Caches query results until one of the rows that they were computed from changes.
  *
- * Caches in front of registries go wrong because somebody has to remember what to drop: a tag that moved, a blob that
- * was deleted from one repository and not from another (CVE-2026-35172 was such a cache). Here nobody has to. An answer
- * is computed over a view that notes every row and every range it was asked for. The single writer names the rows of
- * each batch before anybody hears of it, and every answer that was made of one of them is dropped at once. An absent
- * row counts like any other, so an answer that depends on its absence is dropped when it appears. `undefined` is never
- * cached.
+ * Manual invalidation is error-prone: a tag moves, or a blob is deleted from one repository and not from another
+ * (CVE-2026-35172 was such a cache). Here it is automatic. A query runs over a view that records its read set: every
+ * row and range. The single writer reports the rows of each batch before it acknowledges the batch, and every result
+ * that read one of them is dropped at once. Reads of absent rows are recorded too, so a result is dropped when such a
+ * row appears. `undefined` is never cached.
  */
 import { LRUCache } from "lru-cache";
 import type { Row, RowSource, RowsOptions, View } from "../rows/view.ts";
@@ -47,7 +46,7 @@ export class QueryCache<Answer> {
     return this.#answers.get(name)?.answer;
   }
 
-  /** Returns the cached answer, or that of `workOut`, which may depend on nothing but the rows and `name`. */
+  /** Returns the cached result, or that of `compute`, which may depend on nothing but the rows and `name`. */
   async get(
     name: string,
     workOut: (reader: MetadataReader) => Promise<Answer | undefined>,
@@ -90,7 +89,7 @@ export class QueryCache<Answer> {
   }
 }
 
-/** A view that notes what it was asked for. */
+/** A view that records which rows and key groups were read through it. */
 class ReadSet implements View {
   readonly rowNames = new Set<string>();
   readonly groups = new Set<string>();
@@ -101,7 +100,7 @@ class ReadSet implements View {
     this.#below = below;
   }
 
-  /** Whether nothing that was read has changed since, and all of it was of a kind whose changes are noticed. */
+  /** Whether nothing that was read has changed since, and every scan stayed within one key group, which can be tracked. */
   get isValid(): boolean {
     return this.#isValid;
   }

@@ -1,5 +1,5 @@
 /**
- * The counters of the node and of its repositories while changes are merged. Nearly every change moves some, so they
+ * The counters of the node and of its repositories while changes are merged. Nearly every change updates some, so they
  * are added up in memory and written once.
  */
 
@@ -19,7 +19,7 @@ import {
   sumOfKind,
 } from "../schema/rows.ts";
 
-/** What one change adds to the counters: negative where it takes away. */
+/** The delta of one change, which may be negative. */
 type Addition = { readonly repo: RepositoryName; readonly manifests: number; readonly tags: number };
 
 /** All methods must be called inside `Overlay.decide`, and are undone with its writes. */
@@ -66,7 +66,7 @@ export class Counters {
     });
   }
 
-  /** @returns 1 when the repository has come to be, -1 when it is gone, and 0 otherwise. */
+  /** @returns 1 when the repository was created, -1 when it is gone, and 0 otherwise. */
   #writeRepository(repo: RepositoryName, additions: readonly Addition[]): number {
     const key = keys.repositoryRow(repo);
     const row = this.#rows.at(key);

@@ -1,9 +1,9 @@
 /**
- * Which tags a manifest has had, as far as this node can tell. Histories say most of it, and leave a row for each move that
- * they trim. But while they have gaps (`history-gaps.ts`), any tag from before then may have pointed to any manifest from
- * before then.
+ * Records which tags a manifest has had, and its first push, for retention. Tag histories cover most of that, and leave
+ * a row for each move that they trim. While they have gaps (`history-gaps.ts`), any tag from before the gap may have
+ * pointed to any manifest from before it.
  *
- * The rows outlive their manifest, as its register does, because it can come back.
+ * The rows outlive a delete of their manifest, as its register does, because the manifest can be pushed again.
  */
 
 import { wallMsOf } from "../../../shared/crdt/hlc.ts";
@@ -37,7 +37,7 @@ export async function* targetsOfMoves(view: View, repo: RepositoryName, tag: Tag
   }
 }
 
-/** Yields at least the pasts of `digests`: in one scan, unless the repository has many more, of deleted manifests. */
+/** Yields former tags and first pushes of at least `digests`. One scan, unless deleted manifests have left many rows. */
 export async function* readPasts(
   view: View,
   repo: RepositoryName,

@@ -1,6 +1,6 @@
 /**
- * Keeps the gaps of this node's histories (`shared/crdt/history-gaps.ts`). Their time has a row of its own, which is all
- * that earlier releases read and write.
+ * Stores the gaps of this node's tag histories: ops that it never applied one by one (`shared/crdt/history-gaps.ts`).
+ * The time up to which there are gaps has a row of its own, the only one that earlier releases read and write.
  */
 import type { Origin } from "../../../shared/cluster/identity.ts";
 import type { Change } from "../../../shared/crdt/change.ts";
@@ -49,7 +49,7 @@ type Start = {
   readonly wallMs: number;
 };
 
-/** Notes the gaps that have arisen while this release did not run: by damage, or under an earlier release. */
+/** Records gaps that arose while this release was not running: by damage, or under an earlier release. */
 export async function recordGapsAtStart(rows: Overlay, { store, origin, wallMs }: Start): Promise<void> {
   if (store === "new") return rows.put(keys.MOVES_COMPLETE_SINCE, encodeNumber(0));
   const stored = await unlessDamaged(readGaps(rows));
@@ -60,7 +60,7 @@ export async function recordGapsAtStart(rows: Overlay, { store, origin, wallMs }
   if (isUpToDate && !isDamaged) return;
 
   const gaps = stored ?? NO_GAPS;
-  // The ops that the log has came one by one.
+  // Ops that are still in the op log were applied one by one, so only earlier ones may have been skipped.
   const skipped = (await readOrigins(rows)).map((held) =>
     isDamaged ? held : { origin: held.origin, upto: held.origin === origin ? 0 : held.logFrom - 1, beyond: [] },
   );
@@ -69,7 +69,7 @@ export async function recordGapsAtStart(rows: Overlay, { store, origin, wallMs }
   putGaps(rows, { ...withSkipped(gaps, VersionVector.from(skipped.map(withoutHoles)), 0), inheritedMs, untilMs });
 }
 
-/** Before the end of a session makes the ops of `claims` count as held. */
+/** Call before the end of a catch-up session adds `claims` to the version vector. */
 export async function recordSkippedOps(rows: Overlay, claims: readonly VectorEntry[]): Promise<void> {
   const skipped: VectorEntry[] = [];
   for (const claim of claims) {
@@ -79,15 +79,15 @@ export async function recordSkippedOps(rows: Overlay, claims: readonly VectorEnt
   await recordMissing(rows, VersionVector.from(skipped));
 }
 
-/** After whole registers were merged that this node had lost, or could not apply: the moves before them are not here. */
+/** Call after merging whole registers that this node had lost or could not apply: their earlier moves are missing. */
 export async function recordRepairs(rows: Overlay, changes: readonly Change[]): Promise<void> {
   const heads = changes.flatMap(({ key, register }) => (key.kind === "tag" ? [...register.context] : []));
   await recordMissing(rows, VersionVector.upto(heads));
 }
 
 /**
- * Before whole registers are merged. Siblings share one context there, so their moves seem to have seen more than they
- * had, until a peer supplies the exact ones.
+ * Call before merging whole registers. Their concurrent versions share one causal context, which overstates what each
+ * move had seen, until a peer supplies the exact moves.
  */
 export async function recordSiblings(rows: Overlay, changes: readonly Change[]): Promise<void> {
   const dots: readonly Dot[] = changes.flatMap(({ key, register: { versions } }) =>
@@ -107,7 +107,7 @@ async function recordMissing(rows: Overlay, missing: VersionVector): Promise<voi
   if (clock !== undefined) putGaps(rows, withSkipped(await readGaps(rows), missing, wallMsOf(decodeHlc(clock))));
 }
 
-/** A session leaves a range for each replaced op, far too many to keep. */
+/** Coalesces the ranges into one: a catch-up session leaves a range for each superseded op, far too many to store. */
 function withoutHoles(entry: VectorEntry): VectorEntry {
   const ranges = rangesOf(entry);
   const [first, last] = [ranges[0], ranges.at(-1)];

@@ -1,6 +1,6 @@
 /**
- * The history of a tag: one row for each of its latest moves. Most tags are written once and never move, and the
- * register then says all that such a row would. So the first change of a tag makes no rows: it is *implied* until
+ * The history of a tag: one row for each of its latest *moves* (writes). Most tags are written once and never move, and
+ * the register then says all that such a row would. So the first change of a tag makes no rows: it is *implied* until
  * another one comes, which writes the rows of both. Moves that this node has skipped come from peers: `merge-moves.ts`.
  *
  * Of the pushes that repeat one move (`shared/crdt/repeats.ts`) only the latest counts. The others have rows until the next
@@ -37,7 +37,7 @@ import { gapsAmong } from "./missing-moves.ts";
 
 /** One move more than is shown, because it tells what the oldest shown one replaced. */
 const MOVES_KEPT = TAG_HISTORY_MOVES_MAX + 1;
-/** How many moves may gather beyond the limit before the oldest are removed, so that most writes trim nothing. */
+/** How many moves may accumulate beyond the limit before the oldest are removed, so that most writes trim nothing. */
 const HISTORY_SLACK = 14;
 
 export type Move = {
@@ -57,9 +57,9 @@ export async function readHistory(view: View, name: TagName, row: TagRow): Promi
   return movesIn(await readMoves(view, name, row), winnerOf(row.register)).slice(0, TAG_HISTORY_MOVES_MAX);
 }
 
-/** Like `readHistory`, for callers that must not pass over a move. */
+/** Like `readHistory`, for callers that must know where moves may be missing. */
 export async function readCheckedHistory(view: View, name: TagName, row: TagRow): Promise<readonly CheckedMove[]> {
-  // In this order: ops count as held together with their gaps, and gaps close after their moves are stored.
+  // Read in this order: the version vector grows together with the gaps, and gaps close after their moves are stored.
   const coverage = { held: VersionVector.from(await readOrigins(view)), gaps: await readGaps(view) };
   const rows = await readMoves(view, name, row);
   const gaps = gapsAmong(rows, row.register.context, coverage);
@@ -138,7 +138,7 @@ function movesOf(before: Register, arrived: Register): readonly MoveRow[] {
   }));
 }
 
-/** Returns what the writers of a register, which may have arrived whole, had seen: siblings had not seen each other. */
+/** Returns the causal context before the register's versions were written: concurrent ones had not seen each other. */
 function seenBefore({ versions, context }: Register): Context {
   const seen = new Map(context);
   for (const { dot } of versions) {
@@ -148,7 +148,7 @@ function seenBefore({ versions, context }: Register): Context {
   return seen;
 }
 
-/** Removes earlier repeats and then the oldest of so many moves, if there are too many. @returns how many are left. */
+/** If `moves` exceeds the limit, removes earlier repeats and then the oldest moves. @returns how many are left. */
 export function trimmed(rows: Overlay, { repo, tag }: TagName, moves: number): number {
   if (moves <= MOVES_KEPT + HISTORY_SLACK) return moves;
   const stored = rows.in(keys.movesOf(repo, tag)).map(({ value }) => decodeMove(value));
@@ -162,8 +162,8 @@ export function trimmed(rows: Overlay, { repo, tag }: TagName, moves: number): n
 }
 
 /**
- * Moves arrive in any order, so what each replaced is found among `rows`, newest first, and not by what stood here
- * when it came. One that was not replaced itself, and that a later one had not seen, has lost a conflict.
+ * Moves arrive in any order, so each one's predecessor is derived from `rows` (newest first), not from the tag's value
+ * on arrival. A move that no other replaced, and that a later move had not seen, has lost a conflict.
  */
 function movesIn(rows: readonly MoveRow[], winner: Version | undefined): readonly Move[] {
   const replaced = rows.map(({ seen }, index) =>
@@ -187,13 +187,13 @@ function movesIn(rows: readonly MoveRow[], winner: Version | undefined): readonl
   };
   return rows.map((row, index) => {
     const { at, author, to } = row;
-    // A wrong clock stamps a move earlier than the one that it has replaced.
+    // With a skewed clock, a move's timestamp may be earlier than that of the move that it replaced.
     const before = replaced[index] ?? rows.find(({ dot }) => row.seen !== undefined && isCovered(dot, row.seen));
     return { at, author, from: before === undefined ? row.from : before.to, to, outcome: outcomeOf(row, index) };
   });
 }
 
-/** A repeat from a wrong clock is kept in place of those that follow it. */
+/** With a skewed clock, the history may keep an earlier repeat of a push, which then represents the later ones. */
 function standsFor(row: MoveRow, version: Version): boolean {
   return (
     sameDot(version.dot, row.dot) || isSameRepeat(row, { to: targetOf(version), repeats: repeatsOf(version.value) })

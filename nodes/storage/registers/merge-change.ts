@@ -1,12 +1,12 @@
 /**
- * Applies one change to the rows: the register is merged, and everything that follows from it is updated in the same
- * transaction. A local push and an op from another continent go the same way.
+ * Applies one change to the rows: merges the register, and updates all derived rows in the same transaction. Local pushes
+ * and replicated ops take the same path.
  *
- * What is shown follows three rules. A manifest is *complete* once its bytes and those of all manifests below it are
- * here; it never becomes incomplete again. A manifest *counts* in its repository (for referrers, names of blobs,
- * listings) while it is linked there and complete. A tag shows its winner once the winner's manifest counts. Until then
- * it shows the best sibling whose manifest does, otherwise what it showed before. So a pull never fails because an op
- * has arrived before the bytes that it names. The absent parts of a sparse manifest are neither awaited nor named.
+ * Visibility follows three rules. A manifest is *complete* once its bytes and those of all its descendants are stored; it
+ * never becomes incomplete again. A manifest is *served* in its repository (for referrers, blob references, listings)
+ * while it is linked there and complete. A tag resolves to its winning version once that version's manifest is served;
+ * until then to the latest concurrent version whose manifest is, or else to its previous target. So a pull never fails
+ * because an op has arrived before its bytes. The absent parts of a sparse manifest are neither awaited nor indexed.
  */
 
 import { type Change, encodeKey, encodeRegister } from "../../../shared/crdt/change.ts";
@@ -42,7 +42,7 @@ import { recordMoves } from "./history.ts";
 import { isPartKey, notePending } from "./pending-deletes.ts";
 import { indexLink, indexTag, indexUnlink } from "./undeleted-index.ts";
 
-/** A change with the key of its register's row, which is passed on: V8 would hash and look up every copy anew. */
+/** A change with its register's row key, built once: V8 would hash and intern every new copy of the string. */
 export type KeyedChange = { readonly change: Change; readonly rowKey: keys.Key };
 
 export function keyed(change: Change): KeyedChange {
@@ -54,7 +54,7 @@ export class MergeChange {
   readonly #rows: Overlay;
   readonly #reader: RowReader;
   readonly #counters: Counters;
-  /** Whether manifests count, as far as tags have asked: most tags of a batch name what others name too. */
+  /** Memoizes whether manifests are served: most tags of a batch point to the same few manifests. */
   readonly #counting = new Map<RepositoryName, Map<Digest, boolean>>();
   /** The manifest that was parsed last: a new one is needed for its children, and right after that for its blobs. */
   #parsed: { readonly digest: Digest; readonly mediaType: string; readonly manifest: Manifest | undefined } | undefined;
@@ -66,7 +66,7 @@ export class MergeChange {
   }
 
   /**
-   * @throws {MalformedBytesError} when the content is not what the key names: nothing else can be wrong with a change.
+   * @throws {MalformedBytesError} when the content does not match the key's digest; a change has no other way to fail.
    */
   run({ change, rowKey }: KeyedChange): RegisterTransition {
     const row = change.key.kind === "tag" ? this.#reader.tagRow(rowKey) : undefined;
@@ -87,7 +87,8 @@ export class MergeChange {
       }
       case "manifest": {
         const { key, content } = change;
-        // A first link would only wait for the bytes. A later one decides what they mean, so it comes before them.
+        // For a first link, storing the bytes first saves a waiter row. A later link sets their media type, so it goes
+        // first.
         const isFirst = before.versions.length === 0;
         if (content !== undefined && isFirst) this.storeContent(key.digest, content, mediaTypeOf(after));
         if (isChanged) this.#linkWritten(key.repo, key.digest, before, after);
@@ -108,7 +109,7 @@ export class MergeChange {
     }
   }
 
-  /** Tells the live index, the state sum and the audit that a register changes. @returns whether it does. */
+  /** Updates the live index, the state sum and the anti-entropy sums. @returns whether the register has changed. */
   #replace(name: RegisterKey, old: Register, merged: Register): boolean {
     const before = old.context.size === 0 ? undefined : encodeRegister(old);
     const after = encodeRegister(merged);
@@ -121,14 +122,14 @@ export class MergeChange {
     return true;
   }
 
-  /** Writes the counters. Must follow the changes, before anybody reads what they have written. */
+  /** Writes the counters. Call after the changes, and before their rows are read. */
   finish(): void {
     this.#counters.write();
   }
 
   /**
-   * Keeps a manifest's bytes, and shows what has waited for them. Does nothing if they are here already. `linkedAs` is
-   * the media type of a link that is about to be written.
+   * Stores a manifest's bytes, and makes visible what waited for them. Does nothing if they are here already.
+   * `linkedAs` is the media type of a link that is about to be written.
    * @throws {MalformedBytesError} when `bytes` do not hash to `digest`.
    */
   storeContent(digest: Digest, bytes: Uint8Array, linkedAs?: string): void {
@@ -204,7 +205,7 @@ export class MergeChange {
     this.#unmarkGarbage(digest);
     const wasLinked = winnerOf(before)?.value.kind === "manifest";
     const isLinked = winnerOf(after)?.value.kind === "manifest";
-    // The manifest was deleted before it was linked here. A tag that waits for it stops showing what was there before.
+    // The delete arrived before the link. A tag that waits for the manifest must stop resolving to its previous target.
     if (!isLinked && before.versions.length === 0) this.#showTagsWaiting(repo, digest);
     recordFirstPush(this.#rows, { repo, digest }, before, after);
     if (!isLinked) indexUnlink(this.#rows, repo, digest, winnerOf(after)?.hlc);
@@ -221,7 +222,7 @@ export class MergeChange {
       const row = keys.waitRow(digest, { kind: "repository", repo });
       if (isLinked) this.#rows.put(row, NO_BYTES);
       else this.#rows.delete(row);
-      // What a tag shows until the bytes are here depends on whether they are still awaited.
+      // Until the bytes arrive, a tag's visible version depends on whether they are still awaited.
       this.#showTagsWaiting(repo, digest);
     } else if (isLinked) this.#startCounting(repo, digest);
     else this.#stopCounting(repo, digest);
@@ -234,7 +235,7 @@ export class MergeChange {
     if (link !== undefined) this.#rows.put(keys.lastLinkRow(repo, digest), encodeRegister(link));
   }
 
-  /** A blob that is linked by itself needs no manifest that names it: it is indexed as if it named itself. */
+  /** An explicitly linked blob needs no manifest: it is indexed as if it referenced itself. */
   #blobMarked(repo: RepositoryName, digest: Digest, after: Register): void {
     this.#rows.put(keys.registerRow({ kind: "blob", repo, digest }), encodeRegister(after));
     this.#unmarkGarbage(digest);
@@ -243,7 +244,7 @@ export class MergeChange {
     else this.#rows.delete(own);
   }
 
-  /** A sweep relies on this: a mark that is still there has seen no reference come and go. */
+  /** Garbage collection relies on this: a surviving mark proves that no reference was added or removed since. */
   #unmarkGarbage(digest: Digest): void {
     this.#rows.delete(keys.garbageRow(digest));
   }
@@ -274,9 +275,9 @@ export class MergeChange {
   }
 
   /**
-   * Like `#showTagsAt`, for a manifest that did not count so far: every tag that names it has then left a waiter.
-   * Nearly every push learns from memory that there is none, whereas the scan for tags would cost more than the rest of
-   * its transaction.
+   * Like `#refreshTagsAt`, for a manifest that was not served so far, so that every tag pointing to it has a waiter
+   * row. Nearly every push finds in memory that there is none; the scan for tags would cost more than the rest of the
+   * push.
    */
   #showTagsWaiting(repo: RepositoryName, digest: Digest): void {
     const row = keys.waitRow(digest, { kind: "tags", repo });
@@ -308,7 +309,7 @@ export class MergeChange {
 
   #putTag({ repo, tag }: TagName, rowKey: keys.Key, before: TagRow, after: TagRow): void {
     const visible = this.#visibleOf(repo, after);
-    // If the shown version is not in the register, every version there is later, whatever the timestamps say.
+    // If the visible version is not in the register, every version there is later, whatever the timestamps say.
     const shown = visible === undefined ? undefined : versionAt(after.register, visible.dot);
     for (const version of after.register.versions) {
       const awaited = shown === undefined || isLater(version, shown) ? targetOf(version) : undefined;
@@ -324,7 +325,7 @@ export class MergeChange {
     if (more !== 0) this.#counters.add({ repo, manifests: 0, tags: more });
   }
 
-  /** Indexes the tag under each manifest that it may show, so that it is updated when that one comes or goes. */
+  /** Indexes the tag under each manifest that it may resolve to, so that it is updated when one arrives or is deleted. */
   #indexTag(repo: RepositoryName, tag: Tag, before: TagRow, after: TagRow): void {
     const old = digestsOf(before);
     const present = digestsOf(after);
@@ -340,7 +341,7 @@ export class MergeChange {
     }
   }
 
-  /** Returns the latest version whose manifest counts. A later delete, of the tag or of a manifest, hides the tag. */
+  /** Returns the latest version whose manifest is served. A later delete, of the tag or of a manifest, hides the tag. */
   #visibleOf(repo: RepositoryName, { register, visible }: TagRow): Version | undefined {
     for (const version of latestFirst(register)) {
       if (version.value.kind !== "tag") return undefined;
@@ -348,7 +349,7 @@ export class MergeChange {
       const link = winnerOf(this.#reader.register({ kind: "manifest", repo, digest: version.value.digest }));
       if (link?.value.kind === "removed") return undefined;
     }
-    // No manifest of the register counts yet: what was shown before stays, if it can still be served.
+    // No manifest of the register is served yet: the previous target stays visible, if it can still be served.
     return visible !== undefined && this.#counts(repo, visible) ? visible : undefined;
   }
 
@@ -369,7 +370,7 @@ export class MergeChange {
     for (const { dot } of after.versions) if (!hasDot(before, dot)) this.#rows.put(keys.liveRow(dot), key);
   }
 
-  /** Returns `undefined` also for a manifest that can't be read here: it names nothing. */
+  /** Returns `undefined` also for a manifest that this release cannot parse, which then has no references. */
   #manifest(digest: Digest): Manifest | undefined {
     const content = this.#reader.contentRow(digest);
     if (content === undefined) return undefined;
@@ -399,7 +400,7 @@ function digestsOf({ register, visible }: TagRow): readonly Digest[] {
 
 /**
  * Lists the rows that `MergeChange` reads in most cases, so that they can be fetched for many changes at once. Most
- * tags of a batch name a manifest that others name too, and making its keys again would cost more than remembering it.
+ * tags of a batch point to the same few manifests, and deduplicating those is cheaper than building their keys again.
  */
 export function rowsReadFor(changes: readonly KeyedChange[]): readonly keys.Key[] {
   const rows: keys.Key[] = changes.length === 0 ? [] : [keys.EVENTS_HEAD];

@@ -1,4 +1,4 @@
-/** Adds moves to a history that did not come with their ops: those of a peer's history, and those that a salvage has found. */
+/** Adds moves to a tag's history that did not arrive as ops: those copied from a peer, or salvaged from a damaged store. */
 import { isCovered, sameDot } from "../../../shared/crdt/register.ts";
 import type { TagName } from "../../../shared/oci/reference.ts";
 import { RowReader } from "../rows/row-reader.ts";
@@ -20,10 +20,10 @@ export function changeHistory(rows: Overlay, name: TagName, change: (row: TagRow
   return true;
 }
 
-/** What is missing here before and after the copy of a peer's histories. */
+/** This node's version vector and history gaps, before and after copying a peer's histories. */
 export type CopyCoverage = { readonly before: Coverage; readonly after: Coverage };
 
-/** Like `recordMoves`, for the history that a peer keeps, newest first. Moves that the register lacks come with their ops. */
+/** Like `recordMoves`, for a peer's history, newest first. Skips moves that the register has not seen: their ops follow. */
 export function mergeMoves(
   rows: Overlay,
   { row, ...name }: TagName & { readonly row: TagRow },
@@ -41,7 +41,7 @@ export function mergeMoves(
     if (isCovered(move.dot, context)) merged.set(rowOf(move), known === undefined ? move : exacter(known, move));
   }
 
-  // The copy settles the ops whose moves the peer has let expire, so the history itself must note that they are missing.
+  // The copy closes gaps even where the peer's moves have expired, so the history itself must flag those as missing.
   const ordered = [...merged].toSorted(([left], [right]) => (left < right ? 1 : -1)).map(([, move]) => move);
   const [before, after] = [gapsAmong(ordered, context, coverage.before), gapsAmong(ordered, context, coverage.after)];
   const cuts = theirs.filter((move) => move.followsExpired || (move === theirs.at(-1) && move.to === undefined));
@@ -67,7 +67,7 @@ export function recountMoves(rows: Overlay, name: TagName, row: TagRow): number 
   return trimmed(rows, name, rows.in(span).length);
 }
 
-/** A move that came among siblings seems to have seen all that they had, so the version that has seen less is the true one. */
+/** A move taken from a register with concurrent versions overstates its causal context, so the smaller one is right. */
 function exacter(own: MoveRow, theirs: MoveRow): MoveRow {
   const [mine, other] = [own.seen, theirs.seen];
   if (other === undefined) return own;

@@ -1,6 +1,7 @@
 /**
- * Finds where a history may lack moves. Between a move and the one that it seems to have replaced lie the ops that its
- * writer had seen and the earlier writer had not. Any of them may have moved the tag, unless this node has applied it.
+ * Finds where a tag's history may be missing moves. Between a move and the one that it seems to have replaced lie the ops
+ * that its writer had seen and the earlier writer had not. Any of them may have moved the tag, unless this node has
+ * applied it.
  */
 import type { Origin } from "../../../shared/cluster/identity.ts";
 import { type HistoryGaps, rangesOf } from "../../../shared/crdt/history-gaps.ts";

@@ -1,7 +1,7 @@
 /**
- * The local rows from which `registry/overrule` works. A delete is *pending* from the batch that merges it until every
- * concurrent write has arrived. A register says what its writer had seen of that register only, so each node also notes
- * the order in which it met deletes and other writes.
+ * Local rows for add-wins conflict resolution, in which a tag overrides a concurrent delete of its image. A delete is
+ * *pending* from the batch that merges it until every concurrent write has arrived. A register's causal context covers
+ * only that register, so each node also records the order in which it saw deletes and other writes.
  */
 import { decodeKey, encodeKey } from "../../../shared/crdt/change.ts";
 import { type Hlc, hlcOf } from "../../../shared/crdt/hlc.ts";
@@ -20,7 +20,7 @@ import type { Write } from "../rows/writes.ts";
 import * as keys from "../schema/keys.ts";
 import { decodeHlc } from "../schema/rows.ts";
 
-/** Writes what overrules a delete. No account can have this name. */
+/** The author of writes that override a delete. No account can have this name. */
 export const REPAIR_ACTOR = "repair: concurrent delete";
 const PAGE_ROWS = 256;
 
@@ -29,9 +29,9 @@ export type PartKey = Exclude<RegisterKey, { readonly kind: "document" }>;
 
 export type PendingDelete = {
   readonly key: PartKey;
-  /** This node's own writes up to this timestamp were made before the delete was here. */
+  /** This node's own writes up to this timestamp were made before the delete arrived. */
   readonly arrived: Hlc;
-  /** How often the bytes for a repair were searched for in vain. */
+  /** How many searches for the bytes that a repair needs have failed. */
   readonly misses: number;
 };
 
@@ -44,7 +44,7 @@ export function isPartKey(key: RegisterKey): key is PartKey {
   return key.kind === "tag" ? key.tag.startsWith("sha256-") : key.kind !== "document";
 }
 
-/** The scanner deletes only reports that it has replaced. */
+/** The scanner's deletes are never overridden: it deletes only reports that it has replaced. */
 export function isDelete({ value, author }: Version): boolean {
   return value.kind === "removed" && author.actor !== SCANNER_ACTOR;
 }
@@ -61,10 +61,10 @@ export function notePending(rows: Overlay, key: PartKey, before: Register, after
   }
 }
 
-/** Follows the delete in its transaction. */
+/** Call after the delete, in the same transaction. */
 export async function noteOwnDelete(rows: Overlay, key: PartKey, version: Version, seen: VersionVector): Promise<void> {
   const parents = key.kind === "tag" ? [] : rows.rows(keys.namedBy(key.digest, key.repo), { limit: 1 });
-  // Retention spares whatever a tag needs, so it has overlooked any tag that turns out to.
+  // Retention never means to delete what a tag needs, so any such tag counts as concurrent with its delete.
   const known = isRetentionDelete(version) ? new VersionVector() : seen;
   const row = new ByteWriter().writeUint64(version.hlc).writeVarint((await Array.fromAsync(parents)).length);
   rows.put(keys.ownDeleteRow(key), row.writeBytes(encodeVersionVector(known)).finish());

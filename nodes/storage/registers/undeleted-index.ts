@@ -1,17 +1,18 @@
 /**
- * The tags and manifests that are not deleted, so that lists and sweeps need not read tombstones. Older releases do not
- * keep this index, so it counts only while its state says that it is complete; otherwise readers use the registers.
+ * An index of the tags and manifests that are not deleted, so that lists and sweeps need not read tombstones. Older
+ * releases do not maintain it, so it is used only while its state says that it is complete; otherwise readers use the
+ * registers.
  *
  * Retention also needs the removed tags that a manifest had. They are in the manifest's row, so they go with it, and none
  * can be missing unless the whole row is, which the repository's counters show.
  *
  * These still read tombstones:
  *
- * - collection, purges, undelete and its list, `rm --all`, backups, the state audit, `verify` and a new node's catch-up;
+ * - collection, purges, undelete and its list, `rm --all`, backups, anti-entropy, `verify` and a new node's catch-up;
  * - the search for last copies, the hand-over of a leaving node, the checks of a delete against immutable tags and their
  *   signatures, and the search for the images of a foreign or mounted layer;
  * - retention, in a repository with an untagged image that was deleted before, has lost more than 16 tags, or is from
- *   before a gap in the histories; and in a round whose reading of the index meets a write.
+ *   before a gap in the histories; and in a round whose reading of the index races with a write.
  *
  * A collected image with one tag leaves these rows, about 1.2 kB in all, or 0.8 kB once its history has expired:
  *
@@ -37,12 +38,12 @@ import * as keys from "../schema/keys.ts";
 import { decodeMove, decodeNumber, decodeTagRow, encodeNumber, registerIn, type TagRow } from "../schema/rows.ts";
 
 const REMOVED_TAGS_MAX = 16;
-/** In the row of a manifest that came back, or has lost too many tags. No tag has this name. */
+/** Replaces the removed tags of a manifest that was pushed again after a delete, or has too many. Not a valid tag. */
 const UNKNOWN_TAGS = "?";
-/** In the row of a tag that lists leave out and retention has to read. */
+/** The value for a tag that listings omit but retention has to read. */
 const NOT_SHOWN = Uint8Array.of(0);
 
-/** The state is the key at which a build goes on, or this. */
+/** The state of a finished index. During a build, the state is the key at which the build continues. */
 export const INDEX_COMPLETE = "~";
 
 export async function readIndexState(view: View): Promise<keys.Key> {
@@ -78,7 +79,7 @@ export async function fetchForRemovals(rows: Overlay, tags: readonly TagName[]):
   await rows.fetch(wanted);
 }
 
-/** Inside `Overlay.decide`, like all that follows. */
+/** Call inside `Overlay.decide`, like all functions below. */
 export function indexLink(rows: Overlay, repo: RepositoryName, digest: Digest, isFirst: boolean): void {
   rows.put(keys.undeletedManifestRow(repo, digest), isFirst ? NO_BYTES : keys.bytesOf(UNKNOWN_TAGS));
 }
@@ -88,7 +89,7 @@ export function indexUnlink(rows: Overlay, repo: RepositoryName, digest: Digest,
   noteDelete(rows, repo, at);
 }
 
-/** Follows the writes to the tag's history. `before` saves reading it, if the tag had never moved. */
+/** Call after writing the tag's history. `before` avoids reading that history if the tag had never moved. */
 export function indexTag(rows: Overlay, { repo, tag }: TagName, row: TagRow, before?: TagRow): void {
   const { register, visible, moves } = row;
   const key = keys.undeletedTagRow(repo, tag);
@@ -101,12 +102,12 @@ export function indexTag(rows: Overlay, { repo, tag }: TagName, row: TagRow, bef
   rows.expect([...links, ...entries, keys.lastDeleteRow(repo)]);
   for (const entry of entries) noteRemovedTag(rows, entry, tag);
   noteDelete(rows, repo, winnerOf(register)?.hlc);
-  // A trimmed history bears on every manifest, and one that has yet to arrive has no row to note the tag in.
+  // A trimmed history may concern any manifest, and a manifest that has not arrived has no row to list the tag in.
   if (moves >= TAG_HISTORY_MOVES_MAX || links.some((link) => rows.at(link) === undefined)) rows.put(key, NOT_SHOWN);
   else rows.delete(key);
 }
 
-/** For a build, which has to pass all manifests before any tag. */
+/** For a rebuild, which must index all manifests before any tag. */
 export function indexRegister(rows: Overlay, rowKey: keys.Key): void {
   const key = keys.registerOfRow(keys.bytesOf(rowKey));
   const row = rows.at(rowKey);

@@ -1,12 +1,12 @@
 /**
- * Sums by which two nodes detect that their registers differ although both claim to hold the same ops. Repositories are
- * spread over *lanes* by a hash of their name. The sum of a lane adds up a keyed hash of every register in it, modulo
- * 2^128. So a write changes one sum, the order of writes does not matter, and the few lanes that differ lead to the few
- * registers that do.
+ * Anti-entropy checksums, by which two nodes detect that their registers differ although both claim to hold the same
+ * ops. Repositories are spread over *lanes* (buckets) by a hash of their name. The sum of a lane adds up a keyed hash
+ * of every register in it, modulo 2^128. So a write changes one sum, the order of writes does not matter, and the few
+ * lanes that differ lead to the few registers that do.
  *
- * The sums are kept in memory: durable ones would cost a second row for every write, and would repeat what damage had
- * done to the first. They are computed from the store from time to time, follow every durable batch in between, and
- * are saved at a clean stop. So rows that the disk has lost show when the sums are next computed.
+ * The sums are kept in memory: durable ones would cost a second row for every write, and would not reveal damage to the
+ * first. They are computed from the store from time to time, are updated by every durable batch in between, and are
+ * saved at a clean stop. So rows that the disk has lost show when the sums are next computed.
  *
  * The key is derived from the cluster's name, so that collisions which were precomputed for another cluster do not fit.
  * It is no secret: nodes share none yet. Merkle trees were the alternative: they cost several rows for each write.
@@ -36,7 +36,7 @@ export class AuditLanes {
     for (const [lane, sum] of saved.entries()) this.#change(lane, BigInt(sum));
   }
 
-  /** Returns what the constructor takes. */
+  /** Serializes the sums for the constructor's `saved`. */
   toSaved(): readonly string[] {
     return this.#sums.map(String);
   }

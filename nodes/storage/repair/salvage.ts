@@ -1,6 +1,6 @@
 /**
- * Rescues what a damaged store still knows, when the journal is damaged too and the store
- * that was rebuilt from it lacks something.
+ * Recovers the readable rows of a damaged store, when the journal is damaged too and the store that was rebuilt from it
+ * is incomplete.
  *
  * The rows can't simply be put back, because they may be older than what was there last: a tag that
  * was deleted would return. But registers can be merged in any order, as if a peer had sent them. So each register that
@@ -22,7 +22,7 @@ type Rows = Pick<Kv, "get">;
 /** Keeps the line of the log short enough to be read. */
 const TAGS_NAMED_MAX = 100;
 
-/** Yields what has to be written to `store`, which holds everything that the journal knew. Closes each of `all`. */
+/** Yields the writes that `store`, already rebuilt from the journal, is missing. Closes each damaged store in `all`. */
 export async function* salvaged(
   all: AsyncIterable<Remains>,
   store: Rows,
@@ -79,7 +79,7 @@ async function* missingRows(remains: Remains, store: Rows): AsyncGenerator<KvWri
   }
 }
 
-/** Yields the rows of a span, still sealed, without those that are damaged. */
+/** Yields the undamaged rows of a span, still in their checksum envelopes. */
 export async function* validRows(
   remains: Pick<Kv, "entries">,
   { from, to }: keys.KeySpan,

@@ -1,7 +1,7 @@
 /**
- * What an audit reads of the metadata: the sums of {@link AuditLanes}, which follow the store, and the registers of a
- * single lane. Every method that reads the whole store calls `pause` now and then, so that an audit of a million
- * registers is a background task and not an outage.
+ * What anti-entropy reads of the metadata: the checksums of {@link AuditLanes}, kept up to date with the store, and the
+ * registers of a single lane. Every full scan awaits `pause` periodically, so that comparing a million registers does
+ * not stall the node.
  */
 
 import { encodeRegister } from "../../../shared/crdt/change.ts";
@@ -28,20 +28,20 @@ export class StateSums {
   #lanes: AuditLanes | undefined;
   #stopFollowing: (() => void) | undefined;
 
-  /** `registersMax` is the number of fingerprints that one question names; a simulation may choose fewer. */
+  /** `registersMax` is the most fingerprints in one request to a peer; a simulation may choose fewer. */
   constructor(metadata: Metadata, registersMax: number = AUDIT_LANE_REGISTERS_MAX) {
     this.#metadata = metadata;
     this.#registersMax = registersMax;
   }
 
-  /** Returns `undefined` until {@link sum} has ended once, and while held changes are missing from the registers. */
+  /** Returns `undefined` until the sums have been computed once, and while there are unapplied changes. */
   sums(): Sums | undefined {
     return this.#lanes === undefined || this.#metadata.unapplied.size > 0
       ? undefined
       : { lanes: this.#lanes, held: this.#metadata.versionVector() };
   }
 
-  /** Leaves the sums to the next process. `atMs` is when they were computed. */
+  /** Persists the sums for the next process. `atMs` is when they were computed. */
   async save(atMs: number): Promise<void> {
     if (this.#lanes === undefined) return;
     await saveState(this.#metadata, "audit", {
@@ -51,7 +51,7 @@ export class StateSums {
     });
   }
 
-  /** Takes over what the last process saved, unless a register has changed since. Returns its `atMs`. */
+  /** Loads the sums that the last process saved, unless a register has changed since. Returns their `atMs`. */
   async resume(): Promise<number | undefined> {
     const saved = await readState(this.#metadata, "audit");
     if (saved?.isOfLastProcess !== true || saved.stateHash !== this.#metadata.stateHash()) return undefined;
@@ -83,7 +83,7 @@ export class StateSums {
   }
 
   /**
-   * Returns the registers of one lane by their fingerprints, as many as one question can name. A peer then sends the
+   * Returns the registers of one lane by their fingerprints, as many as fit into one request. A peer then sends the
    * others as if they were missing, which takes longer and does no harm.
    */
   async registersIn(lane: number, pause: Pause): Promise<LaneRegisters> {
@@ -95,7 +95,7 @@ export class StateSums {
     return { keys, isWhole: true };
   }
 
-  /** Yields the registers of `lane` that `known` lacks, then those of `known` that are not here, all at one moment. */
+  /** Yields the lane's registers that are not in `known`, then the fingerprints that only `known` has. One snapshot. */
   async *beside(lane: number, known: readonly bigint[], pause: Pause): AsyncGenerator<LaneFrame, void, void> {
     const unknown = new Set(known);
     let changes: Uint8Array[] = [];
@@ -114,7 +114,7 @@ export class StateSums {
     yield { kind: "unknown", fingerprints: [...unknown] };
   }
 
-  /** Returns those of `rows` under whose keys this node has other registers. */
+  /** Returns those of `rows` that differ from this node's register under the same key. */
   async differing<Row extends RegisterRow>(rows: readonly Row[]): Promise<readonly Row[]> {
     const differing: Row[] = [];
     for (const row of rows) {

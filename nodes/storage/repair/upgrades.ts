@@ -1,7 +1,7 @@
 /**
- * What turns the rows of one format of the data directory into those of the next. Each step is repeated after a crash,
- * so it must do nothing to rows that it has changed already, and it passes over damaged rows, which must not keep a
- * node from starting. `platform/data-directory/format.ts` runs them, after a backup.
+ * Migrations of the rows from one data format to the next. Each step is repeated after a crash, so it must be
+ * idempotent, and it skips damaged rows, which must not keep a node from starting. `platform/data-directory/format.ts`
+ * runs them, after a backup.
  */
 import { parseManifest } from "../../../shared/oci/manifest.ts";
 import type { Kv, KvWrite } from "../../ports/kv.ts";

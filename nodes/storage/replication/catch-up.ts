@@ -1,12 +1,12 @@
 /**
- * The source's side of a catch-up session. It sends everything that is held here and that the caller lacks, and then
- * the end frame, which alone lets the caller move its heads (rule R1). If the log of an origin still reaches back far
- * enough, its ops are sent. Otherwise the registers of the live index are sent, which is the log without all that was
- * superseded. Bootstrap is a session with an empty `have`.
+ * The sending side of a catch-up session. It sends everything that the caller's version vector `have` is missing, and
+ * then the end frame, which alone lets the caller advance its *heads*, the gapless prefix of each origin's ops. If an
+ * origin's op log reaches back far enough, its ops are sent. Otherwise whole registers are sent from the *live index*,
+ * which lists the ops that are not superseded. Bootstrap is a session with an empty `have`.
  *
- * The caller stores what it receives at once, and counts it dot by dot beyond its heads (rule R2). So when a session is
- * cut, the caller can go on with any node: it says in `have` what it holds, and nothing of that is sent again. A
- * position in this node's index would work only here, and only until a restart.
+ * The caller stores what it receives at once, and records each dot beyond its heads. So an interrupted session can
+ * resume with any node, and nothing is sent twice. A cursor into this node's index would work only here, and only until
+ * a restart.
  *
  * The live index holds only keys, and their registers are scattered over the store. They are read a page at a time,
  * because one query for each would take most of the session.
@@ -53,9 +53,9 @@ export type Scans = {
 };
 
 /**
- * Starts to read everything that `have` lacks. This happens inside a transaction, while no batch is being written, so that
- * every scan sees the same rows. Otherwise an op that supersedes another between two scans would be in neither, and the
- * end frame would vouch for both.
+ * Opens scans of everything that `have` is missing. This happens inside a transaction, while no batch is being written,
+ * so that every scan sees the same rows. Otherwise an op that supersedes another between two scans would be in neither,
+ * and the end frame would claim both.
  */
 export async function scanMissing(stored: Store, have: VersionVector): Promise<Scans> {
   const behind = (await readOrigins(stored)).filter((entry) => !have.coversEntry(entry));
@@ -112,7 +112,7 @@ async function* liveFrames(
     const rows = await stored.getMany(page.map(({ key }) => keys.registerRow(key)));
     for (const [index, { key, encoded }] of page.entries()) {
       const row = rows[index];
-      // Passed on as it is stored, under its checksum: to decode it would be a tenth of the source's work.
+      // Sent in its stored encoding, which the checksum has verified: decoding would be a tenth of the sender's work.
       const register = row === undefined ? encodeRegister(EMPTY_REGISTER) : encodedRegisterIn(key, row);
       // One at a time, because a page of manifests may be of any size.
       const content = key.kind === "manifest" ? await reader.content(key.digest) : undefined;

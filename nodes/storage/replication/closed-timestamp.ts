@@ -4,11 +4,11 @@
  * is set back then. That is why the store holds a *ceiling*, a little ahead of the clock: no promise goes beyond what is
  * durable, and after a start all ops are stamped later than the ceiling that was found.
  *
- * The ceiling is raised at most once a second, and only while somebody asks: an idle node without followers writes
- * nothing. Between two raises the promise may stand still for half a second, which shows as that much staleness. A
- * ceiling further ahead would cost fewer writes, but after a crash the node's ops would be further ahead of its clock
- * than any honest clock is (`CLOCK_AHEAD_MS_MAX`). While the disk takes no writes, the promise stands still;
- * `Metadata.closedAgoMs` keeps that from making all other nodes stale.
+ * The ceiling is raised at most once a second, and only on demand: an idle node without followers writes nothing.
+ * Between two raises the promise may stall for half a second, which shows as that much staleness. A ceiling further
+ * ahead would cost fewer writes, but after a crash the node's ops would be further ahead of its clock than the allowed
+ * skew (`CLOCK_AHEAD_MS_MAX`). While the disk accepts no writes, the promise stalls; `Metadata.closedAgoMs` keeps that
+ * from making all other nodes stale.
  *
  * Source: CockroachDB's persisted upper bound of its hybrid logical clock.
  */
@@ -43,7 +43,7 @@ export class ClosedTimestamp {
     return this.#isStuck;
   }
 
-  /** Promises `closed`, or as much of it as holds even after a crash. `latest` is the timestamp of a durable op. */
+  /** Advances the promise to `closed`, capped at what survives a crash. `latest` is the timestamp of a durable op. */
   promise(closed: Hlc, latest: Hlc): Hlc {
     const bound = this.#ceiling > latest ? this.#ceiling : latest;
     const promised = closed < bound ? closed : bound;

@@ -1,9 +1,8 @@
 /**
  * The hash chain over an origin's ops: the chain after an op is a hash of the chain before it and the op's bytes. Two
  * nodes with the same chain at the same number hold the same ops up to there, so one dot can't have two contents
- * without being noticed. A batch of ops carries the chain before its first op and the one after its last. Without them
- * nobody could tell what the origin wrote from what somebody has changed on the way, so a batch without them is
- * refused.
+ * without being noticed. A batch of ops carries the chain before its first op and the one after its last. They reveal
+ * ops that were altered in transit, so a batch without them is refused.
  */
 import type { Origin } from "../../../shared/cluster/identity.ts";
 import { sha256 } from "../../../shared/encoding/sha256.ts";
@@ -11,7 +10,7 @@ import type { OpBatch } from "../../ports/peers.ts";
 
 const CHAIN_BYTES = 16;
 
-/** A batch does not match the hash chain that came with it: its sender is faulty, or lies. */
+/** A batch does not match the hash chain that came with it: its sender is faulty or malicious. */
 export class ChainError extends Error {
   override readonly name = "ChainError";
 }

@@ -20,12 +20,12 @@ import { decodeMove, decodeNumber, decodeTagRow, encodeMove, encodeNumber, type 
 const PAGE_ROWS = 2_000;
 /** Size after which a page ends. Clients' writes wait while the caller merges it. */
 const PAGE_BYTES = 64 * 1024;
-/** Tags come first: a move that is trimmed during the copy is then found among the former tags. */
+/** Tags are scanned first: a move that is trimmed during the copy is then found among the former tags. */
 const SPANS = [keys.tagRegisters(), keys.allLastLinks(), keys.allManifestPasts()];
 
 type Page = { readonly [Kind in Exclude<keyof HistoriesPage, "next">]: HistoriesPage[Kind][number][] };
 
-/** Answers a peer. */
+/** Answers a peer's request for one page. */
 export async function readHistoriesPage(view: View, { skipped, from }: HistoriesQuestion): Promise<HistoriesPage> {
   const page: Page = { tags: [], lastLinks: [], formerTags: [], firstPushes: [] };
   const start = keys.keyOf(from);
@@ -94,7 +94,7 @@ async function mergeTags(rows: Overlay, tags: HistoriesPage["tags"], coverage: C
     const theirs = encoded.map(decodeMove).toReversed();
     await rows.decide(() => {
       if (!changeHistory(rows, name, (row) => mergeMoves(rows, { ...name, row }, theirs, coverage))) return;
-      // Retention may have noted a later time, for want of these moves.
+      // Without these moves, retention may have recorded too late a time since which the manifest is untagged.
       for (const { to } of theirs) if (to !== undefined) rows.delete(keys.untaggedMarkRow(name.repo, to));
     });
   }

@@ -1,7 +1,7 @@
 /**
  * Merges what a peer has sent, inside one transaction: ops of one origin, whole registers of a catch-up session, or the
- * session's end. None of it may be this node's own past. Ops of a parked origin are kept aside. An op that is stamped
- * further ahead than any honest clock parks its origin.
+ * session's end. It must contain no op of this node that is missing here. Ops of a quarantined origin are stored but
+ * not merged. An op whose timestamp is too far in the future quarantines its origin.
  */
 
 import type { NodeId, Origin } from "../../../shared/cluster/identity.ts";
@@ -33,16 +33,16 @@ import { type ParkedRow, Parking, type Proof } from "./parking.ts";
 import { SessionClaims, type Untrusted } from "./session-claims.ts";
 import { ApplyError, deleteUnapplied, putUnapplied, type Unapplied, unappliedReason } from "./unapplied.ts";
 
-/** What can come from a peer: the frames of a catch-up session, and more. Ops and registers also come without one. */
+/** Everything that a peer can send. Ops and registers also arrive outside catch-up sessions. */
 export type Arrived =
   | Exclude<PullFrame, { readonly kind: "end" }>
-  /** A peer knows another hash chain of an origin than this node does. */
+  /** A peer has a different hash chain for an origin than this node. */
   | { readonly kind: "dispute"; readonly dot: Dot; readonly told: Uint8Array }
   | (Extract<PullFrame, { readonly kind: "end" }> & {
       /** `Metadata.releases` when the session began; left out if it began just now. */
       readonly begunAt?: number;
     })
-  /** Whole registers in which the audit found a difference. */
+  /** Whole registers in which anti-entropy found a difference. */
   | { readonly kind: "repairs"; readonly changes: readonly Uint8Array[] }
   | { readonly kind: "histories"; readonly page: HistoriesPage; readonly left: HistoryGaps }
   /** A manifest too large to travel inside its op. */
@@ -57,25 +57,25 @@ export type MergeRemoteDeps = {
   readonly rows: Overlay;
   readonly log: OpLog;
   readonly node: NodeId;
-  /** The own origin, and the number of its last op that a peer may hold. */
+  /** This node's origin, and the sequence number of its last op that a peer may have. */
   readonly self: Origin;
   readonly ownHead: number;
   readonly wallMs: number;
   readonly telemetry: Pick<Telemetry, "count">;
-  /** Reports whether the origin was released after that many releases: an older session may lack some of its ops. */
+  /** Whether the origin left quarantine after the counter stood at `releases`. A session that old may have skipped its ops. */
   readonly isReleasedSince: (origin: Origin, releases: number) => boolean;
   /** Decodes a change, like `decodeChange`. */
   readonly read: (bytes: Uint8Array) => Change;
-  /** Number of changes that are held without having been applied. */
+  /** Number of changes that are already stored as unapplied. */
   readonly unapplied: number;
-  /** Whether each change is applied by itself, so that one that throws can be held. Set after a change undid a transaction. */
+  /** Whether to apply each change separately, so that a failing one can be stored as unapplied. Set on a retry. */
   readonly isCareful: boolean;
 };
 
 /** A change, and what it was read from: an op, or a whole register. */
 type Readable = { readonly change: Change; readonly dot: Dot | undefined; readonly bytes: Uint8Array };
 
-/** Changes that are merged at a time: a catch-up brings thousands, and others need the processor in between. */
+/** Changes that are merged at a time: a catch-up brings thousands, and other work must run in between. */
 const CHANGES_AT_ONCE = 500;
 
 export class MergeRemote {
@@ -90,7 +90,7 @@ export class MergeRemote {
     this.#parking = new Parking(deps.rows);
   }
 
-  /** Changes that this transaction holds without having applied them. */
+  /** The changes that this transaction has stored as unapplied. */
   get held(): readonly Unapplied[] {
     return this.#held;
   }
@@ -121,13 +121,13 @@ export class MergeRemote {
     }
   }
 
-  /** Parks an origin that has told two histories: neither is believed beyond what is held here. */
+  /** Quarantines an origin whose history has forked. Neither branch is merged any further. */
   async parkForked({ origin, proof }: EquivocationError, batch: OpBatch): Promise<void> {
     if ((await this.#parking.get(origin)) === undefined) await this.#park(origin, proof);
     await this.#parking.keep(batch);
   }
 
-  /** Parks an origin if a peer knows another hash chain of it, unless a person has settled that already. */
+  /** Quarantines an origin if a peer has a different hash chain for it, unless an operator has resolved that fork. */
   async #dispute(dot: Dot, told: Uint8Array): Promise<void> {
     const { origin, seq } = dot;
     const isParked = (await this.#parking.get(origin)) !== undefined;
@@ -139,14 +139,14 @@ export class MergeRemote {
   async #park(origin: Origin, proof: Proof): Promise<void> {
     const { upto } = await readOrigin(this.#deps.rows, origin);
     const row = { reason: "equivocation", sinceMs: this.#deps.wallMs, untilMs: 0, proof } as const;
-    // What is kept is the history that the origin tells from here on, whose hash chain is not known yet.
+    // The quarantine stores the branch that the origin sends from now on, whose hash chain is not known yet.
     const unknown = new Uint8Array();
     this.#parking.put(origin, { ...row, at: upto + 1, upto, base: unknown, chain: unknown });
   }
 
   /**
-   * Merges some of what is parked of `origin`, and releases the origin when nothing is left. `isForced`: a person wants
-   * this in spite of its clock or its two histories.
+   * Merges one batch of the origin's quarantined ops, and releases it when none is left. `isForced`: an operator
+   * overrides its clock skew or fork.
    * @returns whether there may be more.
    */
   async release(origin: Origin, isForced: boolean): Promise<boolean> {
@@ -161,7 +161,7 @@ export class MergeRemote {
     }
 
     const early = await this.#mergeUntilEarly(batch, isForced);
-    // Not the origin's head, which may be further by registers from beyond, where no hash chain is known.
+    // Not the origin's head, which whole registers may have advanced to where no hash chain is known.
     const upto = early === undefined ? batch.from + batch.ops.length - 1 : early.dot.seq - 1;
     const chain = chainWithin(batch, upto);
     await this.#parking.mergedUpto(origin, upto, chain);
@@ -201,7 +201,7 @@ export class MergeRemote {
     return early;
   }
 
-  /** Returns `undefined` for an op that can't be read. It is held, and its origin goes on. */
+  /** Returns `undefined` for an op that cannot be decoded. It is stored as unapplied, and later ops proceed. */
   #readOp(bytes: Uint8Array, dot: Dot): Op | undefined {
     try {
       const op = asOp(this.#deps.read(bytes));
@@ -214,8 +214,8 @@ export class MergeRemote {
   }
 
   /**
-   * Returns `undefined` for a register of a later version, which is held.
-   * @throws {MalformedBytesError} for any other that is unreadable, because nothing proves who wrote it.
+   * Returns `undefined` for a register of a newer release, which is stored as unapplied.
+   * @throws {MalformedBytesError} for any other undecodable register, because no hash chain authenticates it.
    */
   #readRegister(bytes: Uint8Array): Change | undefined {
     try {
@@ -227,7 +227,7 @@ export class MergeRemote {
     }
   }
 
-  /** Holds a change that could not be applied. @throws `cause` when the change is not to blame for it. */
+  /** Stores a change as unapplied. @throws `cause` when the change itself did not cause the failure. */
   #hold({ dot, bytes }: Pick<Unapplied, "dot" | "bytes">, cause: unknown): void {
     const reason = unappliedReason(cause);
     if (reason === undefined) throw cause;
@@ -240,9 +240,9 @@ export class MergeRemote {
   }
 
   /**
-   * Merges whole registers, even versions of a parked origin: the context covers what any of the writers had seen, so
-   * without one version it would hide what only that version has replaced. The peer has merged it already, and only the
-   * dots of these versions are counted.
+   * Merges whole registers, even versions of a quarantined origin: the context covers what any of the writers had seen,
+   * so without one version it would hide what only that version has replaced. The peer has merged it already, and only
+   * the dots of these versions are counted.
    */
   async #mergeLive(changes: readonly Uint8Array[]): Promise<readonly Change[]> {
     const readable = changes.flatMap((bytes): readonly Readable[] => {
@@ -278,7 +278,7 @@ export class MergeRemote {
     await this.#mergeLive(registers);
   }
 
-  /** Applies a held change if this version can. @returns whether it did. @throws {ApplyError} */
+  /** Retries an unapplied change. @returns whether it is applied now. @throws {ApplyError} */
   async retry(held: Unapplied): Promise<boolean> {
     const { dot, bytes } = held;
     let change: Change;
@@ -289,7 +289,7 @@ export class MergeRemote {
       return false;
     }
     const { versions } = change.register;
-    // Even if it is stamped too far ahead: the version vector counts it already, so it is too late to park it.
+    // Merged even if its timestamp is too far ahead: it is in the version vector, so it is too late for quarantine.
     await this.#mergeAll([{ change, dot, bytes }]);
     const { rows } = this.#deps;
     if (dot === undefined) {
@@ -313,7 +313,7 @@ export class MergeRemote {
       }
       const chain = chains.get(origin);
       if (chain !== undefined && entry.upto > 0) await this.#dispute({ origin, seq: entry.upto }, chain);
-      // The end vouches for all that the session has sent, but not everything of this origin was merged.
+      // The end frame claims all that the session sent, but ops of a quarantined origin were not merged.
       const isReleased = begunAt !== undefined && this.#deps.isReleasedSince(origin, begunAt);
       const parked = await this.#parking.get(origin);
       if (isReleased || parked !== undefined) untrusted.push({ entry, chain, parked });
@@ -351,7 +351,7 @@ export class MergeRemote {
     }
   }
 
-  /** Applies the changes in one decision. If one needs a row that has to be read first, only that one starts again. */
+  /** Applies the changes in one `Overlay.decide`. If a change needs an unread row, only that change is retried. */
   async #applyAll(changes: readonly KeyedChange[]): Promise<void> {
     const { rows, telemetry, isCareful, node, self: origin, wallMs } = this.#deps;
     const events = new EventWriter(rows, wallMs);
@@ -361,7 +361,7 @@ export class MergeRemote {
       for (; next.done !== true; next = left.next()) {
         const transition = this.#merge.run(next.value);
         for (const event of eventsOf(transition, { node, origin })) events.append(event);
-        // Counters that can't be written must undo the change that is to blame.
+        // A failure to write the counters must roll back the change that caused it.
         if (isCareful) this.#merge.finish();
         rows.settle();
         if (transition.isNewConflict) telemetry.count("meridian_conflicts_total", {});
@@ -370,7 +370,7 @@ export class MergeRemote {
     });
   }
 
-  /** Applies one change, and holds it if that throws. What it had written by then is undone. */
+  /** Applies one change. If that throws, rolls it back and stores it as unapplied. */
   async #applyAlone({ change, dot, bytes }: Readable): Promise<void> {
     try {
       await this.#applyAll([keyed(change)]);
@@ -379,7 +379,7 @@ export class MergeRemote {
     }
   }
 
-  /** Reports whether the version is stamped further ahead than any honest clock. */
+  /** Reports whether the version's timestamp is further ahead than clock skew can explain. */
   #isTooEarly({ hlc }: Version): boolean {
     return wallMsOf(hlc) > this.#deps.wallMs + CLOCK_PARKED_MS;
   }

@@ -1,11 +1,11 @@
 /**
- * The log: which origin wrote what, in order. For every origin this node keeps the number up to which it holds all ops,
- * a ring of the latest ops as their origin encoded them, and a hash chain over them, so that one dot can't have two
- * contents without being noticed.
+ * The op log: which origin wrote what, in order. For every origin this node keeps the number up to which it holds all
+ * ops, a ring buffer of the latest ops as their origin encoded them, and a hash chain over them, so that one dot can't
+ * have two contents without being noticed.
  *
- * The ring serves peers that lack little. Others are served from the live index, which is the log without all that was
- * superseded. Such a session moves the heads only at its end (rule R1), and what it brought before is counted dot by
- * dot (rule R2).
+ * The ring serves peers that are slightly behind. Others are served from the live index, which is the log without all
+ * that was superseded. Such a session advances the version vector's heads only at its end; until then, each dot that it
+ * delivers is recorded separately.
  *
  * Ops that come together share a row, a *run*, whose key has the number of its last op. A row for each op, written and
  * later deleted, was a third of all that a follower wrote.
@@ -30,12 +30,12 @@ import { decodeRun, encodeRun, type LogEntry, type OriginRow } from "../schema/r
 import { chainAfter, chainWithin, expectChain, genesis } from "./hash-chain.ts";
 import type { Proof } from "./parking.ts";
 
-/** Maximum number of ops in a run: a follower that lacks the last one makes this node read them all. */
+/** Maximum number of ops in a run: a follower that needs only the last one makes this node read them all. */
 const RUN_OPS_MAX = 64;
-/** The ring of another origin is trimmed so many times in each of its rounds, because that takes a scan. */
+/** Trimming a remote origin's ring takes a scan, so it happens only this many times for each full ring of ops. */
 const TRIMS_PER_ROUND = 20;
 
-/** An origin has written two different ops under one dot. Its ops cannot be trusted until a person has looked. */
+/** An origin has written two different ops under one dot. Its ops cannot be trusted until an operator releases it. */
 export class EquivocationError extends Error {
   override readonly name = "EquivocationError";
   readonly origin: Origin;
@@ -142,7 +142,7 @@ export class OpLog {
     putOrigin(this.#rows, origin, withRingFrom({ ...row, upto: seq, chain }, logFrom));
   }
 
-  /** A node holds all of its own ops, so it has no pages of them. */
+  /** A node has all of its own ops, so its origin has no pages of dots (`rows/origins.ts`). */
   #originAt(origin: Origin): HeldOrigin {
     return { ...originIn(this.#rows.at(keys.originRow(origin))), pages: 0 };
   }
@@ -174,7 +174,7 @@ export class OpLog {
     if (upto === row.upto && isKnown) return;
     const base = row.chain.length === 0 && row.upto > 0 ? known : row.base;
     const entry = progressed(origin, row, (vector) => vector.advance(origin, upto));
-    // Registers of a live session are held beyond these ops, and never came as ops: the ring starts again behind them.
+    // Whole registers have advanced the head beyond these ops, so the ring has a hole and restarts after the head.
     if (entry.upto > upto) return await this.#restartRing(origin, { ...row, ...entry, chain: NO_BYTES });
     for (let at = 0; at < taken.length; at += RUN_OPS_MAX) {
       const run = taken.slice(at, at + RUN_OPS_MAX);
@@ -184,7 +184,7 @@ export class OpLog {
     putOrigin(this.#rows, origin, await this.#trimmed(origin, { ...row, ...entry, chain: last, base }));
   }
 
-  /** Counts the dots of registers that came from a live index. */
+  /** Adds to the version vector the dots of whole registers from a peer's live index. */
   async addDots(dots: readonly Dot[]): Promise<void> {
     for (const [origin, own] of Map.groupBy(dots, (dot) => dot.origin)) {
       const added = new VersionVector();
@@ -197,7 +197,7 @@ export class OpLog {
     }
   }
 
-  /** Applies the end of a session: everything of the entry is held from then on, except for the ranges in `holes`. */
+  /** Applies the end of a catch-up session: adds the peer's entry to the version vector, except for `holes`. */
   async advance(told: VectorEntry, tip: Uint8Array | undefined, holes: readonly SeqRange[] = []): Promise<void> {
     const { origin } = told;
     const row = await readOrigin(this.#rows, origin);
@@ -211,23 +211,23 @@ export class OpLog {
 
   /**
    * Returns the chain after the last op of `batch` that is already held here, or before its first op. A batch that
-   * hashes from its base to its end is what its origin wrote, as far as the sender knows. If it passes another chain on
-   * the way than the one held here, there are two histories. If no chain is known here, that of the batch is followed
-   * from then on.
+   * hashes from its base to its end is what its origin wrote, as far as the sender knows. If its chain differs from the
+   * local one at the same op, the history has forked. If no chain is known here, that of the batch is adopted from then
+   * on.
    * @throws {EquivocationError}
    */
   async #chainToFollow(batch: OpBatch, upto: number): Promise<Uint8Array> {
     const { origin, from, ops, base } = batch;
     const seq = Math.min(upto, from + ops.length - 1);
     const held = await chainAt(this.#rows, { origin, seq });
-    // The usual case: the batch continues what is held, and is hashed as it is taken.
+    // The usual case: the batch continues the local log, and is hashed as it is appended.
     if (from === upto + 1 && base.length > 0 && Buffer.compare(held, base) === 0) return base;
     const told = chainWithin(batch, seq);
     if (held.length === 0 || Buffer.compare(held, told) === 0) return told;
     throw new EquivocationError(origin, { seq, held, told, ops: ops.slice(0, Math.max(0, seq - from + 1)) });
   }
 
-  /** Accepts the origin's present history, because a person has looked. `chain` is its present hash chain. */
+  /** Accepts a forked origin's current branch, whose hash chain is `chain`, after an operator has released it. */
   async forgetChain(origin: Origin, chain: Uint8Array): Promise<void> {
     const row = await readOrigin(this.#rows, origin);
     if (chain.length > 0 && Buffer.compare(chain, row.chain) === 0) return;
@@ -253,7 +253,7 @@ export class OpLog {
     const old = { from: keys.logRow({ origin, seq: row.logFrom - 1 }), to: keys.logRow({ origin, seq: logFrom - 1 }) };
     const runs = await Array.fromAsync(this.#rows.rows(old), ({ key }) => keys.keyOf(key)).catch((cause: unknown) => {
       if (!(cause instanceof DamagedRowError)) throw cause;
-      // A row that is about to go must not stop its origin.
+      // A damaged row that is being deleted anyway must not block replication.
       return rowsBefore(origin, row, logFrom);
     });
     for (const key of runs) this.#rows.delete(key);
@@ -261,8 +261,8 @@ export class OpLog {
 }
 
 /**
- * Lists every row that may be in the ring, and is not when that begins at `logFrom`. The op before the first is kept
- * for its chain, which a peer needs together with the first op.
+ * Lists the keys that drop out of the ring when its start advances to `logFrom`. The op before the first is kept for
+ * its chain, which a peer needs together with the first op.
  */
 function rowsBefore(origin: Origin, row: OriginRow, logFrom: number): readonly keys.Key[] {
   const first = Math.max(1, row.logFrom - 1);

@@ -1,14 +1,14 @@
 /**
- * Origins whose ops are kept aside. An origin can't be believed for now if its clock is so far ahead that its writes
- * would win every conflict for a long time, or if it has told two different histories under the same numbers. Dropping
- * its ops would lose what others may have taken; merging them could not be undone. So they are *parked*: stored as they
- * came, but neither merged nor counted in the version vector. That delays them, and never makes nodes differ. All other
- * origins go on.
+ * The quarantine of origins. An origin is untrusted for now if its clock is so far ahead that its writes would win
+ * every conflict for a long time, or if it has forked: sent two different histories under the same sequence numbers.
+ * Dropping its ops would lose what other nodes may have merged; merging them could not be undone. So they are
+ * *quarantined*: stored as they came, but neither merged nor counted in the version vector. That delays them, and never
+ * makes nodes diverge. All other origins continue.
  *
- * An origin with a wrong clock is released when its time has come. An origin with two histories waits for a person. A
- * person who releases an origin of the first kind *pardons* it: it is believed until its time has come, or its very
- * next op would park it again. For the second kind, the pardon says up to which op the two histories are settled,
- * because nodes that have not released the origin yet go on telling the other one.
+ * An origin with a wrong clock is released when real time catches up. A forked origin waits for an operator. A forced
+ * release leaves an exemption (`pardon`): timestamps are trusted until real time catches up, or the origin's next op
+ * would quarantine it again. For a fork, the exemption says up to which op it is resolved, because nodes that have not
+ * released the origin yet keep sending the other branch.
  *
  *   P origin        why, since when, from which op on, and what proves it
  *   p origin seq    one op, as it came
@@ -23,7 +23,7 @@ import type { Overlay, View } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
 import { chainAfter, chainWithin } from "./hash-chain.ts";
 
-/** Ops of one parked origin that are kept; it has the rest itself. */
+/** The most ops that are stored for one quarantined origin. The rest can be fetched from it again. */
 const PARKED_OPS_MAX = 10_000;
 
 export const PARKED_REASONS = ["clock", "equivocation"] as const;
@@ -35,13 +35,13 @@ export type ParkedRow = Standing & { readonly reason: ParkedReason };
 type ExemptionRow = Standing & { readonly reason: "pardon" };
 
 type Standing = {
-  /** Wall-clock time at which it was parked. */
+  /** Wall-clock time at which the origin was quarantined. */
   readonly sinceMs: number;
   /** Number of the first op that is not merged. */
   readonly at: number;
   /** Number of the last op that is kept; `at - 1` when none is. */
   readonly upto: number;
-  /** Wall-clock time at which it is released by itself; 0 for never. */
+  /** Wall-clock time of the automatic release; 0 for never. */
   readonly untilMs: number;
   readonly proof: Proof | undefined;
   /** Hash chains of what is kept: before op `at`, and after `upto`. Empty while nothing is kept and none is known. */
@@ -49,7 +49,7 @@ type Standing = {
   readonly chain: Uint8Array;
 };
 
-/** Two histories of one origin: their hash chains after op `seq`, and the ops up to there that came with the second. */
+/** Evidence of a fork: the local (`held`) and the received (`told`) hash chain after op `seq`, and the received ops. */
 export type Proof = {
   readonly seq: number;
   readonly held: Uint8Array;
@@ -102,7 +102,7 @@ function isParked(row: ParkedRow | ExemptionRow): row is ParkedRow {
   return row.reason !== "pardon";
 }
 
-/** Changes what is parked, inside one transaction. */
+/** Reads and changes the quarantine inside one transaction. */
 export class Parking {
   readonly #rows: Overlay;
 
@@ -116,14 +116,14 @@ export class Parking {
     return decoded !== undefined && isParked(decoded) ? decoded : undefined;
   }
 
-  /** Reports whether a person has said that the origin's timestamps are to be believed for now. */
+  /** Reports whether an operator has exempted the origin's timestamps from the skew check for now. */
   async isExempt(origin: Origin, wallMs: number): Promise<boolean> {
     const row = await this.#rows.get(keys.parkedRow(origin));
     const decoded = row === undefined ? undefined : decodeRow(row);
     return decoded?.reason === "pardon" && wallMs < decoded.untilMs;
   }
 
-  /** Reports whether a person has settled the origin's two histories up to this op. */
+  /** Reports whether an operator has resolved the origin's fork up to this op. */
   async isSettled({ origin, seq }: Dot): Promise<boolean> {
     const row = await this.#rows.get(keys.parkedRow(origin));
     const decoded = row === undefined ? undefined : decodeRow(row);
@@ -135,8 +135,8 @@ export class Parking {
   }
 
   /**
-   * Keeps the ops that follow the last one that is kept, up to a limit; the rest can be had from the origin again. Of a
-   * second history only the fact is kept.
+   * Stores the ops that continue the quarantined ones, up to a limit; the rest can be fetched again. A fork is recorded
+   * without its ops.
    * @throws {ChainError} when the batch does not hash to its own chain.
    */
   async keep(batch: OpBatch): Promise<void> {
@@ -162,7 +162,7 @@ export class Parking {
     if (upto !== parked.upto) this.put(origin, { ...parked, upto, base, chain });
   }
 
-  /** Records that an origin which was parked for its clock has also told two histories. */
+  /** Records that an origin which was quarantined for its clock has also forked. */
   #distrust(origin: Origin, parked: ParkedRow, told: Uint8Array): void {
     if (parked.reason === "equivocation") return;
     const proof = { seq: parked.upto, held: parked.chain, told, ops: [] };
@@ -180,7 +180,7 @@ export class Parking {
     return ops.length === 0 ? undefined : { origin, from, ops, base, chain: ops.reduce(chainAfter, base) };
   }
 
-  /** Removes the parked ops up to `seq`, which were merged. `chain` is the origin's hash chain after them. */
+  /** Removes the quarantined ops up to `seq`, which were merged. `chain` is the origin's hash chain after them. */
   async mergedUpto(origin: Origin, seq: number, chain: Uint8Array): Promise<void> {
     const parked = await this.get(origin);
     if (parked === undefined) return;
@@ -200,7 +200,7 @@ export class Parking {
   }
 }
 
-/** Returns a name that changes when an origin is parked for another reason, and not when more of its ops are. */
+/** Returns a string for change detection: it depends on the origin and the reason, not on the number of ops. */
 export function nameOfParked({ origin, reason }: Parked): string {
   return `${origin} ${reason}`;
 }

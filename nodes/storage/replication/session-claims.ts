@@ -1,19 +1,19 @@
 /**
- * What the end of a catch-up session may not claim while ops of some origin are parked. The source leaves out each op
- * that a later one has superseded, and its end vouches for both: whoever merged the later op has the effect of the
- * earlier one. But if the later op belongs to a parked origin and came as an op, it is not merged here. Then the
- * earlier one has no effect here either. If the version vector claimed it, a read with its causal token would return
- * what was there before it.
+ * Decides which ops the end of a catch-up session may *claim* (add to the version vector) while an origin is
+ * quarantined. The source leaves out each op that a later one has superseded, and its end frame covers both: a node
+ * that merged the later op has the effect of the earlier one. But if the later op belongs to a quarantined origin and
+ * came as an op, it is not merged here. Then the earlier one has no effect here either. If the version vector claimed
+ * it, a read with its causal token would return what was there before it.
  *
- * So what a parked op had seen of its register stays a hole in the vector, unless it is held or the register here knows
- * of it. Once the parked origin is released, the next session claims it. A context names only the last write of each
- * origin, so everything up to that one stays open: one claim too few is a delay, one too many a lie. For the same
- * reason a session claims nothing at all if the source knows ops of a parked origin that are neither merged nor kept
- * here: those of another history, those beyond what is kept, and those that were released while the session was under
- * way. Nobody here can tell what they have superseded.
+ * So what a quarantined op had seen of its register stays a hole in the vector, unless it is held or the register here
+ * knows of it. Once the quarantined origin is released, the next session claims it. A context names only the last write
+ * of each origin, so everything up to that one stays open: claiming too little only delays, claiming too much is wrong.
+ * For the same reason a session claims nothing at all if the source knows ops of a quarantined origin that are neither
+ * merged nor kept here: those of another history, those beyond what is kept, and those that were released while the
+ * session was in progress. This node cannot tell what they have superseded.
  *
- * The alternative was to send superseded ops as well, for nodes that have parked what supersedes them. But the live
- * index is the log without them.
+ * The alternative was to send superseded ops as well, for nodes that have quarantined what supersedes them. But the
+ * live index is the log without them.
  */
 
 import type { Origin } from "../../../shared/cluster/identity.ts";
@@ -30,7 +30,7 @@ import { unappliedReason } from "./unapplied.ts";
 /** Ranges of ops by origin. They are in no order, and may overlap. */
 export type Holes = ReadonlyMap<Origin, readonly SeqRange[]>;
 
-/** What the source knows of an origin that is parked here, or was when the session began. */
+/** What the source knows of an origin that is quarantined here, or was when the session began. */
 export type Untrusted = {
   readonly entry: VectorEntry;
   /** Hash chain at the end of the entry; `undefined` when the source does not know it. */
@@ -38,7 +38,7 @@ export type Untrusted = {
   readonly parked: ParkedRow | undefined;
 };
 
-/** Reads what is parked, inside one transaction. */
+/** Reads the quarantined ops inside one transaction. */
 export class SessionClaims {
   readonly #rows: View;
   readonly #reader: MetadataReader;
@@ -67,9 +67,9 @@ export class SessionClaims {
     return VersionVector.from([{ ...row, origin: entry.origin }]).coversEntry(entry);
   }
 
-  /** Adds the holes that a parked origin leaves. @returns whether all its ops from the source are kept and readable. */
+  /** Adds the holes that a quarantined origin leaves. @returns whether all its ops from the source are kept and readable. */
   async #addHoles({ entry, chain, parked }: Untrusted, holes: Map<Origin, SeqRange[]>): Promise<boolean> {
-    // Then the source has no log of the origin either, and has sent whole registers, which are always merged.
+    // Without a chain the source has no log of the origin, and has sent whole registers, which are always merged.
     if (chain === undefined) return true;
     if (parked === undefined) return false;
     let kept = parked.base;

@@ -1,22 +1,21 @@
 /**
- * Changes that are held without having been applied. While a cluster is upgraded it runs two versions side by side, and
- * the older one gets ops of kinds that it does not know. A node may also fail at an op: what was valid where it was
- * written is refused here, or a bug of ours throws. Refusing such an op would stop its origin for good, because
- * everything after it builds on it. Letting the exception end the process would end every process of the cluster, one
- * after the other, as each meets the op. So the op is *held*: its bytes stay as they came, it counts in the version
- * vector, peers get it byte for byte, and an operator is told. Every start tries it once more, so the first version
- * that knows it applies it.
+ * Stores changes that could not be applied. While a cluster is upgraded it runs two versions side by side, and the
+ * older one gets ops of kinds that it does not know. A node may also fail at an op: what was valid where it was written
+ * is refused here, or a bug of ours throws. Refusing such an op would stop its origin permanently, because everything
+ * after it builds on it. Letting the exception end the process would end every process of the cluster, one after the
+ * other, as each receives the op. So the op is *held*: its bytes stay as they came, it counts in the version vector,
+ * peers get it byte for byte, and an operator is alerted. Every start tries it once more, so the first version that
+ * knows it applies it.
  *
- * This does not lower what is believed: an op is held only if its origin's hash chain proves it. Whole registers come
- * in catch-up sessions from peers that know more. An unreadable register can't tell its number, and is named by its
- * bytes.
+ * This does not weaken verification: an op is held only if it matches its origin's hash chain. Whole registers come in
+ * catch-up sessions from newer peers. An unreadable register has no known dot, and is keyed by its hash.
  *
- * What such an op has superseded counts as held too. What it had seen can't be read here, and if nothing were claimed,
+ * What such an op has superseded enters the version vector too. Its causal context can't be read here, and otherwise,
  * no catch-up would end before the upgrade. So a read with the token of a superseded write may see what was there
  * before it.
  *
  * The alternative was to put every op into a frame that all versions can read, so that an unknown one merges as an
- * opaque value. But then a kind that nobody here understands could replace a tag that everybody does.
+ * opaque value. But then a kind that this node does not understand could replace a valid tag.
  *
  *   y origin seq    why, since when, and the op
  *   Y hash          the same for a register
@@ -49,16 +48,16 @@ export type Unapplied = {
 /** A held change without its bytes, which may be large. */
 export type Held = Omit<Unapplied, "bytes">;
 
-/** Returns why a change is held that threw `cause` when it was applied; `undefined` when the change is not to blame. */
+/** Classifies the error that applying a change threw; `undefined` when the change itself did not cause it. */
 export function unappliedReason(cause: unknown): UnappliedReason | undefined {
   if (cause instanceof UnknownKindError) return "unknown";
   if (cause instanceof MalformedBytesError) return "unreadable";
   const isOurs = cause instanceof InvariantError || cause instanceof TypeError || cause instanceof RangeError;
-  // A refusal means that the manifest which came along is not valid.
+  // A `RegistryError` means that the manifest inside the change is invalid.
   return isOurs || (cause instanceof RegistryError && cause.code !== "UNAVAILABLE") ? "failed" : undefined;
 }
 
-/** A change threw while it was applied. The transaction is undone and repeated carefully, with each change by itself. */
+/** A change threw while it was applied. The transaction is rolled back, and retried one change at a time. */
 export class ApplyError extends Error {
   override readonly name = "ApplyError";
 
@@ -98,7 +97,7 @@ export async function* readUnapplied(rows: AsyncIterable<Row>): AsyncGenerator<U
   }
 }
 
-/** All held changes as they are in the store, counted by their reasons. */
+/** An in-memory list of the stored unapplied changes, which also keeps their metric. */
 export class UnappliedChanges {
   readonly #telemetry: Pick<Telemetry, "set" | "log">;
   readonly #held = new Map<keys.Key, Held>();
@@ -122,8 +121,8 @@ export class UnappliedChanges {
   }
 
   /**
-   * Reports whether a change of `tag` is held, or without one, of any tag or manifest of `repo`. An op counts only if
-   * its origin `isMeant`. Changes whose keys can't be read concern nothing that this version could be asked for.
+   * Reports whether an unapplied change affects `tag` or, without one, any tag or manifest of `repo`. An op counts only
+   * if its origin `isRelevant`. Changes with undecodable keys affect nothing that this release can serve.
    */
   concern(repo: RepositoryName, tag: Tag | undefined, isMeant: (origin: Origin) => boolean = () => true): boolean {
     const isRead = (key: RegisterKey): boolean => tag === undefined || (key.kind === "tag" && key.tag === tag);

@@ -1,7 +1,8 @@
 /**
- * Cache of the small families of rows (see `keys.familyOf`) that were scanned lately. A push and the background work after it
- * ask some thirty times which manifests name a new blob, and nearly always find none or one. A scan of the store takes
- * two trips through the thread pool. So a family is read whole at its first scan, and kept up to date by the writer.
+ * Cache of the small families of rows (see `keys.familyOf`) that were scanned recently. A push and the background work
+ * after it ask some thirty times which manifests reference a new blob, and nearly always find none or one. A scan of the
+ * store takes two trips through the thread pool. So a family is read whole at its first scan, and kept up to date by the
+ * writer.
  */
 import { LRUCache } from "lru-cache";
 import { unlessDamaged } from "../schema/envelope.ts";
@@ -21,7 +22,7 @@ type Family = Members | "too-large";
 export class FamilyCache {
   readonly #below: View;
   readonly #families = new LRUCache<keys.Key, Family>({ maxSize: BYTES_MAX, sizeCalculation: sizeOf });
-  /** A write removes the read of its family, which may have seen the old rows. */
+  /** Reads in flight. A write removes its family's entry, so that a read that may have seen old rows is not cached. */
   readonly #reading = new Map<keys.Key, Promise<Family | undefined>>();
 
   constructor(below: View) {
@@ -84,7 +85,7 @@ export class FamilyCache {
     }
   }
 
-  /** Returns `undefined` at a damaged row, which may lie outside the span that is asked for. */
+  /** Returns `undefined` at a damaged row, which may lie outside the span that is requested. */
   async #read(prefix: keys.Key): Promise<Family | undefined> {
     const scan = this.#below.rows(keys.membersOf(prefix), { limit: FAMILY_ROWS_MAX + 1 });
     const rows = await unlessDamaged(Array.fromAsync(scan));

@@ -1,9 +1,10 @@
 /**
- * What is held of each origin: a row with its head, its hash chain and the ranges of dots beyond the head.
+ * Stores the version vector, one row for each origin: its *head* (all ops up to it are here), its hash chain, and the
+ * ranges of dots beyond the head.
  *
  * A catch-up from the live index leaves a gap for every superseded op, hundreds of thousands until its end closes them.
- * If each of its commits wrote them all, commits would have to be huge. So dots that do not move the head are appended
- * as *pages*, in rows of their own. Whoever writes the origin's row next folds the pages into it.
+ * Rewriting them all would make every commit huge. So dots that do not advance the head are appended as *pages*, in rows
+ * of their own. The next write of the origin's row merges the pages into it.
  */
 import type { Origin } from "../../../shared/cluster/identity.ts";
 import { type SeqRange, type VectorEntry, VersionVector } from "../../../shared/crdt/version-vector.ts";
@@ -21,10 +22,10 @@ import {
 } from "../schema/rows.ts";
 import type { Overlay, Row, View } from "./view.ts";
 
-/** Pages after which they are folded in any case: the same dots may come again and again. */
+/** Pages are merged at the latest at this count, because the same dots may arrive repeatedly. */
 const PAGES_MAX = 1_000;
 
-/** An origin's row whose `beyond` includes so many pages. */
+/** An origin's row with its pages merged into `beyond`. `pages` is their number. */
 export type HeldOrigin = OriginRow & { readonly pages: number };
 
 /** Reads several rows, so nothing may be written meanwhile. */
@@ -34,7 +35,7 @@ export async function readOrigin(view: View, origin: Origin): Promise<HeldOrigin
   return withPages(origin, row, hasPages ? await Array.fromAsync(view.rows(keys.pages(origin))) : []);
 }
 
-/** Like `readOrigin`, for all of which something is held: by two scans, because there may be thousands. */
+/** Like `readOrigin`, for all known origins. Uses two scans, because there may be thousands. */
 export async function readOrigins(view: View): Promise<readonly (HeldOrigin & { readonly origin: Origin })[]> {
   const pages = Map.groupBy(await Array.fromAsync(view.rows(keys.allPages())), ({ key }) => keys.originPart(key, 0));
   return await Array.fromAsync(view.rows(keys.origins()), ({ key, value }) => {
@@ -77,7 +78,7 @@ export async function addPage(rows: Overlay, dots: VectorEntry): Promise<boolean
   return true;
 }
 
-/** What a batch says of origins: the rows that it has written, and the dots of its pages. */
+/** Returns the origin rows and the pages of dots that a batch writes. */
 export function originsWrittenIn(batch: Overlay): {
   readonly rows: readonly (OriginRow & { readonly origin: Origin })[];
   readonly pages: readonly { readonly origin: Origin; readonly beyond: readonly SeqRange[] }[];

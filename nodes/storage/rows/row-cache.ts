@@ -1,10 +1,10 @@
 /**
- * Cache of rows that were read or written lately, so that the writer's transactions do not ask the store for the same clock,
- * counters and origin again and again. Absence is cached too, because most of what a push asks for is not there.
+ * Cache of rows that were read or written recently, so that the writer's transactions do not reread the same clock,
+ * counters and origin. Absence is cached too, because most of what a push reads does not exist.
  *
- * The single writer makes this safe. Only its batches change rows, and it tells what it wrote once that is durable,
- * before anybody else hears of it. A read that was under way at that moment may have seen the old row, so its result
- * goes to its caller but is not cached.
+ * The single writer makes this safe. Only its batches change rows, and it updates the cache once a batch is durable,
+ * before acknowledging it. A read that was in progress at that moment may have seen the old row, so its result goes to
+ * its caller but is not cached.
  *
  * A node that bootstraps reads every register before it writes it, and finds none. Such misses cost time, and set off
  * LevelDB's seek compactions. So a node that starts without tags and manifests keeps a filter of those that it writes.
@@ -20,35 +20,34 @@ import { FamilyCache } from "./family-cache.ts";
 import { ABSENT, type Row, type RowsOptions, type Store } from "./view.ts";
 import type { Write } from "./writes.ts";
 
-/** Cache of rows of the metadata store that were read or written lately. */
 const ROW_MEMORY_BYTES_MAX = 16 * 1024 * 1024;
 /** Filter of the tags and manifests that a new node writes. Beyond some millions it saves little, and does no harm. */
 const ROW_FILTER_BYTES = 2 * 1024 * 1024;
-/** Rows that say what waits for a manifest; all are kept in memory while there are no more than this. */
+/** All rows of `keys.WAITERS` stay in memory while there are at most this many. */
 const WAITERS_CACHED_MAX = 20_000;
 
 /** Approximate size of an entry without its bytes; half of it is the cost of a buffer of its own. */
 const ENTRY_BYTES = 320;
 
 /**
- * Letters of rows that are not cached. Ops leave rows in the log, the live index and the tag's history,
- * and nobody reads them again soon. The others are indexes that are only scanned, and the bytes of small blobs, which
+ * Prefixes of the tables that are not cached. Ops leave rows in the log, the live index and the tag's history, and
+ * those are rarely read again soon. The others are indexes that are only scanned, and the bytes of small blobs, which
  * have a cache of their own.
  */
 const READ_ONCE = new Set(["q", "o", "c", "T", "r", "f", "B", "#", "$", "%", "?", "@", "+", "="]);
 
-/** Rows above which a batch must be from a catch-up. Of these, only rows that were cached before are kept. */
+/** A larger batch comes from a catch-up, and only updates rows that are already cached. */
 const ROWS_KEPT_MAX = 1_000;
 
-/** Letter of the rows that say what waits for a manifest. Every push asks for several, and hardly ever is there one. */
+/** Prefix of `keys.WAITERS`. Every push looks up several such rows, which hardly ever exist. */
 const WAITER = "w";
-/** Letter of the bytes of manifests, which may be mebibytes. */
+/** Prefix of `keys.CONTENTS`: the bytes of manifests, which may be mebibytes. */
 const CONTENT = "M";
 /** Letters of the rows in the filter: the registers of tags and manifests, and the bytes of manifests. */
 const FILTERED = ["t", "m", CONTENT];
 
 export class RowCache implements Store {
-  /** Takes rows from the cache and leaves none in it, for work that may pass over all images. */
+  /** Reads through the cache without filling it, for scans over all images. */
   readonly passing: Store = {
     get: async (key) => {
       const pause = this.yieldIfDue();
@@ -71,7 +70,7 @@ export class RowCache implements Store {
   readonly #contents = new FairQueue();
   /** Keys that are being read. A write removes them, so that the old row is not cached. */
   readonly #reading = new Map<string, symbol>();
-  /** All rows of the letter `WAITER`, by the digest that they wait for; `undefined` when there are too many. */
+  /** All rows of `keys.WAITERS`, by the digest that they wait for; `undefined` when there are too many. */
   #waiters: Map<string, Map<Key, Uint8Array>> | undefined = new Map();
   #waitersCount = 0;
   /** Has every row of the letters `FILTERED`; `undefined` when there were some at the start. */
@@ -84,7 +83,7 @@ export class RowCache implements Store {
     this.#filter = filter;
   }
 
-  /** Reads the rows that are cached completely. */
+  /** Preloads the table of waiters. */
   static async open(below: Store, yieldIfDue = below.yieldIfDue): Promise<RowCache> {
     const memory = new RowCache(
       below,
@@ -98,7 +97,7 @@ export class RowCache implements Store {
       }
     } catch (cause) {
       if (!(cause instanceof DamagedRowError)) throw cause;
-      // A caller that needs the damaged row gets the error. The other rows alone must not pass for all of them.
+      // A caller that needs the damaged row gets the error. A partial table must not be cached as complete.
       memory.#waiters = undefined;
     }
     return memory;
@@ -107,7 +106,7 @@ export class RowCache implements Store {
   async get(key: Key): Promise<Uint8Array | undefined> {
     const pause = this.yieldIfDue();
     if (pause !== undefined) await pause;
-    // In a rollout everybody asks at the same moment. In turns, all but the first find the manifest in memory.
+    // In a rollout many clients read one manifest at once. The reads are serialized, so all but the first hit the cache.
     const isCostly = key.startsWith(CONTENT) && !this.#rows.has(key);
     return await (isCostly ? this.#contents.run(key, async () => await this.#get(key)) : this.#get(key));
   }
@@ -127,7 +126,7 @@ export class RowCache implements Store {
     }
   }
 
-  /** Takes cached rows from here. The others are read but not cached, because very many are asked for at once. */
+  /** Uses cached rows, but does not cache the others: bulk reads would flush the cache. */
   async getMany(wanted: readonly Key[]): Promise<readonly (Uint8Array | undefined)[]> {
     const known = wanted.map((key) => this.known(key));
     const unknown = wanted.filter((_, index) => known[index] === undefined);
@@ -169,7 +168,7 @@ export class RowCache implements Store {
     for (const { key } of rows) if (FILTERED.includes(key.charAt(0))) this.#filter?.add(key);
   }
 
-  /** Must be called when the rows are durable, before anybody else is told. */
+  /** Must be called when the rows are durable, before any listener or caller is notified. */
   written(rows: readonly Write[]): void {
     const isLarge = rows.length > ROWS_KEPT_MAX;
     for (const row of rows) {
@@ -214,7 +213,7 @@ export class RowCache implements Store {
     this.#waitersCount += known.size;
     if (known.size > 0) this.#waiters.set(group, known);
     else this.#waiters.delete(group);
-    // A node that catches up may wait for very many manifests. From then on the store is asked.
+    // A node that catches up may wait for very many manifests. From then on waiters are read from the store.
     if (this.#waitersCount > WAITERS_CACHED_MAX) this.#waiters = undefined;
   }
 }

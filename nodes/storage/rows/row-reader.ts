@@ -1,6 +1,6 @@
 /**
- * Reads rows for a decision that is made synchronously: see `Overlay.decide`. Every tag of a manifest asks for the same
- * link and the same bytes, so decoded rows are kept until the rows change.
+ * Typed, synchronous reads inside `Overlay.decide`. Every tag of a manifest reads the same link and the same bytes, so
+ * decoded rows are cached until the rows change.
  */
 
 import { EMPTY_REGISTER, type Register, type RegisterKey, winnerOf } from "../../../shared/crdt/register.ts";
@@ -60,7 +60,7 @@ export class RowReader {
     return this.mediaTypeIn(repo, digest) !== undefined && this.contentRow(digest)?.isComplete === true;
   }
 
-  /** Lists the tags that show the manifest, or may once it is here. */
+  /** Lists the tags that resolve to the manifest, or may once it has arrived. */
   tagsNaming(repo: RepositoryName, digest: Digest): readonly Tag[] {
     return this.#rows.in(keys.tagsAt(repo, digest)).map(({ key }) => keys.tagPart(key, 2));
   }

@@ -14,12 +14,12 @@ export type TableScanDeps = {
   readonly timers: Timers;
 } & TableScanOptions;
 export type TableScanOptions = {
-  /** How long it works between two pauses. */
+  /** How long the scan runs between two pauses. */
   readonly sliceMs?: number;
   readonly onRead?: OnRead | undefined;
 };
 
-/** Reads whole tables in small pages, and pauses so that the node keeps answering. */
+/** Reads whole tables in small pages, and pauses so that the node stays responsive. */
 export class TableScan {
   readonly #deps: TableScanDeps;
   readonly #signal: AbortSignal;

@@ -1,12 +1,13 @@
 /**
- * Views of the rows. `StoredView` shows what is durable; an `Overlay` shows another view with writes on top of it that
- * are not. The writer lays one overlay over the store for each batch, and one over that for each transaction. A transaction that
+ * Views of the rows. `StoredView` shows what is durable; an `Overlay` shows another view with uncommitted writes on top.
+ * The writer lays one overlay over the store for each batch, and one over that for each transaction. A transaction that
  * fails is dropped, with every index row and counter that it has changed, and needs no undo. While the batch before is
  * being written, its overlay lies between the store and the new batch.
  *
  * What an op does to the rows is decided synchronously, over rows in memory. Awaiting each row was simpler, but took
- * longer than all the rest. The rows of a batch are fetched together, as far as they are known beforehand. If a
- * decision needs another, its writes are undone, the row is read, and the decision is made again: see `Overlay.decide`.
+ * longer than all the rest. The rows of a batch are fetched together, as far as they are known beforehand. If a *decision*
+ * (such a synchronous step) needs another, its writes are undone, the row is read, and the decision is made again: see
+ * `Overlay.decide`.
  */
 
 import { mapped } from "../../../shared/collections/mapped.ts";
@@ -20,23 +21,23 @@ import { type Write, Writes } from "./writes.ts";
 export type Row = { readonly key: Uint8Array; readonly value: Uint8Array };
 export type RowsOptions = { readonly reverse?: boolean; readonly limit?: number };
 
-/** Maximum size of a row that is kept once read. Shared rows are smaller: counters, clocks, origins, registers. */
+/** Overlays cache rows up to this size, which covers those that transactions share: counters, clocks, origins, registers. */
 const READ_BYTES_KEPT_MAX = 1024;
 
 export type View = {
   readonly get: (key: Key) => Promise<Uint8Array | undefined>;
-  /** In key order, or against it. */
+  /** In key order, or in reverse. */
   readonly rows: (span: KeySpan, options?: RowsOptions) => AsyncIterable<Row>;
 };
 
-/** Where rows come from, and how to hear that they have changed. */
+/** A view, with notification of its changes. */
 export type RowSource = {
   readonly view: Store;
-  /** Calls `listener` with every batch once it is durable or has failed, before anybody else hears of it. */
+  /** Calls `listener` with every batch once it is durable or has failed, before its transactions settle. */
   readonly onWritten: (listener: (rows: readonly Write[]) => void) => void;
 };
 
-/** A register that one batch has replaced by another. It waits for the disk encoded, which takes far less memory. */
+/** A register's value before and after a batch. Kept encoded until the commit, which takes far less memory. */
 export type Replacement = {
   /** The repository or collection. */
   readonly scope: string;
@@ -48,24 +49,24 @@ export type Replacement = {
 
 export const ABSENT = Symbol("no such row");
 
-/** What an overlay can lie on. */
+/** A view that can be the base of an overlay. */
 export type Store = View & {
   /** Like `get`, for all `wanted` at once, in their order. */
   readonly getMany: (wanted: readonly Key[]) => Promise<readonly (Uint8Array | undefined)[]>;
   /** Like `rows`, as many at a time as the store reads at once. A damaged row fails its whole group. */
   readonly groups: (span: KeySpan, options?: RowsOptions) => AsyncIterable<readonly Row[]>;
-  /** Returns a row if it is in memory, `ABSENT` if there is none, and `undefined` if the store has to be asked. */
+  /** Returns a row if it is in memory, `ABSENT` if there is none, and `undefined` if the store has to be read. */
   readonly known: (key: Key) => Uint8Array | typeof ABSENT | undefined;
   /** Returns all rows of a span if they are in memory. */
   readonly knownRows: (span: KeySpan) => readonly Row[] | undefined;
-  /** Whoever answers reads from memory calls it first, so that a walk over very many rows yields to the event loop. */
+  /** Call before serving a read from memory, so that a walk over very many cached rows yields to the event loop. */
   readonly yieldIfDue: Timers["yieldIfDue"];
 };
 
 /** A decision needs rows that are not in memory: see `Overlay.decide`. */
 class UnreadError extends Error {
   override readonly name = "UnreadError";
-  /** Reads them. */
+  /** Fetches the missing rows. */
   readonly read: () => Promise<void>;
 
   constructor(read: () => Promise<void>) {
@@ -133,7 +134,7 @@ async function* unsealed(entries: KvEntries): AsyncIterable<Row> {
   for await (const group of entries) for (const { key, value } of group) yield { key, value: unseal(key, value) };
 }
 
-/** What overlays over one store have read from it. They hide what is written there meanwhile. */
+/** The read cache that a stack of overlays shares. Their writes shadow any row that changes in the store meanwhile. */
 class Reads {
   readonly store: Store;
   readonly #rows = new Map<Key, Uint8Array | undefined>();
@@ -200,12 +201,12 @@ class Reads {
   }
 }
 
-/** What a decision has changed: its writes, and how to revert the rest. */
+/** The undo log of a decision: its writes, and callbacks that revert its other effects. */
 type Undo = {
   readonly steps: (Write | (() => void))[];
-  /** Number of steps that are not undone. Emptying the list instead would make it grow again for every op. */
+  /** Number of steps before the last savepoint. Emptying the list instead would make it regrow for every op. */
   settled: number;
-  /** Number of replaced registers that are not undone. */
+  /** Number of register replacements before the last savepoint. */
   replaced: number;
 };
 
@@ -219,7 +220,7 @@ export class Overlay implements View {
   /** How to undo the present decision, which may have to be repeated; `undefined` while there is none. */
   #undo: Undo | undefined;
 
-  /** `underWay` is the batch that is being written to the store meanwhile; nothing else may be written there. */
+  /** `inFlight` is the batch that is being written to the store meanwhile; nothing else may be written there. */
   constructor(below: Store | Overlay, underWay?: Overlay) {
     this.#reads = below instanceof Overlay ? below.#reads : new Reads(below);
     const lower = below instanceof Overlay ? below.#layers : [];
@@ -274,7 +275,7 @@ export class Overlay implements View {
 
   /**
    * Runs `decide` synchronously, over rows in memory, because a promise for each row that an op reads would cost more
-   * than the op. If `decide` asks for rows that are not there, its writes are undone, the rows are read, and it is
+   * than the op. If `decide` needs rows that are not in memory, its writes are undone, the rows are read, and it is
    * called again. So it must have no other effects before it returns. If it throws, its writes are undone as well.
    */
   async decide<Result>(decide: () => Result): Promise<Result> {
@@ -314,7 +315,7 @@ export class Overlay implements View {
     return write === undefined ? this.#reads.at(key) : write.value;
   }
 
-  /** Inside `decide`: announces the rows that are needed next, or each missing one would repeat the decision. */
+  /** Inside `decide`: fetches all these rows in one retry, instead of one retry for each missing row. */
   expect(wanted: readonly Key[]): void {
     this.#reads.expect(wanted.filter((key) => !this.#isWritten(key)));
   }
@@ -355,7 +356,7 @@ export class Overlay implements View {
     return this.#replaced;
   }
 
-  /** Takes over the writes of an overlay on this one. */
+  /** Merges in the writes of an overlay that is stacked on this one. */
   absorb(above: Overlay): void {
     this.#writes.absorb(above.#writes);
     for (const replacement of above.#replaced) this.#replaced.push(replacement);
@@ -376,7 +377,7 @@ export class Overlay implements View {
     return this.#writes.all();
   }
 
-  /** Like `written`, for the store. */
+  /** Like `written`, encoded and checksummed for the store. */
   sealedWrites(): readonly KvWrite[] {
     return this.written().map(({ key: name, value }) => {
       const key = bytesOf(name);
@@ -423,7 +424,7 @@ function comesBefore(own: Key, below: Key, isReverse: boolean): boolean {
   return own === below || (isReverse ? own > below : own < below);
 }
 
-/** Names a span. No key contains the character between the two. */
+/** Returns a map key for the span. The separator cannot occur in a row key. */
 function nameOf({ from, to }: KeySpan): Key {
   return `${from}\u0100${to}`;
 }

@@ -1,8 +1,8 @@
 /**
  * Writes that are not in the store yet. Most rows of a batch are written and never read in it: the log, the live index,
- * the history. A map of all of them would be simpler, but V8 enters every string that a map is asked for in a table of
- * its own, and keeps it until the next full collection, which is costly for every row. So the writes are lists,
- * one for each letter of the key space, and a list gets its index when somebody first reads from it.
+ * the history. A map of all of them would be simpler, but V8 interns every string that is looked up in a map, and keeps
+ * it until the next full collection, which is costly for every row. So the writes are lists, one for each table prefix,
+ * and a list is indexed on its first read.
  */
 import { type Key, type KeySpan, writeGroupOf } from "../schema/keys.ts";
 
@@ -13,7 +13,7 @@ export type Write = {
 };
 
 export class Writes {
-  /** By the code of their letter. */
+  /** By the character code of the table prefix. */
   readonly #sections = new Map<number, Section>();
 
   get isEmpty(): boolean {
@@ -35,7 +35,7 @@ export class Writes {
     return sections.flatMap(([, section]) => section.in(span));
   }
 
-  /** Returns the writes letter by letter; those to one row in their order, but perhaps only the last of them. */
+  /** Returns the writes table by table. Writes to one row keep their order, but all except the last may be omitted. */
   all(): readonly Write[] {
     const none: readonly Write[] = [];
     return none.concat(...this.#sections.values().map((section) => section.all()));
@@ -45,7 +45,7 @@ export class Writes {
     this.#sectionOf(write.key.charCodeAt(0)).add(write);
   }
 
-  /** Takes back `write`, after all that were added later. */
+  /** Undoes `write`. All later writes must have been undone already. */
   takeBack(write: Write): void {
     this.#sectionOf(write.key.charCodeAt(0)).takeBack();
   }
@@ -68,7 +68,7 @@ function newSection(): Section {
   return new Section();
 }
 
-/** The writes to the rows of one letter. */
+/** The writes to keys with one table prefix. */
 class Section {
   readonly #writes: Write[] = [];
   /** For each write that is in the index so far, the one that it has replaced there. */
@@ -89,7 +89,7 @@ class Section {
     const index = this.#indexed();
     const group = writeGroupOf(from);
     const keys = group !== undefined && writeGroupOf(to) === group ? this.#keysOf(group) : index.keys();
-    // The key of a write that was taken back may still be in its group.
+    // The key of a write that was undone may still be in its group.
     return [...keys].flatMap((key) => (from <= key && key < to ? (index.get(key) ?? []) : []));
   }
 

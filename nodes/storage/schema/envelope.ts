@@ -39,7 +39,7 @@ export function seal(key: Uint8Array, value: Uint8Array): Uint8Array {
   return sealed;
 }
 
-/** @throws {DamagedRowError} when `sealed` was not sealed under `key`, or has changed since. */
+/** Returns the value in the envelope. @throws {DamagedRowError} when its checksum does not match it and `key`. */
 export function unseal(key: Uint8Array, sealed: Uint8Array): Uint8Array {
   const value = sealed.subarray(HEADER_BYTES);
   const fault = faultIn(key, sealed, value);
@@ -58,7 +58,7 @@ function faultIn(key: Uint8Array, sealed: Uint8Array, value: Uint8Array): string
   return sumIn(sealed) === checksum(key, value) ? undefined : "its checksum differs";
 }
 
-/** Reads byte by byte, because another view of every row that is read would cost as much as its checksum. */
+/** Reads byte by byte, because allocating a buffer view for every row would cost as much as its checksum. */
 function sumIn(sealed: Uint8Array): number {
   let sum = 0;
   for (let at = 1; at < HEADER_BYTES; at += 1) sum = sum * 0x100 + (sealed[at] ?? 0);

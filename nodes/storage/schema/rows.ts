@@ -1,4 +1,4 @@
-/** Encodes and decodes the rows. Decoding a row that nobody can have written throws {@link MalformedBytesError}. */
+/** Encodes and decodes the rows. Decoding an invalid row throws {@link MalformedBytesError}. */
 
 import { isNodeId, isOrigin, isRegion, type Origin } from "../../../shared/cluster/identity.ts";
 import { decodeRegister, encodeRegister, readContext, writeContext } from "../../../shared/crdt/change.ts";
@@ -20,7 +20,7 @@ import { type Digest, isDigest } from "../../../shared/oci/digest.ts";
 import { type Manifest, referrerDescriptorOf } from "../../../shared/oci/manifest.ts";
 import { isRepositoryName, type RepositoryName } from "../../../shared/oci/reference.ts";
 
-/** The suspicion of a store that is whole, but may be older than what its node has written. */
+/** The value of `keys.SUSPICION` for a store that is intact, but may be older than what its node has written. */
 export const RESTORED = "restored from a backup";
 
 /** Identity of the data directory, and of its last start. */
@@ -42,11 +42,11 @@ export function decodeSelf(bytes: Uint8Array): SelfRow {
   return { ...row, nonce: reader.isAtEnd ? "" : reader.readString() };
 }
 
-/** A tag's register, and which version is shown: not the winner while the winner's manifest has not arrived. */
+/** A tag's register, and which version is visible: not the winner while the winner's manifest has not arrived. */
 export type TagRow = {
   readonly register: Register;
   readonly visible: Version | undefined;
-  /** Number of rows of the tag's history, so that trimming need not count them; 0 while it is implied. */
+  /** Number of rows in the tag's history, so that trimming need not count them; 0 if the tag was written only once. */
   readonly moves: number;
 };
 
@@ -60,7 +60,7 @@ export function encodeTagRow({ register, visible, moves }: TagRow): Uint8Array {
     .finish();
 }
 
-/** No bytes stand for the register's first version. Another is stored whole: the register may have replaced it. */
+/** Empty means the register's first version. Any other is stored in full, because the register may have replaced it. */
 function encodeVisible(visible: Version | undefined, { versions: [first] }: Register): Uint8Array {
   if (visible === undefined) return encodeRegister(EMPTY_REGISTER);
   return visible === first ? NO_BYTES : encodeRegister(registerOf(visible));
@@ -74,7 +74,7 @@ export function decodeTagRow(bytes: Uint8Array): TagRow {
   return { register, visible, moves: reader.readVarint() };
 }
 
-/** Reports whether the tag shows anything. Lists need no more of the row, so most of it is not read. */
+/** Reports whether the tag has a visible version, without decoding the rest of the row. */
 export function showsTag(row: Uint8Array): boolean {
   const reader = new ByteReader(row);
   reader.readBytes();
@@ -111,7 +111,7 @@ export function isCompleteContent(firstByte: number | undefined): boolean {
 
 /** One referrer as a list shows it, in the form in which it is sent: a page of a thousand then reads no manifest. */
 export type ReferrerRow = {
-  /** Empty when the manifest names none. */
+  /** Empty when the manifest references none. */
   readonly artifactType: string;
   /** As JSON, in UTF-8. */
   readonly descriptor: Uint8Array;
@@ -132,10 +132,10 @@ export function referrerRowOf(manifest: Manifest, digest: Digest, size: number):
   return { artifactType: descriptor.artifactType ?? "", descriptor: Buffer.from(JSON.stringify(descriptor)) };
 }
 
-/** What is held of one origin. */
+/** One origin's version vector entry, and the extent of its op log. */
 export type OriginRow = {
   readonly upto: number;
-  /** More may be in pages: see `origins.ts`. */
+  /** Ranges of ops after `upto`. More may be stored in pages: see `rows/origins.ts`. */
   readonly beyond: readonly SeqRange[];
   /** The origin's hash chain at `upto`; empty when the ops up to there did not come one by one. */
   readonly chain: Uint8Array;
@@ -258,16 +258,16 @@ export type MoveRow = {
   readonly dot: Dot;
   readonly at: Hlc;
   readonly author: Author;
-  /** What the tag named here when the write arrived. What it has really replaced may arrive later. */
+  /** The tag's local target when the write arrived. The write that it really replaced may arrive later. */
   readonly from: Digest | undefined;
   readonly to: Digest | undefined;
   /** The timestamp of the move that this push has only repeated. */
   readonly repeats: Hlc | undefined;
   /** What the writer had seen of the tag; `undefined` in rows of earlier versions. */
   readonly seen: Context | undefined;
-  /** Set only in rows of earlier versions: the write once stood beside a later one that had not seen it, and lost. */
+  /** Set only in rows of earlier releases: the write lost a conflict to a concurrent one. */
   readonly hasLost: boolean;
-  /** Moves just before this one may be missing for good: they had expired at the peer that was to supply them. */
+  /** Moves just before this one may be missing permanently: they had expired at the peer that was to supply them. */
   readonly followsExpired: boolean;
 };
 
@@ -310,7 +310,7 @@ export function decodeMove(bytes: Uint8Array): MoveRow {
 }
 
 export type UploadRow = {
-  /** Name that `upload-ids.ts` has given it. */
+  /** Issued by `upload-ids.ts`. */
   readonly id: string;
   readonly repo: RepositoryName;
   /** Wall-clock milliseconds. */
@@ -330,11 +330,11 @@ export function decodeUpload(bytes: Uint8Array): UploadRow {
   return { id, repo, startedMs: reader.readVarint(), touchedMs: reader.readVarint() };
 }
 
-/** State of the scrubber's round, or of the last one when none is under way. */
+/** State of the scrubber's round, or of the last one when none is in progress. */
 export type ScrubRow = {
   /** When the round began, in wall-clock milliseconds; 0 before the first. */
   readonly startedMs: number;
-  /** The last blob that was hashed; `undefined` when no round is under way. */
+  /** The last blob that was hashed; `undefined` when no round is in progress. */
   readonly after: Digest | undefined;
   readonly blobs: number;
   readonly bytes: number;

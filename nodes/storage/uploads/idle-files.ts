@@ -4,7 +4,7 @@ import type { Timer } from "../../ports/timers.ts";
 import type { Blobs } from "../blobs/blobs.ts";
 import { closeFile, type Session } from "./upload-sessions.ts";
 
-/** A sweep closes the file of a session that was not used for so long. Whoever comes back has it opened, and hashed, again. */
+/** A session's file is closed after this idle time. If the client resumes, the file is reopened and hashed again. */
 const UPLOAD_FILE_IDLE_MS_MAX = 60 * 1000;
 
 type IdleFilesDeps = Pick<Ports, "timers" | "telemetry"> & {
@@ -12,7 +12,7 @@ type IdleFilesDeps = Pick<Ports, "timers" | "telemetry"> & {
   readonly idleFilesMax?: number;
 };
 
-/** Keeps the files of upload sessions open between two requests, up to a time and a number. */
+/** Keeps the files of upload sessions open between requests, with an idle timeout and an LRU limit. */
 export class IdleFiles {
   readonly #deps: IdleFilesDeps;
   /** The least recently used first. */
@@ -29,7 +29,7 @@ export class IdleFiles {
     if (this.#timers.size > idleFilesMax) this.#close(oldest);
   }
 
-  /** Leaves the file to the caller. */
+  /** Stops tracking the session, without closing its file. */
   delete(session: Session): void {
     this.#timers.get(session)?.cancel();
     this.#timers.delete(session);
@@ -38,7 +38,7 @@ export class IdleFiles {
   #close(session: Session): void {
     const { blobs, telemetry } = this.#deps;
     this.delete(session);
-    // Not awaited, because a request may have just come back to the session. `Uploads.close` waits for its queue.
+    // Not awaited, because a new request may hold the session. `Uploads.close` waits for the session's queue.
     session.queue
       .run(async () => await closeFile(session))
       .catch((error: unknown) =>

@@ -1,10 +1,10 @@
 /**
- * Links an offered blob to its repository, as the node that a client gave it to has done. The manifest may then come here
- * although that node has died. Only an offer for this very repository makes a link: that the bytes are here gives a client no
- * claim to them.
+ * Links a blob to its repository when a peer *offers* it, that is, announces that a client has uploaded it there. The
+ * client can then push the manifest here, even if that peer has died. Only an offer for this very repository makes a
+ * link: the mere presence of the bytes gives a client no access to them.
  *
- * The link is local and makes no op, so it does not bring back a blob that was deleted meanwhile. It may precede the bytes,
- * and garbage collection drops it unless a manifest follows.
+ * The link is local and makes no op, so it does not restore a blob that was deleted meanwhile. It may precede the
+ * bytes, and garbage collection drops it unless a manifest follows.
  */
 import { NO_BYTES } from "../../../shared/encoding/bytes.ts";
 import { OFFERS_PER_CALL_MAX } from "../../../shared/limits.ts";
@@ -23,7 +23,7 @@ export class OfferedLinks {
     this.#metadata = metadata;
   }
 
-  /** Links share a transaction with those that wait already. A node that falls behind drops them. */
+  /** Queued links share one transaction. When the queue is full, the link is dropped. */
   async add({ repo, digest }: Link): Promise<void> {
     const links = this.#waiting;
     if (links.length >= OFFERS_PER_CALL_MAX || links.push({ repo, digest }) > 1) return;

@@ -1,14 +1,14 @@
 /**
- * Names of upload sessions. A name tells which start of which node has issued it, when, and for which repository, and
- * it is signed. So a session needs no row before it has a byte. Most sessions are permission checks that nobody comes
- * back to, or one small blob that the next request brings; a synced write for each would be half of what a push costs.
- * A session without a row that an earlier start has opened is simply continued, empty.
+ * Upload session ids. An id encodes which boot of which node has issued it, when, and for which repository, and it is
+ * signed. So a session needs no row before it has a byte. Most sessions are permission checks that are never continued,
+ * or one small blob that the next request brings; a synced write for each would be half of what a push costs. A session
+ * without a row that an earlier boot has opened is simply continued, empty.
  *
- *   random (10) · owner (6) · start (4) · wall-clock milliseconds (6) · signature (16), in hex, a dot, the node
+ *   random (10) · owner (6) · boot (4) · wall-clock milliseconds (6) · signature (16), in hex, a dot, the node
  *
- * The price: after a restart, the name of an ended session opens an empty one, for as long as an empty one lives. That
- * allows nothing that a new session would not. The signature, with a secret of the data directory, makes sure that
- * names which were never issued are unknown, and that a name for one repository is unknown to another.
+ * The price: after a restart, the id of an ended session opens an empty one, for as long as an empty one lives. That
+ * allows nothing that a new session would not. The signature, with a secret of the data directory, makes sure that ids
+ * which were never issued are unknown, and that an id for one repository is unknown to another.
  */
 import { createHmac, timingSafeEqual } from "node:crypto";
 
@@ -19,33 +19,33 @@ import type { Random } from "../../ports/random.ts";
 export const UPLOAD_SECRET_BYTES = 32;
 
 const RANDOM_BYTES = 16;
-/** The last of them are a hash of the others and of the account that opened the session. */
+/** From this offset, the random bytes are replaced by a hash of the earlier ones and of the session's account. */
 const OWNER_AT = 10;
 const BOOT_BYTES = 4;
 const TIME_BYTES = 6;
 const SIGNATURE_BYTES = 16;
 const CLAIM_BYTES = RANDOM_BYTES + BOOT_BYTES + TIME_BYTES;
-/** Randomness for this many names costs hardly more than for one, so it is drawn in batches. */
+/** Randomness for this many ids costs hardly more than for one, so it is drawn in batches. */
 const NAMES_DRAWN = 64;
-/** Names of earlier versions were the random bytes alone: their sessions have rows. */
+/** Ids of earlier releases have only the random bytes. Their sessions always have rows. */
 const ID = /^[0-9a-f]{32}(?:[0-9a-f]{52})?\.(.+)$/;
 const SIGNED = /^[0-9a-f]{84}\./;
 
-/** The start that has issued a name, and when, in milliseconds of the wall clock. */
+/** The boot that issued an id, and the wall-clock time in ms. */
 export type UploadClaim = { readonly boot: number; readonly startedMs: number };
 
-/** Returns the node that has the session, so that any other knows where to ask; `undefined` for any other text. */
+/** Returns the node that owns the session, so that other nodes can find it; `undefined` for a malformed id. */
 export function nodeOfUpload(id: string): NodeId | undefined {
   const node = ID.exec(id)?.[1] ?? "";
   return isNodeId(node) ? node : undefined;
 }
 
-/** Returns the unique part of a name. */
+/** Returns the unique part of an id. */
 export function keyOfUpload(id: string): string {
   return id.slice(0, 2 * RANDOM_BYTES);
 }
 
-/** Whether `actor` opened the session. Any node can tell; a name that was altered to pass names no session. */
+/** Whether `actor` opened the session. Any node can check this; an id that was altered to pass matches no session. */
 export function isUploadOf(id: string, actor: string): boolean {
   const key = Buffer.from(keyOfUpload(id), "hex");
   return ownerHash(key, actor).equals(key.subarray(OWNER_AT));
@@ -61,7 +61,7 @@ function ownerHash(key: Buffer, actor: string): Buffer {
 export class UploadIds {
   readonly #secret: Uint8Array;
   readonly #node: NodeId;
-  /** Random bytes that no name has used yet. */
+  /** Random bytes that no id has used yet. */
   #randomness: Uint8Array = new Uint8Array();
 
   constructor(secret: Uint8Array, node: NodeId) {
@@ -85,7 +85,7 @@ export class UploadIds {
     return drawn;
   }
 
-  /** Returns what the name `id` says; `undefined` when this node has not issued it for `repo`. */
+  /** Verifies and decodes `id`; `undefined` when this node has not issued it for `repo`. */
   claimOf(repo: RepositoryName, id: string): UploadClaim | undefined {
     if (!SIGNED.test(id) || nodeOfUpload(id) !== this.#node) return undefined;
     const bytes = Buffer.from(id.slice(0, 2 * (CLAIM_BYTES + SIGNATURE_BYTES)), "hex");

@@ -18,20 +18,20 @@ export type UploadMeter = {
   readonly expectGrown: (size: number, beginning: string) => Promise<void>;
   /** Called before the blob is stored. */
   readonly expectWhole: (size: number) => Promise<void>;
-  /** Reports whether the upload will be refused unless its blob turns out to be known. */
+  /** Reports whether the upload will be rejected unless its digest turns out to be that of a known blob. */
   readonly isInDoubt: () => boolean;
 };
 
-/** May end at any time, after which reads fail. */
+/** The staged bytes of an upload. The upload may end at any time, after which reads fail. */
 export type UploadedBytes = Pick<Staging, "size" | "read">;
 
 /** `bytes` is present for a blob that is stored inline. */
 export type CommittedBlob = { readonly digest: Digest; readonly size: number; readonly bytes: Uint8Array | undefined };
 
-/** Is told how uploads go on. Its methods run in the client's request, so they must be quick and never throw. */
+/** Observes the progress of uploads. Its methods run in the client's request, so they must be quick and never throw. */
 export type UploadObserver = {
   readonly onGrown: (upload: UploadName, staged: UploadedBytes) => void;
-  /** Called before bytes that `onGrown` has reported are taken back. */
+  /** Called before bytes that `onGrown` has reported are truncated. */
   readonly onRolledBack: (id: string) => void;
   readonly onCommitted: (upload: UploadName, blob: CommittedBlob) => void;
   /** The last call for every session. */

@@ -1,8 +1,8 @@
 /**
- * A session outlives the process. Before its first byte is acknowledged it is only a name (`upload-ids.ts`), and
+ * A session outlives the process. Before its first byte is acknowledged it is only a signed id (`upload-ids.ts`), and
  * opening it writes nothing. From then on it has a row. Its bytes are in the staging area and are not synced before
- * they are committed. So after a crash the offset is what the disk has kept, and after a power cut some of that may be
- * wrong. The digest, over all of it, decides in the end.
+ * they are committed. So after a crash the offset is what the disk has kept, and after a power failure some of that may
+ * be wrong. The final digest check catches that.
  */
 import { LRUCache } from "lru-cache";
 import { UPLOAD_EMPTY_IDLE_MS_MAX, UPLOAD_IDLE_MS_MAX, UPLOAD_SESSIONS_MAX } from "../../../shared/limits.ts";
@@ -25,11 +25,11 @@ export type UploadRecoveryDeps = Pick<Ports, "clock" | "random" | "telemetry"> &
 export class UploadRecovery {
   readonly #deps: UploadRecoveryDeps;
   readonly #sessions: UploadSessions;
-  /** Sessions of earlier starts that were continued by their names. One that has ended is not continued again. */
+  /** Sessions of earlier boots that were resumed from their id alone, so that an ended one is not resumed again. */
   readonly #resumed = new LRUCache<string, true>({ maxSize: UPLOAD_SESSIONS_MAX, sizeCalculation: () => 1 });
   #ids: UploadIds | undefined;
   #loading: Promise<void> | undefined;
-  /** Settles when the sweep has removed the file that it is at. */
+  /** Settles when the sweep has removed its current file. */
   #freeing: Promise<void> = Promise.resolve();
 
   constructor(deps: UploadRecoveryDeps, sessions: UploadSessions) {
@@ -42,7 +42,7 @@ export class UploadRecovery {
     return this.#ids;
   }
 
-  /** Continues a session that an earlier start has opened and that has no row: nothing of it was acknowledged. */
+  /** Resumes a session of an earlier boot that has no row, which means that none of its bytes was acknowledged. */
   resume(repo: RepositoryName, id: string): Session | undefined {
     const { clock, metadata } = this.#deps;
     const claim = this.#ids?.claimOf(repo, id);
@@ -59,7 +59,7 @@ export class UploadRecovery {
     return session;
   }
 
-  /** Opens what an earlier start has staged for the session. */
+  /** Opens the session's staging file, if it may have one that is not open. */
   async reopen({ row, mayHaveFile }: Session): Promise<Staging | undefined> {
     if (!mayHaveFile) return undefined;
     // The sweep may be removing this very file, if the session was continued a moment too late to keep it.
@@ -71,10 +71,10 @@ export class UploadRecovery {
   async freeAbandoned(): Promise<void> {
     const { disk, metadata, telemetry } = this.#deps;
     for (const { name, size } of await disk.staged()) {
-      // Checked for each again, because a client may have come back to its upload meanwhile.
+      // Checked for each file, because a client may have resumed its upload meanwhile.
       if (!isAbandoned(name, metadata.self, this.#sessions.stagingNames)) continue;
       const freeing = disk.resume(name).then(async (staging) => await staging?.discard());
-      // Those who wait for this only need to know that it is over.
+      // Waiters only need to know that the removal has ended.
       this.#freeing = freeing.catch(() => undefined);
       await freeing;
       telemetry.log("info", "removed the bytes of an abandoned upload", { name, size });
@@ -107,7 +107,7 @@ export class UploadRecovery {
     if (secret !== undefined) this.#ids = new UploadIds(secret, metadata.self.node);
   }
 
-  /** Returns the idle time with which a session reaches `idleMsMax` when its stamp has that age. */
+  /** Converts a stored wall-clock time to an idle time, allowing for clock jumps, so that the session expires when due. */
   #idleMs(touchedMs: number, idleMsMax: number): number {
     const ages = this.#deps.blobs.ageClock.now();
     return Math.max(0, idleMsMax - (ages.dueMs(touchedMs, idleMsMax) - ages.nowMs));

@@ -31,12 +31,12 @@ export type Session = {
   /** In ms of the monotonic clock, so that a correction of the time expires nothing. */
   idleSinceMs: number;
   staging: IncomingBytes | undefined;
-  /** Whether there may be a file that is not open. */
+  /** Whether the session may have a staging file that is not open. */
   mayHaveFile: boolean;
   isEnded: boolean;
   /** Whether its last request was refused for lack of disk space. */
   isOutOfSpace: boolean;
-  /** Its first bytes as text, if a meter has seen them. */
+  /** The upload's first bytes as text, recorded only for an `UploadMeter`. */
   beginning: string;
   /** The client whose limit the session counts towards; `undefined` after a restart. */
   readonly client: string | undefined;
@@ -121,7 +121,7 @@ export async function rollBack({ staging, offset }: Session): Promise<void> {
   if (staging !== undefined && staging.size() > offset) await staging.truncate(offset);
 }
 
-/** Closes the session's file until a client comes back, which many never do: a process can open only so many files. */
+/** Closes the session's file to save a descriptor. It is reopened if the client resumes, which many never do. */
 export async function closeFile(session: Session): Promise<void> {
   const { staging } = session;
   if (staging === undefined) return;

@@ -1,13 +1,13 @@
 /**
- * Upload sessions: a client opens one, sends bytes in one or more requests, and names them by their digest.
+ * Upload sessions: a client opens one, sends bytes in one or more requests, and commits them under their digest.
  *
- * All requests of a session wait in one queue, and each looks at the session again when its turn comes. Registries in
- * which a late PATCH could still write while a PUT was being committed have served other bytes than they had
- * acknowledged. Here the bytes can't change once they are hashed for the last time, because no other request runs meanwhile. Of
- * two PUTs, one ends the session and the other finds none.
+ * All requests of a session wait in one queue, and each rechecks the session when it runs. Registries in which a late
+ * PATCH could still write while a PUT was being committed have served other bytes than they had acknowledged. Here the
+ * bytes can't change once they are hashed for the last time, because no other request runs meanwhile. Of two PUTs, one
+ * ends the session and the other finds none.
  *
- * A request is all or nothing: if its body breaks off, is longer or shorter than it said, or does not match the digest,
- * the session goes on at the offset that it had before.
+ * A request is atomic: if its body breaks off, is longer or shorter than declared, or does not match the digest, the
+ * session continues at the offset that it had before.
  */
 
 import type { CausalToken } from "../../../shared/crdt/causal-token.ts";
@@ -46,7 +46,7 @@ import {
   UploadSessions,
 } from "./upload-sessions.ts";
 
-/** Enough to tell most layers apart. */
+/** How many leading bytes the meter gets: enough to tell most layers apart. */
 const BEGINNING_BYTES = 512;
 
 export type UploadsDeps = UploadRecoveryDeps & {
@@ -58,23 +58,23 @@ export type UploadsDeps = UploadRecoveryDeps & {
   readonly idleFilesMax?: number;
 };
 
-/** `offset` bytes have been taken; what comes next continues there. */
+/** `offset` bytes have been accepted, and the next chunk must start there. */
 export type UploadStatus = { readonly id: string; readonly offset: number };
 
 export type AppendRequest = Sender & {
   readonly repo: RepositoryName;
   readonly id: string;
-  /** A chunk need only be valid until the next is asked for. */
+  /** A chunk need only be valid until the next is requested. */
   readonly body: AsyncIterable<Uint8Array>;
   /** The length of the body, if the client has announced it. */
   readonly declaredBytes?: number | undefined;
-  /** Where the bytes belong. `undefined` when the request does not say: then they follow what is there. */
+  /** The position of the bytes. If `undefined`, they are appended at the current offset. */
   readonly range: UploadRange | undefined;
   readonly signal: AbortSignal;
   readonly meter?: UploadMeter | undefined;
 };
 
-/** A blob that a repository has got. It has a token only if that took an op, as after a delete. */
+/** A blob that was linked to a repository. It has a token only if linking needed an op, as after a delete. */
 export type LinkedBlob = { readonly digest: Digest; readonly token: CausalToken | undefined };
 
 export type FinishRequest = AppendRequest & {
@@ -145,17 +145,17 @@ export class Uploads {
     return { id, offset: 0 };
   }
 
-  /** Answers at once, even while a request is sending bytes: those count only when all of them are there. */
+  /** Does not wait for a request in progress, whose bytes count only once all of them have arrived. */
   async status(repo: RepositoryName, id: string): Promise<UploadStatus> {
     const { offset } = await this.#find(repo, id);
     return { id, offset };
   }
 
   /**
-   * Takes all of the body, or nothing.
-   * @throws {RegistryError} `BLOB_UPLOAD_INVALID` with the offset when the range is not the next, or the body not as
-   *   long as it says; `BLOB_UPLOAD_UNKNOWN`; `TOOMANYREQUESTS` when too many wait for the session; `UNAVAILABLE` when
-   *   the disk is full. What the body or the signal throws passes through.
+   * Appends the body atomically.
+   * @throws {RegistryError} `BLOB_UPLOAD_INVALID` with the offset when the range does not start there, or does not
+   * match the body's length; `BLOB_UPLOAD_UNKNOWN`; `TOOMANYREQUESTS` when the session's queue is full; `UNAVAILABLE`
+   * when the disk is full. Errors of the body or the signal pass through.
    */
   async append(request: AppendRequest): Promise<UploadStatus> {
     return await this.#atomically(request, async (session) => {
@@ -169,9 +169,9 @@ export class Uploads {
   }
 
   /**
-   * Takes the last of the bytes, which may be none, and makes all of them the blob `digest` of the repository, durably.
-   * @throws {RegistryError} as `append` does, and `DIGEST_INVALID` when the bytes are not those of the digest: then the
-   *   session is as it was before, as it is after `Metadata.expectLinkable` has refused.
+   * Appends the last bytes, if any, and durably commits the upload as the blob `digest` of the repository.
+   * @throws {RegistryError} as `append` does, and `DIGEST_INVALID` when the bytes do not match. The session is then
+   * unchanged, as it is when `Metadata.expectLinkable` rejects.
    */
   async finish(request: FinishRequest): Promise<LinkedBlob> {
     const { repo, id, digest, actor } = request;
@@ -191,7 +191,7 @@ export class Uploads {
         };
         token = await this.#deps.blobs.commitWith(staging, digest, { repo, actor, also });
       } catch (cause) {
-        // Except in an outage of the store: clients repeat the last request alone, and rely on the earlier chunks.
+        // The bytes survive an outage of the store: clients retry only the last request, and rely on the earlier chunks.
         if (cause instanceof BlobStoreUnavailableError) session.staging = staging;
         else await this.#undo(async () => await discard(session, staging));
         throw cause;
@@ -245,7 +245,7 @@ export class Uploads {
     let ended = 0;
     const failures: unknown[] = [];
     for (const session of this.#sessions.values()) {
-      // A request that is under way will have used the session when it ends; one that comes now finds it ended.
+      // A session with a request in progress is not idle. A request that arrives during the expiry finds it ended.
       if (session.queue.pending > 0) continue;
       try {
         if (await session.queue.run(async () => await this.#hasExpired(session))) ended += 1;
@@ -258,7 +258,7 @@ export class Uploads {
     return ended;
   }
 
-  /** Closes all files, once the requests that are under way have ended. Sessions go on after the next start. */
+  /** Closes all files, once the requests that are in progress have ended. Sessions continue after the next start. */
   async close(): Promise<void> {
     this.#isClosed = true;
     this.#nextSweep?.cancel();
@@ -282,7 +282,7 @@ export class Uploads {
     beginning,
   }: Session): UnfinishedSession {
     const isIdle = queue.pending === 0 && senders.size === 0;
-    // No client could come back while the node was down.
+    // Downtime does not count as idle time, because no client could resume then.
     const idleMs = this.#deps.clock.monotonicMs() - Math.max(idleSinceMs, this.#openedMs);
     const states = { isAbandoned: isIdle && idleMs >= UPLOAD_ABANDONED_MS, isOutOfSpace: isIdle && isOutOfSpace };
     return { id: row.id, repo: row.repo, size: isIdle ? offset : (staging?.size() ?? offset), beginning, ...states };
@@ -295,7 +295,7 @@ export class Uploads {
     return session;
   }
 
-  /** Runs a request's turn at its session. If the request fails, the session is as it was before. */
+  /** Runs a request in its session's queue, and rolls the session back if it fails. */
   async #atomically<T>(request: AppendRequest, task: (session: Session) => Promise<T>): Promise<T> {
     const session = await this.#find(request.repo, request.id);
     session.senders.add(request);
@@ -315,7 +315,7 @@ export class Uploads {
     });
   }
 
-  /** Cleans up after a failure, and only logs its own: a failing disk may not even take back what it took. */
+  /** Runs a clean-up after a failure, and only logs its errors: on a failing disk the clean-up may fail too. */
   async #undo(work: () => Promise<void>): Promise<void> {
     try {
       await work();
@@ -381,7 +381,7 @@ export class Uploads {
     return file === undefined ? blobs.incoming(nameOf(session.row.id)) : blobs.resumed(file);
   }
 
-  /** Gives the session a row, and renews its time now and then: a synced write for every request costs too much. */
+  /** Gives the session a row, and renews its time periodically: a synced write for every request costs too much. */
   async #touch(session: Session): Promise<void> {
     const { clock, metadata } = this.#deps;
     const touchedMs = clock.wallMs();
@@ -394,7 +394,7 @@ export class Uploads {
   async #drop(session: Session, ending: Ending): Promise<void> {
     const { metadata } = this.#deps;
     const { id } = session.row;
-    // The bytes go first: on a full disk the batch may need their room. If it fails, the session goes on at offset 0.
+    // Bytes first: on a full disk, deleting the row may need their space. If that fails, the session stays, at offset 0.
     await discard(session, session.staging ?? (await this.#openStaging(session)));
     if (session.isRecorded) {
       await metadata.transact(metadata.self.node, async (transaction) => transaction.dropUpload(id));

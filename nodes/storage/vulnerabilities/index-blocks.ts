@@ -43,7 +43,7 @@ export function imageOfEntry(name: string): ManifestName {
   return { repo, digest: parseDigest(name.slice(repo.length + 1)) };
 }
 
-/** Takes one write at a time. */
+/** Writes must not overlap. */
 export class IndexBlocks {
   readonly #kv: Kv;
   readonly #store: StoredView;
@@ -60,7 +60,7 @@ export class IndexBlocks {
     return (await this.#firstKeys(keys.documentsOf(collection, {}), 1)).length > 0;
   }
 
-  /** Returns what the last `clear` was given, unless that was interrupted. */
+  /** Returns the generation that was passed to the last `clear`, unless that was interrupted. */
   async generation(): Promise<string | undefined> {
     const row = await unlessDamaged(this.#store.get(keys.VULNERABILITY_GENERATION));
     return row && bufferOf(row).toString();

@@ -43,7 +43,7 @@ export class ClosedClock {
     const { state, writer, clock } = this.#deps;
     const wallMs = clock.wallMs();
     const now = hlcOf(hlcAt(wallMs) - 1n);
-    // Transactions that are under way may be stamped anywhere after the last durable op.
+    // Transactions that are in progress may be stamped anywhere after the last durable op.
     const closed = writer.hasTransactionsUnderWay || now < state.lastHlc ? state.lastHlc : now;
     const promised = this.#closed.promise(closed, state.lastHlc);
     const ceiling = this.#closed.toRaise(wallMs, clock.monotonicMs());
@@ -52,20 +52,20 @@ export class ClosedClock {
   }
 
   /**
-   * Returns an age in ms: no own op that was acknowledged longer ago is still to come. It is the age of the closed
-   * timestamp, but 0 while no ceiling can be written, or one dead or full disk would make every node stale. Unlike a
-   * timestamp, an age speaks only of the past, so a clock that is set back can't make it untrue.
+   * Returns an age in ms: every op that this node acknowledged longer ago is already in its log. It is the age of the
+   * closed timestamp, but 0 while no ceiling can be written, or one dead or full disk would make every node stale.
+   * Unlike a timestamp, an age refers only to the past, so a clock that is set back can't make it untrue.
    */
   closedAgoMs(): number {
-    // Asked in any case: it tries again to raise the ceiling.
+    // Always called, because it retries raising the ceiling.
     const closed = this.closedHlc();
     if (this.#isFenced || this.#closed.isStuck) return 0;
     return Math.max(0, this.#deps.clock.wallMs() - wallMsOf(closed));
   }
 
   /**
-   * Warns if the node's clock was far ahead in an earlier process, or is behind now. The node takes writes all the same.
-   * None is lost, and the others merge them as soon as a person tells them to, which would be in vain if there were none.
+   * Warns if the node's clock was far ahead in an earlier process, or is behind now. The node still accepts writes:
+   * peers may quarantine them, but none is lost, and an operator can release them.
    */
   warnIfAhead(origin: Origin): void {
     const { clock, telemetry } = this.#deps;
@@ -76,7 +76,7 @@ export class ClosedClock {
     telemetry.log("warn", event, { origin, until: new Date(untilMs).toISOString() });
   }
 
-  /** Makes a higher ceiling durable. Until that succeeds, the promise stands still. */
+  /** Persists a higher ceiling. Until that succeeds, the closed timestamp cannot pass the old one. */
   #raise(ceiling: Hlc): void {
     const raising = this.#deps.writer.run(async (rows) => {
       rows.put(keys.CLOSED_CEILING, encodeHlc(ceiling));

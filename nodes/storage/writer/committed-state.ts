@@ -1,4 +1,4 @@
-/** Writes batches to the store, keeps in memory what follows from the durable ones, and notifies listeners. */
+/** Commits batches to the store, keeps derived state such as the version vector in memory, and notifies listeners. */
 
 import { NO_LABELS } from "../../../shared/api/metrics.ts";
 import type { Origin } from "../../../shared/cluster/identity.ts";
@@ -75,14 +75,14 @@ export class CommittedState {
     return this.#lastHlc;
   }
 
-  /** Reports whether the rows of parked origins were written since the last call. */
+  /** Reports whether the rows of quarantined origins were written since the last call. */
   takeParkingChange(): boolean {
     const isWritten = this.#isParkingWritten;
     this.#isParkingWritten = false;
     return isWritten;
   }
 
-  /** Returns a copy of the version vector of what is durable here, cut as by `VersionVector.clone`. */
+  /** Returns a copy of the version vector of what is durable here, truncated as by `VersionVector.clone`. */
   versionVector(rangesMax?: number): VersionVector {
     return this.#held.clone(rangesMax);
   }
@@ -122,14 +122,14 @@ export class CommittedState {
     return this.#failedBatch;
   }
 
-  /** Source for answers that are cached until the rows behind them change. */
+  /** Returns the rows with change notification, for caches that invalidate by row. */
   rowSource(): RowSource {
     return { view: this.stored, onWritten: (listener) => void this.#writeListeners.add(listener) };
   }
 
   /**
-   * Calls `listener` after each durable batch, with the heads of the origins that it has moved and at least their new
-   * dots. Returns how to stop that.
+   * Calls `listener` after each durable batch, with the heads of the origins that it has advanced and at least their
+   * new dots. Returns an unsubscribe function.
    */
   onCommitted(listener: (news: VersionVector) => void): () => void {
     this.#listeners.add(listener);
@@ -137,15 +137,15 @@ export class CommittedState {
   }
 
   /**
-   * Calls `listener` with each register that a durable batch has changed, at the moment at which the version vector changes.
-   * Returns how to stop that.
+   * Calls `listener` with each register that a durable batch has changed, at the moment at which the version vector
+   * changes. Returns an unsubscribe function.
    */
   onReplaced(listener: (replacement: Replacement) => void): () => void {
     this.#replaceListeners.add(listener);
     return () => this.#replaceListeners.delete(listener);
   }
 
-  /** @returns the news, as for `onCommitted`. */
+  /** @returns the batch's additions to the version vector, as for `onCommitted`. */
   async commit(batch: Overlay, transactions: number): Promise<VersionVector> {
     const confirmChanges = this.changeLog.append(batch);
     const written = batch.written();
@@ -167,7 +167,7 @@ export class CommittedState {
       (this.#deps.clock.monotonicMs() - startedMs) / 1000,
     );
     this.#deps.telemetry.observe("meridian_kv_commit_turns", NO_LABELS, transactions);
-    // Before the transactions are answered: nobody who was told of a write may be shown what was there before it.
+    // Caches are updated before the transactions resolve, so that no read after an acknowledged write is stale.
     this.stored.written(written);
     for (const listener of this.#writeListeners) listener(written);
     confirmChanges();
@@ -182,7 +182,7 @@ export class CommittedState {
     const clock = batch.writtenTo(keys.CLOCK);
     if (clock !== undefined) this.#lastHlc = decodeHlc(clock);
 
-    // Both change at the same moment, or an audit would take the ops in between for a difference.
+    // The vector and the listeners' checksums change together, or anti-entropy would see a false difference.
     this.#held.merge(news);
     this.#unconfirmed = undefined;
     for (const listener of this.#replaceListeners) {
@@ -191,13 +191,13 @@ export class CommittedState {
     return news;
   }
 
-  /** Calls the listeners of `onCommitted`, but not for a raised ceiling, which would wake a quiet cluster every second. */
+  /** Notifies `onCommitted`, except for a write of `CLOSED_CEILING` alone, which would wake an idle cluster every second. */
   announce(batch: Overlay, news: VersionVector): void {
     if (batch.written().every(({ key }) => key === keys.CLOSED_CEILING)) return;
     for (const listener of this.#listeners) listener(news);
   }
 
-  /** The store may have the batch. Reads ask it from now on, or they would mix its rows with those before them. */
+  /** The store may contain the failed batch, so its rows are evicted from the caches, or reads would mix old and new. */
   #recordFailure(written: readonly Write[], batch: FailedBatch): void {
     this.stored.forget(written);
     for (const listener of this.#writeListeners) listener(written);

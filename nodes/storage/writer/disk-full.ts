@@ -13,7 +13,7 @@ export function diskFull(freeBytes: number | undefined, cause?: unknown): Regist
   });
 }
 
-/** The same for a process that can open no more files. */
+/** Returns the error for a client when the process has run out of file descriptors. */
 export function tooManyFiles(cause: Error): RegistryError {
   const { message } = cause;
   return new RegistryError("UNAVAILABLE", undefined, {

@@ -4,11 +4,11 @@ import { VersionVector } from "../../../shared/crdt/version-vector.ts";
 import type { Overlay } from "../rows/view.ts";
 
 /**
- * A batch whose commit has fenced the node. Nothing of it was acknowledged or counts as held. Yet the store may show
- * it, now or after the next start.
+ * A batch whose commit has fenced the node. Nothing of it was acknowledged or is in the version vector. Yet the store
+ * may show it, now or after the next start.
  */
 export type FailedBatch = {
-  /** For each origin that it has changed, the ops up to its last. */
+  /** For each origin that the batch changed, all ops up to the batch's last. */
   readonly ops: VersionVector;
   readonly hasDeletes: boolean;
 };

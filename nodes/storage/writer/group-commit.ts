@@ -6,7 +6,7 @@
  *
  * After a failed batch it is unknown what the disk holds, and retrying has lost data in other stores. So the node is
  * *fenced*, and only reads from then on. The exception is a disk that is known to be full: it refuses a batch as a
- * whole, and the callers are told to try again.
+ * whole, and the callers get a retryable error.
  */
 
 import { VersionVector } from "../../../shared/crdt/version-vector.ts";
@@ -24,7 +24,7 @@ type Waiting = {
   readonly reads: readonly keys.Key[];
   readonly run: (rows: Overlay) => Promise<() => void>;
   readonly refuse: (cause: unknown) => void;
-  /** Whether the transaction reads the store itself, so that no batch may be under way. */
+  /** Whether the transaction reads the store itself, so that no batch may be in progress. */
   readonly needsIdleStore: boolean;
 };
 
@@ -38,8 +38,8 @@ type Batch = {
 type UnderWay = {
   readonly rows: Overlay;
   /**
-   * Resolves when the batch is over; never rejects. Gives the reason if nothing was written: then nothing that was
-   * decided on top of it may be written either.
+   * Resolves when the commit ends; never rejects. Resolves with the error if nothing was written: then the next batch,
+   * which was built on this one, must not be written either.
    */
   readonly done: Promise<DiskFullError | undefined>;
   isOver: boolean;
@@ -50,9 +50,9 @@ export class GroupCommit {
   readonly #telemetry: Telemetry;
   readonly #waiting: Waiting[] = [];
   #isWriting = false;
-  /** Number of transactions that have begun and whose callers were not answered yet. */
+  /** Number of transactions that have begun and not yet settled. */
   #transactionsUnderWay = 0;
-  /** Settles when the writer pauses. */
+  /** Settles when the writer becomes idle. */
   #writing = Promise.resolve();
   /** Tells the writer that a transaction is waiting. */
   #wake = (): void => {};
@@ -78,7 +78,7 @@ export class GroupCommit {
     return this.#fence;
   }
 
-  /** Ends the right to write, for good. Only the first reason is kept. */
+  /** Makes the node read-only until it restarts. Only the first reason is kept. */
   fence(reason: Error, level: "error" | "info" = "error"): void {
     if (this.#fence !== undefined) return;
     this.#fence = reason;
@@ -112,7 +112,7 @@ export class GroupCommit {
     return await decide();
   }
 
-  /** Takes transactions and commits them, batch after batch, until nobody waits. Never rejects. */
+  /** Runs and commits transactions, batch after batch, until the queue is empty. Never rejects. */
   async #write(): Promise<void> {
     this.#isWriting = true;
     let underWay: UnderWay | undefined;
@@ -120,7 +120,7 @@ export class GroupCommit {
       const batch: Batch = { rows: new Overlay(this.#state.stored, underWay?.rows), taken: [] };
       const refusal = await this.#fill(batch, underWay);
       underWay = undefined;
-      // The batch before was refused, so what these transactions were decided on has never happened.
+      // The previous batch was rejected, so these transactions have read writes that never happened.
       if (refusal !== undefined) this.#refuse(batch, refusal);
       else if (batch.taken.length > 0) underWay = this.#send(batch);
     }
@@ -155,7 +155,7 @@ export class GroupCommit {
   }
 
   async #take(batch: Batch, transactions: readonly Waiting[]): Promise<void> {
-    // A row that can't be read fails again in the transaction that asks for it, and only there.
+    // Prefetch errors are ignored: an unreadable row fails again, and only in the transaction that reads it.
     await batch.rows.fetch(transactions.flatMap(({ reads }) => reads)).catch(() => undefined);
     for (const transaction of transactions) {
       this.#transactionsUnderWay += 1;
@@ -170,7 +170,7 @@ export class GroupCommit {
     }
   }
 
-  /** Commits the batch and answers its transactions. Resolves like `UnderWay.done`. */
+  /** Commits the batch and settles its transactions. Resolves like `UnderWay.done`. */
   async #commit(batch: Batch): Promise<DiskFullError | undefined> {
     const { rows, taken } = batch;
     try {
@@ -194,7 +194,7 @@ export class GroupCommit {
     return undefined;
   }
 
-  /** Refuses the transactions of a batch of which nothing was written. Later ones may find room again. */
+  /** Rejects the transactions of a batch of which nothing was written. Later ones may find free space again. */
   #refuse({ taken }: Batch, cause: DiskFullError): void {
     this.#transactionsUnderWay -= taken.length;
     for (const { transaction } of taken) transaction.refuse(diskFull(undefined, cause));

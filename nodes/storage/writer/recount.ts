@@ -1,6 +1,6 @@
 /**
- * Counts the rows again: to check the counters, and to correct them after batches were lost. Each batch stored the
- * counters as they were after it, so what was lost is still counted, and would be a second time when it comes back.
+ * Recounts the registers, to verify the counters and to correct them after batches were lost. Each batch stores
+ * absolute counters, so a lost register is still counted, and would be counted twice when replication restores it.
  */
 import { decodeRegister, encodeKey, encodeRegister } from "../../../shared/crdt/change.ts";
 import { winnerOf } from "../../../shared/crdt/register.ts";
@@ -23,7 +23,7 @@ import {
 
 const PAUSE_ROWS = 1_000;
 
-/** Counts what `stored` holds into `rows`, an overlay on it. Changes nothing when a register can't be read. */
+/** Recounts `stored`, and writes the counters to `rows`, an overlay on it. Does nothing if a register is unreadable. */
 export async function recount(stored: View, rows: Overlay): Promise<void> {
   const counted = new Tally();
   try {
@@ -38,8 +38,8 @@ export async function recount(stored: View, rows: Overlay): Promise<void> {
 }
 
 /**
- * Returns the counters that differ from what is there; none when a row can't be read, which is reported where it is met.
- * Reads all rows as of one moment, and waits for `pause` often.
+ * Returns the names of the counters that differ from a recount; none if a row is unreadable, which the store reports
+ * itself. Scans one snapshot, and awaits `pause` often.
  */
 export async function wrongCounters(stored: View, pause: () => Promise<void>): Promise<readonly string[]> {
   return (await unlessDamaged(compare(stored, pause))) ?? [];

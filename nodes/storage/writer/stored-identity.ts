@@ -1,4 +1,4 @@
-/** The node's origin and boot counter: how a start finds them, and how the origin is replaced. */
+/** Loads and rotates the node's *origin*, the random id under which it numbers its ops, and counts its boots. */
 
 import type { ClusterId, NodeId, NodeIdentity, Origin, Region } from "../../../shared/cluster/identity.ts";
 import { inheritedDigits, parseOrigin } from "../../../shared/cluster/identity.ts";
@@ -74,7 +74,7 @@ type StoredIdentityDeps = { readonly writer: GroupCommit; readonly closed: Close
 export class StoredIdentity {
   readonly #deps: StoredIdentityDeps;
   #self: NodeIdentity;
-  /** Number of the last own op that was durable at the start; 0 under an origin that is younger. */
+  /** Sequence number of this node's last durable op at startup; 0 once the origin has been rotated. */
   #headAtStart: number;
 
   constructor(deps: StoredIdentityDeps, self: NodeIdentity, headAtStart: number) {
@@ -90,10 +90,10 @@ export class StoredIdentity {
   }
 
   /**
-   * Seals `sealed`, the present origin, and stores a new one, after which the sealed origin's ops are treated like
-   * another node's. Durable when it resolves.
-   * @returns the new origin; `undefined` when an op was written under the sealed one since this start. Then only the
-   * next start goes on under the new one, even if it meets no peer that remembers the other history.
+   * Retires the current origin `retired` and durably stores a new one. The retired origin's ops are then treated like
+   * another node's.
+   * @returns the new origin; `undefined` if this process has already written an op under the retired one. The new
+   * origin then takes effect at the next start, even if no peer reports the other history again.
    */
   async rotateOrigin(sealed: Origin): Promise<Origin | undefined> {
     const origin = newOrigin(this.#deps.random);

@@ -37,7 +37,7 @@ export type TransactionDeps = {
   readonly rows: Overlay;
   readonly merge: MergeChange;
   readonly log: OpLog;
-  /** Returns the identity at the moment of a write: while a transaction reads, the node may go on under a new origin. */
+  /** Returns the identity at the moment of a write: while a transaction reads, the node may continue under a new origin. */
   readonly self: () => NodeIdentity;
   readonly actor: string;
   readonly versionVector: () => VersionVector;
@@ -47,16 +47,16 @@ export type TransactionDeps = {
   >;
   readonly rate: Pick<WriteRate, "expectSpace" | "spend">;
   readonly wallMs: number;
-  /** Timestamp up to which this node has promised to write nothing more. */
+  /** The closed timestamp: this node has promised that every new op is later. */
   readonly clockFloor: Hlc;
 };
 
-/** The op that holds what was to be written, and whether it was made for that. */
+/** The op that holds the value. `isNew` is false if an existing op already did. */
 type WrittenOp = { readonly dot: Dot; readonly isNew: boolean };
 
 /**
- * One caller's turn at the writer: it reads what is there, decides and writes, with nothing in between. It sees its own
- * writes, but none is durable, or seen by anybody else, before `Metadata.transact` resolves.
+ * A serialized read-modify-write on the metadata: no other transaction runs in between. It sees its own writes, but
+ * none is durable, or visible to readers, before `Metadata.transact` resolves.
  */
 export class Transaction extends MetadataReader {
   readonly events: EventWriter;
@@ -76,18 +76,18 @@ export class Transaction extends MetadataReader {
     return this.#dots;
   }
 
-  /** Lets the following writes pass on a full disk, as deletes do. For the few that cannot wait for space. */
+  /** Lets the following writes use the disk's reserve, as deletes do. For the few that cannot wait for free space. */
   async useReserve(): Promise<void> {
     await this.#deps.writeGate.makeRoom();
     this.#mayUseReserve = true;
   }
 
   /**
-   * Writes a register: makes an op with the next dot that replaces everything here. Writing what is there already makes
+   * Writes a register: makes an op with the next dot that replaces all known versions. Writing the current value makes
    * no op, unless `isRenewed`: the new op then also wins over deletes that are not known here yet. `content` are the
    * bytes of a manifest; they travel inside the op if they are small.
-   * @throws {RegistryError} `UNAVAILABLE` when an op is needed and the node makes none for now; `TOOMANYREQUESTS` when
-   * the transaction's first op would exceed the rate.
+   * @throws {RegistryError} `UNAVAILABLE` when an op is needed and writes are on hold; `TOOMANYREQUESTS` when the
+   * transaction's first op would exceed the rate.
    */
   async set(key: RegisterKey, value: RegisterValue, content?: Uint8Array, isRenewed = false): Promise<void> {
     const { rows, rate, writeGate } = this.#deps;
@@ -132,8 +132,8 @@ export class Transaction extends MetadataReader {
   }
 
   /**
-   * Replaces every version of the document that is known here. A node of protocol 1 holds documents unapplied, and only
-   * so many: check `outdatedMembers` first.
+   * Replaces every version of the document that is known here. A node of protocol 1 stores documents as unapplied
+   * changes, up to a limit: check `outdatedMembers` first.
    * @throws {RegistryError} as `set`, `documentKey` and `documentValue` do.
    */
   async putDocument<Value>(collection: Collection<Value>, name: string, value: NoInfer<Value>): Promise<void> {
@@ -159,7 +159,7 @@ export class Transaction extends MetadataReader {
     this.#deps.rows.put(keys.lostBlobRow(digest), new Uint8Array());
   }
 
-  /** Removes a blob from those that are lost, because it is here again or nobody wants it. */
+  /** Removes a blob from the lost ones, because it was recovered or is no longer needed. */
   forgetLostBlob(digest: Digest): void {
     this.#deps.rows.delete(keys.lostBlobRow(digest));
   }
@@ -175,7 +175,7 @@ export class Transaction extends MetadataReader {
     this.#deps.rows.delete(keys.removedBlobRow(digest));
   }
 
-  /** Gives the blob to the repository. If it was deleted there, here or elsewhere, an op brings it back. */
+  /** Links the blob to the repository. If any node has deleted it there, an op restores it. */
   async linkBlob(repo: RepositoryName, digest: Digest): Promise<void> {
     this.#deps.writeGate.expectAllowed({ kind: "blob", repo, digest }, this.#deps.actor);
     this.#deps.rows.put(keys.blobLinkRow(repo, digest), new Uint8Array());
@@ -208,7 +208,7 @@ export class Transaction extends MetadataReader {
     this.#deps.rows.delete(key);
   }
 
-  /** Enters the registers in these rows into the index of what is not deleted. */
+  /** Adds the registers in these rows to the index of non-deleted tags and manifests. */
   async indexRegisters(rowKeys: readonly keys.Key[]): Promise<void> {
     const { rows } = this.#deps;
     await rows.fetch(rowKeys);

@@ -1,8 +1,8 @@
 /**
- * Reasons why this node makes no ops of its own for now. A fence ends the right to write until a person has looked; a
- * hold ends by itself, when the node has learnt what it waits for. Only ops are held. Bytes of blobs are still
- * received, what peers send is merged, and everything can be read, because none of that uses a number or a timestamp of
- * this node. Only a node that leaves refuses uploads too: it would take them along.
+ * *Holds* temporarily stop this node from making ops (replicated writes). Unlike a fence, which lasts until a restart,
+ * a hold is lifted automatically when its cause ends. Blob uploads, merges of peers' changes and reads continue,
+ * because they use no sequence number or timestamp of this node. Only a node that is leaving the cluster also rejects
+ * uploads, which would be lost with it.
  */
 
 import type { RegisterKey } from "../../../shared/crdt/register.ts";
@@ -21,9 +21,9 @@ export class WriteDeferredError extends Error {
 type Deferral = { readonly onWrite: () => void; readonly ended: PromiseWithResolvers<undefined> };
 
 export class WriteGate {
-  /** Throws to refuse one op. Accounts set it, because they may be turned on after a request was authorized. */
+  /** Throws to reject one op. The accounts module sets it: accounts may be enabled after a request was authorized. */
   expectAllowed: (key: RegisterKey, actor: string) => void = () => undefined;
-  /** To be awaited before work that frees disk space, because it has to write first. The disk monitor sets it. */
+  /** Makes reserved disk space available to deletes, which must write before they free any. Set by the disk monitor. */
   makeRoom: () => Promise<void> = async () => await Promise.resolve();
   readonly #telemetry: Pick<Telemetry, "set" | "log">;
   readonly #reasons = new Map<HoldName, string>();
@@ -33,7 +33,7 @@ export class WriteGate {
     this.#telemetry = telemetry;
   }
 
-  /** Takes effect at once, even for turns that have begun but not written yet. Clients are told the latest reason. */
+  /** Takes effect at once, even for transactions that have begun but not written yet. Clients see the latest reason. */
   hold(name: HoldName, reason: string): void {
     if (!this.#reasons.has(name)) this.#telemetry.log("warn", "this node accepts no writes for now", { name, reason });
     this.#reasons.set(name, reason);
@@ -73,10 +73,7 @@ export class WriteGate {
     return this.#reasons.get(name);
   }
 
-  /**
-   * @throws {RegistryError} `UNAVAILABLE`, with a time after which to try again, while there is any hold, or the one that
-   * is named.
-   */
+  /** @throws {RegistryError} `UNAVAILABLE`, with a retry delay, during the named hold, or any hold without `name`. */
   expectNone(name?: HoldName): void {
     const [first] = name === undefined ? this.#reasons.values() : [this.#reasons.get(name)];
     if (first === undefined) return;
@@ -86,7 +83,7 @@ export class WriteGate {
     });
   }
 
-  /** Like `expectNone`, but a full disk holds no deletes: they are how it gets free. */
+  /** Like `expectNone`, but a full disk does not block deletes, which free space. */
   expectNoneForDelete(): void {
     for (const name of this.#reasons.keys()) if (name !== "disk") this.expectNone(name);
   }

@@ -1,9 +1,10 @@
 /**
- * Limits how many ops this node makes for its clients. Every op goes to every node of the cluster, so one client that
- * writes in a loop burdens the links and disks of all regions. The place to stop it is the node that it talks to, which
- * can still refuse. A transaction that has begun to write is not stopped; the next one has to wait.
+ * Rate-limits the ops (replicated writes) that this node makes for its clients. Every op goes to every node of the
+ * cluster, so one client that writes in a loop burdens the links and disks of all regions. The place to stop it is the
+ * node that it talks to, which can still refuse. A transaction that has begun to write is not stopped; the next one has to
+ * wait.
  *
- * Source: Fly.io, "A Global State Store" (2025), whose retry loop filled every uplink, and their cure.
+ * Source: Fly.io, "A Global State Store" (2025), whose retry loop filled every uplink, and their fix.
  */
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Clock } from "../../ports/clock.ts";
@@ -30,9 +31,7 @@ export class WriteRate {
     return this.#waitMs() === 0;
   }
 
-  /**
-   * @throws {RegistryError} `TOOMANYREQUESTS`, with the time until there is room, while there is none for one more op.
-   */
+  /** @throws {RegistryError} `TOOMANYREQUESTS`, with a retry delay, if one more op would exceed the rate. */
   expectSpace(): void {
     const waitMs = this.#waitMs();
     if (waitMs === 0) return;
