@@ -95,7 +95,7 @@ export class Accounts {
     return this.#deps.enforcement.phase;
   }
 
-  /** Refuses the peers through which accounts could be bypassed. */
+  /** Wraps the peer service so that it rejects peers through which accounts could be bypassed. */
   guard(service: PeerService): PeerService {
     const { config, enforcement } = this.#deps;
     const parts = { ...this.#deps, inspector: this.#inspector, admission: this.admission };
@@ -112,7 +112,7 @@ export class Accounts {
     throw new RegistryError("UNSUPPORTED", undefined, { status: 409, message });
   }
 
-  /** Like `expectReady`, but gives a node that has just started a moment. */
+  /** Like `expectReady`, but waits up to `READY_WAIT_MS` for the first catch-up. */
   async awaitReady(): Promise<void> {
     for (let waitedMs = 0; this.phase === "pending" && waitedMs < READY_WAIT_MS; waitedMs += PENDING_POLL_MS) {
       await this.#deps.timers.sleep(PENDING_POLL_MS);
@@ -120,7 +120,7 @@ export class Accounts {
     this.expectReady();
   }
 
-  /** A node that waits for absent peers is ready, because they may be started only when it is. */
+  /** Waiting for absent peers does not fail readiness: they may be started only after this node is ready. */
   checks(): readonly HealthCheck[] {
     const name = "accounts";
     if (this.phase === "off") return [];
@@ -147,7 +147,7 @@ export class Accounts {
     }));
   }
 
-  /** Ends every issued token. Returns the ID of the new key. */
+  /** Invalidates every issued token. Returns the ID of the new key. */
   async rotateKey(actor: string): Promise<string> {
     this.expectReady();
     const key = newSigningKey(this.#deps.random);
@@ -174,7 +174,7 @@ export class Accounts {
     workers.add({
       name: "accounts",
       work: async (signal) => {
-        // Not within the directory's or the writer's callback that turned accounts on.
+        // Yield, so this does not run inside the peer directory's or writer's callback that turned accounts on.
         await Promise.resolve();
         if (!isIntroduced) directory.introduce(ownInfo());
         isIntroduced = true;
@@ -215,7 +215,7 @@ export class Accounts {
     if (overflow !== undefined) throw new Error(`${overflow}, so additions hold only at this node`);
   }
 
-  /** Returns the domain in which this node can be ready now. */
+  /** Returns the trust domain that this node has caught up with; `undefined` if it cannot become ready yet. */
   async #caughtUpDomain(signal: AbortSignal): Promise<string | undefined> {
     const { enforcement, metadata, strangers } = this.#deps;
     const sources = await this.#catchUp.sources(signal);
@@ -229,7 +229,7 @@ export class Accounts {
     return ready.domain === undefined ? await domainOfData(metadata) : undefined;
   }
 
-  /** Nodes that turn accounts on together arrive at the same ID. */
+  /** Derives a trust domain ID from the nonces, so nodes that turn accounts on together get the same one. */
   #newDomain(others: readonly NodeInfo[]): string {
     const nonces = new Set([this.#deps.ownInfo(), ...others].map(({ nonce }) => nonce));
     return hashSecret([...nonces].toSorted().join());
@@ -260,7 +260,7 @@ export class Accounts {
       const dropped = this.directory.droppedBy(providers);
       for (const id of dropped) await transaction.putDocument(RETIRED_CREDENTIALS, id, {});
       await transaction.putDocument(PROVIDERS, node, providers);
-      // Then only the record of the password file has changed.
+      // No audit entry is needed if only the password file's record has changed.
       if (dropped.length + providers.htpasswd.length + providers.oidc.length === 0) return;
       await this.auditLog.append(transaction, { action: "providers.change", subject: node, detail });
     });

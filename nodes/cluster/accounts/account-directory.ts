@@ -4,7 +4,7 @@
  * The sources are the replicated documents (users, robots, groups, grants, people from single sign-on) and each
  * member's *providers*: the htpasswd users and OIDC rules of its own files, which it publishes for its peers. A change
  * discards the snapshot, and the next reader builds a new one. A name can be removed and used again, so a grant or a
- * place in a group counts only for the account that it was made for: see `shared/auth/removal.ts`.
+ * group membership counts only for the account that it was made for: see `shared/auth/removal.ts`.
  */
 import type { AccountKind } from "../../../shared/api/accounts.ts";
 import {
@@ -57,7 +57,7 @@ import {
 export type Credential = {
   readonly name: string;
   readonly kind: AccountKind;
-  /** The same on all nodes, and changes with the secret. A token names this ID, so a new secret ends the token. */
+  /** The same on all nodes, and changes with the secret. A token names this ID, so a new secret revokes it. */
   readonly id: string;
   readonly hash?: string | undefined;
   readonly expiresMs?: number | undefined;
@@ -85,7 +85,7 @@ export type AccountSnapshot = {
 
 export type AccountChange = Pick<DocumentVersion<unknown>, "dot" | "hlc">;
 
-/** What the files of this node's `auth` section hold. */
+/** The contents of the files that the `auth` section of the configuration names. */
 export type AuthFiles = {
   readonly adminPassword: string | undefined;
   /** A slow hash of `adminPassword`, the same at each start. */
@@ -165,7 +165,7 @@ export class AccountDirectory {
     return overflowOf(this.#ownProviders());
   }
 
-  /** This node's latest write to keys, accounts or rights since it started. Logins by single sign-on do not count. */
+  /** This node's latest write to keys, accounts or permissions since it started, excluding SSO logins. */
   get lastOwnChange(): AccountChange | undefined {
     return this.#lastOwnChange;
   }
@@ -182,7 +182,7 @@ export class AccountDirectory {
     return JSON.stringify(own) === JSON.stringify(published) ? undefined : own;
   }
 
-  /** Returns the IDs of the credentials that this node has published and `next` lacks. */
+  /** Returns the IDs of this node's published credentials that are missing from `next`. */
   droppedBy(next: Providers): readonly string[] {
     const published = this.#views.providers.get(this.#deps.metadata.self.node)?.value;
     const kept = new Set(this.#provided(next).map(({ id }) => id));
@@ -206,7 +206,7 @@ export class AccountDirectory {
     return this.#views.removals.all().filter(({ name }) => name.endsWith(`~${id}`));
   }
 
-  /** Returns the fields that tie a grant to whoever has the name now. */
+  /** Returns the fields that bind a grant to the account or group that currently has this name. */
   holderOf(name: string): Pick<Grant, "after" | "isForProvider" | "teamRobot"> {
     const robot = this.current.teamRobots.get(name);
     const group = groupIn(name);
@@ -216,7 +216,7 @@ export class AccountDirectory {
     return { after, isForProvider: account === undefined && name !== ADMIN };
   }
 
-  /** Returns the fields that tie a place in a group to whoever has the name now. */
+  /** Returns the fields that bind a group membership to the account that currently has this name. */
   memberOf(name: string): Pick<GroupMember, "memberAfter" | "identity"> {
     const account = this.#account(name);
     const memberAfter = seenRemovals(this.#views.removals.get(name), account ?? this.current.people.get(name));
@@ -238,7 +238,7 @@ export class AccountDirectory {
     return [...new Set([...this.#hiddenLines(name), ...lines.map(({ hash }) => hashSecret(hash))])];
   }
 
-  /** Returns the records by which administrators of this trust domain have let in nodes of another. */
+  /** Returns the records by which administrators of this trust domain have admitted nodes of another. */
   admissions(): readonly Admitted[] {
     return this.#views.admissions
       .all()
@@ -252,7 +252,7 @@ export class AccountDirectory {
     }
   }
 
-  /** Leaves out the versions that an admitted node brought along, if this cluster has its own version. */
+  /** Ignores versions written by an admitted node before it joined, if this cluster has its own version. */
   #ownVersions<Value>(document: ClusterDocument<Value> | undefined): readonly DocumentVersion<Value>[] {
     const versions = document?.versions ?? [];
     if (versions.length < 2) return versions;
@@ -267,7 +267,7 @@ export class AccountDirectory {
     return grant.isForProvider !== true || this.#account(grant.who) === undefined;
   }
 
-  /** A team's robot yields its name to every other kind of account, and to an older robot. */
+  /** In a name conflict, a team's robot loses to every other kind of account, and to an older robot. */
   #teamRobots(taken: ReadonlySet<string>): AccountSnapshot["teamRobots"] {
     const robots = new Map<string, TeamRobot>();
     for (const document of this.#views.teamRobots.all()) {

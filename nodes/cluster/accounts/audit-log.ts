@@ -1,7 +1,7 @@
 /**
- * Writes and lists the audit log: the replicated record of who changed accounts, rights, the policy and members.
+ * Writes and lists the audit log: the replicated record of who changed accounts, permissions, the policy and members.
  * Nothing is recorded while accounts are off. An entry is written in the transaction of its change where there is one.
- * Other entries wait in memory while this node cannot write. The list also has the daily sums of `failed-logins.ts`.
+ * Other entries wait in memory while this node cannot write. The list also has the daily totals of `failed-logins.ts`.
  */
 import { AUDIT_LOG, type AuditEntry } from "../../../shared/auth/account.ts";
 import { FAILED_LOGINS, type FailedLoginSum } from "../../../shared/auth/failed-logins.ts";
@@ -21,7 +21,7 @@ const ID_SKEW_MS = 24 * 60 * 60 * 1000;
 export type AuditRecord = AuditEntry & Pick<Version, "hlc" | "author"> & { readonly id: string };
 
 type AuditFilter = {
-  /** The whole name, in any case. */
+  /** Matches the full name, case-insensitively. */
   readonly actor?: string | undefined;
   /** Such as `user.add`, or `user` for all that begin with `user.`. */
   readonly action?: string | undefined;
@@ -44,7 +44,7 @@ export class AuditLog {
     this.#deps = deps;
   }
 
-  /** Whether an entry can be written without waiting, without the disk's reserve, and without a new origin. */
+  /** Whether an entry can be written without blocking, using reserved disk space, or starting a new origin. */
   get isWritable(): boolean {
     const { metadata, enforcement } = this.#deps;
     const { isFree, isDeferring } = metadata.writeGate;
@@ -61,7 +61,7 @@ export class AuditLog {
     await transaction.putDocument(AUDIT_LOG, id, entry);
   }
 
-  /** Records a change without a transaction. An eviction must work while writes are refused, so its entry may wait. */
+  /** Records a change that has no transaction. Queues the entry if writes are refused: eviction must still work. */
   async record(actor: string, entry: AuditEntry): Promise<void> {
     if (this.#deps.enforcement.phase === "off") return;
     if (!(await this.#tryWrite(actor, entry))) this.#postpone(actor, entry);
@@ -83,7 +83,7 @@ export class AuditLog {
     }
   }
 
-  /** Newest first. Reads on until the page is full, however few entries pass the filter. */
+  /** Lists entries, newest first. Scans until the page is full, however few entries match the filter. */
   async list({ after, limit }: Page, filter: AuditFilter = {}): Promise<readonly AuditRecord[]> {
     const { sinceMs = 0, untilMs } = filter;
     const newest = untilMs === undefined ? undefined : sortable(Math.max(0, untilMs) + ID_SKEW_MS);

@@ -7,7 +7,7 @@
  *   ready    this node has caught up once, and enforces the accounts that it knows
  *
  * A ready node becomes pending again only to join another trust domain. Accounts are on if the configuration, the
- * replicated signing key or a peer's greeting (the handshake) says so. The greeting comes before any data, so a new
+ * replicated signing key or a peer's handshake says so. The handshake comes before any data, so a new
  * node never serves images that it receives ahead of the key.
  */
 import { AUDIT_LOG, SIGNING_KEYS, type SigningKey } from "../../../shared/auth/account.ts";
@@ -70,7 +70,7 @@ export class Enforcement {
     return this.#domainLeft.signal;
   }
 
-  /** Whether this node, since its start, has given up its trust domain in order to join another. */
+  /** Whether this node, since its start, has left its trust domain in order to join another. */
   get hasGivenWay(): boolean {
     return this.#hasGivenWay;
   }
@@ -102,7 +102,7 @@ export class Enforcement {
     this.#enter(this.#stored);
   }
 
-  /** Refuses all further writes of clients and peers at once. Resolves when the writes under way are durable. */
+  /** Immediately rejects further writes from clients and peers. Resolves when in-flight writes are durable. */
   async isolate(): Promise<void> {
     this.#hasGivenWay = true;
     this.#enter({ phase: "pending", domain: WAITING });
@@ -129,7 +129,7 @@ export class Enforcement {
     throw new RegistryError("UNAVAILABLE", undefined, { message, retryAfterSeconds: 1 });
   }
 
-  /** Adds the phase to this node's greeting, and drops the protocol versions whose nodes would not enforce accounts. */
+  /** Adds the phase to this node's handshake, and drops the protocol versions that do not enforce accounts. */
   announce(info: NodeInfo): NodeInfo {
     const { phase, domain } = this;
     if (isTooOld(info)) return info;
@@ -143,7 +143,7 @@ export class Enforcement {
   }
 }
 
-/** Derives the trust domain's ID from data that an older release wrote or passed on, alike on every node with it. */
+/** Derives the trust domain's ID from data of an older release. All nodes with that data get the same ID. */
 export async function domainOfData({ reader, self }: Metadata): Promise<string> {
   const [named] = (await reader.document(DOMAINS, DOMAIN_NAME)).versions.flatMap(({ value }) => value ?? []);
   if (named !== undefined) return named.id;

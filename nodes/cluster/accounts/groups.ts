@@ -1,7 +1,8 @@
 /**
  * Works out who is in which group, for `account-directory.ts`. A *local* group is made in the registry. A *provider's*
  * group is a name that an identity provider reports for an account. A local group hides a provider's group of the same
- * name: at many providers anybody can create a group and name it, and must not get the local group's rights that way.
+ * name: at many providers anybody can create a group and name it, and must not get the local group's permissions that
+ * way.
  */
 import type { Grant, StoredAccount } from "../../../shared/auth/account.ts";
 import { granteeOf, groupIn } from "../../../shared/auth/group.ts";
@@ -30,7 +31,7 @@ export function localGroup({ groups, removals }: GroupViews, name: string): Stor
   return valuesInForce(groups.get(name)?.versions ?? [], removals.get(granteeOf(name)))[0];
 }
 
-/** A grant holds only for the kind of group that it was made for, even if the local group has not arrived here yet. */
+/** A grant applies only to the kind of group it was made for, even before a local group has replicated here. */
 export function isForGroup(views: GroupViews, name: string, grant: Grant): boolean {
   const local = localGroup(views, name);
   if (grant.isForProvider === true) return local === undefined;

@@ -1,8 +1,8 @@
 /**
  * Delays a new token until other nodes would accept it, so that a login survives the failure of the node that answered.
  * A token depends on replicated records: the signing key, the account, and for single sign-on the login itself. The
- * node waits until the living members hold its own writes of those records. The wait is bounded and refuses nothing,
- * because a node that is cut off must still log people in. Only a recent write is waited for, and only once, so the
+ * node waits until the live members hold its own writes of those records. The wait is bounded and refuses nothing,
+ * because a partitioned node must still log people in. Only a recent write is waited for, and only once, so the
  * usual token costs no call to a peer.
  */
 import { wallMsOf } from "../../../shared/crdt/hlc.ts";
@@ -18,7 +18,7 @@ import type { AuditLog } from "./audit-log.ts";
 /** The worker of `../accounts.ts` publishes this node's htpasswd users and OIDC rules once a second. */
 const PUBLICATION_WAIT_MS = 1_500;
 const PUBLICATION_POLL_MS = 50;
-/** An older write has had time to spread. Asking about it would delay a region's first tokens while another hangs. */
+/** Older writes have had time to replicate. Checking them would delay a region's first tokens if another hangs. */
 const RECENT_MS = 5_000;
 
 type Deps = Pick<Ports, "clock" | "timers"> & {
@@ -38,7 +38,7 @@ export class LoginReplication {
   }
 
   /**
-   * The caller chooses the signing key before this call, so that a `rotate-key` during the wait ends the token.
+   * The caller chooses the signing key before this call, so that a `rotate-key` during the wait invalidates the token.
    * `record` is the write of a login by single sign-on. Only that login waits for it.
    */
   async wait(record: readonly Dot[] = []): Promise<void> {
@@ -66,7 +66,7 @@ export class LoginReplication {
     }
   }
 
-  /** Asks unreachable members too, because a member may count as unreachable after a mere delay. */
+  /** Polls unreachable members too, because a member may count as unreachable after a short delay. */
   async #awaitPeers(dots: readonly Dot[]): Promise<void> {
     const { directory, membership, timers } = this.#deps;
     const dead = new Set(membership.members().flatMap(({ node, status }) => (status === "dead" ? [node] : [])));

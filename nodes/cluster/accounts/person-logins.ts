@@ -30,7 +30,7 @@ const ARRIVAL_WAIT_MS = 8_000;
 const ARRIVAL_POLL_MS = 100;
 const EXPIRED_PER_STEP = 100;
 
-/** The write that recorded a login, as a causal token. It tells a login that has not arrived yet from an ended one. */
+/** The write that recorded a login, as a causal token. Distinguishes an unreplicated login from an ended one. */
 export type LoginWrite = { readonly version: string; readonly atMs: number };
 
 export type RecordedLogin = {
@@ -57,7 +57,7 @@ export class PersonLogins {
     this.#deps = deps;
   }
 
-  /** Durable when it resolves. A person keeps the name of the first login. @throws {RegistryError} `DENIED` */
+  /** Records a login durably. A person keeps the name from their first login. @throws {RegistryError} `DENIED` */
   async start({ label, ...vouched }: Vouched, { begunMs, ...terms }: Terms): Promise<RecordedLogin> {
     const { metadata, directory, auditLog, clock, random } = this.#deps;
     const personId = personIdOf(vouched);
@@ -88,14 +88,14 @@ export class PersonLogins {
     return { name, credentialId: id, expiresMs: terms.expiresMs, write: { version: token, atMs: nowMs } };
   }
 
-  /** @throws {RegistryError} `DENIED` if somebody has confirmed the terminal's request. */
+  /** @throws {RegistryError} `DENIED` if this command-line login request was already confirmed in a browser. */
   expectUnconfirmed(request: string): void {
     if (this.#confirmations(request).length > 0) throw usedCode();
   }
 
   /**
-   * Turns the confirmation of a terminal's request into a login, which lasts for `sessionMs` from the confirmation.
-   * Returns `undefined` while this node knows of none. @throws {RegistryError} `DENIED` the second time.
+   * Turns a confirmed command-line login request into a login, which lasts for `sessionMs` from the confirmation.
+   * Returns `undefined` while this node knows of no confirmation. @throws {RegistryError} `DENIED` the second time.
    */
   async collect(
     request: string,
@@ -107,7 +107,7 @@ export class PersonLogins {
     if (first === undefined) return undefined;
     if (confirmations.some(({ isEnded }) => isEnded === true)) throw usedCode();
     const { name, id, startedMs } = first;
-    // The ID is not random, so that two nodes that collect at once record the same login.
+    // The ID is not random, so that two nodes that collect concurrently record the same login.
     const login = { id: request, startedMs, expiresMs: startedMs + sessionMs, ...terms };
     const { token } = await metadata.transact(name, async (transaction) => {
       const { person, after } = await this.#read(transaction, name);
@@ -147,7 +147,7 @@ export class PersonLogins {
     }
   }
 
-  /** Resolves when this node can tell whether the login is valid. @throws {RegistryError} `UNAVAILABLE` */
+  /** Waits until the login's record has replicated to this node. @throws {RegistryError} `UNAVAILABLE` */
   async awaitArrival(login: RecordedLogin): Promise<void> {
     const { metadata, timers } = this.#deps;
     const dots = parseCausalToken(login.write.version);
@@ -180,7 +180,7 @@ export class PersonLogins {
     return ({ startedMs, expiresMs }) => ages.hasAge(startedMs, expiresMs - startedMs);
   }
 
-  /** Two people may confirm one code at different nodes. */
+  /** There may be several: two people can confirm one code at different nodes. */
   #confirmations(request: string): readonly (PersonLogin & { readonly name: string })[] {
     const id = confirmationId(request);
     return this.#deps.directory.current.people

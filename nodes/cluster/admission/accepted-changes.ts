@@ -1,4 +1,4 @@
-/** Finds what clients changed in the frames of a catch-up session, without applying them. */
+/** Extracts the changes that clients made from the frames of a catch-up session, without applying them. */
 
 import type { AcceptedChange } from "../../../shared/api/admission.ts";
 import { ACCOUNTS, AUDIT_LOG, GRANTS, PROVIDERS, SIGNING_KEYS } from "../../../shared/auth/account.ts";
@@ -23,7 +23,7 @@ import { MalformedBytesError } from "../../../shared/encoding/bytes.ts";
 import { VERDICTS } from "../../../shared/security/verdict.ts";
 import type { PullFrame } from "../../ports/peers.ts";
 
-/** What nodes write by themselves, and admissions, which count only where they were made. */
+/** Collections to ignore: those that nodes write automatically, and admissions, which apply to one domain only. */
 const BOOKKEEPING = new Set(
   [
     SIGNING_KEYS,
@@ -51,7 +51,7 @@ const AUDITED = new Set(
 
 const UNREADABLE: AcceptedChange = { action: "unknown", subject: "a change that this version cannot read" };
 
-/** @throws {PeerError} when the session ends early, since what is missing could be anything. */
+/** Yields the changes not in `known`. @throws {PeerError} if the session ends early: anything could be missing. */
 export async function* changesIn(
   frames: AsyncIterable<PullFrame>,
   known: VersionVector,
@@ -70,7 +70,7 @@ export function evictionsBeyond(evictions: Evictions, known: readonly Evictions[
     .map(([subject, count]) => ({ action: count % 2 === 1 ? "member.evict" : "member.admit", subject }));
 }
 
-/** Whether an audit entry says the same in the administrator's terms, unless it has expired. */
+/** Whether the change is also described, more readably, by an audit entry (unless that has expired). */
 export function isAudited({ action }: AcceptedChange): boolean {
   return AUDITED.has(action);
 }

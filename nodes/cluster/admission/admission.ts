@@ -1,4 +1,4 @@
-/** What an administrator sees of the nodes that are kept out of the trust domain, and how one is let in. */
+/** Lets an administrator list, review and admit untrusted nodes: those outside this cluster's trust domain. */
 
 import type { AcceptedChange, AdmissionReviewJson, UnadmittedJson } from "../../../shared/api/admission.ts";
 import { ACCOUNTS, ADMIN } from "../../../shared/auth/account.ts";
@@ -16,13 +16,13 @@ import { isAudited, isExpiredAuditEntry } from "./accepted-changes.ts";
 import { changesBeyond, isOlder, opsOf, type Sides, type StrangerPlace } from "./inspector.ts";
 import type { Inspection, JoinDomain, JoinDomainDeps } from "./join-domain.ts";
 
-/** Members of protocol 3 and before do not tell the others who has called them. */
+/** An error hint. Members with protocol 3 or older do not report the untrusted nodes that have called them. */
 export const ASK_ITS_SEED =
   "check the name with meridian status; if the node has joined through a member of an earlier release, add --node with that member";
 
 const ASK_TIMEOUT_MS = 1_000;
 const VISIT_TIMEOUT_MS = 60_000;
-/** For each action, so that many pushes cannot hide one grant. */
+/** The limit applies per action, so that many pushes cannot hide one grant. */
 const LISTED_MAX = 1_000;
 
 type Deps = JoinDomainDeps & { readonly joinDomain: JoinDomain; readonly auditLog: AuditLog };
@@ -35,7 +35,7 @@ export class Admission {
     this.#deps = deps;
   }
 
-  /** Finds a node that waits for admission. It knows only its seeds, so the other members are asked too. */
+  /** Finds a node that awaits admission. Such a node calls only its seeds, so the other members are queried too. */
   async find(node: string, signal: AbortSignal): Promise<StrangerPlace | undefined> {
     const { strangers, inspector, directory } = this.#deps;
     const stranger = strangers.all().find(({ nodeInfo }) => nodeInfo.node === node);
@@ -47,7 +47,7 @@ export class Admission {
     return address === undefined || !isNodeId(node) ? undefined : inspector.routed({ node, address });
   }
 
-  /** Lists those that have called this node or one of `reports`, except the strangers that are joining by themselves. */
+  /** Lists the untrusted nodes seen here or in `reports`, except those that will join automatically. */
   unadmitted(reports: readonly (NodeReport | undefined)[] = []): UnadmittedJson[] {
     const { strangers, joinDomain, inspector, metadata } = this.#deps;
     const own = strangers.all().flatMap((stranger) => {
@@ -58,7 +58,7 @@ export class Admission {
     return all.filter(({ node }, index) => all.findIndex((one) => one.node === node) === index);
   }
 
-  /** Why a cluster that this node has met does not let it in. */
+  /** Explains why another cluster does not admit this node; `undefined` if none refuses it. */
   whyWaiting(): string | undefined {
     const { strangers, joinDomain, metadata } = this.#deps;
     const found = strangers.all().flatMap((stranger) => joinDomain.inspectionOf(stranger)?.found ?? []);
@@ -90,7 +90,7 @@ export class Admission {
       throw new RegistryError("NAME_UNKNOWN", { hint: ASK_ITS_SEED }, { message });
     }
     return await this.#visit(stranger, signal, async ({ own, theirs }) => {
-      // Whoever knows the first password is an administrator at a new node, and must not read the cluster from there.
+      // Anyone with the initial password is an administrator at a new node, and must not read the cluster from there.
       if (isOlderCluster({ own, theirs })) {
         const message = `${node} had accounts before this cluster did; log in there to see what it holds`;
         throw new RegistryError("DENIED", { node }, { message });
@@ -115,7 +115,7 @@ export class Admission {
     });
   }
 
-  /** Lets in what the node holds now, whichever node brings it. Durable when it resolves. @throws {RegistryError} */
+  /** Durably admits the ops that the node holds now, whichever node delivers them. @throws {RegistryError} */
   async admit(stranger: StrangerPlace, actor: string, signal: AbortSignal): Promise<void> {
     const { metadata, enforcement, auditLog } = this.#deps;
     const by = enforcement.domain;
@@ -141,7 +141,7 @@ export class Admission {
     });
   }
 
-  /** A stored password of `admin` stays after an admission, but a password file would lose to the node's password. */
+  /** Refuses an admission in which the node's stored `admin` password would replace this cluster's password file. */
   async #expectAdminKept({ own, theirs }: Sides): Promise<void> {
     if (isOlderCluster({ own, theirs })) return;
     if (hasLiveVersion(await this.#deps.metadata.reader.document(ACCOUNTS, ADMIN))) return;

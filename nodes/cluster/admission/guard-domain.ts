@@ -8,12 +8,12 @@ type Deps = Pick<JoinDomainDeps, "metadata" | "enforcement" | "strangers" | "ins
   readonly admission: Pick<Admission, "unadmitted">;
 };
 
-/** Lets a stranger only greet and inspect this node, and ends the streams of peers that become strangers. */
+/** Limits untrusted nodes to the handshake and inspection, and ends streams when this node changes trust domain. */
 export function guardDomain(service: PeerService, deps: Deps): PeerService {
   const { metadata, enforcement, strangers, inspector, admission } = deps;
   return (caller) => {
     const calls = service(caller);
-    // Whoever turns accounts on goes by this report, so it must include the last pushes from before.
+    // A node that turns accounts on relies on this report, so it must include the pushes still being committed.
     const settledReport: PeerCalls["report"] = async (signal, detail) => {
       if (metadata.fenceReason() === undefined) await metadata.settled();
       return await calls.report(signal, detail);

@@ -1,4 +1,4 @@
-/** Compares this node with a stranger, over a link of its own from which nothing is ever applied. */
+/** Compares this node's data with an untrusted node's, over a separate connection whose ops are never applied. */
 
 import type { AcceptedChange } from "../../../shared/api/admission.ts";
 import { AUDIT_ENTRIES_COMPARED, AUDIT_LOG } from "../../../shared/auth/account.ts";
@@ -27,7 +27,7 @@ export type InspectorDeps = Pick<Ports, "peers" | "timers"> & {
 
 export type Side = Pick<NodeReport, "nodeInfo" | "held" | "parked" | "domainReport"> & {
   readonly pull: (have: VersionVector) => AsyncIterable<PullFrame>;
-  /** Present only for a stranger of an older release. */
+  /** Present only for an untrusted node of an older release. */
   readonly members?: readonly MemberNews[] | undefined;
 };
 export type Sides = { readonly own: Side; readonly theirs: Side };
@@ -50,7 +50,7 @@ export class Inspector {
     return { node, address: this.#deps.config.routes.get(node) ?? address };
   }
 
-  /** Calls `look` while the link is open. */
+  /** Connects to the untrusted node, and calls `examine` with both nodes' state while the connection is open. */
   async visit<Result>(
     stranger: StrangerPlace,
     options: AskOptions,
@@ -113,13 +113,13 @@ export class Inspector {
   }
 }
 
-/** A total order, on which both sides agree. A side without an audit entry has only just begun. */
+/** Whether `left` had accounts first. A total order that both sides agree on; one without audit entries is newest. */
 export function isOlder(left: Side, right: Side): boolean {
   const rank = ({ domainReport, nodeInfo }: Side): string => `${domainReport?.since ?? "~"} ${nodeInfo.domain ?? ""}`;
   return rank(left) < rank(right);
 }
 
-/** Includes the ops that are parked, because they merge later. */
+/** Returns all ops of a side, including quarantined ones, because those are merged later. */
 export function opsOf({ held, parked }: Side): VersionVector {
   const all = held.clone();
   all.merge(parked);

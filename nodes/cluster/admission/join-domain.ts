@@ -1,9 +1,8 @@
 /**
- * Inspects strangers, and moves this node into another trust domain when
- * `protocol/admission.ts` says so.
+ * Inspects untrusted nodes, and moves this node into another trust domain when `protocol/admission.ts` says so.
  *
- * A node joins in two steps. First it stops taking anything from clients and peers. Only an inspection that began after
- * that shows all that it would bring along, and so may let it in.
+ * A node joins in two steps. First it stops accepting writes from clients and peers. Only an inspection that began
+ * after that shows all the data that it would add to the domain, so only such an inspection lets it join.
  */
 
 import { SIGNING_KEY_NAME, SIGNING_KEYS } from "../../../shared/auth/account.ts";
@@ -51,7 +50,7 @@ export class JoinDomain {
     return last?.state === this.#stateOf(stranger) ? last : undefined;
   }
 
-  /** Must not run beside anything else that changes the phase or the domain. */
+  /** Must not run concurrently with anything else that changes the phase or the domain. */
   async step(signal: AbortSignal): Promise<void> {
     const { enforcement, strangers } = this.#deps;
     const hasMetDomain = strangers.all().some(({ nodeInfo }) => nodeInfo.domain !== undefined);
@@ -77,7 +76,7 @@ export class JoinDomain {
   }
 
   #stateOf({ nodeInfo: { nonce, domain, accounts } }: Stranger): string {
-    // The calls of older releases go on saying `pending` when they are ready.
+    // Nodes of older releases keep sending `pending` in their calls after they are ready.
     const phase = domain === undefined ? accounts !== undefined : accounts;
     return [nonce, domain, phase, this.#deps.enforcement.domain].join();
   }
@@ -102,7 +101,7 @@ export class JoinDomain {
     if (domain === undefined) return await this.#actOnLegacy({ own, theirs, meeting });
     if (domain === enforcement.domain) return;
     if (enforcement.phase === "ready") {
-      // The stranger may have seen what was written here since the inspection, and then both would give way.
+      // The other node may have seen writes made here since the inspection, and then both would leave their domains.
       const isCurrent = own.held.covers(metadata.versionVector());
       const party = isCurrent ? meeting.own : { ...meeting.own, hasChanges: true, isAdmitted: false };
       if (givesWay({ ...meeting, own: party })) await this.#giveWay();
@@ -119,7 +118,7 @@ export class JoinDomain {
 
   async #actOnLegacy({ theirs, meeting }: Found): Promise<void> {
     const { enforcement, strangers, inspector } = this.#deps;
-    // The stranger accepts anonymous pushes until it has greeted this node, so nothing can be decided yet.
+    // The other node accepts anonymous pushes until its handshake with this one, so nothing can be decided yet.
     if (theirs.nodeInfo.accounts === undefined) return;
     const outside = enforcement.domain === WAITING ? "waiting" : undefined;
     const position = enforcement.domain === NO_DOMAIN ? "founding" : (outside ?? "member");
@@ -128,7 +127,7 @@ export class JoinDomain {
     if (verdict !== "trust") return;
     if (position === "waiting") await this.#dropOwnState(theirs);
     strangers.trust(theirs.nodeInfo);
-    // The stranger introduces itself and asks for the members only once, and this node refused that call.
+    // An older node announces itself and requests the member list only once, and this node refused that call.
     this.#deps.membership.driver.tellWhenMet(theirs.nodeInfo.node);
     this.#deps.membership.hear(theirs.nodeInfo.node, theirs.members ?? []);
   }
@@ -138,7 +137,7 @@ export class JoinDomain {
     this.#deps.strangers.news.notify();
   }
 
-  /** Tokens that this node issued by itself, and layers that it took, must not count in the domain that it joins. */
+  /** Drops this node's own signing key, domain record and uploads, which must not be valid in the new domain. */
   async #dropOwnState({ held }: Side): Promise<void> {
     const { metadata } = this.#deps;
     await unlinkUploads(metadata);

@@ -1,4 +1,4 @@
-/** Decides for each greeting and call whether the peer is inside the trust domain, and remembers those that are not. */
+/** Checks on each handshake and call whether the peer is in this node's trust domain, and tracks those outside. */
 
 import { NO_DOMAIN, WAITING } from "../../../shared/auth/trust-domain.ts";
 import type { NodeId } from "../../../shared/cluster/identity.ts";
@@ -9,12 +9,12 @@ import type { Enforcement } from "../accounts/enforcement.ts";
 import { isTooOld } from "../membership/outdated-members.ts";
 import { Notifier } from "../runtime/notifier.ts";
 
-/** Longer than the pause between two greetings, also in a large cluster. */
+/** Longer than the interval between two handshakes, even in a large cluster. */
 const REMEMBERED_MS = 30_000;
 
 export type Stranger = {
   readonly nodeInfo: NodeInfo;
-  /** Where it has answered; `undefined` if it has only called. */
+  /** The address at which the node answered; `undefined` if it has only made inbound calls. */
   readonly address: PeerAddress | undefined;
   readonly heardMs: number;
 };
@@ -22,11 +22,11 @@ export type Stranger = {
 type Deps = { readonly enforcement: Enforcement; readonly clock: Clock; readonly ownInfo: () => NodeInfo };
 
 export class Strangers {
-  /** Notified when a stranger appears or changes its domain. */
+  /** Notified when an untrusted node appears or changes its domain. */
   readonly news = new Notifier();
   readonly #deps: Deps;
   readonly #byName = new Map<NodeId, Stranger>();
-  /** Nonces of the processes without a domain in their greeting that were inspected and found to belong here. */
+  /** Process nonces of older nodes, whose handshake has no domain, that an inspection found to be in this one. */
   readonly #trusted = new Map<NodeId, string>();
 
   constructor(deps: Deps) {
@@ -34,7 +34,7 @@ export class Strangers {
     deps.enforcement.onDomainChanged(() => this.#trusted.clear());
   }
 
-  /** Returns whether data may flow to and from the peer. Turns accounts on if it has them. */
+  /** Returns whether data may flow to and from the peer. Turns accounts on if the peer has them on. */
   meet(peer: NodeInfo, address?: PeerAddress): boolean {
     const { enforcement, clock, ownInfo } = this.#deps;
     // The check of protocol versions refuses a peer that is too old.

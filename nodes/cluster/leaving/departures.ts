@@ -1,6 +1,7 @@
 /**
- * Lets a member leave, or rejoin after it has left. Only the member itself can do either, so any other node passes the
- * request on over the peer link. Members trust each other: the node that the operator has asked checks the rights.
+ * Lets a member leave, or rejoin after it has left. Only the member itself can do either, so any other node forwards
+ * the request over the peer link. Members trust each other: the node that receives the operator's request checks
+ * permissions.
  */
 import type { ClusterMember } from "../../../shared/cluster/member.ts";
 import { supports } from "../../../shared/cluster/protocol-features.ts";
@@ -17,7 +18,7 @@ import { within } from "../runtime/deadline.ts";
 import { LeaveCluster, type LeaveClusterDeps } from "./leave-cluster.ts";
 import type { PushesUnderWay } from "./pushes-under-way.ts";
 
-/** How long a leaving node waits for others to hold what it wrote and the blobs that only it had. */
+/** How long a leaving node waits for its ops, and the blobs that only it holds, to be copied to other nodes. */
 const LEAVE_MS_MAX = 60_000;
 const GREET_TIMEOUT_MS = 5_000;
 
@@ -30,7 +31,7 @@ type DeparturesDeps = LeaveClusterDeps &
     readonly pushes: Pick<PushesUnderWay, "finished">;
   };
 
-/** Whether `Departures.run` can ask this member. */
+/** Whether this member's version supports `Departures.run`. */
 export function takesDepartures(member: ClusterMember): boolean {
   return member.isSelf || supports(member, "depart");
 }
@@ -45,7 +46,7 @@ export class Departures {
     this.#leaveCluster = new LeaveCluster(deps);
   }
 
-  /** Whether this node is leaving or has left. It begins before writes are held, so that clients go elsewhere first. */
+  /** Whether this node is leaving or has left. True before writes are blocked, so clients are redirected first. */
   get isLeaving(): boolean {
     return this.#leaves > 0 || this.#deps.metadata.writeGate.reason("leaving") !== undefined;
   }
@@ -95,7 +96,7 @@ export class Departures {
   ): Promise<DepartureRefusal | undefined> {
     const { peers, ownInfo, directory, config, timers } = this.#deps;
     const peer = directory.peer(node);
-    // A link of its own: the directory closes its link to a member as soon as that has left.
+    // Use a separate connection: the peer directory closes its own as soon as the member has left.
     const target = {
       peers: peers(ownInfo),
       address: peer !== undefined && isReachable(peer) ? peer.address : (config.routes.get(node) ?? address),
@@ -124,7 +125,7 @@ function unanswered(
     };
     return { isConflict: true, message: `${node} has left, and ${problem}`, detail };
   }
-  // "Left" is only the last news: the node may have rejoined in a cut, and taken pushes that no other has.
+  // The "left" status may be stale: the node may have rejoined during a partition, and hold the only copy of pushes.
   const hint =
     status === "left"
       ? "it has left earlier, so there is nothing to do unless it has rejoined unseen; to be sure, start it and try again"

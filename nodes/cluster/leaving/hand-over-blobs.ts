@@ -1,15 +1,15 @@
 /**
  * Finds nodes that keep what a leaving node holds: its blobs, and manifests too large to travel in their op. For each,
- * a node that stays must promise to keep it; one that lacks it is asked to fetch it. That another node merely *has* it
+ * a node that stays must promise to keep it; it fetches a copy if it has none. That another node merely *has* it
  * is not enough: its copy may be corrupt, and two nodes may leave at once and each rely on the other. So a node hashes
  * what it promises, and never promises while it is leaving itself (`keep-promises.ts`).
  *
- * Blobs that no manifest names are handed over too. To leave those behind would take the word of every member: one that
- * is down or cut off may have accepted a manifest because this node had its layers. `undelete` needs them as well.
- * Only those that the policy bars from all other members stay behind, once every member has been heard.
+ * Blobs that no manifest names are handed over too. Skipping those would need confirmation from every member: one that
+ * is down or partitioned may have accepted a manifest because this node had its layers. `undelete` needs them as well.
+ * Only those that the policy bars from all other members stay behind, once every member has answered a sync barrier.
  *
  * The bytes are not pushed. The nodes that will keep them pull them, like all bytes, so a hand-over that is not
- * finished in time goes on by itself, and the next attempt to leave finds less to do.
+ * finished in time continues in the background, and the next attempt to leave finds less to do.
  */
 
 import type { NodeId, Region } from "../../../shared/cluster/identity.ts";
@@ -27,7 +27,7 @@ import type { PeerDirectory, ReachablePeer } from "../membership/peer-directory.
 import type { HandOverPolicy } from "./hand-over-policy.ts";
 
 const ASK_TIMEOUT_MS = 2_000;
-/** Time after which a node that has promised nothing is passed over: its disk may be full. */
+/** Time after which a node that has promised nothing is skipped: its disk may be full. */
 const REPLICA_PATIENCE_MS = 20_000;
 
 export type HandOverBlobsDeps = Pick<Ports, "clock" | "timers"> & {
@@ -42,11 +42,11 @@ type Held = { readonly digest: Digest; readonly size: number; readonly isManifes
 
 export class HandOverBlobs {
   readonly #deps: HandOverBlobsDeps;
-  /** What has not been looked at yet, in batches. */
+  /** The blobs and manifests not yet examined. */
   readonly #batches: AsyncGenerator<readonly Held[], void>;
-  /** What was looked at, and no node that stays has promised to keep. */
+  /** The examined blobs and manifests that no remaining node has promised to keep. */
   readonly #left = new Map<Digest, Held>();
-  /** The monotonic time from which each node is passed over, unless it promises something before. */
+  /** The monotonic time from which each node is skipped, unless it promises something before. */
   readonly #deadlines = new Map<NodeId, number>();
   #isAllSeen = false;
 
@@ -59,15 +59,12 @@ export class HandOverBlobs {
     return this.#isAllSeen && this.#left.size === 0;
   }
 
-  /** What no other node has promised to keep yet. */
+  /** The count and size of the blobs that no other node has promised to keep yet. */
   get left(): { readonly blobs: number; readonly bytes: number } {
     return { blobs: this.#left.size, bytes: this.#left.values().reduce((sum, { size }) => sum + size, 0) };
   }
 
-  /**
-   * Asks once about everything that is left, then about what was not looked at yet. Resolves early when `signal`
-   * aborts.
-   */
+  /** Offers the pending blobs to peers once, then those not yet examined. Resolves early when `signal` aborts. */
   async advance(signal: AbortSignal): Promise<void> {
     await this.#dropUnreadable();
     await this.#deps.rules.trace(signal);
@@ -75,7 +72,7 @@ export class HandOverBlobs {
     for (let at = 0; at < left.length && !signal.aborted; at += DIGESTS_ASKED_MAX) {
       await this.#ask(left.slice(at, at + DIGESTS_ASKED_MAX), signal);
     }
-    // What others keep costs no memory here, and of the rest there is only as much as another node can take on.
+    // Bound memory: promised blobs are dropped, and no more are pending than a peer can queue.
     while (!this.#isAllSeen && this.#left.size < KEPT_WAITING_MAX && !signal.aborted) {
       const { done, value: batch } = await this.#batches.next();
       this.#isAllSeen = done === true;
@@ -86,8 +83,8 @@ export class HandOverBlobs {
   }
 
   /**
-   * Returns what is left and may go to none of `regions`, which are those of all other members.
-   * @throws {RegistryError} `UNSUPPORTED` (409) if an image needs any of it.
+   * Returns the pending blobs that the policy bars from all `regions`, the regions of the other members.
+   * @throws {RegistryError} `UNSUPPORTED` (409) if an image needs one of them.
    */
   async barredFrom(regions: readonly Region[]): Promise<readonly Digest[]> {
     const barred: Digest[] = [];
@@ -105,12 +102,12 @@ export class HandOverBlobs {
     this.#deps.rules.forget(digest);
   }
 
-  /** Stops looking for more. */
+  /** Closes the scan of the store. */
   async close(): Promise<void> {
     await this.#batches.return();
   }
 
-  /** Gives up the blobs that this node can't read and no repository has: a failing disk is a common reason to leave. */
+  /** Skips unreadable blobs that are in no repository: a failing disk is a common reason to leave. */
   async #dropUnreadable(): Promise<void> {
     const { blobs, reader } = this.#deps;
     for (const { digest, isManifest } of this.#left.values()) {
@@ -139,7 +136,7 @@ export class HandOverBlobs {
       const isAllowed = ({ nodeInfo }: ReachablePeer): boolean => allowed.includes(nodeInfo.region);
       const holders = members.filter((member) => isAllowed(member) && held.get(member)?.has(one.digest) === true);
       const replica = await this.#replicaOf(one, candidates.filter(isAllowed), holders);
-      // A node that was passed over may only have been slow, so it is still asked for what it has.
+      // A skipped node may only have been slow, so it is still asked to keep the blobs that it holds.
       for (const member of [replica, ...holders.filter((holder) => !candidates.includes(holder))]) {
         if (member !== undefined) shares.getOrInsert(member, []).push(one.digest);
       }
@@ -154,14 +151,15 @@ export class HandOverBlobs {
     return isManifest === true ? regions : await this.#deps.rules.allowedAmong(regions, digest);
   }
 
-  /** Prefers a node that has it, then one that will keep it anyway, then one in this region. */
+  /** Prefers a node that holds the blob, then one that placement will assign it to, then one in this region. */
   async #replicaOf(
     { digest, isManifest }: Held,
     candidates: readonly ReachablePeer[],
     holders: readonly ReachablePeer[],
   ): Promise<ReachablePeer | undefined> {
     const holding = candidates.filter((member) => holders.includes(member));
-    // Every node fetches large manifests by itself. Asked to keep one that it lacks, it would store it as a blob.
+    // Every node fetches large manifests by itself. Asked to keep one that it does not have, it would store it as a
+    // blob.
     if (holding.length > 0 || isManifest === true) return replicaAmong(holding, digest);
 
     const members = this.#deps.membership.members();
@@ -181,7 +179,7 @@ export class HandOverBlobs {
     else this.#deadlines.getOrInsert(node, this.#deps.clock.monotonicMs() + REPLICA_PATIENCE_MS);
   }
 
-  /** Returns the nodes that are not passed over, by name. When all have been, all get another chance. */
+  /** Returns the nodes that are not being skipped, sorted by name. If all are skipped, all are retried. */
   #candidatesAmong(members: readonly ReachablePeer[]): readonly ReachablePeer[] {
     const nowMs = this.#deps.clock.monotonicMs();
     const isCandidate = ({ nodeInfo }: ReachablePeer): boolean =>
@@ -190,7 +188,7 @@ export class HandOverBlobs {
     return members.filter(isCandidate).toSorted((left, right) => (left.nodeInfo.node < right.nodeInfo.node ? -1 : 1));
   }
 
-  /** A node that refuses a call is passed over at once. */
+  /** A node that refuses a call is skipped immediately. */
   #noteFailure({ nodeInfo }: ReachablePeer, failure: NoAnswer | undefined): void {
     if (failure?.reason === "refused") this.#deadlines.set(nodeInfo.node, Number.NEGATIVE_INFINITY);
   }
@@ -201,7 +199,7 @@ function preferring(members: readonly ReachablePeer[], nodes: readonly NodeId[])
   return preferred.length > 0 ? preferred : members;
 }
 
-/** Spreads the work evenly, and picks the same of the same members in every round. */
+/** Picks by digest, which spreads the work evenly and is stable from round to round. */
 function replicaAmong(members: readonly ReachablePeer[], digest: Digest): ReachablePeer | undefined {
   return members[Number.parseInt(digest.slice(-4), 16) % members.length];
 }

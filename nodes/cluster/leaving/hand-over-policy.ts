@@ -1,8 +1,8 @@
 /**
- * Tells a leaving node where the policy lets each of its blobs go, and where it wants them.
+ * Applies the replication policy to a leaving node's blobs: which regions may take each, and which nodes should.
  *
- * `never` is about repositories, and a blob that is deleted or has no manifest yet is in none. It goes by those that it
- * came from. One of unknown origin could be of any, so it enters no other region that has a `never`.
+ * `never` rules match repositories, but a deleted blob, or one without a manifest yet, is in none. Its former
+ * repositories are used instead. If they are unknown, the blob enters no other region that has a `never` rule.
  */
 import type { NodeId, Region } from "../../../shared/cluster/identity.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
@@ -25,7 +25,7 @@ export type HandOverPolicyDeps = TableScanDeps & {
   readonly policy: Pick<PolicyView, "current">;
 };
 
-/** Serves one attempt to leave, and remembers what it has read about a blob until `forget`. */
+/** Lives for one attempt to leave, and caches its lookups for a blob until `forget`. */
 export class HandOverPolicy {
   readonly #deps: HandOverPolicyDeps;
   readonly #images: Images;
@@ -58,7 +58,7 @@ export class HandOverPolicy {
     );
   }
 
-  /** Finds out, in one pass over the store, where the unreferenced blobs that were asked about came from. */
+  /** Finds, in one scan, the former repositories of the blobs that `allowedAmong` could not decide. */
   async trace(signal: AbortSignal): Promise<void> {
     if (this.#untraced.size === 0) return;
     const { reader } = this.#deps.metadata;

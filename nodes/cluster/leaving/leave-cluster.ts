@@ -1,8 +1,8 @@
 /**
- * Makes this node leave the cluster for good. It takes no more writes, waits until what it wrote is durable in every
- * region that it can reach and until no blob is here alone, tells the others, and stays long enough to answer those that
- * have not heard of it. A restart does not leave the cluster, nor does it undo a leave. If the hand-over
- * does not finish in time, the node goes on as before, and need not hand over the same things again.
+ * Removes this node from the cluster permanently. The node blocks writes, waits until its ops are durable in every
+ * reachable region and every blob has another holder, announces the leave, and keeps answering probes briefly. A
+ * restart neither leaves the cluster nor undoes a leave. If the hand-over times out, the node resumes normal service,
+ * and the next attempt reuses the progress.
  */
 
 import type { NodeId, Origin, Region } from "../../../shared/cluster/identity.ts";
@@ -31,7 +31,7 @@ import { HandOverPolicy, type HandOverPolicyDeps } from "./hand-over-policy.ts";
 const ASK_TIMEOUT_MS = 1_000;
 const BARRIER_TIMEOUT_MS = 5_000;
 const ASK_PERIOD_MS = 250;
-/** Time in which this node still answers the last probes, by nodes that have not heard the farewell. */
+/** How long this node still answers probes from members that have not received the leave announcement. */
 const LEAVE_NOTICE_MS = 1_000;
 const NOBODY_REACHED = "no other node can be reached";
 
@@ -52,7 +52,7 @@ export class LeaveCluster {
   }
 
   /**
-   * Makes the checks that disturb no client. If there are other members, waits up to `timeoutMs` to reach one.
+   * Checks the preconditions without affecting clients. Waits up to `timeoutMs` to reach another member, if any.
    * @throws {RegistryError} as `run` does.
    */
   async expectPossible(timeoutMs: number, signal: AbortSignal): Promise<void> {
@@ -69,8 +69,8 @@ export class LeaveCluster {
   /**
    * Leaves the cluster. When it resolves, the node may be switched off. A further call while the node leaves, or after,
    * gets the same outcome.
-   * @throws {RegistryError} `UNAVAILABLE` when something is still only here after `timeoutMs`, or nobody can be
-   * reached; `UNSUPPORTED` (409) when a rule of the policy needs this node, or it was admitted again meanwhile.
+   * @throws {RegistryError} `UNAVAILABLE` when some data has no other copy after `timeoutMs`, or no peer is reachable;
+   * `UNSUPPORTED` (409) when a rule of the policy needs this node, or it was admitted again meanwhile.
    */
   async run(timeoutMs: number, signal: AbortSignal): Promise<void> {
     const isFirst = this.#leaving === undefined;
@@ -80,7 +80,7 @@ export class LeaveCluster {
     try {
       await this.#leaving;
     } catch (cause) {
-      // The leave may have failed because its first caller went away; this caller has not.
+      // The shared attempt may have failed only because its first caller aborted, so retry for this one.
       if (isFirst || signal.aborted || cause instanceof RegistryError) throw cause;
       await this.run(timeoutMs, signal);
     }
@@ -95,14 +95,14 @@ export class LeaveCluster {
     writeGate.hold("leaving", "it is leaving the cluster");
     try {
       await this.#finishWrites(timeoutMs, signal);
-      // What others write from here on, they hold themselves.
+      // Later ops need no hand-over: other nodes write them, and so hold them.
       await this.#handOver(metadata.versionVector(), endMs, signal);
       await membership.announceLeave();
     } catch (cause) {
       writeGate.lift("leaving");
       throw cause;
     }
-    // From here on the node has left, even if its caller has gone away.
+    // From here on the node has left, even if its caller has aborted.
     await timers.sleep(LEAVE_NOTICE_MS);
     this.#expectStillLeft();
   }
@@ -114,7 +114,7 @@ export class LeaveCluster {
     throw new RegistryError("UNSUPPORTED", undefined, { status: 409, message });
   }
 
-  /** Ops that were stamped before the hold will be acknowledged, but count as held only once they are synced. */
+  /** Waits for in-flight commits: they will be acknowledged, but enter the version vector only once synced. */
   async #finishWrites(timeoutMs: number, signal: AbortSignal): Promise<void> {
     const { metadata, timers } = this.#deps;
     const finish = async (limit: AbortSignal): Promise<void> => {
@@ -127,7 +127,7 @@ export class LeaveCluster {
     await within(timers, timeoutMs, finish, signal);
   }
 
-  /** @throws {RegistryError} `UNAVAILABLE` when something is still only here at `endMs`. */
+  /** @throws {RegistryError} `UNAVAILABLE` when some data has no other copy at `endMs`. */
   async #handOver(owed: VersionVector, endMs: number, signal: AbortSignal): Promise<void> {
     const { metadata, blobs, clock, timers } = this.#deps;
     const directory = { reachable: () => this.#staying() };
@@ -142,7 +142,7 @@ export class LeaveCluster {
     });
     try {
       for (let why = await this.#whyNot(owed, handOver, signal); why !== undefined; ) {
-        // When the caller has gone away, its signal ended the questions, so the answers say nothing about the others.
+        // After an abort, the calls failed because of the signal, so `why` says nothing about the peers.
         signal.throwIfAborted();
         if (clock.monotonicMs() >= endMs) throw notYet(why);
         await timers.sleep(ASK_PERIOD_MS, signal);
@@ -153,7 +153,7 @@ export class LeaveCluster {
     }
   }
 
-  /** Says what is still here alone; `undefined` when nothing is. Ops come first: they name the large manifests. */
+  /** Advances the hand-over and returns what blocks it, if anything. Ops go first: they name the large manifests. */
   async #whyNot(owed: VersionVector, handOver: HandOverBlobs, signal: AbortSignal): Promise<string | undefined> {
     const asking = this.#staying().map(async (member) => ({
       ...member.nodeInfo,
@@ -161,7 +161,7 @@ export class LeaveCluster {
     }));
     const reachable = await Promise.all(asking);
     if (reachable.length === 0) return NOBODY_REACHED;
-    // Two that leave at once must not rely on each other.
+    // Two nodes that leave concurrently must not rely on each other.
     const successors = reachable.filter(({ report }) => report?.isLeaving !== true);
     if (successors.length === 0) return "all nodes that can be reached are leaving too";
     // A node that does not answer may be leaving too.
@@ -218,14 +218,14 @@ export class LeaveCluster {
     return lost === undefined ? undefined : `without ${leaving.join(", ")}, ${describeUnsatisfiable(lost)}`;
   }
 
-  /** Gives up the unreferenced blobs that no other member may hold. Returns the members that must be heard first. */
+  /** Skips unreferenced blobs that no other member may hold. Returns the members that must answer first. */
   async #leaveBarredBehind(handOver: HandOverBlobs, signal: AbortSignal): Promise<readonly NodeId[]> {
     const { directory, membership } = this.#deps;
     const barred = async () =>
       await handOver.barredFrom([...new Set(otherMembers(directory, membership).map(({ region }) => region))]);
     if ((await barred()).length === 0) return [];
     const unheard = await syncBarrier(this.#deps, BARRIER_TIMEOUT_MS, signal);
-    // Asked again, because the barrier may have brought a manifest or a policy.
+    // Check again, because the barrier may have brought a manifest or a policy.
     if (unheard.length === 0) for (const digest of await barred()) handOver.drop(digest);
     return unheard;
   }
@@ -237,8 +237,8 @@ export class LeaveCluster {
   }
 
   /**
-   * Returns an origin whose parked ops may be here alone. Its own node is sure to have them, and so is any that has
-   * merged as many, unless there are two histories.
+   * Returns an origin whose quarantined ops may exist only here. They are safe if a successor is that origin's node, or
+   * has merged as many of its ops, unless the origin has two histories.
    */
   #orphanKeptAside(
     successors: readonly { readonly origin: Origin; readonly report: NodeReport | undefined }[],
@@ -251,10 +251,7 @@ export class LeaveCluster {
     return this.#deps.metadata.parked().find((parked) => parked.upto >= parked.at && !isInherited(parked))?.origin;
   }
 
-  /**
-   * Returns the peers that stay in the cluster. An evicted one may answer for long, but is then switched off with its
-   * data.
-   */
+  /** Returns the reachable peers that stay. An evicted one may still answer, but its data will be discarded. */
   #staying(): readonly ReachablePeer[] {
     const { directory, membership } = this.#deps;
     const isStaying = ({ status }: ClusterMember): boolean => isBelievedAlive(status);

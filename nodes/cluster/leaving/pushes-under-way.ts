@@ -1,10 +1,10 @@
 /**
- * Tells a node that is about to stop or leave when no push needs it any more.
+ * Tracks active pushes, so that a node that stops or leaves can wait for them.
  *
  * A push is many requests, which a load balancer spreads over the region. It needs this node while one of its sessions
  * is open here, and until its manifest is accepted: only this node knows that the repository was given the blobs that
- * were uploaded or mounted here, by this push or by an earlier one. Clients do not say when they give up, so a push that
- * is silent in the whole region for a part of the grace counts as abandoned.
+ * were uploaded or mounted here, by this push or by an earlier one. Clients abort without notice, so a push that
+ * is idle in the whole region for a fraction of `shutdownGrace` counts as abandoned.
  */
 import type { NodeConfig } from "../../../shared/config/config.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
@@ -22,7 +22,7 @@ const POLL_MS = 100;
 const ASK_TIMEOUT_MS = 2_000;
 const SILENT_SHARE = 1 / 4;
 const SILENT_MS_MAX = 30_000;
-/** An older blob without a manifest is not taken for a part of a push to its repository. */
+/** A blob without a manifest that is older than this no longer counts as part of an active push. */
 const PUSH_MS_MAX = 30 * 60_000;
 const UPLOADS_KEPT_MAX = 1_024;
 
@@ -35,17 +35,15 @@ type PushesUnderWayDeps = SyncBarrierDeps &
 
 type Sessions = Pick<Uploads, "start" | "append" | "finish" | "status" | "cancel">;
 type Request = { readonly repo: RepositoryName; readonly id: string };
-/** It has a `digest` once it is finished. */
+/** `digest` is set once the upload is finished. */
 type Upload = { readonly repo: RepositoryName; readonly usedMs: number; readonly digest: Digest | undefined };
 
 export class PushesUnderWay {
   readonly #deps: PushesUnderWayDeps;
   readonly #running = new Set<Request>();
-  /** By session, the latest last. */
+  /** By session ID, least recently used first. */
   readonly #uploads = new Map<string, Upload>();
-  /**
-   * Blobs that clients found here. Not among the uploads, as most are named by a manifest and are no sign of a push.
-   */
+  /** Blobs that clients checked for and found. Kept apart: most have a manifest already and indicate no push. */
   readonly #found = new Map<string, Upload>();
 
   constructor(deps: PushesUnderWayDeps) {
@@ -75,18 +73,18 @@ export class PushesUnderWay {
     this.#note({ repo, id: `${repo} ${digest}` }, digest);
   }
 
-  /** A client was told, here or through a peer, that the repository has this blob. It will not upload it. */
+  /** Records that a client found this blob, here or through a peer, and so will skip its upload. */
   noteFound(repo: RepositoryName, digest: Digest): void {
     this.#deps.unnamed.noteUsed(repo, digest);
     putLast(this.#found, `${repo} ${digest}`, { repo, digest, usedMs: this.#deps.clock.monotonicMs() });
   }
 
-  /** Returns the repositories to which clients upload here now, or did a moment ago. */
+  /** Returns the repositories with current or recent uploads to this node. */
   repositories(): readonly RepositoryName[] {
     return [...new Set([...this.#running, ...this.#recent()].map(({ repo }) => repo))].slice(0, UPLOADS_KEPT_MAX);
   }
 
-  /** Resolves when no push needs this node, when the grace is over, or when `signal` aborts. */
+  /** Resolves when no push needs this node, when the grace period ends, or when `signal` aborts. */
   async finished(signal?: AbortSignal, graceMs = this.#deps.config.shutdownGrace.ms): Promise<void> {
     const { timers, telemetry } = this.#deps;
     const wait = async (limit: AbortSignal): Promise<void> => {
@@ -105,7 +103,7 @@ export class PushesUnderWay {
 
   async #isNeeded(signal: AbortSignal): Promise<boolean> {
     if (signal.aborted || this.#deps.metadata.fenceReason() !== undefined) return false;
-    // Twice, because a session may have been opened meanwhile.
+    // Check twice, because a session may have been opened meanwhile.
     return this.#isReceiving() || (await this.#awaitsManifest(signal)) || this.#isReceiving();
   }
 
@@ -179,7 +177,7 @@ function putLast(uploads: Map<string, Upload>, key: string, upload: Upload): voi
   uploads.delete(oldest);
 }
 
-/** A damaged store is a reason to stop or leave, and must not prevent it. */
+/** Ignores a read error: a damaged store is a reason to stop or leave, and must not prevent it. */
 function unreadable(cause: unknown): undefined {
   if (cause instanceof InvariantError) throw cause;
 }

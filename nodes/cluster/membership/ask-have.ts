@@ -12,13 +12,13 @@ export type HaveQuestion = {
   readonly digests: readonly Digest[];
   readonly repo?: RepositoryName | undefined;
   readonly pinMs?: number | undefined;
-  /** For each batch. */
+  /** Applies to each batch. */
   readonly timeoutMs?: number;
 };
 
 /**
- * Asks a peer which of any number of digests it holds. The first batch that fails, is late or is aborted ends the
- * question: `failure` says why, and `found` has the answers before it.
+ * Asks a peer which of any number of digests it holds. The first batch that fails, times out or is aborted ends the
+ * query: `failure` says why, and `found` has the earlier batches' results.
  */
 export async function askHave(
   timers: Timers,

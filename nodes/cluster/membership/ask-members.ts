@@ -1,7 +1,8 @@
 /**
- * The one way to ask other nodes, apart from protocol drivers and streams. It chooses the peers, checks their versions,
- * sets the deadline, and decides what counts as no answer: a `PeerError`, or a call that was cut short by the deadline
- * or the caller's signal. Any other error is this node's own and is thrown, an `InvariantError` even after an abort.
+ * The one way to call other nodes, apart from protocol drivers and streams. It chooses the peers, checks their
+ * versions, sets the deadline, and decides what counts as no answer: a `PeerError`, or a call that was aborted by the
+ * deadline or the caller's signal. Any other error is this node's own and is thrown, an `InvariantError` even after an
+ * abort.
  */
 
 import type { NodeId } from "../../../shared/cluster/identity.ts";
@@ -21,13 +22,13 @@ export type AskMembersDeps = {
   readonly timers: Timers;
 };
 
-/** `timeoutMs` covers the whole of `call`. It may be left out only where `signal` ends the call. */
+/** `timeoutMs` covers all of `call`. It may be omitted only if `signal` bounds the call. */
 export type AskOptions = { readonly needs?: ProtocolFeature } & (
   | { readonly timeoutMs: number; readonly signal?: AbortSignal | undefined }
   | { readonly timeoutMs?: undefined; readonly signal: AbortSignal }
 );
 
-/** May call the peer several times, and wait in between. Everything that waits must be given `limit`. */
+/** May call the peer several times, and wait in between. Every wait must use the abort signal `limit`. */
 export type PeerCall<Answer> = (link: PeerLink, limit: AbortSignal) => Promise<Answer>;
 
 export type NoAnswer = {
@@ -42,15 +43,15 @@ export type Asked<Answer> =
   | { readonly answer?: undefined; readonly failure: NoAnswer };
 
 /**
- * A peer of the directory, member or not; `undefined` for one that the directory lacks or cannot reach; or an address,
- * to which a link is opened for the length of the call.
+ * A peer from the peer directory, member or not; `undefined` for one that is unknown or unreachable; or an address,
+ * to which a link is opened for the duration of the call.
  */
 export type AskedPeer =
   | Pick<Peer, "link" | "nodeInfo">
   | { readonly peers: Peers; readonly address: PeerAddress; readonly nodeInfo?: undefined }
   | undefined;
 
-/** An abort of `signal` is no answer either: a caller that must end then calls `signal.throwIfAborted()`. */
+/** An abort of `signal` also returns a failure. To throw instead, call `signal.throwIfAborted()` afterwards. */
 export async function askPeer<Answer>(
   { timers }: { readonly timers: Timers },
   peer: AskedPeer,
@@ -79,7 +80,7 @@ export async function askPeer<Answer>(
   return await (timeoutMs === undefined ? ask(signal) : within(timers, timeoutMs, ask, signal));
 }
 
-/** Asks every other member at once. Each is in exactly one of the two maps, in the order of `otherMembers`. */
+/** Calls all other members in parallel. Each is in exactly one of the two maps, in the order of `otherMembers`. */
 export async function askMembers<Answer>(
   deps: AskMembersDeps,
   options: AskOptions,

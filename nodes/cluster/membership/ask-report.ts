@@ -2,7 +2,7 @@ import type { NodeReport } from "../../ports/peers.ts";
 import type { Timers } from "../../ports/timers.ts";
 import { type AskedPeer, type AskOptions, askPeer } from "./ask-members.ts";
 
-/** Returns `undefined` when the peer does not answer. */
+/** Fetches a peer's status report; `undefined` when the peer does not answer. */
 export async function askReport(
   deps: { readonly timers: Timers },
   peer: AskedPeer,

@@ -1,7 +1,7 @@
 import { Ring } from "../../protocol/placement.ts";
 import type { Membership } from "./membership.ts";
 
-/** Returns a function that gives the ring of the present members: the same object until placement changes. */
+/** Returns a getter for the hash ring of the current members. It returns the same object until placement changes. */
 export function currentRing(membership: Pick<Membership, "members">): () => Ring {
   let ring = new Ring([]);
   return () => {

@@ -1,6 +1,6 @@
 /**
- * Makes a leave outlast restarts. The mark holds the highest reserved incarnation, and counts only while that is
- * unchanged. A node that has left reserves none; an older release, which rejoins at its start, does.
+ * Persists that this node has left. The marker stores the highest reserved SWIM incarnation, and is valid only while
+ * that is unchanged. A node that has left reserves no more; an older release, which rejoins at startup, does.
  */
 import { InvariantError } from "../../../shared/invariant.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
@@ -10,7 +10,7 @@ export async function hasDeparted(metadata: Metadata, reservedUpto: number): Pro
   return (await readMark(metadata, "left")) === reservedUpto;
 }
 
-/** Returns false if the node cannot write. It may leave all the same: a failing disk is a common reason to. */
+/** Returns false if the node cannot write. It may still leave, since a failing disk is a common reason for leaving. */
 export async function storeDeparture(metadata: Metadata): Promise<boolean> {
   try {
     await metadata.transact(metadata.self.node, async (transaction) => {

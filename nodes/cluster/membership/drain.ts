@@ -1,6 +1,6 @@
 /**
- * Which nodes ask load balancers to send clients elsewhere. It is replicated state, so any node can change it, and it
- * lasts through the restart for which a node is usually drained.
+ * Tracks drained nodes, which tell load balancers to send clients elsewhere. The state is replicated, so any node can
+ * change it, and it survives the restart for which a node is usually drained.
  */
 
 import type { NodeId } from "../../../shared/cluster/identity.ts";

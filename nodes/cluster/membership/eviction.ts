@@ -1,4 +1,4 @@
-/** Evicting other members, and what it means for this node to be evicted. */
+/** Evicts other members, and blocks writes while this node is evicted. */
 
 import type { NodeId } from "../../../shared/cluster/identity.ts";
 import { isEvicted, isOfCluster } from "../../../shared/cluster/member.ts";
@@ -6,7 +6,7 @@ import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Swim } from "../../protocol/membership/swim.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 
-/** Stores that a member is evicted, or admitted again. Returns false if it already was. */
+/** Stores that a member is evicted, or admitted again. Returns false if nothing changes. */
 export async function storeEviction(metadata: Metadata, swim: Swim, node: NodeId, isOut: boolean): Promise<boolean> {
   const news = swim.newsOf(node);
   if (news === undefined) throw new RegistryError("NAME_UNKNOWN", { node }, { message: "no member has this name" });
@@ -22,8 +22,8 @@ export async function storeEviction(metadata: Metadata, swim: Swim, node: NodeId
 }
 
 /**
- * Holds writes while this node is evicted, because they would reach nobody. But the two halves of a cut may have
- * evicted each other: a node that knows no other member goes on, or nobody would take a push.
+ * Blocks writes while this node is evicted, because they would not replicate. A node with no other members stays
+ * writable: the two sides of a partition may have evicted each other, and then no node would accept a push.
  */
 export function holdWhileEvicted({ self, writeGate }: Metadata, swim: Swim): void {
   const reason = evictionOf(self.node, swim);
@@ -36,7 +36,7 @@ export function isolationOf(self: NodeId, swim: Swim): string | undefined {
   return reason === undefined || hasOtherMembers(swim) ? undefined : `pushes reach nobody else: ${reason}`;
 }
 
-/** Returns that this node is evicted, and what to do about it; `undefined` when it is not. */
+/** Returns a message for the operator if this node is evicted; otherwise `undefined`. */
 function evictionOf(self: NodeId, swim: Swim): string | undefined {
   const own = swim.newsOf(self);
   if (own === undefined || !isEvicted(own)) return undefined;

@@ -3,7 +3,7 @@ import type { NodeInfo, PeerAddress, Peers } from "../../ports/peers.ts";
 import type { Timers } from "../../ports/timers.ts";
 import { within } from "../runtime/deadline.ts";
 
-/** Returns who answers a new connection to `address`; `undefined` when nobody does. */
+/** Performs one handshake over a new connection. Returns the peer's identity, or `undefined` on failure. */
 export async function greetOnce(
   { greeting, peers, timers }: { readonly greeting: NodeInfo; readonly peers: Peers; readonly timers: Timers },
   address: PeerAddress,

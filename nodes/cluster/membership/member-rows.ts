@@ -1,6 +1,6 @@
 /**
- * Keeps in the store what was last heard of each member, and the incarnations that this node has reserved. Incarnations
- * are stored before they are used. News is written as it comes, many in one transaction; what can't be written is heard again.
+ * Persists the latest gossip about each member, and the SWIM incarnation numbers that this node has reserved.
+ * Incarnations are stored before use. Member updates are batched; gossip repeats any that could not be written.
  */
 
 import type { NodeId } from "../../../shared/cluster/identity.ts";
@@ -14,7 +14,7 @@ export type MemberRowsDeps = {
   readonly node: NodeId;
   readonly metadata: Metadata;
   readonly telemetry: Telemetry;
-  /** Runs the writes that are begun here; their owner waits for them. */
+  /** Runs the background writes, so that the owner of `tasks` can wait for them. */
   readonly tasks: Tasks;
   readonly newsOf: (node: NodeId) => MemberNews | undefined;
 };
@@ -29,7 +29,7 @@ export class MemberRows {
     this.#deps = deps;
   }
 
-  /** Writes what is known of the member, soon but not at once. */
+  /** Schedules a write of the member's current state. */
   save(node: NodeId): void {
     this.#unsaved.add(node);
     if (this.#isSaving) return;
@@ -63,7 +63,7 @@ type Reserving = Pick<MemberRowsDeps, "node" | "metadata" | "telemetry">;
 
 /**
  * Reserves incarnations up to `upto`, durably.
- * @returns false when this node may not write. It goes on as it was, and can't refute beyond what it has reserved.
+ * @returns false when this node may not write. It then refutes suspicions only with the numbers it already has.
  */
 export async function reserveIncarnations({ node, metadata, telemetry }: Reserving, upto: number): Promise<boolean> {
   try {

@@ -31,7 +31,7 @@ export class Membership {
     holdWhileEvicted(deps.metadata, swim);
   }
 
-  /** Reads what the store remembers, and reserves incarnations for this run of the process. */
+  /** Loads the stored members, and reserves SWIM incarnation numbers for this process. */
   static async open(deps: MembershipDeps): Promise<Membership> {
     const { metadata, random, clock, telemetry } = deps;
     const { node } = deps.ownInfo();
@@ -69,12 +69,12 @@ export class Membership {
     return this.#swim.member(node)?.status === "evicted";
   }
 
-  /** Why pushes to this node reach no other, although it takes them; `undefined` when they do, or are refused. */
+  /** A warning if this node accepts pushes that replicate to no other node; otherwise `undefined`. */
   get isolation(): string | undefined {
     return isolationOf(this.#deps.ownInfo().node, this.#swim);
   }
 
-  /** Returns the other node that lives at each address, as it says itself or as `routes` has it; of two, the first. */
+  /** Maps advertised and configured (`routes`) addresses to the other members. In a conflict, the first wins. */
   membersByAddress(): ReadonlyMap<PeerAddress, ClusterMember> {
     const [, ...others] = this.members();
     const members = new Map<PeerAddress, ClusterMember>();
@@ -85,21 +85,19 @@ export class Membership {
     return members;
   }
 
-  /**
-   * Calls `listener` after each change of a member's status, incarnation or address. Returns a function that ends this.
-   */
+  /** Calls `listener` when a member's status, incarnation or address changes. Returns an unsubscribe function. */
   onChanged(listener: () => void): () => void {
     this.#listeners.add(listener);
     return () => this.#listeners.delete(listener);
   }
 
-  /** Evicts a member, or admits it again. Durable here before the others are told. */
+  /** Evicts a member, or admits it again. The decision is stored durably before it is gossiped. */
   async decide(node: NodeId, isOut: boolean): Promise<void> {
     if (!(await storeEviction(this.#deps.metadata, this.#swim, node, isOut))) return;
     this.driver.give({ kind: "decided", node, isEvicted: isOut, nowMs: this.#deps.clock.monotonicMs() });
   }
 
-  /** Tells the others that this node describes itself differently. */
+  /** Gossips this node's changed description. */
   introduce(): void {
     this.driver.give({
       kind: "renamed",
@@ -118,7 +116,7 @@ export class Membership {
     return this.#swim.newsOf(this.#deps.metadata.self.node)?.standing === "left";
   }
 
-  /** Stores that this node has left, and tells the others. What it holds must be elsewhere by then. */
+  /** Stores and gossips that this node has left. Its data must have been handed over already. */
   async announceLeave(): Promise<void> {
     const { metadata, telemetry, clock } = this.#deps;
     if (!(await storeDeparture(metadata))) {

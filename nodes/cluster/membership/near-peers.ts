@@ -2,9 +2,8 @@ import type { Region } from "../../../shared/cluster/identity.ts";
 import { HOLDERS_ASKED_MAX, MISS_PROBE_PEERS } from "../../../shared/limits.ts";
 
 /**
- * Returns the peers to ask before a client is told that something is missing: the nearest, and the others of the own
- * region. Behind a load balancer, a client may push a layer to one node and ask another for it. `reachable` is in the
- * order of distance.
+ * Returns the peers to query before answering a client with "not found": the nearest, and all in this region. Behind a
+ * load balancer, a client may push a layer to one node and ask another for it. `reachable` is sorted by distance.
  */
 export function nearPeers<Peer extends { readonly nodeInfo: { readonly region: Region } }>(
   reachable: readonly Peer[],

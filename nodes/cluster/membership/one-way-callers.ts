@@ -1,12 +1,12 @@
 import type { NodeId } from "../../../shared/cluster/identity.ts";
 import type { Clock } from "../../ports/clock.ts";
 
-/** A link that heals is used in both directions within a second or two. */
+/** How long a link must be one-way to be reported. A recovering link works both ways within a second or two. */
 const ONE_WAY_MS = 10_000;
-/** A caller that has been silent for longer is just unreachable. Nodes of a large cluster greet this rarely. */
+/** A caller silent for longer is simply unreachable. In a large cluster, handshakes can be this far apart. */
 const SILENCE_MS = 30_000;
 
-/** Remembers the nodes that keep greeting this one while it cannot reach them, as a node behind NAT does. */
+/** Tracks nodes that keep sending handshakes but cannot be dialled, such as a node behind NAT. */
 export class OneWayCallers {
   readonly #clock: Pick<Clock, "monotonicMs">;
   readonly #greeted = new Map<NodeId, { readonly firstMs: number; readonly lastMs: number }>();
@@ -15,14 +15,13 @@ export class OneWayCallers {
     this.#clock = clock;
   }
 
-  /** Notes a greeting from a node that is not reachable. */
+  /** Records a handshake from an unreachable node. */
   heard(node: NodeId): void {
     const lastMs = this.#clock.monotonicMs();
     this.#dropSilent();
     this.#greeted.set(node, { firstMs: this.#greeted.get(node)?.firstMs ?? lastMs, lastMs });
   }
 
-  /** Notes that the node has answered a call. */
   reached(node: NodeId): void {
     this.#greeted.delete(node);
   }

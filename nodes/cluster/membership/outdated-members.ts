@@ -1,4 +1,4 @@
-/** Finds the members that keep the cluster from relying on documents: the policy, accounts and pins. */
+/** Finds members too old for a feature; by default, for replicated documents (the policy, accounts and pins). */
 
 import type { NodeId } from "../../../shared/cluster/identity.ts";
 import type { ProtocolFeature } from "../../../shared/cluster/protocol-features.ts";
@@ -15,7 +15,7 @@ export type MemberSources = {
 };
 
 export type OutdatedMember = {
-  /** The node's name; for `unknown`, the address to join at which no node has ever answered. */
+  /** The node's name; for `unknown`, the seed address at which no node has ever answered. */
   readonly name: string;
   readonly reason: "too-old" | "unknown";
 };
@@ -27,7 +27,7 @@ export function isTooOld(node: Pick<NodeInfo, "protocol">): boolean {
   return !supports(node, "documents");
 }
 
-/** Includes members that are down, with the version that was stored when they were last heard of. */
+/** Includes members that are down, judged by their last known version. */
 export function outdatedMembers(
   { directory, membership }: MemberSources,
   needs: Needed = "documents",
@@ -37,7 +37,7 @@ export function outdatedMembers(
   const byAddress = membership.membersByAddress();
   const unknown: OutdatedMember[] = [];
   for (const { nodeInfo, address } of directory.peers()) {
-    // Gossip decides once it knows the node: a greeting may date from before an upgrade.
+    // Prefer the gossiped version: a handshake may date from before an upgrade.
     if (nodeInfo !== undefined) nodes.getOrInsert(nodeInfo.node, nodeInfo);
     else if (!byAddress.has(address)) unknown.push({ name: address, reason: "unknown" });
   }

@@ -2,7 +2,7 @@ import type { NodeIdentity } from "../../../shared/cluster/identity.ts";
 import { type OwnerKey, ownersOf } from "../../protocol/placement.ts";
 import type { ReachablePeer } from "./peer-directory.ts";
 
-/** Returns the owner among this node and `peers`; `undefined` when the work falls to this node. */
+/** Returns the peer responsible for the work identified by `key`; `undefined` when this node is. */
 export function owningPeer(
   key: OwnerKey,
   self: Pick<NodeIdentity, "node" | "region">,

@@ -21,15 +21,15 @@ import { OneWayCallers } from "./one-way-callers.ts";
 import { PeerGauge } from "./peer-gauge.ts";
 import { type TooOld, TooOldPeers } from "./too-old-peers.ts";
 
-/** Another node, or an address where none has answered yet. A snapshot, which does not change. */
+/** An immutable snapshot of another node, or of an address where none has answered yet. */
 export type Peer = {
-  /** What the node said last; `undefined` until it has answered once. */
+  /** From the node's latest handshake; `undefined` before the first. */
   readonly nodeInfo: NodeInfo | undefined;
   readonly address: PeerAddress;
-  /** Replaced when the connections are opened anew; calls on the old one fail. */
+  /** Replaced on reconnect; calls on the old link fail. */
   readonly link: PeerLink;
   readonly reachability: LinkState;
-  /** The distance, in ms: a minimum over recent samples. */
+  /** The minimum of recent samples, used as the peer's distance. */
   readonly roundTripMs: number | undefined;
   /** Monotonic time at which the reachability last changed. */
   readonly sinceMs: number;
@@ -38,20 +38,20 @@ export type Peer = {
 export type ReachablePeer = Peer & { readonly nodeInfo: NodeInfo; readonly roundTripMs: number };
 
 export type PeerDirectoryDeps = Pick<Ports, "clock" | "timers" | "random" | "telemetry"> & {
-  /** This node's greeting at the start; `introduce` replaces it. */
+  /** This node's initial handshake message; `updateHandshake` replaces it. */
   readonly greeting: NodeInfo;
-  /** Addresses of other nodes, from which all others are learned; this node's own may be among them. */
+  /** Seed addresses, from which all other nodes are discovered. May include this node's own. */
   readonly join: readonly PeerAddress[];
   readonly peers: Peers;
-  /** Ends this node's right to write. */
+  /** Makes this node read-only until it restarts. */
   readonly fence: (cause: Error) => void;
-  /** Holds writes while another node has this one's name, because they would reach nobody. */
+  /** Blocks writes while another node has this one's name, because they would not replicate. */
   readonly writeGate: Pick<WriteGate, "hold" | "lift">;
-  /** Told of each other node that answers. One that it refuses counts as unreachable. */
+  /** Called after each handshake with another node. If it returns false, that node counts as unreachable. */
   readonly accepts?: (said: NodeInfo, address: PeerAddress) => boolean;
 };
 
-/** Distances that differ by less count as equal, so that the order of sources does not flicker. */
+/** Distances that differ by less count as equal, so that the order of sources does not flap. */
 const DISTANCE_STEP_MS = 2;
 
 const TROUBLES: Readonly<Record<ReachabilityProblem, string>> = {
@@ -64,7 +64,7 @@ const TROUBLES: Readonly<Record<ReachabilityProblem, string>> = {
   "own-origin-elsewhere": "this node's data directory is in use elsewhere: it was copied",
 };
 
-/** The other nodes and how they are reached. `Reachability` makes the decisions, and this file performs them. */
+/** Tracks the connections to other nodes, by performing the effects of the `Reachability` state machine. */
 export class PeerDirectory {
   readonly #deps: PeerDirectoryDeps;
   readonly #reachability: Reachability<NodeInfo>;
@@ -77,16 +77,16 @@ export class PeerDirectory {
   #self: NodeInfo;
   #memberAddresses: readonly PeerAddress[] = [];
   #discovered: readonly PeerAddress[] = [];
-  /** The result of `reachable`, until the next input or effect of the machine. */
+  /** Caches the result of `reachable` until the state machine's next input or effect. */
   #reachable: readonly ReachablePeer[] | undefined;
-  /** Whether the listeners have yet to hear of a change. */
+  /** Whether the listeners still have to be notified of a change. */
   #hasNews = false;
-  /** When a peer last refused this node for its name. */
+  /** When a peer last refused this node because its name is taken. */
   #deniedAtMs = Number.NEGATIVE_INFINITY;
   readonly #roundTrips: PeerGauge;
   readonly #oneWay: OneWayCallers;
   readonly #tooOld: TooOldPeers;
-  /** Last refusal by each peer that refuses this node, until it answers. */
+  /** The last refusal message from each address, cleared by a successful handshake. */
   readonly #refusals = new Map<PeerAddress, string>();
 
   constructor(deps: PeerDirectoryDeps) {
@@ -105,7 +105,7 @@ export class PeerDirectory {
     this.#wake();
   }
 
-  /** Closes every connection; resolves when no call is under way. */
+  /** Closes every connection; resolves when no call is in flight. */
   async stop(): Promise<void> {
     this.#stopping.abort(new Error("the node is shutting down"));
     this.#alarm.cancel();
@@ -146,51 +146,49 @@ export class PeerDirectory {
     return this.#oneWay.list();
   }
 
-  /** Returns the node that answers at `address`, if it is kept out for its version. */
+  /** Returns the node that answers at `address`, if its protocol version is too old. */
   tooOldAt(address: PeerAddress): TooOld | undefined {
     return this.#tooOld.at(address, this.#self.protocol.min);
   }
 
-  /** Returns the other node that owns the name in `said`; `undefined` when the name is free for it. */
+  /** Returns the other node that already has the name claimed in `info`; `undefined` if there is no conflict. */
   holderOfName(said: NodeInfo): NodeInfo | undefined {
     if (said.node !== this.#self.node) return this.#reachability.holderOfName(said, this.#nowMs());
     return isOneNode(said, this.#self) ? undefined : this.#self;
   }
 
-  /** Returns a link to a node that says it lives at `address`: one that works if there is one. */
+  /** Returns a working link to `node` if there is one, and otherwise the link to `address`. */
   linkTo(node: NodeId, address: PeerAddress): PeerLink | undefined {
     const member = this.peer(node);
     if (member?.reachability === "reachable") return member.link;
     return this.#links.get(address) ?? member?.link;
   }
 
-  /**
-   * Takes the addresses of the cluster's members. New ones are dialled, and learned ones that are missing are dropped.
-   */
+  /** Sets the members' addresses. Dials new ones, and drops discovered ones that are no longer listed. */
   know(addresses: readonly PeerAddress[]): void {
     this.#memberAddresses = addresses;
     this.#give({ kind: "known", addresses: [...addresses, ...this.#discovered], nowMs: this.#nowMs() });
   }
 
-  /** Takes the addresses of the nodes that are behind the seeds now, which need not be members yet. */
+  /** Sets the addresses of the nodes found through the seeds, which need not be members yet. */
   discover(addresses: readonly PeerAddress[]): void {
     this.#discovered = addresses;
     this.know(this.#memberAddresses);
   }
 
-  /** Calls `listener` with all peers when one's reachability or identity changes. Returns a function that ends this. */
+  /** Calls `listener` when a peer's reachability or identity changes. Returns an unsubscribe function. */
   onChanged(listener: (peers: readonly Peer[]) => void): () => void {
     this.#listeners.add(listener);
     return () => this.#listeners.delete(listener);
   }
 
-  /** Replaces this node's greeting. Calls that are under way go on. */
+  /** Replaces this node's handshake message, without affecting calls in flight. */
   introduce(self: NodeInfo): void {
     this.#self = self;
     this.#give({ kind: "renamed", self, nowMs: this.#nowMs() });
   }
 
-  /** Ends all calls that are under way. No peer is reachable until it has answered again. */
+  /** Aborts all calls in flight. No peer is reachable until its next handshake. */
   reconnect(): void {
     if (this.#stopping.signal.aborted) return;
     const addresses = [...this.#links.keys()];
@@ -204,10 +202,10 @@ export class PeerDirectory {
     this.#give({ kind: "broken", address, nowMs: this.#nowMs() });
   }
 
-  /** Reports that the peer called this node, so it is there. */
+  /** Reports an inbound call, which shows that the peer is up. */
   reportHeard(said: NodeInfo): void {
     const peer = this.peer(said.node);
-    // A peer that refuses this node can be dialled.
+    // A refusal proves that the peer can be dialled.
     const isDialled = peer?.reachability === "reachable" || this.#refusals.has(peer?.address ?? said.advertise.peer);
     if (!isDialled && said.node !== this.#self.node) this.#oneWay.heard(said.node);
     this.#give({ kind: "heard", said, nowMs: this.#nowMs() });
@@ -302,7 +300,7 @@ export class PeerDirectory {
       said = await within(this.#deps.timers, timeoutMs, greet, this.#stopping.signal);
     } catch (cause) {
       if (cause instanceof InvariantError) throw cause;
-      // To the machine all reasons are the same: the peer did not answer.
+      // The state machine treats all failures alike, so refusals are handled here.
       this.#tellRefusal(address, cause);
       if (cause instanceof PeerError && cause.copyAddress !== undefined) {
         this.#give({ kind: "warned", address: cause.copyAddress, nowMs: this.#nowMs() });
@@ -315,7 +313,7 @@ export class PeerDirectory {
     this.#refusals.delete(address);
     this.#oneWay.reached(said.node);
     this.#tooOld.forget(address);
-    // The machine has to see copies and twins of this node, whatever they say.
+    // A node with this node's name skips `accepts`: the state machine must see it to detect duplicates.
     if (said.node !== this.#self.node && this.#deps.accepts?.(said, address) === false) {
       this.reportBroken(address);
       return this.#give({ kind: "failed", address, handshakeNumber, nowMs });
@@ -340,7 +338,7 @@ export class PeerDirectory {
     if (said !== undefined) this.#give({ kind: "found", address, said, nowMs: this.#nowMs() });
   }
 
-  /** Logs each refusal once: a configuration mistake does not go away by asking again. */
+  /** Logs each refusal once: a configuration mistake does not go away on retry. */
   #tellRefusal(address: PeerAddress, cause: unknown): void {
     if (!(cause instanceof PeerError) || cause.kind !== "refused") return;
     this.#tooOld.refused(address, cause.message);

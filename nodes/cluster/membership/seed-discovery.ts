@@ -1,7 +1,8 @@
 /**
- * Finds the nodes behind seeds that may lead to several: a DNS name with many addresses, a Service, a load balancer.
- * A connection to such a seed stays with one node, which may be this one. So each round resolves the seed again and
- * greets every address over a new connection. Rounds never end, or two groups that formed apart would never merge.
+ * Finds the nodes behind seeds that may lead to several: a DNS name with many addresses, a Service, a load balancer. A
+ * connection to such a seed stays with one node, which may be this one. So each round resolves the seed again and
+ * handshakes with every address over a new connection. Rounds never end, or two groups that formed apart would never
+ * merge.
  */
 
 import type { NodeId } from "../../../shared/cluster/identity.ts";
@@ -18,7 +19,7 @@ import type { PeerDirectory } from "./peer-directory.ts";
 const PAUSE_MS_MIN = 500;
 const BACKOFF = 1.5;
 const PAUSE_MS_MAX = 30_000;
-/** The longest pause of a node that reaches nobody. */
+/** The maximum backoff while no peer is reachable. */
 const ALONE_PAUSE_MS_MAX = 2_000;
 
 type SeedDiscoveryDeps = Pick<Ports, "timers" | "random"> & {
@@ -35,7 +36,7 @@ export function discoverSeeds(deps: SeedDiscoveryDeps): void {
   const { join, directory, timers, random, workers } = deps;
   if (join.length === 0) return;
   let pauseMs = PAUSE_MS_MIN;
-  // Nodes that take turns at a round-robin proxy in a fixed order could each reach themselves every time.
+  // Add jitter: nodes that call a round-robin proxy in a fixed order could each reach themselves every time.
   const drawPauseMs = (): number => pauseMs * random.fraction();
   workers.add({
     name: "discover-seeds",

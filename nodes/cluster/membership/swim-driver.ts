@@ -1,6 +1,6 @@
 /**
- * Performs what `Swim` decides: makes and answers the calls, keeps what must survive a restart (`member-rows.ts`), and
- * tells the directory which addresses to dial.
+ * Performs the effects of the `Swim` state machine: makes and answers its calls, persists its state (`member-rows.ts`),
+ * and gives the peer directory the addresses to dial.
  */
 
 import type { NodeId } from "../../../shared/cluster/identity.ts";
@@ -37,11 +37,10 @@ const COMPARE_TIMEOUT_MS = 10_000;
 const TCP_PROBE_TIMEOUT_MS = 5_000;
 
 export type SwimDriverDeps = Pick<Ports, "clock" | "timers" | "random" | "telemetry"> & {
-  /** What this node says of itself. */
   readonly ownInfo: () => NodeInfo;
-  /** Addresses at which this node reaches others, where they differ from what those say. */
+  /** Configured addresses that override the ones that other nodes advertise. */
   readonly routes: ReadonlyMap<NodeId, PeerAddress>;
-  /** Whether certificates prove who says what. Then an evicted node is not believed: it could admit itself. */
+  /** Whether certificates identify peers. If so, an evicted node's gossip is ignored: it could readmit itself. */
   readonly isAuthenticated?: boolean;
   readonly metadata: Metadata;
   readonly directory: PeerDirectory;
@@ -72,9 +71,9 @@ export class SwimDriver {
   readonly #uninformed = new Set<NodeId>();
   readonly #rows: MemberRows;
   #calls = 0;
-  /** Whether any peer has had this node in its list, from which it never drops a living member. */
+  /** Whether any peer has listed this node as a member. Never reset, since peers never drop a live member. */
   #isListed = false;
-  /** Whether `onChanged` has yet to hear of a change. */
+  /** Whether `onChanged` still has to be called for a change. */
   #hasNews = false;
   #stopListening: () => void = () => undefined;
 
@@ -98,7 +97,7 @@ export class SwimDriver {
     this.#telemetry.countMembers();
   }
 
-  /** Resolves when no call is under way and nothing is left to save. */
+  /** Resolves when no call is in flight and nothing is left to save. */
   async stop(): Promise<void> {
     this.#stopListening();
     this.#stopping.abort(new Error("the node is shutting down"));
@@ -106,13 +105,13 @@ export class SwimDriver {
     await this.#tasks.ended();
   }
 
-  /** Calls `listener` after each probe that was answered. Returns a function that ends this. */
+  /** Calls `listener` after each probe that was answered. Returns an unsubscribe function. */
   onProbed(listener: (sample: ProbeSample) => void): () => void {
     this.#sampleListeners.add(listener);
     return () => this.#sampleListeners.delete(listener);
   }
 
-  /** @throws {RegistryError} `NAME_UNKNOWN` when another node is meant. */
+  /** @throws {RegistryError} `NAME_UNKNOWN` when the probe is addressed to another node. */
   async answerProbe(by: NodeId, { target, news }: Probe): Promise<ProbeAnswer> {
     const { clock } = this.#deps;
     const self = this.#deps.ownInfo();
@@ -130,7 +129,7 @@ export class SwimDriver {
     return { receivedWallMs, answeredWallMs: clock.wallMs(), news: answer };
   }
 
-  /** Probes a node for another one. @returns whether it answered within the time given. */
+  /** Performs an indirect probe on behalf of another node. Returns whether the target answered in time. */
   async probeFor({ target, address, withinMs }: ProbeFor, signal: AbortSignal): Promise<boolean> {
     const link = this.#deps.directory.linkTo(target, this.#deps.routes.get(target) ?? address);
     const sentWallMs = this.#deps.clock.wallMs();
@@ -140,18 +139,18 @@ export class SwimDriver {
     return answer !== undefined;
   }
 
-  /** Returns everything that is known here; `undefined` when the caller knows the same. */
+  /** Merges the caller's gossip. Returns the full member list, or `undefined` if the caller's digest matches. */
   compare(by: NodeId, { digest, news }: MembersCompared): readonly MemberNews[] | undefined {
     this.give({ kind: "told", by, news, nowMs: this.#nowMs() });
     return Buffer.from(this.#swim.digest()).equals(digest) ? undefined : this.#swim.everything();
   }
 
-  /** Sends the whole list to `node` when it is next reached. `Swim` assumes that a member it knows has the list. */
+  /** Sends the full member list to `node` on the next connection. `Swim` assumes that known members have it. */
   tellWhenMet(node: NodeId): void {
     this.#uninformed.add(node);
   }
 
-  /** Tells `target` of this node. Gossip misses a few of many nodes that start together, until they next compare. */
+  /** Announces this node to `target`. If many nodes start together, gossip misses a few until the next full sync. */
   introduceTo(target: NodeId): void {
     this.#perform({ kind: "tell", target, news: this.#swim.everything().slice(0, 1) });
   }
@@ -159,7 +158,7 @@ export class SwimDriver {
   give(input: SwimInput): void {
     if (this.#stopping.signal.aborted) return;
     this.#driver.give(this.#credibleOf(input));
-    // Once for all changes: a node that joins learns of a thousand others at once.
+    // Notify once for all changes: a node that joins learns of a thousand others at once.
     if (!this.#hasNews) return;
     this.#hasNews = false;
     this.#telemetry.countMembers();
@@ -244,16 +243,16 @@ export class SwimDriver {
   }
 
   /**
-   * Holds writes in a full cluster until a peer lists this node. A peer whose list is full ignores this node and does
-   * not follow it. One that lists it is enough, since the others get its ops from there. `theirs` is `undefined` when
-   * the peer has the same list as this node.
+   * Blocks writes in a full cluster until a peer lists this node. A peer whose list is full ignores this node and does
+   * not replicate from it. One that lists it is enough, since the others get its ops from there. `theirs` is
+   * `undefined` when the peer has the same list as this node.
    */
   #holdWhileUnlisted(theirs: readonly MemberNews[] | undefined): void {
     const { writeGate } = this.#deps.metadata;
     const own = this.#deps.ownInfo().node;
     this.#isListed ||= theirs === undefined || theirs.some(({ node }) => node === own);
     if (this.#isListed) return writeGate.lift("peers");
-    // A peer that is shutting down ignores this node too, although it has room. Its list begins with itself.
+    // A peer that is shutting down ignores this node too, although its list is not full. Its list begins with itself.
     const [, ...peers] = theirs ?? [];
     if (peers.filter((news) => isTalkedTo(news)).length < PEERS_MAX) return;
     writeGate.hold("peers", `the cluster is full: no node can have more than ${PEERS_MAX} living peers`);
@@ -265,7 +264,7 @@ export class SwimDriver {
     if (isReserved) this.give({ kind: "reserved", upto, nowMs: this.#nowMs() });
   }
 
-  /** Makes a call. Returns `undefined` when there is no answer: to the machine all reasons are the same. */
+  /** Returns `undefined` for any failure of the peer, since the state machine treats them all alike. */
   async #asked<Answer>(
     link: PeerLink | undefined,
     timeoutMs: number,
@@ -304,7 +303,7 @@ export class SwimDriver {
     directory.know(wanted.map(({ node, description }) => routes.get(node) ?? description.advertise.peer));
   }
 
-  /** Tells the machine what the directory sees of links: a node was met, was met after a restart, or was lost. */
+  /** Reports to the state machine each peer that has connected, restarted or become unreachable. */
   #lookAtLinks(peers: readonly Peer[]): void {
     const nowMs = this.#nowMs();
     for (const member of peers) {

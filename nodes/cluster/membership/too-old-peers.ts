@@ -1,20 +1,21 @@
 /**
- * Tells a peer that is kept out for its version from one that is down. Both are unreachable, but the first refuses each
- * greeting, and says which versions it speaks. The member table cannot tell them apart: a node that went back to an older
- * release is still described there by what the newer one said. Every node greets every member, so nothing is stored or gossiped.
+ * Distinguishes a peer whose version is too old from one that is down. Both are unreachable, but the first refuses each
+ * handshake, and says which versions it speaks. The member table cannot tell them apart: a node that went back to an
+ * older release is still described there by what the newer one said. Every node handshakes with every member, so
+ * nothing is stored or gossiped.
  */
 import { refuserIn } from "../../../shared/cluster/no-common-protocol.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { PeerAddress } from "../../ports/peers.ts";
 
-/** A peer that has been silent for longer is just unreachable. In the largest cluster it is greeted every 12.5 s. */
+/** A peer silent for longer is simply unreachable. In the largest cluster, handshakes are 12.5 s apart. */
 const SILENCE_MS = 30_000;
 
 export type TooOld = {
   readonly node: string;
   /** The highest version of the protocol that the peer speaks. */
   readonly protocol: number;
-  /** The lowest that this node accepts, which accounts and the policy raise. */
+  /** The lowest version that this node accepts. Accounts and the policy can raise it. */
   readonly protocolNeeded: number;
 };
 
@@ -26,7 +27,7 @@ export class TooOldPeers {
     this.#clock = clock;
   }
 
-  /** Notes the refusal of a greeting, whatever its reason. */
+  /** Records a refused handshake, whatever its reason. */
   refused(address: PeerAddress, message: string): void {
     const refuser = refuserIn(message);
     if (refuser === undefined) return this.forget(address);
@@ -41,7 +42,7 @@ export class TooOldPeers {
     this.#refusals.delete(address);
   }
 
-  /** The peer may also have refused because it is too new, or the policy may have been taken back since. */
+  /** Compares the versions again: the peer may have refused as too new, or the policy may have been reverted. */
   at(address: PeerAddress, protocolNeeded: number): TooOld | undefined {
     const refusal = this.#refusals.get(address);
     if (refusal === undefined || this.#clock.monotonicMs() - refusal.atMs > SILENCE_MS) return undefined;

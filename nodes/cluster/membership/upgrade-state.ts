@@ -1,9 +1,9 @@
 /**
- * Whether the cluster was created by a release with policies, or upgraded from one without. An upgraded cluster must not
- * begin to copy or delete blobs before its operator has asked for that.
+ * Whether the cluster was created by a release with policies, or upgraded from one without. An upgraded cluster must
+ * not begin to copy or delete blobs before its operator has asked for that.
  *
  * A node is marked as upgraded when it opens an older data directory, or meets a member that is older or marked. The
- * mark is durable and travels among the member's features, so it outlives the nodes that were upgraded. It is no
+ * mark is durable and is gossiped among the member's features, so it outlives the nodes that were upgraded. It is not a
  * replicated register, because older nodes could not apply one.
  */
 import type { Metadata } from "../../storage/metadata/metadata.ts";
@@ -59,7 +59,7 @@ export class UpgradeState {
     if (this.current() !== "upgraded") return "idle";
     const { metadata, membership } = this.#deps;
     membership.addFeature(UPGRADED_FEATURE);
-    // The next start learns it again from the other members.
+    // A fenced node cannot store the mark. After a restart it learns it again from the other members.
     if (metadata.fenceReason() !== undefined) return "done";
     await metadata.transact(metadata.self.node, async (transaction) => transaction.putIsUpgraded(true));
     return "done";

@@ -1,7 +1,6 @@
 /**
- * The cluster as one node sees it, gathered by asking everybody at once. It is stored nowhere: each node knows itself,
- * and an answer is as old as the question. A node that does not answer within `ASK_TIMEOUT_MS` is shown as one that
- * could not be asked.
+ * The cluster's status as this node sees it. Nothing is cached: each request queries all members in parallel. A node
+ * that does not answer within `ASK_TIMEOUT_MS` is shown without a report.
  */
 
 import type { NodeId, Region } from "../../../shared/cluster/identity.ts";
@@ -49,7 +48,6 @@ import { leaseIn, type WaitOutcome, type WaitRequest, waitForImage } from "./wai
 const ASK_TIMEOUT_MS = 1_000;
 
 export type ClusterViewDeps = Pick<Ports, "clock" | "timers" | "certificates"> & {
-  /** What this node says of itself. */
   readonly ownInfo: () => NodeInfo;
   readonly metadata: Metadata;
   readonly blobs: Pick<Blobs, "confirm" | "pins">;
@@ -76,21 +74,21 @@ export type ClusterViewDeps = Pick<Ports, "clock" | "timers" | "certificates"> &
 };
 
 export type MemberSeen = {
-  /** `undefined`, like the other fields of a greeting, when nobody has answered at the address yet. */
+  /** `undefined`, like the other fields of a handshake, when no node has answered at the address yet. */
   readonly node: NodeId | undefined;
   readonly region: Region | undefined;
   readonly address: string;
   readonly registry: string | undefined;
   readonly version: string | undefined;
   readonly isSelf: boolean;
-  /** Its status in the cluster; `undefined` until it is known which node lives at the address. */
+  /** The membership status; `undefined` until the node at this address is identified. */
   readonly status: MemberStatus | undefined;
   readonly statusForMs: number | undefined;
   readonly incarnation: number | undefined;
   readonly labels: MemberLabels | undefined;
   readonly readOnly?: true;
   readonly reachability: LinkState;
-  /** Why it is unreachable, if it answers but is kept out for its version. */
+  /** Set if the node answers, but counts as unreachable because its version is too old. */
   readonly tooOld?: TooOld;
   readonly roundTripMs: number | undefined;
   /** Time since the reachability last changed. */
@@ -103,15 +101,15 @@ export type LagEntry = {
   readonly sourceRegion: Region;
   readonly target: NodeId;
   readonly targetRegion: Region;
-  /** Whether the target can reach the source; `undefined` when the target could not be asked. */
+  /** Whether the target can reach the source; `undefined` when the target did not answer. */
   readonly isReachable: boolean | undefined;
-  /** Ops; `undefined` when the target could not be asked. */
+  /** `undefined` when the target did not answer. */
   readonly pendingOps: number | undefined;
-  /** Age of the oldest op that the target knows to be missing; `undefined` when it could not be asked. */
+  /** Age of the oldest op that the target knows to be missing; `undefined` when it did not answer. */
   readonly lagMs: number | undefined;
   /** As the target measures it. */
   readonly roundTripMs: number | undefined;
-  /** Of blobs from the source to the target; `undefined` unless the target has measured it. */
+  /** Blob throughput from the source to the target; `undefined` unless the target has measured it. */
   readonly throughputBytesPerSecond: number | undefined;
 };
 
@@ -156,7 +154,7 @@ export class ClusterView {
     };
   }
 
-  /** Returns the report without the parts that take a look at every member. */
+  /** Returns the report without the parts that iterate over every member. */
   briefReport(caller: NodeId | undefined): NodeReport {
     const { ownInfo, metadata, directory, watchDisk, newNode, impairments, watchOutcomes, clock } = this.#deps;
     const parked = VersionVector.upto(metadata.parked().map(({ origin, upto }) => [origin, upto]));
@@ -199,7 +197,7 @@ export class ClusterView {
     };
   }
 
-  /** Returns how much of an image is on this node. Callers take turns, because an image may have thousands of parts. */
+  /** Returns how much of an image is on this node. Calls are queued, because an image may have thousands of parts. */
   async describeImage(repo: RepositoryName, reference: Reference, lease?: Lease): Promise<ImageState> {
     const { metadata, blobs, pulls, timers } = this.#deps;
     const confirm = async (digests: readonly Digest[]): Promise<ReadonlySet<Digest>> => {
@@ -251,7 +249,7 @@ export class ClusterView {
     return [own, ...others, ...unseen];
   }
 
-  /** Returns what each node says of itself, this one first; `undefined` for nodes that can't be asked. */
+  /** Returns each node's report, this node's first; `undefined` for nodes that do not answer. */
   async reports(
     signal?: AbortSignal,
     detail?: "brief",
@@ -261,8 +259,8 @@ export class ClusterView {
   }
 
   /**
-   * Returns an age in ms: everything that any node of the cluster wrote longer ago is here. Infinite until every node
-   * has vouched for that, and for a `tag` that was read while it was behind, or has a change that can't be applied.
+   * Returns the staleness bound: all older writes of any node have been applied here. Infinite until every node
+   * has confirmed that, and for a `tag` that was read while it was behind, or has a change that can't be applied.
    */
   stalenessMs(tag?: TagName & { readonly isBehind: boolean }): number {
     const { metadata, replicate } = this.#deps;
@@ -280,7 +278,7 @@ export class ClusterView {
     );
   }
 
-  /** Returns how far the image has come in each region. */
+  /** Returns the image's replication progress in each region. */
   async replication(repo: RepositoryName, reference: Reference, signal?: AbortSignal): Promise<PlacedReplication> {
     return await this.#replication({ repo, reference }, signal);
   }
@@ -290,7 +288,7 @@ export class ClusterView {
     return await withPlacement(this.#deps, image.repo, { ...replicationOf(answers), unheard: this.unheard() }, answers);
   }
 
-  /** Returns the addresses at which no node has ever answered. Members that nobody here knows of may live there. */
+  /** Returns the addresses at which no node has ever answered. They may belong to unknown members. */
   unheard(): readonly string[] {
     const { directory, membership } = this.#deps;
     const byAddress = membership.membersByAddress();
@@ -299,7 +297,7 @@ export class ClusterView {
       .flatMap(({ nodeInfo, address }) => (nodeInfo === undefined && !byAddress.has(address) ? [address] : []));
   }
 
-  /** Resolves when all `regions` have reached `level`, or after `timeoutMs` with how far they have come by then. */
+  /** Resolves when all `regions` have reached `level`, or after `timeoutMs` with their progress so far. */
   async wait(request: WaitRequest, signal: AbortSignal): Promise<WaitOutcome> {
     const poll = async (reference: Reference, limit: AbortSignal): Promise<PlacedReplication> =>
       await this.#replication({ repo: request.repo, reference, leaseIn: (region) => leaseIn(region, request) }, limit);
@@ -361,7 +359,7 @@ function unseenMember(member: ClusterMember, nowMs: number): MemberSeen {
   return { ...place, ...statusFields(member, nowMs), reachability: "unreachable", roundTripMs: undefined, forMs };
 }
 
-/** Names a node by its greeting, or by the member table when it has not answered since this one started. */
+/** Names a node by its handshake, or by the member table when it has not answered since this one started. */
 function said(
   nodeInfo: NodeInfo | undefined,
   member?: ClusterMember,
@@ -374,14 +372,14 @@ function said(
   };
 }
 
-/** Returns the number of the newest op of `source` that any of the asked nodes has. */
+/** Returns the highest sequence number of this origin that any answering node holds. */
 function headOf({ origin }: NodeAnswer, answers: readonly NodeAnswer[]): number {
   return Math.max(...answers.map(({ report }) => report?.held.upto(origin) ?? 0));
 }
 
 function lagBetween(source: NodeAnswer, target: NodeAnswer, head: number): LagEntry {
   const link = target.report?.lag.find((entry) => entry.source === source.node);
-  // The target knows less of the present origin than all nodes together, but also counts sealed ones.
+  // `head` is more current for the present origin, but the target's own count includes retired origins.
   const pendingOps =
     target.report === undefined
       ? undefined

@@ -14,7 +14,7 @@ import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 
 /** Maximum number of missing parts that are listed; the counts include the others. */
 const MISSING_TOLD_MAX = 1_000;
-/** The largest index with its children. Nested ones may name more than anybody could read. */
+/** Enough for the largest index and its children. Nested indexes could name an unbounded number. */
 const MANIFESTS_READ_MAX = 1 + MANIFEST_DESCRIPTORS_MAX;
 
 export type DescribeImageDeps = {
@@ -91,7 +91,7 @@ async function readParts(
     const { manifest, pushes = [] } = (await graph.linked(part.digest)) ?? {};
     isCached ||= pushes.some(isFromUpstream);
     if (manifest !== undefined) defect ??= await findWrongSize(reader, repo, manifest);
-    // Manifests that are in memory would otherwise be parsed one after the other, while all other requests wait.
+    // Yield to the event loop: parsing many cached manifests in a row would block all other requests.
     await timers.sleep(0);
   }
   return { parts, defect, isCached };

@@ -1,6 +1,6 @@
 /**
- * Remembers the members that are missing from a front's file, for as long as that front keeps sending its list. It keeps
- * only names from the member list, so a client can neither add text nor fill memory.
+ * Tracks the members missing from the backend list that a load balancer or DNS server sends with its requests. Only
+ * names from the member list are stored, so a client can neither inject text nor exhaust memory.
  */
 import type { UnlistedJson } from "../../../shared/api/cluster.ts";
 import { addressHash, type FrontProgram, parseFrontList } from "../../../shared/cluster/front-list.ts";
@@ -8,7 +8,7 @@ import { isOfCluster, READ_ONLY_FEATURE } from "../../../shared/cluster/member.t
 import type { Ports } from "../../ports/ports.ts";
 import type { Membership } from "../membership/membership.ts";
 
-/** How long a front counts as in use. nginx is heard only when it has a client. */
+/** How long a load balancer counts as in use after it sent its list. nginx sends it only with client requests. */
 export const IN_USE_MS: Readonly<Record<FrontProgram, number>> = { haproxy: 10_000, gdnsd: 10_000, nginx: 60_000 };
 /** Each list is compared with the members once in this time, since nginx sends it with every request. */
 const PERIOD_MS = 1_000;
@@ -26,7 +26,7 @@ export class FrontLists {
     this.#deps = deps;
   }
 
-  /** Takes any text. */
+  /** Compares a backend list with the members. `text` is untrusted input, and is ignored if malformed. */
   note(text: string): void {
     const nowMs = this.#deps.clock.monotonicMs();
     if (nowMs >= this.#periodEndMs) {
@@ -43,7 +43,7 @@ export class FrontLists {
     const region = members.find((member) => member.region === list.region)?.region ?? "";
     for (const { node, region: own, status, registry, features } of members) {
       const isMeant = regions.length === 0 || regions.includes(own);
-      // nginx would send pushes to a read-only node, so its file leaves those out.
+      // nginx would send pushes to a read-only node, so its configuration leaves those out.
       if (!isMeant || !isOfCluster(status) || (program === "nginx" && features.includes(READ_ONLY_FEATURE))) continue;
       const url = URL.parse(registry);
       if (url === null || addresses.includes(addressHash(url))) continue;

@@ -1,4 +1,4 @@
-/** Adds to the state of an image what the policy says about it. */
+/** Adds the policy's view to an image's replication state: each region's mode, and the count of copies. */
 import type { Region } from "../../../shared/cluster/identity.ts";
 import { isFromUpstream } from "../../../shared/crdt/register.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
@@ -45,7 +45,7 @@ export async function withPlacement(
   });
 
   const isCached = upstreamOf(policy.current().upstreams, repo) !== undefined;
-  // An index stays without platforms when its upstream is removed from the policy.
+  // A cached index can be empty (have none of its platforms) even after its upstream is removed from the policy.
   const isBare =
     digest !== undefined && ((await isBareIndex(graph, digest)) ?? (isCached && mostParts(answers, digest) === 1));
   const levels = isCached || isBare ? withAllPlatforms(state, answers, isBare) : state.regions;
@@ -64,7 +64,7 @@ export async function withPlacement(
   return { ...state, regions, copies: { ...countCopies(map.ring, targets, holders), minRegions: targets.minRegions } };
 }
 
-/** A cached index gains its platforms one by one. A region that has not heard of one would seem to lack nothing. */
+/** Lowers the level of regions that know fewer platforms of a cached index, and so would appear complete. */
 function withAllPlatforms(
   { digest, regions }: ImageReplication,
   answers: readonly NodeAnswer[],
@@ -89,7 +89,7 @@ function mostParts(answers: readonly NodeAnswer[], digest: Digest | undefined): 
   );
 }
 
-/** Reports whether it is a cached index without any of its platforms; `undefined` if this node does not know it. */
+/** Whether the manifest is a cached index with none of its platforms; `undefined` if it is unknown here. */
 async function isBareIndex(graph: RepositoryGraph, digest: Digest): Promise<boolean | undefined> {
   const linked = await graph.linked(digest);
   if (linked === undefined) return undefined;

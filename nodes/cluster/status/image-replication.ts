@@ -19,23 +19,23 @@ export type RegionReplication = {
 };
 
 export type ImageReplication = {
-  /** Digest that the reference stands for; `undefined` when no node that can be reached knows it. */
+  /** The digest that the reference resolves to; `undefined` when no reachable node knows it. */
   readonly digest: Digest | undefined;
   readonly regions: readonly RegionReplication[];
-  /** Addresses at which nobody has ever answered: their regions are not known. */
+  /** Addresses at which no node has ever answered: their regions are not known. */
   readonly unheard: readonly string[];
-  /** Members that gave no answer, or count as dead and lack the image. One that is only isolated serves an older one. */
+  /** Members that did not answer, or count as dead without the image. If only partitioned, they serve an old one. */
   readonly unconfirmed: readonly Pick<NodeAnswer, "node" | "region">[];
 };
 
-/** What one node said of itself and of the image. */
+/** One node's report, and its state of the image. */
 export type NodeAnswer = {
   readonly node: NodeId;
   readonly region: Region;
   readonly origin: Origin;
-  /** Whether the cluster considers it dead: its clients have gone elsewhere. */
+  /** Whether the cluster considers the node dead, so that clients no longer use it. */
   readonly isDead: boolean;
-  /** `undefined` when the node could not be asked. */
+  /** `undefined` when the node did not answer. */
   readonly report: NodeReport | undefined;
   readonly image: ImageState | undefined;
 };
@@ -43,8 +43,8 @@ export type NodeAnswer = {
 type Knowing = NodeAnswer & { readonly image: ImageState };
 
 /**
- * Judges the answers. A region knows the image only when all its living nodes do: a client that pulls there may ask
- * any of them.
+ * Computes each region's level. A region knows the image only when all its live nodes do: a client that pulls there may
+ * ask any of them.
  */
 export function replicationOf(answers: readonly NodeAnswer[]): Omit<ImageReplication, "unheard"> {
   const digest = digestMeant(answers.flatMap(({ image }) => image ?? []));
@@ -73,11 +73,11 @@ export function hasReached(
 }
 
 /**
- * Returns what the reference stands for at the first node that no other is ahead of. The asked node itself may be
- * behind: a load balancer chose it, and the push went to its neighbour.
+ * Resolves the reference at the first node that no other is ahead of. The node that serves this request may be behind:
+ * a load balancer may have sent the push to another.
  */
 function digestMeant(images: readonly ImageState[]): Digest | undefined {
-  // A tag counts from its write on, even if nobody has its manifest yet.
+  // A tag counts as soon as it is written, even if no node has its manifest yet.
   const isSet = ({ digest, isKnown, seen }: ImageState): boolean =>
     isKnown || (seen !== undefined && digest !== undefined);
   const isOvertaken = ({ seen }: ImageState): boolean =>
@@ -85,7 +85,7 @@ function digestMeant(images: readonly ImageState[]): Digest | undefined {
   return images.find((image) => isSet(image) && !isOvertaken(image))?.digest;
 }
 
-/** A node that lacks a child of an index does not know its layers, and would seem to lack none of them. */
+/** Keeps the nodes that know the most parts. One without a child of an index cannot list its layers as missing. */
 function withMostParts(nodes: readonly Knowing[]): readonly Knowing[] {
   const most = Math.max(...nodes.map(({ image }) => image.blobsTotal));
   return nodes.filter(({ image }) => image.blobsTotal === most);
@@ -118,7 +118,7 @@ function evaluateRegion(region: Region, digest: Digest | undefined, answers: rea
   return { ...about, level: "pullable", why };
 }
 
-/** Says why a node can't fetch the parts that it lacks; `undefined` when it can. */
+/** Explains why a node cannot fetch its missing parts; `undefined` when it can. */
 function whyNotPullable(at: Knowing, knowers: readonly Knowing[]): string | undefined {
   const [missing, parts] = [missingFromAll([at]), at.image.blobsTotal];
   const reached = new Set(at.report?.lag.flatMap(({ source, isReachable }) => (isReachable ? [source] : [])));
@@ -157,11 +157,11 @@ function whyBehind({ node, image }: NodeAnswer): string {
 type Missing = {
   readonly parts: number;
   readonly bytes: number;
-  /** Digests of missing parts. Not all of them when the nodes lack many. */
+  /** Digests of missing parts. Truncated when there are many. */
   readonly listed: readonly Digest[];
 };
 
-/** Returns what no node of one region holds, or more than that when each of them lacks many parts. */
+/** Returns the parts that none of `nodes` holds. An overestimate if their lists of missing parts are truncated. */
 function missingFromAll(nodes: readonly Knowing[]): Missing {
   const [least, ...others] = nodes.toSorted((left, right) => partsMissingAt(left.image) - partsMissingAt(right.image));
   if (least === undefined) return { parts: 0, bytes: 0, listed: [] };
@@ -184,7 +184,7 @@ function partsMissingAt({ blobsTotal, blobsHeld }: ImageState): number {
   return blobsTotal - blobsHeld;
 }
 
-/** Reports whether the node certainly holds the part. One that does not list everything it lacks may lack any part. */
+/** Whether the node certainly holds the part. False if its list of missing parts is truncated. */
 function holds(image: ImageState, part: Digest): boolean {
   return image.missing.length === partsMissingAt(image) && image.missing.every(({ digest }) => digest !== part);
 }

@@ -1,7 +1,7 @@
 /**
- * `meridian wait`. A deployment follows it, so each question to a node also takes a *lease* on what it asks about, for
- * `WAIT_LEASE_MS`: retention spares the image, and a region where it is to be resident does not evict its blobs. The lease
- * begins with the first question, or a cache that is smaller than the image would never hold all of it.
+ * Implements `meridian wait`. A deployment follows, so each query to a node also takes a *lease* on the image, for
+ * `WAIT_LEASE_MS`: retention spares the image, and a region where it is to be resident does not evict its blobs. The
+ * lease begins with the first query, or a cache that is smaller than the image would never hold all of it.
  */
 
 import type { Region } from "../../../shared/cluster/identity.ts";
@@ -18,7 +18,7 @@ import { hasReached, type WaitedLevel } from "./image-replication.ts";
 
 const POLL_PERIOD_MS = 250;
 const ATTACHMENTS_AT_ONCE = 16;
-/** Time for one round of questions about attachments. The next round goes on with those that are left. */
+/** The timeout for one round of attachment queries. The next round continues with the unconfirmed ones. */
 const ATTACHMENTS_ROUND_MS = 3_000;
 
 export type WaitRequest = {
@@ -38,8 +38,8 @@ export type WaitDeps = Pick<Ports, "clock" | "timers"> & {
 };
 
 /**
- * Resolves when the regions have reached the level, or at the deadline with how far they have come. To wait for
- * `resident` makes them fetch what they lack, and includes the attachments.
+ * Resolves when the regions have reached the level, or at the deadline with their progress. Waiting for
+ * `resident` makes them fetch missing parts, and includes the attachments.
  * @throws {RegistryError} `DENIED` when the policy keeps a region from ever reaching the level.
  */
 export async function waitForImage(deps: WaitDeps, request: WaitRequest, signal: AbortSignal): Promise<WaitOutcome> {
@@ -79,13 +79,13 @@ export async function waitForImage(deps: WaitDeps, request: WaitRequest, signal:
   }
 }
 
-/** Returns what the nodes of a region are asked to keep. */
+/** Returns the lease to request from the nodes of a region. */
 export function leaseIn(region: Region, { regions, level }: WaitRequest): Lease | undefined {
   if (level === "known") return undefined;
   return level === "resident" && (regions === "all" || regions.includes(region)) ? "blobs" : "manifests";
 }
 
-/** Lowers the level of each region that lacks an attachment. Adds those that no region lacks to `confirmed`. */
+/** Lowers the level of each region with a missing attachment. Adds attachments stored everywhere to `confirmed`. */
 async function withAttachments(
   { poll, placement, timers }: WaitDeps,
   request: WaitRequest,
@@ -98,7 +98,7 @@ async function withAttachments(
   const lacking = new Map<Region, Digest[]>();
   const check = async (digest: Digest, limit: AbortSignal): Promise<void> => {
     const regions = limit.aborted ? [] : (await poll({ kind: "digest", digest }, limit)).regions;
-    // Its level would not do: a gate may block an attachment, or it may state a wrong size.
+    // Count parts, not the level: a stored attachment may be blocked by a gate, or state a wrong size.
     const stored = regions.filter(({ level, partsMissing }) => level !== "unknown" && partsMissing === 0);
     const behind = awaited.filter((region) => !stored.some((one) => one.region === region));
     for (const region of behind) lacking.getOrInsert(region, []).push(digest);
