@@ -96,7 +96,7 @@ export function nodeOf(parts: Parts): Node {
       for (const part of [directory, membership, ...background]) part.start();
     },
     announceStop: () => impairments.noteStopping(),
-    finishPushes: async (graceMs) => await pushes.finished(undefined, graceMs),
+    finishPushes: async (graceMs) => await pushes.waitUntilFinished(undefined, graceMs),
     stop: async () => {
       isStarted = false;
       await Promise.all([...background, membership].map(async (part) => await part.stop()));

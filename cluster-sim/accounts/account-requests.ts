@@ -148,13 +148,13 @@ export class AccountRequests {
     const { directory } = node.operations.accounts;
     const listed = this.#listed.get(node);
     const line = { name, hash: `${name} in the file of ${node.self.node}` };
-    const before = directory.unpublished() === undefined ? directory.current.credentials : [];
+    const before = directory.unpublishedProviders() === undefined ? directory.current.credentials : [];
     if (!this.#listed.delete(node)) this.#listed.set(node, line.hash);
     directory.setFiles({ adminPassword: undefined, htpasswd: listed === undefined ? [line] : [] });
     const dropped = before.find(({ kind, hash }) => kind === "htpasswd" && hash === listed);
     if (dropped === undefined) return;
     await this.#world.delay(PUBLISH_MS);
-    if (directory.unpublished() === undefined) {
+    if (directory.unpublishedProviders() === undefined) {
       this.#oracle.ended.push({ what: "token", id: dropped.id, by: await lastDotOf(node) });
     }
   }

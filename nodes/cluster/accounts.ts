@@ -25,7 +25,7 @@ import { Admission } from "./admission/admission.ts";
 import { guardDomain } from "./admission/guard-domain.ts";
 import { Inspector } from "./admission/inspector.ts";
 import { JoinDomain } from "./admission/join-domain.ts";
-import type { Strangers } from "./admission/strangers.ts";
+import type { UntrustedNodes } from "./admission/untrusted-nodes.ts";
 import type { HealthCheck } from "./health/health-checks.ts";
 import type { Membership } from "./membership/membership.ts";
 import { isTooOld, outdatedMembers } from "./membership/outdated-members.ts";
@@ -45,7 +45,7 @@ export type AccountsDeps = Pick<Ports, "clock" | "timers" | "random" | "telemetr
   readonly metadata: Metadata;
   readonly ageClock: AgeClock;
   readonly enforcement: Enforcement;
-  readonly strangers: Strangers;
+  readonly untrustedNodes: UntrustedNodes;
   readonly directory: PeerDirectory;
   readonly membership: Membership;
   readonly workers: Workers;
@@ -79,7 +79,7 @@ export class Accounts {
     this.admission = new Admission({ ...parts, joinDomain: this.#joinDomain });
     deps.enforcement.onDomainChanged(() => {
       this.#catchUp.reset();
-      deps.directory.introduce(deps.ownInfo());
+      deps.directory.updateHandshake(deps.ownInfo());
       deps.directory.reconnect();
     });
     const { turnedOn } = deps.enforcement;
@@ -106,7 +106,7 @@ export class Accounts {
   expectReady(): void {
     if (this.phase === "ready") return;
     if (this.phase === "pending") {
-      throw new RegistryError("UNAVAILABLE", undefined, { message: this.#whyPending(), retryAfterSeconds: 1 });
+      throw new RegistryError("UNAVAILABLE", undefined, { message: this.#pendingReason(), retryAfterSeconds: 1 });
     }
     const message = "accounts are off; set auth.adminPasswordFile in a node's configuration to turn them on";
     throw new RegistryError("UNSUPPORTED", undefined, { status: 409, message });
@@ -126,8 +126,8 @@ export class Accounts {
     if (this.phase === "off") return [];
     if (isPeerListenerOpen(this.#deps.config)) return [{ name, isPassing: false, reason: NEEDS_PEER_TLS }];
     if (this.phase === "ready") return [{ name, isPassing: true }];
-    const isTrafficOnly = this.#catchUp.awaited().length > 0 && this.admission.whyWaiting() === undefined;
-    return [{ name, isPassing: false, isTrafficOnly, reason: this.#whyPending() }];
+    const isTrafficOnly = this.#catchUp.awaited().length > 0 && this.admission.waitingReason() === undefined;
+    return [{ name, isPassing: false, isTrafficOnly, reason: this.#pendingReason() }];
   }
 
   /** @throws {RegistryError} `UNSUPPORTED` (409) while a member would refuse `credential`. */
@@ -158,8 +158,8 @@ export class Accounts {
     return key.id;
   }
 
-  #whyPending(): string {
-    const waiting = this.admission.whyWaiting();
+  #pendingReason(): string {
+    const waiting = this.admission.waitingReason();
     if (waiting !== undefined) return `this node is not admitted: ${waiting}`;
     const awaited = this.#catchUp.awaited();
     const reason =
@@ -168,7 +168,7 @@ export class Accounts {
   }
 
   #addWorker(): void {
-    const { workers, timers, directory, strangers, ownInfo } = this.#deps;
+    const { workers, timers, directory, untrustedNodes, ownInfo } = this.#deps;
     const pollMs = (): number => (this.phase === "ready" ? READY_POLL_MS : PENDING_POLL_MS);
     let isIntroduced = false;
     workers.add({
@@ -176,7 +176,7 @@ export class Accounts {
       work: async (signal) => {
         // Yield, so this does not run inside the peer directory's or writer's callback that turned accounts on.
         await Promise.resolve();
-        if (!isIntroduced) directory.introduce(ownInfo());
+        if (!isIntroduced) directory.updateHandshake(ownInfo());
         isIntroduced = true;
         await this.#step(signal).catch((cause: unknown) => {
           this.#problem = messageOf(cause);
@@ -185,7 +185,7 @@ export class Accounts {
         this.#problem = undefined;
         return "idle";
       },
-      waitForWork: async (signal) => await strangers.news.nextWithin(timers, pollMs(), signal),
+      waitForWork: async (signal) => await untrustedNodes.changed.nextWithin(timers, pollMs(), signal),
       retryMs: pollMs,
       close: async () => await this.failedLogins.write(),
     });
@@ -201,8 +201,8 @@ export class Accounts {
     const { config, enforcement, clock, telemetry } = this.#deps;
     measureRobotExpiry(this.directory.current, clock.wallMs(), telemetry);
     await enforcement.store();
-    if (this.phase === "pending" && config.forceSolo && !enforcement.hasGivenWay) {
-      await this.#becomeReady(isDomainId(enforcement.domain) ? enforcement.domain : this.#newDomain([]));
+    if (this.phase === "pending" && config.forceSolo && !enforcement.hasLeftDomain) {
+      await this.#becomeReady(isDomainId(enforcement.domain) ? enforcement.domain : this.#deriveDomainId([]));
     }
     await this.#joinDomain.step(signal);
     this.admission.log();
@@ -217,20 +217,20 @@ export class Accounts {
 
   /** Returns the trust domain that this node has caught up with; `undefined` if it cannot become ready yet. */
   async #caughtUpDomain(signal: AbortSignal): Promise<string | undefined> {
-    const { enforcement, metadata, strangers } = this.#deps;
+    const { enforcement, metadata, untrustedNodes } = this.#deps;
     const sources = await this.#catchUp.sources(signal);
     if (sources === undefined) return undefined;
     const { domain } = enforcement;
     const ready = sources.find(({ accounts }) => accounts === "ready");
     if (ready === undefined) {
-      return domain === NO_DOMAIN && strangers.all().length === 0 ? this.#newDomain(sources) : undefined;
+      return domain === NO_DOMAIN && untrustedNodes.all().length === 0 ? this.#deriveDomainId(sources) : undefined;
     }
     if (isDomainId(domain)) return domain;
     return ready.domain === undefined ? await domainOfData(metadata) : undefined;
   }
 
   /** Derives a trust domain ID from the nonces, so nodes that turn accounts on together get the same one. */
-  #newDomain(others: readonly NodeInfo[]): string {
+  #deriveDomainId(others: readonly NodeInfo[]): string {
     const nonces = new Set([this.#deps.ownInfo(), ...others].map(({ nonce }) => nonce));
     return hashSecret([...nonces].toSorted().join());
   }
@@ -253,11 +253,11 @@ export class Accounts {
     const { metadata } = this.#deps;
     const { node } = metadata.self;
     await this.auditLog.retry();
-    const providers = this.directory.unpublished();
+    const providers = this.directory.unpublishedProviders();
     if (providers === undefined) return;
     await metadata.transact(node, async (transaction) => {
       const detail = `htpasswd users: ${providers.htpasswd.length}, OIDC rules: ${providers.oidc.length}`;
-      const dropped = this.directory.droppedBy(providers);
+      const dropped = this.directory.credentialsDroppedBy(providers);
       for (const id of dropped) await transaction.putDocument(RETIRED_CREDENTIALS, id, {});
       await transaction.putDocument(PROVIDERS, node, providers);
       // No audit entry is needed if only the password file's record has changed.
@@ -268,6 +268,6 @@ export class Accounts {
 }
 
 function newSigningKey(random: Random): SigningKey {
-  const draw = (bytes: number): string => Buffer.from(random.bytes(bytes)).toString("base64url");
-  return { id: draw(9), secret: draw(32) };
+  const randomText = (bytes: number): string => Buffer.from(random.bytes(bytes)).toString("base64url");
+  return { id: randomText(9), secret: randomText(32) };
 }

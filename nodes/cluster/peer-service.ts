@@ -15,8 +15,8 @@ import { settle } from "./gc/barrier.ts";
 import type { Collector } from "./gc/collector.ts";
 import type { GcDeps } from "./gc/gc-deps.ts";
 import { pinFound, pinKept } from "./gc/pin-for-peer.ts";
+import type { ActivePushes } from "./leaving/active-pushes.ts";
 import type { Departures } from "./leaving/departures.ts";
-import type { PushesUnderWay } from "./leaving/pushes-under-way.ts";
 import type { Membership } from "./membership/membership.ts";
 import type { PeerDirectory } from "./membership/peer-directory.ts";
 import { isStaying } from "./placement/keep-promises.ts";
@@ -43,7 +43,7 @@ export type PeerServiceDeps = EarlyCopy & {
   readonly membership: Membership;
   readonly replicate: Replicate;
   readonly departures: Pick<Departures, "answer">;
-  readonly pushes: Pick<PushesUnderWay, "noteFound">;
+  readonly pushes: Pick<ActivePushes, "noteFound">;
   readonly placement: Pick<Placement, "keepPromises" | "holdImage">;
   readonly audit: Pick<AntiEntropy, "answer" | "answerLane">;
   readonly clusterView: Pick<ClusterView, "report" | "briefReport" | "describeImage">;
@@ -74,12 +74,12 @@ function callsFor(deps: PeerServiceDeps, caller: NodeInfo): PeerCalls {
   const { serveBlobs, serveBatches, limiter, fetchers } = deps.transfers;
   return {
     greet: async (nodeInfo) => {
-      deps.directory.reportHeard(nodeInfo);
+      deps.directory.reportInboundCall(nodeInfo);
       return await Promise.resolve(deps.ownInfo());
     },
     probe: async (probe) => await membership.driver.answerProbe(caller.node, probe),
     probeFor: async (request, signal) => await membership.driver.probeFor(request, signal),
-    tellMembers: async (news) => await Promise.resolve(membership.hear(caller.node, news)),
+    tellMembers: async (news) => await Promise.resolve(membership.receiveGossip(caller.node, news)),
     compareMembers: async (compared) => await Promise.resolve(membership.driver.compare(caller.node, compared)),
     replicate: (acks, signal) => replicate.publish(caller, acks, signal),
     pull: (have, signal) => replicate.missing(have, signal),

@@ -7,7 +7,7 @@ import { PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN } from "../../shared/limits.
 import { VERSION } from "../../shared/version.ts";
 import { Enforcement } from "../cluster/accounts/enforcement.ts";
 import { Accounts } from "../cluster/accounts.ts";
-import { Strangers } from "../cluster/admission/strangers.ts";
+import { UntrustedNodes } from "../cluster/admission/untrusted-nodes.ts";
 import { AntiEntropy } from "../cluster/anti-entropy/anti-entropy.ts";
 import { VerifyState } from "../cluster/anti-entropy/verify-state.ts";
 import { Copies } from "../cluster/census/copies.ts";
@@ -31,8 +31,8 @@ import { WatchIsolation } from "../cluster/health/watch-isolation.ts";
 import { WatchOutcomes } from "../cluster/health/watch-outcomes.ts";
 import { WatchParked } from "../cluster/health/watch-parked.ts";
 import { ImageFeed } from "../cluster/images/image-feed.ts";
+import { ActivePushes } from "../cluster/leaving/active-pushes.ts";
 import { Departures } from "../cluster/leaving/departures.ts";
-import { PushesUnderWay } from "../cluster/leaving/pushes-under-way.ts";
 import { Drain } from "../cluster/membership/drain.ts";
 import { Membership } from "../cluster/membership/membership.ts";
 import { PeerDirectory } from "../cluster/membership/peer-directory.ts";
@@ -182,17 +182,17 @@ async function openReplication(below: Awaited<ReturnType<typeof openStorage>>, a
   const ownInfo = (): NodeInfo => announcePolicy(baseInfo(), policy);
   const peers = ports.peers(ownInfo);
 
-  const strangers = new Strangers({ ...runtime, enforcement, ownInfo });
+  const untrustedNodes = new UntrustedNodes({ ...runtime, enforcement, ownInfo });
   const directory = new PeerDirectory({
     ...runtime,
     writeGate,
-    greeting: ownInfo(),
+    handshake: ownInfo(),
     join,
     peers,
     fence: (cause) => metadata.fence(cause),
-    accepts: (said, address) => strangers.meet(said, address),
+    accepts: (info, address) => untrustedNodes.checkPeer(info, address),
   });
-  policy.onChange(() => directory.introduce(ownInfo()));
+  policy.onChange(() => directory.updateHandshake(ownInfo()));
   const upgraded = await openUpgradeState(metadata, tunables.isUpgraded);
   const features = config.readOnly ? [...upgraded, READ_ONLY_FEATURE] : upgraded;
   const isAuthenticated = config.peers?.tls !== undefined;
@@ -203,8 +203,8 @@ async function openReplication(below: Awaited<ReturnType<typeof openStorage>>, a
   discoverSeeds({ ...runtime, ...members, ownInfo, join, routes, peers });
   warnOfSharedRegistry({ ...runtime, directory, config });
   const onNewOrigin = (): void => {
-    directory.introduce(ownInfo());
-    membership.introduce();
+    directory.updateHandshake(ownInfo());
+    membership.announceSelf();
     replicate.rotateOrigin();
   };
   const rollbackCheck = new RollbackCheck({ ...runtime, ...members, metadata, onNewOrigin });
@@ -222,7 +222,7 @@ async function openReplication(below: Awaited<ReturnType<typeof openStorage>>, a
     core: { ...runtime, ...storage, ...members, policy },
     baseInfo,
     ownInfo,
-    access: { enforcement, strangers },
+    access: { enforcement, untrustedNodes },
     newNode,
     rollbackCheck,
     replicate,
@@ -237,7 +237,7 @@ async function openReplication(below: Awaited<ReturnType<typeof openStorage>>, a
     probeMiss: new ProbeMiss({ ...runtime, metadata, directory }),
     drain: await Drain.open({ ...runtime, ...members, metadata }),
     startCatchUp: new StartCatchUp({ ...runtime, ...members, metadata, newNode }),
-    pushes: new PushesUnderWay({ ...runtime, ...members, metadata, unnamed, config }),
+    pushes: new ActivePushes({ ...runtime, ...members, metadata, unnamed, config }),
   };
 }
 

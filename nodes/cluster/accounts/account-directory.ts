@@ -41,7 +41,7 @@ import type { ClusterDocument, DocumentVersion } from "../../../shared/crdt/docu
 import { DocumentView } from "../../storage/documents/document-view.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { Membership } from "../membership/membership.ts";
-import { goneMembers } from "../membership/other-members.ts";
+import { formerMembers } from "../membership/other-members.ts";
 import type { Enforcement } from "./enforcement.ts";
 import {
   allGroups,
@@ -176,17 +176,19 @@ export class AccountDirectory {
   }
 
   /** Returns the providers that this node has to publish; `undefined` if the published ones are up to date. */
-  unpublished(): Providers | undefined {
+  unpublishedProviders(): Providers | undefined {
     const published = this.#views.providers.get(this.#deps.metadata.self.node)?.value ?? { htpasswd: [], oidc: [] };
     const own = publishable(this.#ownProviders(), published);
     return JSON.stringify(own) === JSON.stringify(published) ? undefined : own;
   }
 
   /** Returns the IDs of this node's published credentials that are missing from `next`. */
-  droppedBy(next: Providers): readonly string[] {
+  credentialsDroppedBy(next: Providers): readonly string[] {
     const published = this.#views.providers.get(this.#deps.metadata.self.node)?.value;
-    const kept = new Set(this.#provided(next).map(({ id }) => id));
-    return published === undefined ? [] : this.#provided(published).flatMap(({ id }) => (kept.has(id) ? [] : id));
+    const kept = new Set(this.#providerCredentials(next).map(({ id }) => id));
+    return published === undefined
+      ? []
+      : this.#providerCredentials(published).flatMap(({ id }) => (kept.has(id) ? [] : id));
   }
 
   /** Returns the versions of a user or robot that are in force, the latest first. */
@@ -207,7 +209,7 @@ export class AccountDirectory {
   }
 
   /** Returns the fields that bind a grant to the account or group that currently has this name. */
-  holderOf(name: string): Pick<Grant, "after" | "isForProvider" | "teamRobot"> {
+  grantBinding(name: string): Pick<Grant, "after" | "isForProvider" | "teamRobot"> {
     const robot = this.current.teamRobots.get(name);
     const group = groupIn(name);
     const account = group === undefined ? (robot?.latest ?? this.#account(name)) : localGroup(this.#views, group);
@@ -217,7 +219,7 @@ export class AccountDirectory {
   }
 
   /** Returns the fields that bind a group membership to the account that currently has this name. */
-  memberOf(name: string): Pick<GroupMember, "memberAfter" | "identity"> {
+  membershipBinding(name: string): Pick<GroupMember, "memberAfter" | "identity"> {
     const account = this.#account(name);
     const memberAfter = seenRemovals(this.#views.removals.get(name), account ?? this.current.people.get(name));
     return account === undefined ? { memberAfter } : { memberAfter, identity: identityOf(account) };
@@ -227,7 +229,7 @@ export class AccountDirectory {
     if (value === undefined) return undefined;
     const { who, right, match } = value;
     const isInForce = valuesInForce(versions, this.#views.removals.get(who)).some(
-      (grant) => grant.teamRobot === teamRobots.get(who)?.id && this.#isForHolder(grant),
+      (grant) => grant.teamRobot === teamRobots.get(who)?.id && this.#isForCurrentGrantee(grant),
     );
     return isInForce ? { who, right, match } : undefined;
   }
@@ -261,7 +263,7 @@ export class AccountDirectory {
     return own.some(({ value }) => value !== undefined) ? own : versions;
   }
 
-  #isForHolder(grant: Grant): boolean {
+  #isForCurrentGrantee(grant: Grant): boolean {
     const group = groupIn(grant.who);
     if (group !== undefined) return isForGroup(this.#views, group, grant);
     return grant.isForProvider !== true || this.#account(grant.who) === undefined;
@@ -296,7 +298,7 @@ export class AccountDirectory {
     return this.versionsIn(this.#views.accounts.get(name), this.#views.removals.get(name))[0];
   }
 
-  #provided({ htpasswd, ...oidc }: Providers): readonly Credential[] {
+  #providerCredentials({ htpasswd, ...oidc }: Providers): readonly Credential[] {
     return [
       ...htpasswd.map(({ name, hash }): Credential => ({ name, kind: "htpasswd", id: this.#idOf(hash), hash })),
       ...rulesIn(oidc).map(
@@ -362,7 +364,8 @@ export class AccountDirectory {
       if (kind === undefined) continue;
       for (const secret of secretsOf(versions)) yield { ...secret, name, kind, id: hashSecret(secret.hash) };
     }
-    for (const providers of this.#providers()) yield* this.#provided(providers).filter((one) => !this.#isHidden(one));
+    for (const providers of this.#providers())
+      yield* this.#providerCredentials(providers).filter((one) => !this.#isHidden(one));
     if (accounts.get(ADMIN) !== undefined) return;
     // A node without the password file cannot check the password, but accepts the tokens of a node that did.
     const { adminPassword } = this.#files;
@@ -378,7 +381,7 @@ export class AccountDirectory {
   /** Returns the providers of all members, in the same order on every node. Those of an evicted node do not count. */
   #providers(): readonly Providers[] {
     const { membership, metadata } = this.#deps;
-    const gone = goneMembers(membership);
+    const gone = formerMembers(membership);
     const nodes = new Set([
       metadata.self.node,
       ...membership

@@ -57,7 +57,7 @@ export class AuditLog {
     if (enforcement.phase === "off") return;
     this.#sequence += 1;
     const { origin, boot } = metadata.self;
-    const id = [sortable(Math.floor(clock.wallMs())), origin, boot, sortable(this.#sequence)].join("-");
+    const id = [toSortKey(Math.floor(clock.wallMs())), origin, boot, toSortKey(this.#sequence)].join("-");
     await transaction.putDocument(AUDIT_LOG, id, entry);
   }
 
@@ -86,20 +86,20 @@ export class AuditLog {
   /** Lists entries, newest first. Scans until the page is full, however few entries match the filter. */
   async list({ after, limit }: Page, filter: AuditFilter = {}): Promise<readonly AuditRecord[]> {
     const { sinceMs = 0, untilMs } = filter;
-    const newest = untilMs === undefined ? undefined : sortable(Math.max(0, untilMs) + ID_SKEW_MS);
-    const oldest = sortable(Math.max(0, sinceMs - ID_SKEW_MS));
+    const newest = untilMs === undefined ? undefined : toSortKey(Math.max(0, untilMs) + ID_SKEW_MS);
+    const oldest = toSortKey(Math.max(0, sinceMs - ID_SKEW_MS));
     const range = { after: after === undefined || (newest ?? after) < after ? newest : after, reverse: true };
     const records: AuditRecord[] = [];
     for await (const { name, versions } of this.#deps.metadata.reader.documents(AUDIT_LOG, range)) {
       const [version] = versions;
       if (version?.value !== undefined) {
         const record = { ...version.value, id: name, hlc: version.hlc, author: version.author };
-        if (passes(record, filter)) records.push(record);
+        if (matchesFilter(record, filter)) records.push(record);
       }
       if (records.length >= limit || name < oldest) break;
     }
     const sums = (await this.#failedLogins()).filter(
-      (sum) => (after === undefined || sum.id < after) && passes(sum, filter),
+      (sum) => (after === undefined || sum.id < after) && matchesFilter(sum, filter),
     );
     return [...records, ...sums].toSorted((left, right) => (left.id < right.id ? 1 : -1)).slice(0, limit);
   }
@@ -109,8 +109,8 @@ export class AuditLog {
     return documents.flatMap(({ versions: [version] }) => {
       if (version?.value === undefined) return [];
       const { hlc, author, dot, value } = version;
-      const id = [sortable(wallMsOf(hlc)), dot.origin, "logins", dot.seq].join("-");
-      return { id, hlc, author, action: "login.fail", subject: author.node, detail: describeSum(value) };
+      const id = [toSortKey(wallMsOf(hlc)), dot.origin, "logins", dot.seq].join("-");
+      return { id, hlc, author, action: "login.fail", subject: author.node, detail: describeFailedLogins(value) };
     });
   }
 
@@ -133,7 +133,7 @@ export class AuditLog {
   }
 }
 
-function passes({ author, action, hlc }: AuditRecord, filter: AuditFilter): boolean {
+function matchesFilter({ author, action, hlc }: AuditRecord, filter: AuditFilter): boolean {
   const { actor = "", action: wanted = "", sinceMs = 0, untilMs = Number.POSITIVE_INFINITY } = filter;
   const atMs = wallMsOf(hlc);
   return (
@@ -144,13 +144,13 @@ function passes({ author, action, hlc }: AuditRecord, filter: AuditFilter): bool
   );
 }
 
-function describeSum({ count, accounts }: FailedLoginSum): string {
+function describeFailedLogins({ count, accounts }: FailedLoginSum): string {
   const shown = accounts.slice(0, ACCOUNTS_SHOWN_MAX);
   const rest = shown.reduce((left, account) => left - account.count, count);
   const parts = [...shown, ...(rest > 0 ? [{ name: "other names", count: rest }] : [])];
   return `${count} on this day (UTC): ${parts.map((part) => `${part.count} as ${part.name}`).join(", ")}`;
 }
 
-function sortable(count: number): string {
+function toSortKey(count: number): string {
   return count.toString(36).padStart(9, "0");
 }

@@ -36,7 +36,7 @@ export class Enforcement {
   #domainLeft = new AbortController();
   #state: State;
   #stored: State | undefined;
-  #hasGivenWay = false;
+  #hasLeftDomain = false;
 
   private constructor(metadata: Metadata, keys: DocumentView<SigningKey>, state: State) {
     this.#metadata = metadata;
@@ -71,8 +71,8 @@ export class Enforcement {
   }
 
   /** Whether this node, since its start, has left its trust domain in order to join another. */
-  get hasGivenWay(): boolean {
-    return this.#hasGivenWay;
+  get hasLeftDomain(): boolean {
+    return this.#hasLeftDomain;
   }
 
   onDomainChanged(listener: () => void): void {
@@ -93,23 +93,23 @@ export class Enforcement {
     domain = this.domain,
     write?: (transaction: Transaction) => Promise<void>,
   ): Promise<void> {
-    if (this.#stored?.phase === phase && this.#stored.domain === domain) return this.#enter(this.#stored);
+    if (this.#stored?.phase === phase && this.#stored.domain === domain) return this.#setState(this.#stored);
     await this.#metadata.transact(this.#metadata.self.node, async (transaction) => {
       await write?.(transaction);
       transaction.putAccountsPhase(PHASES.indexOf(phase), domain);
     });
     this.#stored = { phase, domain };
-    this.#enter(this.#stored);
+    this.#setState(this.#stored);
   }
 
   /** Immediately rejects further writes from clients and peers. Resolves when in-flight writes are durable. */
   async isolate(): Promise<void> {
-    this.#hasGivenWay = true;
-    this.#enter({ phase: "pending", domain: WAITING });
+    this.#hasLeftDomain = true;
+    this.#setState({ phase: "pending", domain: WAITING });
     await this.store();
   }
 
-  #enter(state: State): void {
+  #setState(state: State): void {
     const hasMoved = state.domain !== this.domain;
     this.#state = state;
     if (!hasMoved) return;

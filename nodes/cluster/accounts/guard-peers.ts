@@ -30,13 +30,13 @@ export function guardPeers(service: PeerService, config: NodeConfig, { turnedOn 
     const calls = service(caller);
     return {
       ...calls,
-      replicate: (acks, signal) => until(turnedOn, calls.replicate(acks, signal)),
-      pull: (have, signal) => until(turnedOn, calls.pull(have, signal)),
+      replicate: (acks, signal) => untilAborted(turnedOn, calls.replicate(acks, signal)),
+      pull: (have, signal) => untilAborted(turnedOn, calls.pull(have, signal)),
     };
   };
 }
 
-async function* until<Frame>(signal: AbortSignal, frames: AsyncIterable<Frame>): AsyncGenerator<Frame> {
+async function* untilAborted<Frame>(signal: AbortSignal, frames: AsyncIterable<Frame>): AsyncGenerator<Frame> {
   for await (const frame of frames) {
     signal.throwIfAborted();
     yield frame;

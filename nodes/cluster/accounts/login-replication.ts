@@ -24,7 +24,7 @@ const RECENT_MS = 5_000;
 type Deps = Pick<Ports, "clock" | "timers"> & {
   readonly directory: Pick<PeerDirectory, "peer" | "peers">;
   readonly membership: Pick<Membership, "members">;
-  readonly accounts: Pick<AccountDirectory, "current" | "unpublished" | "lastOwnChange">;
+  readonly accounts: Pick<AccountDirectory, "current" | "unpublishedProviders" | "lastOwnChange">;
   readonly auditLog: Pick<AuditLog, "isWritable">;
 };
 
@@ -61,7 +61,7 @@ export class LoginReplication {
   async #awaitPublication(): Promise<void> {
     const { accounts, auditLog, timers } = this.#deps;
     for (let waitedMs = 0; waitedMs < PUBLICATION_WAIT_MS; waitedMs += PUBLICATION_POLL_MS) {
-      if (!auditLog.isWritable || accounts.unpublished() === undefined) return;
+      if (!auditLog.isWritable || accounts.unpublishedProviders() === undefined) return;
       await timers.sleep(PUBLICATION_POLL_MS);
     }
   }

@@ -41,7 +41,10 @@ export type RecordedLogin = {
 };
 
 /** `begunMs` is when the person was sent to the provider. `id` is random unless it is given. */
-type Terms = Pick<PersonLogin, "expiresMs" | "keyId" | "label"> & { readonly begunMs: number; readonly id?: string };
+type LoginOptions = Pick<PersonLogin, "expiresMs" | "keyId" | "label"> & {
+  readonly begunMs: number;
+  readonly id?: string;
+};
 
 type Deps = Pick<Ports, "clock" | "timers" | "random"> & {
   readonly metadata: Metadata;
@@ -58,7 +61,7 @@ export class PersonLogins {
   }
 
   /** Records a login durably. A person keeps the name from their first login. @throws {RegistryError} `DENIED` */
-  async start({ label, ...vouched }: Vouched, { begunMs, ...terms }: Terms): Promise<RecordedLogin> {
+  async start({ label, ...vouched }: Vouched, { begunMs, ...terms }: LoginOptions): Promise<RecordedLogin> {
     const { metadata, directory, auditLog, clock, random } = this.#deps;
     const personId = personIdOf(vouched);
     const name =
@@ -67,10 +70,13 @@ export class PersonLogins {
     const nowMs = clock.wallMs();
 
     const { token } = await metadata.transact(name, async (transaction) => {
-      expectNoneSince(begunMs, [await transaction.document(REMOVALS, name), ...directory.removalsOfPerson(personId)]);
+      expectNoRemovalSince(begunMs, [
+        await transaction.document(REMOVALS, name),
+        ...directory.removalsOfPerson(personId),
+      ]);
       const { person, after } = await this.#read(transaction, name);
       const { logins = [], droppedUpToMs = 0, lastLoginMs = 0 } = person ?? {};
-      if (logins.some((login) => login.id === id)) throw usedCode();
+      if (logins.some((login) => login.id === id)) throw codeUsedError();
       const startedMs = Math.max(nowMs, lastLoginMs + 1);
       const next = {
         ...vouched,
@@ -90,7 +96,7 @@ export class PersonLogins {
 
   /** @throws {RegistryError} `DENIED` if this command-line login request was already confirmed in a browser. */
   expectUnconfirmed(request: string): void {
-    if (this.#confirmations(request).length > 0) throw usedCode();
+    if (this.#confirmations(request).length > 0) throw codeUsedError();
   }
 
   /**
@@ -105,13 +111,13 @@ export class PersonLogins {
     const confirmations = this.#confirmations(request);
     const [first] = confirmations;
     if (first === undefined) return undefined;
-    if (confirmations.some(({ isEnded }) => isEnded === true)) throw usedCode();
+    if (confirmations.some(({ isEnded }) => isEnded === true)) throw codeUsedError();
     const { name, id, startedMs } = first;
     // The ID is not random, so that two nodes that collect concurrently record the same login.
     const login = { id: request, startedMs, expiresMs: startedMs + sessionMs, ...terms };
     const { token } = await metadata.transact(name, async (transaction) => {
       const { person, after } = await this.#read(transaction, name);
-      if (person?.logins.some((one) => one.id === id && one.isEnded !== true) !== true) throw usedCode();
+      if (person?.logins.some((one) => one.id === id && one.isEnded !== true) !== true) throw codeUsedError();
       const logins = [login, ...withEnded(person, (one) => one.id === id).logins];
       await transaction.putDocument(PEOPLE, name, { ...person, logins, after });
     });
@@ -189,10 +195,10 @@ export class PersonLogins {
       .toArray();
   }
 
-  async #endWhere(name: string, isMeant: (login: PersonLogin) => boolean): Promise<void> {
+  async #endWhere(name: string, matches: (login: PersonLogin) => boolean): Promise<void> {
     await this.#deps.metadata.transact(name, async (transaction) => {
       await transaction.useReserve();
-      await this.#update(transaction, name, (person) => withEnded(person, isMeant));
+      await this.#update(transaction, name, (person) => withEnded(person, matches));
     });
   }
 
@@ -212,11 +218,11 @@ export class PersonLogins {
   }
 }
 
-function withEnded(person: Person, isMeant: (login: PersonLogin) => boolean): Person {
-  return { ...person, logins: person.logins.map((login) => (isMeant(login) ? { ...login, isEnded: true } : login)) };
+function withEnded(person: Person, matches: (login: PersonLogin) => boolean): Person {
+  return { ...person, logins: person.logins.map((login) => (matches(login) ? { ...login, isEnded: true } : login)) };
 }
 
-function usedCode(): RegistryError {
+function codeUsedError(): RegistryError {
   const message = "this code was used already";
   return new RegistryError("DENIED", { hint: "run the command again for a new code" }, { message });
 }
@@ -225,7 +231,7 @@ function usedCode(): RegistryError {
  * Refuses a login that began before the person's account was removed. A provider may honour an authorization code that
  * was confirmed before it blocked the person, and Dex does so more than once.
  */
-function expectNoneSince(begunMs: number, removals: readonly ClusterDocument<Removal>[]): void {
+function expectNoRemovalSince(begunMs: number, removals: readonly ClusterDocument<Removal>[]): void {
   if (removals.flatMap(({ versions }) => versions).every(({ hlc }) => wallMsOf(hlc) <= begunMs)) return;
   const message = "your account was removed after this login began";
   throw new RegistryError("DENIED", { hint: "log in again" }, { message });

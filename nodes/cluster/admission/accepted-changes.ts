@@ -64,7 +64,7 @@ export async function* changesIn(
   throw new PeerError("failed", "the list of its changes broke off");
 }
 
-export function evictionsBeyond(evictions: Evictions, known: readonly Evictions[]): readonly AcceptedChange[] {
+export function evictionsNotIn(evictions: Evictions, known: readonly Evictions[]): readonly AcceptedChange[] {
   return Object.entries(evictions)
     .filter(([node, count]) => count > 0 && !known.some((other) => (other[node] ?? 0) >= count))
     .map(([subject, count]) => ({ action: count % 2 === 1 ? "member.evict" : "member.admit", subject }));

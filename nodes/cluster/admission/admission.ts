@@ -13,15 +13,15 @@ import type { AuditLog } from "../accounts/audit-log.ts";
 import { askReport } from "../membership/ask-report.ts";
 import type { ReachablePeer } from "../membership/peer-directory.ts";
 import { isAudited, isExpiredAuditEntry } from "./accepted-changes.ts";
-import { changesBeyond, isOlder, opsOf, type Sides, type StrangerPlace } from "./inspector.ts";
+import { changesMissingFrom, isOlder, opsOf, type Sides, type UntrustedEndpoint } from "./inspector.ts";
 import type { Inspection, JoinDomain, JoinDomainDeps } from "./join-domain.ts";
 
 /** An error hint. Members with protocol 3 or older do not report the untrusted nodes that have called them. */
-export const ASK_ITS_SEED =
+export const UNKNOWN_NODE_HINT =
   "check the name with meridian status; if the node has joined through a member of an earlier release, add --node with that member";
 
 const ASK_TIMEOUT_MS = 1_000;
-const VISIT_TIMEOUT_MS = 60_000;
+const INSPECTION_TIMEOUT_MS = 60_000;
 /** The limit applies per action, so that many pushes cannot hide one grant. */
 const LISTED_MAX = 1_000;
 
@@ -36,32 +36,36 @@ export class Admission {
   }
 
   /** Finds a node that awaits admission. Such a node calls only its seeds, so the other members are queried too. */
-  async find(node: string, signal: AbortSignal): Promise<StrangerPlace | undefined> {
-    const { strangers, inspector, directory } = this.#deps;
-    const stranger = strangers.all().find(({ nodeInfo }) => nodeInfo.node === node);
-    if (stranger !== undefined) return inspector.placeOf(stranger);
+  async find(node: string, signal: AbortSignal): Promise<UntrustedEndpoint | undefined> {
+    const { untrustedNodes, inspector, directory } = this.#deps;
+    const untrusted = untrustedNodes.all().find(({ nodeInfo }) => nodeInfo.node === node);
+    if (untrusted !== undefined) return inspector.endpointOf(untrusted);
     const reportOf = async (peer: ReachablePeer) =>
       await askReport(this.#deps, peer, { timeoutMs: ASK_TIMEOUT_MS, signal }, "brief");
-    const told = this.unadmitted(await Promise.all(directory.reachable().map(reportOf)));
-    const address = told.find((one) => one.node === node)?.address;
-    return address === undefined || !isNodeId(node) ? undefined : inspector.routed({ node, address });
+    const reported = this.unadmitted(await Promise.all(directory.reachable().map(reportOf)));
+    const address = reported.find((one) => one.node === node)?.address;
+    return address === undefined || !isNodeId(node) ? undefined : inspector.applyRoute({ node, address });
   }
 
   /** Lists the untrusted nodes seen here or in `reports`, except those that will join automatically. */
   unadmitted(reports: readonly (NodeReport | undefined)[] = []): UnadmittedJson[] {
-    const { strangers, joinDomain, inspector, metadata } = this.#deps;
-    const own = strangers.all().flatMap((stranger) => {
-      const reason = whyKeptOut(stranger.nodeInfo.node, metadata.self.node, joinDomain.inspectionOf(stranger) ?? {});
-      return reason === undefined ? [] : { ...inspector.placeOf(stranger), reason };
+    const { untrustedNodes, joinDomain, inspector, metadata } = this.#deps;
+    const own = untrustedNodes.all().flatMap((untrusted) => {
+      const reason = exclusionReason(
+        untrusted.nodeInfo.node,
+        metadata.self.node,
+        joinDomain.inspectionOf(untrusted) ?? {},
+      );
+      return reason === undefined ? [] : { ...inspector.endpointOf(untrusted), reason };
     });
     const all = [...own, ...reports.flatMap((report) => report?.unadmitted ?? [])];
     return all.filter(({ node }, index) => all.findIndex((one) => one.node === node) === index);
   }
 
   /** Explains why another cluster does not admit this node; `undefined` if none refuses it. */
-  whyWaiting(): string | undefined {
-    const { strangers, joinDomain, metadata } = this.#deps;
-    const found = strangers.all().flatMap((stranger) => joinDomain.inspectionOf(stranger)?.found ?? []);
+  waitingReason(): string | undefined {
+    const { untrustedNodes, joinDomain, metadata } = this.#deps;
+    const found = untrustedNodes.all().flatMap((untrusted) => joinDomain.inspectionOf(untrusted)?.found ?? []);
     const refusing = found.filter(({ meeting }) => meeting.stranger.isReady && !meeting.own.isAdmitted);
     if (refusing.length === 0) return undefined;
     const where =
@@ -74,7 +78,7 @@ export class Admission {
     const { enforcement, telemetry } = this.#deps;
     const isReady = enforcement.phase === "ready";
     const reasons = new Set(
-      isReady ? this.unadmitted().map(({ node, reason }) => `${node}: ${reason}`) : [this.whyWaiting() ?? []].flat(),
+      isReady ? this.unadmitted().map(({ node, reason }) => `${node}: ${reason}`) : [this.waitingReason() ?? []].flat(),
     );
     for (const reason of reasons.difference(this.#logged)) {
       telemetry.log("warn", isReady ? "a node is not admitted" : "this node is not admitted", { reason });
@@ -84,12 +88,12 @@ export class Admission {
 
   /** Lists what `admit` would merge. @throws {RegistryError} */
   async review(node: string, signal: AbortSignal): Promise<AdmissionReviewJson> {
-    const stranger = await this.find(node, signal);
-    if (stranger === undefined) {
+    const untrusted = await this.find(node, signal);
+    if (untrusted === undefined) {
       const message = "no running node of this name waits for admission here";
-      throw new RegistryError("NAME_UNKNOWN", { hint: ASK_ITS_SEED }, { message });
+      throw new RegistryError("NAME_UNKNOWN", { hint: UNKNOWN_NODE_HINT }, { message });
     }
-    return await this.#visit(stranger, signal, async ({ own, theirs }) => {
+    return await this.#inspect(untrusted, signal, async ({ own, theirs }) => {
       // Anyone with the initial password is an administrator at a new node, and must not read the cluster from there.
       if (isOlderCluster({ own, theirs })) {
         const message = `${node} had accounts before this cluster did; log in there to see what it holds`;
@@ -99,7 +103,7 @@ export class Admission {
       let count = 0;
       let audited = 0;
       let hasExpiredEntries = false;
-      for await (const change of changesBeyond(theirs, own)) {
+      for await (const change of changesMissingFrom(theirs, own)) {
         if (isExpiredAuditEntry(change)) {
           hasExpiredEntries = true;
           continue;
@@ -116,11 +120,11 @@ export class Admission {
   }
 
   /** Durably admits the ops that the node holds now, whichever node delivers them. @throws {RegistryError} */
-  async admit(stranger: StrangerPlace, actor: string, signal: AbortSignal): Promise<void> {
+  async admit(untrusted: UntrustedEndpoint, actor: string, signal: AbortSignal): Promise<void> {
     const { metadata, enforcement, auditLog } = this.#deps;
     const by = enforcement.domain;
-    await this.#visit(stranger, signal, async ({ own, theirs }) => {
-      await this.#expectAdminKept({ own, theirs });
+    await this.#inspect(untrusted, signal, async ({ own, theirs }) => {
+      await this.#expectAdminPasswordKept({ own, theirs });
       const held = Buffer.from(encodeVersionVector(opsOf(theirs).tellable())).toString("base64");
       const admitted = {
         by,
@@ -134,7 +138,7 @@ export class Admission {
         await transaction.putDocument(ADMISSIONS, hashSecret(JSON.stringify(admitted)), admitted);
         await auditLog.append(transaction, {
           action: "member.admit",
-          subject: stranger.node,
+          subject: untrusted.node,
           detail: "with what it accepted before it met the cluster",
         });
       });
@@ -142,30 +146,30 @@ export class Admission {
   }
 
   /** Refuses an admission in which the node's stored `admin` password would replace this cluster's password file. */
-  async #expectAdminKept({ own, theirs }: Sides): Promise<void> {
+  async #expectAdminPasswordKept({ own, theirs }: Sides): Promise<void> {
     if (isOlderCluster({ own, theirs })) return;
     if (hasLiveVersion(await this.#deps.metadata.reader.document(ACCOUNTS, ADMIN))) return;
     const { node } = theirs.nodeInfo;
-    for await (const { action, subject } of changesBeyond(theirs, own)) {
+    for await (const { action, subject } of changesMissingFrom(theirs, own)) {
       if (action !== `${ACCOUNTS.name}.set` || subject !== ADMIN) continue;
       const message = `the password that was set for ${ADMIN} at ${node} would replace this cluster's password file; run \`meridian user passwd ${ADMIN}\` here first`;
       throw new RegistryError("UNSUPPORTED", { node }, { status: 409, message });
     }
   }
 
-  async #visit<Result>(
-    stranger: StrangerPlace,
+  async #inspect<Result>(
+    untrusted: UntrustedEndpoint,
     signal: AbortSignal,
-    look: (sides: Sides) => Promise<Result>,
+    examine: (sides: Sides) => Promise<Result>,
   ): Promise<Result> {
-    const { node } = stranger;
-    const lookIfUpgraded = async (sides: Sides): Promise<Result> => {
-      if (sides.theirs.nodeInfo.domain !== undefined) return await look(sides);
+    const { node } = untrusted;
+    const examineIfUpgraded = async (sides: Sides): Promise<Result> => {
+      if (sides.theirs.nodeInfo.domain !== undefined) return await examine(sides);
       const message = `${node} is too old to be admitted; upgrade it`;
       throw new RegistryError("UNSUPPORTED", { node }, { status: 409, message });
     };
-    const options = { timeoutMs: VISIT_TIMEOUT_MS, signal };
-    const { answer, failure } = await this.#deps.inspector.visit(stranger, options, lookIfUpgraded);
+    const options = { timeoutMs: INSPECTION_TIMEOUT_MS, signal };
+    const { answer, failure } = await this.#deps.inspector.inspect(untrusted, options, examineIfUpgraded);
     if (failure === undefined) return answer;
     const message = `cannot ask ${node} what it holds: ${failure.error.message}`;
     throw new RegistryError("UNAVAILABLE", { node }, { message });
@@ -176,7 +180,7 @@ function isOlderCluster({ own, theirs }: Sides): boolean {
   return theirs.nodeInfo.accounts === "ready" && isOlder(theirs, own);
 }
 
-function whyKeptOut(node: string, self: string, { found, problem }: Inspection): string | undefined {
+function exclusionReason(node: string, self: string, { found, problem }: Inspection): string | undefined {
   if (problem !== undefined) return `it cannot be asked what it holds: ${problem}`;
   if (found === undefined || !found.meeting.stranger.hasChanges) return undefined;
   const { isReady, isAdmitted } = found.meeting.stranger;

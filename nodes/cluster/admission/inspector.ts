@@ -13,10 +13,10 @@ import type { Ports } from "../../ports/ports.ts";
 import type { Meeting, Party } from "../../protocol/admission.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { AccountDirectory } from "../accounts/account-directory.ts";
-import type { Asked, AskOptions } from "../membership/ask-members.ts";
+import type { AskOptions, AskResult } from "../membership/ask-members.ts";
 import { askPeer } from "../membership/ask-members.ts";
-import { changesIn, evictionsBeyond } from "./accepted-changes.ts";
-import type { Stranger } from "./strangers.ts";
+import { changesIn, evictionsNotIn } from "./accepted-changes.ts";
+import type { UntrustedNode } from "./untrusted-nodes.ts";
 
 export type InspectorDeps = Pick<Ports, "peers" | "timers"> & {
   readonly config: Pick<NodeConfig, "routes" | "join">;
@@ -31,7 +31,7 @@ export type Side = Pick<NodeReport, "nodeInfo" | "held" | "parked" | "domainRepo
   readonly members?: readonly MemberNews[] | undefined;
 };
 export type Sides = { readonly own: Side; readonly theirs: Side };
-export type StrangerPlace = { readonly node: NodeId; readonly address: PeerAddress };
+export type UntrustedEndpoint = { readonly node: NodeId; readonly address: PeerAddress };
 
 export class Inspector {
   readonly #deps: InspectorDeps;
@@ -41,36 +41,36 @@ export class Inspector {
     this.#deps = deps;
   }
 
-  placeOf({ address, nodeInfo: { node, advertise } }: Stranger): StrangerPlace {
-    return address === undefined ? this.routed({ node, address: advertise.peer }) : { node, address };
+  endpointOf({ address, nodeInfo: { node, advertise } }: UntrustedNode): UntrustedEndpoint {
+    return address === undefined ? this.applyRoute({ node, address: advertise.peer }) : { node, address };
   }
 
   /** Prefers the address that this node's configuration has for the node. */
-  routed({ node, address }: StrangerPlace): StrangerPlace {
+  applyRoute({ node, address }: UntrustedEndpoint): UntrustedEndpoint {
     return { node, address: this.#deps.config.routes.get(node) ?? address };
   }
 
   /** Connects to the untrusted node, and calls `examine` with both nodes' state while the connection is open. */
-  async visit<Result>(
-    stranger: StrangerPlace,
+  async inspect<Result>(
+    untrusted: UntrustedEndpoint,
     options: AskOptions,
-    look: (sides: Sides) => Promise<Result>,
-  ): Promise<Asked<Result>> {
+    examine: (sides: Sides) => Promise<Result>,
+  ): Promise<AskResult<Result>> {
     const { ownInfo, peers } = this.#deps;
-    const greeting = (): NodeInfo => ({ ...ownInfo(), domain: INSPECTING });
-    this.#peers ??= peers(greeting);
-    const target = { peers: this.#peers, address: stranger.address };
+    const handshake = (): NodeInfo => ({ ...ownInfo(), domain: INSPECTING });
+    this.#peers ??= peers(handshake);
+    const target = { peers: this.#peers, address: untrusted.address };
     return await askPeer(this.#deps, target, options, async (link, signal) => {
-      const { node, domain } = await link.greet(greeting(), signal);
-      if (node !== stranger.node) throw new PeerError("failed", `${node} answers at its address`);
+      const { node, domain } = await link.greet(handshake(), signal);
+      if (node !== untrusted.node) throw new PeerError("failed", `${node} answers at its address`);
       const members =
         domain === undefined ? await link.compareMembers({ digest: new Uint8Array(16), news: [] }, signal) : undefined;
       const theirs: Side = { ...(await link.report(signal)), members, pull: (have) => link.pull(have, signal) };
-      return await look({ own: await this.#ownSide(), theirs });
+      return await examine({ own: await this.#ownSide(), theirs });
     });
   }
 
-  async meeting(sides: Sides): Promise<Meeting> {
+  async compare(sides: Sides): Promise<Meeting> {
     const { own, theirs } = sides;
     const isAlone = Object.keys(own.domainReport?.evictions ?? {}).every((node) => node === own.nodeInfo.node);
     return {
@@ -127,7 +127,7 @@ export function opsOf({ held, parked }: Side): VersionVector {
 }
 
 /** Yields what clients changed at `source`, unless `target` holds it or `admissions` include it. */
-export async function* changesBeyond(
+export async function* changesMissingFrom(
   source: Side,
   target: Side,
   admissions: readonly Admitted[] = [],
@@ -135,7 +135,7 @@ export async function* changesBeyond(
   const known = admittedOps(admissions);
   known.merge(opsOf(target));
   if (source.domainReport !== undefined && target.domainReport !== undefined) {
-    yield* evictionsBeyond(
+    yield* evictionsNotIn(
       source.domainReport.evictions,
       [target.domainReport, ...admissions].map(({ evictions }) => evictions),
     );
@@ -146,11 +146,11 @@ export async function* changesBeyond(
 
 async function partyOf(side: Side, other: Side): Promise<Party> {
   const { admissions = [], evictions = {} } = other.domainReport ?? {};
-  const hasChanges = await hasAny(changesBeyond(side, other));
+  const hasChanges = await hasAny(changesMissingFrom(side, other));
   return {
     isReady: side.nodeInfo.accounts === "ready",
     hasChanges,
-    isAdmitted: !hasChanges || (admissions.length > 0 && !(await hasAny(changesBeyond(side, other, admissions)))),
+    isAdmitted: !hasChanges || (admissions.length > 0 && !(await hasAny(changesMissingFrom(side, other, admissions)))),
     isListed: Object.hasOwn(evictions, side.nodeInfo.node),
   };
 }

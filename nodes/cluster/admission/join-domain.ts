@@ -17,85 +17,90 @@ import type { Enforcement } from "../accounts/enforcement.ts";
 import type { Membership } from "../membership/membership.ts";
 import type { PeerDirectory } from "../membership/peer-directory.ts";
 import { type Inspector, isOlder, type Side, type Sides } from "./inspector.ts";
-import type { Stranger, Strangers } from "./strangers.ts";
+import type { UntrustedNode, UntrustedNodes } from "./untrusted-nodes.ts";
 
 const INSPECTION_TIMEOUT_MS = 10_000;
 const INSPECTION_PERIOD_MS = 2_000;
-const INSPECTIONS_AT_ONCE = 8;
+const INSPECTION_CONCURRENCY = 8;
 
 export type JoinDomainDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
   readonly metadata: Metadata;
   readonly enforcement: Enforcement;
   readonly directory: Pick<PeerDirectory, "reachable">;
-  readonly membership: Pick<Membership, "hear" | "driver">;
-  readonly strangers: Strangers;
+  readonly membership: Pick<Membership, "receiveGossip" | "driver">;
+  readonly untrustedNodes: UntrustedNodes;
   readonly inspector: Inspector;
 };
 
-type Found = Sides & { readonly meeting: Meeting };
-export type Inspection = { readonly found?: Found; readonly problem?: string };
-type Remembered = Inspection & { readonly state: string; readonly atMs: number };
+type InspectionResult = Sides & { readonly meeting: Meeting };
+export type Inspection = { readonly found?: InspectionResult; readonly problem?: string };
+type CachedInspection = Inspection & { readonly state: string; readonly atMs: number };
 
 export class JoinDomain {
   readonly #deps: JoinDomainDeps;
-  readonly #inspections = new Map<NodeId, Remembered>();
+  readonly #inspections = new Map<NodeId, CachedInspection>();
 
   constructor(deps: JoinDomainDeps) {
     this.#deps = deps;
   }
 
   /** Returns the last inspection, unless either side has restarted or changed its domain since. */
-  inspectionOf(stranger: Stranger): Remembered | undefined {
-    const last = this.#inspections.get(stranger.nodeInfo.node);
-    return last?.state === this.#stateOf(stranger) ? last : undefined;
+  inspectionOf(untrusted: UntrustedNode): CachedInspection | undefined {
+    const last = this.#inspections.get(untrusted.nodeInfo.node);
+    return last?.state === this.#cacheKeyOf(untrusted) ? last : undefined;
   }
 
   /** Must not run concurrently with anything else that changes the phase or the domain. */
   async step(signal: AbortSignal): Promise<void> {
-    const { enforcement, strangers } = this.#deps;
-    const hasMetDomain = strangers.all().some(({ nodeInfo }) => nodeInfo.domain !== undefined);
-    if (enforcement.domain === NO_DOMAIN && hasMetDomain) await this.#giveWay();
+    const { enforcement, untrustedNodes } = this.#deps;
+    const hasMetDomain = untrustedNodes.all().some(({ nodeInfo }) => nodeInfo.domain !== undefined);
+    if (enforcement.domain === NO_DOMAIN && hasMetDomain) await this.#leaveDomain();
 
     const { domain } = enforcement;
-    const inspected = await Promise.all(this.#due().map(async (stranger) => await this.#inspect(stranger, signal)));
+    const inspected = await Promise.all(
+      this.#dueForInspection().map(async (untrusted) => await this.#inspect(untrusted, signal)),
+    );
     const all = inspected.flatMap(({ found }) => found ?? []);
     for (const found of all.toSorted((left, right) => (isOlder(left.theirs, right.theirs) ? -1 : 1))) {
       if (enforcement.domain === domain) await this.#actOn(found);
     }
   }
 
-  #due(): readonly Stranger[] {
-    const all = this.#deps.strangers.all();
+  #dueForInspection(): readonly UntrustedNode[] {
+    const all = this.#deps.untrustedNodes.all();
     const names = new Set(all.map(({ nodeInfo }) => nodeInfo.node));
     for (const node of this.#inspections.keys()) if (!names.has(node)) this.#inspections.delete(node);
-    const lastMs = (stranger: Stranger): number => this.inspectionOf(stranger)?.atMs ?? Number.MIN_SAFE_INTEGER;
+    const lastMs = (untrusted: UntrustedNode): number => this.inspectionOf(untrusted)?.atMs ?? Number.MIN_SAFE_INTEGER;
     return all
-      .filter((stranger) => stranger.heardMs >= lastMs(stranger) + INSPECTION_PERIOD_MS)
+      .filter((untrusted) => untrusted.lastSeenMs >= lastMs(untrusted) + INSPECTION_PERIOD_MS)
       .toSorted((left, right) => lastMs(left) - lastMs(right))
-      .slice(0, INSPECTIONS_AT_ONCE);
+      .slice(0, INSPECTION_CONCURRENCY);
   }
 
-  #stateOf({ nodeInfo: { nonce, domain, accounts } }: Stranger): string {
+  #cacheKeyOf({ nodeInfo: { nonce, domain, accounts } }: UntrustedNode): string {
     // Nodes of older releases keep sending `pending` in their calls after they are ready.
     const phase = domain === undefined ? accounts !== undefined : accounts;
     return [nonce, domain, phase, this.#deps.enforcement.domain].join();
   }
 
-  async #inspect(stranger: Stranger, signal: AbortSignal): Promise<Inspection> {
+  async #inspect(untrusted: UntrustedNode, signal: AbortSignal): Promise<Inspection> {
     const { inspector, clock } = this.#deps;
-    const look = async (sides: Sides): Promise<Found> => ({ ...sides, meeting: await inspector.meeting(sides) });
+    const examine = async (sides: Sides): Promise<InspectionResult> => ({
+      ...sides,
+      meeting: await inspector.compare(sides),
+    });
     const options = { timeoutMs: INSPECTION_TIMEOUT_MS, signal };
-    const { answer, failure } = await inspector.visit(inspector.placeOf(stranger), options, look);
+    const { answer, failure } = await inspector.inspect(inspector.endpointOf(untrusted), options, examine);
     const inspection: Inspection = failure === undefined ? { found: answer } : { problem: failure.error.message };
-    this.#inspections.set(stranger.nodeInfo.node, {
+    this.#inspections.set(untrusted.nodeInfo.node, {
       ...inspection,
-      state: this.#stateOf(stranger),
+      state: this.#cacheKeyOf(untrusted),
       atMs: clock.monotonicMs(),
     });
     return inspection;
   }
 
-  async #actOn({ own, theirs, meeting }: Found): Promise<void> {
+  async #actOn({ own, theirs, meeting }: InspectionResult): Promise<void> {
     const { enforcement, directory, metadata, telemetry } = this.#deps;
     const { node: peer, domain } = theirs.nodeInfo;
     if (domain === undefined) return await this.#actOnLegacy({ own, theirs, meeting });
@@ -104,37 +109,37 @@ export class JoinDomain {
       // The other node may have seen writes made here since the inspection, and then both would leave their domains.
       const isCurrent = own.held.covers(metadata.versionVector());
       const party = isCurrent ? meeting.own : { ...meeting.own, hasChanges: true, isAdmitted: false };
-      if (givesWay({ ...meeting, own: party })) await this.#giveWay();
+      if (givesWay({ ...meeting, own: party })) await this.#leaveDomain();
       return;
     }
 
     const isCatchingUp = directory.reachable().some(({ nodeInfo }) => nodeInfo.accounts === "ready");
     if (isCatchingUp || !mayJoin(meeting)) return;
-    if (enforcement.domain !== WAITING) return await this.#giveWay();
+    if (enforcement.domain !== WAITING) return await this.#leaveDomain();
     await this.#dropOwnState(theirs);
     await enforcement.store("pending", domain);
     telemetry.log("info", "this node joins a cluster with accounts", { peer });
   }
 
-  async #actOnLegacy({ theirs, meeting }: Found): Promise<void> {
-    const { enforcement, strangers, inspector } = this.#deps;
+  async #actOnLegacy({ theirs, meeting }: InspectionResult): Promise<void> {
+    const { enforcement, untrustedNodes, inspector } = this.#deps;
     // The other node accepts anonymous pushes until its handshake with this one, so nothing can be decided yet.
     if (theirs.nodeInfo.accounts === undefined) return;
     const outside = enforcement.domain === WAITING ? "waiting" : undefined;
     const position = enforcement.domain === NO_DOMAIN ? "founding" : (outside ?? "member");
     const verdict = judgeLegacy(meeting, position, await inspector.hasSharedHistory(theirs));
-    if (verdict === "give-way") await this.#giveWay();
+    if (verdict === "give-way") await this.#leaveDomain();
     if (verdict !== "trust") return;
     if (position === "waiting") await this.#dropOwnState(theirs);
-    strangers.trust(theirs.nodeInfo);
+    untrustedNodes.trust(theirs.nodeInfo);
     // An older node announces itself and requests the member list only once, and this node refused that call.
-    this.#deps.membership.driver.tellWhenMet(theirs.nodeInfo.node);
-    this.#deps.membership.hear(theirs.nodeInfo.node, theirs.members ?? []);
+    this.#deps.membership.driver.sendMembersOnConnect(theirs.nodeInfo.node);
+    this.#deps.membership.receiveGossip(theirs.nodeInfo.node, theirs.members ?? []);
   }
 
-  async #giveWay(): Promise<void> {
+  async #leaveDomain(): Promise<void> {
     await this.#deps.enforcement.isolate();
-    this.#deps.strangers.news.notify();
+    this.#deps.untrustedNodes.changed.notify();
   }
 
   /** Drops this node's own signing key, domain record and uploads, which must not be valid in the new domain. */

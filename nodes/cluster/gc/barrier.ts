@@ -10,7 +10,7 @@ import type { NodeId } from "../../../shared/cluster/identity.ts";
 import type { VersionVector } from "../../../shared/crdt/version-vector.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import { findIncomplete } from "../../storage/gc/references.ts";
-import { goneMembers, otherMembers } from "../membership/other-members.ts";
+import { formerMembers, otherMembers } from "../membership/other-members.ts";
 import { outdatedMembers } from "../membership/outdated-members.ts";
 import { syncBarrier } from "../replication/sync-barrier.ts";
 import type { GcDeps } from "./gc-deps.ts";
@@ -42,7 +42,7 @@ export function removalState(deps: GcDeps): GcState {
     );
   }
   if (upgradeState === "unknown") return waiting("this node has not joined the cluster yet");
-  if (metadata.writeGate.reason("leaving") !== undefined || goneMembers(membership).has(metadata.self.node)) {
+  if (metadata.writeGate.reason("leaving") !== undefined || formerMembers(membership).has(metadata.self.node)) {
     return waiting("this node is leaving, or is no member any more");
   }
   const problem = localProblem(deps);

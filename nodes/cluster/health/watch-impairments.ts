@@ -13,7 +13,7 @@ import type { Metadata } from "../../storage/metadata/metadata.ts";
 import { askReport } from "../membership/ask-report.ts";
 import type { Drain } from "../membership/drain.ts";
 import type { Membership } from "../membership/membership.ts";
-import { goneMembers } from "../membership/other-members.ts";
+import { formerMembers } from "../membership/other-members.ts";
 import type { PeerDirectory } from "../membership/peer-directory.ts";
 import type { Replicate } from "../replication/replicate.ts";
 import { Notifier } from "../runtime/notifier.ts";
@@ -136,7 +136,7 @@ export class WatchImpairments {
   /** The search is complete when every member that could do better has answered. */
   async #findBetter(signal: AbortSignal): Promise<{ better: NodeId | undefined; isComplete: boolean }> {
     const { directory, membership, drain } = this.#deps;
-    const gone = goneMembers(membership);
+    const gone = formerMembers(membership);
     const peers = directory.reachable().filter(({ nodeInfo: { node } }) => !gone.has(node) && !drain.isDrained(node));
     const known = peers.filter(({ nodeInfo }) => nodeInfo.node === this.#better);
     if (known.length === 0) this.#turn = this.#turn + ASKED_MAX < peers.length ? this.#turn + ASKED_MAX : 0;

@@ -14,7 +14,7 @@ import type { AskRegistry, RegistryAnswer } from "../../ports/ask-registry.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { Membership } from "../membership/membership.ts";
-import { goneMembers } from "../membership/other-members.ts";
+import { formerMembers } from "../membership/other-members.ts";
 import type { PeerDirectory } from "../membership/peer-directory.ts";
 import { pause, within } from "../runtime/deadline.ts";
 import { Notifier } from "../runtime/notifier.ts";
@@ -75,7 +75,7 @@ export class WatchIsolation {
   }
 
   #reachesMember(): boolean {
-    const gone = goneMembers(this.#deps.membership);
+    const gone = formerMembers(this.#deps.membership);
     return this.#deps.directory.reachable().some(({ nodeInfo }) => !gone.has(nodeInfo.node));
   }
 

@@ -15,12 +15,12 @@ import { askPeer } from "../membership/ask-members.ts";
 import type { Membership } from "../membership/membership.ts";
 import { isReachable, type PeerDirectory } from "../membership/peer-directory.ts";
 import { within } from "../runtime/deadline.ts";
+import type { ActivePushes } from "./active-pushes.ts";
 import { LeaveCluster, type LeaveClusterDeps } from "./leave-cluster.ts";
-import type { PushesUnderWay } from "./pushes-under-way.ts";
 
 /** How long a leaving node waits for its ops, and the blobs that only it holds, to be copied to other nodes. */
 const LEAVE_MS_MAX = 60_000;
-const GREET_TIMEOUT_MS = 5_000;
+const HANDSHAKE_TIMEOUT_MS = 5_000;
 
 type DeparturesDeps = LeaveClusterDeps &
   Pick<Ports, "peers"> & {
@@ -28,18 +28,18 @@ type DeparturesDeps = LeaveClusterDeps &
     readonly ownInfo: () => NodeInfo;
     readonly membership: Pick<Membership, "rejoin">;
     readonly directory: Pick<PeerDirectory, "peer">;
-    readonly pushes: Pick<PushesUnderWay, "finished">;
+    readonly pushes: Pick<ActivePushes, "waitUntilFinished">;
   };
 
 /** Whether this member's version supports `Departures.run`. */
-export function takesDepartures(member: ClusterMember): boolean {
+export function supportsDeparture(member: ClusterMember): boolean {
   return member.isSelf || supports(member, "depart");
 }
 
 export class Departures {
   readonly #deps: DeparturesDeps;
   readonly #leaveCluster: LeaveCluster;
-  #leaves = 0;
+  #activeLeaves = 0;
 
   constructor(deps: DeparturesDeps) {
     this.#deps = deps;
@@ -48,7 +48,7 @@ export class Departures {
 
   /** Whether this node is leaving or has left. True before writes are blocked, so clients are redirected first. */
   get isLeaving(): boolean {
-    return this.#leaves > 0 || this.#deps.metadata.writeGate.reason("leaving") !== undefined;
+    return this.#activeLeaves > 0 || this.#deps.metadata.writeGate.reason("leaving") !== undefined;
   }
 
   /** @throws {RegistryError} as `LeaveCluster.run` does, and when the member does not answer. */
@@ -79,13 +79,13 @@ export class Departures {
     const { membership, pushes } = this.#deps;
     if (action === "rejoin") return await membership.rejoin();
     await this.#leaveCluster.expectPossible(LEAVE_MS_MAX, signal);
-    this.#leaves += 1;
+    this.#activeLeaves += 1;
     try {
-      await pushes.finished(signal);
+      await pushes.waitUntilFinished(signal);
       signal.throwIfAborted();
       await this.#leaveCluster.run(LEAVE_MS_MAX, signal);
     } finally {
-      this.#leaves -= 1;
+      this.#activeLeaves -= 1;
     }
   }
 
@@ -102,16 +102,16 @@ export class Departures {
       address: peer !== undefined && isReachable(peer) ? peer.address : (config.routes.get(node) ?? address),
     };
     const { answer, failure } = await askPeer(this.#deps, target, { signal }, async (link) => {
-      await within(timers, GREET_TIMEOUT_MS, async (limit) => await link.greet(ownInfo(), limit), signal);
+      await within(timers, HANDSHAKE_TIMEOUT_MS, async (limit) => await link.greet(ownInfo(), limit), signal);
       return await link.depart({ node, action }, signal);
     });
     if (failure === undefined) return answer;
     signal.throwIfAborted();
-    return unanswered({ node, status }, action, failure);
+    return refusalForFailure({ node, status }, action, failure);
   }
 }
 
-function unanswered(
+function refusalForFailure(
   { node, status }: Pick<ClusterMember, "node" | "status">,
   action: DepartureRequest["action"],
   { reason, error }: NoAnswer,

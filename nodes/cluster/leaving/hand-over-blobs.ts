@@ -28,7 +28,7 @@ import type { HandOverPolicy } from "./hand-over-policy.ts";
 
 const ASK_TIMEOUT_MS = 2_000;
 /** Time after which a node that has promised nothing is skipped: its disk may be full. */
-const REPLICA_PATIENCE_MS = 20_000;
+const REPLICA_TIMEOUT_MS = 20_000;
 
 export type HandOverBlobsDeps = Pick<Ports, "clock" | "timers"> & {
   readonly reader: Pick<MetadataReader, "blobs" | "repositoryOfBlob" | "largeManifests">;
@@ -38,47 +38,47 @@ export type HandOverBlobsDeps = Pick<Ports, "clock" | "timers"> & {
   readonly rules: HandOverPolicy;
 };
 
-type Held = { readonly digest: Digest; readonly size: number; readonly isManifest?: true };
+type LocalBlob = { readonly digest: Digest; readonly size: number; readonly isManifest?: true };
 
 export class HandOverBlobs {
   readonly #deps: HandOverBlobsDeps;
   /** The blobs and manifests not yet examined. */
-  readonly #batches: AsyncGenerator<readonly Held[], void>;
+  readonly #batches: AsyncGenerator<readonly LocalBlob[], void>;
   /** The examined blobs and manifests that no remaining node has promised to keep. */
-  readonly #left = new Map<Digest, Held>();
+  readonly #pending = new Map<Digest, LocalBlob>();
   /** The monotonic time from which each node is skipped, unless it promises something before. */
   readonly #deadlines = new Map<NodeId, number>();
-  #isAllSeen = false;
+  #isScanComplete = false;
 
   constructor(deps: HandOverBlobsDeps) {
     this.#deps = deps;
-    this.#batches = batchesOf(everything(deps));
+    this.#batches = batchesOf(listLocalBlobs(deps));
   }
 
-  get isOver(): boolean {
-    return this.#isAllSeen && this.#left.size === 0;
+  get isComplete(): boolean {
+    return this.#isScanComplete && this.#pending.size === 0;
   }
 
   /** The count and size of the blobs that no other node has promised to keep yet. */
-  get left(): { readonly blobs: number; readonly bytes: number } {
-    return { blobs: this.#left.size, bytes: this.#left.values().reduce((sum, { size }) => sum + size, 0) };
+  get pending(): { readonly blobs: number; readonly bytes: number } {
+    return { blobs: this.#pending.size, bytes: this.#pending.values().reduce((sum, { size }) => sum + size, 0) };
   }
 
   /** Offers the pending blobs to peers once, then those not yet examined. Resolves early when `signal` aborts. */
   async advance(signal: AbortSignal): Promise<void> {
     await this.#dropUnreadable();
     await this.#deps.rules.trace(signal);
-    const left = [...this.#left.values()];
-    for (let at = 0; at < left.length && !signal.aborted; at += DIGESTS_ASKED_MAX) {
-      await this.#ask(left.slice(at, at + DIGESTS_ASKED_MAX), signal);
+    const pending = [...this.#pending.values()];
+    for (let at = 0; at < pending.length && !signal.aborted; at += DIGESTS_ASKED_MAX) {
+      await this.#offerBatch(pending.slice(at, at + DIGESTS_ASKED_MAX), signal);
     }
     // Bound memory: promised blobs are dropped, and no more are pending than a peer can queue.
-    while (!this.#isAllSeen && this.#left.size < KEPT_WAITING_MAX && !signal.aborted) {
+    while (!this.#isScanComplete && this.#pending.size < KEPT_WAITING_MAX && !signal.aborted) {
       const { done, value: batch } = await this.#batches.next();
-      this.#isAllSeen = done === true;
+      this.#isScanComplete = done === true;
       if (batch === undefined) continue;
-      for (const held of batch) this.#left.set(held.digest, held);
-      await this.#ask(batch, signal);
+      for (const held of batch) this.#pending.set(held.digest, held);
+      await this.#offerBatch(batch, signal);
     }
   }
 
@@ -88,7 +88,7 @@ export class HandOverBlobs {
    */
   async barredFrom(regions: readonly Region[]): Promise<readonly Digest[]> {
     const barred: Digest[] = [];
-    for (const held of this.#left.values()) {
+    for (const held of this.#pending.values()) {
       if ((await this.#allowedAmong(regions, held))?.length !== 0) continue;
       await this.#deps.rules.expectUnneeded(held.digest, regions);
       barred.push(held.digest);
@@ -98,7 +98,7 @@ export class HandOverBlobs {
 
   /** Stops looking for a node to keep the blob. */
   drop(digest: Digest): void {
-    this.#left.delete(digest);
+    this.#pending.delete(digest);
     this.#deps.rules.forget(digest);
   }
 
@@ -110,50 +110,50 @@ export class HandOverBlobs {
   /** Skips unreadable blobs that are in no repository: a failing disk is a common reason to leave. */
   async #dropUnreadable(): Promise<void> {
     const { blobs, reader } = this.#deps;
-    for (const { digest, isManifest } of this.#left.values()) {
+    for (const { digest, isManifest } of this.#pending.values()) {
       if (isManifest === true || (await blobs.readableSize(digest)) !== undefined) continue;
       if ((await reader.repositoryOfBlob(digest)) === undefined) this.drop(digest);
     }
   }
 
-  async #ask(batch: readonly Held[], signal: AbortSignal): Promise<void> {
+  async #offerBatch(batch: readonly LocalBlob[], signal: AbortSignal): Promise<void> {
     const members = this.#deps.directory.reachable();
     if (members.length === 0) return;
 
     const question = { digests: digestsOf(batch), timeoutMs: ASK_TIMEOUT_MS };
-    const looking = members.map(async (member) => {
+    const queries = members.map(async (member) => {
       const { found, failure } = await askHave(this.#deps.timers, member, question, signal);
       this.#noteFailure(member, failure);
       return [member, new Set(digestsOf(found))] as const;
     });
-    const held = new Map(await Promise.all(looking));
+    const held = new Map(await Promise.all(queries));
 
     const regions = [...new Set(members.map(({ nodeInfo }) => nodeInfo.region))];
     const candidates = this.#candidatesAmong(members);
-    const shares = new Map<ReachablePeer, Digest[]>();
+    const assignments = new Map<ReachablePeer, Digest[]>();
     for (const one of batch) {
       const allowed = (await this.#allowedAmong(regions, one)) ?? [];
       const isAllowed = ({ nodeInfo }: ReachablePeer): boolean => allowed.includes(nodeInfo.region);
       const holders = members.filter((member) => isAllowed(member) && held.get(member)?.has(one.digest) === true);
-      const replica = await this.#replicaOf(one, candidates.filter(isAllowed), holders);
+      const replica = await this.#chooseReplica(one, candidates.filter(isAllowed), holders);
       // A skipped node may only have been slow, so it is still asked to keep the blobs that it holds.
       for (const member of [replica, ...holders.filter((holder) => !candidates.includes(holder))]) {
-        if (member !== undefined) shares.getOrInsert(member, []).push(one.digest);
+        if (member !== undefined) assignments.getOrInsert(member, []).push(one.digest);
       }
     }
-    await Promise.all([...shares].map(async ([member, wanted]) => await this.#askToKeep(member, wanted, signal)));
+    await Promise.all([...assignments].map(async ([member, wanted]) => await this.#askToKeep(member, wanted, signal)));
   }
 
   async #allowedAmong(
     regions: readonly Region[],
-    { digest, isManifest }: Held,
+    { digest, isManifest }: LocalBlob,
   ): Promise<readonly Region[] | undefined> {
     return isManifest === true ? regions : await this.#deps.rules.allowedAmong(regions, digest);
   }
 
   /** Prefers a node that holds the blob, then one that placement will assign it to, then one in this region. */
-  async #replicaOf(
-    { digest, isManifest }: Held,
+  async #chooseReplica(
+    { digest, isManifest }: LocalBlob,
     candidates: readonly ReachablePeer[],
     holders: readonly ReachablePeer[],
   ): Promise<ReachablePeer | undefined> {
@@ -165,7 +165,10 @@ export class HandOverBlobs {
     const members = this.#deps.membership.members();
     const home = members.find(({ isSelf }) => isSelf)?.region;
     const near = members.filter(({ region }) => region === home).map(({ node }) => node);
-    return replicaAmong(preferring(preferring(candidates, await this.#deps.rules.nextReplicas(digest)), near), digest);
+    return replicaAmong(
+      preferNodes(preferNodes(candidates, await this.#deps.rules.nextReplicas(digest)), near),
+      digest,
+    );
   }
 
   async #askToKeep(replica: ReachablePeer, digests: readonly Digest[], signal: AbortSignal): Promise<void> {
@@ -176,7 +179,7 @@ export class HandOverBlobs {
     const promised = digestsOf(answer ?? []);
     for (const digest of promised) this.drop(digest);
     if (promised.length > 0) this.#deadlines.delete(node);
-    else this.#deadlines.getOrInsert(node, this.#deps.clock.monotonicMs() + REPLICA_PATIENCE_MS);
+    else this.#deadlines.getOrInsert(node, this.#deps.clock.monotonicMs() + REPLICA_TIMEOUT_MS);
   }
 
   /** Returns the nodes that are not being skipped, sorted by name. If all are skipped, all are retried. */
@@ -185,7 +188,9 @@ export class HandOverBlobs {
     const isCandidate = ({ nodeInfo }: ReachablePeer): boolean =>
       nowMs < (this.#deadlines.get(nodeInfo.node) ?? Number.POSITIVE_INFINITY);
     if (!members.some(isCandidate)) this.#deadlines.clear();
-    return members.filter(isCandidate).toSorted((left, right) => (left.nodeInfo.node < right.nodeInfo.node ? -1 : 1));
+    return members
+      .filter(isCandidate)
+      .toSorted((pending, right) => (pending.nodeInfo.node < right.nodeInfo.node ? -1 : 1));
   }
 
   /** A node that refuses a call is skipped immediately. */
@@ -194,7 +199,7 @@ export class HandOverBlobs {
   }
 }
 
-function preferring(members: readonly ReachablePeer[], nodes: readonly NodeId[]): readonly ReachablePeer[] {
+function preferNodes(members: readonly ReachablePeer[], nodes: readonly NodeId[]): readonly ReachablePeer[] {
   const preferred = members.filter(({ nodeInfo }) => nodes.includes(nodeInfo.node));
   return preferred.length > 0 ? preferred : members;
 }
@@ -208,7 +213,7 @@ function digestsOf(all: readonly { readonly digest: Digest }[]): readonly Digest
   return all.map(({ digest }) => digest);
 }
 
-async function* everything({ reader, blobs }: HandOverBlobsDeps): AsyncGenerator<Held, void> {
+async function* listLocalBlobs({ reader, blobs }: HandOverBlobsDeps): AsyncGenerator<LocalBlob, void> {
   await blobs.compare();
   // Files without a row come first, because they get one meanwhile. Their size is not known before that.
   yield* [...blobs.orphaned].map((digest) => ({ digest, size: 0 }));
@@ -218,8 +223,8 @@ async function* everything({ reader, blobs }: HandOverBlobsDeps): AsyncGenerator
   }
 }
 
-async function* batchesOf(all: AsyncIterable<Held>): AsyncGenerator<readonly Held[], void> {
-  let batch: Held[] = [];
+async function* batchesOf(all: AsyncIterable<LocalBlob>): AsyncGenerator<readonly LocalBlob[], void> {
+  let batch: LocalBlob[] = [];
   for await (const one of all) {
     batch.push(one);
     if (batch.length < DIGESTS_ASKED_MAX) continue;

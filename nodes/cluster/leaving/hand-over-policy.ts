@@ -29,15 +29,15 @@ export type HandOverPolicyDeps = TableScanDeps & {
 export class HandOverPolicy {
   readonly #deps: HandOverPolicyDeps;
   readonly #images: Images;
-  readonly #ringAfter: Ring;
-  readonly #origins = new Map<Digest, ReadonlySet<RepositoryName>>();
+  readonly #ringWithoutSelf: Ring;
+  readonly #formerRepos = new Map<Digest, ReadonlySet<RepositoryName>>();
   readonly #untraced = new Set<Digest>();
   readonly #replicas = new Map<Digest, Promise<readonly NodeId[]>>();
 
   constructor(deps: HandOverPolicyDeps) {
     this.#deps = deps;
     this.#images = new Images(deps.store);
-    this.#ringAfter = new Ring(deps.membership.members().filter(({ isSelf }) => !isSelf));
+    this.#ringWithoutSelf = new Ring(deps.membership.members().filter(({ isSelf }) => !isSelf));
   }
 
   /** Returns those of `regions` that may hold the blob; `undefined` if that is not known before the next `trace`. */
@@ -46,7 +46,7 @@ export class HandOverPolicy {
     if (policy.neverRules.length === 0) return regions;
     expectKnown(policy);
     const live = await this.#images.repositoriesWith(blob);
-    const repos = live.length > 0 ? new Set(live) : this.#origins.get(blob);
+    const repos = live.length > 0 ? new Set(live) : this.#formerRepos.get(blob);
     if (repos === undefined) {
       this.#untraced.add(blob);
       return undefined;
@@ -63,7 +63,7 @@ export class HandOverPolicy {
     if (this.#untraced.size === 0) return;
     const { reader } = this.#deps.metadata;
     const found = await formerRepositories(new TableScan(this.#deps, signal), reader, [...this.#untraced]);
-    for (const [blob, repos] of found) this.#origins.set(blob, repos);
+    for (const [blob, repos] of found) this.#formerRepos.set(blob, repos);
     this.#untraced.clear();
   }
 
@@ -71,8 +71,8 @@ export class HandOverPolicy {
   async nextReplicas(blob: Digest): Promise<readonly NodeId[]> {
     return await this.#replicas.getOrInsertComputed(blob, async () => {
       for await (const image of this.#images.containing(blob)) {
-        const targets = targetsOf(this.#deps.policy.current(), this.#ringAfter, image);
-        return targets.regions.flatMap((region) => replicasOf(this.#ringAfter, targets, region, blob));
+        const targets = targetsOf(this.#deps.policy.current(), this.#ringWithoutSelf, image);
+        return targets.regions.flatMap((region) => replicasOf(this.#ringWithoutSelf, targets, region, blob));
       }
       return [];
     });
@@ -82,16 +82,16 @@ export class HandOverPolicy {
   async expectUnneeded(blob: Digest, regions: readonly Region[]): Promise<void> {
     for (const repo of await this.#images.repositoriesWith(blob)) {
       // The link of a mounted blob outlives the images that had it.
-      for await (const _ of this.#images.graphOf(repo).ancestorsOf(blob)) throw this.#lastHolder(repo, regions);
+      for await (const _ of this.#images.graphOf(repo).ancestorsOf(blob)) throw this.#lastHolderError(repo, regions);
     }
   }
 
   forget(blob: Digest): void {
-    this.#origins.delete(blob);
+    this.#formerRepos.delete(blob);
     this.#replicas.delete(blob);
   }
 
-  #lastHolder(repo: RepositoryName, regions: readonly Region[]): RegistryError {
+  #lastHolderError(repo: RepositoryName, regions: readonly Region[]): RegistryError {
     const { metadata, policy } = this.#deps;
     const byRule = Map.groupBy(regions.toSorted(), (region) => neverRuleFor(policy.current(), repo, region));
     const reasons = [...byRule].flatMap(([rule, barred]) =>

@@ -30,7 +30,7 @@ import { HandOverPolicy, type HandOverPolicyDeps } from "./hand-over-policy.ts";
 
 const ASK_TIMEOUT_MS = 1_000;
 const BARRIER_TIMEOUT_MS = 5_000;
-const ASK_PERIOD_MS = 250;
+const POLL_PERIOD_MS = 250;
 /** How long this node still answers probes from members that have not received the leave announcement. */
 const LEAVE_NOTICE_MS = 1_000;
 const NOBODY_REACHED = "no other node can be reached";
@@ -60,9 +60,10 @@ export class LeaveCluster {
     const endMs = clock.monotonicMs() + timeoutMs;
     while (!membership.hasLeft) {
       this.#expectWriteConcernKept();
-      if (this.#staying().length > 0) return;
-      if (this.#away().length === 0 || clock.monotonicMs() >= endMs) throw notYet(NOBODY_REACHED);
-      await timers.sleep(ASK_PERIOD_MS, signal);
+      if (this.#remainingPeers().length > 0) return;
+      if (this.#unreachableMembers().length === 0 || clock.monotonicMs() >= endMs)
+        throw retryLaterError(NOBODY_REACHED);
+      await timers.sleep(POLL_PERIOD_MS, signal);
     }
   }
 
@@ -121,16 +122,16 @@ export class LeaveCluster {
       try {
         await unlessAborted(metadata.settled(), limit);
       } catch (cause) {
-        throw limit.aborted && !signal.aborted ? notYet("its disk has not finished the last writes") : cause;
+        throw limit.aborted && !signal.aborted ? retryLaterError("its disk has not finished the last writes") : cause;
       }
     };
     await within(timers, timeoutMs, finish, signal);
   }
 
   /** @throws {RegistryError} `UNAVAILABLE` when some data has no other copy at `endMs`. */
-  async #handOver(owed: VersionVector, endMs: number, signal: AbortSignal): Promise<void> {
+  async #handOver(requiredOps: VersionVector, endMs: number, signal: AbortSignal): Promise<void> {
     const { metadata, blobs, clock, timers } = this.#deps;
-    const directory = { reachable: () => this.#staying() };
+    const directory = { reachable: () => this.#remainingPeers() };
     const handOver = new HandOverBlobs({
       reader: metadata.reader,
       blobs,
@@ -141,12 +142,12 @@ export class LeaveCluster {
       timers,
     });
     try {
-      for (let why = await this.#whyNot(owed, handOver, signal); why !== undefined; ) {
+      for (let why = await this.#findBlocker(requiredOps, handOver, signal); why !== undefined; ) {
         // After an abort, the calls failed because of the signal, so `why` says nothing about the peers.
         signal.throwIfAborted();
-        if (clock.monotonicMs() >= endMs) throw notYet(why);
-        await timers.sleep(ASK_PERIOD_MS, signal);
-        why = await this.#whyNot(owed, handOver, signal);
+        if (clock.monotonicMs() >= endMs) throw retryLaterError(why);
+        await timers.sleep(POLL_PERIOD_MS, signal);
+        why = await this.#findBlocker(requiredOps, handOver, signal);
       }
     } finally {
       await handOver.close();
@@ -154,8 +155,12 @@ export class LeaveCluster {
   }
 
   /** Advances the hand-over and returns what blocks it, if anything. Ops go first: they name the large manifests. */
-  async #whyNot(owed: VersionVector, handOver: HandOverBlobs, signal: AbortSignal): Promise<string | undefined> {
-    const asking = this.#staying().map(async (member) => ({
+  async #findBlocker(
+    requiredOps: VersionVector,
+    handOver: HandOverBlobs,
+    signal: AbortSignal,
+  ): Promise<string | undefined> {
+    const asking = this.#remainingPeers().map(async (member) => ({
       ...member.nodeInfo,
       report: await askReport(this.#deps, member, { timeoutMs: ASK_TIMEOUT_MS, signal }, "brief"),
     }));
@@ -170,29 +175,29 @@ export class LeaveCluster {
     const unmet = this.#writeConcernLost(inDoubt);
     if (unmet !== undefined) return `other nodes may be leaving too: ${unmet}`;
     const holding = new Set(
-      successors.filter(({ report }) => report?.held.covers(owed) === true).map(({ region }) => region),
+      successors.filter(({ report }) => report?.held.covers(requiredOps) === true).map(({ region }) => region),
     );
-    const lacking = new Set(successors.map(({ region }) => region)).difference(holding);
-    if (lacking.size > 0) return `not all changes have reached ${[...lacking].join(", ")} yet`;
-    const heirs = this.#staying().filter(({ nodeInfo }) =>
-      successors.some(({ node, report }) => node === nodeInfo.node && report?.held.covers(owed) === true),
+    const laggingRegions = new Set(successors.map(({ region }) => region)).difference(holding);
+    if (laggingRegions.size > 0) return `not all changes have reached ${[...laggingRegions].join(", ")} yet`;
+    const upToDatePeers = this.#remainingPeers().filter(({ nodeInfo }) =>
+      successors.some(({ node, report }) => node === nodeInfo.node && report?.held.covers(requiredOps) === true),
     );
-    if (!(await areHistoriesHandedOver(this.#deps, heirs, signal))) {
+    if (!(await areHistoriesHandedOver(this.#deps, upToDatePeers, signal))) {
       return "no other node has the histories of tags yet";
     }
-    const orphan = this.#orphanKeptAside(successors);
+    const orphan = this.#findUnreplicatedQuarantine(successors);
     if (orphan !== undefined) {
       const gone = `if it is gone for good, meridian release ${orphan} merges them`;
       return `changes of origin ${orphan} are held back here, and its node cannot be reached, or leaves; ${gone}`;
     }
     await handOver.advance(signal);
-    const unheard = await this.#leaveBarredBehind(handOver, signal);
-    if (unheard.length > 0) {
-      return `no other node may hold some unreferenced blobs, and it is not known whether images on ${unheard.join(", ")} need them`;
+    const unresponsive = await this.#skipBarredBlobs(handOver, signal);
+    if (unresponsive.length > 0) {
+      return `no other node may hold some unreferenced blobs, and it is not known whether images on ${unresponsive.join(", ")} need them`;
     }
-    if (!handOver.isOver) {
-      const { blobs, bytes } = handOver.left;
-      const away = this.#away();
+    if (!handOver.isComplete) {
+      const { blobs, bytes } = handOver.pending;
+      const away = this.#unreachableMembers();
       const note = away.length === 0 ? "" : ` (${away.join(", ")} cannot be reached)`;
       return `not yet verified on any other node: ${counted(blobs, "blob")}, ${formatSize(bytes)}${note}`;
     }
@@ -219,20 +224,20 @@ export class LeaveCluster {
   }
 
   /** Skips unreferenced blobs that no other member may hold. Returns the members that must answer first. */
-  async #leaveBarredBehind(handOver: HandOverBlobs, signal: AbortSignal): Promise<readonly NodeId[]> {
+  async #skipBarredBlobs(handOver: HandOverBlobs, signal: AbortSignal): Promise<readonly NodeId[]> {
     const { directory, membership } = this.#deps;
     const barred = async () =>
       await handOver.barredFrom([...new Set(otherMembers(directory, membership).map(({ region }) => region))]);
     if ((await barred()).length === 0) return [];
-    const unheard = await syncBarrier(this.#deps, BARRIER_TIMEOUT_MS, signal);
+    const unresponsive = await syncBarrier(this.#deps, BARRIER_TIMEOUT_MS, signal);
     // Check again, because the barrier may have brought a manifest or a policy.
-    if (unheard.length === 0) for (const digest of await barred()) handOver.drop(digest);
-    return unheard;
+    if (unresponsive.length === 0) for (const digest of await barred()) handOver.drop(digest);
+    return unresponsive;
   }
 
-  #away(): readonly NodeId[] {
+  #unreachableMembers(): readonly NodeId[] {
     const { directory, membership } = this.#deps;
-    const reached = new Set(this.#staying().map(({ nodeInfo }) => nodeInfo.node));
+    const reached = new Set(this.#remainingPeers().map(({ nodeInfo }) => nodeInfo.node));
     return otherMembers(directory, membership).flatMap(({ node }) => (reached.has(node) ? [] : node));
   }
 
@@ -240,19 +245,19 @@ export class LeaveCluster {
    * Returns an origin whose quarantined ops may exist only here. They are safe if a successor is that origin's node, or
    * has merged as many of its ops, unless the origin has two histories.
    */
-  #orphanKeptAside(
+  #findUnreplicatedQuarantine(
     successors: readonly { readonly origin: Origin; readonly report: NodeReport | undefined }[],
   ): Origin | undefined {
-    const isInherited = ({ origin, reason, upto }: Parked): boolean =>
+    const isReplicated = ({ origin, reason, upto }: Parked): boolean =>
       successors.some(
         (successor) =>
           successor.origin === origin || (reason === "clock" && (successor.report?.held.upto(origin) ?? 0) >= upto),
       );
-    return this.#deps.metadata.parked().find((parked) => parked.upto >= parked.at && !isInherited(parked))?.origin;
+    return this.#deps.metadata.parked().find((parked) => parked.upto >= parked.at && !isReplicated(parked))?.origin;
   }
 
   /** Returns the reachable peers that stay. An evicted one may still answer, but its data will be discarded. */
-  #staying(): readonly ReachablePeer[] {
+  #remainingPeers(): readonly ReachablePeer[] {
     const { directory, membership } = this.#deps;
     const isStaying = ({ status }: ClusterMember): boolean => isBelievedAlive(status);
     const staying = new Set(
@@ -265,7 +270,7 @@ export class LeaveCluster {
   }
 }
 
-function notYet(why: string): RegistryError {
+function retryLaterError(why: string): RegistryError {
   const message = `${why}; this node stays in the cluster; try again, and it continues where it stopped`;
   return new RegistryError("UNAVAILABLE", { why }, { message, retryAfterSeconds: UNAVAILABLE_RETRY_AFTER_SECONDS });
 }

@@ -8,7 +8,7 @@ import { askPeer } from "./ask-members.ts";
 
 const BATCH_TIMEOUT_MS = 15_000;
 
-export type HaveQuestion = {
+export type HaveQuery = {
   readonly digests: readonly Digest[];
   readonly repo?: RepositoryName | undefined;
   readonly pinMs?: number | undefined;
@@ -23,7 +23,7 @@ export type HaveQuestion = {
 export async function askHave(
   timers: Timers,
   peer: AskedPeer,
-  { digests, repo, pinMs, timeoutMs = BATCH_TIMEOUT_MS }: HaveQuestion,
+  { digests, repo, pinMs, timeoutMs = BATCH_TIMEOUT_MS }: HaveQuery,
   signal: AbortSignal,
 ): Promise<{ readonly found: readonly BlobFound[]; readonly failure?: NoAnswer }> {
   const found: BlobFound[] = [];

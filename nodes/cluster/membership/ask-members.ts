@@ -38,7 +38,7 @@ export type NoAnswer = {
   readonly error: PeerError;
 };
 
-export type Asked<Answer> =
+export type AskResult<Answer> =
   | { readonly answer: Answer; readonly failure?: undefined }
   | { readonly answer?: undefined; readonly failure: NoAnswer };
 
@@ -57,14 +57,14 @@ export async function askPeer<Answer>(
   peer: AskedPeer,
   { needs, timeoutMs, signal }: AskOptions,
   call: PeerCall<Answer>,
-): Promise<Asked<Answer>> {
-  if (peer === undefined) return notCalled("unreachable", "it cannot be reached");
+): Promise<AskResult<Answer>> {
+  if (peer === undefined) return failWithoutCall("unreachable", "it cannot be reached");
   if (needs !== undefined) {
-    if (peer.nodeInfo === undefined) return notCalled("unreachable", "it has never answered");
-    if (!supports(peer.nodeInfo, needs)) return notCalled("too-old", "its version is too old");
+    if (peer.nodeInfo === undefined) return failWithoutCall("unreachable", "it has never answered");
+    if (!supports(peer.nodeInfo, needs)) return failWithoutCall("too-old", "its version is too old");
   }
 
-  const ask = async (limit: AbortSignal): Promise<Asked<Answer>> => {
+  const ask = async (limit: AbortSignal): Promise<AskResult<Answer>> => {
     const link = "link" in peer ? peer.link : peer.peers.dial(peer.address);
     try {
       return { answer: await call(link, limit) };
@@ -100,7 +100,7 @@ export async function askMembers<Answer>(
   return { answers, unanswered };
 }
 
-function notCalled(reason: "unreachable" | "too-old", message: string): { readonly failure: NoAnswer } {
+function failWithoutCall(reason: "unreachable" | "too-old", message: string): { readonly failure: NoAnswer } {
   return noAnswer(reason, new PeerError(reason === "too-old" ? "refused" : reason, message));
 }
 

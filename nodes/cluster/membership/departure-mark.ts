@@ -29,6 +29,6 @@ export async function clearDeparture(metadata: Metadata): Promise<void> {
   await metadata.transact(metadata.self.node, async (transaction) => putMark(transaction, "left", undefined));
 }
 
-export function holdAfterDeparture({ self, writeGate }: Metadata): void {
+export function blockWritesAfterDeparture({ self, writeGate }: Metadata): void {
   writeGate.hold("leaving", `it has left the cluster; \`meridian members admit ${self.node}\` takes it back`);
 }

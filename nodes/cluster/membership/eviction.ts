@@ -7,14 +7,19 @@ import type { Swim } from "../../protocol/membership/swim.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 
 /** Stores that a member is evicted, or admitted again. Returns false if nothing changes. */
-export async function storeEviction(metadata: Metadata, swim: Swim, node: NodeId, isOut: boolean): Promise<boolean> {
+export async function storeEviction(
+  metadata: Metadata,
+  swim: Swim,
+  node: NodeId,
+  shouldEvict: boolean,
+): Promise<boolean> {
   const news = swim.newsOf(node);
   if (news === undefined) throw new RegistryError("NAME_UNKNOWN", { node }, { message: "no member has this name" });
   if (node === metadata.self.node) {
     const message = "a node cannot evict or admit itself; ask another node";
     throw new RegistryError("UNSUPPORTED", { node }, { status: 409, message });
   }
-  if (isEvicted(news) === isOut) return false;
+  if (isEvicted(news) === shouldEvict) return false;
   await metadata.transact(metadata.self.node, async (transaction) =>
     transaction.putMember({ ...news, evictions: news.evictions + 1 }),
   );
@@ -25,19 +30,19 @@ export async function storeEviction(metadata: Metadata, swim: Swim, node: NodeId
  * Blocks writes while this node is evicted, because they would not replicate. A node with no other members stays
  * writable: the two sides of a partition may have evicted each other, and then no node would accept a push.
  */
-export function holdWhileEvicted({ self, writeGate }: Metadata, swim: Swim): void {
-  const reason = evictionOf(self.node, swim);
+export function blockWritesWhileEvicted({ self, writeGate }: Metadata, swim: Swim): void {
+  const reason = evictionMessage(self.node, swim);
   if (reason !== undefined && hasOtherMembers(swim)) writeGate.hold("membership", reason);
   else writeGate.lift("membership");
 }
 
-export function isolationOf(self: NodeId, swim: Swim): string | undefined {
-  const reason = evictionOf(self, swim);
+export function isolationWarning(self: NodeId, swim: Swim): string | undefined {
+  const reason = evictionMessage(self, swim);
   return reason === undefined || hasOtherMembers(swim) ? undefined : `pushes reach nobody else: ${reason}`;
 }
 
 /** Returns a message for the operator if this node is evicted; otherwise `undefined`. */
-function evictionOf(self: NodeId, swim: Swim): string | undefined {
+function evictionMessage(self: NodeId, swim: Swim): string | undefined {
   const own = swim.newsOf(self);
   if (own === undefined || !isEvicted(own)) return undefined;
   return `it was evicted from the cluster; \`meridian members admit ${self}\`, asked of another node, takes it back`;

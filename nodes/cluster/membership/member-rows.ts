@@ -59,13 +59,13 @@ export class MemberRows {
   }
 }
 
-type Reserving = Pick<MemberRowsDeps, "node" | "metadata" | "telemetry">;
+type ReserveDeps = Pick<MemberRowsDeps, "node" | "metadata" | "telemetry">;
 
 /**
  * Reserves incarnations up to `upto`, durably.
  * @returns false when this node may not write. It then refutes suspicions only with the numbers it already has.
  */
-export async function reserveIncarnations({ node, metadata, telemetry }: Reserving, upto: number): Promise<boolean> {
+export async function reserveIncarnations({ node, metadata, telemetry }: ReserveDeps, upto: number): Promise<boolean> {
   try {
     await metadata.transact(node, async (transaction) => transaction.reserveIncarnations(upto));
     return true;

@@ -6,9 +6,9 @@ import type { Swim } from "../../protocol/membership/swim.ts";
 import type { SwimTrouble } from "../../protocol/membership/swim-io.ts";
 
 /** Minimum time between two log lines about the same problem. */
-const TROUBLE_EVERY_MS = 60_000;
+const LOG_INTERVAL_MS = 60_000;
 
-const TROUBLES: Readonly<Record<SwimTrouble, string>> = {
+const PROBLEM_MESSAGES: Readonly<Record<SwimTrouble, string>> = {
   "too-many-members": "the cluster has more members than this node can keep; the newest is ignored",
   "same-name": "another node uses this node's name",
   "evicted-self": "this node was evicted from the cluster; others ignore it until an operator admits it again",
@@ -19,7 +19,7 @@ type MemberTelemetryDeps = { readonly clock: Clock; readonly telemetry: Telemetr
 export class MemberTelemetry {
   readonly #deps: MemberTelemetryDeps;
   readonly #swim: Swim;
-  readonly #toldMs = new Map<SwimTrouble, number>();
+  readonly #lastLoggedMs = new Map<SwimTrouble, number>();
 
   constructor(deps: MemberTelemetryDeps, swim: Swim) {
     this.#deps = deps;
@@ -34,19 +34,19 @@ export class MemberTelemetry {
     }
   }
 
-  probed(): void {
+  recordProbe(): void {
     this.#deps.telemetry.set("meridian_membership_doubt", {}, this.#swim.doubt);
   }
 
-  statusChanged(peer: NodeId, from: MemberStatus | undefined, status: MemberStatus | undefined): void {
+  logStatusChange(peer: NodeId, from: MemberStatus | undefined, status: MemberStatus | undefined): void {
     const message = status === undefined ? "forgot a member to make room for a live node" : "a member's status changed";
     this.#deps.telemetry.log(status === "alive" ? "info" : "warn", message, { peer, from, status });
   }
 
   trouble(trouble: SwimTrouble, peer: NodeId): void {
     const nowMs = this.#deps.clock.monotonicMs();
-    if (nowMs - (this.#toldMs.get(trouble) ?? Number.NEGATIVE_INFINITY) < TROUBLE_EVERY_MS) return;
-    this.#toldMs.set(trouble, nowMs);
-    this.#deps.telemetry.log("error", TROUBLES[trouble], { peer });
+    if (nowMs - (this.#lastLoggedMs.get(trouble) ?? Number.NEGATIVE_INFINITY) < LOG_INTERVAL_MS) return;
+    this.#lastLoggedMs.set(trouble, nowMs);
+    this.#deps.telemetry.log("error", PROBLEM_MESSAGES[trouble], { peer });
   }
 }

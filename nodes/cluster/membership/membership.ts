@@ -6,8 +6,8 @@ import type { PeerAddress } from "../../ports/peers.ts";
 import type { MemberView } from "../../protocol/membership/member-table.ts";
 import { INCARNATIONS_RESERVED } from "../../protocol/membership/own-status.ts";
 import { Swim } from "../../protocol/membership/swim.ts";
-import { clearDeparture, hasDeparted, holdAfterDeparture, storeDeparture } from "./departure-mark.ts";
-import { holdWhileEvicted, isolationOf, storeEviction } from "./eviction.ts";
+import { blockWritesAfterDeparture, clearDeparture, hasDeparted, storeDeparture } from "./departure-mark.ts";
+import { blockWritesWhileEvicted, isolationWarning, storeEviction } from "./eviction.ts";
 import { reserveIncarnations } from "./member-rows.ts";
 import { SwimDriver, type SwimDriverDeps } from "./swim-driver.ts";
 
@@ -25,10 +25,10 @@ export class Membership {
     this.#swim = swim;
     this.#features = deps.features ?? [];
     this.driver = new SwimDriver(deps, swim, () => {
-      holdWhileEvicted(deps.metadata, swim);
+      blockWritesWhileEvicted(deps.metadata, swim);
       for (const listener of this.#listeners) listener();
     });
-    holdWhileEvicted(deps.metadata, swim);
+    blockWritesWhileEvicted(deps.metadata, swim);
   }
 
   /** Loads the stored members, and reserves SWIM incarnation numbers for this process. */
@@ -41,7 +41,7 @@ export class Membership {
     const retained = await Array.fromAsync(reader.nodeState.members(onDamaged));
     const wantedUpto = last + INCARNATIONS_RESERVED;
     const hasLeft = await hasDeparted(metadata, last);
-    if (hasLeft) holdAfterDeparture(metadata);
+    if (hasLeft) blockWritesAfterDeparture(metadata);
     const isReserved = !hasLeft && (await reserveIncarnations({ node, metadata, telemetry }, wantedUpto));
     const reservedUpto = isReserved ? wantedUpto : last;
 
@@ -71,7 +71,7 @@ export class Membership {
 
   /** A warning if this node accepts pushes that replicate to no other node; otherwise `undefined`. */
   get isolation(): string | undefined {
-    return isolationOf(this.#deps.ownInfo().node, this.#swim);
+    return isolationWarning(this.#deps.ownInfo().node, this.#swim);
   }
 
   /** Maps advertised and configured (`routes`) addresses to the other members. In a conflict, the first wins. */
@@ -92,14 +92,14 @@ export class Membership {
   }
 
   /** Evicts a member, or admits it again. The decision is stored durably before it is gossiped. */
-  async decide(node: NodeId, isOut: boolean): Promise<void> {
-    if (!(await storeEviction(this.#deps.metadata, this.#swim, node, isOut))) return;
-    this.driver.give({ kind: "decided", node, isEvicted: isOut, nowMs: this.#deps.clock.monotonicMs() });
+  async setEvicted(node: NodeId, isEvicted: boolean): Promise<void> {
+    if (!(await storeEviction(this.#deps.metadata, this.#swim, node, isEvicted))) return;
+    this.driver.dispatch({ kind: "decided", node, isEvicted, nowMs: this.#deps.clock.monotonicMs() });
   }
 
   /** Gossips this node's changed description. */
-  introduce(): void {
-    this.driver.give({
+  announceSelf(): void {
+    this.driver.dispatch({
       kind: "renamed",
       description: descriptionOf({ ...this.#deps, features: this.#features }),
       nowMs: this.#deps.clock.monotonicMs(),
@@ -109,7 +109,7 @@ export class Membership {
   addFeature(feature: string): void {
     if (this.#features.includes(feature)) return;
     this.#features = [...this.#features, feature];
-    this.introduce();
+    this.announceSelf();
   }
 
   get hasLeft(): boolean {
@@ -122,8 +122,8 @@ export class Membership {
     if (!(await storeDeparture(metadata))) {
       telemetry.log("warn", "could not store that this node has left: it will join again if it is restarted");
     }
-    holdAfterDeparture(metadata);
-    this.driver.give({ kind: "leave", nowMs: clock.monotonicMs() });
+    blockWritesAfterDeparture(metadata);
+    this.driver.dispatch({ kind: "leave", nowMs: clock.monotonicMs() });
   }
 
   /** Undoes `announceLeave`, if there was one. */
@@ -131,12 +131,12 @@ export class Membership {
     const { metadata, clock } = this.#deps;
     if (!this.hasLeft) return;
     await clearDeparture(metadata);
-    this.driver.give({ kind: "rejoin", nowMs: clock.monotonicMs() });
+    this.driver.dispatch({ kind: "rejoin", nowMs: clock.monotonicMs() });
     metadata.writeGate.lift("leaving");
   }
 
-  hear(by: NodeId, news: readonly MemberNews[]): void {
-    this.driver.give({ kind: "told", by, news, nowMs: this.#deps.clock.monotonicMs() });
+  receiveGossip(by: NodeId, news: readonly MemberNews[]): void {
+    this.driver.dispatch({ kind: "told", by, news, nowMs: this.#deps.clock.monotonicMs() });
   }
 
   #memberOf({ node, description, status, incarnation, sinceMs }: MemberView): ClusterMember {

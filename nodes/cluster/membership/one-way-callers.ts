@@ -9,30 +9,30 @@ const SILENCE_MS = 30_000;
 /** Tracks nodes that keep sending handshakes but cannot be dialled, such as a node behind NAT. */
 export class OneWayCallers {
   readonly #clock: Pick<Clock, "monotonicMs">;
-  readonly #greeted = new Map<NodeId, { readonly firstMs: number; readonly lastMs: number }>();
+  readonly #handshakes = new Map<NodeId, { readonly firstMs: number; readonly lastMs: number }>();
 
   constructor(clock: Pick<Clock, "monotonicMs">) {
     this.#clock = clock;
   }
 
   /** Records a handshake from an unreachable node. */
-  heard(node: NodeId): void {
+  recordInbound(node: NodeId): void {
     const lastMs = this.#clock.monotonicMs();
     this.#dropSilent();
-    this.#greeted.set(node, { firstMs: this.#greeted.get(node)?.firstMs ?? lastMs, lastMs });
+    this.#handshakes.set(node, { firstMs: this.#handshakes.get(node)?.firstMs ?? lastMs, lastMs });
   }
 
-  reached(node: NodeId): void {
-    this.#greeted.delete(node);
+  recordReachable(node: NodeId): void {
+    this.#handshakes.delete(node);
   }
 
   list(): readonly NodeId[] {
     this.#dropSilent();
-    return [...this.#greeted].flatMap(([node, { firstMs, lastMs }]) => (lastMs - firstMs >= ONE_WAY_MS ? node : []));
+    return [...this.#handshakes].flatMap(([node, { firstMs, lastMs }]) => (lastMs - firstMs >= ONE_WAY_MS ? node : []));
   }
 
   #dropSilent(): void {
     const nowMs = this.#clock.monotonicMs();
-    for (const [node, { lastMs }] of this.#greeted) if (nowMs - lastMs > SILENCE_MS) this.#greeted.delete(node);
+    for (const [node, { lastMs }] of this.#handshakes) if (nowMs - lastMs > SILENCE_MS) this.#handshakes.delete(node);
   }
 }

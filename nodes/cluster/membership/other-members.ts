@@ -13,15 +13,15 @@ export function otherMembers(
   directory: Pick<PeerDirectory, "peers">,
   membership: Pick<Membership, "members">,
 ): readonly OtherMember[] {
-  const greeted = directory.peers().flatMap(({ nodeInfo }) => nodeInfo ?? []);
-  const met = new Map<NodeId, OtherMember>(greeted.map((nodeInfo) => [nodeInfo.node, nodeInfo]));
-  const gone = goneMembers(membership);
-  const unmet = membership.members().filter(({ node, isSelf }) => !isSelf && !met.has(node));
-  return [...met.values(), ...unmet].filter(({ node }) => !gone.has(node));
+  const identified = directory.peers().flatMap(({ nodeInfo }) => nodeInfo ?? []);
+  const contacted = new Map<NodeId, OtherMember>(identified.map((nodeInfo) => [nodeInfo.node, nodeInfo]));
+  const gone = formerMembers(membership);
+  const uncontacted = membership.members().filter(({ node, isSelf }) => !isSelf && !contacted.has(node));
+  return [...contacted.values(), ...uncontacted].filter(({ node }) => !gone.has(node));
 }
 
 /** Returns the nodes that have left the cluster or were evicted. */
-export function goneMembers(membership: Pick<Membership, "members">): ReadonlySet<NodeId> {
+export function formerMembers(membership: Pick<Membership, "members">): ReadonlySet<NodeId> {
   const gone = membership.members().filter(({ status }) => !isOfCluster(status));
   return new Set(gone.map(({ node }) => node));
 }

@@ -6,7 +6,7 @@ import { FIRST_PROTOCOL_WITH, supports } from "../../../shared/cluster/protocol-
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { NodeInfo } from "../../ports/peers.ts";
 import type { Membership } from "./membership.ts";
-import { goneMembers } from "./other-members.ts";
+import { formerMembers } from "./other-members.ts";
 import type { PeerDirectory } from "./peer-directory.ts";
 
 export type MemberSources = {
@@ -41,7 +41,7 @@ export function outdatedMembers(
     if (nodeInfo !== undefined) nodes.getOrInsert(nodeInfo.node, nodeInfo);
     else if (!byAddress.has(address)) unknown.push({ name: address, reason: "unknown" });
   }
-  const gone = goneMembers(membership);
+  const gone = formerMembers(membership);
   const old = [...nodes].filter(([node, described]) => !gone.has(node) && described.protocol.max < protocolMin);
   return [...old.map(([name]): OutdatedMember => ({ name, reason: "too-old" })), ...unknown];
 }

@@ -16,7 +16,7 @@ import { Alarm } from "../runtime/alarm.ts";
 import { within } from "../runtime/deadline.ts";
 import { Driver } from "../runtime/driver.ts";
 import { Tasks } from "../runtime/tasks.ts";
-import { greetOnce } from "./greet-once.ts";
+import { handshakeOnce } from "./handshake-once.ts";
 import { OneWayCallers } from "./one-way-callers.ts";
 import { PeerGauge } from "./peer-gauge.ts";
 import { type TooOld, TooOldPeers } from "./too-old-peers.ts";
@@ -39,7 +39,7 @@ export type ReachablePeer = Peer & { readonly nodeInfo: NodeInfo; readonly round
 
 export type PeerDirectoryDeps = Pick<Ports, "clock" | "timers" | "random" | "telemetry"> & {
   /** This node's initial handshake message; `updateHandshake` replaces it. */
-  readonly greeting: NodeInfo;
+  readonly handshake: NodeInfo;
   /** Seed addresses, from which all other nodes are discovered. May include this node's own. */
   readonly join: readonly PeerAddress[];
   readonly peers: Peers;
@@ -48,13 +48,13 @@ export type PeerDirectoryDeps = Pick<Ports, "clock" | "timers" | "random" | "tel
   /** Blocks writes while another node has this one's name, because they would not replicate. */
   readonly writeGate: Pick<WriteGate, "hold" | "lift">;
   /** Called after each handshake with another node. If it returns false, that node counts as unreachable. */
-  readonly accepts?: (said: NodeInfo, address: PeerAddress) => boolean;
+  readonly accepts?: (info: NodeInfo, address: PeerAddress) => boolean;
 };
 
 /** Distances that differ by less count as equal, so that the order of sources does not flap. */
 const DISTANCE_STEP_MS = 2;
 
-const TROUBLES: Readonly<Record<ReachabilityProblem, string>> = {
+const PROBLEM_MESSAGES: Readonly<Record<ReachabilityProblem, string>> = {
   "other-cluster": "a peer belongs to another cluster",
   "other-protocol": "a peer and this node have no protocol version in common",
   "same-name": "another node has this node's name",
@@ -80,7 +80,7 @@ export class PeerDirectory {
   /** Caches the result of `reachable` until the state machine's next input or effect. */
   #reachable: readonly ReachablePeer[] | undefined;
   /** Whether the listeners still have to be notified of a change. */
-  #hasNews = false;
+  #hasChanged = false;
   /** When a peer last refused this node because its name is taken. */
   #deniedAtMs = Number.NEGATIVE_INFINITY;
   readonly #roundTrips: PeerGauge;
@@ -91,8 +91,8 @@ export class PeerDirectory {
 
   constructor(deps: PeerDirectoryDeps) {
     this.#deps = deps;
-    this.#self = deps.greeting;
-    this.#reachability = new Reachability(deps.greeting, deps.join, deps.clock.monotonicMs());
+    this.#self = deps.handshake;
+    this.#reachability = new Reachability(deps.handshake, deps.join, deps.clock.monotonicMs());
     this.#driver = new Driver(this.#reachability, (effect) => this.#perform(effect));
     this.#alarm = new Alarm(deps, () => this.#wake());
     this.#roundTrips = new PeerGauge(deps.telemetry, "meridian_peer_round_trip_seconds");
@@ -115,12 +115,12 @@ export class PeerDirectory {
 
   /** Returns the seeds in the order of the configuration, then the learned addresses. */
   peers(): readonly Peer[] {
-    return this.#linked(this.#reachability.members());
+    return this.#toPeers(this.#reachability.members());
   }
 
   /** Returns the peers whose addresses the configuration names, even those that are now reached at another. */
   seeds(): readonly Peer[] {
-    return this.#linked([...new Set(this.#deps.join)].flatMap((address) => this.#viewOf(address) ?? []));
+    return this.#toPeers([...new Set(this.#deps.join)].flatMap((address) => this.#viewOf(address) ?? []));
   }
 
   /** Returns each reachable node once: those of the own region first, then the nearest. */
@@ -137,7 +137,7 @@ export class PeerDirectory {
   }
 
   peer(node: NodeId): Peer | undefined {
-    const named = this.#linked(this.#reachability.membersCalled(node));
+    const named = this.#toPeers(this.#reachability.membersCalled(node));
     return named.find((member) => isReachable(member)) ?? named[0];
   }
 
@@ -152,9 +152,9 @@ export class PeerDirectory {
   }
 
   /** Returns the other node that already has the name claimed in `info`; `undefined` if there is no conflict. */
-  holderOfName(said: NodeInfo): NodeInfo | undefined {
-    if (said.node !== this.#self.node) return this.#reachability.holderOfName(said, this.#nowMs());
-    return isOneNode(said, this.#self) ? undefined : this.#self;
+  holderOfName(info: NodeInfo): NodeInfo | undefined {
+    if (info.node !== this.#self.node) return this.#reachability.holderOfName(info, this.#nowMs());
+    return isOneNode(info, this.#self) ? undefined : this.#self;
   }
 
   /** Returns a working link to `node` if there is one, and otherwise the link to `address`. */
@@ -165,15 +165,15 @@ export class PeerDirectory {
   }
 
   /** Sets the members' addresses. Dials new ones, and drops discovered ones that are no longer listed. */
-  know(addresses: readonly PeerAddress[]): void {
+  setMemberAddresses(addresses: readonly PeerAddress[]): void {
     this.#memberAddresses = addresses;
-    this.#give({ kind: "known", addresses: [...addresses, ...this.#discovered], nowMs: this.#nowMs() });
+    this.#dispatch({ kind: "known", addresses: [...addresses, ...this.#discovered], nowMs: this.#nowMs() });
   }
 
   /** Sets the addresses of the nodes found through the seeds, which need not be members yet. */
-  discover(addresses: readonly PeerAddress[]): void {
+  setDiscoveredAddresses(addresses: readonly PeerAddress[]): void {
     this.#discovered = addresses;
-    this.know(this.#memberAddresses);
+    this.setMemberAddresses(this.#memberAddresses);
   }
 
   /** Calls `listener` when a peer's reachability or identity changes. Returns an unsubscribe function. */
@@ -183,9 +183,9 @@ export class PeerDirectory {
   }
 
   /** Replaces this node's handshake message, without affecting calls in flight. */
-  introduce(self: NodeInfo): void {
+  updateHandshake(self: NodeInfo): void {
     this.#self = self;
-    this.#give({ kind: "renamed", self, nowMs: this.#nowMs() });
+    this.#dispatch({ kind: "renamed", self, nowMs: this.#nowMs() });
   }
 
   /** Aborts all calls in flight. No peer is reachable until its next handshake. */
@@ -199,43 +199,43 @@ export class PeerDirectory {
 
   /** Reports that a stream with the peer ended with an error, or fell silent. */
   reportBroken(address: PeerAddress): void {
-    this.#give({ kind: "broken", address, nowMs: this.#nowMs() });
+    this.#dispatch({ kind: "broken", address, nowMs: this.#nowMs() });
   }
 
   /** Reports an inbound call, which shows that the peer is up. */
-  reportHeard(said: NodeInfo): void {
-    const peer = this.peer(said.node);
+  reportInboundCall(info: NodeInfo): void {
+    const peer = this.peer(info.node);
     // A refusal proves that the peer can be dialled.
-    const isDialled = peer?.reachability === "reachable" || this.#refusals.has(peer?.address ?? said.advertise.peer);
-    if (!isDialled && said.node !== this.#self.node) this.#oneWay.heard(said.node);
-    this.#give({ kind: "heard", said, nowMs: this.#nowMs() });
+    const isDialled = peer?.reachability === "reachable" || this.#refusals.has(peer?.address ?? info.advertise.peer);
+    if (!isDialled && info.node !== this.#self.node) this.#oneWay.recordInbound(info.node);
+    this.#dispatch({ kind: "heard", said: info, nowMs: this.#nowMs() });
   }
 
   /** Reports that others know this node's name under another origin. */
   reportDuplicate(): void {
-    this.#give({ kind: "rivalled", nowMs: this.#nowMs() });
+    this.#dispatch({ kind: "rivalled", nowMs: this.#nowMs() });
   }
 
-  #linked(views: readonly AddressView<NodeInfo>[]): readonly Peer[] {
+  #toPeers(views: readonly AddressView<NodeInfo>[]): readonly Peer[] {
     return views.map((view) => {
       const link = this.#links.get(view.address);
       invariant(link !== undefined, "every address is dialled");
-      return memberOf(view, link);
+      return toPeer(view, link);
     });
   }
 
   #wake(): void {
-    this.#give({ kind: "woke", nowMs: this.#nowMs(), jitter: this.#deps.random.fraction() });
+    this.#dispatch({ kind: "woke", nowMs: this.#nowMs(), jitter: this.#deps.random.fraction() });
   }
 
-  #give(input: ReachabilityInput<NodeInfo>): void {
+  #dispatch(input: ReachabilityInput<NodeInfo>): void {
     if (this.#stopping.signal.aborted) return;
     this.#driver.give(input);
     this.#reachable = undefined;
     // Listeners are called once for all changes: hundreds of addresses may be learned at once.
-    if (!this.#hasNews) return;
-    this.#hasNews = false;
-    this.#tellListeners();
+    if (!this.#hasChanged) return;
+    this.#hasChanged = false;
+    this.#notifyListeners();
   }
 
   #nowMs(): number {
@@ -246,39 +246,41 @@ export class PeerDirectory {
     this.#reachable = undefined;
     switch (effect.kind) {
       case "greet":
-        this.#tasks.begin(async () => await this.#greet(effect));
+        this.#tasks.begin(async () => await this.#handshake(effect));
         return;
       case "seek":
-        this.#tasks.begin(async () => await this.#seek(effect));
+        this.#tasks.begin(async () => await this.#probeAddress(effect));
         return;
       case "wake":
         this.#alarm.setTo(effect.atMs);
         return;
       case "changed":
-        this.#changed(effect.address);
+        this.#onReachabilityChanged(effect.address);
         return;
       case "redial":
         this.#links.get(effect.address)?.close();
         this.#links.set(effect.address, this.#deps.peers.dial(effect.address));
-        this.#hasNews = true;
+        this.#hasChanged = true;
         return;
       case "dial":
         this.#links.set(effect.address, this.#deps.peers.dial(effect.address));
-        this.#hasNews = true;
+        this.#hasChanged = true;
         return;
       case "drop":
         this.#links.get(effect.address)?.close();
         this.#links.delete(effect.address);
         this.#tooOld.forget(effect.address);
-        this.#hasNews = true;
+        this.#hasChanged = true;
         return;
       case "fence":
-        this.#deps.fence(new Error(`${TROUBLES[effect.trouble]} (boot ${effect.said.boot} of ${effect.said.origin})`));
+        this.#deps.fence(
+          new Error(`${PROBLEM_MESSAGES[effect.trouble]} (boot ${effect.said.boot} of ${effect.said.origin})`),
+        );
         return;
       case "report": {
         const { node: peer, cluster, origin, boot } = effect.said;
         const fields = { address: effect.address, peer, cluster, origin, boot };
-        this.#deps.telemetry.log("error", TROUBLES[effect.trouble], fields);
+        this.#deps.telemetry.log("error", PROBLEM_MESSAGES[effect.trouble], fields);
         return;
       }
       default:
@@ -286,43 +288,43 @@ export class PeerDirectory {
     }
   }
 
-  async #greet({
+  async #handshake({
     address,
     handshakeNumber,
     timeoutMs,
   }: ReachabilityEffect & { readonly kind: "greet" }): Promise<void> {
     const link = this.#links.get(address);
     if (link === undefined) return;
-    const greet = async (signal: AbortSignal): Promise<NodeInfo> => await link.greet(this.#self, signal);
+    const call = async (signal: AbortSignal): Promise<NodeInfo> => await link.greet(this.#self, signal);
     const startedMs = this.#nowMs();
-    let said: NodeInfo | undefined;
+    let info: NodeInfo | undefined;
     try {
-      said = await within(this.#deps.timers, timeoutMs, greet, this.#stopping.signal);
+      info = await within(this.#deps.timers, timeoutMs, call, this.#stopping.signal);
     } catch (cause) {
       if (cause instanceof InvariantError) throw cause;
       // The state machine treats all failures alike, so refusals are handled here.
-      this.#tellRefusal(address, cause);
+      this.#handleRefusal(address, cause);
       if (cause instanceof PeerError && cause.copyAddress !== undefined) {
-        this.#give({ kind: "warned", address: cause.copyAddress, nowMs: this.#nowMs() });
+        this.#dispatch({ kind: "warned", address: cause.copyAddress, nowMs: this.#nowMs() });
       }
     }
 
     const nowMs = this.#nowMs();
-    this.#holdOrLiftName(said !== undefined, nowMs);
-    if (said === undefined) return this.#give({ kind: "failed", address, handshakeNumber, nowMs });
+    this.#updateNameConflict(info !== undefined, nowMs);
+    if (info === undefined) return this.#dispatch({ kind: "failed", address, handshakeNumber, nowMs });
     this.#refusals.delete(address);
-    this.#oneWay.reached(said.node);
+    this.#oneWay.recordReachable(info.node);
     this.#tooOld.forget(address);
     // A node with this node's name skips `accepts`: the state machine must see it to detect duplicates.
-    if (said.node !== this.#self.node && this.#deps.accepts?.(said, address) === false) {
+    if (info.node !== this.#self.node && this.#deps.accepts?.(info, address) === false) {
       this.reportBroken(address);
-      return this.#give({ kind: "failed", address, handshakeNumber, nowMs });
+      return this.#dispatch({ kind: "failed", address, handshakeNumber, nowMs });
     }
-    this.#give({ kind: "answered", address, handshakeNumber, said, roundTripMs: nowMs - startedMs, nowMs });
-    this.#tellRoundTrip(address);
+    this.#dispatch({ kind: "answered", address, handshakeNumber, said: info, roundTripMs: nowMs - startedMs, nowMs });
+    this.#recordRoundTrip(address);
   }
 
-  #holdOrLiftName(isAccepted: boolean, nowMs: number): void {
+  #updateNameConflict(isAccepted: boolean, nowMs: number): void {
     const { writeGate } = this.#deps;
     if (this.#reachability.hasTwin(nowMs)) {
       const { node, advertise } = this.#self;
@@ -333,15 +335,20 @@ export class PeerDirectory {
     } else if (isAccepted || nowMs - this.#deniedAtMs > NAME_KEPT_MS) writeGate.lift("name");
   }
 
-  async #seek({ address, timeoutMs }: ReachabilityEffect & { readonly kind: "seek" }): Promise<void> {
-    const said = await greetOnce({ ...this.#deps, greeting: this.#self }, address, timeoutMs, this.#stopping.signal);
-    if (said !== undefined) this.#give({ kind: "found", address, said, nowMs: this.#nowMs() });
+  async #probeAddress({ address, timeoutMs }: ReachabilityEffect & { readonly kind: "seek" }): Promise<void> {
+    const info = await handshakeOnce(
+      { ...this.#deps, handshake: this.#self },
+      address,
+      timeoutMs,
+      this.#stopping.signal,
+    );
+    if (info !== undefined) this.#dispatch({ kind: "found", address, said: info, nowMs: this.#nowMs() });
   }
 
   /** Logs each refusal once: a configuration mistake does not go away on retry. */
-  #tellRefusal(address: PeerAddress, cause: unknown): void {
+  #handleRefusal(address: PeerAddress, cause: unknown): void {
     if (!(cause instanceof PeerError) || cause.kind !== "refused") return;
-    this.#tooOld.refused(address, cause.message);
+    this.#tooOld.recordRefusal(address, cause.message);
     if (cause.code === "DENIED" && this.reachable().length === 0) {
       this.#deniedAtMs = this.#nowMs();
       this.#deps.writeGate.hold("name", cause.message);
@@ -351,7 +358,7 @@ export class PeerDirectory {
     this.#deps.telemetry.log("error", "a peer refuses this node", { address, problem: cause.message });
   }
 
-  #tellRoundTrip(address: PeerAddress): void {
+  #recordRoundTrip(address: PeerAddress): void {
     const view = this.#viewOf(address);
     if (view?.reachability !== "reachable" || view.said === undefined) return;
     if (view.smoothedRoundTripMs === undefined) return;
@@ -363,7 +370,7 @@ export class PeerDirectory {
     return this.#reachability.memberAt(address);
   }
 
-  #changed(address: PeerAddress): void {
+  #onReachabilityChanged(address: PeerAddress): void {
     const { telemetry } = this.#deps;
     const view = this.#viewOf(address);
     telemetry.log("info", "a peer's reachability changed", {
@@ -371,10 +378,10 @@ export class PeerDirectory {
       peer: view?.said?.node,
       reachability: view?.reachability,
     });
-    this.#hasNews = true;
+    this.#hasChanged = true;
   }
 
-  #tellListeners(): void {
+  #notifyListeners(): void {
     const members = this.peers();
     for (const reachability of ["connecting", "reachable", "unreachable"] as const) {
       const count = members.filter((member) => member.reachability === reachability).length;
@@ -386,7 +393,7 @@ export class PeerDirectory {
   }
 }
 
-function memberOf({ said, address, reachability, roundTripMs, sinceMs }: AddressView<NodeInfo>, link: PeerLink): Peer {
+function toPeer({ said, address, reachability, roundTripMs, sinceMs }: AddressView<NodeInfo>, link: PeerLink): Peer {
   return { nodeInfo: said, address, link, reachability, roundTripMs, sinceMs };
 }
 

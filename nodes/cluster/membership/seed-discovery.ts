@@ -12,7 +12,7 @@ import type { Ports } from "../../ports/ports.ts";
 import { GREET_TIMEOUT_MS_MAX } from "../../protocol/reachability/address-state.ts";
 import { pause } from "../runtime/deadline.ts";
 import type { Workers } from "../runtime/worker.ts";
-import { greetOnce } from "./greet-once.ts";
+import { handshakeOnce } from "./handshake-once.ts";
 import type { Membership } from "./membership.ts";
 import type { PeerDirectory } from "./peer-directory.ts";
 
@@ -27,7 +27,7 @@ type SeedDiscoveryDeps = Pick<Ports, "timers" | "random"> & {
   readonly join: readonly PeerAddress[];
   readonly routes: ReadonlyMap<NodeId, PeerAddress>;
   readonly peers: Peers;
-  readonly directory: Pick<PeerDirectory, "discover" | "reachable">;
+  readonly directory: Pick<PeerDirectory, "setDiscoveredAddresses" | "reachable">;
   readonly membership: Pick<Membership, "membersByAddress">;
   readonly workers: Workers;
 };
@@ -37,16 +37,16 @@ export function discoverSeeds(deps: SeedDiscoveryDeps): void {
   if (join.length === 0) return;
   let pauseMs = PAUSE_MS_MIN;
   // Add jitter: nodes that call a round-robin proxy in a fixed order could each reach themselves every time.
-  const drawPauseMs = (): number => pauseMs * random.fraction();
+  const jitteredPauseMs = (): number => pauseMs * random.fraction();
   workers.add({
     name: "discover-seeds",
-    startDelayMs: drawPauseMs(),
+    startDelayMs: jitteredPauseMs(),
     work: async (signal) => {
-      directory.discover(await findNodes(deps, signal));
+      directory.setDiscoveredAddresses(await findNodes(deps, signal));
       pauseMs = Math.min(BACKOFF * pauseMs, directory.reachable().length === 0 ? ALONE_PAUSE_MS_MAX : PAUSE_MS_MAX);
       return "idle";
     },
-    waitForWork: async (signal) => await pause(timers, drawPauseMs(), signal),
+    waitForWork: async (signal) => await pause(timers, jitteredPauseMs(), signal),
   });
 }
 
@@ -62,7 +62,8 @@ async function findNodes(deps: SeedDiscoveryDeps, signal: AbortSignal): Promise<
   const addresses = [...new Set(resolved.flat())].filter(isUnknown).slice(0, PEERS_MAX);
   const answers = await Promise.all(
     addresses.map(
-      async (address) => await greetOnce({ ...deps, greeting: deps.ownInfo() }, address, GREET_TIMEOUT_MS_MAX, signal),
+      async (address) =>
+        await handshakeOnce({ ...deps, handshake: deps.ownInfo() }, address, GREET_TIMEOUT_MS_MAX, signal),
     ),
   );
   return answers

@@ -31,7 +31,7 @@ import { MemberRows, reserveIncarnations } from "./member-rows.ts";
 import { MemberTelemetry } from "./member-telemetry.ts";
 import type { Peer, PeerDirectory } from "./peer-directory.ts";
 
-const TELL_TIMEOUT_MS = 5_000;
+const GOSSIP_TIMEOUT_MS = 5_000;
 const COMPARE_TIMEOUT_MS = 10_000;
 /** The kernel repeats an unanswered SYN after one second, and again after two more. */
 const TCP_PROBE_TIMEOUT_MS = 5_000;
@@ -68,13 +68,13 @@ export class SwimDriver {
   readonly #sampleListeners = new Set<(sample: ProbeSample) => void>();
   readonly #replies = new Map<number, (news: readonly MemberNews[]) => void>();
   readonly #links = new Map<NodeId, Peer>();
-  readonly #uninformed = new Set<NodeId>();
+  readonly #needMemberList = new Set<NodeId>();
   readonly #rows: MemberRows;
   #calls = 0;
   /** Whether any peer has listed this node as a member. Never reset, since peers never drop a live member. */
   #isListed = false;
   /** Whether `onChanged` still has to be called for a change. */
-  #hasNews = false;
+  #hasChanged = false;
   #stopListening: () => void = () => undefined;
 
   constructor(deps: SwimDriverDeps, swim: Swim, onChanged: () => void) {
@@ -85,15 +85,15 @@ export class SwimDriver {
     const { node } = deps.ownInfo();
     this.#rows = new MemberRows({ ...deps, node, tasks: this.#tasks, newsOf: (one) => swim.newsOf(one) });
     this.#driver = new Driver(swim, (effect) => this.#perform(effect));
-    this.#alarm = new Alarm(deps, () => this.give({ kind: "woke", nowMs: this.#nowMs() }));
+    this.#alarm = new Alarm(deps, () => this.dispatch({ kind: "woke", nowMs: this.#nowMs() }));
   }
 
   start(): void {
     const { directory } = this.#deps;
-    this.#stopListening = directory.onChanged((peers) => this.#lookAtLinks(peers));
+    this.#stopListening = directory.onChanged((peers) => this.#reportLinkChanges(peers));
     this.#dialMembers();
-    this.#lookAtLinks(directory.peers());
-    this.give({ kind: "woke", nowMs: this.#nowMs() });
+    this.#reportLinkChanges(directory.peers());
+    this.dispatch({ kind: "woke", nowMs: this.#nowMs() });
     this.#telemetry.countMembers();
   }
 
@@ -123,7 +123,7 @@ export class SwimDriver {
     const callNumber = this.#calls;
     const reply = Promise.withResolvers<readonly MemberNews[]>();
     this.#replies.set(callNumber, reply.resolve);
-    this.give({ kind: "asked", callNumber, by, news, nowMs: this.#nowMs() });
+    this.dispatch({ kind: "asked", callNumber, by, news, nowMs: this.#nowMs() });
     if (this.#stopping.signal.aborted) reply.resolve([]);
     const answer = await reply.promise;
     return { receivedWallMs, answeredWallMs: clock.wallMs(), news: answer };
@@ -133,7 +133,7 @@ export class SwimDriver {
   async probeFor({ target, address, withinMs }: ProbeFor, signal: AbortSignal): Promise<boolean> {
     const link = this.#deps.directory.linkTo(target, this.#deps.routes.get(target) ?? address);
     const sentWallMs = this.#deps.clock.wallMs();
-    const answer = await this.#asked(link, withinMs, async (calls, limit) => {
+    const answer = await this.#tryCall(link, withinMs, async (calls, limit) => {
       return await calls.probe({ target, sentWallMs, news: [] }, AbortSignal.any([limit, signal]));
     });
     return answer !== undefined;
@@ -141,13 +141,13 @@ export class SwimDriver {
 
   /** Merges the caller's gossip. Returns the full member list, or `undefined` if the caller's digest matches. */
   compare(by: NodeId, { digest, news }: MembersCompared): readonly MemberNews[] | undefined {
-    this.give({ kind: "told", by, news, nowMs: this.#nowMs() });
+    this.dispatch({ kind: "told", by, news, nowMs: this.#nowMs() });
     return Buffer.from(this.#swim.digest()).equals(digest) ? undefined : this.#swim.everything();
   }
 
   /** Sends the full member list to `node` on the next connection. `Swim` assumes that known members have it. */
-  tellWhenMet(node: NodeId): void {
-    this.#uninformed.add(node);
+  sendMembersOnConnect(node: NodeId): void {
+    this.#needMemberList.add(node);
   }
 
   /** Announces this node to `target`. If many nodes start together, gossip misses a few until the next full sync. */
@@ -155,12 +155,12 @@ export class SwimDriver {
     this.#perform({ kind: "tell", target, news: this.#swim.everything().slice(0, 1) });
   }
 
-  give(input: SwimInput): void {
+  dispatch(input: SwimInput): void {
     if (this.#stopping.signal.aborted) return;
-    this.#driver.give(this.#credibleOf(input));
+    this.#driver.give(this.#dropUntrustedGossip(input));
     // Notify once for all changes: a node that joins learns of a thousand others at once.
-    if (!this.#hasNews) return;
-    this.#hasNews = false;
+    if (!this.#hasChanged) return;
+    this.#hasChanged = false;
     this.#telemetry.countMembers();
     this.#onChanged();
   }
@@ -170,7 +170,7 @@ export class SwimDriver {
       case "probe":
         return this.#tasks.begin(async () => await this.#probe(effect));
       case "help":
-        return this.#tasks.begin(async () => await this.#askForHelp(effect));
+        return this.#tasks.begin(async () => await this.#requestIndirectProbe(effect));
       case "tcpProbe":
         return this.#tasks.begin(async () => await this.#tcpProbe(effect.target));
       case "reply":
@@ -180,7 +180,11 @@ export class SwimDriver {
       case "tell":
         return this.#tasks.begin(async () => {
           const link = this.#linkTo(effect.target);
-          await this.#asked(link, TELL_TIMEOUT_MS, async (calls, limit) => await calls.tellMembers(effect.news, limit));
+          await this.#tryCall(
+            link,
+            GOSSIP_TIMEOUT_MS,
+            async (calls, limit) => await calls.tellMembers(effect.news, limit),
+          );
         });
       case "compare":
         return this.#tasks.begin(async () => await this.#compare(effect));
@@ -189,7 +193,7 @@ export class SwimDriver {
       case "wake":
         return this.#alarm.setTo(effect.atMs);
       case "changed":
-        return this.#changed(effect.node, effect.from);
+        return this.#onMemberChanged(effect.node, effect.from);
       case "rivalled":
         return this.#deps.directory.reportDuplicate();
       case "report":
@@ -202,44 +206,44 @@ export class SwimDriver {
   async #probe({ probeNumber, target, timeoutMs, news }: SwimEffect & { readonly kind: "probe" }): Promise<void> {
     const { clock } = this.#deps;
     const [sentMs, sentWallMs] = [this.#nowMs(), clock.wallMs()];
-    const answer = await this.#asked(this.#linkTo(target), timeoutMs, async (calls, limit) => {
+    const answer = await this.#tryCall(this.#linkTo(target), timeoutMs, async (calls, limit) => {
       return await calls.probe({ target, sentWallMs, news }, limit);
     });
     const nowMs = this.#nowMs();
-    if (answer === undefined) return this.give({ kind: "failed", probeNumber, nowMs });
+    if (answer === undefined) return this.dispatch({ kind: "failed", probeNumber, nowMs });
     const roundTripMs = nowMs - sentMs;
-    this.give({ kind: "answered", probeNumber, by: target, news: answer.news, roundTripMs, nowMs });
+    this.dispatch({ kind: "answered", probeNumber, by: target, news: answer.news, roundTripMs, nowMs });
     const { receivedWallMs, answeredWallMs } = answer;
     const sample = { node: target, sentWallMs, receivedWallMs, answeredWallMs, arrivedWallMs: clock.wallMs() };
     for (const listener of this.#sampleListeners) listener({ ...sample, roundTripMs });
-    this.#telemetry.probed();
+    this.#telemetry.recordProbe();
   }
 
-  async #askForHelp(effect: SwimEffect & { readonly kind: "help" }): Promise<void> {
+  async #requestIndirectProbe(effect: SwimEffect & { readonly kind: "help" }): Promise<void> {
     const { probeNumber, helper, target, withinMs } = effect;
     const address = this.#swim.member(target)?.description.advertise.peer ?? "";
-    const isReached = await this.#asked(this.#linkTo(helper), 2 * withinMs, async (calls, limit) => {
+    const isReached = await this.#tryCall(this.#linkTo(helper), 2 * withinMs, async (calls, limit) => {
       return await calls.probeFor({ target, address, withinMs }, limit);
     });
-    if (isReached !== undefined) this.give({ kind: "helped", probeNumber, isReached, nowMs: this.#nowMs() });
+    if (isReached !== undefined) this.dispatch({ kind: "helped", probeNumber, isReached, nowMs: this.#nowMs() });
   }
 
   async #tcpProbe(node: NodeId): Promise<void> {
-    const isUp = await this.#asked(
+    const isUp = await this.#tryCall(
       this.#linkTo(node),
       TCP_PROBE_TIMEOUT_MS,
       async (link, limit) => await link.tcpProbe(limit),
     );
-    if (isUp === true) this.give({ kind: "opened", node, nowMs: this.#nowMs() });
+    if (isUp === true) this.dispatch({ kind: "opened", node, nowMs: this.#nowMs() });
   }
 
   async #compare({ target, digest, news }: SwimEffect & { readonly kind: "compare" }): Promise<void> {
-    const answer = await this.#asked(this.#linkTo(target), COMPARE_TIMEOUT_MS, async (calls, limit) => {
+    const answer = await this.#tryCall(this.#linkTo(target), COMPARE_TIMEOUT_MS, async (calls, limit) => {
       return { news: await calls.compareMembers({ digest, news }, limit) };
     });
     if (answer === undefined) return;
-    this.#holdWhileUnlisted(answer.news);
-    this.give({ kind: "compared", by: target, news: answer.news, nowMs: this.#nowMs() });
+    this.#blockWritesWhileUnlisted(answer.news);
+    this.dispatch({ kind: "compared", by: target, news: answer.news, nowMs: this.#nowMs() });
   }
 
   /**
@@ -247,7 +251,7 @@ export class SwimDriver {
    * not replicate from it. One that lists it is enough, since the others get its ops from there. `theirs` is
    * `undefined` when the peer has the same list as this node.
    */
-  #holdWhileUnlisted(theirs: readonly MemberNews[] | undefined): void {
+  #blockWritesWhileUnlisted(theirs: readonly MemberNews[] | undefined): void {
     const { writeGate } = this.#deps.metadata;
     const own = this.#deps.ownInfo().node;
     this.#isListed ||= theirs === undefined || theirs.some(({ node }) => node === own);
@@ -261,11 +265,11 @@ export class SwimDriver {
   async #reserve(upto: number): Promise<void> {
     const { ownInfo, metadata, telemetry } = this.#deps;
     const isReserved = await reserveIncarnations({ node: ownInfo().node, metadata, telemetry }, upto);
-    if (isReserved) this.give({ kind: "reserved", upto, nowMs: this.#nowMs() });
+    if (isReserved) this.dispatch({ kind: "reserved", upto, nowMs: this.#nowMs() });
   }
 
   /** Returns `undefined` for any failure of the peer, since the state machine treats them all alike. */
-  async #asked<Answer>(
+  async #tryCall<Answer>(
     link: PeerLink | undefined,
     timeoutMs: number,
     call: (calls: PeerLink, limit: AbortSignal) => Promise<Answer>,
@@ -285,47 +289,47 @@ export class SwimDriver {
     return directory.linkTo(node, routes.get(node) ?? this.#swim.member(node)?.description.advertise.peer ?? "");
   }
 
-  #changed(node: NodeId, from: MemberStatus | undefined): void {
+  #onMemberChanged(node: NodeId, from: MemberStatus | undefined): void {
     const status = this.#swim.member(node)?.status;
-    if (node !== this.#deps.ownInfo().node && status !== from) this.#telemetry.statusChanged(node, from, status);
+    if (node !== this.#deps.ownInfo().node && status !== from) this.#telemetry.logStatusChange(node, from, status);
     if (status === undefined) this.#links.delete(node);
     // A suspicion is refuted or confirmed within a minute, so it is not stored for the next start.
     if (status !== "suspect") this.#rows.save(node);
     // The first change of a step dials for all of them: the table already holds the others.
-    if (!this.#hasNews) this.#dialMembers();
-    this.#hasNews = true;
+    if (!this.#hasChanged) this.#dialMembers();
+    this.#hasChanged = true;
   }
 
   #dialMembers(): void {
     const { directory, routes } = this.#deps;
     const [, ...others] = this.#swim.members();
     const wanted = others.filter(({ status }) => isOfCluster(status));
-    directory.know(wanted.map(({ node, description }) => routes.get(node) ?? description.advertise.peer));
+    directory.setMemberAddresses(wanted.map(({ node, description }) => routes.get(node) ?? description.advertise.peer));
   }
 
   /** Reports to the state machine each peer that has connected, restarted or become unreachable. */
-  #lookAtLinks(peers: readonly Peer[]): void {
+  #reportLinkChanges(peers: readonly Peer[]): void {
     const nowMs = this.#nowMs();
     for (const member of peers) {
       const { nodeInfo, reachability } = member;
       if (nodeInfo === undefined) continue;
       const { node, origin, boot } = nodeInfo;
       const before = this.#links.get(node);
-      const isMeant = reachability === "reachable" || before?.address === member.address;
-      if (!isMeant) continue;
+      const isRelevant = reachability === "reachable" || before?.address === member.address;
+      if (!isRelevant) continue;
       this.#links.set(node, member);
       const isNew = before?.nodeInfo?.origin !== origin || before.nodeInfo.boot !== boot;
       const wasReachable = before?.reachability === "reachable";
-      const isMet = reachability === "reachable" && (isNew || !wasReachable);
-      if (isMet) this.give({ kind: "met", node, origin, boot, nowMs });
-      if (isMet && this.#uninformed.delete(node)) {
+      const hasConnected = reachability === "reachable" && (isNew || !wasReachable);
+      if (hasConnected) this.dispatch({ kind: "met", node, origin, boot, nowMs });
+      if (hasConnected && this.#needMemberList.delete(node)) {
         this.#perform({ kind: "tell", target: node, news: this.#swim.everything() });
       }
-      if (reachability === "unreachable" && wasReachable) this.give({ kind: "lost", node, nowMs });
+      if (reachability === "unreachable" && wasReachable) this.dispatch({ kind: "lost", node, nowMs });
     }
   }
 
-  #credibleOf(input: SwimInput): SwimInput {
+  #dropUntrustedGossip(input: SwimInput): SwimInput {
     if (!("news" in input) || input.news === undefined) return input;
     if (this.#deps.isAuthenticated === true && this.#swim.member(input.by)?.status === "evicted") {
       return { ...input, news: [] };

@@ -28,7 +28,7 @@ export class TooOldPeers {
   }
 
   /** Records a refused handshake, whatever its reason. */
-  refused(address: PeerAddress, message: string): void {
+  recordRefusal(address: PeerAddress, message: string): void {
     const refuser = refuserIn(message);
     if (refuser === undefined) return this.forget(address);
     this.#refusals.set(address, {

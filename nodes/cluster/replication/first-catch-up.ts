@@ -12,7 +12,7 @@ import type { NodeInfo, NodeReport, PeerAddress } from "../../ports/peers.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { AskMembersDeps } from "../membership/ask-members.ts";
 import { askReport } from "../membership/ask-report.ts";
-import { goneMembers } from "../membership/other-members.ts";
+import { formerMembers } from "../membership/other-members.ts";
 import type { MemberSources } from "../membership/outdated-members.ts";
 import { isReachable, type Peer, type ReachablePeer } from "../membership/peer-directory.ts";
 
@@ -95,7 +95,7 @@ export class FirstCatchUp {
   /** Leaves out members that are gone, and those that are exempt. */
   #peers(): readonly Peer[] {
     const { directory, membership } = this.#deps;
-    const gone = goneMembers(membership);
+    const gone = formerMembers(membership);
     const byAddress = membership.membersByAddress();
     return directory.peers().filter(({ address, nodeInfo }) => {
       const known = nodeInfo ?? byAddress.get(address);

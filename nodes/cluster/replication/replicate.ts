@@ -13,7 +13,7 @@ import { MESH_NODES_MAX, planSpread, type SpreadPeer } from "../../protocol/repl
 import type { Rate } from "../../protocol/token-bucket.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { Membership } from "../membership/membership.ts";
-import { goneMembers, otherMembers } from "../membership/other-members.ts";
+import { formerMembers, otherMembers } from "../membership/other-members.ts";
 import type { PeerDirectory, ReachablePeer } from "../membership/peer-directory.ts";
 import { Alarm } from "../runtime/alarm.ts";
 import { Driver } from "../runtime/driver.ts";
@@ -404,7 +404,7 @@ export class Replicate {
     const members = otherMembers(directory, membership);
     const reachable = new Set(directory.reachable().map(({ nodeInfo }) => nodeInfo.node));
     this.#publish.expectFollowers(members.filter(({ node }) => !reachable.has(node)));
-    this.#publish.setGauges(goneMembers(membership), reachable);
+    this.#publish.setGauges(formerMembers(membership), reachable);
     this.#refreshPeers();
     this.#gaugesTimer = timers.after(alignedMs(clock, GAUGES_PERIOD_MS), () => this.#setGauges());
   }

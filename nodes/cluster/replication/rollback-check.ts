@@ -12,7 +12,7 @@ import {
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import { askReport } from "../membership/ask-report.ts";
 import type { Membership } from "../membership/membership.ts";
-import { goneMembers } from "../membership/other-members.ts";
+import { formerMembers } from "../membership/other-members.ts";
 import type { PeerDirectory } from "../membership/peer-directory.ts";
 import { Alarm } from "../runtime/alarm.ts";
 import { Driver } from "../runtime/driver.ts";
@@ -118,7 +118,7 @@ export class RollbackCheck {
 
   #lookAround(): void {
     const { directory, membership } = this.#deps;
-    const gone = goneMembers(membership);
+    const gone = formerMembers(membership);
     const others = membership.members().filter(({ isSelf }) => !isSelf);
     // An address that matches no member may be any member's, so it counts as gone only if all members are gone.
     const areAllGone = others.length > 0 && others.every(({ node }) => gone.has(node));

@@ -24,7 +24,7 @@ import type { WatchDisk } from "../health/watch-disk.ts";
 import type { WatchImpairments } from "../health/watch-impairments.ts";
 import type { WatchIsolation } from "../health/watch-isolation.ts";
 import type { WatchOutcomes } from "../health/watch-outcomes.ts";
-import type { PushesUnderWay } from "../leaving/pushes-under-way.ts";
+import type { ActivePushes } from "../leaving/active-pushes.ts";
 import { askPeer } from "../membership/ask-members.ts";
 import { askReport } from "../membership/ask-report.ts";
 import type { Membership } from "../membership/membership.ts";
@@ -40,9 +40,9 @@ import type { SyncWork } from "../sync/sync-work.ts";
 import type { PeerPools } from "../transfer/pool/peer-pools.ts";
 import type { UpstreamCounters } from "../upstreams/upstream-counters.ts";
 import { describeImage } from "./describe-image.ts";
-import { FrontLists } from "./front-lists.ts";
 import { type PlacedReplication, withPlacement } from "./image-placement.ts";
 import { type NodeAnswer, replicationOf } from "./image-replication.ts";
+import { LoadBalancerLists } from "./load-balancer-lists.ts";
 import { leaseIn, type WaitOutcome, type WaitRequest, waitForImage } from "./wait-for-image.ts";
 
 const ASK_TIMEOUT_MS = 1_000;
@@ -60,7 +60,7 @@ export type ClusterViewDeps = Pick<Ports, "clock" | "timers" | "certificates"> &
   readonly impairments: Pick<WatchImpairments, "isImpaired" | "certificateProblem">;
   readonly watchOutcomes: Pick<WatchOutcomes, "report" | "writeRefusal">;
   readonly isolation: Pick<WatchIsolation, "checks">;
-  readonly pushes: Pick<PushesUnderWay, "repositories">;
+  readonly pushes: Pick<ActivePushes, "repositories">;
   readonly watchDisk: Pick<WatchDisk, "shortage" | "space">;
   readonly placement: Pick<Placement, "images" | "map" | "fill" | "attachmentsOf" | "report">;
   readonly policy: Pick<PolicyView, "current">;
@@ -73,7 +73,7 @@ export type ClusterViewDeps = Pick<Ports, "clock" | "timers" | "certificates"> &
   };
 };
 
-export type MemberSeen = {
+export type ObservedMember = {
   /** `undefined`, like the other fields of a handshake, when no node has answered at the address yet. */
   readonly node: NodeId | undefined;
   readonly region: Region | undefined;
@@ -113,21 +113,21 @@ export type LagEntry = {
   readonly throughputBytesPerSecond: number | undefined;
 };
 
-type AskedImage = {
+type ImageQuery = {
   readonly repo: RepositoryName;
   readonly reference: Reference;
   readonly leaseIn?: (region: Region) => Lease | undefined;
 };
 
 export class ClusterView {
-  readonly fronts: FrontLists;
+  readonly loadBalancers: LoadBalancerLists;
   readonly #deps: ClusterViewDeps;
   readonly #startedMs: number;
-  readonly #descriptions = new FairQueue();
+  readonly #describeQueue = new FairQueue();
 
   constructor(deps: ClusterViewDeps) {
     this.#deps = deps;
-    this.fronts = new FrontLists(deps);
+    this.loadBalancers = new LoadBalancerLists(deps);
     this.#startedMs = deps.clock.monotonicMs();
   }
 
@@ -144,7 +144,7 @@ export class ClusterView {
     // Hashes are compared across all members, so they cover only what all of them can apply.
     const withDocuments = !outdatedMembers(this.#deps).some(({ reason }) => reason === "too-old");
     const certificates = this.#deps.certificates?.() ?? [];
-    const unlisted = this.fronts.unlisted();
+    const unlisted = this.loadBalancers.unlisted();
     return {
       ...this.briefReport(undefined),
       ...(unlisted.length > 0 ? { unlisted } : {}),
@@ -205,7 +205,7 @@ export class ClusterView {
       return lease === "blobs" ? await blobs.pins.lease(stored, WAIT_LEASE_MS) : stored;
     };
     const deps = { reader: metadata.reader, blobs: { confirm }, timers };
-    const state = await this.#descriptions.run(repo, async () => await describeImage(deps, repo, reference));
+    const state = await this.#describeQueue.run(repo, async () => await describeImage(deps, repo, reference));
     if (!state.isKnown || state.digest === undefined) return state;
     if (lease !== undefined) pulls.recordWait(repo, state.digest);
     const violation = await this.#deps.gate.check("manifest", repo, state.digest);
@@ -213,13 +213,13 @@ export class ClusterView {
   }
 
   /** Returns this node first, then the others in the order of the configuration, then members that are not dialled. */
-  members(): readonly MemberSeen[] {
+  members(): readonly ObservedMember[] {
     const { directory, membership, clock } = this.#deps;
     const self = this.#deps.ownInfo();
     const known = new Map(membership.members().map((member) => [member.node, member]));
     const nowMs = clock.monotonicMs();
-    const own: MemberSeen = {
-      ...said(self),
+    const own: ObservedMember = {
+      ...identityFields(self),
       address: self.advertise.peer,
       isSelf: true,
       ...statusFields(known.get(self.node), nowMs),
@@ -232,7 +232,7 @@ export class ClusterView {
       const member = nodeInfo === undefined ? byAddress.get(address) : known.get(nodeInfo.node);
       const tooOld = directory.tooOldAt(address);
       return {
-        ...said(nodeInfo, member),
+        ...identityFields(nodeInfo, member),
         address,
         isSelf: false,
         ...statusFields(member, nowMs),
@@ -245,7 +245,7 @@ export class ClusterView {
     const seen = new Set([own.node, ...others.map(({ node }) => node)]);
     const unseen = [...known.values()]
       .filter(({ node }) => !seen.has(node))
-      .map((member) => unseenMember(member, nowMs));
+      .map((member) => undialledMember(member, nowMs));
     return [own, ...others, ...unseen];
   }
 
@@ -254,7 +254,7 @@ export class ClusterView {
     signal?: AbortSignal,
     detail?: "brief",
   ): Promise<readonly { readonly node: NodeId; readonly report: NodeReport | undefined }[]> {
-    const answers = await this.#answers(undefined, signal, detail);
+    const answers = await this.#queryMembers(undefined, signal, detail);
     return answers.map(({ node, report }) => ({ node, report }));
   }
 
@@ -270,7 +270,7 @@ export class ClusterView {
 
   /** Returns how far every known node is behind every other. */
   async lag(signal?: AbortSignal): Promise<readonly LagEntry[]> {
-    const answers = await this.#answers(undefined, signal);
+    const answers = await this.#queryMembers(undefined, signal);
     return answers.flatMap((target) =>
       answers
         .filter((source) => source !== target)
@@ -283,13 +283,18 @@ export class ClusterView {
     return await this.#replication({ repo, reference }, signal);
   }
 
-  async #replication(image: AskedImage, signal: AbortSignal | undefined): Promise<PlacedReplication> {
-    const answers = await this.#answers(image, signal);
-    return await withPlacement(this.#deps, image.repo, { ...replicationOf(answers), unheard: this.unheard() }, answers);
+  async #replication(image: ImageQuery, signal: AbortSignal | undefined): Promise<PlacedReplication> {
+    const answers = await this.#queryMembers(image, signal);
+    return await withPlacement(
+      this.#deps,
+      image.repo,
+      { ...replicationOf(answers), unheard: this.unidentifiedAddresses() },
+      answers,
+    );
   }
 
   /** Returns the addresses at which no node has ever answered. They may belong to unknown members. */
-  unheard(): readonly string[] {
+  unidentifiedAddresses(): readonly string[] {
     const { directory, membership } = this.#deps;
     const byAddress = membership.membersByAddress();
     return directory
@@ -305,8 +310,8 @@ export class ClusterView {
   }
 
   /** Asks every other member. Returns all answers, this node's first. */
-  async #answers(
-    image: AskedImage | undefined,
+  async #queryMembers(
+    image: ImageQuery | undefined,
     signal: AbortSignal | undefined,
     detail?: "brief",
   ): Promise<readonly NodeAnswer[]> {
@@ -345,25 +350,25 @@ export class ClusterView {
 function statusFields(
   member: ClusterMember | undefined,
   nowMs: number,
-): Pick<MemberSeen, "status" | "statusForMs" | "incarnation" | "labels" | "readOnly"> {
+): Pick<ObservedMember, "status" | "statusForMs" | "incarnation" | "labels" | "readOnly"> {
   const statusForMs = member === undefined ? undefined : nowMs - member.sinceMs;
   const mode = member?.features.includes(READ_ONLY_FEATURE) === true ? { readOnly: true as const } : {};
   return { status: member?.status, statusForMs, incarnation: member?.incarnation, labels: member?.labels, ...mode };
 }
 
 /** Describes a member that this node does not dial, because it left or was evicted. */
-function unseenMember(member: ClusterMember, nowMs: number): MemberSeen {
+function undialledMember(member: ClusterMember, nowMs: number): ObservedMember {
   const { node, region, address } = member;
-  const place = { node, region, address, registry: undefined, version: undefined, isSelf: false };
+  const identity = { node, region, address, registry: undefined, version: undefined, isSelf: false };
   const forMs = nowMs - member.sinceMs;
-  return { ...place, ...statusFields(member, nowMs), reachability: "unreachable", roundTripMs: undefined, forMs };
+  return { ...identity, ...statusFields(member, nowMs), reachability: "unreachable", roundTripMs: undefined, forMs };
 }
 
 /** Names a node by its handshake, or by the member table when it has not answered since this one started. */
-function said(
+function identityFields(
   nodeInfo: NodeInfo | undefined,
   member?: ClusterMember,
-): Pick<MemberSeen, "node" | "region" | "registry" | "version"> {
+): Pick<ObservedMember, "node" | "region" | "registry" | "version"> {
   return {
     node: nodeInfo?.node ?? member?.node,
     region: nodeInfo?.region ?? member?.region,

@@ -13,7 +13,7 @@ import { findWrongSize } from "../../storage/images/wrong-size.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 
 /** Maximum number of missing parts that are listed; the counts include the others. */
-const MISSING_TOLD_MAX = 1_000;
+const MISSING_LISTED_MAX = 1_000;
 /** Enough for the largest index and its children. Nested indexes could name an unbounded number. */
 const MANIFESTS_READ_MAX = 1 + MANIFEST_DESCRIPTORS_MAX;
 
@@ -33,16 +33,16 @@ export async function describeImage(
   const { context } = await deps.reader.register({ kind: "tag", repo, tag: reference.tag });
   const seen = VersionVector.upto(context);
   const written = await deps.reader.lastWrittenTo(repo, reference.tag);
-  return { ...(written === undefined ? NOTHING : await describeDigest(deps, repo, written.digest)), seen };
+  return { ...(written === undefined ? UNKNOWN_IMAGE : await describeDigest(deps, repo, written.digest)), seen };
 }
 
 async function describeDigest(deps: DescribeImageDeps, repo: RepositoryName, digest: Digest): Promise<ImageState> {
   const { parts: all, defect, isCached } = await readParts(deps, repo, digest);
-  if (all.length === 0) return { ...NOTHING, digest };
+  if (all.length === 0) return { ...UNKNOWN_IMAGE, digest };
 
   const blobs = all.filter(({ kind }) => kind === "blob").map((blob) => blob.digest);
-  const unproven = isCached ? await deps.reader.unprovenAmong(repo, blobs) : new Set<Digest>();
-  const stored = await deps.blobs.confirm(blobs.filter((blob) => !unproven.has(blob)));
+  const unverified = isCached ? await deps.reader.unprovenAmong(repo, blobs) : new Set<Digest>();
+  const stored = await deps.blobs.confirm(blobs.filter((blob) => !unverified.has(blob)));
   const isHeld = (part: Part): boolean =>
     part.state === "linked" && (part.kind === "manifest" || stored.has(part.digest));
   const held = all.filter(isHeld);
@@ -55,11 +55,11 @@ async function describeDigest(deps: DescribeImageDeps, repo: RepositoryName, dig
     blobsHeld: held.length,
     bytesTotal: totalSize(all),
     bytesHeld: totalSize(held),
-    missing: missing.slice(0, MISSING_TOLD_MAX),
+    missing: missing.slice(0, MISSING_LISTED_MAX),
   };
 }
 
-const NOTHING: ImageState = {
+const UNKNOWN_IMAGE: ImageState = {
   digest: undefined,
   isKnown: false,
   blobsTotal: 0,

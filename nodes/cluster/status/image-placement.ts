@@ -46,16 +46,17 @@ export async function withPlacement(
 
   const isCached = upstreamOf(policy.current().upstreams, repo) !== undefined;
   // A cached index can be empty (have none of its platforms) even after its upstream is removed from the policy.
-  const isBare =
-    digest !== undefined && ((await isBareIndex(graph, digest)) ?? (isCached && mostParts(answers, digest) === 1));
-  const levels = isCached || isBare ? withAllPlatforms(state, answers, isBare) : state.regions;
+  const isEmptyIndex =
+    digest !== undefined &&
+    ((await isEmptyCachedIndex(graph, digest)) ?? (isCached && maxPartCount(answers, digest) === 1));
+  const levels = isCached || isEmptyIndex ? withAllPlatforms(state, answers, isEmptyIndex) : state.regions;
   const regions = levels.map((one): PlacedRegion => {
-    if (isNever(policy.current(), repo, one.region)) return barred(one);
+    if (isNever(policy.current(), repo, one.region)) return asNeverRegion(one);
     const isTarget = roots.length > 0 && map.isEnforced && targets.regions.includes(one.region);
-    const why = isTarget && one.level === "pullable" ? whyPending(one.region, answers) : one.why;
+    const why = isTarget && one.level === "pullable" ? pendingReason(one.region, answers) : one.why;
     return { ...one, why, mode: targets.eager.includes(one.region) ? "eager" : "lazy", isTarget };
   });
-  if (digest === undefined || roots.length === 0 || isBare) return { ...state, regions, copies: undefined };
+  if (digest === undefined || roots.length === 0 || isEmptyIndex) return { ...state, regions, copies: undefined };
 
   const { ownBlobs, unserved } = await graph.contentsOf(digest);
   const holders = ownBlobs.map((blob) => holdersAmong(answers, digest, blob.digest));
@@ -68,21 +69,21 @@ export async function withPlacement(
 function withAllPlatforms(
   { digest, regions }: ImageReplication,
   answers: readonly NodeAnswer[],
-  isBare: boolean,
+  isEmptyIndex: boolean,
 ): readonly RegionReplication[] {
   return regions.map((one) => {
     if (one.level === "unknown") return one;
     const here = answers.filter(({ region }) => region === one.region);
-    if (mostParts(here, digest) < mostParts(answers, digest)) {
+    if (maxPartCount(here, digest) < maxPartCount(answers, digest)) {
       return { ...one, level: "known", why: "one of its platforms has not arrived yet" };
     }
-    return isBare
+    return isEmptyIndex
       ? { ...one, level: "known", why: "none of its platforms is cached; see meridian upstream warm" }
       : one;
   });
 }
 
-function mostParts(answers: readonly NodeAnswer[], digest: Digest | undefined): number {
+function maxPartCount(answers: readonly NodeAnswer[], digest: Digest | undefined): number {
   return Math.max(
     0,
     ...answers.map(({ image }) => (image !== undefined && image.digest === digest ? image.blobsTotal : 0)),
@@ -90,7 +91,7 @@ function mostParts(answers: readonly NodeAnswer[], digest: Digest | undefined): 
 }
 
 /** Whether the manifest is a cached index with none of its platforms; `undefined` if it is unknown here. */
-async function isBareIndex(graph: RepositoryGraph, digest: Digest): Promise<boolean | undefined> {
+async function isEmptyCachedIndex(graph: RepositoryGraph, digest: Digest): Promise<boolean | undefined> {
   const linked = await graph.linked(digest);
   if (linked === undefined) return undefined;
   if (linked.absent.length === 0 || !linked.pushes.some(isFromUpstream)) return false;
@@ -98,12 +99,12 @@ async function isBareIndex(graph: RepositoryGraph, digest: Digest): Promise<bool
 }
 
 /** A `never` region refuses pulls whatever it holds. */
-function barred(one: RegionReplication): PlacedRegion {
+function asNeverRegion(one: RegionReplication): PlacedRegion {
   const level = one.level === "unknown" ? one.level : "known";
   return { ...one, level, why: "the policy does not allow it in this region", mode: "never", isTarget: false };
 }
 
-function whyPending(region: Region, answers: readonly NodeAnswer[]): string {
+function pendingReason(region: Region, answers: readonly NodeAnswer[]): string {
   for (const { node, report } of answers.filter((answer) => answer.region === region)) {
     const reason = report?.placement?.pauseReason;
     if (reason !== undefined) return `${node} has paused copying: ${reason}`;

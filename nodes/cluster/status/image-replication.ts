@@ -40,17 +40,17 @@ export type NodeAnswer = {
   readonly image: ImageState | undefined;
 };
 
-type Knowing = NodeAnswer & { readonly image: ImageState };
+type AnswerWithImage = NodeAnswer & { readonly image: ImageState };
 
 /**
  * Computes each region's level. A region knows the image only when all its live nodes do: a client that pulls there may
  * ask any of them.
  */
 export function replicationOf(answers: readonly NodeAnswer[]): Omit<ImageReplication, "unheard"> {
-  const digest = digestMeant(answers.flatMap(({ image }) => image ?? []));
+  const digest = resolveDigest(answers.flatMap(({ image }) => image ?? []));
   const regions = [...new Set(answers.map(({ region }) => region))];
   const unconfirmed = answers
-    .filter((answer) => answer.image === undefined || (answer.isDead && !knows(answer, digest)))
+    .filter((answer) => answer.image === undefined || (answer.isDead && !knowsImage(answer, digest)))
     .map(({ node, region }) => ({ node, region }));
   return { digest, regions: regions.map((region) => evaluateRegion(region, digest, answers)), unconfirmed };
 }
@@ -76,55 +76,55 @@ export function hasReached(
  * Resolves the reference at the first node that no other is ahead of. The node that serves this request may be behind:
  * a load balancer may have sent the push to another.
  */
-function digestMeant(images: readonly ImageState[]): Digest | undefined {
+function resolveDigest(images: readonly ImageState[]): Digest | undefined {
   // A tag counts as soon as it is written, even if no node has its manifest yet.
   const isSet = ({ digest, isKnown, seen }: ImageState): boolean =>
     isKnown || (seen !== undefined && digest !== undefined);
-  const isOvertaken = ({ seen }: ImageState): boolean =>
+  const isSuperseded = ({ seen }: ImageState): boolean =>
     seen !== undefined && images.some((other) => other.seen?.covers(seen) === true && !seen.covers(other.seen));
-  return images.find((image) => isSet(image) && !isOvertaken(image))?.digest;
+  return images.find((image) => isSet(image) && !isSuperseded(image))?.digest;
 }
 
 /** Keeps the nodes that know the most parts. One without a child of an index cannot list its layers as missing. */
-function withMostParts(nodes: readonly Knowing[]): readonly Knowing[] {
+function withMostParts(nodes: readonly AnswerWithImage[]): readonly AnswerWithImage[] {
   const most = Math.max(...nodes.map(({ image }) => image.blobsTotal));
   return nodes.filter(({ image }) => image.blobsTotal === most);
 }
 
 function evaluateRegion(region: Region, digest: Digest | undefined, answers: readonly NodeAnswer[]): RegionReplication {
   const here = answers.filter((answer) => answer.region === region);
-  const knowing = withMostParts(here.filter((answer) => knows(answer, digest)));
-  const [first] = knowing;
+  const localWithImage = withMostParts(here.filter((answer) => knowsImage(answer, digest)));
+  const [first] = localWithImage;
   if (first === undefined) return { ...unknownIn(region), why: whyUnknown(here, digest) };
-  const behind = here.find((answer) => !answer.isDead && !knows(answer, digest));
+  const behind = here.find((answer) => !answer.isDead && !knowsImage(answer, digest));
   if (behind !== undefined) return { ...unknownIn(region), why: whyBehind(behind) };
 
-  const missing = missingFromAll(knowing);
+  const missing = missingFromAll(localWithImage);
   const { blobsTotal, bytesTotal } = first.image;
-  const about = { region, partsMissing: missing.parts, bytesMissing: missing.bytes, bytesTotal };
+  const counts = { region, partsMissing: missing.parts, bytesMissing: missing.bytes, bytesTotal };
   // Only the holders of a blob know its size, and they may all be in other regions.
-  const [defect] = answers.flatMap((answer) => (knows(answer, digest) ? (answer.image.defect ?? []) : []));
-  if (defect !== undefined) return { ...about, level: "known", why: defect };
-  const [blocked] = knowing.flatMap(({ image }) => image.blocked ?? []);
-  if (blocked !== undefined) return { ...about, level: "known", why: blocked };
-  if (missing.parts === 0) return { ...about, level: "resident", why: undefined };
+  const [defect] = answers.flatMap((answer) => (knowsImage(answer, digest) ? (answer.image.defect ?? []) : []));
+  if (defect !== undefined) return { ...counts, level: "known", why: defect };
+  const [blocked] = localWithImage.flatMap(({ image }) => image.blocked ?? []);
+  if (blocked !== undefined) return { ...counts, level: "known", why: blocked };
+  if (missing.parts === 0) return { ...counts, level: "resident", why: undefined };
 
-  const knowers = withMostParts(answers.filter((answer) => knows(answer, digest)));
+  const allWithImage = withMostParts(answers.filter((answer) => knowsImage(answer, digest)));
   // Clients may pull at any node of the region.
-  const pulledAt = here.filter((answer) => knows(answer, digest));
-  const [obstacle] = pulledAt.flatMap((answer) => whyNotPullable(answer, knowers) ?? []);
-  if (obstacle !== undefined) return { ...about, level: "known", why: obstacle };
+  const pulledAt = here.filter((answer) => knowsImage(answer, digest));
+  const [obstacle] = pulledAt.flatMap((answer) => whyNotPullable(answer, allWithImage) ?? []);
+  if (obstacle !== undefined) return { ...counts, level: "known", why: obstacle };
   const why = `${missing.parts} of ${blobsTotal} parts come with the first pull in the region`;
-  return { ...about, level: "pullable", why };
+  return { ...counts, level: "pullable", why };
 }
 
 /** Explains why a node cannot fetch its missing parts; `undefined` when it can. */
-function whyNotPullable(at: Knowing, knowers: readonly Knowing[]): string | undefined {
+function whyNotPullable(at: AnswerWithImage, allWithImage: readonly AnswerWithImage[]): string | undefined {
   const [missing, parts] = [missingFromAll([at]), at.image.blobsTotal];
   const reached = new Set(at.report?.lag.flatMap(({ source, isReachable }) => (isReachable ? [source] : [])));
-  const holders = knowers.filter((holder) => holder === at || reached.has(holder.node));
-  const isNamed = missing.parts === missing.listed.length;
-  if (!isNamed && holders.every(({ image }) => partsMissingAt(image) > 0)) {
+  const holders = allWithImage.filter((holder) => holder === at || reached.has(holder.node));
+  const isListComplete = missing.parts === missing.listed.length;
+  if (!isListComplete && holders.every(({ image }) => partsMissingAt(image) > 0)) {
     return `${missing.parts} of ${parts} parts are missing, and no node that ${at.node} can reach has them all`;
   }
   const lost = missing.listed.filter((part) => !holders.some(({ image }) => holds(image, part)));
@@ -137,7 +137,7 @@ function unknownIn(region: Region): Omit<RegionReplication, "why"> {
   return { region, level: "unknown", partsMissing: 0, bytesMissing: 0, bytesTotal: 0 };
 }
 
-function knows(answer: NodeAnswer, digest: Digest | undefined): answer is Knowing {
+function knowsImage(answer: NodeAnswer, digest: Digest | undefined): answer is AnswerWithImage {
   return answer.image?.isKnown === true && digest !== undefined && answer.image.digest === digest;
 }
 
@@ -162,7 +162,7 @@ type Missing = {
 };
 
 /** Returns the parts that none of `nodes` holds. An overestimate if their lists of missing parts are truncated. */
-function missingFromAll(nodes: readonly Knowing[]): Missing {
+function missingFromAll(nodes: readonly AnswerWithImage[]): Missing {
   const [least, ...others] = nodes.toSorted((left, right) => partsMissingAt(left.image) - partsMissingAt(right.image));
   if (least === undefined) return { parts: 0, bytes: 0, listed: [] };
   const { image } = least;
@@ -177,7 +177,7 @@ function missingFromAll(nodes: readonly Knowing[]): Missing {
 }
 
 export function holdersAmong(answers: readonly NodeAnswer[], image: Digest, part: Digest): readonly NodeAnswer[] {
-  return withMostParts(answers.filter((answer) => knows(answer, image))).filter((one) => holds(one.image, part));
+  return withMostParts(answers.filter((answer) => knowsImage(answer, image))).filter((one) => holds(one.image, part));
 }
 
 function partsMissingAt({ blobsTotal, blobsHeld }: ImageState): number {

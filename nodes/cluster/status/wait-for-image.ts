@@ -17,7 +17,7 @@ import type { PlacedRegion, PlacedReplication } from "./image-placement.ts";
 import { hasReached, type WaitedLevel } from "./image-replication.ts";
 
 const POLL_PERIOD_MS = 250;
-const ATTACHMENTS_AT_ONCE = 16;
+const ATTACHMENT_CONCURRENCY = 16;
 /** The timeout for one round of attachment queries. The next round continues with the unconfirmed ones. */
 const ATTACHMENTS_ROUND_MS = 3_000;
 
@@ -50,7 +50,7 @@ export async function waitForImage(deps: WaitDeps, request: WaitRequest, signal:
   const confirmed = new Set<Digest>();
   const finished = new AbortController();
   const isReachedIn = (state: PlacedReplication): boolean =>
-    hasReached({ ...state, regions: awaitedIn(state, request) }, request.regions, level);
+    hasReached({ ...state, regions: awaitedRegions(state, request) }, request.regions, level);
   try {
     while (true) {
       const image = await poll(request.reference, signal);
@@ -59,11 +59,11 @@ export async function waitForImage(deps: WaitDeps, request: WaitRequest, signal:
       const isReached = isReachedIn(state);
       const leftMs = endMs - clock.monotonicMs();
       if (isReached || leftMs <= 0 || signal.aborted) {
-        const awaited = new Set(awaitedIn(state, request).map(({ region }) => region));
+        const awaited = new Set(awaitedRegions(state, request).map(({ region }) => region));
         return { ...state, unconfirmed: state.unconfirmed.filter(({ region }) => awaited.has(region)), isReached };
       }
 
-      for (const { region, partsMissing } of level === "resident" ? awaitedIn(state, request) : []) {
+      for (const { region, partsMissing } of level === "resident" ? awaitedRegions(state, request) : []) {
         if (state.digest === undefined || partsMissing === 0 || filling.has(region)) continue;
         filling.add(region);
         placement.fill(region, { repo, digest: state.digest }, finished.signal).then(
@@ -94,30 +94,30 @@ async function withAttachments(
 ): Promise<PlacedReplication> {
   if (image.digest === undefined) return image;
   const attachments = await placement.attachmentsOf({ repo: request.repo, digest: image.digest }, signal);
-  const awaited = awaitedIn(image, request).map(({ region }) => region);
-  const lacking = new Map<Region, Digest[]>();
+  const awaited = awaitedRegions(image, request).map(({ region }) => region);
+  const missing = new Map<Region, Digest[]>();
   const check = async (digest: Digest, limit: AbortSignal): Promise<void> => {
     const regions = limit.aborted ? [] : (await poll({ kind: "digest", digest }, limit)).regions;
     // Count parts, not the level: a stored attachment may be blocked by a gate, or state a wrong size.
     const stored = regions.filter(({ level, partsMissing }) => level !== "unknown" && partsMissing === 0);
     const behind = awaited.filter((region) => !stored.some((one) => one.region === region));
-    for (const region of behind) lacking.getOrInsert(region, []).push(digest);
+    for (const region of behind) missing.getOrInsert(region, []).push(digest);
     if (behind.length === 0) confirmed.add(digest);
   };
-  const open = attachments.map(({ manifest }) => manifest).filter((digest) => !confirmed.has(digest));
+  const unconfirmed = attachments.map(({ manifest }) => manifest).filter((digest) => !confirmed.has(digest));
   const round = async (limit: AbortSignal): Promise<void> =>
-    await forEachConcurrently(open, ATTACHMENTS_AT_ONCE, async (digest) => await check(digest, limit));
+    await forEachConcurrently(unconfirmed, ATTACHMENT_CONCURRENCY, async (digest) => await check(digest, limit));
   await within(timers, ATTACHMENTS_ROUND_MS, round, signal);
 
   const regions = image.regions.map((one): PlacedRegion => {
-    const digests = lacking.get(one.region);
+    const digests = missing.get(one.region);
     if (digests === undefined) return one;
     return { ...one, level: "pullable", partsMissing: digests.length, why: `it lacks the attachment ${digests[0]}` };
   });
   return { ...image, regions };
 }
 
-function awaitedIn(state: PlacedReplication, { repo, regions, level }: WaitRequest): readonly PlacedRegion[] {
+function awaitedRegions(state: PlacedReplication, { repo, regions, level }: WaitRequest): readonly PlacedRegion[] {
   const allowed = state.regions.filter(({ mode }) => mode !== "never");
   if (regions === "all" && allowed.length > 0) return allowed;
 

@@ -11,7 +11,7 @@ import type { Blobs } from "../../storage/blobs/blobs.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { Uploads } from "../../storage/uploads/uploads.ts";
 import type { WatchDisk } from "../health/watch-disk.ts";
-import type { PushesUnderWay } from "../leaving/pushes-under-way.ts";
+import type { ActivePushes } from "../leaving/active-pushes.ts";
 import type { PeerDirectory } from "../membership/peer-directory.ts";
 import type { Placement } from "../placement/placement.ts";
 import { pause } from "../runtime/deadline.ts";
@@ -32,7 +32,7 @@ export type UnfinishedUploadsDeps = Pick<Ports, "timers" | "telemetry"> & {
   readonly unnamed: UnnamedBlobs;
   readonly fetchBlob: Pick<FetchBlob, "partials">;
   readonly directory: Pick<PeerDirectory, "reachable">;
-  readonly pushes: Pick<PushesUnderWay, "repositoriesAt">;
+  readonly pushes: Pick<ActivePushes, "repositoriesAt">;
   readonly watchDisk: Pick<WatchDisk, "shortage">;
   readonly placement: Pick<Placement, "budget">;
   readonly workers: Pick<Workers, "add" | "every" | "signal">;

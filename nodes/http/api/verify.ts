@@ -27,7 +27,7 @@ export const VERIFY_ROUTES: readonly Route[] = [
         differences: differences.map(differenceJson),
         more: hasMore,
       }));
-      const unheard = [...operations.clusterView.unheard()];
+      const unheard = [...operations.clusterView.unidentifiedAddresses()];
       const stores = [...(await operations.copies.checkStores.all(CHECK_WAIT_MS, signal))];
       operations.copies.census.invalidate();
       const copies = await copiesJson(operations, { caller, signal }, COUNT_WAIT_MS);

@@ -133,7 +133,7 @@ export class RequestPipeline {
     const inHeader = headers[FRONT_LIST_HEADER]?.toString();
     const isOpen = listener === "ops" || accounts.phase === "off";
     const list = isOpen ? (inHeader ?? inQuery) : inHeader;
-    if (list !== undefined && (isOpen || sources.isProxy(socket.remoteAddress))) clusterView.fronts.note(list);
+    if (list !== undefined && (isOpen || sources.isProxy(socket.remoteAddress))) clusterView.loadBalancers.record(list);
   }
 
   #targetOf(rawTarget: string): Target {

@@ -26,7 +26,7 @@ export class ChangeRights {
     const { metadata, accounts } = this.#deps;
     const { action, actor, who, rights, match } = change;
     this.#validate(change);
-    const holder = accounts.directory.holderOf(who);
+    const holder = accounts.directory.grantBinding(who);
 
     const { result } = await metadata.transact(actor, async (transaction) => {
       const changed: Right[] = [];

@@ -31,7 +31,7 @@ export class ManageGroups {
     const added = names.map((member) => {
       if (!byName.has(member)) throw unknownAccount(member);
       if (teamRobots.has(member)) throw conflict(`${member} is a team's robot, which cannot be in a group`);
-      return { group, member, ...accounts.directory.memberOf(member) };
+      return { group, member, ...accounts.directory.membershipBinding(member) };
     });
 
     await metadata.transact(actor, async (transaction) => {

@@ -3,7 +3,7 @@ import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
 import { expectFollowed, upstreamName, upstreamOf } from "../../../shared/policy/sections/upstreams.ts";
-import type { PushesUnderWay } from "../../cluster/leaving/pushes-under-way.ts";
+import type { ActivePushes } from "../../cluster/leaving/active-pushes.ts";
 import type { Residency } from "../../cluster/transfer/residency.ts";
 import type { CachedBlobs } from "../../cluster/transfer/upstream/cached-blobs.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
@@ -21,7 +21,7 @@ export type HeadBlobDeps = {
   readonly policy: Pick<PolicyView, "current">;
   readonly residency: Pick<Residency, "allows" | "expectAllowed">;
   readonly blobs: Pick<Blobs, "pins" | "confirm">;
-  readonly pushes: Pick<PushesUnderWay, "noteFound">;
+  readonly pushes: Pick<ActivePushes, "noteFound">;
   readonly cachedBlobs: Pick<CachedBlobs, "find">;
   readonly askPeers: Pick<AskPeers, "near" | "nearAboutNew">;
 };

@@ -3,7 +3,7 @@ import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
 import type { OfferUploads } from "../../cluster/early-copy/offer-uploads.ts";
-import type { PushesUnderWay } from "../../cluster/leaving/pushes-under-way.ts";
+import type { ActivePushes } from "../../cluster/leaving/active-pushes.ts";
 import type { Residency } from "../../cluster/transfer/residency.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
 import { findMountSource } from "../../storage/blobs/mount-source.ts";
@@ -33,7 +33,7 @@ export type MountBlobDeps = {
   readonly blobs: Pick<Blobs, "lost" | "pins">;
   readonly residency: Pick<Residency, "allows" | "expectAllowed" | "isBarred">;
   readonly gate: Pick<Gate, "check">;
-  readonly pushes: Pick<PushesUnderWay, "noteMounted">;
+  readonly pushes: Pick<ActivePushes, "noteMounted">;
   readonly offerUploads: Pick<OfferUploads, "onMounted">;
   readonly quotas: Pick<Quotas, "allowsMount">;
   readonly askPeers: Pick<AskPeers, "near">;

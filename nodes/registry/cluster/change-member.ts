@@ -4,12 +4,12 @@ import type { NodeId } from "../../../shared/cluster/identity.ts";
 import type { ClusterMember, MemberStatus } from "../../../shared/cluster/member.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Accounts } from "../../cluster/accounts.ts";
-import { ASK_ITS_SEED } from "../../cluster/admission/admission.ts";
-import { type Departures, takesDepartures } from "../../cluster/leaving/departures.ts";
+import { UNKNOWN_NODE_HINT } from "../../cluster/admission/admission.ts";
+import { type Departures, supportsDeparture } from "../../cluster/leaving/departures.ts";
 import type { Membership } from "../../cluster/membership/membership.ts";
 
 export type ChangeMemberDeps = {
-  readonly membership: Pick<Membership, "decide" | "members">;
+  readonly membership: Pick<Membership, "setEvicted" | "members">;
   readonly accounts: Pick<Accounts, "auditLog" | "admission">;
   readonly departures: Pick<Departures, "run">;
 };
@@ -45,16 +45,20 @@ export class ChangeMember {
     const stranger = action === "admit" ? await admission.find(node, signal) : undefined;
     if (stranger !== undefined) {
       await admission.admit(stranger, actor, signal);
-      if (isKnown()) await membership.decide(node, false);
+      if (isKnown()) await membership.setEvicted(node, false);
       return "alive";
     }
     if (action === "admit" && !isKnown()) {
-      throw new RegistryError("NAME_UNKNOWN", { node, hint: ASK_ITS_SEED }, { message: "no member has this name" });
+      throw new RegistryError(
+        "NAME_UNKNOWN",
+        { node, hint: UNKNOWN_NODE_HINT },
+        { message: "no member has this name" },
+      );
     }
     const member = this.find(node);
     const entry = { action: `member.${action}`, subject: node };
     if (action === "leave") {
-      if (!takesDepartures(member)) {
+      if (!supportsDeparture(member)) {
         throw new RegistryError(
           "UNSUPPORTED",
           { node, address: member.address },
@@ -68,11 +72,11 @@ export class ChangeMember {
     }
 
     const isOwnReturn = action === "admit" && member.isSelf && member.status === "left";
-    if (!isOwnReturn) await membership.decide(node, action === "evict");
+    if (!isOwnReturn) await membership.setEvicted(node, action === "evict");
     await auditLog.record(actor, entry);
     const { status } = this.find(node);
     if (action === "evict" || status !== "left") return status;
-    if (!takesDepartures(member)) {
+    if (!supportsDeparture(member)) {
       const message = `${node} has left by itself, and joins again when its process is restarted`;
       throw new RegistryError("UNSUPPORTED", { node, status }, { status: 409, message });
     }

@@ -1,7 +1,7 @@
-import type { ClusterView, MemberSeen } from "../../cluster/status/cluster-view.ts";
+import type { ClusterView, ObservedMember } from "../../cluster/status/cluster-view.ts";
 import type { NodeReport } from "../../ports/peers.ts";
 
-export type MemberDescribed = MemberSeen & {
+export type MemberDescribed = ObservedMember & {
   /** What the node reports about itself; `undefined` when it could not be asked. */
   readonly report: NodeReport | undefined;
 };

@@ -10,7 +10,7 @@ import type { ClusterView } from "../../cluster/status/cluster-view.ts";
 import type { SyncWork } from "../../cluster/sync/sync-work.ts";
 
 type Deps = {
-  readonly clusterView: Pick<ClusterView, "reports" | "unheard">;
+  readonly clusterView: Pick<ClusterView, "reports" | "unidentifiedAddresses">;
   readonly policy: Pick<PolicyView, "current">;
   readonly sync: SyncWork;
   readonly self: { readonly node: string };
@@ -35,7 +35,7 @@ export class DescribeSync {
     const silent = members.flatMap(({ node, report }) => (report === undefined ? node : []));
     return {
       rules: sync.rules().map((rule) => statusOf(rule, progress)),
-      unanswered: [...silent, ...clusterView.unheard()],
+      unanswered: [...silent, ...clusterView.unidentifiedAddresses()],
     };
   }
 

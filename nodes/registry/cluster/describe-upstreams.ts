@@ -12,7 +12,7 @@ import type { Clock } from "../../ports/clock.ts";
 const RATE_LIMIT_FRESH_MS = 60 * 60 * 1000;
 
 type Deps = {
-  readonly clusterView: Pick<ClusterView, "reports" | "unheard">;
+  readonly clusterView: Pick<ClusterView, "reports" | "unidentifiedAddresses">;
   readonly policy: Pick<PolicyView, "current">;
   readonly clock: Clock;
 };
@@ -54,7 +54,7 @@ export class DescribeUpstreams {
         .map(({ nodeInfo, uptimeMs }) => ({ node: nodeInfo.node, since: new Date(nowMs - uptimeMs).toISOString() })),
       unanswered: [
         ...members.flatMap(({ node, report }) => (report === undefined ? node : [])),
-        ...clusterView.unheard(),
+        ...clusterView.unidentifiedAddresses(),
       ],
     };
   }

@@ -1,6 +1,6 @@
 import type { NodeId } from "../../../shared/cluster/identity.ts";
 import type { Membership } from "../../cluster/membership/membership.ts";
-import { goneMembers } from "../../cluster/membership/other-members.ts";
+import { formerMembers } from "../../cluster/membership/other-members.ts";
 import type { PeerDirectory } from "../../cluster/membership/peer-directory.ts";
 import type { ClusterView } from "../../cluster/status/cluster-view.ts";
 
@@ -33,7 +33,7 @@ export class LocateMember {
 
   /** Returns the other members that this node reaches, the nearest first. */
   reachable(): readonly MemberPlace[] {
-    const gone = goneMembers(this.#deps.membership);
+    const gone = formerMembers(this.#deps.membership);
     return this.#deps.directory
       .reachable()
       .filter(({ nodeInfo }) => !gone.has(nodeInfo.node))

@@ -9,10 +9,10 @@ import type { Region } from "../../../shared/cluster/identity.ts";
 import { HOLDERS_ASKED_MAX, MISS_PROBE_PEERS, MISS_PROBE_TIMEOUT_MS } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
-import { askHave, type HaveQuestion } from "../../cluster/membership/ask-have.ts";
+import { askHave, type HaveQuery } from "../../cluster/membership/ask-have.ts";
 import type { Membership } from "../../cluster/membership/membership.ts";
 import { nearPeers } from "../../cluster/membership/near-peers.ts";
-import { goneMembers } from "../../cluster/membership/other-members.ts";
+import { formerMembers } from "../../cluster/membership/other-members.ts";
 import type { PeerDirectory, ReachablePeer } from "../../cluster/membership/peer-directory.ts";
 import { within } from "../../cluster/runtime/deadline.ts";
 import type { BlobFound } from "../../ports/peers.ts";
@@ -113,7 +113,7 @@ export class AskPeers {
 
   async #answers(
     peers: readonly ReachablePeer[],
-    question: HaveQuestion,
+    question: HaveQuery,
     signal: AbortSignal,
   ): Promise<readonly (readonly BlobFound[])[]> {
     const { timers } = this.#deps;
@@ -141,7 +141,7 @@ export class AskPeers {
 
   /** Leaves out nodes that have left or were evicted. They may still answer, but no push may rest on what they hold. */
   #reachable(): readonly ReachablePeer[] {
-    const gone = goneMembers(this.#deps.membership);
+    const gone = formerMembers(this.#deps.membership);
     return this.#deps.directory.reachable().filter(({ nodeInfo }) => !gone.has(nodeInfo.node));
   }
 }

@@ -331,7 +331,7 @@ test("a push to such a member does not stop the others", async () => {
 test("a node that is changed while it inspects another does not give way as if it were unused", async () => {
   const { eu, us, settle, heal } = await startDivided();
   const meeting = Reflect.get(Inspector.prototype, "meeting");
-  using _ = vi.spyOn(Inspector.prototype, "meeting").mockImplementation(async function (this: Inspector, sides) {
+  using _ = vi.spyOn(Inspector.prototype, "compare").mockImplementation(async function (this: Inspector, sides) {
     const met = await meeting.call(this, sides);
     if (sides.own.nodeInfo.node === us.name && !met.own.hasChanges) {
       await us.node.operations.manageAccounts.setPassword("admin", "admin", "second");

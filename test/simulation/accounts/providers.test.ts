@@ -30,7 +30,7 @@ test.each([{ claims: { a: { b: "c" } } }, { jwksFile: "empty" }])(
     const { directory } = await start([RULE, { ...RULE, ...keys }, { ...RULE, name: "broad" }, other]);
     directory.setFiles(files("new"));
 
-    const seen = directory.unpublished()?.oidc.filter(({ issuer }) => issuer !== "");
+    const seen = directory.unpublishedProviders()?.oidc.filter(({ issuer }) => issuer !== "");
 
     expect(JSON.stringify(seen)).toBe(JSON.stringify([RULE, other]));
   },

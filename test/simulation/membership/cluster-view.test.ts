@@ -527,7 +527,7 @@ describe("waiting for replication", () => {
     const { cluster } = await clusterWithImage();
     const known = { ...request, regions: "all", level: "known", timeoutMs: 1_000 } as const;
     cluster.crash(cluster.name(2));
-    await cluster.world.run(cluster.node(0).membership.decide(cluster.name(2), true));
+    await cluster.world.run(cluster.node(0).membership.setEvicted(cluster.name(2), true));
 
     const before = await cluster.world.run(cluster.node(0).view.wait(known, NEVER));
     await cluster.stop(cluster.name(0));

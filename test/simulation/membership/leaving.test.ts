@@ -454,7 +454,7 @@ describe("a member that leaves", () => {
     const [staying, evicted, leaving] = [cluster.name(0), cluster.name(1), cluster.name(2)];
     for (const other of [staying, evicted]) cluster.network.cutOneWay(leaving, other, ["blobs"]);
     await pushWhole(cluster, 2, "api");
-    await cluster.world.run(cluster.node(0).membership.decide(evicted, true));
+    await cluster.world.run(cluster.node(0).membership.setEvicted(evicted, true));
     await cluster.world.runFor(10_000);
     cluster.network.cut(leaving, staying);
     cluster.network.healOneWay(leaving, evicted, ["blobs"]);
@@ -478,7 +478,7 @@ test("no push rests on the blobs of an evicted node, even if that still answers"
   };
   expect(await isFound()).toEqual([true, true]);
 
-  await cluster.world.run(node.membership.decide(cluster.name(1), true));
+  await cluster.world.run(node.membership.setEvicted(cluster.name(1), true));
 
   expect(await isFound()).toEqual([false, false]);
   await cluster.stopAll();

@@ -97,7 +97,7 @@ describe("the members of a cluster", () => {
     const lies = incarnationsAt(new SimClock(cluster.world).wallMs()).map((incarnation) =>
       newsOf("n4", { incarnation, standing: "left", description: undefined }),
     );
-    cluster.node(0).membership.hear(cluster.name(1), lies);
+    cluster.node(0).membership.receiveGossip(cluster.name(1), lies);
     await cluster.world.runFor(90_000);
 
     expect(notAlive(cluster)).toEqual(NOBODY);
@@ -109,7 +109,7 @@ describe("the members of a cluster", () => {
     const { membership } = cluster.node(0);
     const before = membership.members()[0]?.incarnation;
 
-    membership.hear(cluster.name(1), [
+    membership.receiveGossip(cluster.name(1), [
       newsOf("n1", { incarnation: 2 ** 52, standing: "left", description: undefined }),
     ]);
     await cluster.world.runFor(1_000);
@@ -220,7 +220,7 @@ describe("a member", () => {
     const cluster = await ReplicatingCluster.start({ nodes: 3 });
     const gone = cluster.name(2);
     cluster.crash(gone);
-    await cluster.world.run(cluster.node(0).membership.decide(gone, true));
+    await cluster.world.run(cluster.node(0).membership.setEvicted(gone, true));
     await cluster.world.runFor(5_000);
     expect(notAlive(cluster)).toEqual({ n1: ["n3 evicted"], n2: ["n3 evicted"] });
 
@@ -231,7 +231,7 @@ describe("a member", () => {
     expect(notAlive(cluster)).toMatchObject({ n1: ["n3 evicted"], n2: ["n3 evicted"] });
     expect(cluster.node(2).membership.members()[0]?.status).toBe("evicted");
 
-    await cluster.world.run(cluster.node(1).membership.decide(gone, false));
+    await cluster.world.run(cluster.node(1).membership.setEvicted(gone, false));
     await cluster.world.runFor(5_000);
     expect(notAlive(cluster)).toEqual({ n1: [], n2: [], n3: [] });
     await cluster.stopAll();
@@ -251,7 +251,7 @@ describe("a member", () => {
       await cluster.world.runFor(10_000);
       const before = measured();
 
-      if (isEvicted) await cluster.world.run(membership.decide(gone, true));
+      if (isEvicted) await cluster.world.run(membership.setEvicted(gone, true));
       cluster.crash(gone);
       await cluster.world.runFor(isEvicted ? 10_000 : 120_000);
 
@@ -267,7 +267,7 @@ describe("a member", () => {
     const cluster = await ReplicatingCluster.start({ nodes: 3 });
     const gone = cluster.name(2);
     const pushed = async (name: string) => await push(cluster.node(2).metadata, imageNamed(name));
-    await cluster.world.run(cluster.node(0).membership.decide(gone, true));
+    await cluster.world.run(cluster.node(0).membership.setEvicted(gone, true));
     await cluster.world.runFor(1_000);
 
     await expect(cluster.world.run(pushed("early"))).rejects.toThrow("it was evicted from the cluster");
@@ -275,7 +275,7 @@ describe("a member", () => {
     await cluster.start(gone);
     await expect(cluster.world.run(pushed("early"))).rejects.toThrow("it was evicted from the cluster");
 
-    await cluster.world.run(cluster.node(1).membership.decide(gone, false));
+    await cluster.world.run(cluster.node(1).membership.setEvicted(gone, false));
     await cluster.world.runFor(1_000);
     await cluster.world.run(pushed("late"));
     await cluster.world.runFor(1_000);
@@ -287,8 +287,8 @@ describe("a member", () => {
     const cluster = await ReplicatingCluster.start({ nodes: 2 });
     const [first, second] = [cluster.name(0), cluster.name(1)];
     cluster.network.cut(first, second);
-    await cluster.world.run(cluster.node(0).membership.decide(second, true));
-    await cluster.world.run(cluster.node(1).membership.decide(first, true));
+    await cluster.world.run(cluster.node(0).membership.setEvicted(second, true));
+    await cluster.world.run(cluster.node(1).membership.setEvicted(first, true));
     cluster.network.heal(first, second);
     await cluster.world.runFor(60_000);
     await cluster.stop(first);
@@ -311,7 +311,7 @@ describe("a member", () => {
     const [knows, ...others] = cluster.names;
     if (knows === undefined) throw new Error("three");
     for (const other of others) cluster.crash(other);
-    await cluster.world.run(cluster.node(0).membership.decide(cluster.name(2), true));
+    await cluster.world.run(cluster.node(0).membership.setEvicted(cluster.name(2), true));
     cluster.crash(knows);
     await cluster.start(knows);
 
@@ -323,7 +323,7 @@ describe("a member", () => {
     const cluster = new ReplicatingCluster({ nodes: 2, seeds: [0] });
     const [old, young] = [cluster.name(0), cluster.name(1)];
     const left = Array.from({ length: MEMBERS_MAX }, (_, index) => newsOf(`pod-${index}`, { standing: "left" }));
-    (await cluster.start(old)).membership.hear(young, left);
+    (await cluster.start(old)).membership.receiveGossip(young, left);
     await cluster.world.runFor(1_000);
     const { metadata } = await cluster.start(young);
     await cluster.world.runFor(2_000);
@@ -341,7 +341,7 @@ describe("a member", () => {
   test("that joins a full cluster takes no pushes, because they would reach no other node", async () => {
     const cluster = new ReplicatingCluster({ nodes: 2, seeds: [0] });
     const living = Array.from({ length: PEERS_MAX }, (_, index) => newsOf(`pod-${index}`));
-    (await cluster.start(cluster.name(0))).membership.hear(cluster.name(1), living);
+    (await cluster.start(cluster.name(0))).membership.receiveGossip(cluster.name(1), living);
     const { metadata } = await cluster.start(cluster.name(1));
     await cluster.world.runFor(1_000);
 
@@ -353,7 +353,7 @@ describe("a member", () => {
     const cluster = new ReplicatingCluster({ nodes: 2, seeds: [0] });
     const { membership } = await cluster.start(cluster.name(0));
     const living = Array.from({ length: peers }, (_, index) => newsOf(`pod-${index}`));
-    membership.hear(cluster.name(1), [...living, newsOf("gone-1", { standing: "left" })]);
+    membership.receiveGossip(cluster.name(1), [...living, newsOf("gone-1", { standing: "left" })]);
     await cluster.world.run(membership.driver.stop());
     const young = await cluster.start(cluster.name(1));
     await cluster.world.runFor(1_000);
@@ -370,7 +370,7 @@ describe("a member", () => {
     const { membership } = cluster.node(0);
     const seen: number[] = [];
     membership.onChanged(() => seen.push(membership.members().length));
-    membership.hear(
+    membership.receiveGossip(
       cluster.name(1),
       ["a-1", "b-1", "c-1"].map((name) => newsOf(name)),
     );
@@ -389,7 +389,7 @@ test("the last member keeps its origin after a restart until it takes a push, ev
   await cluster.world.runFor(1_000);
   await cluster.world.run(push(cluster.node(0).metadata, imageNamed("early")));
   for (const gone of [lost, evicted]) cluster.crash(gone);
-  await cluster.world.run(cluster.node(0).membership.decide(evicted, true));
+  await cluster.world.run(cluster.node(0).membership.setEvicted(evicted, true));
   await cluster.stop(last);
   const node = await cluster.start(last);
   const { origin } = node.metadata.self;
@@ -397,7 +397,7 @@ test("the last member keeps its origin after a restart until it takes a push, ev
   await cluster.world.runFor(10 * PATIENCE_MS);
   expect(node.metadata.self.origin).toBe(origin);
 
-  await cluster.world.run(node.membership.decide(lost, true));
+  await cluster.world.run(node.membership.setEvicted(lost, true));
   await cluster.world.runFor(100);
   await cluster.world.run(push(node.metadata, imageNamed("late")));
   // The member that was lost last may come back with ops that this directory lacks.

@@ -26,6 +26,6 @@ test("a name that led only to the node itself is resolved again, and each of its
   records.push("n3:7000");
   await cluster.world.runFor(35_000);
   expect(reached()).toEqual([2, 2, 2]);
-  expect(node.view.unheard()).toEqual([]);
+  expect(node.view.unidentifiedAddresses()).toEqual([]);
   await cluster.stopAll();
 });

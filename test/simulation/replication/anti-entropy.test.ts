@@ -128,7 +128,7 @@ describe("verifying the state", () => {
   test("leaves out a member that was evicted", async () => {
     const cluster = await ReplicatingCluster.start();
     cluster.crash(cluster.name(2));
-    await cluster.world.run(cluster.node(0).membership.decide(cluster.name(2), true));
+    await cluster.world.run(cluster.node(0).membership.setEvicted(cluster.name(2), true));
     await cluster.world.run(cluster.node(1).verifyState.run(0, NEVER));
 
     const verified = await cluster.world.run(cluster.node(0).verifyState.run(SECONDS, NEVER));

@@ -623,7 +623,7 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
     name: "leave with the only copy of a blob",
     breaks: "I14 durability",
     file: "nodes/cluster/leaving/hand-over-blobs.ts",
-    correct: "return this.#isAllSeen && this.#left.size === 0;",
+    correct: "return this.#isScanComplete && this.#pending.size === 0;",
     wrong: "return true;",
     also: [
       {

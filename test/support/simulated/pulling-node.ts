@@ -369,7 +369,7 @@ function directoryOf(
   const links = new Map(holders.map((holder) => [holder.nodeInfo.advertise.peer, holder]));
   return new PeerDirectory({
     ...ports,
-    greeting: {
+    handshake: {
       ...self,
       protocol: { min: 1, max: 1 },
       advertise: { registry: "http://ap:5000", peer: "ap:7000" },

@@ -14,7 +14,7 @@ const UNEXAMINED = /^nodes\/(?:ports|protocol|storage|platform|rpc|cli|console)\
 /** May make any call. */
 const DRIVERS: readonly string[] = [
   "nodes/cluster/membership/ask-members.ts",
-  "nodes/cluster/membership/greet-once.ts",
+  "nodes/cluster/membership/handshake-once.ts",
   "nodes/cluster/membership/peer-directory.ts",
   "nodes/cluster/membership/swim-driver.ts",
 ];

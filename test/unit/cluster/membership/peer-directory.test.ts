@@ -25,7 +25,7 @@ function directoryWith(greet: (address: string) => Promise<NodeInfo>): {
   const telemetry = new SimTelemetry();
   const writeGate = new WriteGate(telemetry);
   const directory = new PeerDirectory({
-    greeting: nodeInfo("eu-1"),
+    handshake: nodeInfo("eu-1"),
     join: [ADDRESS],
     peers: { dial: (address) => refusingLink({ greet: async () => await greet(address) }) },
     clock: new SimClock(world),
@@ -104,7 +104,7 @@ test("a seed still counts when its node is reached at its own address instead", 
   });
   directory.start();
   await world.runFor(1_000);
-  directory.know(["us:7000"]);
+  directory.setMemberAddresses(["us:7000"]);
 
   isSeedGone = true;
   await world.runFor(5_000);

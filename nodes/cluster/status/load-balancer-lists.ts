@@ -14,20 +14,20 @@ export const IN_USE_MS: Readonly<Record<FrontProgram, number>> = { haproxy: 10_0
 const PERIOD_MS = 1_000;
 const LISTS_PER_PERIOD_MAX = 64;
 
-type FrontListsDeps = Pick<Ports, "clock"> & { readonly membership: Pick<Membership, "members"> };
+type LoadBalancerListsDeps = Pick<Ports, "clock"> & { readonly membership: Pick<Membership, "members"> };
 
-export class FrontLists {
-  readonly #deps: FrontListsDeps;
+export class LoadBalancerLists {
+  readonly #deps: LoadBalancerListsDeps;
   readonly #unlisted = new Map<string, { readonly entry: UnlistedJson; readonly untilMs: number }>();
   readonly #compared = new Set<string>();
   #periodEndMs = Number.NEGATIVE_INFINITY;
 
-  constructor(deps: FrontListsDeps) {
+  constructor(deps: LoadBalancerListsDeps) {
     this.#deps = deps;
   }
 
   /** Compares a backend list with the members. `text` is untrusted input, and is ignored if malformed. */
-  note(text: string): void {
+  record(text: string): void {
     const nowMs = this.#deps.clock.monotonicMs();
     if (nowMs >= this.#periodEndMs) {
       this.#compared.clear();
@@ -42,9 +42,9 @@ export class FrontLists {
     const members = this.#deps.membership.members();
     const region = members.find((member) => member.region === list.region)?.region ?? "";
     for (const { node, region: own, status, registry, features } of members) {
-      const isMeant = regions.length === 0 || regions.includes(own);
+      const isInScope = regions.length === 0 || regions.includes(own);
       // nginx would send pushes to a read-only node, so its configuration leaves those out.
-      if (!isMeant || !isOfCluster(status) || (program === "nginx" && features.includes(READ_ONLY_FEATURE))) continue;
+      if (!isInScope || !isOfCluster(status) || (program === "nginx" && features.includes(READ_ONLY_FEATURE))) continue;
       const url = URL.parse(registry);
       if (url === null || addresses.includes(addressHash(url))) continue;
       const entry = { node, program, region };

@@ -1,6 +1,6 @@
 /** What the nodes make of the list that a generated file sends them. `integration/deploy/front-names` has real fronts. */
 import { expect, test } from "vitest";
-import { IN_USE_MS } from "../../../nodes/cluster/status/front-lists.ts";
+import { IN_USE_MS } from "../../../nodes/cluster/status/load-balancer-lists.ts";
 import { addressHash, type FrontList, formatFrontList } from "../../../shared/cluster/front-list.ts";
 import { BlobCluster } from "../../support/simulated/blob-cluster.ts";
 
@@ -19,41 +19,41 @@ async function start() {
     );
   }
   await cluster.world.runFor(5_000);
-  const { fronts } = cluster.at("eu-1").node.operations.clusterView;
+  const { loadBalancers } = cluster.at("eu-1").node.operations.clusterView;
   const unlisted = async () =>
     (await cluster.at("ap-1").run(async ({ clusterView }) => await clusterView.reports())).flatMap(
       ({ report }) => report?.unlisted ?? [],
     );
-  return { world: cluster.world, fronts, unlisted };
+  return { world: cluster.world, loadBalancers, unlisted };
 }
 
 const EU = "http://eu-1.test:5000";
 
 test("a member is missing only while a file without its address is in use", async () => {
-  const { world, fronts, unlisted } = await start();
+  const { world, loadBalancers, unlisted } = await start();
 
-  fronts.note(listOf([EU, BALANCER]));
+  loadBalancers.record(listOf([EU, BALANCER]));
   expect(await unlisted()).toEqual([{ node: "ap-1", program: "haproxy", region: "eu" }]);
 
   await world.runFor(IN_USE_MS.haproxy);
-  fronts.note(listOf([EU, BALANCER, "http://ap-1.test:5000"]));
+  loadBalancers.record(listOf([EU, BALANCER, "http://ap-1.test:5000"]));
   expect(await unlisted()).toEqual([]);
 });
 
 test("no member is missing that the command has left out on purpose", async () => {
-  const { fronts, unlisted } = await start();
+  const { loadBalancers, unlisted } = await start();
 
-  fronts.note(listOf([EU], { regions: ["eu"] }));
-  fronts.note(listOf([EU, BALANCER], { program: "nginx" }));
+  loadBalancers.record(listOf([EU], { regions: ["eu"] }));
+  loadBalancers.record(listOf([EU, BALANCER], { program: "nginx" }));
 
   expect(await unlisted()).toEqual([]);
 });
 
 test("made-up lists add neither their text nor more than one entry for each member", async () => {
-  const { world, fronts, unlisted } = await start();
+  const { world, loadBalancers, unlisted } = await start();
 
   for (let count = 0; count < 1_000; count += 1) {
-    for (const text of [`haproxy.<b>${count}..${count}`, `<b>${count}.eu..0`, "", "none"]) fronts.note(text);
+    for (const text of [`haproxy.<b>${count}..${count}`, `<b>${count}.eu..0`, "", "none"]) loadBalancers.record(text);
     if (count % 100 === 0) await world.runFor(500);
   }
 

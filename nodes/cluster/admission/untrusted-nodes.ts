@@ -10,22 +10,22 @@ import { isTooOld } from "../membership/outdated-members.ts";
 import { Notifier } from "../runtime/notifier.ts";
 
 /** Longer than the interval between two handshakes, even in a large cluster. */
-const REMEMBERED_MS = 30_000;
+const ENTRY_TTL_MS = 30_000;
 
-export type Stranger = {
+export type UntrustedNode = {
   readonly nodeInfo: NodeInfo;
   /** The address at which the node answered; `undefined` if it has only made inbound calls. */
   readonly address: PeerAddress | undefined;
-  readonly heardMs: number;
+  readonly lastSeenMs: number;
 };
 
 type Deps = { readonly enforcement: Enforcement; readonly clock: Clock; readonly ownInfo: () => NodeInfo };
 
-export class Strangers {
+export class UntrustedNodes {
   /** Notified when an untrusted node appears or changes its domain. */
-  readonly news = new Notifier();
+  readonly changed = new Notifier();
   readonly #deps: Deps;
-  readonly #byName = new Map<NodeId, Stranger>();
+  readonly #byName = new Map<NodeId, UntrustedNode>();
   /** Process nonces of older nodes, whose handshake has no domain, that an inspection found to be in this one. */
   readonly #trusted = new Map<NodeId, string>();
 
@@ -35,12 +35,12 @@ export class Strangers {
   }
 
   /** Returns whether data may flow to and from the peer. Turns accounts on if the peer has them on. */
-  meet(peer: NodeInfo, address?: PeerAddress): boolean {
+  checkPeer(peer: NodeInfo, address?: PeerAddress): boolean {
     const { enforcement, clock, ownInfo } = this.#deps;
     // The check of protocol versions refuses a peer that is too old.
     if (isTooOld(peer)) return true;
     if (peer.accounts !== undefined) enforcement.turnOn();
-    if (this.#isInside(peer)) {
+    if (this.#isInDomain(peer)) {
       this.#byName.delete(peer.node);
       return true;
     }
@@ -48,8 +48,8 @@ export class Strangers {
     if (peer.node === ownInfo().node) return peer.nonce === ownInfo().nonce;
     if (known === undefined && this.all().length >= PEERS_MAX) return false;
     const same = known?.nodeInfo.nonce === peer.nonce ? known : undefined;
-    this.#byName.set(peer.node, { nodeInfo: peer, address: address ?? same?.address, heardMs: clock.monotonicMs() });
-    if (same === undefined || same.nodeInfo.domain !== peer.domain) this.news.notify();
+    this.#byName.set(peer.node, { nodeInfo: peer, address: address ?? same?.address, lastSeenMs: clock.monotonicMs() });
+    if (same === undefined || same.nodeInfo.domain !== peer.domain) this.changed.notify();
     return false;
   }
 
@@ -57,15 +57,15 @@ export class Strangers {
     this.#trusted.set(node, nonce);
   }
 
-  all(): readonly Stranger[] {
-    const oldestMs = this.#deps.clock.monotonicMs() - REMEMBERED_MS;
-    for (const [node, { nodeInfo, heardMs }] of this.#byName) {
-      if (heardMs < oldestMs || this.#isInside(nodeInfo)) this.#byName.delete(node);
+  all(): readonly UntrustedNode[] {
+    const oldestMs = this.#deps.clock.monotonicMs() - ENTRY_TTL_MS;
+    for (const [node, { nodeInfo, lastSeenMs }] of this.#byName) {
+      if (lastSeenMs < oldestMs || this.#isInDomain(nodeInfo)) this.#byName.delete(node);
     }
     return [...this.#byName.values()];
   }
 
-  #isInside({ node, nonce, domain, accounts }: NodeInfo): boolean {
+  #isInDomain({ node, nonce, domain, accounts }: NodeInfo): boolean {
     const own = this.#deps.enforcement.domain;
     if (domain !== undefined) return domain === own && own !== WAITING;
     return (own === NO_DOMAIN && accounts === undefined) || this.#trusted.get(node) === nonce;

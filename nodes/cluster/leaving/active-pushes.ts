@@ -20,13 +20,13 @@ import { pause, within } from "../runtime/deadline.ts";
 
 const POLL_MS = 100;
 const ASK_TIMEOUT_MS = 2_000;
-const SILENT_SHARE = 1 / 4;
-const SILENT_MS_MAX = 30_000;
+const IDLE_FRACTION = 1 / 4;
+const IDLE_MS_MAX = 30_000;
 /** A blob without a manifest that is older than this no longer counts as part of an active push. */
 const PUSH_MS_MAX = 30 * 60_000;
 const UPLOADS_KEPT_MAX = 1_024;
 
-type PushesUnderWayDeps = SyncBarrierDeps &
+type ActivePushesDeps = SyncBarrierDeps &
   Pick<Ports, "clock" | "telemetry"> & {
     readonly config: Pick<NodeConfig, "shutdownGrace">;
     readonly metadata: Pick<Metadata, "self" | "reader" | "fenceReason">;
@@ -38,15 +38,15 @@ type Request = { readonly repo: RepositoryName; readonly id: string };
 /** `digest` is set once the upload is finished. */
 type Upload = { readonly repo: RepositoryName; readonly usedMs: number; readonly digest: Digest | undefined };
 
-export class PushesUnderWay {
-  readonly #deps: PushesUnderWayDeps;
+export class ActivePushes {
+  readonly #deps: ActivePushesDeps;
   readonly #running = new Set<Request>();
   /** By session ID, least recently used first. */
   readonly #uploads = new Map<string, Upload>();
   /** Blobs that clients checked for and found. Kept apart: most have a manifest already and indicate no push. */
   readonly #found = new Map<string, Upload>();
 
-  constructor(deps: PushesUnderWayDeps) {
+  constructor(deps: ActivePushesDeps) {
     this.#deps = deps;
   }
 
@@ -54,11 +54,11 @@ export class PushesUnderWay {
     return {
       start: async (repo, ...rest) => {
         const status = await sessions.start(repo, ...rest);
-        this.#note({ repo, id: status.id });
+        this.#touch({ repo, id: status.id });
         return status;
       },
-      append: async (request) => await this.#during(request, sessions.append(request)),
-      finish: async (request) => await this.#during(request, sessions.finish(request), request.digest),
+      append: async (request) => await this.#trackRequest(request, sessions.append(request)),
+      finish: async (request) => await this.#trackRequest(request, sessions.finish(request), request.digest),
       status: async (repo, id) => await sessions.status(repo, id),
       cancel: async (repo, id) => {
         await sessions.cancel(repo, id);
@@ -70,13 +70,13 @@ export class PushesUnderWay {
   /** A mount counts as a finished upload. */
   noteMounted(repo: RepositoryName, digest: Digest): void {
     this.#deps.unnamed.noteUsed(repo, digest);
-    this.#note({ repo, id: `${repo} ${digest}` }, digest);
+    this.#touch({ repo, id: `${repo} ${digest}` }, digest);
   }
 
   /** Records that a client found this blob, here or through a peer, and so will skip its upload. */
   noteFound(repo: RepositoryName, digest: Digest): void {
     this.#deps.unnamed.noteUsed(repo, digest);
-    putLast(this.#found, `${repo} ${digest}`, { repo, digest, usedMs: this.#deps.clock.monotonicMs() });
+    putLru(this.#found, `${repo} ${digest}`, { repo, digest, usedMs: this.#deps.clock.monotonicMs() });
   }
 
   /** Returns the repositories with current or recent uploads to this node. */
@@ -85,7 +85,7 @@ export class PushesUnderWay {
   }
 
   /** Resolves when no push needs this node, when the grace period ends, or when `signal` aborts. */
-  async finished(signal?: AbortSignal, graceMs = this.#deps.config.shutdownGrace.ms): Promise<void> {
+  async waitUntilFinished(signal?: AbortSignal, graceMs = this.#deps.config.shutdownGrace.ms): Promise<void> {
     const { timers, telemetry } = this.#deps;
     const wait = async (limit: AbortSignal): Promise<void> => {
       while (await this.#isNeeded(limit)) {
@@ -129,14 +129,14 @@ export class PushesUnderWay {
   async #adoptFound(): Promise<void> {
     const sinceMs = this.#deps.clock.monotonicMs() - PUSH_MS_MAX;
     for (const [key, found] of [...this.#found].filter(([, { usedMs }]) => usedMs > sinceMs)) {
-      if (await this.#lacksManifest(found)) putLast(this.#uploads, `found ${key}`, found);
+      if (await this.#lacksManifest(found)) putLru(this.#uploads, `found ${key}`, found);
       if (this.#found.get(key) === found) this.#found.delete(key);
     }
   }
 
   async #lacksManifest({ repo, digest }: Upload): Promise<boolean> {
     const { reader } = this.#deps.metadata;
-    return digest !== undefined && (await reader.blobAuthors(repo, digest).catch(unreadable))?.length === 0;
+    return digest !== undefined && (await reader.blobAuthors(repo, digest).catch(ignoreReadError))?.length === 0;
   }
 
   /** Returns the `repositories` of a peer; none if it does not answer. */
@@ -145,7 +145,7 @@ export class PushesUnderWay {
   }
 
   #recent(): readonly Upload[] {
-    return this.#usedWithin(Math.min(SILENT_MS_MAX, SILENT_SHARE * this.#deps.config.shutdownGrace.ms));
+    return this.#usedWithin(Math.min(IDLE_MS_MAX, IDLE_FRACTION * this.#deps.config.shutdownGrace.ms));
   }
 
   #usedWithin(ageMs: number): readonly Upload[] {
@@ -153,23 +153,23 @@ export class PushesUnderWay {
     return [...this.#uploads.values()].filter(({ usedMs }) => usedMs > sinceMs);
   }
 
-  async #during<Result>(request: Request, work: Promise<Result>, digest?: Digest): Promise<Result> {
+  async #trackRequest<Result>(request: Request, work: Promise<Result>, digest?: Digest): Promise<Result> {
     this.#running.add(request);
     try {
       const result = await work;
-      this.#note(request, digest);
+      this.#touch(request, digest);
       return result;
     } finally {
       this.#running.delete(request);
     }
   }
 
-  #note({ repo, id }: Request, digest?: Digest): void {
-    putLast(this.#uploads, id, { repo, digest, usedMs: this.#deps.clock.monotonicMs() });
+  #touch({ repo, id }: Request, digest?: Digest): void {
+    putLru(this.#uploads, id, { repo, digest, usedMs: this.#deps.clock.monotonicMs() });
   }
 }
 
-function putLast(uploads: Map<string, Upload>, key: string, upload: Upload): void {
+function putLru(uploads: Map<string, Upload>, key: string, upload: Upload): void {
   uploads.delete(key);
   uploads.set(key, upload);
   if (uploads.size <= UPLOADS_KEPT_MAX) return;
@@ -178,6 +178,6 @@ function putLast(uploads: Map<string, Upload>, key: string, upload: Upload): voi
 }
 
 /** Ignores a read error: a damaged store is a reason to stop or leave, and must not prevent it. */
-function unreadable(cause: unknown): undefined {
+function ignoreReadError(cause: unknown): undefined {
   if (cause instanceof InvariantError) throw cause;
 }

@@ -4,15 +4,15 @@ import type { Timers } from "../../ports/timers.ts";
 import { within } from "../runtime/deadline.ts";
 
 /** Performs one handshake over a new connection. Returns the peer's identity, or `undefined` on failure. */
-export async function greetOnce(
-  { greeting, peers, timers }: { readonly greeting: NodeInfo; readonly peers: Peers; readonly timers: Timers },
+export async function handshakeOnce(
+  { handshake, peers, timers }: { readonly handshake: NodeInfo; readonly peers: Peers; readonly timers: Timers },
   address: PeerAddress,
   timeoutMs: number,
   signal: AbortSignal,
 ): Promise<NodeInfo | undefined> {
   const link = peers.dial(address);
   try {
-    return await within(timers, timeoutMs, async (limit) => await link.greet(greeting, limit), signal);
+    return await within(timers, timeoutMs, async (limit) => await link.greet(handshake, limit), signal);
   } catch (cause) {
     if (!(cause instanceof PeerError)) throw cause;
     return undefined;
