@@ -29,7 +29,6 @@ import type { Transfers } from "./transfer/transfers.ts";
 import type { UpstreamAccess } from "./upstreams/upstream-access.ts";
 
 export type PeerServiceDeps = EarlyCopy & {
-  /** What this node says of itself. */
   readonly ownInfo: () => NodeInfo;
   readonly metadata: Metadata;
   readonly transfers: Pick<Transfers, "serveBlobs" | "serveBatches" | "limiter" | "fetchers">;
@@ -98,7 +97,7 @@ function callsFor(deps: PeerServiceDeps, caller: NodeInfo): PeerCalls {
     auditLane: (lane, known, signal) => deps.audit.answerLane(lane, known, signal),
     // While leaving, this node serves blobs but confirms none for a repository: its links are not handed over.
     have: async (repo, digests, _, pinMs) => {
-      // A push or a fetch relies on the answer. A census does not, and asks about too many to look at each file.
+      // Check the files for a push or fetch, which relies on the answer. A census does not, and lists too many.
       if (pinMs !== undefined || digests.length === 1) await deps.blobs.confirm(digests.slice(0, DIGESTS_ASKED_MAX));
       const found = await serveBlobs.have(caller.region, isStaying(metadata) ? repo : undefined, digests);
       if (repo !== undefined && pinMs !== undefined) {

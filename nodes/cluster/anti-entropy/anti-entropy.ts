@@ -18,7 +18,7 @@ import { whileRead } from "../runtime/while-read.ts";
 import type { Workers } from "../runtime/worker.ts";
 import { compareState } from "./compare-state.ts";
 
-/** How often the sums are computed anew from the store, whose contents may have changed without a write. */
+/** How often the checksums are recomputed from the store, whose contents can change without a write. */
 const AUDIT_REBUILD_MS = 6 * 60 * 60 * 1000;
 const RETRY_FIRST_MS = 5_000;
 
@@ -26,15 +26,15 @@ export type AntiEntropyDeps = Pick<Ports, "clock" | "timers" | "random" | "telem
   readonly metadata: Metadata;
   readonly directory: Pick<PeerDirectory, "reachable">;
   readonly workers: Pick<Workers, "add" | "signal">;
-  /** `AUDIT_PERIOD_MS` unless a simulation draws another. */
+  /** `AUDIT_PERIOD_MS` unless a simulation chooses another. */
   readonly periodMs?: number | undefined;
   /** `AUDIT_LANE_REGISTERS_MAX` unless a simulation chooses another. */
   readonly laneRegistersMax?: number | undefined;
 };
 
 /**
- * Compares this node's registers with a peer's once a minute, and repairs what differs without a reason. `Audit`
- * decides when a difference is real. In a correct system the counter of repairs stays 0.
+ * Compares checksums of this node's registers with a peer's once a minute, and repairs differences that ops in flight
+ * do not explain. A *lane* is one hash bucket of registers. In a correct system the repair counter stays 0.
  */
 export class AntiEntropy {
   readonly #deps: AntiEntropyDeps;
@@ -43,7 +43,7 @@ export class AntiEntropy {
   readonly #asked = new Notifier();
   #nextAuditAtMs: number;
   #summing: Promise<void> | undefined;
-  /** `atMs` is a Unix time, `dueAtMs` monotonic. Resumed sums miss what the disk lost while the node was down. */
+  /** `atMs` is a Unix time, `dueAtMs` monotonic. Saved checksums miss data lost while the node was down. */
   #summed: { readonly atMs: number; readonly dueAtMs: number; readonly isResumed: boolean } | undefined;
   #areSumsWanted = false;
   #isLaneBeingRead = false;
@@ -53,7 +53,7 @@ export class AntiEntropy {
     this.#deps = deps;
     this.#state = new StateSums(deps.metadata, deps.laneRegistersMax);
     this.#audit = new Audit(periodMs);
-    // At a random time, so that not all nodes audit at once.
+    // Jitter, so that the nodes do not all compare at the same time.
     this.#nextAuditAtMs = this.#nowMs() + periodMs * (0.5 + deps.random.fraction());
     deps.workers.add({
       name: "audit",
@@ -67,7 +67,7 @@ export class AntiEntropy {
     });
   }
 
-  /** Call it before any register is written, or the sums of the last process are of no use. */
+  /** Must be called before any register is written, or the checksums saved by the last process are invalid. */
   static async open(deps: AntiEntropyDeps): Promise<AntiEntropy> {
     const audit = new AntiEntropy(deps);
     const atMs = await audit.#state.resume();
@@ -85,7 +85,7 @@ export class AntiEntropy {
     return this.#state;
   }
 
-  /** Computes the sums, unless this process has done so recently. Callers that come meanwhile wait for the same computation. */
+  /** Computes the checksums, unless this process did so recently. Concurrent callers share one computation. */
   async prepare(): Promise<void> {
     if (this.#summed?.isResumed === false && this.#nowMs() < this.#summed.dueAtMs) return;
     this.#summing ??= this.#sum().finally(() => {
@@ -94,12 +94,12 @@ export class AntiEntropy {
     await this.#summing;
   }
 
-  /** Gives way to other work between two steps of a long scan. @throws when the node stops. */
+  /** Yields to other work between two steps of a long scan. @throws when the node stops. */
   readonly pause = async (): Promise<void> => {
     await this.#deps.timers.sleep(AUDIT_SCAN_PAUSE_MS, this.#deps.workers.signal);
   };
 
-  /** Answers `PeerCalls.audit`. A question that comes before there are sums makes this node compute them. */
+  /** Answers `PeerCalls.audit`. If the checksums are not ready, starts computing them and says so. */
   answer(question: AuditQuestion): AuditAnswer {
     const sums = this.#state.sums();
     const needsOwn = question.kind === "groups" && question.isRoutine !== true;
@@ -186,7 +186,7 @@ export class AntiEntropy {
       await compareState(this.#state, link, limit, { isRoutine: true });
     let observation: Observation | undefined;
     try {
-      // A peer that does not answer is asked again some other time.
+      // A peer that does not answer is retried in a later round.
       observation = (await askPeer(this.#deps, this.#member(peer), options, compare)).answer;
     } finally {
       if (observation === undefined) {
@@ -199,7 +199,7 @@ export class AntiEntropy {
     await this.#give({ kind: "compared", peer, observation, nowMs: this.#nowMs() });
   }
 
-  /** Merges what the peer has in `lanes`. The peer fetches what only this node has in its own audit. */
+  /** Merges the peer's registers in `lanes`. The peer repairs the other direction in its own round. */
   async #repair(peer: string, lanes: readonly number[]): Promise<void> {
     const { telemetry } = this.#deps;
     const member = this.#member(peer);

@@ -8,9 +8,9 @@ import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import type { StateSums } from "../../storage/repair/state-sums.ts";
 
 /**
- * Compares the sums of this node with a peer's: the total, then the groups that differ, then their lanes. Ops that are
- * on their way show as differences too; `unexplained` tells them from real ones.
- * @returns `undefined` when one of the two has no sums yet.
+ * Compares this node's checksum tree with a peer's: the root, the groups that differ, then their lanes (the leaves).
+ * Ops in flight also show as differences, which the caller must filter out.
+ * @returns `undefined` when either node has no checksums yet.
  */
 export async function compareState(
   state: StateSums,
@@ -44,7 +44,7 @@ export async function compareState(
   return { ownHeld: now.held, peerHeld: below.held, lanes };
 }
 
-/** A register that differs between two nodes. Where it does not exist, it has no versions. */
+/** A register that differs between two nodes. A missing register is one without versions. */
 export type StateDifference = { readonly key: RegisterKey; readonly here: Register; readonly there: Register };
 
 export type LaneDeps = {

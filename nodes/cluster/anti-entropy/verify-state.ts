@@ -23,8 +23,9 @@ export type VerifyStateDeps = Pick<Ports, "clock" | "timers"> & {
 };
 
 /**
- * `equal`: both hold the same registers. `different`: they do not, and no op on its way explains it. `pending`: they
- * did not, and the time was not enough to find out why. `unprepared`: the other node is still reading its own state.
+ * `equal`: both hold the same registers. `different`: they do not, and no op in flight explains it. `pending`: they
+ * differed, and the timeout came before the cause was known. `unprepared`: the other node is still computing its
+ * checksums.
  */
 export type Comparison = "equal" | "different" | "pending" | "unprepared" | "unreachable";
 
@@ -39,7 +40,7 @@ export type NodeVerified = {
 
 const LOOK_PERIOD_MS = 250;
 
-/** Compares this node's registers with those of every other member, and names what differs. Changes nothing. */
+/** Compares this node's registers with those of every other member, and lists the differences. Changes nothing. */
 export class VerifyState {
   readonly #deps: VerifyStateDeps;
 
@@ -48,8 +49,8 @@ export class VerifyState {
   }
 
   /**
-   * Resolves when everything is decided, or soon after `timeoutMs`. That time begins when this node's own sums are
-   * ready.
+   * Resolves when every member has a verdict, or soon after `timeoutMs`. The timeout starts when this node's own
+   * checksums are ready.
    * @throws {RegistryError} `UNSUPPORTED` (409) while this node holds changes that it can't apply.
    */
   async run(timeoutMs: number, signal: AbortSignal): Promise<readonly NodeVerified[]> {
@@ -79,23 +80,23 @@ export class VerifyState {
       const lanes = first === undefined || now === undefined ? [] : unexplained(first, now);
       if (lanes.length > 0) return await this.#name(link, lanes, endMs, signal);
       if (clock.monotonicMs() >= endMs) return decided(now === undefined ? "unprepared" : "pending");
-      // The first look is kept until everything that was on its way then has arrived.
+      // Keep the first observation until all ops that were in flight at that time have arrived.
       first = first !== undefined && now !== undefined && !hasArrived(first, now) ? first : now;
       await timers.sleep(LOOK_PERIOD_MS, signal);
     }
   }
 
-  /** A node of protocol 1 offers no sums while it holds documents, but it reports a hash of everything else. */
+  /** A node of protocol 1 offers no checksums while it holds documents, but it reports a hash of everything else. */
   async #hasEqualHash(link: PeerLink, signal: AbortSignal): Promise<boolean> {
     const { metadata, timers } = this.#deps;
-    // That hash is a stored counter and misses a lost row, so without documents it is better to wait for the sums.
+    // That hash is a stored counter and misses a lost row, so without documents, wait for the checksums.
     const hasDocuments = metadata.stateHash() !== metadata.stateHash({ withDocuments: false });
     if (!hasDocuments) return false;
     const { stateHash } = await within(timers, AUDIT_TIMEOUT_MS, async (limit) => await link.report(limit), signal);
     return stateHash === metadata.stateHash({ withDocuments: false });
   }
 
-  /** Each lane takes a scan of both stores, so only the first is read whatever the time. */
+  /** Each lane takes a scan of both stores, so lanes after the first are read only before the deadline. */
   async #name(link: PeerLink, lanes: readonly number[], endMs: number, signal: AbortSignal): Promise<Outcome> {
     const { audit, metadata, clock } = this.#deps;
     const deps = { state: audit.state, reader: metadata.reader, pause: audit.pause };
@@ -112,7 +113,7 @@ export class VerifyState {
       }
     } catch (cause) {
       if (cause instanceof InvariantError) throw cause;
-      // One of the two can't read the lane now, mostly because it reads another. That they differ is proven already.
+      // One node cannot read the lane now, usually because it is reading another. The verdict still stands.
       hasMore = true;
     }
     return { verdict: "different", differences: found.slice(0, VERIFY_DIFFERENCES_TOLD_MAX), hasMore };

@@ -1,4 +1,4 @@
-/** The stores that the census relies on when it takes an image to be in order without asking again. */
+/** The versions of the members' blob stores. While they are unchanged, the census need not recheck healthy images. */
 import type { NodeId } from "../../../shared/cluster/identity.ts";
 import { type ClusterMember, isBelievedAlive } from "../../../shared/cluster/member.ts";
 import type { Clock } from "../../ports/clock.ts";
@@ -6,7 +6,7 @@ import type { NodeReport } from "../../ports/peers.ts";
 import type { ImageFeed } from "../images/image-feed.ts";
 import { storeVersion } from "../placement/store-report.ts";
 
-/** After this time the baseline does without a member. */
+/** A member that is absent for longer is dropped from the baseline. */
 export const ABSENCE_MS_MAX = 120_000;
 
 export type Reports = readonly { readonly node: NodeId; readonly report: NodeReport | undefined }[];
@@ -23,19 +23,19 @@ export class CensusBaseline {
     this.#versions = new Map(isRecent ? Object.entries(versions) : []);
   }
 
-  /** Returns for how long some member of the baseline has been seen to be away; `undefined` if none is. */
+  /** Returns how long some member of the baseline has been absent; `undefined` if none is. */
   absenceMs(reports: Reports, members: readonly ClusterMember[], nowMs: number): number | undefined {
     const away = [
       ...reports.filter(({ report }) => report === undefined),
       ...members.filter(({ node, status }) => !isBelievedAlive(status) && reports.some((one) => one.node === node)),
     ];
-    // Without a baseline, as just after a crash, the first count should wait for the members that are being greeted.
+    // Without a baseline, as just after a crash, the first count should wait for the members that are still connecting.
     const isMissed = away.some(({ node }) => this.#versions.size === 0 || this.#versions.has(node));
     this.#absentSinceMs = isMissed ? (this.#absentSinceMs ?? nowMs) : undefined;
     return this.#absentSinceMs === undefined ? undefined : nowMs - this.#absentSinceMs;
   }
 
-  /** Relies on the members that answered from now on. Returns whether they are the same, and have lost nothing. */
+  /** Makes the answering members the new baseline. Returns whether they are the same and have lost no blobs. */
   adopt(reports: Reports): boolean {
     const before = this.#versions;
     const stores = reports.flatMap(({ node, report }) => {

@@ -1,8 +1,8 @@
 /**
- * Counts the images that have too few copies, or none. Which node holds a blob is not replicated, so the census asks. Each
- * node counts for itself, because its answer is about the members that it can reach.
+ * Counts the images that have too few copies, or none. Which node holds a blob is not replicated, so the census queries
+ * the members. Each node counts for itself, because its answer is about the members that it can reach.
  *
- * The worker and the requests take turns at the steps of one count.
+ * A count runs in steps. The background worker and API requests both advance it, under one mutex.
  */
 import { NO_LABELS } from "../../../shared/api/metrics.ts";
 import { OneAtATime } from "../../../shared/collections/one-at-a-time.ts";
@@ -14,7 +14,7 @@ import { Notifier } from "../runtime/notifier.ts";
 import { type CensusResult, type CountDeps, CountImages } from "./count-images.ts";
 import type { Tally } from "./tally.ts";
 
-/** How often the metrics are refreshed while all is in order and nothing changes. */
+/** How often the metrics are refreshed while all images are healthy and nothing changes. */
 const IDLE_PERIOD_MS = 60_000;
 /** Each count calls every member, so the pause between two grows with their number, and with the time that one took. */
 const REST_MS_PER_MEMBER = 1_000;
@@ -22,7 +22,7 @@ const REST_FACTOR = 10;
 /** An overview shows the last result rather than wait for a count that takes more time, or more pages. */
 const OVERVIEW_WAIT_MS = 3_000;
 const OVERVIEW_PAGES_MAX = 4;
-/** The pause before a request begins another count, after one that was put off. */
+/** The delay before a request starts another count, after one was postponed. */
 const ASK_AGAIN_MS = 250;
 
 export type CensusDeps = CountDeps & {
@@ -121,7 +121,7 @@ export class Census {
     return { number: this.#begun, view: this.#view(), steps: this.#images.run(isRequested), pages: 0, workedMs: 0 };
   }
 
-  /** A count starts over when the members or the placement change under it. A sweep keeps its place. */
+  /** Returns the running count, unless members or placement have changed. A restarted count resumes its sweep. */
   #resumable(): Count | undefined {
     return this.#running?.view === this.#view() ? this.#running : undefined;
   }

@@ -1,4 +1,4 @@
-/** Has members compare their stores with their metadata, so that a count of copies leaves out files that are gone. */
+/** Makes members check their blob stores against their metadata, so that missing files are not counted as copies. */
 import type { StoreCheckJson } from "../../../shared/api/verify.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
@@ -20,7 +20,7 @@ export class CheckStores {
     this.#deps = deps;
   }
 
-  /** Has every member look for its files, without reading them. */
+  /** Checks on every member that the blob files exist, without reading them. */
   async all(timeoutMs: number, signal: AbortSignal): Promise<readonly StoreCheckJson[]> {
     const checkWhole = async (node: string, limit: AbortSignal): Promise<StoreCheckJson> => {
       let faults = 0;

@@ -1,4 +1,4 @@
-/** Wires the parts that tell where the copies of images are. */
+/** One entry point for queries about image copies: the census, store checks, policy plans and last copies. */
 import type { OnRead } from "../../../shared/api/progress.ts";
 import type { NodeId } from "../../../shared/cluster/identity.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";

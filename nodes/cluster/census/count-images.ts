@@ -1,8 +1,8 @@
 /**
- * One count of the census, in steps of a page. The pending set of the feed holds the images that have changed or were not
- * in order, and only those are counted. A sweep finds them anew when the placement or the baseline has changed.
+ * One count of the census, a page per step. The pending set of the feed holds the images that have changed or were
+ * unhealthy, and only those are counted. A sweep rebuilds the set when the placement or the baseline has changed.
  *
- * A member that is away for a moment leaves the baseline and the pending set alone, so that its return costs nothing. A count
+ * A brief absence changes neither the baseline nor the pending set, so that the member's return costs nothing. A count
  * in that time reads all images.
  */
 import type { NodeId } from "../../../shared/cluster/identity.ts";
@@ -23,7 +23,7 @@ import { Tally } from "./tally.ts";
 
 /** For this long a member's absence is counted only on request. Most restarts are shorter. */
 const RESTART_MS = 10_000;
-/** For this long after its manifest, a layer of a cached image that no node holds is taken to be on its way. */
+/** For this long after a manifest is cached, a layer that no node holds is assumed to be downloading. */
 const FETCH_MS = 15 * 60_000;
 
 export type CountDeps = InventoryDeps & {
@@ -45,17 +45,17 @@ export type CensusResult = {
   readonly countedAtMs: number;
 };
 
-/** Adds images to a tally, and returns those that are not in order. */
+/** Adds images to a tally, and returns those that have missing or forbidden copies. */
 type Judge = (images: readonly Image[]) => Promise<readonly Image[]>;
 
 export class CountImages {
   readonly subscription: Subscription;
   readonly #deps: CountDeps;
   readonly #baseline: CensusBaseline;
-  /** Fixed for a count, like the policy and the ring of its judges. */
+  /** Fixed for a count, like the policy and the ring of its evaluators. */
   #fingerprint: Fingerprint | "off" = "off";
   #judges: { readonly sweep?: Judge; readonly pending?: Judge } = {};
-  /** The last tally, and all that it depends on. */
+  /** The last tally, keyed by all its inputs. */
   #known: { readonly inputs: string; readonly tally: Tally } | undefined;
   #isInvalidated = false;
 
@@ -101,7 +101,7 @@ export class CountImages {
 
     const silent = reports.filter(({ report }) => report === undefined).map(({ node }) => node);
     const inventory = new Inventory(this.#deps, silent);
-    // An older node counts no changes. Its uptime stands in, so that it is asked every time.
+    // An older node reports no change counters. Its uptime replaces them, so that the cache never hits.
     const stores = reports.map(({ report }) => [report?.nodeInfo.nonce, report?.placement ?? report?.uptimeMs]);
     const inputs = JSON.stringify([
       metadata.changeLog.head,
@@ -111,7 +111,7 @@ export class CountImages {
       stores,
     ]);
     const tally = this.#known?.inputs === inputs ? this.#known.tally : yield* this.#tally(inventory, isTemporary);
-    // Images that a failed call made look short must not wait for the next change.
+    // Do not cache a tally in which a failed call or an unfinished download made images look under-replicated.
     this.#known =
       inventory.unreachable.length > silent.length || tally.awaitingUpstream > 0 ? undefined : { inputs, tally };
     const paused = reports.flatMap(({ node, report }) => {
@@ -140,7 +140,7 @@ export class CountImages {
       this.#judges = {};
     }
 
-    // These are not served because the bytes of a manifest are on no reachable node.
+    // Also count the images that are not served because no reachable node has the bytes of a manifest.
     const awaited = await images.awaited();
     const digests = awaited.flatMap(({ unserved }) => unserved.map(({ digest }) => digest));
     const holders = await inventory.holdersOf(digests, workers.signal);

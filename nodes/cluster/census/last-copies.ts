@@ -23,7 +23,7 @@ export async function findLastCopies(
   let count = 0;
   for await (const page of deps.images.all({ isFromRegisters: true })) {
     const holders = await inventory.holdersOf(blobsIn(page), signal);
-    // A blob that nobody reports may be on one of `nodes` that does not answer.
+    // A blob that no node reports may be on one of `nodes` that does not answer.
     const isAnyDown = inventory.unreachable.some((node) => nodes.includes(node));
     const atRisk = page.filter(
       ({ blobs, cachedAtMs }) =>

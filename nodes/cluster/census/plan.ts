@@ -19,12 +19,12 @@ export type RegionPlan = {
   readonly region: Region;
   /** Images of which some node of the region would fetch a blob. */
   readonly images: number;
-  /** What would come from other regions: each blob once, however many images and nodes need it. */
+  /** Transfers from other regions. Each blob counts once, however many images and nodes need it. */
   readonly blobs: number;
   readonly bytes: number;
   /** Disk space that the region's nodes would need together, with all `copies`. */
   readonly diskBytes: number;
-  /** The least time that the bandwidth limits now in force allow; absent when none applies. */
+  /** The minimum duration under the current bandwidth limits; absent when none applies. */
   readonly durationMs?: number;
   /** The time at the measured throughput, within those limits; absent unless each link that it needs is measured. */
   readonly estimatedMs?: number;
@@ -37,11 +37,11 @@ export type PlacementPlan = {
   /** All images of the registry. */
   readonly images: number;
   readonly regions: readonly RegionPlan[];
-  /** Members that could not be asked. What they would fetch is left out. */
+  /** Members that did not answer. Their transfers are not included. */
   readonly unreachable: readonly NodeId[];
 };
 
-/** Works out what would move if `policy` were applied now. Reads every image and changes nothing. */
+/** Computes the transfers and removals if `policy` were applied now. Reads every image and changes nothing. */
 export async function planPlacement(
   deps: PlanDeps,
   policy: Policy,

@@ -11,7 +11,7 @@ type StrandedDeps = InventoryDeps & Pick<CensusDeps, "reports"> & { readonly met
 
 export type StrandedImages = { count: number; readonly images: string[] };
 
-/** Finds the images with a tag, manifest or blob that this node has and no reachable member. Names the first few visible ones. */
+/** Finds images with a tag, manifest or blob that no other reachable member has. Lists the first few visible ones. */
 export async function findStranded(
   deps: StrandedDeps,
   isVisible: (repo: RepositoryName) => boolean,

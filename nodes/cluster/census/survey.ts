@@ -9,7 +9,7 @@ import type { SizedBlob } from "../../storage/images/repository-graph.ts";
 import type { Holders, Inventory } from "../placement/inventory.ts";
 import type { Replica } from "../placement/placement-map.ts";
 
-/** Enough to tell a million copies apart with an error below one percent. */
+/** A Bloom filter of this size has under one percent of false positives for a million copies. */
 const SEEN_FILTER_BYTES = 4 * 1024 * 1024;
 
 /** One blob on one node. Images share layers, so sums must skip a copy that `isRepeat`. */
@@ -62,7 +62,7 @@ export class Survey {
     }
   }
 
-  /** Reports whether this survey was asked about `key` before, in constant memory. */
+  /** Records `key`, and returns whether this survey has (probably) seen it before. Uses constant memory. */
   isRepeat(key: string): boolean {
     this.#seen ??= new BloomFilter(SEEN_FILTER_BYTES);
     const isRepeat = this.#seen.mayHave(key);

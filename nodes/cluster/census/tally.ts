@@ -11,7 +11,7 @@ export type ListedImage = {
   /** `NAME:TAG`, or `NAME@DIGEST` if it has no tag. */
   readonly image: string;
   readonly state: "under-replicated" | "unavailable";
-  /** Regions with a whole copy. */
+  /** Regions with a complete copy. */
   readonly regions: readonly Region[];
   readonly minRegions: number;
   readonly defect: string | undefined;
@@ -20,7 +20,7 @@ export type ListedImage = {
 export class Tally {
   readonly counts = { "under-replicated": 0, unavailable: 0 };
   readonly awaitingRemoval = { blobs: 0, bytes: 0 };
-  /** Under-replicated images with a layer that only their upstream has. Time alone makes them unavailable. */
+  /** Under-replicated images with a layer that only their upstream has. After a timeout they are unavailable. */
   awaitingUpstream = 0;
   readonly #listed: ListedImage[] = [];
   /** By target, then by source, which is `undefined` when no other node is known to have had the blob. */

@@ -24,9 +24,9 @@ import { commitCopy, type Sender } from "../transfer/verified-copy.ts";
 import type { UnnamedBlobs } from "../uploads/unnamed-blobs.ts";
 import { FOLLOW_FREE_BYTES_MIN, FOLLOWED_MAX, UploadFollower, type UploadFollowerDeps } from "./upload-follower.ts";
 
-/** Offers are not awaited, so this bounds the memory that they take on a node that falls behind. */
+/** Concurrent inline blobs. Senders do not wait for them to be stored, so this bounds a slow node's memory. */
 const INLINE_MAX = 256;
-/** For each region. Below the length of a lane at which the reconciler's sweeps wait. */
+/** Queued offers per source region. Below the queue length at which the reconciler pauses its sweeps. */
 const WAITING_MAX = 500;
 
 export type AcceptOffersDeps = UploadFollowerDeps & {
@@ -45,9 +45,7 @@ export type AcceptOffersDeps = UploadFollowerDeps & {
   readonly workers: Workers;
 };
 
-/**
- * Answers `PeerCalls.offer`. This node goes by its own policy. A copy is garbage unless a manifest follows.
- */
+/** Answers `PeerCalls.offer`: copies blobs ahead of their manifest, if this node's own policy wants them here. */
 export class AcceptOffers {
   readonly #deps: AcceptOffersDeps;
   readonly #followed = new Map<string, { readonly follower: UploadFollower; readonly ended: Promise<void> }>();
@@ -59,7 +57,7 @@ export class AcceptOffers {
     this.#links = new OfferedLinks(deps.metadata);
   }
 
-  /** Waits for nothing, so that a manifest right behind the offers finds their blobs expected. */
+  /** Synchronous, so that a manifest that arrives right after the offers finds their blobs registered as incoming. */
   run(caller: NodeInfo, offers: readonly Offer[]): void {
     const source = this.#deps.directory.reachable().find(({ nodeInfo }) => nodeInfo.node === caller.node);
     if (source === undefined) return;
@@ -103,7 +101,7 @@ export class AcceptOffers {
       await this.#tryOnce(async () => await this.#fetch(offer, region, signal));
       return true;
     };
-    // With the reconciler's key, so that its job takes the place of this one.
+    // Use the reconciler's key, so that its job replaces this one.
     queue.add({ key: digest, lane: laneOf(region), bytes: size, run });
   }
 
@@ -136,7 +134,7 @@ export class AcceptOffers {
     });
   }
 
-  /** Stores what `fill` has staged if it is the blob that `fill` returns. A beginning is left for a transfer to resume. */
+  /** Verifies and stores the bytes that `fill` stages. An incomplete prefix is kept for a transfer to resume. */
   async #receive(sender: Sender, fill: (staging: IncomingBytes) => Promise<BlobOffer | undefined>): Promise<void> {
     const source = sender.region;
     const { blobs, fetchBlob } = this.#deps;
@@ -168,7 +166,7 @@ export class AcceptOffers {
     if (this.#isReplica(offer, source)) telemetry.count("meridian_placement_copied_bytes_total", NO_LABELS, size);
   }
 
-  /** A late offer must not bring back what was purged. */
+  /** Whether the blob is neither stored nor purged: a late offer must not restore a purged blob. */
   async #lacks(digest: Digest): Promise<boolean> {
     const { blobs, metadata } = this.#deps;
     return ((await blobs.size(digest)) ?? (await purgeNoticedAt(metadata.reader.view, digest))) === undefined;
@@ -196,7 +194,7 @@ export class AcceptOffers {
   }
 }
 
-/** A lane apart from the reconciler's: images must not wait for uploads that may never get a manifest. */
+/** A queue separate from the reconciler's: images must not wait for uploads that may never get a manifest. */
 function laneOf(source: Region): string {
   return `offered by ${source}`;
 }

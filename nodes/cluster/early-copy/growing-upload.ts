@@ -8,8 +8,8 @@ import { Notifier } from "../runtime/notifier.ts";
 type State = { readonly kind: "growing" | "withdrawn" } | { readonly kind: "committed"; readonly digest: Digest };
 
 /**
- * A client's upload, as other nodes read it. They read its file at their own pace, so they never hold up the client.
- * Unlike a `GrowingBlob` it has no known size and holds nothing back: its readers verify the bytes themselves.
+ * A client's upload, as other nodes read it. They read its file at their own pace, so they never slow down the client.
+ * Unlike a `GrowingBlob` it has no known size and withholds no bytes: its readers verify the bytes themselves.
  */
 export class GrowingUpload {
   readonly #blobs: Pick<Blobs, "open">;
@@ -23,7 +23,7 @@ export class GrowingUpload {
     this.#staged = staged;
   }
 
-  /** `staged` is another object after the file of an idle session was opened again. */
+  /** Reports new bytes. `staged` is a different object after an idle session's file was reopened. */
   grow(staged: UploadedBytes): void {
     this.#staged = staged;
     if (staged.size() < this.#notifiedBytes + RPC_BLOB_CHUNK_BYTES) return;
@@ -31,7 +31,7 @@ export class GrowingUpload {
     for (const reader of this.#readers) reader.notify();
   }
 
-  /** Readers go on in the stored blob. */
+  /** Readers continue from the stored blob. */
   commit(digest: Digest): void {
     this.#settle({ kind: "committed", digest });
   }
@@ -72,7 +72,7 @@ export class GrowingUpload {
         yield chunk;
       }
     } catch {
-      // The file is being committed, cut back or closed. The upload's next event tells how to go on.
+      // The file is being committed, truncated or closed. The upload's next event decides how to continue.
     }
     return at;
   }

@@ -8,9 +8,9 @@ import { askPeer } from "../membership/ask-members.ts";
 import type { ReachablePeer } from "../membership/peer-directory.ts";
 import type { Workers } from "../runtime/worker.ts";
 
-/** To one peer. Further offers wait, and share the next call. */
+/** Concurrent calls to one peer. Further offers are queued for the next call. */
 const CALLS_MAX = 16;
-/** Half of a gRPC server's flow-control window, which offers share with acknowledgements and questions. */
+/** Half of a gRPC server's flow-control window, which offers share with acknowledgements and queries. */
 const INLINE_BYTES_MAX = 32 * 1024;
 const CALL_TIMEOUT_MS = 5_000;
 
@@ -18,7 +18,7 @@ export type OfferOutboxDeps = Pick<Ports, "timers" | "telemetry"> & { readonly w
 
 type Traffic = { readonly waiting: Offer[]; calls: number; inlineBytes: number; isGathering: boolean };
 
-/** Sends offers without delay, so that they arrive before the manifest. Drops those that a peer is too slow for. */
+/** Sends blob offers immediately, so that they arrive before the manifest. Drops offers if a peer is too slow. */
 export class OfferOutbox {
   readonly #deps: OfferOutboxDeps;
   readonly #traffic = new Map<NodeId, Traffic>();
@@ -34,10 +34,10 @@ export class OfferOutbox {
       inlineBytes: 0,
       isGathering: false,
     });
-    // If the manifest overtook this offer, the region would fetch what its follower has already.
+    // If the manifest overtook this offer, the region would fetch a blob that it has already streamed.
     const isUrgent = offer.kind === "blob" && offer.followed !== undefined;
     if (!isUrgent && traffic.waiting.length >= OFFERS_PER_CALL_MAX - 1) return;
-    // Bytes never wait for another call, because the policy that allowed them may change.
+    // Inline bytes are never queued for a later call, because the policy that allowed them may change.
     const leavesNow = traffic.isGathering || traffic.calls < CALLS_MAX;
     const fits = leavesNow && traffic.inlineBytes + inlineBytesOf(offer) <= INLINE_BYTES_MAX;
     if (fits) traffic.inlineBytes += inlineBytesOf(offer);
@@ -51,7 +51,7 @@ export class OfferOutbox {
     const { node } = peer.nodeInfo;
     const options = { timeoutMs: CALL_TIMEOUT_MS, signal: workers.signal };
     traffic.calls += 1;
-    // The uploads that one batch of the metadata has made durable go on in step, so their offers share a call.
+    // Wait one microtask: the uploads of one metadata batch resume together, so their offers can share a call.
     traffic.isGathering = true;
     await Promise.resolve();
     traffic.isGathering = false;

@@ -26,12 +26,12 @@ import type { Pacer } from "../transfer/outbound/pacer.ts";
 import { GrowingUpload } from "./growing-upload.ts";
 import { OfferOutbox, type OfferOutboxDeps } from "./offer-outbox.ts";
 
-/** An upload is offered when it still grows `delayMs` after it had `bytes`. Any other is over before a follower comes. */
+/** An upload is offered if it still grows `delayMs` after reaching `bytes`. Shorter ones end before a peer joins. */
 export type FollowThreshold = { readonly bytes: number; readonly delayMs: number };
 const FOLLOW_THRESHOLD: FollowThreshold = { bytes: 4 * 1024 * 1024, delayMs: 50 };
 /**
- * Where a push may wait for write concern. A follower never makes up for a late start if the client is as fast as the
- * link, so the client would wait for as long at the end.
+ * The threshold for pushes that may wait for a write concern. A follower (a node that streams the upload) never catches
+ * up if the client is as fast as the link, so a late start would delay the push by the same time.
  */
 const CONCERN_THRESHOLD: FollowThreshold = { bytes: 64 * 1024, delayMs: 5 };
 
@@ -53,16 +53,16 @@ type LargeUpload = {
   /** Nodes that may still begin to read. */
   readonly invited: Set<NodeId>;
   readonly followers: Map<Region, NodeId>;
-  /** `undefined` once it is offered or withdrawn. */
+  /** When to offer the upload; `undefined` once it is offered or withdrawn. */
   offerAtMs: number | undefined;
   commit?: { readonly atMs: number; readonly size: number };
 };
 
-/** Tells the nodes that will keep a client's blobs about them, and streams large uploads to one node of each region. */
+/** Announces pushed blobs to their future replicas, and streams large uploads to one *follower* in each region. */
 export class OfferUploads implements UploadObserver {
   readonly #deps: OfferUploadsDeps;
   readonly #outbox: OfferOutbox;
-  /** By session. */
+  /** By upload session ID. */
   readonly #large = new Map<string, LargeUpload>();
   #lastNumber = 0;
 
@@ -73,7 +73,7 @@ export class OfferUploads implements UploadObserver {
 
   onGrown(name: UploadName, staged: UploadedBytes): void {
     const { clock } = this.#deps;
-    // Nothing is copied past a quota. If the blob is accepted after all, it is offered at its commit.
+    // Do not copy an upload that may exceed its quota. If it is accepted after all, it is offered at its commit.
     if (name.meter?.isInDoubt() === true) return this.onRolledBack(name.id);
     const upload = this.#large.get(name.id) ?? this.#trackIfLarge(name, staged);
     if (upload === undefined) return;
@@ -114,7 +114,7 @@ export class OfferUploads implements UploadObserver {
       const rank = replicasOf(map.ring, targets, region, digest).indexOf(node);
       const by = upload?.followers.get(region);
       const followed = upload === undefined || by === undefined ? undefined : { upload: upload.number, by };
-      // Every node of a follower's region is told, because a client may ask any of them for the blob.
+      // Every node of a follower's region is notified, because a client may ask any of them for the blob.
       if (rank === -1 && followed === undefined) continue;
       const isInline = rank === 0 && followed === undefined && !this.#isLimited(region);
       this.#outbox.send(peer, { kind: "blob", repo, digest, size, followed, bytes: isInline ? bytes : undefined });
@@ -145,8 +145,8 @@ export class OfferUploads implements UploadObserver {
   }
 
   /**
-   * A follower that will not finish soon gets the rest by an ordinary transfer, which clients can read, write concern can
-   * hurry, and a restart can resume. That costs two round trips, and hashing the first part again.
+   * A follower that will not finish soon gets the rest by an ordinary transfer, which clients can read, write concern
+   * can prioritize, and a restart can resume. That costs two round trips, and hashing the first part again.
    */
   #isTooFarBehind({ commit }: LargeUpload, sent: { readonly sinceMs: number; readonly bytes: number }): boolean {
     if (commit === undefined) return false;
@@ -174,14 +174,14 @@ export class OfferUploads implements UploadObserver {
     });
   }
 
-  /** Most clients name the digest last. The follower is then any node of the region, and need not be the blob's replica. */
+  /** Picks a follower per region. Most clients send the digest last, so it may not be one of the blob's replicas. */
   #invite({ id, repo, digest = digestOf(Buffer.from(id)) }: UploadName, upload: LargeUpload): void {
     const { map, metadata } = this.#deps;
     const { region: own } = metadata.self;
     const peers = new Map(this.#peers().map((peer) => [peer.nodeInfo.node, peer]));
     for (const region of map.earlyTargets(repo, own).regions.filter((one) => one !== own)) {
       const [follower, ...others] = map.ring.nodesFor(region, digest).map((node) => peers.get(node));
-      // A node that cannot be told about the follower would bring the blob into the region a second time.
+      // A node that cannot be notified of the follower would bring the blob into the region a second time.
       if (follower === undefined || others.includes(undefined)) continue;
       upload.invited.add(follower.nodeInfo.node);
       this.#outbox.send(follower, { kind: "upload", repo, upload: upload.number });

@@ -17,11 +17,11 @@ import type { Residency } from "../transfer/residency.ts";
 /** Uploads that a node follows at once. Each takes a stream and a file. */
 export const FOLLOWED_MAX = 16;
 const SPACE_CHECK_BYTES = 1024 * 1024;
-/** What all followers together may write before each looks at the free space again. */
+/** The most that all followers together can write between their checks of the free space. */
 export const FOLLOW_FREE_BYTES_MIN = FOLLOWED_MAX * SPACE_CHECK_BYTES;
-/** Silence after which the client is taken to have abandoned its upload. */
+/** Idle timeout, after which the upload counts as abandoned. */
 export const FOLLOW_IDLE_MS = 60_000;
-/** The stream's end and the offer that names the digest travel on different connections. Each waits so long for the other. */
+/** How long the stream's end and the offer with the digest wait for each other. They use different connections. */
 const SKEW_MS_MAX = 2_000;
 
 export type UploadFollowerDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
@@ -38,7 +38,7 @@ export class UploadFollower {
   readonly #offer: UploadOffer;
   readonly #reading = new AbortController();
   readonly #named = new Notifier();
-  /** Both end the stream. */
+  /** The idle timeout and the deadline after the commit. Either aborts the stream. */
   readonly #timeouts: IdleTimeout[] = [];
   #blob: BlobOffer | undefined;
 
@@ -48,7 +48,7 @@ export class UploadFollower {
     this.#offer = offer;
   }
 
-  /** Tells the follower which blob the upload became. Other work waits for `follow` from now on, so that ends soon. */
+  /** Sets the blob that the upload became. Other work now waits for `follow`, so this also starts a deadline. */
   name(blob: BlobOffer): void {
     this.#blob = blob;
     this.#named.notify();
@@ -67,7 +67,7 @@ export class UploadFollower {
       }
       await staging.append(chunk);
     }
-    // An upload that was over before the stream began must not keep another from being followed.
+    // Do not wait if the upload ended before the stream began: that would occupy a follower slot.
     if (staging.size() > 0) await this.#named.nextWithin(timers, SKEW_MS_MAX, stopping);
     return this.#blob;
   }
@@ -77,7 +77,7 @@ export class UploadFollower {
     for (const timeout of this.#timeouts) timeout.cancel();
   }
 
-  /** A broken stream just ends, because a transfer can go on from there. */
+  /** A broken stream ends without an error, because an ordinary transfer can resume from there. */
   async *#chunks(stopping: AbortSignal): AsyncGenerator<Uint8Array> {
     const { metadata, telemetry, pools } = this.#deps;
     const { link, nodeInfo } = this.#source;

@@ -2,12 +2,12 @@ import { EDGE_SILENT_MS, type EdgeJson } from "../../../shared/api/edges.ts";
 import { NODE_DEFAULT } from "../../../shared/config/sections/identity.ts";
 import type { KnownEdge } from "./edge-table.ts";
 
-/** The name of an edge, unless another has the same. */
+/** An edge's display name. `describeEdges` appends the ID if several edges share it. */
 export function shortNameOf({ node, robot }: Pick<EdgeJson, "node" | "robot">): string {
   return node === NODE_DEFAULT ? (robot ?? node) : node;
 }
 
-/** `edges` must be all of them, because a name depends on the others. Sorts by name. */
+/** Returns the edges as JSON, sorted by name. Pass all edges, since duplicate names must be disambiguated. */
 export function describeEdges(edges: readonly KnownEdge[], wallMs: number): EdgeJson[] {
   const described = edges.map(({ id, robot, status, agoMs }) => ({
     id,

@@ -1,6 +1,6 @@
 /**
  * An edge reports to any node of its hub, and a client may wait at another. So each node fetches the members' changed
- * records, and tells them in the same call what its clients wait for. A cluster without edges makes no such calls.
+ * records, and sends along the images that its clients wait for. A cluster without edges makes no such calls.
  */
 
 import type { EdgeCursor, EdgeRecordsPage, EdgeRecordsRequest } from "../../../shared/api/edge-records.ts";
@@ -50,7 +50,7 @@ export class EdgeExchange {
     });
   }
 
-  /** Returns the members that did not answer, except those that are too old to take reports. */
+  /** Fetches the members' changed records. Returns those that did not answer, except ones too old for this call. */
   async refresh(signal: AbortSignal): Promise<readonly NodeId[]> {
     const { edgeTable } = this.#deps;
     const options = { needs: "edgeRecords", timeoutMs: ASK_TIMEOUT_MS, signal } as const;
@@ -75,7 +75,7 @@ export class EdgeExchange {
     return edgeTable.changesAfter(after);
   }
 
-  /** Puts a question to the edges until it is withdrawn. @throws {RegistryError} `TOOMANYREQUESTS` */
+  /** Asks the edges whether they hold an image, until `withdraw`. @throws {RegistryError} `TOOMANYREQUESTS` */
   ask(image: Omit<EdgeQuestion, "id">): EdgeQuestion {
     if (this.#own.size >= EDGE_WAITS_MAX) {
       const message = `${EDGE_WAITS_MAX} clients already wait for edges at this node`;
@@ -91,7 +91,7 @@ export class EdgeExchange {
     this.#own.delete(question);
   }
 
-  /** Of all members. */
+  /** Returns the open questions of all members. */
   questions(): readonly EdgeQuestion[] {
     const nowMs = this.#deps.clock.monotonicMs();
     return [

@@ -13,7 +13,7 @@ type Deps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
   readonly workers: Pick<Workers, "add">;
 };
 
-/** A removed edge loses its series, or its alert would never end. */
+/** Keeps the edge metrics current. A removed edge's series is deleted, or its alert would never clear. */
 export function addEdgeGauges({ edgeTable, clock, timers, telemetry, workers }: Deps): void {
   const resized = new Notifier();
   edgeTable.onResized(() => resized.notify());

@@ -1,6 +1,6 @@
 /**
- * The last report of each edge of this hub, in memory and in local rows. As ops, reports would fill the log, and a node
- * that must not write could take none. Members copy each other's records instead: see `edge-exchange.ts`.
+ * The last report of each edge of this hub, in memory and in local rows. As replicated ops, reports would fill the log,
+ * and a node that cannot write could accept none. Members copy each other's records instead: see `edge-exchange.ts`.
  */
 
 import type { EdgeCursor, EdgeRecord, EdgeRecordsPage } from "../../../shared/api/edge-records.ts";
@@ -11,11 +11,11 @@ import type { Metadata } from "../../storage/metadata/metadata.ts";
 import { Notifier } from "../runtime/notifier.ts";
 import type { Workers } from "../runtime/worker.ts";
 
-/** So many of the largest records fit in a message. */
+/** This many records of the maximum size fit in one message. */
 const PAGE_RECORDS = 250;
 const SAVE_PERIOD_MS = 60_000;
 const RELAY_PERIOD_MS = 60_000;
-/** A member that was away for longer brings a removed edge back. */
+/** How long a removal is remembered. A member that was absent for longer resurrects the edge. */
 const TOMBSTONE_MS = 30 * 24 * 3_600_000;
 
 type Deps = Pick<Ports, "clock" | "timers" | "kv"> & {
@@ -23,7 +23,7 @@ type Deps = Pick<Ports, "clock" | "timers" | "kv"> & {
   readonly workers: Pick<Workers, "add">;
 };
 
-/** `contactMs` is by the monotonic clock. */
+/** `contactMs` is monotonic. `position` is the local change number, which peers use as a cursor. */
 type Entry = { readonly record: EdgeRecord; readonly contactMs: number; readonly position: number };
 
 export type KnownEdge = EdgeRecord & { readonly status: EdgeStatus };
@@ -62,7 +62,7 @@ export class EdgeTable {
     return table;
   }
 
-  /** Without tombstones. */
+  /** The number of edges, excluding tombstones. */
   get size(): number {
     return this.#size;
   }
@@ -91,7 +91,7 @@ export class EdgeTable {
     this.#put({ ...change, version: Math.max(last + 1, Math.floor(this.#deps.clock.wallMs())), agoMs: 0 }, undefined);
   }
 
-  /** Every member reads the node that took a report, so a mere heartbeat is passed on only once in a while. */
+  /** Merges a peer's record. All members poll the node that took a report, so heartbeats are relayed only rarely. */
   merge(record: EdgeRecord): void {
     const known = this.#entries.get(record.id);
     if (known === undefined) return this.#put(record, undefined);

@@ -22,13 +22,13 @@ type EventStreamDeps = Pick<Ports, "clock" | "timers"> & {
 };
 
 type StreamRequest = {
-  /** Fits `CURSOR_PATTERN`. */
+  /** Matches `CURSOR_PATTERN`. */
   readonly cursor: string | undefined;
   readonly agoMs: number | undefined;
   readonly isFollowing: boolean;
   /** Only events that a webhook has rejected, each with `rejectedby`. */
   readonly isRejectedOnly?: boolean;
-  /** Asked for each event, because a client's rights may change while it listens. */
+  /** Called for each event, because a client's permissions may change while it listens. */
   readonly isWanted: EventFilter;
 };
 

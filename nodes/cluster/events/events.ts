@@ -1,4 +1,4 @@
-/** Runs the background work of the event log: expiry, events about regions, and each webhook by itself. */
+/** Runs the background work of the event log: expiry, events about regions, and one worker per webhook. */
 import type { WebhookStatusJson } from "../../../shared/api/events.ts";
 import type { WebhookConfig } from "../../../shared/config/sections/webhooks.ts";
 import { InvariantError, invariant } from "../../../shared/invariant.ts";
@@ -13,7 +13,7 @@ import { RegionWatch, type RegionWatchDeps } from "./region-watch.ts";
 import { STORE_RETRY_MS, WebhookDelivery } from "./webhook-delivery.ts";
 
 const EXPIRY_PERIOD_MS = 10 * 60_000;
-/** Mostly nothing has expired, which the oldest few events show. */
+/** The first page is small: usually the oldest few events show that nothing has expired. */
 const FIRST_PAGE_EVENTS = 16;
 
 type EventsDeps = Pick<Ports, "clock" | "timers" | "random" | "telemetry" | "sendWebhook"> &

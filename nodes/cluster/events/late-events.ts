@@ -4,7 +4,7 @@ import { EVENTS_LATE_MS } from "../../../shared/status/late-events.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import type { Workers } from "../runtime/worker.ts";
 
-/** The gauge has a worker of its own, because one that is late may be stuck. */
+/** The gauge has its own worker, because a delayed worker may be stuck and unable to update it. */
 const GAUGE_PERIOD_MS = 5_000;
 
 type LateEventsDeps = {

@@ -10,7 +10,7 @@ import { Notifier } from "../runtime/notifier.ts";
 import type { Worker } from "../runtime/worker.ts";
 import { STORE_RETRY_MS } from "./webhook-delivery.ts";
 
-/** Long enough that a start of this node, or a broken connection, is no outage. */
+/** Long enough that a start of this node, or a broken connection, is not reported as an outage. */
 const UNREACHABLE_MS_MIN = 5_000;
 
 export type RegionWatchDeps = Pick<Ports, "clock" | "timers"> & {
@@ -25,7 +25,7 @@ export class RegionWatch implements Worker {
   readonly retryMs = (): number => STORE_RETRY_MS;
   readonly #deps: RegionWatchDeps;
   readonly #changed = new Notifier();
-  /** When each region that is out of reach, and not yet reported, counts as down. */
+  /** When each region that is unreachable, and not yet reported, counts as down. */
   #downAtMs = new Map<Region, number>();
   /** Stored with the events, so that an outage which ends while this node is down is still reported as over. */
   #reported: Set<string> | undefined;

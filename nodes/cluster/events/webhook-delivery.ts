@@ -40,7 +40,7 @@ export class WebhookDelivery {
   readonly #deps: WebhookDeliveryDeps;
   readonly #url: string;
   readonly #endpoint: string;
-  /** Names the stored position by a hash, because a URL may hold a secret. */
+  /** The key of the stored position: a hash of the URL, which may contain a secret. */
   readonly #consumer: string;
   readonly #isWanted: EventFilter;
   readonly #rejectOn: readonly number[] | undefined;
@@ -82,7 +82,7 @@ export class WebhookDelivery {
     return { ...status, waitingSince: new Date(failure.eventMs).toISOString(), error: failure.reason };
   }
 
-  /** Finds where to begin: a new endpoint gets no earlier events. Call it before the node takes pushes. */
+  /** Loads the start position; a new endpoint gets no earlier events. Call it before the node accepts pushes. */
   async open(): Promise<number> {
     const { store } = this.#deps;
     const [stored, head] = await Promise.all([store.positionOf(this.#consumer), store.head()]);
@@ -118,7 +118,7 @@ export class WebhookDelivery {
       return "idle";
     }
     if (await this.#deliverPage(page, signal)) {
-      // Not `busy`: the rest after such a step would delay the next event.
+      // Not `busy`: the worker pauses after a busy step, which would delay the next event.
       this.#unread.notify();
       return "idle";
     }
@@ -143,7 +143,7 @@ export class WebhookDelivery {
     return this.#position === page.at(-1)?.seq;
   }
 
-  /** @returns whether the event was delivered or set aside. */
+  /** @returns whether the event was delivered or permanently rejected. */
   async #settle(event: EventRow, signal: AbortSignal): Promise<boolean> {
     const attempts = (this.#failure?.attempts ?? 0) + 1;
     const outcome = await this.#send(event, signal);
@@ -189,7 +189,7 @@ export class WebhookDelivery {
     return this.#deps.clock.wallMs() - lastMs < REJECTIONS_SHOWN_MS ? count : 0;
   }
 
-  /** The back-off is that of the event: a step may deliver many before one fails. Jitter keeps the nodes apart. */
+  /** Backs off by the event's attempts, not the worker's: a step may deliver many before one fails. Adds jitter. */
   #retryMs(): number {
     if (this.#failure === undefined) return STORE_RETRY_MS;
     const { attempts, retryAfterMs = 0 } = this.#failure;

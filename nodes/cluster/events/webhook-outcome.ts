@@ -3,7 +3,7 @@ import { REJECT_ON_DEFAULT } from "../../../shared/config/sections/webhooks.ts";
 import type { WebhookAnswer } from "../../ports/webhooks.ts";
 
 export type Outcome = {
-  /** `rejected`: the event is at fault. `failed`: the endpoint or our credentials are. `gone`: it wants nothing more. */
+  /** `rejected`: the event is at fault. `failed`: the endpoint or our credentials are. `gone`: stop sending. */
   readonly kind: "delivered" | "rejected" | "failed" | "gone";
   readonly reason: string;
   readonly retryAfterMs?: number | undefined;
@@ -13,7 +13,7 @@ export function outcomeOf({ status, retryAfterMs }: WebhookAnswer, rejectOn = RE
   const reason = `it answered ${status}`;
   if (status < 300) return { kind: "delivered", reason };
   if (status < 400) return { kind: "failed", reason: `${reason}, and redirects are not followed`, retryAfterMs };
-  // An endpoint that names a time to try again has not refused for good.
+  // With `Retry-After`, the rejection is not permanent.
   if (rejectOn.includes(status)) {
     return { kind: retryAfterMs === undefined ? "rejected" : "failed", reason, retryAfterMs };
   }

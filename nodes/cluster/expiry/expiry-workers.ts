@@ -8,7 +8,7 @@ import { Expiry, type ExpiryDeps } from "./expiry.ts";
 
 type ExpiryWorkersDeps = ExpiryDeps & Pick<Ports, "kv"> & { readonly config: Pick<NodeConfig, "history"> };
 
-/** Adds the workers that keep what was deleted from weighing on the node. */
+/** Adds the workers that expire histories and the audit log, index non-deleted images, and save the age clock. */
 export async function addExpiryWorkers(deps: ExpiryWorkersDeps): Promise<void> {
   const { metadata, kv, workers, config, ageClock } = deps;
   workers.every(AGE_CLOCK_SAVE_MS, {

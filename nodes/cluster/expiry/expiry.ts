@@ -1,4 +1,4 @@
-/** A worker that passes over one table now and then, and removes what has reached an age. */
+/** A worker that periodically scans one table, and removes the rows older than a configured age. */
 import type { AgeClock } from "../../storage/expiry/age-clock.ts";
 import type { Age } from "../../storage/expiry/expire-histories.ts";
 import { type ExpiryPass, putPass, readPass } from "../../storage/expiry/expiry-pass.ts";
@@ -71,7 +71,7 @@ export class Expiry {
     if (pass === undefined) return "idle";
 
     const beforeMs = ageClock.now().cutoffMs(ageMs);
-    // A new node has only its own clock to go by, and must not erase what it has just been sent.
+    // A new node can rely only on its own clock, and must not erase the rows that it has just received.
     const next = pass.runningMs < ageMs ? undefined : await expirePage(metadata, { ageMs, beforeMs }, pass.next);
     await metadata.transact(metadata.self.node, async (transaction) => {
       putPass(transaction, name, { ...pass, next });
@@ -82,7 +82,7 @@ export class Expiry {
     return next === undefined ? "idle" : "busy";
   }
 
-  /** Begins no pass while a member may still send an old move, which would land in a history without the later ones. */
+  /** Starts a pass only after a sync barrier: a late tag move would land in a history whose later moves expired. */
   async #begin(signal: AbortSignal): Promise<ExpiryPass | undefined> {
     this.#membersBehind = (await syncBarrier(this.#deps, BARRIER_TIMEOUT_MS, signal)).length;
     return this.#membersBehind > 0 ? undefined : { runningMs: this.#deps.ageClock.runningMs(), next: undefined };

@@ -1,7 +1,7 @@
 /**
- * The images that one rule has yet to compare or export, and which of them is next. A failure delays its image, and
- * its repository or the whole rule if these would fail alike. An image that has just changed goes first and is tried
- * in any case, so that no refusal or long backlog holds up a release.
+ * The images that one rule has yet to compare or export, and which of them is next. A failure delays its image, and its
+ * repository or the whole rule if the failure affects them too. An image that has just changed goes first and is tried
+ * in any case, so that no refusal or long backlog delays a release.
  */
 import { SYNC_PROBLEMS_MAX, type SyncProblem, type SyncReport } from "../../../shared/api/sync.ts";
 import { type Backoff, backoffMs } from "../../../shared/backoff.ts";
@@ -15,7 +15,7 @@ const IMAGES_AT_ONCE = 4;
 const CHANGED_IMAGES_AT_ONCE = 6;
 const OUTAGE_RETRY: Backoff = { firstMs: 1_000, maxMs: 30_000 };
 const REFUSAL_RETRY: Backoff = { firstMs: 5_000, maxMs: 5 * 60_000 };
-/** What lifts a block is mostly a change, which makes the image due at once. */
+/** Long, because an image is usually unblocked by a change, which makes it due immediately. */
 const BLOCK_RETRY: Backoff = { firstMs: 60 * 60_000, maxMs: 60 * 60_000 };
 const WHOLE_RULE = "";
 
@@ -26,13 +26,13 @@ export type Reason = "changed" | "compared" | "forced";
 
 export type Waiting = ManifestName & {
   readonly sinceMs: number;
-  /** For reports. */
+  /** The tag or digest to show in reports. */
   reference: string;
-  /** Whether an attempt has to begin for what is known now. */
+  /** Whether no attempt has started since the image, or its circumstances, last changed. */
   isUntried: boolean;
-  /** Whether this node is to export it, whoever owns the repository. */
+  /** Whether this node must export the image even if another node owns the repository. */
   isForced: boolean;
-  /** Whether this node has seen its tags move, or had just heard from every member when it found them. */
+  /** Whether the tags are known to be current: this node saw them move, or had just reached every member. */
   isRecent: boolean;
   deferredUntilMs: number | undefined;
   delay: Delay | undefined;
@@ -55,7 +55,7 @@ export class ExportBacklog {
     return this.#images.size;
   }
 
-  /** Whether each image has had its attempt, or waits behind a failure that has come twice. */
+  /** Whether every image has been attempted, or is delayed by a repeated failure of its repository or target. */
   get isSettled(): boolean {
     const isHeld = (scope: string): boolean => (this.#delays.get(scope)?.count ?? 0) > 1;
     if (this.#running.size > 0) return false;
@@ -109,7 +109,7 @@ export class ExportBacklog {
     return image;
   }
 
-  /** The image stays if it has changed meanwhile. Only an attempt that `hasReached` the target ends its delays. */
+  /** The image stays queued if it changed meanwhile. Shared backoffs reset only if the target was contacted. */
   succeed(image: Waiting, hasReached: boolean): void {
     this.#running.delete(image);
     [image.delay, image.deferredUntilMs] = [undefined, undefined];
@@ -133,11 +133,11 @@ export class ExportBacklog {
     if (scope === "image" || kind === "blocked") return;
     const key = scope === "target" ? WHOLE_RULE : image.repo;
     const delay = this.#delays.get(key);
-    // Attempts that ran side by side count once.
+    // Concurrent failures increase the backoff only once.
     if (!this.#isAhead(delay?.dueMs)) this.#delays.set(key, this.#longer(delay, failure, OUTAGE_RETRY));
   }
 
-  /** What a rule blocks is a problem, but not behind: no waiting would bring it to the target. */
+  /** Blocked images are listed as problems but not counted as behind: waiting would not export them. */
   progress(): Pick<SyncReport, "behind" | "behindSince" | "problems"> {
     const problems = new Map<string, Omit<SyncProblem, "since"> & { readonly sinceMs: number }>();
     let [behind, sinceMs] = [0, Number.POSITIVE_INFINITY];
@@ -171,7 +171,7 @@ export class ExportBacklog {
     if (this.#running.size >= IMAGES_AT_ONCE || this.#isAhead(this.#delays.get(WHOLE_RULE)?.dueMs)) return undefined;
     const isNext = (image: Waiting): boolean =>
       this.#isDue(image) && !this.#isAhead(this.#delays.get(image.repo)?.dueMs);
-    // The iterator of a map stays open when `find` has found something.
+    // `find` does not close a Map iterator, so the next call resumes after this image.
     const next = this.#turns.find(isNext);
     if (next !== undefined) return next;
     this.#turns = this.#images.values();

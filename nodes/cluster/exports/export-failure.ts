@@ -2,7 +2,7 @@ import { UpstreamError, type UpstreamFailure } from "../../../shared/cluster/ups
 import { InvariantError } from "../../../shared/invariant.ts";
 import { messageOf } from "../../../shared/oci/errors.ts";
 
-/** Why an image has not been exported, and what else would fail in the same way. */
+/** Why an image was not exported. `scope` says whether its repository or the whole target would fail too. */
 export class ExportFailure extends Error {
   override readonly name = "ExportFailure";
   readonly kind: UpstreamFailure | "blocked";
@@ -25,7 +25,7 @@ const SCOPES = {
   invalid: "image",
 } as const satisfies Record<UpstreamFailure, ExportFailure["scope"]>;
 
-/** @throws {InvariantError} which is our own mistake. */
+/** Classifies any error as an `ExportFailure`. Rethrows an `InvariantError`, which is a bug. */
 export function failureOf(cause: unknown): ExportFailure {
   if (cause instanceof InvariantError) throw cause;
   if (cause instanceof ExportFailure) return cause;

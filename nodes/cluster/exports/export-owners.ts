@@ -7,11 +7,11 @@ import { ownersOf, type Ring } from "../../protocol/placement.ts";
 type Candidate = Pick<NodeIdentity, "node" | "region">;
 
 /**
- * Which repositories this node exports, as of one moment. The candidates are the nodes that it reaches, not all that are
- * alive: each side of a cut then exports what is pushed there.
+ * Which repositories this node exports, as of one moment. The candidates are the nodes that it can reach, not all live
+ * ones: each side of a partition then exports what is pushed there.
  */
 export class ExportOwners {
-  /** Equal for two that give the same answers under one policy. */
+  /** Two instances with equal fingerprints choose the same owners under the same policy. */
   readonly fingerprint: string;
   readonly #ring: Ring;
   readonly #self: Candidate;

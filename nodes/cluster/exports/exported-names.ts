@@ -1,4 +1,4 @@
-/** What a rule exports of an image, and where to. */
+/** Computes the target repository and the references under which a rule exports an image. */
 import { isRepositoryName, type Reference, type RepositoryName } from "../../../shared/oci/reference.ts";
 import { type ExportRule, exportedName } from "../../../shared/policy/sections/exports.ts";
 import type { ExportTarget } from "../../ports/export-targets.ts";
@@ -6,7 +6,7 @@ import type { ImageRoot } from "../../storage/images/repository-graph.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import { ExportFailure } from "./export-failure.ts";
 
-/** Registries that copy to each other below a path make a name longer with each round. */
+/** Detects an export loop: registries that copy to each other below a path repeat it with each round. */
 const PATH_THREE_TIMES = /(?:^|\/)((?:[^/]+\/)+)\1\1/;
 
 /** @throws {ExportFailure} */
@@ -19,12 +19,12 @@ export function targetFor(rule: ExportRule, repo: RepositoryName): ExportTarget 
   throw new ExportFailure("blocked", message, "repository");
 }
 
-/** Answers from memory. `referencesFor` may still find nothing, because `tags` has those of lost conflicts too. */
+/** An in-memory prefilter. `referencesFor` may still find nothing: `image.tags` includes tags that lost a conflict. */
 export function mayExport({ tags }: ExportRule, image: ImageRoot): boolean {
   return tags === undefined || image.tags.some((tag) => tags.matches(tag));
 }
 
-/** Returns the matching tags that show the image; if there are none and the rule has no `tags`, its digest. */
+/** Returns the matching tags that point to the image; if there are none and the rule has no `tags`, its digest. */
 export async function referencesFor(
   rule: ExportRule,
   { repo, digest, tags }: ImageRoot,

@@ -1,7 +1,7 @@
 /**
  * Carries out the policy's `exports`. Every node follows the image feed, and works on the repositories that it owns. An
  * image stays in the pending set until every rule is done with it, which survives a restart. When owners change, each
- * node compares its repositories with the targets, so nothing has to be handed over. So it does once a day, which
+ * node compares its repositories with the targets, so nothing has to be handed over. It also compares once a day, which
  * restores what a target has lost.
  */
 import type { SyncReport, SyncRule } from "../../../shared/api/sync.ts";
@@ -33,7 +33,7 @@ import { ImageExport, type ImageExportDeps } from "./image-export.ts";
 const BATCH_MS = 100;
 const POLL_MS = 1_000;
 const RUN_POLL_MS = 100;
-/** Long enough to take over from a node that has died, and too short for people there to roll a tag back. */
+/** How long contact with all members counts as recent: enough for a failover, too short for a manual rollback. */
 const IN_TOUCH_MS = 30_000;
 const DEFERRAL = { leastMs: 1_000, spreadMs: 4_000 };
 
@@ -47,7 +47,7 @@ type ExportsDeps = Omit<ImageExportDeps, "images" | "targets"> &
     readonly isRescue: boolean;
   };
 
-/** The work on one rule. It lasts through edits of the policy that only move the rule. */
+/** The state of one export rule. It survives policy edits that only reorder the rules. */
 type Job = {
   rule: ExportRule;
   readonly backlog: ExportBacklog;
@@ -145,7 +145,7 @@ export class Exports implements SyncWork {
   #fingerprint(): Fingerprint | "off" | "paused" {
     const { exports, neverRules, upstreams } = this.#deps.policy.current();
     const { pending } = this.#subscription;
-    // Without rules it goes on until it has emptied the pending set.
+    // Without rules, the subscription stays on until the pending set is empty.
     if (this.#deps.isRescue || exports.length + pending.storedSize + pending.unsavedEdits === 0) return "off";
     if (this.#owners === undefined && exports.length > 0) return "paused";
     const sources = upstreams.map(({ prefix, url }) => `${prefix} ${url}`).join();
@@ -219,7 +219,7 @@ export class Exports implements SyncWork {
     this.#owners = isReady ? new ExportOwners(this.#ring(), metadata.self, reached) : undefined;
     if (before?.fingerprint === this.#owners?.fingerprint) return;
     for (const { backlog } of this.#jobs) backlog.retryAll();
-    // The feed would miss a change that is undone before its next step, by when images may have been left to another.
+    // The feed would miss an owner change that is reverted before its next step, though images were skipped meanwhile.
     if (before !== undefined && this.#jobs.length > 0) this.#subscription.requestSweep("all");
     this.#subscription.wake();
   }

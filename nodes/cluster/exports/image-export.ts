@@ -1,10 +1,10 @@
 /**
  * One attempt to make the target of a rule hold an image: its parts, then its tags, then its attachments. The target is
- * asked what it lacks, and nothing is recorded here, so any node can repeat it at any time.
+ * asked what is missing, and nothing is recorded here, so any node can repeat it at any time.
  *
  * Moving a tag there is the only write that can do harm, in two ways:
  *
- * - A node that is cut off or behind would set the tag back. So it first catches up with every member, unless its
+ * - A node that is partitioned or behind would set the tag back. So it first catches up with every member, unless its
  *   knowledge is recent and it replaces a digest that the tag has had here. Later, that digest may be another's rollback.
  * - Two registries that export to each other could swap two digests for ever. So a move to an image that the target
  *   had already is `deferred` once, for a random time in which the other side's move arrives.
@@ -60,7 +60,7 @@ type Asked = {
 export class ImageExport {
   hasCopied = false;
   isDeferred = false;
-  /** What tags have come to name while they were put. These images need another attempt. */
+  /** Digests that tags were moved to locally during their export. These images need another attempt. */
   readonly successors: Digest[] = [];
   readonly #deps: ImageExportDeps;
   readonly #rule: ExportRule;
@@ -86,7 +86,7 @@ export class ImageExport {
     return targetFor(this.#rule, this.#image.repo);
   }
 
-  /** A refused tag or attachment does not stop the others. @throws what `failureOf` understands. */
+  /** A refused tag or attachment does not stop the others. @throws an error for `failureOf` to classify. */
   async run(): Promise<void> {
     const { digest } = this.#image;
     const references = await referencesFor(this.#rule, this.#image, this.#deps.metadata.reader);
@@ -106,7 +106,7 @@ export class ImageExport {
     if (failure !== undefined) throw failure;
   }
 
-  /** The target keeps its own lists of referrers, and the scanner replaces its reports, which would pile up there. */
+  /** Skips referrer indexes, which the target maintains itself, and scan reports, which would pile up there. */
   async #isLeftOut(digest: Digest, references: readonly Reference[]): Promise<boolean> {
     const linked = await this.#graph.linked(digest);
     if (linked === undefined) return true;
@@ -117,11 +117,11 @@ export class ImageExport {
     return (await this.#graph.tagsOf(digest)).some((tag) => isDigestTag(tag) && subjectOfTag(tag) !== digest);
   }
 
-  /** Does nothing for a mere part, which has come with the manifest above it. */
+  /** Exports an attachment. Does nothing for an ordinary child manifest, which was sent with its parent. */
   async #attach(digest: Digest, tags: readonly Reference[]): Promise<void> {
     const isReferrer = (await this.#graph.linked(digest))?.manifest?.subject !== undefined;
     if (tags.length > 0 || isReferrer) await this.#put(digest, tags.length > 0 ? tags : [{ kind: "digest", digest }]);
-    // Also if it was there: an earlier attempt may have ended between storing and listing it.
+    // Even if the target had the manifest: an earlier attempt may have ended between storing and listing it.
     if (isReferrer) await this.#deps.targets.listAsReferrer(this.#target, await this.#manifest(digest), this.#signal);
   }
 
@@ -165,12 +165,12 @@ export class ImageExport {
     if (from === undefined || manifest?.kind !== "index") return;
     for (const { digest } of [...manifest.children, ...manifest.others]) {
       if (!absent.includes(digest) || (await metadata.reader.manifestLink(from.repo, digest)) !== undefined) continue;
-      // The upstream may count each GET.
+      // Check the target first, since the upstream may rate-limit each GET.
       if (!(await this.#isThere(digest))) await cachedManifests.ensure(from, { kind: "digest", digest });
     }
   }
 
-  /** What this node lacks comes as a background transfer, which obeys the policy's `bandwidth`. */
+  /** A blob that is not local is fetched by a background transfer, which obeys the policy's `bandwidth`. */
   async *#read({ digest, size }: Part): AsyncGenerator<Uint8Array> {
     const { transfers } = this.#deps;
     const { repo } = this.#image;
@@ -182,11 +182,11 @@ export class ImageExport {
 
   async #putTag(tag: Tag, digest: Digest, wasThere: boolean): Promise<void> {
     const shown = async () => (await this.#deps.metadata.reader.tag(this.#image.repo, tag))?.digest;
-    // Asked again, because the layers may have taken long.
+    // Resolve again, because the layers may have taken long.
     const replaced = await this.#resolve({ kind: "tag", tag }, digest);
     if (replaced === digest || (await shown()) !== digest) return;
     if (replaced === "withheld" && isCosignTag(tag)) {
-      // Its entries cannot be compared. If the target has this manifest, the tag has named it, and has only grown since.
+      // The entries cannot be compared. If the target has this manifest, the tag pointed to it and has only grown.
       if (wasThere) return;
       throw new ExportFailure(
         "invalid",

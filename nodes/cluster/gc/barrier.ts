@@ -22,7 +22,7 @@ export function waiting(reason: string, waitingFor: readonly string[] = []): GcS
   return { state: "waiting", reason, waitingFor: [...waitingFor] };
 }
 
-/** The conditions for removing anything, be it garbage or a surplus copy. */
+/** Checks the conditions for removing anything, whether garbage or a surplus copy. */
 export function removalState(deps: GcDeps): GcState {
   const { config, placement, metadata, membership } = deps;
   const upgradeState = placement.upgradeState.current();
@@ -57,7 +57,7 @@ export function collectionState(deps: GcDeps): GcState {
   return state.state !== "on" || away.length === 0 ? state : waiting(`${away.join(", ")} cannot be reached`, away);
 }
 
-/** Resolves with `on` if every member has seen what this node had at the call, and the other way round. */
+/** Resolves with `on` once this node and every member hold each other's ops from before the call. */
 export async function passBarrier(deps: GcDeps, signal: AbortSignal): Promise<GcState> {
   const { metadata } = deps;
   const before = collectionState(deps);
@@ -84,7 +84,7 @@ export async function settle(
   members: readonly NodeId[],
 ): Promise<VersionVector> {
   const { metadata } = deps;
-  // The caller waits until its deletes are stored here.
+  // Free some disk space if necessary: the caller waits until its deletes are stored here.
   await metadata.writeGate.makeRoom();
   const unsettled = await deps.overrule.settle();
   let held = metadata.versionVector();

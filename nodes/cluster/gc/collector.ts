@@ -21,13 +21,13 @@ import { explain } from "./explain.ts";
 import { type GcDeps, type PassDeps, tableScanOf } from "./gc-deps.ts";
 import { PurgeSteps } from "./purge-steps.ts";
 
-/** For a call that scans a node's tables. */
+/** The timeout for a peer call that scans the node's tables. */
 export const CYCLE_TIMEOUT_MS = 3_600_000;
-/** For a node that has crashed or never collected. A crash loses the running time since the last cycle. */
+/** The longest delay after a crash, which loses the running time since the last cycle, or before any cycle. */
 const FIRST_CYCLE_MS_MAX = 5 * 60_000;
-/** Time to meet the other members before a cycle that is overdue. */
+/** Time to connect to the other members before a cycle that is overdue. */
 const FIRST_CYCLE_MS_MIN = 30_000;
-/** Somebody waits for a plan, so it pauses less often than a cycle. */
+/** A user waits for a plan, so its scan yields less often than a cycle's. */
 const PLAN_SLICE_MS = 8;
 
 type Outcome = GcState & Pick<GcReport, "cycle" | "retention">;
@@ -89,7 +89,7 @@ export class Collector {
     return await this.#purgeSteps.run(step, AbortSignal.any([signal, this.#deps.workers.signal]));
   }
 
-  /** Removes blobs of abandoned uploads from this node, unless collection waits. */
+  /** Removes blobs of abandoned uploads from this node, unless collection is off or blocked. */
   async removeAbandoned(digests: readonly Digest[], signal: AbortSignal): Promise<void> {
     await this.#purgeSteps.removeAbandoned(digests, signal);
   }
@@ -113,13 +113,13 @@ export class Collector {
     return { ...this.state(), ...(this.#lastCycle === undefined ? {} : { cycle: this.#lastCycle }) };
   }
 
-  /** Takes up the schedule of earlier processes. Returns the pause before the first cycle. */
+  /** Resumes the schedule of earlier processes. Returns the pause before the first cycle. */
   async #resume(): Promise<number> {
     const { metadata, clock, config, feed } = this.#deps;
     this.#showState(removalState(this.#deps));
     const saved = await readState(metadata, "collection");
     if (saved === undefined) {
-      // A node that never runs for that long must still collect.
+      // Save a start time, so that a node that always restarts before its first cycle still collects.
       if (!metadata.isNew) await saveState(metadata, "collection", { atMs: clock.wallMs() });
       return FIRST_CYCLE_MS_MAX;
     }
@@ -154,7 +154,7 @@ export class Collector {
     this.#showState(state);
     if (cycle === undefined) return;
 
-    // Any account may read the status, and digests belong to repositories.
+    // Drop the items: any account may read the status, but digests are private to their repositories.
     const sums = { ...cycle, items: [] };
     this.#showCycle(sums);
     telemetry.count("meridian_gc_cycles_total", { result: state.state === "on" ? "complete" : "waiting" });

@@ -9,7 +9,7 @@ import type { PassDeps } from "./gc-deps.ts";
 
 export type CycleOutcome = GcState & { readonly cycle?: GcCycle };
 
-/** The caller holds `deps.passes`. */
+/** The caller must hold the mutex `deps.passes`. */
 export async function runCycle(
   deps: PassDeps & { readonly evictor: Evictor },
   { isDryRun, tableScan }: { readonly isDryRun: boolean; readonly tableScan: TableScan },

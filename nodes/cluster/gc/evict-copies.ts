@@ -1,8 +1,8 @@
 /**
  * Drops copies without risking the last one. Nodes may disagree about the policy or the members, so each of two could
- * take the other for the replica. Hence a node first has every replica verify and durably pin its copy, and drops its own
- * only while those pins last and no other node has pinned it. Of two nodes that rely on each other, at least one finds
- * its copy pinned.
+ * assume that the other is the replica. Hence a node first has every replica verify and durably pin its copy, and drops
+ * its own only while those pins last and no other node has pinned it. Of two nodes that rely on each other, at least
+ * one finds its copy pinned.
  */
 
 import type { NodeId } from "../../../shared/cluster/identity.ts";
@@ -17,7 +17,7 @@ import { COPY_FREE_BYTES_MIN } from "../placement/disk-budget.ts";
 import type { GcDeps } from "./gc-deps.ts";
 import { type SurplusCopy, sufficientReplicas } from "./surplus.ts";
 
-/** After the pin, a replica's copy is as safe as any: it too can only go by these rules. */
+/** A short pin is enough: afterwards the replica's copy can be evicted only by this same protocol. */
 const REPLICA_PIN_MS_MAX = 60_000;
 const CONFIRM_TIMEOUT_MS = 5_000;
 const CONFIRM_POLL_MS = 200;
@@ -59,7 +59,7 @@ export async function evictCopies(
   return dropped;
 }
 
-/** Anybody who may pull can take a lease, so it gives way before pushes or the policy's copies lack room. */
+/** Whether a pin or lease protects the copy. Any puller can take a lease, so leases are ignored when space is low. */
 async function isKept(
   { blobs: { pins }, config, disk }: GcDeps,
   { digest, reason }: Pick<SurplusCopy, "digest" | "reason">,
@@ -83,7 +83,7 @@ async function confirmAtReplicas(
     const { node } = peer.nodeInfo;
     const isOpen = (digest: Digest): boolean => unconfirmed.get(digest)?.has(node) === true;
     const asked = [...unconfirmed.keys()].filter(isOpen);
-    // `keep` would fetch what is missing, which is the reconciler's job.
+    // Check with `have` first: `keep` would fetch missing blobs, which is the reconciler's job.
     const { found: held } = await askHave(timers, peer, { digests: asked }, limit);
     for (let open = held.map(({ digest }) => digest); open.length > 0; ) {
       const kept = pinMs === undefined ? held : await link.keep(open, limit, pinMs);
@@ -93,7 +93,7 @@ async function confirmAtReplicas(
     }
   };
   const options = { timeoutMs: CONFIRM_TIMEOUT_MS, signal };
-  // What a replica has not confirmed by the time that it fails stays unconfirmed.
+  // Failures are ignored: the affected copies simply stay unconfirmed.
   const ask = async (peer: ReachablePeer) =>
     await askPeer({ timers }, peer, options, async (link, limit) => await confirmAt(peer, link, limit));
   await Promise.all(directory.reachable().map(ask));

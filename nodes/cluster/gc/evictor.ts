@@ -1,4 +1,4 @@
-/** Decides when and how much to evict: barred copies at once, lazy ones beyond the cache size or when the disk is short. */
+/** Evicts copies: those barred by a `never` rule immediately, lazy ones when the cache is full or disk space is low. */
 
 import { totalSize } from "../../../shared/collections/total-size.ts";
 import { formatSize } from "../../../shared/format.ts";
@@ -13,17 +13,17 @@ import { evictCopies } from "./evict-copies.ts";
 import { type PassDeps, tableScanOf } from "./gc-deps.ts";
 import { findSurplus, type SurplusCopy, type SurplusWindow } from "./surplus.ts";
 
-/** Lazy copies make room before the reconciler has to pause. */
+/** Lazy copies are evicted before free space is so low that the reconciler has to pause. */
 export const EVICTION_FREE_BYTES_MIN = 2 * COPY_FREE_BYTES_MIN;
 const BACKOFF_STEP_MS = 2_000;
 const BACKOFF_MS_MAX = 5 * 60_000;
 const CHECK_MS = 2_000;
-/** Evictions between cycles rest this many times as long as they took. */
+/** After an eviction pass, the worker pauses this many times as long as the pass took. */
 const REST_FACTOR = 4;
 const BATCH_COPIES = 128;
 
 export class Evictor {
-  /** Why the last pass left copies that should go. */
+  /** Why the last pass left copies that should be evicted. */
   waitReason: string | undefined;
   readonly #deps: PassDeps;
   /** The placement that the last pass saw, and the count of stored bytes at which the cache may be full. */
@@ -60,7 +60,7 @@ export class Evictor {
     return "idle";
   }
 
-  /** Spares the next process a pass, if none is outstanding. */
+  /** Saves the last pass's result, unless work remains, so that a restart needs no new pass. */
   async #save(): Promise<void> {
     const { metadata, blobs } = this.#deps;
     if (this.#last === undefined || this.waitReason !== undefined) return;
@@ -81,7 +81,7 @@ export class Evictor {
     return this.waitReason !== undefined || blobs.committedBytes > this.#last.fullAtBytes || this.#diskShortfall() > 0;
   }
 
-  /** The caller holds `passes`. */
+  /** The caller must hold the mutex `passes`. */
   async run(isDryRun: boolean, tableScan: TableScan, onEvicted?: (copy: SurplusCopy) => void): Promise<void> {
     const { config, blobs, policy, workers, onFreed } = this.#deps;
     if (removalState(this.#deps).state !== "on") return;
@@ -104,7 +104,7 @@ export class Evictor {
       const { never = [], cache = [] } = Object.groupBy(copies, ({ reason }) => reason);
       barredLeft += totalSize(never) - (await evictInBatches(never, Number.POSITIVE_INFINITY, evict));
       if (cache.length === 0) continue;
-      // Decided once, when the barred copies have made their room.
+      // Compute the target once, after the barred copies have freed their space.
       if (wanted === 0) {
         overflow += cacheBytes;
         wanted = Math.min(cacheBytes, Math.max(overflow, this.#diskShortfall()));
@@ -121,7 +121,7 @@ export class Evictor {
     this.waitReason = left === 0 ? undefined : `${formatSize(left)} of unwanted copies stay: ${why}`;
     const isStuck = version === this.#last?.version && (left > 0 || this.#diskShortfall() > 0);
     this.#backoffMs = isStuck ? Math.min(BACKOFF_MS_MAX, this.#backoffMs + BACKOFF_STEP_MS) : 0;
-    // A pushed blob becomes a lazy copy only with its manifest. The pass of the next cycle sees to that.
+    // A pushed blob becomes a lazy copy only with its manifest. The pass of the next cycle handles those.
     this.#last = {
       version,
       fullAtBytes: committedBytes + freed - overflow,

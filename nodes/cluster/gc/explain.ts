@@ -5,7 +5,7 @@ import { readMark } from "../../storage/blobs/garbage-mark.ts";
 import { eachLiveManifest, findReferences } from "../../storage/gc/references.ts";
 import { type GcDeps, tableScanOf } from "./gc-deps.ts";
 
-/** Tells what keeps a blob or manifest on this node, or when it may go. */
+/** Explains what keeps a blob or manifest on this node, or when it can be removed. */
 export async function explain(deps: GcDeps, digest: Digest, signal: AbortSignal): Promise<Omit<GcWhy, "collection">> {
   const { metadata, blobs, placement, config } = deps;
   const { reader } = metadata;

@@ -29,7 +29,7 @@ export type GcDeps = Pick<Ports, "kv" | "disk" | "clock" | "timers" | "telemetry
   readonly directory: PeerDirectory;
   readonly membership: Membership;
   readonly placement: Pick<Placement, "upgradeState" | "map" | "images">;
-  /** `settle` returns why a tag may still overrule a delete, if one may. */
+  /** `settle` returns a reason if a tag may still override a concurrent delete of its image (add-wins). */
   readonly overrule: { readonly settle: () => Promise<string | undefined> };
   readonly retention: Pick<Retention, "run">;
   readonly transfers: Pick<Transfers, "residency" | "fetchBlob">;
@@ -46,7 +46,7 @@ export type PassDeps = GcDeps & {
   readonly onFreed: (digest: Digest, bytes: number, reason: "garbage" | "cache" | "never") => void;
 };
 
-/** Scans go past the row cache, which is for what clients read. */
+/** Scans bypass the row cache, which is reserved for clients' reads. */
 export function tableScanOf(deps: GcDeps, signal: AbortSignal, options: TableScanOptions = {}): TableScan {
   return new TableScan({ ...deps, ...options, store: new StoredView(deps.kv) }, signal);
 }

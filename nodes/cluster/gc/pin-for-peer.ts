@@ -5,7 +5,7 @@ import type { GcDeps } from "./gc-deps.ts";
 
 type PinDeps = Pick<GcDeps, "metadata" | "blobs">;
 
-/** Pins what `have` found, if the caller asks for that. Returns what it may rely on. */
+/** Pins the blobs that `PeerCalls.have` found, if `pinMs` is set. Returns those that the peer may rely on. */
 export async function pinFound(
   { blobs: { pins } }: PinDeps,
   found: readonly BlobFound[],
@@ -18,7 +18,7 @@ export async function pinFound(
   return found.filter((_, index) => arePinned[index] === true);
 }
 
-/** Pins what `keep` verified: for a leaving node, or with `pinMs` for one that evicts, which needs the pin to be durable. */
+/** Pins the blobs that `PeerCalls.keep` verified. An evicting peer passes `pinMs`, and needs a durable pin. */
 export async function pinKept(
   deps: PinDeps,
   kept: readonly BlobFound[],

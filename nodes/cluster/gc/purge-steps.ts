@@ -32,7 +32,7 @@ export class PurgeSteps {
     this.#deps = deps;
   }
 
-  /** Reports a failure in the answer. */
+  /** Returns a failure as `problem` instead of throwing. */
   async run(step: PurgeStep, signal: AbortSignal): Promise<PurgeAnswer> {
     try {
       signal.throwIfAborted();
@@ -44,8 +44,8 @@ export class PurgeSteps {
   }
 
   /**
-   * Purges from this node alone those of the blobs that are still abandoned. No administrator has asked for it, so the
-   * layers of deleted images stay for `undelete`.
+   * Purges those of the blobs that are still abandoned, on this node only. This is automatic, not an administrator's
+   * purge, so the layers of deleted images stay for `undelete`.
    */
   async removeAbandoned(digests: readonly Digest[], signal: AbortSignal): Promise<void> {
     const { passes, unnamed, onFreed } = this.#deps;
@@ -74,7 +74,7 @@ export class PurgeSteps {
       case "remove-uploads":
         return await this.#removeSessions();
       case "notice":
-        // Outside `passes`: each node sends notices from within its own pass, so waiting here would deadlock.
+        // Without the mutex: each node sends notices from within its own pass, so waiting here would deadlock.
         return await this.#notice(step.digests);
       case "remove-blobs":
       case "remove-manifests":
@@ -158,7 +158,7 @@ export class PurgeSteps {
   async #hasBlob(digest: Digest): Promise<boolean> {
     const { blobs, transfers } = this.#deps;
     await blobs.compare();
-    // The transfer comes first: by the time that it has ended, its row is there.
+    // Check the transfer before the row: by the time a transfer has ended, its row exists.
     if (transfers.fetchBlob.hasPartOf(digest) || blobs.lost.has(digest) || blobs.orphaned.has(digest)) return true;
     return (await blobs.size(digest)) !== undefined;
   }

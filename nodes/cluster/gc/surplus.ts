@@ -13,13 +13,13 @@ export type SurplusCopy = {
   readonly usedMs: number;
 };
 
-/** Copies that one scan selects. It holds twice as many at most. */
+/** Copies that one scan selects. At most twice as many are in memory. */
 const WINDOW_COPIES = 20_000;
 
 /** `cacheBytes` counts all lazy copies, also those outside the window. */
 export type SurplusWindow = { readonly copies: readonly SurplusCopy[]; readonly cacheBytes: number };
 
-/** Yields surplus copies in the order of eviction, with one scan for each window; lazy copies only `withCache`. */
+/** Yields surplus copies in the order of eviction, with one scan for each window; lazy copies only if `withCache`. */
 export async function* findSurplus(
   deps: GcDeps,
   withCache: boolean,
@@ -65,14 +65,14 @@ async function* surplusCopies(
   }
 }
 
-/** Barred copies first, then the least recently used. */
+/** Copies barred by a `never` rule first, then the least recently used. */
 function evictionOrder(left: SurplusCopy, right: SurplusCopy): number {
   if (left.reason !== right.reason) return left.reason === "never" ? -1 : 1;
   if (left.usedMs !== right.usedMs) return left.usedMs - right.usedMs;
   return Number(left.digest > right.digest) - Number(left.digest < right.digest);
 }
 
-/** Returns the other nodes whose copies together satisfy the policy; none if that takes this node, or a dead one. */
+/** Returns the other nodes whose copies together satisfy the policy; none if that requires this node, or a dead one. */
 export async function sufficientReplicas(
   { metadata, placement: { images, map } }: GcDeps,
   digest: Digest,

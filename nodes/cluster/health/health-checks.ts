@@ -19,7 +19,7 @@ export type HealthCheck = {
 };
 
 export type Health = {
-  /** Recovery is over. */
+  /** Whether startup recovery has finished. */
   readonly isStarted: boolean;
   readonly checks: readonly HealthCheck[];
   /** Counts only for `/healthz/serving`. */
@@ -45,10 +45,10 @@ type HealthSources = {
   readonly departures: Pick<Departures, "isLeaving">;
 };
 
-/** These come from what other nodes say. Readiness ignores them, or one node could block the rollout of another. */
+/** Write blocks caused by what peers report. Readiness ignores them, or one node could block another's rollout. */
 const PEER_HOLDS: ReadonlySet<HoldName> = new Set(["name", "clock", "membership", "peers"]);
 
-/** A node that only lacks room for uploads passes, because it can serve pulls; so does one evicted with all others. */
+/** A node still passes if it only has no space for uploads (it can serve pulls), or if all members are evicted. */
 export function healthChecks({
   metadata,
   watchDisk,
@@ -80,7 +80,7 @@ export function healthChecks({
     checks.push({ name: "drain", isPassing: false, reason, isTrafficOnly: true });
   }
   if (policy.current().isUnknown) {
-    // It stays ready, so that a readable policy can be applied through it.
+    // The node stays ready, so that a readable policy can be applied through it.
     checks.push({ name: "policy", isPassing: false, reason: "it cannot read the policy", isTrafficOnly: true });
   }
   return checks;
@@ -100,7 +100,7 @@ export function allowsReadiness({ isPassing, isTrafficOnly }: HealthCheck): bool
   return isPassing || isTrafficOnly === true;
 }
 
-/** A node that fails only these takes no pushes, but serves pulls as well as before. */
+/** A node that fails only these checks accepts no pushes, but serves pulls as well as before. */
 const WRITE_CHECKS: ReadonlySet<string> = new Set<HoldName | "writes" | CheckedOperation>([
   ...WRITING_OPERATIONS,
   "writes",

@@ -4,12 +4,11 @@
  *
  * A round goes through the blobs in the order of their digests. So the next one is always the one that was verified the
  * longest ago, of those that were here when the round began, and the position fits in one row. A new round begins 25
- * days after the last one did, which leaves five days to finish within 30. The pace is a number of bytes a second. When
- * a pause takes much longer than it should, others need the machine, and the scrubber waits for another quarter of a
- * second.
+ * days after the last one did, which leaves five days to finish within 30. Reads are rate-limited. When a pause takes
+ * much longer than it should, the machine is busy, and the scrubber waits for another quarter of a second.
  *
- * Neither may make a round late. Digests are spread evenly, so the current one says how much is left: a round that
- * would not end before the next is due goes as fast as it must, and one that is days behind waits for nobody.
+ * Neither limit may make a round late. Digests are spread evenly, so the current one says how much is left: a round
+ * that would not end before the next is due goes as fast as it must, and one that is days behind ignores the load.
  *
  * The alternative, storing when each blob was verified and always taking the oldest next, costs a row and a synced
  * write for each. The order would differ only for blobs that have just been written, and hashed anyhow.
@@ -33,14 +32,11 @@ import { NO_SCRUB, type ScrubRow } from "../../storage/schema/rows.ts";
 import { untilDueMs } from "../runtime/schedule.ts";
 import type { Workers } from "../runtime/worker.ts";
 
-/** How long after a start the scrubber begins, and how long it waits when the disk refuses. */
+/** How long after a start the scrubber begins, and how long it waits after a disk error. */
 export const SCRUB_START_MS = 60 * 1000;
-/**
- * What each blob adds to the bytes by which the scrubber paces itself, so that many small ones are not read all at
- * once.
- */
+/** A fixed cost per blob for the rate limit, so that many small blobs are not read in a burst. */
 const SCRUB_BLOB_COST_BYTES = 16 * 1024;
-/** Bytes after which the scrubber saves its place: at most this much is hashed again after a crash. */
+/** Bytes after which the scrubber saves its position: at most this much is hashed again after a crash. */
 const SCRUB_SAVE_BYTES = 256 * 1024 * 1024;
 
 const LATE_MS_MAX = BLOB_VERIFIED_MS_MAX - SCRUB_ROUND_MS;
@@ -89,7 +85,7 @@ export class ScrubBlobs {
     return this.#row;
   }
 
-  /** If the progress is damaged, the round begins anew. */
+  /** If the progress is damaged, the round restarts. */
   async #load(): Promise<void> {
     this.#row = (await unlessDamaged(this.#deps.metadata.reader.nodeState.scrub())) ?? NO_SCRUB;
     this.#isLoaded = true;
@@ -102,7 +98,7 @@ export class ScrubBlobs {
     return after !== undefined || startedMs === 0 ? 0 : untilDueMs(this.#deps.clock, startedMs, SCRUB_ROUND_MS);
   }
 
-  /** After a failure, it goes on with the same blob. */
+  /** Runs or resumes a round. After a failure, it resumes at the same blob. */
   async #round(signal: AbortSignal): Promise<void> {
     const { blobs, clock, metadata, telemetry } = this.#deps;
     if (this.#row.after === undefined) this.#row = { ...NO_SCRUB, startedMs: Math.max(1, clock.wallMs()) };
@@ -139,7 +135,7 @@ export class ScrubBlobs {
     if (this.#unsavedBytes >= SCRUB_SAVE_BYTES) await this.#save();
   }
 
-  /** Pauses, so that no more is read than the pace allows. */
+  /** Sleeps as long as the rate limit requires. */
   async #pay(bytes: number, signal: AbortSignal): Promise<void> {
     const { scrubBytesPerSecond, clock, timers } = this.#deps;
     this.#owedBytes += bytes;
@@ -152,7 +148,7 @@ export class ScrubBlobs {
     if (isBusy && !this.#isLate()) await timers.sleep(SCRUB_BEHIND_MS, signal);
   }
 
-  /** Returns the pace that ends the round before the next one is due, estimated from the part that is done. */
+  /** Returns the rate that ends the round before the next one is due, estimated from the part that is done. */
   #bytesPerSecondNeeded(): number {
     const { after, bytes } = this.#row;
     const place = positionOf(after);

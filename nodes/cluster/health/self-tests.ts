@@ -11,11 +11,11 @@ import { KV_COMMIT, type StoragePorts, trackedPorts } from "../../storage/outcom
 import type { Accounts } from "../accounts.ts";
 import { describeOffset, type WatchClock } from "./watch-clock.ts";
 
-/** Rejects if the operation fails. It passes every call for which it waits to `track`. */
+/** Each test rejects if its operation fails, and passes every call that it awaits to `track`. */
 export type SelfTests = Readonly<Record<CheckedOperation, (track: Track) => Promise<void>>>;
 
 type SelfTestDeps = {
-  /** As the node was given them, without tracking. */
+  /** The raw ports, without outcome tracking. */
   readonly ports: StoragePorts;
   readonly metadata: Pick<Metadata, "self" | "testCommit" | "testApply">;
   readonly accounts: Pick<Accounts, "directory">;
@@ -27,7 +27,7 @@ type SelfTestDeps = {
 export function createSelfTests(deps: SelfTestDeps): SelfTests {
   const { ports, metadata, blobs } = deps;
   return {
-    // Both wait in the writer's queue, which moves with every commit.
+    // These two tests wait in the writer's queue, so any commit counts as progress.
     "commit-metadata": async (track) => await track(KV_COMMIT, metadata.testCommit()),
     "apply-changes": async (track) => {
       await track(KV_COMMIT, metadata.testApply());
@@ -41,8 +41,8 @@ export function createSelfTests(deps: SelfTestDeps): SelfTests {
 }
 
 /**
- * Checks the shortest token that the other nodes would issue now, by their clocks. It checks the other direction too: a
- * node whose clock is behind hands out tokens that have expired everywhere else.
+ * Checks the shortest-lived token that the other nodes would issue now, by their clocks. It checks the other direction
+ * too: a node whose clock is behind hands out tokens that have expired everywhere else.
  */
 function exchangeTokens({ accounts, metadata, watchClock, clock }: SelfTestDeps): void {
   const { keys } = accounts.directory.current;

@@ -1,9 +1,9 @@
 /**
- * Tells when a node that has started knows enough to be sent clients.
+ * Decides when a started node has caught up enough to receive traffic.
  *
- * A new node waits for its first catch-up: see `replication/new-node.ts`. At later starts it lacks only what it has
- * missed, and its region may be cut off, so it waits only a moment: for those changes, and until the members reach it
- * again, because a rollout stops the next node then.
+ * A new node waits for its first catch-up: see `replication/new-node.ts`. A restarted node may be partitioned, so it
+ * waits only briefly: for the changes that it missed, and until the members can reach it again, because a rollout stops
+ * the next node as soon as this check passes.
  */
 
 import type { NodeId } from "../../../shared/cluster/identity.ts";
@@ -32,7 +32,7 @@ type StartCatchUpDeps = Pick<Ports, "clock" | "timers"> & {
 
 export class StartCatchUp {
   readonly #deps: StartCatchUpDeps;
-  /** Members that are not asked again. */
+  /** Members that this node has synced with, and does not call again. */
   readonly #passed = new Set<NodeId>();
   #endMs: number | undefined;
   #isDone: boolean;
@@ -72,7 +72,7 @@ export class StartCatchUp {
   readonly #vectorOf: VectorOf = async (link, limit, node) => {
     const { metadata, membership } = this.#deps;
     if (this.#passed.has(node)) return metadata.versionVector();
-    // An older release answers in full.
+    // An older release sends the full report, with `lag` instead of `reachesCaller`.
     const { held, lag, reachesCaller } = await link.report(limit, "brief");
     if (reachesCaller ?? lag.find(({ source }) => source === metadata.self.node)?.isReachable === true) return held;
     membership.driver.introduceTo(node);

@@ -16,7 +16,7 @@ export type WatchClockDeps = Pick<Ports, "clock" | "telemetry"> & {
   readonly workers: Workers;
 };
 
-/** Holds this node's writes while its clock is wrong. `ClockWatch` makes the decisions, and this file performs them. */
+/** Blocks writes while this node's clock is wrong, by performing the effects of the `ClockWatch` state machine. */
 export class WatchClock {
   /** Gives `WatchOutcomes` its ticks, so that an idle node needs no further timer. */
   onRound: () => void = () => undefined;
@@ -25,7 +25,7 @@ export class WatchClock {
   readonly #driver: Driver<ClockWatchInput, ClockWatchEffect>;
   readonly #offsets: PeerGauge;
 
-  /** Checks the clock once, so that one that has lost its time is known before anything is written. */
+  /** Checks the clock once, so that a clock that was reset is detected before anything is written. */
   constructor(deps: WatchClockDeps) {
     this.#deps = deps;
     this.#offsets = new PeerGauge(deps.telemetry, "meridian_clock_offset_seconds");
@@ -59,7 +59,7 @@ export class WatchClock {
     const offsetMs = (receivedWallMs - sentWallMs + answeredWallMs - arrivedWallMs) / 2;
     this.#offsets.set(node, offsetMs / 1000);
     const at = { wallMs: clock.wallMs(), nowMs: clock.monotonicMs() };
-    // How much this node's clock was set while the probe was under way; half of that is in the mean.
+    // How far the wall clock was stepped during the probe; half of that is in the mean.
     const setMs = Math.abs(arrivedWallMs - sentWallMs - roundTripMs);
     this.#driver.give({ kind: "probed", peer: node, offsetMs, errorMs: (roundTripMs + setMs) / 2, ...at });
   }

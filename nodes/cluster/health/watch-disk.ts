@@ -1,7 +1,7 @@
 /**
- * Watches the free room on the disk, and keeps a reserve, which it takes a part at a time while there is plenty. When a
- * batch needed the reserve, this node makes no more changes of its own but deletes, so that what is left goes to work
- * already begun, to changes from peers and to collection. It makes all changes again when there is room for uploads.
+ * Monitors free disk space, and preallocates a reserve, one part at a time, while space is plentiful. Once a commit has
+ * needed the reserve, this node refuses local writes other than deletes. The remaining space goes to work in progress,
+ * replication and garbage collection. Writes resume when there is enough free space for uploads.
  */
 
 import { DiskFullError, DurabilityError } from "../../../shared/disk-errors.ts";
@@ -36,7 +36,7 @@ export class WatchDisk {
   readonly #deps: WatchDiskDeps;
   readonly #hasRoom = new Notifier();
   #startedMs: number | undefined;
-  /** Size of the reserve at the last look. When it is smaller at the next, a batch needed it. */
+  /** Size of the reserve at the last check. When it is smaller at the next, a batch needed it. */
   #heldBytes: number;
   #space: DiskSpace | undefined;
   #shortage: string | undefined;
@@ -46,7 +46,7 @@ export class WatchDisk {
     this.#heldBytes = deps.reserve.heldBytes();
     deps.metadata.writeGate.makeRoom = async () => await this.#makeRoom();
     deps.workers.every(DISK_WATCH_MS, { name: "watch-disk", work: async () => await this.#look() });
-    // On its own, so that a slow write does not hold up the checks.
+    // A separate worker, so that a slow write does not delay the checks.
     deps.workers.add({
       name: "disk-reserve",
       work: async () => await this.#take(),
@@ -55,12 +55,12 @@ export class WatchDisk {
     });
   }
 
-  /** Says why uploads, and pulls of layers that are not here, are refused; `undefined` while there is room for them. */
+  /** Why uploads, and pulls of non-local layers, are refused; `undefined` while there is enough free space. */
   get shortage(): string | undefined {
     return this.#shortage;
   }
 
-  /** At the last check. */
+  /** As measured by the last check. */
   get space(): DiskSpace | undefined {
     return this.#space;
   }
@@ -92,13 +92,13 @@ export class WatchDisk {
     if (this.#mayTake(freeBytes)) this.#hasRoom.notify();
   }
 
-  /** Returns the free bytes. Fences the node when the disk can't say, as on a lost volume: writes would fail too. */
+  /** Returns the free bytes. Fences the node when that query fails, as on a lost volume: writes would fail too. */
   async #freeBytes(): Promise<number | undefined> {
     const { reserve, metadata } = this.#deps;
     try {
       await reserve.measure();
       const space = { freeBytes: reserve.freeBytes(), totalBytes: reserve.totalBytes() };
-      // Some network file systems report exabytes, which no report can carry.
+      // Some network file systems report exabytes, which exceed a safe integer.
       this.#space = space.totalBytes > 0 && Object.values(space).every(Number.isSafeInteger) ? space : undefined;
       return space.freeBytes;
     } catch (cause) {
@@ -120,7 +120,7 @@ export class WatchDisk {
     else telemetry.log("info", "uploads are accepted again: the disk has enough free space", { freeBytes });
   }
 
-  /** Reports whether the reserve may be filled up: uploads must still have room after that. */
+  /** Whether the reserve may grow: enough free space for uploads must remain once it is full. */
   #mayTake(freeBytes: number): boolean {
     const { reserve, metadata, clock } = this.#deps;
     this.#startedMs ??= clock.monotonicMs();
@@ -137,7 +137,7 @@ export class WatchDisk {
       this.#heldBytes = reserve.heldBytes();
     } catch (cause) {
       if (cause instanceof DurabilityError) metadata.fence(cause);
-      // If others have taken the room first, the next look decides anew.
+      // If other writes used the space first, the next check decides again.
       else if (!(cause instanceof DiskFullError)) {
         telemetry.count("meridian_storage_errors_total", { operation: "take-reserve" });
         throw cause;

@@ -1,7 +1,7 @@
 /**
- * Decides whether an impairment counts: a fault that may strike all nodes at once, as the outage of a shared bucket does.
- * Most load balancers serve nothing when every check is red. So an impaired node turns clients away only while it reaches
- * a member that is in order. A node in order asks nobody.
+ * Decides whether an *impairment* fails the health check. That is a fault that may hit all nodes at once, such as an
+ * outage of a shared bucket. Most load balancers serve nothing when every check fails, so an impaired node fails its
+ * check only while it can reach a healthy member. A healthy node makes no calls.
  */
 
 import type { NodeId } from "../../../shared/cluster/identity.ts";
@@ -25,12 +25,12 @@ import type { WatchDisk } from "./watch-disk.ts";
 import type { WatchOutcomes } from "./watch-outcomes.ts";
 
 const PERIOD_MS = 500;
-/** How long the check stays red after its cause, so that neither a lost report nor a disk at its limit makes it flap. */
+/** How long the check keeps failing after its cause, so that a lost report or a disk at its limit cannot flap it. */
 export const RED_KEPT_MS = 5_000;
 const ASK_TIMEOUT_MS = 2_000;
-/** Members that are asked in one round. The next round goes on with others. */
+/** Members queried per round. The next round continues with others. */
 const ASKED_MAX = 3;
-/** After a start, a node that has lacked a reachable member's changes for this long is far behind. */
+/** After a start, this much replication lag behind a reachable member is an impairment. */
 const BEHIND_MS = 2_000;
 
 type WatchImpairmentsDeps = Pick<Ports, "clock" | "timers" | "telemetry" | "certificateProblem"> & {
@@ -54,7 +54,7 @@ export class WatchImpairments {
   #impairment: string | undefined;
   #hasCaughtUp = false;
   #red: { readonly reason: string; readonly untilMs: number } | undefined;
-  /** The member that was last found in order. */
+  /** The member that was last found healthy. */
   #better: NodeId | undefined;
   #turn = 0;
   #isStopping = false;
@@ -92,7 +92,7 @@ export class WatchImpairments {
     return { name, isPassing: true, reason: `${this.#impairment}, but it reaches no member that does better` };
   }
 
-  /** The dates of a certificate have to be looked at. Every other impairment announces itself. */
+  /** Certificate expiry has to be polled. Every other impairment sends a notification. */
   async #wait(signal: AbortSignal): Promise<void> {
     const { certificateProblem, clock, timers } = this.#deps;
     const isWell = this.#hasCaughtUp && this.#impairment === undefined && this.#red === undefined;
@@ -121,11 +121,11 @@ export class WatchImpairments {
     return "idle";
   }
 
-  /** Only after a start. Later, a cut that heals leaves both sides behind, and a flood all but the node that takes it. */
+  /** Lag counts only after a start. Later, a healed partition or a burst of writes would make most nodes lag. */
   #whyBehind(): string | undefined {
     const { replicate, metadata, startCatchUp } = this.#deps;
     if (this.#hasCaughtUp) return undefined;
-    // Parked changes may wait for hours.
+    // Quarantined changes may wait for hours.
     const lags = metadata.parked().length > 0 ? [] : replicate.lag();
     const lag = lags.find(({ isReachable, pendingOps, lagMs }) => isReachable && pendingOps > 0 && lagMs >= BEHIND_MS);
     if (lag !== undefined) return `it still lacks ${lag.pendingOps} changes of ${lag.source}`;
@@ -133,7 +133,7 @@ export class WatchImpairments {
     return undefined;
   }
 
-  /** The search is complete when every member that could do better has answered. */
+  /** The search is complete when every member that could be healthy has answered. */
   async #findBetter(signal: AbortSignal): Promise<{ better: NodeId | undefined; isComplete: boolean }> {
     const { directory, membership, drain } = this.#deps;
     const gone = formerMembers(membership);

@@ -1,11 +1,11 @@
 /**
- * Turns a node red that reaches no member while another node of its region does: it would serve old tags beside a node
- * that has the new ones.
+ * Fails the health check of a node that reaches no member while another node of its region does: it would serve old
+ * tags beside a node that has the new ones.
  *
- * The peer port cannot tell a node whether it is isolated or all others are down, and only the first may turn it red.
- * So it asks the others of its region at their registry address. That may be a load balancer, which leads to any node,
- * also to this one or to another that is isolated. An answer therefore counts only for the node that gave it, and for a
- * limited time.
+ * The peer port cannot tell a node whether it is isolated or all others are down, and only the first may fail the
+ * check. So it asks its region's other nodes at their registry address. That may be a load balancer, which leads to any
+ * node, also to this one or to another that is isolated. An answer therefore counts only for the node that gave it, and
+ * for a limited time.
  */
 
 import type { NodeId } from "../../../shared/cluster/identity.ts";
@@ -23,11 +23,11 @@ import { allowsServing, type Health, type HealthCheck } from "./health-checks.ts
 
 const PERIOD_MS = 1_000;
 const ASK_TIMEOUT_MS = 2_000;
-/** Requests in one round. The next round goes on with other addresses. */
+/** Requests in one round. The next round continues with other addresses. */
 const ASKED_MAX = 4;
-/** How long the answer must have been yes: two nodes do not notice a common partition, or its end, at the same time. */
+/** How long a witness must have reached a member: nodes notice a shared partition, or its end, at different times. */
 const CONFIRMED_MS = 3_000;
-/** How long a yes counts. After that its node may be down, and old tags are better than no node in the region. */
+/** How long a witness's answer is valid. After that it may be down, and stale tags are better than no service. */
 export const ANSWER_KEPT_MS = 15_000;
 
 type WatchIsolationDeps = Pick<Ports, "clock" | "timers" | "telemetry" | "askRegistry"> & {
@@ -37,7 +37,7 @@ type WatchIsolationDeps = Pick<Ports, "clock" | "timers" | "telemetry" | "askReg
   readonly workers: Pick<Workers, "add">;
 };
 
-/** Another node of the region that says it reaches a member: where, since when, and when last. */
+/** Another node of the region that reports reaching a member, with the times of its first and last such answer. */
 type Witness = { readonly url: string; readonly firstMs: number; readonly lastMs: number };
 
 export class WatchIsolation {
@@ -63,13 +63,13 @@ export class WatchIsolation {
     });
   }
 
-  /** Empty unless the node is red. It stays ready, because readiness never depends on another node. */
+  /** Empty unless the node is isolated. It stays ready, because readiness never depends on another node. */
   checks(): readonly HealthCheck[] {
     const reason = this.#reason;
     return reason === undefined ? [] : [{ name: "isolation", isPassing: false, reason, isTrafficOnly: true }];
   }
 
-  /** This node's answer to an isolated one. It is no while this node cannot take the other's clients. */
+  /** Answers an isolated node: whether this one reaches a member and can take over the other's clients. */
   answer({ isStarted, checks, catchUp }: Health): boolean {
     return isStarted && [...checks, catchUp].every(allowsServing) && this.#reachesMember();
   }
@@ -87,7 +87,7 @@ export class WatchIsolation {
     this.#changed.notify();
   }
 
-  /** Empty while there is nothing to ask. A load balancer is listed once for each node behind it. */
+  /** The registry URLs to query; none unless isolated. A load balancer is listed once for each node behind it. */
   #addresses(): readonly string[] {
     if (this.#reachesMember()) return [];
     const { membership, metadata } = this.#deps;

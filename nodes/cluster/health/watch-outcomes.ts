@@ -1,4 +1,4 @@
-/** Runs the self-tests that `Outcomes` asks for, and tells the health checks, the log and the metrics what fails. */
+/** Runs the self-tests that the `Outcomes` state machine requests, and reports failures to health, log and metrics. */
 import type { FailingOperationJson } from "../../../shared/api/cluster.ts";
 import {
   CHECKED_OPERATIONS,
@@ -34,7 +34,7 @@ export class WatchOutcomes {
   /** Called when an operation begins to fail, or goes on failing. */
   onFailing: () => void = () => undefined;
   readonly #deps: WatchOutcomesDeps;
-  /** End the waits of `unlessStuck`. */
+  /** The resolvers of pending `unlessStuck` calls. */
   readonly #waiting = new Set<(nothing: undefined) => void>();
 
   constructor(deps: WatchOutcomesDeps) {
@@ -47,7 +47,7 @@ export class WatchOutcomes {
     return this.#failing().length > 0;
   }
 
-  /** Says what fails for a reason that all nodes may share. `WatchImpairments` decides whether that counts. */
+  /** Describes a failure that all nodes may share. `WatchImpairments` decides whether it fails the health check. */
   get impairment(): string | undefined {
     return sentenceOf(this.#failing().find(({ isShared }) => isShared));
   }
@@ -58,7 +58,7 @@ export class WatchOutcomes {
     return sentenceOf(outcomes.failing("commit-metadata") ?? outcomes.failing("store-layer"));
   }
 
-  /** A failing check for each operation whose fault is this node's alone. A fence has its own. */
+  /** A failing check for each operation whose fault is this node's alone. Fencing has a separate check. */
   checks(): readonly HealthCheck[] {
     return this.#failing()
       .filter(({ operation, isShared }) => !isShared && !this.#needsRestart(operation))
@@ -74,7 +74,7 @@ export class WatchOutcomes {
     }));
   }
 
-  /** For the parts of a status that read metadata: returns `undefined` if the metadata store keeps `work` from ending. */
+  /** Awaits a metadata read for the status. Returns `undefined` if the metadata store hangs or fails. */
   async unlessStuck<Result>(work: Promise<Result>): Promise<Result | undefined> {
     const { promise, resolve } = Promise.withResolvers<undefined>();
     this.#waiting.add(resolve);
@@ -103,7 +103,7 @@ export class WatchOutcomes {
 
   #tick(): void {
     const { outcomes, metadata, telemetry } = this.#deps;
-    // A fenced node refuses before it calls a port.
+    // A fenced node refuses writes before calling storage, so no failed attempt would trigger the self-test.
     if (metadata.fenceReason() !== undefined) outcomes.doubt("commit-metadata");
     if (metadata.writeGate.reason("clock") !== undefined) outcomes.doubt("accept-token");
     for (const effect of outcomes.tick()) this.#perform(effect);
@@ -145,7 +145,7 @@ export class WatchOutcomes {
       if (cause instanceof InvariantError) throw cause;
       problem = this.#problemOf(operation, cause);
     }
-    // A stop fails the requests to a bucket.
+    // Shutdown aborts the requests to a bucket, which is not a fault.
     if (workers.signal.aborted) return;
     telemetry.count("meridian_self_tests_total", { operation, result: problem === undefined ? "ok" : "failed" });
     for (const effect of outcomes.tested(selfTest, problem)) this.#perform(effect);

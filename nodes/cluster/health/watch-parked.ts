@@ -6,7 +6,7 @@ import { nameOfParked, PARKED_REASONS, type Parked } from "../../storage/replica
 import { Notifier } from "../runtime/notifier.ts";
 import type { Workers } from "../runtime/worker.ts";
 
-/** Origins are released by the wall clock, which may be set at any time. */
+/** Polled, because quarantines end by the wall clock, which may be stepped at any time. */
 const LOOK_PERIOD_MS = 1_000;
 
 export type WatchParkedDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
@@ -14,7 +14,7 @@ export type WatchParkedDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
   readonly workers: Workers;
 };
 
-/** Raises the alarm for each origin that is parked, and releases those whose time has come. */
+/** Logs each quarantined origin (one whose ops are stored but not merged), and releases those that are due. */
 export class WatchParked {
   readonly #deps: WatchParkedDeps;
   readonly #told = new Set<string>();
@@ -60,7 +60,7 @@ export class WatchParked {
     return reason === "clock" && untilMs <= this.#deps.clock.wallMs();
   }
 
-  /** An origin that fails stays parked, and does not hold up the others. */
+  /** An origin that fails stays quarantined, and does not delay the others. */
   async #releaseDue(): Promise<"idle"> {
     const { metadata } = this.#deps;
     if (metadata.fenceReason() !== undefined) return "idle";
@@ -68,7 +68,7 @@ export class WatchParked {
     for (const { origin } of metadata.parked().filter((one) => this.#isDue(one))) {
       await metadata.release(origin, false).catch((cause: unknown) => {
         if (cause instanceof InvariantError) throw cause;
-        // A store that is full or can't be written has told so itself.
+        // A full or unwritable store is reported elsewhere.
         if (!(cause instanceof RegistryError)) problems.push(`origin ${origin}: ${messageOf(cause)}`);
       });
     }

@@ -1,11 +1,11 @@
-/** Remembers roughly when the changes of the log were made, to tell how long a subscriber has kept the oldest waiting. */
+/** Tracks roughly when changes were appended to the log, to measure the age of a subscriber's oldest unread one. */
 import type { Clock } from "../../ports/clock.ts";
 import type { ChangeLog } from "../../storage/feed/change-log.ts";
 
 const RESOLUTION_MS = 250;
 const MARKS_MAX = 4_096;
 
-/** The first change before `end` and after the mark before was made at `atMs`. */
+/** Covers the log positions from the previous mark up to `end`. The first of them was appended at `atMs`. */
 type Mark = { readonly atMs: number; end: number };
 
 export class ChangeAges {
@@ -13,7 +13,7 @@ export class ChangeAges {
   readonly #position: () => number;
   readonly #marks: Mark[];
 
-  /** `position` is the subscriber's. Changes from before this start count as made now. */
+  /** `position` returns the subscriber's cursor. Changes from before this process count as appended now. */
   constructor(log: Pick<ChangeLog, "head" | "onAppended">, clock: Clock, position: () => number) {
     this.#clock = clock;
     this.#position = position;

@@ -27,7 +27,7 @@ import type { Subscriber } from "./subscriber.ts";
 import { Subscription } from "./subscription.ts";
 
 const CHECKPOINT_PERIOD_MS = 5_000;
-/** More edits of one subscriber bring the checkpoint forward. */
+/** A subscriber with more unsaved edits triggers an early checkpoint. */
 const UNSAVED_EDITS_MAX = 2_000;
 
 type ImageFeedDeps = Pick<Ports, "kv" | "clock" | "timers" | "telemetry"> & {
@@ -37,7 +37,7 @@ type ImageFeedDeps = Pick<Ports, "kv" | "clock" | "timers" | "telemetry"> & {
 
 export class ImageFeed {
   readonly images: Images;
-  /** False after a crash, which loses what was added to pending sets other than for a page. */
+  /** False after a crash, which loses the pending entries that were added outside a page handler. */
   readonly wasStoppedCleanly: boolean;
   readonly #deps: ImageFeedDeps;
   readonly #loader: ImageLoader;
@@ -71,7 +71,7 @@ export class ImageFeed {
     return new ImageFeed(deps, await readCheckpoint(new StoredView(deps.kv)));
   }
 
-  /** Call it before the workers start, and give them the result. The cursor of one that stays away is forgotten. */
+  /** Call it before the workers start, and add the result to them. The cursors of absent subscribers are dropped. */
   subscribe(subscriber: Subscriber): Subscription {
     const { kv, metadata } = this.#deps;
     const stored = this.#saved.cursors[subscriber.name];
@@ -95,7 +95,7 @@ export class ImageFeed {
     return (this.wasStoppedCleanly ? this.#saved.kept?.[name] : undefined) ?? {};
   }
 
-  /** Also removes the changes that every subscriber has seen. */
+  /** Writes a checkpoint, and trims the changes that every subscriber has seen. */
   async #save(stoppedBoot: number | undefined): Promise<Progress> {
     const { kv, metadata, telemetry } = this.#deps;
     this.#loader.clear();

@@ -1,4 +1,4 @@
-/** Loads images for the subscribers of the feed, and keeps the latest, so that those at the same place share the reads. */
+/** Loads images for the feed's subscribers. Caches recent loads, so subscribers at the same position share reads. */
 import { LRUCache } from "lru-cache";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { ChangeLog } from "../../storage/feed/change-log.ts";
@@ -32,7 +32,7 @@ export class ImageLoader {
     this.#lastChanges.clear();
   }
 
-  /** The images show at least the changes before `position`. The caller will hear of the later ones. */
+  /** The result reflects at least the changes before `position`. The feed delivers later ones afterwards. */
   async load(names: readonly ManifestName[], relation: Relation, position: number): Promise<readonly Image[]> {
     const keyOf = (name: ManifestName): string => `${relation} ${formatManifestName(name)}`;
     const cached = names.map((name) => {

@@ -1,4 +1,4 @@
-/** One subscriber's place in the image feed, and the worker that moves it on. */
+/** One subscriber's cursor in the image feed, and the worker that advances it. */
 import { OneAtATime } from "../../../shared/collections/one-at-a-time.ts";
 import { changedScope, matcherOf, mergeScopes, type RepositoryScope } from "../../../shared/policy/fingerprint.ts";
 import type { Ports } from "../../ports/ports.ts";
@@ -42,7 +42,7 @@ export class Subscription implements Worker {
   #cursor: Cursor;
   #isSweepPageOpen = false;
   #addedDuringPage: ManifestName[] | undefined;
-  /** The pass over the pending set that is under way. */
+  /** The pass over the pending set that is in progress. */
   #pass: { readonly after: ManifestName | undefined } | undefined;
   #nextPassAtMs = Number.NEGATIVE_INFINITY;
 
@@ -64,7 +64,7 @@ export class Subscription implements Worker {
     return this.#cursor;
   }
 
-  /** Changes that it has yet to see. */
+  /** The number of changes that the subscriber has not seen yet. */
   get lag(): number {
     return this.#deps.log.head - this.#cursor.position;
   }
@@ -82,12 +82,12 @@ export class Subscription implements Worker {
     this.#woken.notify();
   }
 
-  /** Has `Subscriber.rows` saved soon, after an edit outside `handle`. */
+  /** Schedules a save of `Subscriber.rows`, after an edit outside `handle`. */
   requestCheckpoint(): void {
     this.#deps.onProgress();
   }
 
-  /** Takes the pending set and the subscriber's rows as they are at the call. */
+  /** Snapshots the pending set and the subscriber's rows for a checkpoint. */
   async prepareFlush(): Promise<RowsFlush & { readonly size: number }> {
     const hasEdits = (this.#subscriber.rows?.unsavedEdits ?? 0) > 0;
     const [pending, rows] = await Promise.all([this.pending.prepareFlush(), this.#subscriber.rows?.prepareFlush()]);
@@ -106,7 +106,7 @@ export class Subscription implements Worker {
     };
   }
 
-  /** Shows the subscriber every manifest of the scope once more. */
+  /** Delivers every manifest in `scope` to the subscriber again. */
   requestSweep(scope: RepositoryScope): void {
     if (this.#subscriber.sweeps === "never") return;
     const { sweep } = this.#cursor;
@@ -119,13 +119,13 @@ export class Subscription implements Worker {
     this.wake();
   }
 
-  /** Begins a pass over the pending set within `delayMs`, or after the pass that is under way. */
+  /** Begins a pass over the pending set within `delayMs`, or after the current pass. */
   revisit(delayMs = 0): void {
     this.#nextPassAtMs = Math.min(this.#nextPassAtMs, this.#deps.clock.monotonicMs() + delayMs);
     this.wake();
   }
 
-  /** Adds a pending manifest from outside `handle`, and revisits it. A page that is open cannot undo that. */
+  /** Adds a pending manifest from outside `handle`, and revisits it. A running handler cannot undo that. */
   addPending(name: ManifestName): void {
     this.pending.add(name);
     this.#addedDuringPage?.push(name);
@@ -133,7 +133,7 @@ export class Subscription implements Worker {
     this.revisit();
   }
 
-  /** Hands over a page from each source, so that none waits for another to end. A request may call it too. */
+  /** Delivers one page from each source, so that none starves. May also be called from a request. */
   async work(signal: AbortSignal): Promise<Progress> {
     return await this.#steps.run(async () => {
       signal.throwIfAborted();
@@ -160,7 +160,7 @@ export class Subscription implements Worker {
     return this.#subscriber.hasRoom?.() ?? true;
   }
 
-  /** Returns whether the subscriber takes pages. */
+  /** Requests sweeps for a changed fingerprint. Returns false if the subscriber is off or paused. */
   #applyFingerprint(): boolean {
     const fingerprint = this.#subscriber.fingerprint();
     if (this.lag > (fingerprint === "off" ? 0 : LAG_MAX)) this.#update(this.#cursorAtHead());
@@ -232,9 +232,9 @@ export class Subscription implements Worker {
       for (const name of this.#addedDuringPage) this.pending.add(name);
       this.#addedDuringPage = undefined;
     }
-    // The page may have been judged by a newer fingerprint, which may be gone again by the next step.
+    // The handler may have used a newer fingerprint, which could be reverted before the next step.
     if (typeof this.#subscriber.fingerprint() !== "string") this.#applyFingerprint();
-    // A page that a stop has cut short must come again.
+    // A page that a shutdown interrupted must be delivered again.
     signal.throwIfAborted();
     telemetry.count("meridian_feed_manifests_total", { worker: this.name, source }, names.length);
     onProgress();

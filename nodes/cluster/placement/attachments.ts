@@ -2,9 +2,9 @@
  * Chooses the signatures, SBOMs and other attachments that a write concern and `wait` cover along with an image.
  *
  * Anybody who may push can attach anything to any image, and that must not keep a release from being tagged. So the
- * choice is bounded, takes signatures first and then the smallest, and passes over what no region could fetch. One case is
- * the exception: if every signature is out of reach and a member is silent, one is still covered, because the image may be
- * worthless without it. Signing again ends that.
+ * choice is bounded, takes signatures first and then the smallest, and skips what no region could fetch. One case is
+ * the exception: if every signature is unreachable and a member does not answer, one is still covered, because the
+ * image may be worthless without it. Signing again unblocks the push.
  */
 
 import { encodeCausalToken } from "../../../shared/crdt/causal-token.ts";
@@ -88,7 +88,7 @@ async function readCandidates(
   const visited = new Set(digestsOf("manifest", imageParts));
   let read = 0;
   for (const subject of visited) {
-    // cosign's tags are listed last, and no number of referrers may hide them.
+    // Reversed: cosign's tags are listed last, and many referrers must not push them past the limit.
     for (const manifest of (await graph.attachmentsOf(subject)).toReversed()) {
       if (visited.has(manifest)) continue;
       if (read === ATTACHMENTS_MAX) {
@@ -141,7 +141,7 @@ async function candidateOf(
   };
 }
 
-/** Goes by the stored bytes, because a manifest may understate a size. */
+/** Uses the stored sizes, because a manifest may understate a size. */
 async function findSizes(
   deps: AttachmentsDeps,
   wanted: ReadonlySet<Digest>,

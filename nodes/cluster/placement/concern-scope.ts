@@ -1,10 +1,11 @@
 /**
- * What the write concern of a push is about: whose rules apply, and what a region must hold to count. That is the manifest
- * with its attachments, and for an attachment also its subject, so that an image and its signature are in the same regions.
+ * The scope of a push's write concern: which rules apply, and what a region must hold to count. That is the manifest
+ * with its attachments, and for an attachment also its subject, so that an image and its signature are in the same
+ * regions.
  *
- * An attachment takes the rules of its subject's tags. A subject without a tag may get any, so every rule of the repository
- * applies. Leaving it to the tag would not do: if the signature's region is lost first, the node that takes the tag has never
- * heard of the signature, and acknowledges a release that cannot be verified.
+ * An attachment takes the rules of its subject's tags. A subject without a tag may get any, so every rule of the
+ * repository applies. Checking only at the tag's push is not enough: if the signature's region is lost first, the node
+ * that takes the tag does not know the signature, and acknowledges a release that cannot be verified.
  */
 
 import type { Region } from "../../../shared/cluster/identity.ts";
@@ -20,7 +21,7 @@ import { type ManifestName, subjectOfTag } from "../../storage/images/repository
 import { type AttachmentsDeps, coveredAttachments, digestsOf } from "./attachments.ts";
 import type { Replica } from "./placement-map.ts";
 
-/** It names a platform as its subject, but is a part of the index that follows, and the tag of that chooses the rule. */
+/** Names a platform as its subject, but belongs to the index pushed next, whose tag selects the rule. */
 const BUILDKIT_ATTESTATION = "application/vnd.docker.attestation.manifest.v1+json";
 
 export type ConcernScopeDeps = AttachmentsDeps & {
@@ -32,9 +33,9 @@ export type TaggedManifest = ManifestName & { readonly tags: readonly Tag[] };
 
 export type ConcernScope = ManifestName & {
   readonly rules: readonly ReplicationRule[];
-  /** The manifests that it is attached to. They need not exist. */
+  /** The manifests that this one is attached to. They need not exist. */
   readonly subjects: readonly Digest[];
-  /** Where the image was pushed. An attachment follows its image, and does not draw that to its own region. */
+  /** Where the image was pushed. An attachment is placed with its image, not the other way round. */
   readonly authors: readonly { readonly region: Region }[];
 };
 

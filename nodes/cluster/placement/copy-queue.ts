@@ -3,8 +3,9 @@
  * replace a lost copy, or for a node that leaves. It limits the bytes in flight, merges duplicates and retries with
  * backoff. Nothing in it is durable: after a restart the work is derived again from the pending images.
  *
- * A lane has a window of bytes for each kind of job: new or backfill, small or large. With priorities in one window, a
- * new push would wait for the huge layers that fill it, and steady pushes would starve the backfill.
+ * Each lane (an independent queue) has a byte budget, or window, for each kind of job: new or backfill, small or large.
+ * With priorities in one window, a new push would wait for the huge layers that fill it, and steady pushes would starve
+ * the backfill.
  */
 
 import { backoffMs } from "../../../shared/backoff.ts";
@@ -19,9 +20,9 @@ import { pause } from "../runtime/deadline.ts";
 import { Notifier } from "../runtime/notifier.ts";
 import type { Progress, Workers } from "../runtime/worker.ts";
 
-/** A job also waits for its holder to be found and for the disk, so this is several times what a link carries. */
+/** Several flow-control windows, because a job also spends time on the holder search and the disk. */
 const WINDOW_BYTES = 4 * RPC_WINDOW_BYTES;
-/** What a job counts for at least, which bounds their number. One that is not batched takes a stream and a file. */
+/** The minimum cost of a job, which bounds their number. An unbatched job uses a stream and a file. */
 const BATCHED_COST_BYTES_MIN = WINDOW_BYTES / 1024;
 const SINGLE_COST_BYTES_MIN = WINDOW_BYTES / 8;
 const REPORT_PERIOD_MS = 1_000;
@@ -30,11 +31,11 @@ export const COPY_RETRY = { firstMs: 250, maxMs: 60_000 };
 export type CopyJob = {
   /** A job replaces a waiting one with the same key. */
   readonly key: string;
-  /** Lanes run independently, so that a slow link holds up only its own jobs. */
+  /** Lanes run independently, so that a slow link delays only its own jobs. */
   readonly lane: string;
   /** The size of the blob, if it is known. `run` passes it on to `prefetch`, which batches small blobs. */
   readonly bytes?: number;
-  /** Whether it is part of a backlog, which the other jobs of its lane do not wait for. */
+  /** Whether the job copies an existing image. New jobs in its lane do not wait behind it. */
   readonly isBackfill?: boolean;
   /** Resolves with whether the job is done. If it is not, or throws, it runs again after a pause. */
   readonly run: (signal: AbortSignal) => Promise<boolean>;
@@ -85,7 +86,7 @@ export class CopyQueue {
     return this.#entries.has(key);
   }
 
-  /** Returns the number of jobs that wait for their turn in the lane. */
+  /** Returns the number of queued jobs in the lane. */
   backlogOf(lane: string): number {
     return (
       this.#lanes
@@ -117,7 +118,7 @@ export class CopyQueue {
     else this.#retryNow(known);
   }
 
-  /** The lanes run the jobs side by side. The worker only reports on them. */
+  /** The lanes run the jobs concurrently. The worker only reports on them. */
   async #watchLanes(signal: AbortSignal): Promise<Progress> {
     if (this.#entries.size === this.#retries.size) return "idle";
     await pause(this.#deps.timers, REPORT_PERIOD_MS, signal);
@@ -158,7 +159,7 @@ export class CopyQueue {
     const isDone = await this.#attempt(job);
     if (this.#deps.workers.signal.aborted) return;
 
-    // A job that was replaced while it ran may have decided on what is no longer true.
+    // A job that was replaced while it ran may have used stale state, so run the replacement.
     if (isDone && entry.job !== job) return this.#enqueue(entry);
     if (isDone || (job.onDropped !== undefined && this.#retries.size >= retriesMax)) {
       this.#entries.delete(job.key);

@@ -12,7 +12,7 @@ export const COPY_FREE_BYTES_MIN = 2 * UPLOAD_FREE_BYTES_MIN;
 
 export type DiskBudgetDeps = { readonly reserve: Pick<Reserve, "freeBytes">; readonly telemetry: Telemetry };
 
-/** Admits copies while they leave enough free space, and reports when it holds some back. */
+/** Admits copies while they leave enough free disk space, and reports when copying is paused. */
 export class DiskBudget {
   readonly #deps: DiskBudgetDeps;
   /** Sizes by digest, of the blobs that wait for space and of those that are being copied. */
@@ -30,12 +30,12 @@ export class DiskBudget {
     return `its disk is nearly full, and copies must leave ${formatSize(COPY_FREE_BYTES_MIN)} free`;
   }
 
-  /** Reports whether so many bytes fit beside the blobs that are being copied. */
+  /** Whether `bytes` fit in addition to the blobs that are being copied. */
   fits(bytes: number): boolean {
     return this.#deps.reserve.freeBytes() - this.#admittedBytes - bytes >= COPY_FREE_BYTES_MIN;
   }
 
-  /** Returns the size with which the blob waits for space, if it does. */
+  /** Returns the blob's size if it is waiting for space. */
   heldBackBytes(digest: Digest): number | undefined {
     return this.#heldBack.get(digest);
   }
@@ -57,7 +57,7 @@ export class DiskBudget {
     }
   }
 
-  /** Takes the real size of an admitted blob, which a manifest may understate. @throws {RegistryError} if it does not fit. */
+  /** Sets an admitted blob's real size, which a manifest may understate. @throws {RegistryError} if too large. */
   correct({ digest, size }: SizedBlob): void {
     const addedBytes = size - (this.#admitted.get(digest) ?? size);
     if (addedBytes <= 0) return;

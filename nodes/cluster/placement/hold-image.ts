@@ -50,11 +50,11 @@ export class HoldImage {
       try {
         await this.#awaitManifest(request, limit);
         this.#expectReplica(request);
-        // Whoever waits for a platform by its digest, as `upstream warm` does, is about to use it.
+        // A client that waits for a platform by digest, as `upstream warm` does, is about to use it.
         await markPlatform(this.#deps.metadata, { repo: request.repo, digest: request.manifest }, "read");
         await this.#fetchMissing(request, limit);
         this.#expectReplica(request);
-        // A blob may have been found damaged while the others were fetched. The caller asks again.
+        // A blob may have been found damaged while the others were fetched. The caller retries.
         return !request.blobs.some((digest) => this.#deps.blobs.lost.has(digest));
       } catch (cause) {
         if (cause instanceof InvariantError || !limit.aborted) throw cause;
@@ -109,7 +109,7 @@ export class HoldImage {
       const isUnproven = (await this.#deps.metadata.reader.accessTo(repo, digest)) === "unproven";
       if (!isUnproven && (await isStored())) return;
       await unlessAborted(this.#fetch(digest, isUrgent, isUnproven ? repo : undefined), signal);
-      // A fetch ends at once if the blob has a row, as it does while a remote store is down.
+      // Check again: a fetch returns immediately if the blob has a row, even while its remote store is down.
       if (!(await isStored())) {
         throw new RegistryError("UNAVAILABLE", { digest }, { message: "a blob cannot be read here" });
       }

@@ -1,7 +1,7 @@
 /**
- * Promises a leaving node to keep its blobs. The copy here may soon be the last, so it is hashed first: corruption can still be
- * repaired while the other node is there. What is missing is fetched. Both happen in the reconciler's queue.
- * The leaving node is told neither how they ended nor that the queue was full: it asks again.
+ * Promises a leaving node to keep its blobs. The copy here may soon be the last, so it is hashed first: corruption can
+ * still be repaired while the other node is there. What is missing is fetched. Both happen in the reconciler's queue.
+ * The leaving node gets no notification of results or of a full queue: it polls.
  */
 
 import { supports } from "../../../shared/cluster/protocol-features.ts";
@@ -21,7 +21,7 @@ import type { Workers } from "../runtime/worker.ts";
 import type { FetchBlob } from "../transfer/fetch-blob.ts";
 import type { CopyQueue } from "./copy-queue.ts";
 
-/** Time without a question after which hashes are forgotten. Until then they serve the next attempt to leave. */
+/** Idle time after which verification results are dropped. Until then, the next attempt to leave reuses them. */
 const HASHES_KEPT_MS = 60 * 60 * 1000;
 
 export type KeepPromisesDeps = Pick<Ports, "clock" | "timers"> & {
@@ -36,7 +36,7 @@ export type KeepPromisesDeps = Pick<Ports, "clock" | "timers"> & {
 
 export class KeepPromises {
   readonly #deps: KeepPromisesDeps;
-  /** Stamps of the blobs that were found valid. Bounded only by the store: with less, a large hand-over would never end. */
+  /** File stamps of verified blobs, to detect later changes. Not capped, or a large hand-over would never finish. */
   readonly #hashed = new Map<Digest, string | undefined>();
   readonly #forgetting: Alarm;
 
@@ -47,8 +47,8 @@ export class KeepPromises {
   }
 
   /**
-   * Returns those of `digests` that are durable and valid here, and begins to make the others so.
-   * @throws {RegistryError} `UNAVAILABLE` unless this node stays: two that leave at once must not rely on each other.
+   * Returns those of `digests` that are durable and valid here, and queues the others for fetching and hashing.
+   * @throws {RegistryError} `UNAVAILABLE` unless this node stays: two that leave together must not rely on each other.
    * `DENIED` when an older caller offers a blob that may be barred here, so that it turns to another node.
    */
   async promise(caller: NodeInfo, digests: readonly Digest[]): Promise<readonly BlobFound[]> {

@@ -5,7 +5,7 @@ import { otherMembers } from "../membership/other-members.ts";
 import { within } from "../runtime/deadline.ts";
 
 export type LocatedBlobs = {
-  /** Of those that some member holds. */
+  /** The sizes of the blobs that some member holds. */
   readonly sizes: ReadonlyMap<Digest, number>;
   /** Whether all are found, or every member has answered. */
   readonly isComplete: boolean;

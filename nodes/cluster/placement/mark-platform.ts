@@ -1,4 +1,4 @@
-/** Writes the marks of `storage/images/platform-use.ts`. */
+/** Records which platforms of a cached image are in use, and so get copied. See `storage/images/platform-use.ts`. */
 import { DEFERRED_IMAGES } from "../../../shared/crdt/deferred-images.ts";
 import { isFromUpstream } from "../../../shared/crdt/register.ts";
 import { USED_PLATFORMS } from "../../../shared/crdt/used-platforms.ts";
@@ -10,7 +10,7 @@ import type { ManifestName } from "../../storage/images/repository-graph.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 
-/** Does nothing unless it is a cached image. A node that takes no writes leaves the mark to the next reader. */
+/** Marks a cached image as read or expected. If this node cannot write, the next read sets the mark. */
 export async function markPlatform(
   metadata: Pick<Metadata, "reader" | "transact">,
   name: ManifestName,
@@ -31,7 +31,7 @@ export async function markPlatform(
   }
 }
 
-/** Lets placement fetch an image that only a HEAD had asked for. Returns `false` if the mark had to stay. */
+/** Lets placement fetch an image that was cached for a HEAD request only. Returns false if it stays deferred. */
 export async function endDeferral(
   metadata: Pick<Metadata, "reader" | "transact">,
   name: ManifestName,

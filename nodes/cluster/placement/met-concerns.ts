@@ -1,7 +1,7 @@
 /**
- * Knows whether an image that was pushed earlier, at any node, meets its write concern. What regions have confirmed is
- * remembered until the image is written again or a member's store is gone. Otherwise they are asked, but only those that
- * have every blob already, so that the question moves no layer between regions.
+ * Checks whether an image that was pushed earlier, at any node, meets its write concern. Confirmations are cached until
+ * the image is written again or a member's store is gone. On a miss the regions are queried, but only those that have
+ * every blob already, so that the check moves no layer between regions.
  */
 
 import { LRUCache } from "lru-cache";
@@ -29,7 +29,7 @@ export type MetConcernsDeps = RegionFillDeps &
     readonly membership: Pick<Membership, "members" | "onChanged">;
   };
 
-/** `version` is the write of the tag, or without one of the manifest. */
+/** `version` is the tag's write, or the manifest's if there is no tag. */
 type Stored = { readonly digest: Digest; readonly version: Version; readonly tag: { readonly tag: Tag } | undefined };
 type Written = Pick<HoldRequest, "repo" | "token"> & { readonly digest: Digest; readonly tags: readonly Tag[] };
 type Confirmed = { readonly digest: Digest; readonly dots: readonly Dot[]; readonly regions: number };
@@ -52,7 +52,7 @@ export class MetConcerns {
     });
   }
 
-  /** Notes that so many regions hold the image and the writes of its `token`. */
+  /** Caches that `regions` regions hold the image and the writes of its `token`. */
   note({ repo, digest, tags, token }: Written, regions: number): void {
     const dots = token === undefined ? [] : parseCausalToken(token);
     for (const name of [digest, ...tags]) this.#confirmed.set(`${repo} ${name}`, { digest, dots, regions });

@@ -34,18 +34,18 @@ export type PlacementMapDeps = {
   readonly images: Pick<Images, "containing">;
 };
 
-/** Where blobs belong, by the policy and the members that this node knows now. */
+/** Maps blobs to the regions and nodes that should hold them, by the current policy and member list. */
 export class PlacementMap {
   readonly #deps: PlacementMapDeps;
   readonly #sections = new WeakMap<Policy, SectionFingerprint>();
-  /** Both ends of an early copy ask for them several times for each blob. */
+  /** Cached, because sender and receiver of an early copy need the targets several times per blob. */
   readonly #earlyTargets = new LRUCache<string, EarlyTargets>({ max: EARLY_TARGETS_MAX });
   #ring: Ring;
 
   constructor(deps: PlacementMapDeps) {
     const { membership } = deps;
     this.#deps = deps;
-    // Kept between changes, because a sweep asks for it once for each blob.
+    // Cache the ring between membership changes, because a sweep reads it for each blob.
     const ringNow = currentRing(membership);
     this.#ring = ringNow();
     membership.onChanged(() => {
@@ -62,12 +62,12 @@ export class PlacementMap {
     return this.#deps.policy.wasApplied() || this.#deps.upgradeState.current() === "new";
   }
 
-  /** Changes whenever the targets of an unchanged image may change, or come into doubt. */
+  /** Changes whenever the targets of an unchanged image may change, or the policy has a conflict or is unreadable. */
   get version(): string {
     return `${this.isEnforced} ${this.#deps.policy.whyUnsettled() ?? ""} ${this.#section().hash} ${this.#ring.fingerprint}`;
   }
 
-  /** Like `version`, but tells which repositories a change concerns. */
+  /** Like `version`, but per rule, so that the feed can find the repositories that a change affects. */
   get fingerprint(): Fingerprint {
     return { global: `${this.isEnforced} ${this.#ring.fingerprint}`, rules: this.#section().rules };
   }
@@ -102,7 +102,7 @@ export class PlacementMap {
     return replicasOf(this.#ring, targets, region, blob).includes(node);
   }
 
-  /** Reports whether this node keeps the blob for any image, whether or not that is enforced. */
+  /** Whether any image assigns the blob to this node, even if placement is not enforced. */
   async isWantedHere(blob: Digest): Promise<boolean> {
     for await (const image of this.#deps.images.containing(blob)) {
       if (this.isReplica(this.targetsOf(image), blob)) return true;
@@ -110,7 +110,7 @@ export class PlacementMap {
     return false;
   }
 
-  /** Returns the nodes that keep the blob for any image, whether or not that is enforced. */
+  /** Returns the nodes to which any image assigns the blob, even if placement is not enforced. */
   async replicasOf(blob: Digest): Promise<readonly Replica[]> {
     const replicas = new Map<NodeId, Replica>();
     for await (const image of this.#deps.images.containing(blob)) {

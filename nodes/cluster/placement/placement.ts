@@ -97,7 +97,7 @@ export class Placement {
     return (await coveredAttachments(this.#deps, repo, parts, signal)).covered;
   }
 
-  /** Makes a region fetch an image and those attachments, within the bandwidth limits. Resolves with whether it has. */
+  /** Makes a region fetch an image and its attachments, within the bandwidth limits. Returns whether it succeeded. */
   async fill(region: Region, { repo, digest: manifest }: ManifestName, signal: AbortSignal): Promise<boolean> {
     const parts = await Array.fromAsync(this.images.graphOf(repo).partsOf(manifest));
     const blobs = digestsOf(

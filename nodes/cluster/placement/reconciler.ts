@@ -1,9 +1,9 @@
 /**
- * Makes this node's disk match the policy. Each node works out its own share from the replicated metadata and pulls what
- * it lacks, so there is no coordinator. It never removes a blob.
+ * Makes this node's disk match the policy. Each node works out its own share from the replicated metadata and pulls the
+ * missing blobs, so there is no coordinator. It never removes a blob.
  *
- * It follows the image feed. An image stays pending until a later pass finds its blobs here, so a job that was dropped, or
- * lost in a restart, is made again.
+ * It follows the image feed. An image stays pending until a later pass finds its blobs here, so a job that was dropped,
+ * or lost in a restart, is recreated.
  */
 
 import { NO_LABELS } from "../../../shared/api/metrics.ts";
@@ -29,9 +29,9 @@ import type { DiskBudget } from "./disk-budget.ts";
 import { isStaying } from "./keep-promises.ts";
 import type { PlacementMap } from "./placement-map.ts";
 
-/** A sweep waits while a lane is this long. Late changes may double it and new pushes triple it; the rest stays pending. */
+/** Queue length at which sweeps pause. Late changes may double it and new pushes triple it; the rest stay pending. */
 const BACKLOG_MAX = 1_000;
-/** A change that arrives later than this, as after a cut, is part of a backlog. */
+/** A change that arrives later than this, as after a partition, counts as backfill. */
 const NEW_PUSH_MS = 10_000;
 const BATCH_MS = 20;
 const BLOB_BATCH_MS = 250;
@@ -52,7 +52,7 @@ export type ReconcilerDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
   readonly workers: Workers;
 };
 
-/** `key` names the job. A proof has its own, so that a failing upstream holds up no copy of a pushed image. */
+/** `key` names the job. Verifying an upstream's blob has its own key, so a failing upstream delays no other copy. */
 type Lacking = SizedBlob & { readonly key: string };
 
 export class Reconciler {
@@ -72,7 +72,7 @@ export class Reconciler {
       sweepsDaily: true,
       batchMs: BATCH_MS,
     });
-    // On its own, because a base layer belongs to very many images, and new pushes must not wait for that search.
+    // A separate subscription: a base layer belongs to very many images, and new pushes must not wait for that search.
     this.#blobChanges = feed.subscribe({
       name: "placement-blobs",
       fingerprint: () => this.#fingerprint(),
@@ -96,7 +96,7 @@ export class Reconciler {
 
   #fingerprint(): ReturnType<Subscriber["fingerprint"]> {
     const { map, directory, membership, policy } = this.#deps;
-    // Even a node that is alone has to complete the images that it caches.
+    // Even a single node has to fetch the layers of the images that it caches.
     if (policy.current().upstreams.length > 0) return map.fingerprint;
     const others = membership.members().filter(({ isSelf, status }) => !isSelf && isOfCluster(status));
     if (!map.isEnforced || others.length + directory.reachable().length === 0) return "off";
@@ -104,7 +104,7 @@ export class Reconciler {
     return others.length > 0 && !others.some(({ status }) => isBelievedAlive(status)) ? "paused" : map.fingerprint;
   }
 
-  /** For each blob that has changed and is missing, marks one image that wants it here. The blob stays pending, as that may go. */
+  /** For each missing blob, queues one image that needs it here. The blob stays pending: that image may be deleted. */
   async #recheckBlobs({ source, changes, names }: FeedPage, signal: AbortSignal): Promise<void> {
     const { blobs, images, map } = this.#deps;
     const changed = changes.filter(({ kind }) => kind === "blob-removed" || kind === "blob-linked");
@@ -134,10 +134,10 @@ export class Reconciler {
       const missing = await this.#lacking(image, stored);
       if (missing.length === 0) continue;
       pending.add(image);
-      // The layers of a cached image may come at the pace of its upstream.
+      // One lane per source region and upstream, so that a slow upstream delays only its own layers.
       const upstream = upstreamOf(this.#deps.policy.current().upstreams, image.repo)?.rule.prefix ?? "";
       const lane = `from ${image.authors[0]?.region ?? ""} ${upstream}`.trimEnd();
-      // Adding a job again would end its back-off.
+      // Adding a job again would reset its back-off.
       const jobs = page.source === "pending" ? missing.filter(({ key }) => !queue.has(key)) : missing;
       const isBackfill = page.source !== "changes" || clock.wallMs() - image.writtenMs > NEW_PUSH_MS;
       const hasRoom = page.source !== "changes" || queue.backlogOf(lane) < (isBackfill ? 2 : 3) * BACKLOG_MAX;
@@ -146,7 +146,7 @@ export class Reconciler {
     }
   }
 
-  /** Returns this node's share of the blobs, as far as they are not stored or their upstream has yet to send them. */
+  /** Returns the blobs assigned to this node that are not stored, or not yet verified against their upstream. */
   async #lacking(image: Image, stored: ReadonlySet<Digest>): Promise<readonly Lacking[]> {
     const { map } = this.#deps;
     const targets = map.targetsOf(image);
@@ -174,7 +174,7 @@ export class Reconciler {
     const { queue, budget, map, metadata, fetchBlob } = this.#deps;
     const { version } = map;
     for (const { key, ...blob } of blobs) {
-      // Asking about all images that contain the blob is slow, and needless while the reason for this job stands.
+      // Checking all images with the blob is slow, so first check whether this job's own image still needs it.
       const isWanted = async (): Promise<boolean> =>
         (version === map.version &&
           (await metadata.reader.manifestLink(repo, digest)) !== undefined &&
@@ -203,7 +203,7 @@ export class Reconciler {
       budget.forget(digest);
       return true;
     }
-    // A lost blob has a job of its own.
+    // A lost blob has its own repair job.
     if (blobs.lost.has(digest) || !isStaying(metadata)) return false;
     if (directory.reachable().length === 0 && upstreamOf(policy.current().upstreams, blob.repo) === undefined) {
       return false;
@@ -215,7 +215,7 @@ export class Reconciler {
     });
   }
 
-  /** A manifest may overstate a size, so a holder is asked before a copy is held back for it. */
+  /** A manifest may overstate a size, so get the real size from a holder before deferring a copy for disk space. */
   async #sizeToAdmit({ digest, size }: SizedBlob, signal: AbortSignal): Promise<number> {
     const { budget, directory, timers } = this.#deps;
     if (budget.fits(size)) return size;

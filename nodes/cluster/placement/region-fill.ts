@@ -13,7 +13,7 @@ import { HOLD_ANSWER_MS, type HoldImage } from "./hold-image.ts";
 import type { PlacementMap, Replica } from "./placement-map.ts";
 
 const CALL_TIMEOUT_MS = HOLD_ANSWER_MS + 2_000;
-/** Well below the streams of one connection, which other calls need too. */
+/** Well below the stream limit of one connection, which other calls need too. */
 const MANIFESTS_AT_ONCE = 16;
 
 type Holder = ReachablePeer | "self";
@@ -28,8 +28,8 @@ export type RegionFillDeps = {
 };
 
 /**
- * Makes one region hold the first manifest, and the others unless they are deleted meanwhile. Resolves with true when all is
- * durable there; with false when no node is left to ask, or `signal` aborts.
+ * Makes one region hold the first request's image, and the others unless they are deleted meanwhile. Resolves with true
+ * when everything is durable there; with false when no node is left to ask, or `signal` aborts.
  */
 export async function fillRegion(
   deps: RegionFillDeps,

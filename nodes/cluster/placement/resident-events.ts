@@ -1,7 +1,7 @@
 /**
- * Records `image.resident` when a region has come to hold every blob of an image. One node of the region does so for each
- * image, the first on the ring that can be reached, and marks the image in the same batch so that it does not repeat
- * itself. A neighbour that stores a blob prompts it with an empty `hold`.
+ * Records `image.resident` when a region first holds every blob of an image. One node of the region does so for each
+ * image, the first on the ring that can be reached, and marks the image in the same batch to avoid duplicates. Other
+ * nodes of the region notify it with an empty `hold` call.
  *
  * A sweep checks only recent pushes: an upgrade must not announce every old image.
  */
@@ -27,12 +27,12 @@ import { Inventory, type InventoryDeps } from "./inventory.ts";
 import type { PlacementMap } from "./placement-map.ts";
 
 const RECENT_MS = 60 * 60 * 1000;
-/** Lets a node meet its neighbours before it decides which images it answers for. */
+/** Lets a node connect to its region's nodes before it decides which images it is responsible for. */
 const START_DELAY_MS = 2_000;
 const BATCH_MS = 200;
-/** When more manifests name the blobs that were stored, a sweep takes their place. */
+/** If more manifests than this reference the newly stored blobs, a sweep is used instead. */
 const NAMERS_MAX = 10_000;
-/** A read takes a turn of the event loop, and in each turn the clients of a busy node store many blobs. */
+/** Each read takes one event loop iteration, in which the clients of a busy node store many blobs. */
 const SEARCH_CONCURRENCY = 32;
 const PROMPT_CONCURRENCY = 16;
 const PROMPT_TIMEOUT_MS = 3_000;
@@ -71,7 +71,7 @@ export class ResidentEvents {
   }
 
   async #handle(page: FeedPage): Promise<void> {
-    // What a neighbour asked about is not passed on, in case the two disagree on who answers.
+    // Do not forward another node's notification again, in case the two disagree on the owner.
     const isPrompted = page.source === "pending";
     await this.#announce(await page.images(), !isPrompted);
     for await (const images of this.#deps.images.affectedBy(await this.#namersOfStored(page))) {
@@ -138,7 +138,7 @@ export class ResidentEvents {
     return owningPeer({ kind: "digest", ring: map.ring, region: self.region, digest }, self, directory.reachable());
   }
 
-  /** Returns whether the owner was told. */
+  /** Returns whether the owner received the notification. */
   async #passOn(owner: ReachablePeer, { repo, digest: manifest }: Image): Promise<boolean> {
     const request = { repo, manifest, token: undefined, blobs: [], isUrgent: false };
     const options = { timeoutMs: PROMPT_TIMEOUT_MS, signal: this.#deps.workers.signal };

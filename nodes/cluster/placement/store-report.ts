@@ -1,4 +1,4 @@
-/** Tells the census of each member whether this node has gained or lost copies since it last asked. */
+/** Counters from which each member's census sees whether this node has gained or lost blobs since its last query. */
 import type { PlacementReport } from "../../ports/peers.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
@@ -10,7 +10,7 @@ type StoreReportDeps = {
   readonly feed: Pick<ImageFeed, "keepAtStop">;
 };
 
-/** Each start has a version of its own, so that an older copy of the directory cannot pass for the latest. */
+/** Each process has its own version, so that a restored data directory is not mistaken for the latest. */
 export function storeVersion(nonce: string, blobLosses: number): string {
   return `${nonce}.${blobLosses}`;
 }
@@ -35,7 +35,7 @@ export class StoreReport {
   }
 
   current(): Omit<PlacementReport, "pauseReason"> {
-    // An unreadable blob can recover without a write. Every loss that is over counts as a change.
+    // An unreadable blob can recover without a write. Each recovery counts as a change.
     const recovered = Math.max(0, this.#losses - this.#blobs.lost.size);
     return {
       blobChanges: this.#changes + recovered,

@@ -1,5 +1,5 @@
 /**
- * Holds back the answer to a push until enough regions have all that `concern-scope.ts` names. The push is committed
+ * Delays the response to a push until enough regions have all that `concern-scope.ts` names. The push is committed
  * before that and is not rolled back: other regions may have served it already.
  *
  * Only as many regions are asked as are needed, because these transfers bypass bandwidth limits. Those that keep the
@@ -48,8 +48,9 @@ type Outcome = {
 };
 
 /**
- * Returns a warning for the client if the deadline passed and the rule says `degrade`, or if an attachment was left out.
- * @throws {RegistryError} `UNAVAILABLE` if it says `fail`.
+ * Returns a warning for the client if the deadline passed and the rule says `degrade`, or if an attachment was left
+ * out.
+ * @throws {RegistryError} `UNAVAILABLE` if the rule says `fail`.
  */
 export async function awaitWriteConcern(
   deps: WriteConcernDeps,
@@ -60,7 +61,7 @@ export async function awaitWriteConcern(
   const concerns = scope.rules.map(({ writeConcern }) => writeConcern).filter(({ regions }) => regions > 1);
   if (concerns.length === 0) return undefined;
 
-  // A push with several tags may meet several rules.
+  // A push with several tags may match several rules.
   const required = Math.max(...concerns.map(({ regions }) => regions));
   const timeoutMs = Math.max(...concerns.map((concern) => concern.timeoutMs));
   const outcome = await replicate(deps, { ...scope, token: push.token }, { regions: required, timeoutMs }, signal);
@@ -87,7 +88,7 @@ export async function awaitWriteConcern(
   throw new RegistryError("UNAVAILABLE", detail, { message, retryAfterSeconds: UNAVAILABLE_RETRY_AFTER_SECONDS });
 }
 
-/** Returns the regions that hold the image, as soon as they are enough or the time is up. */
+/** Returns the regions that hold the image, as soon as there are enough or the timeout expires. */
 async function replicate(
   deps: WriteConcernDeps,
   push: ConcernScope & Pick<CommittedPush, "token">,
@@ -130,7 +131,7 @@ async function replicate(
   }
 }
 
-/** An index is accepted while a child is still on its way from a peer. Until then, its layers are unknown. */
+/** Waits for an index's children, which may still be replicating. Until they arrive, their layers are unknown. */
 async function arrivedParts(
   { images, timers }: WriteConcernDeps,
   { repo, digest }: ManifestName,

@@ -61,7 +61,7 @@ export async function openPolicyView(
     if (unreadable === undefined) await lastReadable.replace(texts);
     else telemetry.log("error", "this release cannot read the cluster's policy", unreadable);
   };
-  // Closing the store waits for the write.
+  // Not awaited: closing the store waits for the write.
   documents.onChange(() => void record());
   await record();
   return {
@@ -80,7 +80,7 @@ export async function openPolicyView(
   };
 }
 
-/** Reads the policy of metadata on which no node runs, such as that of a backup. */
+/** Reads the policy from an offline store, such as a backup. */
 export async function readPolicy(reader: Metadata["reader"]): Promise<Policy> {
   return snapshotOf(await reader.document(ANY_POLICY, POLICY_NAME), []).policy;
 }

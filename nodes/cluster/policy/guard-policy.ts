@@ -1,4 +1,4 @@
-/** Keeps nodes that could not obey the policy in force away from it, and from the images that it protects. */
+/** Keeps nodes that are too old to enforce the current policy from receiving it, or the images that it protects. */
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
 import type { NodeInfo, PeerService } from "../../ports/peers.ts";
@@ -6,8 +6,8 @@ import type { NodeInfo, PeerService } from "../../ports/peers.ts";
 type Requirement = Pick<PolicyView, "protocolMin">;
 
 /**
- * Drops the versions that are too old from this node's greeting, which ends calls in both directions. It keeps its
- * highest, or a node that is too old itself could never receive a policy that it can read.
+ * Raises the minimum protocol version in this node's handshake, which blocks calls to and from older nodes. Never above
+ * this node's maximum, or a node that is itself too old could never receive a policy that it can read.
  */
 export function announcePolicy(info: NodeInfo, policy: Requirement): NodeInfo {
   const { min, max } = info.protocol;

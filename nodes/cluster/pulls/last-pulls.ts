@@ -21,8 +21,8 @@ export type LastPulls = PullFacts & {
   /** Members whose pulls are missing: they did not answer, or are too old to record any. */
   readonly unanswered: readonly NodeId[];
   /**
-   * Members whose clocks are far behind this node's, if they are at least half of all. This one may then be wrong, and all
-   * that they stamp looks old here. Fewer of them stop writing by themselves.
+   * Members whose clocks are far behind this node's, if they are at least half of all. This node's clock may then be
+   * wrong, making their timestamps look old. A minority with wrong clocks blocks its own writes.
    */
   readonly aheadOf: readonly NodeId[];
 };
@@ -71,7 +71,7 @@ export async function askLastPulls(
   };
 }
 
-/** For a rule without `keepPulledFor`, which has no reason to wait for a member that is too old to record anything. */
+/** Fetches only push and wait times, for a rule without `keepPulledFor`. Ignores members too old to record them. */
 export async function askNotedPushes(
   deps: LastPullsDeps,
   repo: RepositoryName,

@@ -1,4 +1,4 @@
-/** The latest times that any member has told, by this node's clock. */
+/** Merges the members' last-pull times into the latest per name, corrected to this node's clock. */
 
 import type { PullTimes } from "../../ports/peers.ts";
 

@@ -1,11 +1,11 @@
 /**
  * Records what clients pull from this node. A pull only touches memory, and is stored with all others of its minute.
- * Records are local rows that other nodes ask for. As ops they would make every reading node a writer, which a fenced,
- * restored or not yet admitted one must not be.
+ * Records are local rows that other nodes ask for. As replicated ops they would make every reading node a writer, which
+ * a fenced, restored or not yet admitted one must not be.
  *
- * Records can be lost, so they come with the time since which they are *complete*. It moves to the present when the last
- * process left no checkpoint (a crash, a restore, a release that did not record), when a member's store is gone or
- * has gone back, and when a pull finds no room in memory.
+ * Records can be lost, so they come with the time since which they are *complete*. That time is reset when the last
+ * process left no checkpoint (a crash, a restore, a release that did not record), when a member's store is gone or was
+ * rolled back, and when the memory buffer overflows.
  */
 
 import { descendsFrom, TRACED_STARTS } from "../../../shared/cluster/identity.ts";
@@ -37,7 +37,7 @@ const FLUSH_DELAY_MS = 60_000;
 const FLUSH_AT_PULLS = 10_000;
 export const PENDING_PULLS_MAX = 50_000;
 const PULLS_PER_TRANSACTION = 250;
-/** So many of the longest names fit in a message. */
+/** This many of the longest names fit in a message. */
 const PAGE_PULLS = 5_000;
 
 type PullRecorderDeps = Pick<Ports, "timers"> & {
@@ -67,7 +67,7 @@ export class PullRecorder {
       retryMs: () => FLUSH_DELAY_MS,
       backlog: () => this.#pending.size,
       close: async () => await this.#close(),
-      // Without a checkpoint, a port that was taken would look like a crash.
+      // Write the checkpoint after a failed start too, or a port in use would look like a crash.
       closesUnstarted: true,
     });
   }
@@ -105,7 +105,7 @@ export class PullRecorder {
     const nowMs = this.#nowMs();
     const pulls = reported.map(({ repo, name, agoMs }): Pull => ({ kind: "pull", repo, name, atMs: nowMs - agoMs }));
     const pendingMs = (pull: Pull): number => this.#pending.get(keyOf(pull))?.atMs ?? 0;
-    // Memory before and after: a flush or a pull may come during the read.
+    // Read the buffer before and after the store: a flush or a pull may happen during the read.
     const pending = pulls.map(pendingMs);
     const stored = await readPulls(this.#deps.store, pulls);
     if (this.#pending.size + pulls.length > PENDING_PULLS_MAX / 2) return false;
@@ -125,7 +125,7 @@ export class PullRecorder {
     else if (size < FLUSH_AT_PULLS && this.#pending.size === FLUSH_AT_PULLS) this.#filled.notify();
   }
 
-  /** A lease is a promise, so it is also stored at once. The questions that follow within the minute only renew it. */
+  /** Records a `wait` lease, and stores it immediately. Renewals before the next flush only update the buffer. */
   recordWait(repo: RepositoryName, name: Digest): void {
     const { metadata, workers } = this.#deps;
     const wait = { kind: "wait", repo, name, atMs: this.#nowMs() } as const;
@@ -145,7 +145,7 @@ export class PullRecorder {
   /** Answers `PeerCalls.lastPulls`. */
   async lastPulls(repo: RepositoryName, names: readonly Pull["name"][]): Promise<PullTimes> {
     const wanted = (["pull", "push", "wait"] as const).flatMap((kind) => names.map((name) => ({ kind, repo, name })));
-    // Memory first: a flush during the read moves pulls from there to the store.
+    // Read the buffer first: a flush during the read moves pulls from there to the store.
     const pending = wanted.map((one) => this.#pending.get(keyOf(one))?.atMs ?? 0);
     const stored = await readPulls(this.#deps.store, wanted);
     const times = stored.map((atMs, index) => Math.max(atMs, pending[index] ?? 0));
@@ -174,15 +174,15 @@ export class PullRecorder {
   #answerBasis() {
     this.#checkMembers();
     const ages = this.#deps.ageClock.now();
-    // A loss that a wrong clock has dated would pause retention until that date.
+    // A loss dated in the future by a wrong clock would pause retention until that date.
     this.#completeSinceMs = Math.min(this.#completeSinceMs, ages.nowMs);
     return { ages, completeSinceMs: ages.forPeerMs(this.#completeSinceMs), wallMs: this.#nowMs() };
   }
 
   /**
-   * A store is gone when its node leaves, is evicted or comes back with another. A node on an older copy of its store
-   * does not descend from its last known start. A new origin proves neither: any restart takes one while a node does not
-   * answer. Where the nonces cannot tell, a later start of the same origin is believed.
+   * Detects lost records. A store is gone when its node leaves, is evicted or comes back with another. A node on an
+   * older copy of its store does not descend from its last known start. A new origin proves neither: any restart takes
+   * one while a node does not answer. Where the nonces cannot tell, a later start of the same origin is trusted.
    */
   #checkMembers(): void {
     const { membership, metadata } = this.#deps;
@@ -236,7 +236,7 @@ export class PullRecorder {
     );
   }
 
-  /** Until the node stops, the last room on a disk is left to the writes that free some. */
+  /** On a full disk, the remaining space is left to writes that free some, except during shutdown. */
   #mayWrite(): boolean {
     const { metadata, workers } = this.#deps;
     const isFull = !workers.signal.aborted && metadata.writeGate.reason("disk") !== undefined;

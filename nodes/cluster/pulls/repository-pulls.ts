@@ -1,4 +1,4 @@
-/** Asks every member when its clients last pulled from each repository, and keeps the answer for a while. */
+/** Asks every member when its clients last pulled from each repository, and caches the result. */
 
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { PeerCalls } from "../../ports/peers.ts";
@@ -10,10 +10,10 @@ import { MergedPulls } from "./merged-pulls.ts";
 import type { PullRecorder } from "./pull-recorder.ts";
 
 const ASK_TIMEOUT_MS = 5_000;
-/** Every member reads all its records, so an answer is kept many times as long as it took. */
+/** The cache lifetime as a multiple of the query's duration, since every member reads all its records. */
 const KEPT_PER_MS = 20;
 const KEPT_MS_MAX = 20_000;
-/** Until then an answer is still shown while the next is on its way. */
+/** Up to this age, a stale result is still served during a refresh. */
 const SHOWN_MS_MAX = 30_000;
 
 type RepositoryPullsDeps = AskMembersDeps &
@@ -37,12 +37,12 @@ export class RepositoryPulls {
     this.#deps = deps;
   }
 
-  /** `undefined` until a `refresh` has ended, and again when that is long ago. */
+  /** `undefined` before the first `refresh` finishes, and once the result is too stale. */
   get latest(): PullsByRepository | undefined {
     return this.#deps.clock.monotonicMs() - this.#askedMs <= SHOWN_MS_MAX ? this.#latest : undefined;
   }
 
-  /** Callers share one question, which goes on when they stop waiting. */
+  /** Concurrent callers share one query, which continues if they stop waiting. */
   async refresh(): Promise<void> {
     if (this.#deps.clock.monotonicMs() < this.#keptUntilMs) return;
     this.#asking ??= this.#ask().finally(() => (this.#asking = undefined));

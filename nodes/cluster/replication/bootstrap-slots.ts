@@ -3,17 +3,17 @@ import { RegistryError } from "../../../shared/oci/errors.ts";
 
 const BOOTSTRAPS_MAX = 3;
 
-/** What a catch-up session has read from the live index, in bytes. */
+/** The bytes that a catch-up session has read from the live index (current registers, as opposed to the op log). */
 export type LiveSession = { bytes: number };
 
 /**
  * Limits the *bootstraps* that this node serves: sessions that read a frame of the live index or more. They take
- * minutes, and must leave room for those that fill a small gap.
+ * minutes, and must leave slots for sessions that fill a small gap.
  */
 export class BootstrapSlots {
   readonly #holders = new Set<LiveSession>();
 
-  /** Notes that the session reads `bytes` more. @throws {RegistryError} `TOOMANYREQUESTS` when it may not. */
+  /** Counts `bytes`, and takes a slot if necessary. @throws {RegistryError} `TOOMANYREQUESTS` if none is free. */
   read(session: LiveSession, bytes: number): void {
     session.bytes += bytes;
     if (session.bytes < OP_BATCH_BYTES_MAX || this.#holders.has(session)) return;

@@ -15,7 +15,7 @@ export async function commitReceived(deps: Deps, sender: Sender, arrived: Arrive
   return (await refusalOf(deps, sender, arrived)) === undefined;
 }
 
-/** Commits what `sender` sent. A refusal is counted and logged, and nothing is kept. @returns why it is not durable. */
+/** Commits what `sender` sent. On failure, stores nothing, logs and counts the error, and returns it. */
 export async function refusalOf(deps: Deps, sender: Sender, arrived: Arrived): Promise<Error | undefined> {
   const target = deps.metadata.self.region;
   countWanBytes(deps.telemetry, { source: sender.nodeInfo.region, target, kind: "changes" }, sizeOfChanges(arrived));

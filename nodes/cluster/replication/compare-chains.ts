@@ -1,10 +1,10 @@
 /**
- * Finds an origin that has told different nodes different histories. A node that gets ops sees at once whether they
- * follow on what it holds. But an origin, or a node on the way, may tell one history to one half of the nodes and
- * another to the rest, and then fall silent. So heads carry the origin's hash chain at the number that they tell: two
- * nodes that know different chains at one number hold different ops. A chain that comes before its ops is compared when
- * they are here. If the origin is this node's own, its data directory was restored or copied, and it has since written
- * at least as many ops as the peer remembers, so that the numbers do not show it.
+ * Detects a fork: an origin that has sent different nodes different histories. A node that gets ops sees immediately
+ * whether they extend its history. But an origin, or a relay, may send one history to one half of the nodes and another
+ * to the rest, and then fall silent. So heads carry the origin's hash chain at their sequence number: two nodes that
+ * know different chains at one number hold different ops. A chain that comes before its ops is compared when they
+ * arrive. If the origin is this node's own, its data directory was restored or copied, and it has since written at
+ * least as many ops as the peer remembers, so that the numbers do not show it.
  *
  * The hash in a heartbeat covers the version vector alone. A node that has caught up without ops knows no chain for a
  * while, and would differ from all others until the origin writes again.
@@ -24,13 +24,13 @@ export type CompareChainsDeps = {
   readonly metadata: Metadata;
   readonly telemetry: Telemetry;
   readonly tasks: Pick<Tasks, "begin">;
-  /** Called when a peer's first `head` ops of `origin`, this node's own, are not those that are here. */
+  /** Called when a peer's first `head` ops of this node's own `origin` differ from the local ones. */
   readonly onContradicted: (origin: Origin, head: number) => void;
 };
 
 export class CompareChains {
   readonly #deps: CompareChainsDeps;
-  /** The newest chain that each node has told of each origin, for ops that are not here yet. */
+  /** The newest chain hash from each node for each origin, waiting for its ops to arrive. */
   readonly #waiting = new Map<NodeId, Map<Origin, Told>>();
 
   constructor(deps: CompareChainsDeps) {
@@ -62,7 +62,7 @@ export class CompareChains {
     }
   }
 
-  /** Ignores more origins than a node can hold: ops of invented ones never come. */
+  /** Caps the number of origins: a peer could invent origins whose ops never arrive. */
   #remember(told: Told): void {
     const waiting = this.#waiting.getOrInsertComputed(told.by.nodeInfo.node, () => new Map());
     if (waiting.size < VECTOR_ORIGINS_MAX || waiting.has(told.origin)) waiting.set(told.origin, told);
@@ -79,7 +79,7 @@ export class CompareChains {
       if (own.length === 0 || Buffer.compare(own, chain) === 0) return;
     } catch (cause) {
       if (cause instanceof InvariantError) throw cause;
-      // A store that can't be read is reported elsewhere, and the peer will tell its chains again.
+      // A store that can't be read is reported elsewhere, and the peer will send its chains again.
       return;
     }
     const event = "a peer has a different history of an origin than this node";

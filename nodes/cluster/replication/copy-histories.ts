@@ -1,5 +1,5 @@
 /**
- * Fills the gaps in this node's histories from its peers (`shared/crdt/history-gaps.ts`).
+ * Fills the gaps in this node's tag histories from its peers (`shared/crdt/history-gaps.ts`).
  *
  * The alternative was to send the moves within a catch-up session. But the source may be of an earlier release or have
  * gaps itself, and gaps also come from a salvage, a repair and an upgrade. One worker covers all of these, and a node
@@ -26,7 +26,7 @@ const COVERAGE_TIMEOUT_MS = 2_000;
 const PAGE_TIMEOUT_MS = 15_000;
 /** Time for a catch-up to end, and for the peers to receive what this node holds. */
 const SETTLE_MS = 500;
-/** Gaps that no peer can fill may stay for ever, so peers are asked again ever more rarely. */
+/** Gaps that no peer can fill may stay for ever, so peers are polled with backoff. */
 const RECHECK_MS = { first: 1_000, max: 60_000 };
 
 type CopyHistoriesDeps = Pick<Ports, "timers" | "telemetry"> & {
@@ -37,7 +37,7 @@ type CopyHistoriesDeps = Pick<Ports, "timers" | "telemetry"> & {
 
 type Copy = {
   readonly peer: ReachablePeer;
-  /** The gaps once the last page is merged. */
+  /** The gaps that will remain once the last page is merged. */
   readonly left: HistoryGaps;
   readonly from: Uint8Array;
 };
@@ -45,7 +45,7 @@ type Copy = {
 export class CopyHistories {
   readonly #deps: CopyHistoriesDeps;
   readonly #notifier = new Notifier();
-  /** What was held when a round began. A target that moved with every write might never be reached. */
+  /** The version vector at the start of a round. A target that moved with every write might never be reached. */
   #target: { readonly round: number; readonly held: VersionVector } | undefined;
   #copy: Copy | undefined;
   #recheckMs: number | undefined;
@@ -82,7 +82,7 @@ export class CopyHistories {
     }
     const copy = this.#copy ?? (await this.#choose(gaps, this.#target.held, signal));
     if (copy === undefined) return "idle";
-    // After a failure the source is chosen anew.
+    // Cleared first, so that a failure chooses a new source.
     this.#copy = undefined;
     this.#copy = await this.#copyPage(copy, gaps, signal);
     return "busy";
@@ -95,7 +95,7 @@ export class CopyHistories {
     await this.#notifier.nextWithin(this.#deps.timers, delayMs, signal);
   }
 
-  /** Takes the nearest peer that narrows the gaps. Failing that, each other once: it may have other moves of the same ops. */
+  /** Picks the nearest peer that narrows the gaps; otherwise each other peer once, as it may know other tag moves. */
   async #choose(gaps: HistoryGaps, held: VersionVector, signal: AbortSignal): Promise<Copy | undefined> {
     const peers = this.#deps.directory.reachable();
     const copyOf = (peer: ReachablePeer, left: HistoryGaps): Copy => {
@@ -113,7 +113,7 @@ export class CopyHistories {
     return other;
   }
 
-  /** Returns what is left to do. */
+  /** Copies one page. Returns the state for the next, or `undefined` after the last. */
   async #copyPage(copy: Copy, { skipped }: HistoryGaps, signal: AbortSignal): Promise<Copy | undefined> {
     const { peer, left, from } = copy;
     const read: PeerCall<HistoriesPage> = async (link, limit) => await link.histories({ skipped, from }, limit);
@@ -130,13 +130,13 @@ export class CopyHistories {
   }
 }
 
-/** Answers a peer. An op that is held without having been applied is in no history, so then this node vouches for none. */
+/** Answers `PeerCalls.historyCoverage`. Unapplied ops are in no history, so with any, no coverage is claimed. */
 export async function historyCoverage(metadata: Metadata): Promise<HistoryCoverage> {
   const applied = metadata.unapplied.size === 0 ? metadata.versionVector().tellable() : new VersionVector();
   return { applied, gaps: await readGaps(metadata.reader.view) };
 }
 
-/** Reports whether one of `peers` has all that this node's histories know. Earlier releases cannot copy them. */
+/** Whether one of `peers` has all of this node's tag histories. Also true if all are too old to copy them. */
 export async function areHistoriesHandedOver(
   deps: Pick<CopyHistoriesDeps, "metadata" | "timers">,
   peers: readonly ReachablePeer[],

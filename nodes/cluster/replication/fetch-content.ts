@@ -22,7 +22,7 @@ export type FetchContentDeps = Pick<Ports, "clock" | "timers" | "random" | "tele
 const FETCHES_MAX = 4;
 const HAVE_TIMEOUT_MS = 2_000;
 /**
- * Maximum time in which a holder must send another `MANIFEST_PIECE_BYTES`. A link that was cut gives no other sign, and
+ * Maximum time in which a holder must send another `MANIFEST_PIECE_BYTES`. A partition shows in no other way, and
  * another holder may be near.
  */
 const READ_SILENCE_MS_MAX = 3_000;
@@ -35,14 +35,15 @@ type Attempt = { readonly failures: number; readonly retryAtMs: number };
 
 /**
  * Fetches the manifests that are too large to travel inside their op. Until the bytes are here, a tag that names one
- * keeps showing its former manifest, so nothing has a higher priority. The nodes that took the push are asked first.
+ * still resolves to its former manifest, so nothing has a higher priority. The nodes that took the push are asked
+ * first.
  */
 export class FetchContent {
   readonly #deps: FetchContentDeps;
   readonly #notifier = new Notifier();
   readonly #underWay = new Set<Digest>();
   readonly #attempts = new Map<Digest, Attempt>();
-  /** Time from the last look until a fetch that was put off is due. */
+  /** Time from the last scan until the next retry is due. */
   #dueInMs = Number.POSITIVE_INFINITY;
   #wantedCount = 0;
 
@@ -72,7 +73,7 @@ export class FetchContent {
     return undefined;
   }
 
-  /** Retries at once everything that was put off, because a new peer may have it. */
+  /** Resets all backoffs, because a new peer may have the missing manifests. */
   #peersChanged(): void {
     this.#attempts.clear();
     this.#notifier.notify();
@@ -85,7 +86,6 @@ export class FetchContent {
     await pause(timers, LOOK_PAUSE_MS, signal);
   }
 
-  /** Begins the fetches that are due. */
   async #look(): Promise<Progress> {
     const wanted = await this.#deps.metadata.wantedContents();
     this.#wantedCount = wanted.length;
@@ -129,7 +129,7 @@ export class FetchContent {
       if (await this.#fetchFrom(member, digest)) return true;
     }
     const all = reachable.filter(({ nodeInfo }) => !names.has(nodeInfo.node));
-    // Each attempt asks the next few: the nearest may all lack it.
+    // Each attempt queries the next few peers, since none of the nearest may have the manifest.
     const round = (this.#attempts.get(digest)?.failures ?? 0) % Math.ceil(all.length / OTHERS_ASKED_MAX);
     const others = all.slice(round * OTHERS_ASKED_MAX, (round + 1) * OTHERS_ASKED_MAX);
     const holders = await Promise.all(others.map(async (member) => await this.#holds(member, digest)));
@@ -161,7 +161,7 @@ export class FetchContent {
       return true;
     } catch (cause) {
       if (cause instanceof InvariantError) throw cause;
-      // The peer went away or the disk failed: the attempt has failed, and another follows.
+      // The peer disconnected or the disk failed. The fetch is retried.
       telemetry.log("debug", "could not fetch a manifest", {
         peer: member.nodeInfo.node,
         digest,
@@ -171,7 +171,7 @@ export class FetchContent {
     }
   }
 
-  /** The whole content; `undefined` when it is larger than any manifest may be. */
+  /** Reads the full content; `undefined` if it exceeds the manifest size limit. */
   async #read({ link }: ReachablePeer, digest: Digest, signal: AbortSignal): Promise<Uint8Array | undefined> {
     const ending = new AbortController();
     const idleTimeout = new IdleTimeout(this.#deps, READ_SILENCE_MS_MAX, () => ending.abort(new Error("fell silent")));

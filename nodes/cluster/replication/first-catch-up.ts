@@ -1,11 +1,11 @@
 /**
  * Decides when a new node knows enough to answer clients: when it holds all that one ready peer held, or all that every
- * peer held. Any one peer would not do: two new nodes that reach only each other would accept a replaced password, and
- * deny that an image exists.
+ * peer held. An arbitrary peer is not enough: two new nodes that reach only each other would accept a replaced
+ * password, and deny that an image exists.
  *
  * One ready peer is enough, so a round asks only a few: the nearest three at first, then the one asked longest ago.
- * When all nodes are new, one of them must hear from all. The node with the first name does, and the others ask it in
- * every round. So the calls of a cold start grow with the number of nodes, not with its square.
+ * When all nodes are new, one of them must hear from all. The node whose name sorts first does, and the others ask it
+ * in every round. So the calls of a cold start grow with the number of nodes, not with its square.
  */
 
 import type { NodeInfo, NodeReport, PeerAddress } from "../../ports/peers.ts";
@@ -21,11 +21,11 @@ export const ASKED_AT_FIRST = 3;
 
 type Deps = MemberSources & AskMembersDeps & { readonly metadata: Metadata };
 
-/** What the node catches up on. */
+/** Describes the state to catch up on: the accounts, or all metadata. */
 type Subject = {
   /** `undefined` while a peer's report does not count yet. */
   readonly phaseOf: (report: NodeReport) => "pending" | "ready" | undefined;
-  /** Whether a peer cannot hold any of it. */
+  /** Whether a peer can be ignored, because its version cannot hold this state. */
   readonly isExempt: (peer: Pick<NodeInfo, "protocol">) => boolean;
   /** Whether the node needs the phase of every peer, not only one that is ready. */
   readonly asksAll?: () => boolean;
@@ -51,23 +51,23 @@ export class FirstCatchUp {
     return peers.filter((peer) => !isReachable(peer)).map(({ address }) => address);
   }
 
-  /** Whether a peer answers that has caught up itself, or has yet to say. */
+  /** Whether some reachable peer has caught up, or has not reported its phase yet. */
   hasSource(): boolean {
     return this.#peers().some((peer) => isReachable(peer) && this.phaseAt(peer.address) !== "pending");
   }
 
-  /** Whether a peer has said that it has caught up itself, even if it is out of reach now. */
+  /** Whether any peer has reported that it has caught up, even if it is unreachable now. */
   hasMetReadyPeer(): boolean {
     return this.#targets.values().some((report) => this.#subject.phaseOf(report) === "ready");
   }
 
-  /** Whether there are peers, and each has said that it has yet to catch up. */
+  /** Whether there are peers, and all have reported that they are still catching up. */
   areAllPending(): boolean {
     const peers = this.#peers();
     return peers.length > 0 && peers.every(({ address }) => this.phaseAt(address) === "pending");
   }
 
-  /** `undefined` until the peer has said. */
+  /** `undefined` until the peer has reported its phase. */
   phaseAt(address: PeerAddress): ReturnType<Subject["phaseOf"]> {
     const report = this.#targets.get(address);
     return report && this.#subject.phaseOf(report);
@@ -78,7 +78,7 @@ export class FirstCatchUp {
     this.#targets.clear();
   }
 
-  /** Returns the peers that this node has caught up with, once they are enough. */
+  /** Polls one round. Returns the peers that this node has caught up with, or `undefined` if they are too few. */
   async sources(signal: AbortSignal): Promise<readonly NodeInfo[] | undefined> {
     this.#round += 1;
     await Promise.all(this.#toAsk().map(async (peer) => await this.#ask(peer, signal)));

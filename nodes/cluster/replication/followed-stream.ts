@@ -1,7 +1,7 @@
 /**
- * Reads one stream of ops from one peer, and gives what comes to the machine, in order and no faster than this node can
- * take it. Three things hold the stream back: the number of batches on their way to the disk, the credit that is
- * granted for those that got there, and an origin that is ahead of its rate.
+ * Reads one peer's stream of ops, and feeds it in order to the replication state machine. Backpressure has three
+ * sources: the number of batches being committed, flow-control credit (granted for committed batches), and each
+ * origin's rate limit.
  */
 
 import { wallMsOf } from "../../../shared/crdt/hlc.ts";
@@ -22,11 +22,11 @@ import type { CompareChains } from "./compare-chains.ts";
 import { HEARTBEAT_PERIOD_MS_MAX } from "./publish.ts";
 import { endOf } from "./pull-session.ts";
 
-/** Maximum number of batches on their way to the disk. At this number the stream is not read. */
+/** Maximum number of batches being committed. At this number the stream is not read. */
 const APPLYING_MAX = 4;
 /**
  * Maximum time without a frame. A publisher sends one every few seconds (`HEARTBEAT_PERIOD_MS_MAX`), but a batch counts
- * only when it is complete: one of `OP_BATCH_BYTES_MAX` comes in time at 5 KiB/s. Greetings find a dead line sooner.
+ * only when it is complete: one of `OP_BATCH_BYTES_MAX` comes in time at 5 KiB/s. Handshakes find a dead link sooner.
  */
 const SILENCE_MS_MAX = 15_000;
 
@@ -35,9 +35,9 @@ invariant(HEARTBEAT_PERIOD_MS_MAX * 2 < SILENCE_MS_MAX, "a publisher may be late
 export type FollowedStreamDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
   readonly directory: Pick<PeerDirectory, "peer">;
   readonly metadata: Metadata;
-  /** Gives an input to the machine, which may call `apply`, `slow` or `end` before this returns. */
+  /** Feeds the state machine, which may call `apply`, `throttle` or `end` before this returns. */
   readonly give: (input: ReplicationInput) => void;
-  /** Hash of what is durable here. */
+  /** The hash of this node's version vector. */
   readonly ownHash: () => Uint8Array;
   readonly chains: Pick<CompareChains, "told">;
 };
@@ -53,7 +53,7 @@ export class FollowedStream {
   readonly #applied = new Notifier();
   readonly #ages: FrameAges;
   #applying = 0;
-  /** Credit of the received batches that were passed on to the disk. */
+  /** The total credit of the batches that were passed to `apply`. */
   #taken = 0;
   #readAtMs = Number.NEGATIVE_INFINITY;
 
@@ -139,7 +139,7 @@ export class FollowedStream {
     }
   }
 
-  /** Returns how long ago a frame was sent. Goes by the current round trip, because a stream may last for weeks. */
+  /** Returns how long ago a frame was sent. Uses the current round trip, because a stream may last for weeks. */
   #travelledMs(sentMs: number | undefined): number {
     const { nodeInfo, roundTripMs } = this.#member;
     const wayMs = (this.#deps.directory.peer(nodeInfo.node)?.roundTripMs ?? roundTripMs) / 2;

@@ -2,7 +2,7 @@ import { INSPECTING } from "../../../shared/auth/trust-domain.ts";
 import type { PeerService } from "../../ports/peers.ts";
 import type { NewNode } from "./new-node.ts";
 
-/** Holds back every call that hands out changes while the node has run solo, and has yet to catch up. */
+/** Delays every call that would send changes, until a node that has run standalone has caught up with the cluster. */
 export function guardSolo(service: PeerService, newNode: NewNode): PeerService {
   return (caller) => {
     const calls = service(caller);

@@ -2,27 +2,27 @@ import type { Clock } from "../../ports/clock.ts";
 import type { Timer, Timers } from "../../ports/timers.ts";
 import { alignedMs } from "../runtime/schedule.ts";
 
-/** How often a few followers are told the hash of this node's state while it changes. */
+/** How often a few followers are sent the hash of this node's state while it changes. */
 export const HASH_PERIOD_MS = 250;
-/** How often while it does not change. */
+/** The period while the state is unchanged. */
 export const HASH_IDLE_MS = 1_000;
-/** How long after a change it still counts as changing: a follower that missed the change hears of it several times. */
+/** How long the short period lasts after a change, so that a follower that missed it gets several hashes. */
 const ACTIVE_MS = 5_000;
-/** Number of followers that are told at a time. */
+/** Bounds on the number of followers that get the hash in one period. */
 const FOLLOWERS_TOLD_MIN = 3;
 const FOLLOWERS_TOLD_MAX = 16;
-/** Number of periods in which every follower has a turn while the state changes, as far as the maximum allows. */
+/** While the state changes, every follower gets the hash within this many periods, as far as `FANOUT_MAX` allows. */
 const ACTIVE_ROUND_PERIODS = 4;
 
 export type HashDue = "at-once" | "with-next-heartbeat";
 
 /**
- * Decides which followers are told the hash next: a few at a time, in turn.
+ * Decides which followers get the hash of this node's version vector next: a few at a time, round-robin.
  *
  * While the state changes, this is how a node whose relay has died learns that it misses something. Publishers do not
- * agree on their turns, so when each tells k followers, one node in e^k hears from nobody in a period. With three, that
- * would always be some node of a large cluster; so k grows with the followers. While the state rests, nobody is in a
- * hurry: three are told, by heartbeats that they are sent anyway.
+ * coordinate, so when each sends to k followers, one node in e^k hears from nobody in a period. With three, that would
+ * always be some node of a large cluster; so k grows with the followers. While the state is idle, three get the hash
+ * with their next regular heartbeat.
  */
 export class HashRounds<Follower> {
   readonly #timers: Timers;
@@ -50,7 +50,7 @@ export class HashRounds<Follower> {
     if (this.#timer === undefined) this.#set();
   }
 
-  /** Tells followers sooner, because what is held has changed. */
+  /** Switches to the short period, because the state has changed. */
   markActive(): void {
     const wasActive = this.#isActive();
     this.#changedAtMs = this.#clock.monotonicMs();

@@ -30,10 +30,10 @@ export class LagMonitor {
   readonly #regions = new Set<string>();
   /** Since when each other member has been known in this process. */
   #listedMs = new Map<NodeId, number>();
-  /** Staleness at some moment. Minus infinity for a node that is alone. */
+  /** The cached staleness. Minus infinity in a cluster of one node. */
   #staleness = { atMs: Number.NEGATIVE_INFINITY, ageMs: Number.NEGATIVE_INFINITY };
 
-  /** `peers` is a live view, by the keys that the machine knows them under. */
+  /** `peers` is a live view, keyed as in the state machine. */
   constructor(deps: LagMonitorDeps, machine: Replication, peers: ReadonlyMap<string, ReachablePeer>) {
     this.#deps = deps;
     this.#machine = machine;
@@ -49,7 +49,7 @@ export class LagMonitor {
     this.#listedMs = new Map(members.map(({ node }) => [node, this.#listedMs.get(node) ?? nowMs]));
     return members.map(({ node, region, origin }) => {
       const { isReachable, pendingOps, lagMs } = met.get(node) ?? {
-        // It has not answered since this start.
+        // The member has not answered since this process started.
         isReachable: false,
         pendingOps: 0,
         lagMs: this.#machine.lagMs({ origin, pendingOps: 0, sinceMs: this.#listedMs.get(node) ?? nowMs }, nowMs),
@@ -59,10 +59,9 @@ export class LagMonitor {
   }
 
   /**
-   * Returns an age in ms: everything that any node of the cluster wrote longer ago is here. Infinite until each node
-   * has vouched for its ops since this start, because nobody knows how long this node was down. Every read of a tag
-   * asks for it, so it is computed every few milliseconds, and grows with the clock in between, which is the most it
-   * can.
+   * Returns the staleness bound: all older writes of any node have been applied here. Infinite until each node has
+   * confirmed its ops since this start, because this node's downtime is unknown. Every tag read needs the value, so it
+   * is cached for a few milliseconds and advanced with the clock, which is the worst case.
    */
   stalenessMs(): number {
     const nowMs = this.#deps.clock.monotonicMs();
@@ -70,9 +69,9 @@ export class LagMonitor {
       const members = this.#deps.membership.members();
       const others = members.filter(({ isSelf, status }) => !isSelf && isOfCluster(status));
       const ages = others.map(({ origin }) => this.#machine.closedAgoMs(origin, nowMs) ?? Number.POSITIVE_INFINITY);
-      // The first node that is met tells of all the others, unless it is new itself. Each seed stands for a member.
+      // The first peer gossips all other members, unless it is new itself. So expect one member for each seed.
       const seeds = this.#deps.directory.seeds();
-      // A seed that has only called may be gone again before it is listed.
+      // A seed that has only made inbound calls may disappear before it enters the member list.
       const isListed = ({ nodeInfo }: Peer): boolean => members.some(({ node }) => node === nodeInfo?.node);
       const isAnyUnknown = members.length <= seeds.length && (members.length <= 1 || !seeds.every(isListed));
       this.#staleness = { atMs: nowMs, ageMs: isAnyUnknown ? Number.POSITIVE_INFINITY : Math.max(...ages) };
@@ -100,7 +99,7 @@ export class LagMonitor {
     }
   }
 
-  /** Counts a batch that has become durable, and how long it was under way. */
+  /** Counts a batch that has become durable, and records its replication delay. */
   observe({ ops }: OpBatch, source: Region | undefined): void {
     const last = ops.at(-1);
     if (source === undefined || last === undefined) return;
@@ -112,9 +111,7 @@ export class LagMonitor {
   }
 }
 
-/**
- * Returns the version that an op wrote; `undefined` when it can't be read. Ops that were here already are not checked.
- */
+/** Returns the version that an op wrote; `undefined` if it is malformed, as an unvalidated duplicate may be. */
 function versionOf(op: Uint8Array): Version | undefined {
   return unlessThrows(MalformedBytesError, () => decodeOp(op).register.versions[0]);
 }

@@ -1,11 +1,12 @@
 /**
- * A node from its empty data directory to its first catch-up. Until then it knows neither the images nor the policy: it
- * would deny that an image exists, serve one that the policy blocks, and let a push replace an immutable tag.
+ * Tracks a node from its empty data directory to its first catch-up. Until then it knows neither the images nor the
+ * policy: it would deny that an image exists, serve one that the policy blocks, and let a push replace an immutable
+ * tag.
  *
  * So with `join` it makes clients wait, however long that takes and through restarts. Without `join`, or with
- * `forceSolo`, it runs *solo*: it serves, because it may be the first node of its cluster. If it then meets a cluster,
- * clients wait from then on. It takes the cluster's changes first, writes back each immutable tag that it has replaced,
- * and only then lets the others have its own changes. Of two solo nodes, the older counts as the cluster.
+ * `forceSolo`, it runs *standalone*: it serves, because it may be the first node of its cluster. If it then meets a
+ * cluster, clients wait from then on. It takes the cluster's changes first, writes back each immutable tag that it has
+ * replaced, and only then shares its own changes. Of two such nodes, the older counts as the cluster.
  *
  * A merge rule by which such writes lose was the alternative; nodes of older releases would have disagreed.
  */
@@ -34,9 +35,9 @@ const POLL_MS = 250;
 const FIRST_ANSWER_MS = 2_000;
 const CLIENT_WAIT_MS = 5_000;
 const WAITER_POLL_MS = 50;
-/** How long a solo node keeps its changes from a caller that it cannot call back, and so can learn nothing of. */
+/** How long a standalone node withholds its changes from a caller that it cannot dial to learn its state. */
 const CALL_BACK_MS = 10_000;
-/** Release 0.2.0 marked the wait with 1, and served clients all the same. */
+/** The stored marker of a node that refuses clients. Release 0.2.0 stored 1, but served clients anyway. */
 const MARK_OF_REFUSING = 2;
 
 type NewNodeDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
@@ -72,7 +73,7 @@ export class NewNode {
       asksAll: () => this.#soloSinceMs !== undefined,
     });
     const peersChanged = new Notifier();
-    // While a large cluster starts, each pair of nodes makes a change.
+    // Wake only for the first few peers: while a large cluster starts, every new connection is a change.
     deps.directory.onChanged(() => {
       if (deps.directory.reachable().length <= ASKED_AT_FIRST) peersChanged.notify();
     });
@@ -119,7 +120,7 @@ export class NewNode {
     return this.#catchUp !== undefined && (this.#soloSinceMs === undefined || this.#catchUp.hasMetReadyPeer());
   }
 
-  /** Unix time since which the node has run solo, until it has caught up. */
+  /** Unix time since which the node has run standalone, until it has caught up. */
   get soloSinceMs(): number | undefined {
     return this.#soloSinceMs;
   }
@@ -136,7 +137,7 @@ export class NewNode {
     return `it is new, and ${awaited.length > 0 ? `waits for ${awaited.join(", ")}` : "is catching up"}`;
   }
 
-  /** Like `whyWaiting`, once the node has had time to reach a peer, and none can help. */
+  /** Like `waitingReason`, but only if no peer to catch up from has answered within `FIRST_ANSWER_MS`. */
   whyRefusing(): string | undefined {
     const isLate = this.#deps.clock.monotonicMs() - this.#startedMs >= FIRST_ANSWER_MS;
     return isLate && this.#catchUp?.hasSource() === false && this.#catchUp.awaited().length > 0
@@ -144,7 +145,7 @@ export class NewNode {
       : undefined;
   }
 
-  /** Gives the first catch-up a few seconds, unless no peer can help. */
+  /** Waits a few seconds for the first catch-up, unless there is no peer to catch up from. */
   async giveTime(signal: AbortSignal): Promise<void> {
     const { clock, timers, workers } = this.#deps;
     const endMs = clock.monotonicMs() + CLIENT_WAIT_MS;
@@ -157,13 +158,13 @@ export class NewNode {
 
   /**
    * Resolves when the node knows enough to answer a client about repositories or the policy.
-   * @throws {RegistryError} `UNAVAILABLE` when that takes too long, and at once when no peer can help.
+   * @throws {RegistryError} `UNAVAILABLE` when that takes too long, and immediately when no source is reachable.
    */
   async awaitCatchUp(signal: AbortSignal): Promise<void> {
     await this.giveTime(signal);
     const reason = this.whyWaiting();
     if (reason === undefined) return;
-    // No peer will talk to it then, so this is the cause to name.
+    // A name conflict makes every peer refuse this node, so report that as the cause.
     this.#deps.metadata.writeGate.expectNone("name");
     throw new RegistryError("UNAVAILABLE", undefined, {
       message: `this node does not know the cluster's images and policy yet: ${reason}`,
@@ -207,7 +208,7 @@ export class NewNode {
     const sources = await catchUp.sources(signal);
     if (soloSinceMs === undefined) {
       if (sources === undefined) return "idle";
-      // Its `join` names only itself, so it may be the first node as well as one that has lost its disk.
+      // `join` names only this node, so it may be the cluster's first node, or one that has lost its disk.
       if (sources.length === 0) return await this.#goSolo();
     } else if (catchUp.hasMetReadyPeer()) {
       if (sources === undefined || sources.length === 0) return "idle";

@@ -22,9 +22,9 @@ type Result = "found" | "unknown" | "unreachable";
 
 /**
  * Asks the nearest peers for a missing tag or manifest before a client gets a 404, in one round trip: a client that
- * pushed in one region and pulls in another may be faster than replication. Callers that miss the same thing share a
- * question, so that clients that keep asking for what does not exist cannot make the nodes busy with each other. No
- * caller takes a "no" to a question from before it came, because clients look for a tag right before they push it.
+ * pushed in one region and pulls in another may be faster than replication. Callers that miss the same thing share one
+ * query, so that clients that poll for a missing name cannot flood the peers. No caller reuses a miss from a query that
+ * began before it, because clients check a tag right before they push it.
  */
 export class ProbeMiss {
   readonly #deps: ProbeMissDeps;
@@ -35,7 +35,7 @@ export class ProbeMiss {
   }
 
   /**
-   * Reports whether a peer had the tag or manifest. If so, it is durable here, and the caller looks again.
+   * Reports whether a peer had the tag or manifest. If so, it is durable here, and the caller retries its read.
    * @throws {RegistryError} `UNAVAILABLE` when a peer has it and this node takes no writes.
    */
   async manifest(repo: RepositoryName, reference: Reference): Promise<boolean> {
@@ -71,7 +71,7 @@ export class ProbeMiss {
         else result = "unknown";
       } catch (cause) {
         if (cause instanceof InvariantError) throw cause;
-        // Another peer's answer may still do.
+        // Another peer's answer may still succeed.
         if (cause instanceof RegistryError) refusals.push(cause);
       }
     };
@@ -84,7 +84,7 @@ export class ProbeMiss {
     return result;
   }
 
-  /** Returns whether the reference shows here afterwards. */
+  /** Merges a peer's answer. Returns whether the reference then resolves locally. */
   async #merge(
     member: ReachablePeer,
     repo: RepositoryName,
@@ -97,12 +97,12 @@ export class ProbeMiss {
     const isNews = !Buffer.concat(changes).equals(Buffer.concat(own));
     const refusal = isNews ? await refusalOf(this.#deps, member, { kind: "live", changes }) : undefined;
     if (refusal === undefined) return await this.#isShown(repo, reference);
-    // The peer has the image even if this node can't write down what it knows of it.
+    // The image exists even though this node cannot store the answer, so this must not become a 404.
     if (refusalReason(refusal) === undefined && isStanding(changes)) throw refusedHere(member, refusal);
     return false;
   }
 
-  /** A peer that knows only of an earlier delete, or lacks the bytes, must not end the question to the others. */
+  /** A peer that knows only an earlier delete, or not the bytes, must not cancel the queries to the others. */
   async #isShown(repo: RepositoryName, reference: Reference): Promise<boolean> {
     const { reader } = this.#deps.metadata;
     const shown = reference.kind === "tag" ? reader.tag(repo, reference.tag) : reader.manifest(repo, reference.digest);

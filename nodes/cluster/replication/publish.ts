@@ -16,24 +16,24 @@ import { type HashDue, HashRounds } from "./hash-rounds.ts";
 /** Time between two heartbeats to a follower, unless there are many followers. */
 export const HEARTBEAT_PERIOD_MS = 1_000;
 /**
- * Time between any two heartbeats, so that what an idle node sends does not grow with its followers, up to a point. A heartbeat
- * takes some 32 bytes with its framing, and the budget is 400 a second.
+ * The heartbeat period grows by this much per follower, so that idle traffic does not grow with their number. A
+ * heartbeat takes some 32 bytes with its framing, and the budget is 400 a second.
  */
 const HEARTBEAT_MS_EACH = 90;
-/** Maximum time between two heartbeats to a follower, which would take a node that is silent for much longer for dead. */
+/** The maximum heartbeat period. A follower drops a stream that is silent for much longer. */
 export const HEARTBEAT_PERIOD_MS_MAX = 5_000;
 /**
- * Maximum number of ranges beyond a head that are told while a catch-up session is under way here. There are many then,
- * and they change with every commit, so only the last ones are told, which others may lack. All are told when the
- * session is over or was cut.
+ * Maximum number of ranges beyond a head that are announced while a catch-up session is running here. There are many
+ * then, and they change with every commit, so only the last ones are sent, which others may be missing. All are sent
+ * when the session is over or interrupted.
  */
 const RANGES_TOLD_IN_SESSION_MAX = 1_000;
-/** Time without a commit after which a catch-up session counts as over or cut. */
+/** Time without a commit after which a catch-up session counts as over or interrupted. */
 const SESSION_PAUSE_MS = 1_000;
-/** Maximum number of new entries that a follower is told without asking. */
+/** The most new version vector entries that are sent to a follower unrequested. */
 const UNTOLD_ENTRIES_MAX = 8;
 const FIRST_ACK_TIMEOUT_MS = 10_000;
-/** A follower that could not keep what it was sent asks again by then; one that does not has a relay. */
+/** A follower that failed to store ops requests them again within this time. One that does not uses a relay. */
 const ASKS_AGAIN_MS_MAX = 2 * REFUSED_RETRY_MS_MAX;
 /** Weight of the newest batch in the mean size of an op. */
 const OP_BYTES_SMOOTHING = 1 / 16;
@@ -46,15 +46,15 @@ export type PublishDeps = {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly telemetry: Telemetry;
-  /** Returns an age in ms: everything that another origin wrote longer ago is here. */
+  /** Returns an origin's watermark, as an age: all its older ops have been applied here. */
   readonly closedAgoMs: (origin: Origin) => number | undefined;
 };
 
 type Follower = {
   readonly region: Region;
-  /** Highest own op that is durable at the follower, as it last said. */
+  /** The highest op of this node that the follower has acknowledged as durable. */
   acked: number;
-  /** Since when it could ask for own ops here, and has not. */
+  /** Since when the follower has been reachable without subscribing to this node's ops. */
   idleSinceMs: number;
 };
 
@@ -64,24 +64,24 @@ type Stream = {
   readonly ending: AbortController;
   /** The next op to send, of each origin that the follower wants. */
   next: Map<Origin, number>;
-  /** First op that the log no longer has, for each origin of which the follower was told so. */
+  /** By origin, the op that the follower was notified is no longer in the log. */
   readonly lost: Map<Origin, number>;
   hasAcked: boolean;
-  /** Whether it was possible, at any sign so far, to vouch for all wanted origins. */
+  /** Whether a watermark for all wanted origins has been available at any time so far. */
   couldVouch: boolean;
   granted: number;
   sent: number;
-  /** Whether the follower is to be told the heads. */
+  /** Whether the follower must be sent the heads: this node's highest sequence number for each origin. */
   isAsked: boolean;
   hashDue: HashDue | undefined;
-  /** What the follower knows to be held here. */
+  /** The part of this node's version vector that the follower knows. */
   readonly told: VersionVector;
 };
 
 /**
  * Answers `PeerCalls.replicate`: sends ops to every follower, in the order of each origin. A follower costs one number
  * for each origin, the next op to send. Nothing is queued for it: the op log is the queue, and each follower reads it
- * at its own pace. Only durable ops are ever read, so a crash cannot take back a number that somebody has seen. A
+ * at its own pace. Only durable ops are ever read, so a crash cannot undo an op that a peer has seen. A
  * follower that grants no credit is sent heartbeats and nothing else.
  */
 export class Publish {
@@ -92,7 +92,7 @@ export class Publish {
   readonly #streams = new Set<Stream>();
   readonly #turns: HashRounds<Stream>;
   #stopListening: () => void = () => undefined;
-  /** Hash of what is held; `undefined` when it has to be computed again. */
+  /** The cached hash of the version vector. */
   #hash: Uint8Array | undefined;
   #opBytes = 0;
   #committedAtMs = Number.NEGATIVE_INFINITY;
@@ -146,7 +146,7 @@ export class Publish {
   }
 
   /**
-   * Shows, for each region, how many of this node's changes its slowest follower still lacks. Nodes that are `gone`
+   * Reports, for each region, how many of this node's changes its slowest follower is missing. Nodes that are `gone`
    * need none, and those that are `reachable` but have not asked for them here for long get them from a relay.
    */
   setGauges(gone: ReadonlySet<NodeId>, reachable: ReadonlySet<NodeId>): void {
@@ -169,7 +169,7 @@ export class Publish {
     }
   }
 
-  /** Ends all streams, so that followers begin anew: this node writes under another origin. */
+  /** Ends all streams, so that followers resubscribe: this node writes under another origin. */
   endStreams(): void {
     for (const follower of this.#followers.values()) follower.acked = 0;
     for (const { ending } of this.#streams) ending.abort(new Error("this node goes on under a new origin"));
@@ -201,7 +201,7 @@ export class Publish {
     this.#hash = undefined;
     this.#committedAtMs = this.#deps.clock.monotonicMs();
     const origins = news.entries().map(({ origin }) => origin);
-    // A commit without ops, such as news of a member, changes nothing that a follower could miss.
+    // A commit without ops, such as a membership update, changes nothing that a follower could miss.
     if (origins.length > 0) this.#turns.markActive();
     for (const stream of this.#streams) if (origins.some((origin) => stream.next.has(origin))) stream.notifier.notify();
   }
@@ -225,7 +225,7 @@ export class Publish {
         yield frame;
         continue;
       }
-      // `#sign` may write, and the node may have closed its store while the log was read.
+      // `#keepAliveFrame` may write, and the node may have closed its store while the log was read.
       if (this.#stopping.signal.aborted) return;
       const heartbeatInMs = stream.hashDue === "at-once" ? 0 : heartbeatAtMs - clock.monotonicMs();
       if (heartbeatInMs > 0) {
@@ -234,7 +234,7 @@ export class Publish {
       }
       const sign = this.#sign(stream);
       yield sign;
-      // Only a heartbeat puts off the next one: heads vouch for own ops alone, and steady writes would leave nothing else.
+      // Only a heartbeat resets the timer: heads have no watermark for relayed ops, and could starve the heartbeats.
       if (sign.kind !== "heartbeat") continue;
       const shareMs = Math.min(HEARTBEAT_PERIOD_MS_MAX, this.#streams.size * HEARTBEAT_MS_EACH);
       heartbeatAtMs = clock.monotonicMs() + Math.max(HEARTBEAT_PERIOD_MS, shareMs);
@@ -249,7 +249,7 @@ export class Publish {
 
   #heads(stream: Stream): PublisherFrame {
     const { metadata, clock } = this.#deps;
-    // Read before `held`, which must include all that the promise speaks of.
+    // Read the watermark before `held`, which must include every op that the watermark covers.
     const promise = { closedAgoMs: metadata.closedAgoMs(), closed: metadata.closedHlc() };
     const own = metadata.versionVector(this.#rangesMax()).entry(metadata.self.origin);
     const held = VersionVector.from([...this.#untold(stream), own]).tellable(this.#rangesMax());
@@ -263,9 +263,9 @@ export class Publish {
     return { kind: "heads", held, chains: new Map(chains), ...promise, ...at };
   }
 
-  /** Returns what is held here and was neither told nor sent on the stream. */
+  /** Returns the version vector entries that were neither announced nor sent on this stream. */
   #untold({ told }: Stream): readonly VectorEntry[] {
-    // Cut first: to copy and compare all ranges four times a second would make a long session slower as it goes.
+    // Truncate first: copying and comparing all ranges four times a second would slow down a long session.
     const held = this.#deps.metadata.versionVector(this.#rangesMax());
     return held.entries().filter((entry) => !told.coversEntry(entry));
   }
@@ -275,7 +275,7 @@ export class Publish {
     return isInSession ? RANGES_TOLD_IN_SESSION_MAX : VECTOR_RANGES_TOLD_MAX;
   }
 
-  /** Returns one batch that the follower lacks, or says that it has to pull. The wanted origins take turns. */
+  /** Returns the follower's next batch, or `lost` if it needs a catch-up session. Serves the origins round-robin. */
   async #nextOps(stream: Stream): Promise<PublisherFrame | undefined> {
     const { metadata } = this.#deps;
     if (stream.sent >= stream.granted) return undefined;
@@ -295,7 +295,7 @@ export class Publish {
   }
 
   #count(stream: Stream, { origin, from, ops }: OpBatch): void {
-    // Moved to the end, so that the other origins have their turn before.
+    // Move this origin to the end of the round-robin order.
     stream.next.delete(origin);
     stream.next.set(origin, from + ops.length);
     stream.lost.delete(origin);
@@ -305,14 +305,11 @@ export class Publish {
     this.#opBytes += this.#opBytes === 0 ? mean : OP_BYTES_SMOOTHING * (mean - this.#opBytes);
   }
 
-  /**
-   * Returns a heartbeat. A follower that is due to hear the hash, and lacks only a few entries, is told these instead:
-   * it would ask for them anyway.
-   */
+  /** Returns a heartbeat, or the heads if a hash is due and only a few entries are new: that saves a request. */
   #sign(stream: Stream): PublisherFrame {
     if (!stream.couldVouch && this.#closedAgoMs(stream) !== undefined) {
       stream.couldVouch = true;
-      // A relay has fetched what a node wrote under sealed origins before it vouches for it. So must the follower.
+      // A relay's watermark assumes the ops of a node's retired origins, so the follower must learn of them first.
       const isRelay = stream.next.keys().some((origin) => origin !== this.#deps.metadata.self.origin);
       if (isRelay && this.#untold(stream).length > 0) return this.#heads(stream);
     }
@@ -331,10 +328,10 @@ export class Publish {
     return { kind: "heartbeat", hash: isHashDue ? this.#hash : undefined, closedAgoMs, sentMs };
   }
 
-  /** Returns an age in ms: all older ops of the wanted origins were sent. `undefined` when that can't be promised. */
+  /** Returns the stream's watermark, as an age: all older ops of the wanted origins were sent. Or `undefined`. */
   #closedAgoMs(stream: Stream): number | undefined {
     const { metadata, closedAgoMs } = this.#deps;
-    // Read before what is held, which must include all that the promise speaks of.
+    // Read the watermark before the heads, which must include every op that it covers.
     const ownAgoMs = metadata.closedAgoMs();
     let oldestMs = 0;
     for (const [origin, next] of stream.next) {
@@ -353,7 +350,7 @@ export class Publish {
         stream.notifier.notify();
       }
     } catch (cause) {
-      // The follower is gone; it will follow anew when it can.
+      // The follower is gone; it will resubscribe when it can.
       if (cause instanceof InvariantError) throw cause;
     } finally {
       stream.ending.abort(new Error("the follower has ended the stream"));
@@ -384,7 +381,7 @@ export class Publish {
     }
   }
 
-  /** Takes an acknowledgement. It may skip ops: a follower that the log no longer reaches catches up by a pull. */
+  /** An acknowledgement may skip ops: a follower that is behind the log's start uses a catch-up session. */
   #acked(caller: NodeInfo, held: VersionVector, stream: Stream): void {
     const { origin } = this.#deps.metadata.self;
     stream.hasAcked = true;

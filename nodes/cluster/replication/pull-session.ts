@@ -1,10 +1,9 @@
 /**
- * Runs one catch-up session on the side that lacks something: commits what the peer sends while more is coming. The way
- * is long and the disk is busy, so neither waits for the other. A few commits are under way while the next is gathered;
- * when there are more, the peer is not read.
+ * Runs the receiving side of one catch-up session. Receiving and committing are pipelined, since both the network and
+ * the disk are slow: a few commits run while the next batch is collected. Beyond that, reading pauses.
  *
- * Registers from the live index are durable at once, and their dots are recorded as ranges beyond the heads, from which
- * any later session goes on.
+ * Registers from the peer's live index (its current state, as opposed to its op log) are committed as they arrive.
+ * Their dots are recorded as ranges beyond the heads, so that any later session can resume.
  */
 
 import { PeerError } from "../../../shared/cluster/peer-error.ts";
@@ -19,23 +18,21 @@ import type { ReachablePeer } from "../membership/peer-directory.ts";
 import { IdleTimeout } from "../runtime/idle-timeout.ts";
 import { commitReceived, sizeOfChanges, tellRefusal } from "./commit-received.ts";
 
-/** Number of changes from which on a catch-up session commits what it has collected. */
+/** A session commits once it has collected this many changes. */
 export const PULL_COMMIT_CHANGES = 500;
 /** Maximum size of one commit of a catch-up session, however few changes it holds: several are in memory at once. */
 export const PULL_COMMIT_BYTES_MAX = 8 * 1024 * 1024;
 
 /** Maximum time without a frame. The answering node may have to read its whole index before the first one. */
 const PULL_SILENCE_MS_MAX = 15_000;
-/**
- * Time in which a peer must send at least `OP_BATCH_BYTES_MAX`, or it is left for another that holds what is missing.
- */
+/** A peer that sends less than `OP_BATCH_BYTES_MAX` in this time is dropped, if another has the missing ops. */
 const PACE_MS = 60_000;
-/** Maximum number of commits under way. Beyond it the peer is not read. */
+/** Maximum number of commits in flight. Beyond it the peer is not read. */
 const COMMITS_MAX = 2;
 
 export type PullSessionDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
   readonly metadata: Metadata;
-  /** Whether another peer could be asked for what the session is to bring. */
+  /** Whether another peer also holds the missing ops. */
   readonly isHeldElsewhere: () => boolean;
 };
 
@@ -48,7 +45,7 @@ export class PullSession {
   readonly #commits: Promise<boolean>[] = [];
   #live: Uint8Array[] = [];
   #liveBytes = 0;
-  /** Bytes received, and the time for which the peer was waited for, since the pace was last checked. */
+  /** Bytes received, and time spent waiting for the peer, since the last throughput check. */
   #received = { bytes: 0, waitedMs: 0 };
 
   constructor(deps: PullSessionDeps, member: ReachablePeer, ending: AbortController) {
@@ -57,7 +54,7 @@ export class PullSession {
     this.#ending = ending;
   }
 
-  /** Runs the session. However it ends, what has come is durable when it resolves, unless it had to be refused. */
+  /** Runs the session. However it ends, all received changes that were not refused are durable on return. */
   async run(): Promise<PullEnd> {
     const { clock } = this.#deps;
     const { signal } = this.#ending;
@@ -87,7 +84,7 @@ export class PullSession {
     }
   }
 
-  /** Reports whether the peer has sent too little for the time that it was waited for. */
+  /** Records a frame, and returns whether the peer's throughput is below the minimum. */
   #notePace(frame: PullFrame, waitedMs: number): boolean {
     this.#received.bytes += sizeOfChanges(frame);
     this.#received.waitedMs += waitedMs;
@@ -97,7 +94,7 @@ export class PullSession {
     return bytes < OP_BATCH_BYTES_MAX;
   }
 
-  /** Takes a frame. @returns whether nothing had to be refused so far. */
+  /** Returns false once a commit has been refused. */
   async #take(frame: PullFrame, begunAt: number): Promise<boolean> {
     switch (frame.kind) {
       case "live":
@@ -108,14 +105,13 @@ export class PullSession {
       case "unapplied":
         return (await this.#keepLive()) && (await this.#keep(frame));
       case "end":
-        // The end is committed only when all that it vouches for is here.
+        // The end frame advances the version vector, so commit it only after all earlier frames are durable.
         return (await this.#settle()) && (await commitReceived(this.#deps, this.#member, { ...frame, begunAt }));
       default:
         return unreachable(frame);
     }
   }
 
-  /** Reports whether the gathered changes are worth a commit, or must not grow. */
   #isEnough(): boolean {
     return this.#live.length >= PULL_COMMIT_CHANGES || this.#liveBytes >= PULL_COMMIT_BYTES_MAX;
   }
@@ -128,7 +124,7 @@ export class PullSession {
     return await this.#keep({ kind: "live", changes });
   }
 
-  /** Begins a commit, and waits while too many are under way. @returns whether nothing was refused. */
+  /** Begins a commit, and waits while too many are in flight. @returns whether nothing was refused. */
   async #keep(arrived: Arrived): Promise<boolean> {
     this.#commits.push(commitReceived(this.#deps, this.#member, arrived));
     return this.#commits.length <= COMMITS_MAX || (await this.#commits.shift()) === true;
@@ -141,7 +137,7 @@ export class PullSession {
   }
 }
 
-/** Classifies the error of a call: `broken` when the link failed, `refused` when the peer did or sent nonsense. */
+/** Classifies the error of a call: `broken` when the link failed, `refused` when the peer did or sent invalid data. */
 export function endOf(
   deps: Pick<PullSessionDeps, "metadata" | "telemetry">,
   member: ReachablePeer,

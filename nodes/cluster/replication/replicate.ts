@@ -37,23 +37,23 @@ export type ReplicateDeps = {
   readonly telemetry: Telemetry;
   /** Maximum rate at which each origin's ops are taken from streams; `RECEIVED_CHANGES_PER_SECOND` by default. */
   readonly receivedRate?: Rate | undefined;
-  /** Called when a peer holds `head` ops of `origin`, this node's own, and fewer or other ones are here. */
+  /** Called when a peer holds `head` ops of this node's own `origin`, and the local ones are fewer or different. */
   readonly onContradicted: (origin: Origin, head: number) => void;
 };
 
 const PULLS_SERVED_MAX = 8;
 const GAUGES_PERIOD_MS = 1_000;
-/** Time for which a large cluster's changes are gathered: at least, and for each peer. */
+/** The debounce time for peer changes in a large cluster: the minimum, and the time per peer. */
 const REFRESH_MS_MIN = 100;
 const REFRESH_MS_EACH = 2;
-/** Share by which a distance must change to count as another. */
+/** The fraction by which a round trip must change before the state machine is updated. */
 const DISTANCE_CHANGE_SHARE = 0.1;
 const PULL_RESULTS = { complete: "complete", broken: "failed", refused: "failed" } as const;
 
 /**
- * Keeps this node's metadata in step with its peers': follows the streams of peers, pulls what they do not bring, and
- * publishes this node's own ops. `Replication` makes the decisions. What a peer sent goes through `Metadata.applyRemote`,
- * and is acknowledged by the listener that hears of durable batches.
+ * Keeps this node's metadata in sync with its peers': follows the streams of peers, fills gaps by catch-up sessions
+ * (pulls), and publishes this node's own ops. The `Replication` state machine makes the decisions. What a peer sent
+ * goes through `Metadata.applyRemote`, and is acknowledged once it is durable.
  */
 export class Replicate {
   readonly #deps: ReplicateDeps;
@@ -66,16 +66,14 @@ export class Replicate {
   readonly #stopping = new AbortController();
   /** Peers by address, which is also their key in the machine; each node once. */
   readonly #peers = new Map<string, ReachablePeer>();
-  /**
-   * Reachable peers as the machine was last told of them. Of three hundred, nearly all are as they were a second ago.
-   */
+  /** The reachable peers as last reported to the state machine, so that only differences are dispatched. */
   readonly #told = new Map<string, ReachablePeer>();
   readonly #streams = new Map<string, FollowedStream>();
   readonly #chains: CompareChains;
   readonly #pulls = new Map<string, AbortController>();
-  /** Hash of what is durable here; `undefined` when it has to be computed again. */
+  /** The cached hash of the version vector. */
   #hash: Uint8Array | undefined;
-  /** What the current plan was made of. */
+  /** The inputs of the current plan of streams and relays. */
   #plannedFor: string | undefined;
   #pullsServed = 0;
   readonly #bootstraps = new BootstrapSlots();
@@ -108,7 +106,7 @@ export class Replicate {
     this.#setGauges();
   }
 
-  /** Ends every stream, served or followed; resolves when nothing is on its way to the disk any more. */
+  /** Ends every stream, served or followed; resolves when no commit is in flight. */
   async stop(): Promise<void> {
     this.#stopping.abort(new Error("the node is shutting down"));
     for (const stopListening of this.#stopListening) stopListening();
@@ -121,7 +119,7 @@ export class Replicate {
     await this.#tasks.ended();
   }
 
-  /** Begins all streams and pulls anew, because `metadata.self` has another origin. */
+  /** Restarts all streams and pulls, because `metadata.self` has another origin. */
   rotateOrigin(): void {
     this.#give({ kind: "origin-rotated", self: this.#deps.metadata.self.origin, nowMs: this.#nowMs() });
     this.#publish.endStreams();
@@ -195,7 +193,7 @@ export class Replicate {
     });
   }
 
-  /** Tells the machine which peers can be reached, and how far away they are. */
+  /** Reports the reachable peers and their round trips to the state machine. */
   #refreshPeers(): void {
     const nowMs = this.#nowMs();
     const reachable = new Map(this.#deps.directory.reachable().map((member) => [member.address, member]));
@@ -217,10 +215,7 @@ export class Replicate {
     this.#forgetFormer(reachable, nowMs);
   }
 
-  /**
-   * Forgets addresses that a node has left. Each would make every change dearer, and a container has a new one at each
-   * start.
-   */
+  /** Forgets nodes' former addresses. Each one slows every change, and a container gets a new one at each start. */
   #forgetFormer(reachable: ReadonlyMap<string, ReachablePeer>, nowMs: number): void {
     if (this.#peers.size === reachable.size) return;
     const members = this.#deps.membership.members().filter(({ status }) => isOfCluster(status));
@@ -292,7 +287,7 @@ export class Replicate {
     }
   }
 
-  /** The machine knows only of commits that have ended. One that is under way explains the op, unless it is refused. */
+  /** Rechecks a suspected rollback. The state machine knows only finished commits; one in flight may explain the op. */
   async #contradict(origin: Origin, seq: number): Promise<void> {
     const { metadata, onContradicted } = this.#deps;
     const judge = (): void => {
@@ -333,7 +328,7 @@ export class Replicate {
 
     const end = await stream.read();
 
-    // If the stream was taken out of the map, the machine has ended it and has decided what follows.
+    // If the stream was taken out of the map, the state machine has ended it and has decided what follows.
     const isOwnEnd = this.#streams.get(peer) === stream;
     if (isOwnEnd) this.#streams.delete(peer);
     this.#countStreams();
@@ -410,7 +405,7 @@ export class Replicate {
   }
 }
 
-/** Reports whether everything that a decision depends on is still the same. */
+/** Whether the peer is the same process, with about the same round trip. */
 function isAlike(told: ReachablePeer, now: ReachablePeer): boolean {
   const isSameLife = told.nodeInfo.origin === now.nodeInfo.origin && told.nodeInfo.boot === now.nodeInfo.boot;
   return isSameLife && Math.abs(now.roundTripMs - told.roundTripMs) <= DISTANCE_CHANGE_SHARE * told.roundTripMs;

@@ -1,4 +1,4 @@
-/** Undoes what a node on an empty disk has done to immutable tags that it did not know. The image that loses stays. */
+/** Restores immutable tags that a new node overwrote before it knew them. The losing image is not deleted. */
 import { wallMsOf } from "../../../shared/crdt/hlc.ts";
 import { latestFirst, targetOf, type Version } from "../../../shared/crdt/register.ts";
 import type { TagName } from "../../../shared/oci/reference.ts";
@@ -12,7 +12,7 @@ import type { Workers } from "../runtime/worker.ts";
 
 const ACTOR = "repair: immutable tag";
 const PAGE = 100;
-/** Between two looks at the conflicts while changes keep coming. */
+/** The pause between two scans of the conflicts while changes keep arriving. */
 const REST_MS = 2_000;
 
 type Deps = Pick<Ports, "telemetry"> & { readonly metadata: Metadata; readonly policy: Pick<PolicyView, "current"> };
@@ -20,12 +20,12 @@ type Deps = Pick<Ports, "telemetry"> & { readonly metadata: Metadata; readonly p
 type WatchDeps = Deps &
   Pick<Ports, "timers"> & { readonly policy: Pick<PolicyView, "onChange">; readonly workers: Workers };
 
-/** Returns the version that should win, of those of a tag with the winner first. */
+/** Given a tag's versions with the current winner first, returns the one that should win. */
 type Choice = (versions: readonly Version[]) => Version | undefined;
 
 /**
  * Writes back the cluster's image wherever a write that this node accepted since `sinceMs` has won an immutable tag.
- * @throws {RegistryError} `UNAVAILABLE` while the node makes no changes, or cannot read the policy.
+ * @throws {RegistryError} `UNAVAILABLE` while the node refuses writes, or cannot read the policy.
  */
 export async function restoreImmutableTags(deps: Deps, sinceMs: number): Promise<void> {
   await restoreAll(deps, (versions) => versions.find((version) => !isOwn(deps, version, sinceMs)));
@@ -60,7 +60,7 @@ export function watchForOlderTags(deps: WatchDeps, createdMs: number): void {
   });
 }
 
-/** A lost disk may have written under the same name, and this one under several origins. */
+/** Whether this data directory wrote the version. It may have had several origins, and a lost one the same name. */
 function isOwn({ metadata: { self } }: Deps, { dot, author, hlc }: Version, sinceMs: number): boolean {
   return dot.origin === self.origin || (author.node === self.node && wallMsOf(hlc) >= sinceMs);
 }

@@ -35,8 +35,8 @@ export type RollbackCheckDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & 
 };
 
 /**
- * Defers this node's writes until the others have said what they remember of it, and gives it a new origin when they
- * remember more than is here, or not all of them answer. `RollbackDetector` decides, and this file performs.
+ * Detects a restored data directory. Defers writes until the members have reported which ops of this node they hold,
+ * and switches to a new origin if they hold more than it does, or not all answer. `RollbackDetector` decides.
  */
 export class RollbackCheck {
   readonly #deps: RollbackCheckDeps;
@@ -46,7 +46,7 @@ export class RollbackCheck {
   readonly #alarm: Alarm;
   readonly #tasks = new Tasks();
   readonly #stopping = new AbortController();
-  /** Origins that this process has sealed, or is about to. */
+  /** Origins that this process has retired, or is about to. */
   readonly #sealed = new Set<Origin>();
   #onContradicted = (): void => undefined;
   #retry: Timer | undefined;
@@ -91,7 +91,7 @@ export class RollbackCheck {
     writeGate.resume();
   }
 
-  /** Called when a peer holds `head` ops of `origin`, this node's own, and fewer or other ones are here. */
+  /** Called when a peer holds `head` ops of this node's own `origin`, and the local ones are fewer or different. */
   contradicted(origin: Origin, head: number): void {
     this.#seal(origin, { kind: "contradicted", retained: head });
   }
@@ -127,7 +127,7 @@ export class RollbackCheck {
       const node = nodeInfo?.node ?? byAddress.get(address)?.node;
       return { peer: address, reachability, isGone: node === undefined ? areAllGone : gone.has(node) };
     });
-    // Members that are gone count too: one may have come back or outlived its eviction, as only the lost state knew.
+    // Former members count too: one may have rejoined or outlived its eviction, which only the lost state recorded.
     const witnesses = others.map(({ node }) => node);
     this.#give({ kind: "looked", members, witnesses, nowMs: this.#nowMs() });
   }
@@ -163,14 +163,14 @@ export class RollbackCheck {
     const { metadata, timers, telemetry, onNewOrigin } = this.#deps;
     const held = metadata.versionVector().upto(sealed);
     if (metadata.fenceReason() !== undefined) return this.#refuseWrites(DOUBTED);
-    // Writes are not held any more if the contradiction comes up after the question was settled.
+    // Defer writes again: they have resumed if the rollback is found after the startup check.
     this.hold();
     let origin: Origin | undefined;
     try {
       origin = await metadata.rotateOrigin(sealed);
     } catch (cause) {
       if (cause instanceof InvariantError) throw cause;
-      // The disk is full, or a row could not be read: the hold stays until a later attempt succeeds.
+      // The disk is full, or a row could not be read: writes stay blocked until a later attempt succeeds.
       this.#refuseWrites(DOUBTED);
       telemetry.log("warn", "could not switch to a new origin yet", { problem: messageOf(cause) });
       if (this.#stopping.signal.aborted) return;

@@ -10,7 +10,7 @@ const POLL_MS = 100;
 
 export type SyncBarrierDeps = AskMembersDeps & { readonly metadata: Pick<Metadata, "versionVector"> };
 
-/** Asks a member what it holds. */
+/** Fetches a member's version vector. */
 export type VectorOf = (link: PeerLink, limit: AbortSignal, node: NodeId) => Promise<VersionVector>;
 
 /**

@@ -10,7 +10,7 @@ import { putFormerTag } from "../../storage/images/retention-facts.ts";
 import type { Transaction } from "../../storage/writer/transaction.ts";
 
 /**
- * A manifest goes only if `settled` has its last push: of a later push, the tag may still be on its way.
+ * A manifest is deleted only if `settled` covers its last push: a later push's tag may not have arrived yet.
  * @returns whether it was deleted.
  */
 export async function deleteExpired(
@@ -49,7 +49,7 @@ async function deleteManifest(
     if ((await transaction.manifestLink(repo, subject)) !== undefined) return false;
   }
 
-  // What is below goes in a later round, when nothing else tells whose rule it follows.
+  // Children and attachments are deleted in a later round. They inherit the former tags, which select their rule.
   const children = (await graph.childrenOf(digest)).map((child) => child.digest);
   for (const below of [...children, ...(await graph.attachmentsOf(digest))]) {
     for (const tag of formerTags) putFormerTag(transaction, repo, below, tag);

@@ -1,4 +1,4 @@
-/** Knows which repositories retention has to look at. It decides only when a scan happens, never what is deleted. */
+/** Tracks which repositories retention has to scan. It decides only when a scan happens, never what is deleted. */
 import { isOfCluster } from "../../../shared/cluster/member.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import { type Fingerprint, fingerprintOf, type SectionFingerprint } from "../../../shared/policy/fingerprint.ts";
@@ -15,7 +15,7 @@ import type { Membership } from "../membership/membership.ts";
 import type { Workers } from "../runtime/worker.ts";
 import { expiryRules, hasRetention } from "./retention-scan.ts";
 
-/** For what the feed does not show, such as a member that has lost its record of pulls. */
+/** A daily rescan catches what the feed does not show, such as a member that has lost its record of pulls. */
 const RECHECK_MS = 24 * 60 * 60 * 1000;
 const BATCH_MS = 500;
 
@@ -30,7 +30,7 @@ export type DueRepositoriesDeps = Pick<Ports, "kv" | "clock"> & {
 export class DueRepositories {
   readonly #deps: DueRepositoriesDeps;
   readonly #sections = new WeakMap<Policy, SectionFingerprint>();
-  /** Those of the last list that have neither changed nor been postponed since. */
+  /** The repositories from the last `list` that have neither changed nor been postponed since. */
   #listed = new Map<RepositoryName, readonly QueueEntry[]>();
 
   constructor(deps: DueRepositoriesDeps) {
@@ -58,7 +58,7 @@ export class DueRepositories {
     return [...this.#listed.keys()];
   }
 
-  /** Notes that a scan by `policy`, begun after `list`, found nothing to do before `untilMs`; without it, before a change. */
+  /** Schedules the next scan for `untilMs` or the next change, after a scan (begun after `list`) found nothing. */
   async postpone(repo: RepositoryName, policy: Policy, untilMs: number | undefined): Promise<void> {
     const { metadata, clock } = this.#deps;
     if (!this.#listed.has(repo)) return;
@@ -79,7 +79,7 @@ export class DueRepositories {
     const changed = [...new Set(names.map(({ repo }) => repo))].filter((repo) => hasRetention(policy.current(), repo));
     if (changed.length === 0) return;
     await metadata.transact(metadata.self.node, async (transaction) => {
-      // Retention is what frees a full disk.
+      // Use the disk reserve: retention must run on a full disk, to free it.
       await transaction.useReserve();
       for (const repo of changed) {
         this.#listed.delete(repo);
@@ -91,7 +91,7 @@ export class DueRepositories {
   #fingerprint(): Fingerprint | "off" {
     const policy = this.#deps.policy.current();
     if (expiryRules(policy).length === 0) return "off";
-    // Nothing is deleted while a member is away, so its restart gives no repository another owner.
+    // Treat all members as alive: nothing is deleted while one is down, so a restart need not change any owner.
     const members = this.#deps.membership.members().filter(({ status }) => isOfCluster(status));
     const ring = new Ring(
       members.map(({ node, region, labels, protocol }) => ({ node, region, labels, protocol, status: "alive" })),

@@ -26,7 +26,7 @@ import type { Store } from "../../storage/rows/view.ts";
 import { askLastPulls, askNotedPushes, type LastPulls, type LastPullsDeps } from "../pulls/last-pulls.ts";
 
 const PAGE_REPOSITORIES = 500;
-/** A scan that finds something waits for the farthest member. */
+/** Scans run concurrently, because one that finds something waits for the farthest member. */
 const PLANNED_AT_ONCE = 16;
 const MARKS_PER_TRANSACTION = 500;
 const LISTED_MAX = 1_000;
@@ -35,18 +35,18 @@ const DATE_MS_MAX = 8.64e15;
 export type RetentionScanDeps = LastPullsDeps & {
   readonly metadata: Metadata;
   readonly ageClock: AgeClock;
-  /** The rows past their cache, which a scan would flush. */
+  /** The uncached store, since a scan would flush the row cache. */
   readonly store: Store;
 };
 
 export type ScannedRepository = RetentionDecision &
   Pick<StoredFacts, "repo" | "marks"> & {
-    /** Absent where an image goes with all its tags, or nothing goes. */
+    /** Absent if images expire together with all their tags, or nothing expires. */
     readonly tags?: StoredFacts["tags"];
     readonly atMs: number;
     /** When more may expire without a change; `undefined` for an empty repository. */
     readonly nextMs: number | undefined;
-    /** Only if they matter. Nothing may be deleted while a member has not answered. */
+    /** Fetched only if they affect the decision. Nothing may be deleted while a member has not answered. */
     readonly pulls?: LastPulls;
   };
 
@@ -75,7 +75,7 @@ export async function* repositoriesWithRetention({ lists }: Metadata, policy: Po
   } while (after !== undefined);
 }
 
-/** Marks do not depend on pulls, so with `isMarkingOnly` nobody is asked, and `expired` includes what is in use. */
+/** With `isMarkingOnly`, only marks (see `storeMarks`) are valid: no pulls are fetched, so `expired` is too large. */
 export async function scanRepository(
   deps: RetentionScanDeps,
   policy: Policy,
@@ -139,12 +139,12 @@ async function scanCache(
   return { ...nothing, ...decideUnused(upstream, facts, pulls, ages), pulls };
 }
 
-/** Stores since when manifests are unreachable, and drops the marks of those that are reachable again, or gone. */
+/** Stores a *mark* for each unreachable manifest, with the time since when. Drops those of all other manifests. */
 export async function storeMarks(
   metadata: Metadata,
   { repo, atMs, marks, unreachable }: ScannedRepository,
 ): Promise<void> {
-  // A manifest that is unreachable from now on still has its tag, which a change of the policy may yet save.
+  // Skip manifests that only this scan makes unreachable: they still have a tag, which a new policy may keep.
   const wanted = new Map(
     unreachable.entries().flatMap(([digest, { sinceMs }]) => (sinceMs < atMs ? [[digest, sinceMs] as const] : [])),
   );

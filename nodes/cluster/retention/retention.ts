@@ -47,7 +47,7 @@ const PERIOD_MS_MIN = 30_000;
 const PERIOD_MS_MAX = 3_600_000;
 /** The pause between two scans, in multiples of the time that a scan takes. */
 const PAUSE_FACTOR = 100;
-/** After each repository, a scan in the background leaves clients as much time as it took, up to this. */
+/** After each repository, a background scan pauses for as long as that took, up to this limit. */
 const REST_MS_MAX = 250;
 const BARRIER_TIMEOUT_MS = 5_000;
 const BARRIER_VALID_MS = 10_000;
@@ -65,7 +65,7 @@ export type RetentionDeps = RetentionScanDeps &
 export type RetentionRun = {
   readonly tags: number;
   readonly manifests: number;
-  /** Why it stopped before it was done. */
+  /** Why the run stopped early. */
   readonly waitingFor: string | undefined;
 };
 
@@ -78,7 +78,7 @@ type Progress = {
   barrierAtMs: number;
   /** Unix time at which the scan began whose findings are being deleted. */
   scannedAtMs: number;
-  /** What was here before the last barrier. */
+  /** The version vector from before the last barrier. */
   settled: VersionVector;
 };
 
@@ -126,7 +126,7 @@ export class Retention {
     return "idle";
   }
 
-  /** Without `due`, somebody has asked for it: it scans all repositories, and does not rest. */
+  /** Without `due`, this is a manual run: it scans all repositories, without pauses. */
   async #run(due: readonly RepositoryName[] | undefined, signal: AbortSignal, onRead?: OnRead): Promise<RetentionRun> {
     const { policy, telemetry } = this.#deps;
     const progress: Progress = {
@@ -230,7 +230,7 @@ export class Retention {
     await timers.sleep(batch.length * DELETE_PAUSE_MS, progress.signal);
   }
 
-  /** In a large repository, minutes pass between the scan and the last batch. */
+  /** Rechecks the last pulls: in a large repository, minutes pass between the scan and the last batch. */
   async #stillUnused(
     repo: RepositoryName,
     batch: readonly Expired[],

@@ -1,7 +1,7 @@
 import type { Clock } from "../../ports/clock.ts";
 import type { Timer, Timers } from "../../ports/timers.ts";
 
-/** The one timer of a driver, for machines that say when they want to be woken. */
+/** A resettable one-shot timer, with which a driver wakes its state machine at the time that it requested. */
 export class Alarm {
   readonly #clock: Clock;
   readonly #timers: Timers;

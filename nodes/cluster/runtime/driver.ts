@@ -1,9 +1,9 @@
 import type { Machine } from "../../protocol/machine.ts";
 
 /**
- * Drives one machine through one queue. Inputs are given to the machine in the order in which they come, and the
- * effects of each are performed in the order listed before the next is given. An input that comes while an effect is
- * performed waits its turn. `perform` begins the work and returns; the outcome is given as an input.
+ * Runs one state machine from an input queue. Inputs are processed in order, and the
+ * effects of each are performed in the order listed before the next input. An input that comes while an effect is
+ * performed is queued. `perform` begins the work and returns; the outcome is dispatched as an input.
  */
 export class Driver<Input, Effect> {
   readonly #machine: Machine<Input, Effect>;

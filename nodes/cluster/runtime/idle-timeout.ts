@@ -2,8 +2,8 @@ import type { Clock } from "../../ports/clock.ts";
 import type { Timer, Timers } from "../../ports/timers.ts";
 
 /**
- * Calls `tell` once when nothing was heard for `limitMs`. It needs one timer, however often something is heard. A
- * pause, in which the listener itself is busy, does not count as silence.
+ * Calls `onIdle` once, after `limitMs` without a `reset`. Uses one timer, however often it is reset. Paused time, in
+ * which the reader itself is busy, does not count.
  */
 export class IdleTimeout {
   readonly #deps: { readonly clock: Clock; readonly timers: Timers };
@@ -21,7 +21,7 @@ export class IdleTimeout {
     this.#timer = deps.timers.after(limitMs, () => this.#look());
   }
 
-  /** Notes that something was heard, and ends a pause. */
+  /** Records activity, and ends a pause. */
   heard(): void {
     this.#heardAtMs = this.#deps.clock.monotonicMs();
     this.#isPaused = false;

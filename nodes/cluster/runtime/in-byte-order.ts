@@ -2,7 +2,7 @@ import type { Timers } from "../../ports/timers.ts";
 
 const SORTED_AT_ONCE_MAX = 10_000;
 
-/** A merge sort that yields to the event loop, and drops repeats. */
+/** A merge sort that yields to the event loop, and drops duplicates. */
 export async function inByteOrder<Text extends string>(
   timers: Pick<Timers, "yieldIfDue">,
   texts: readonly Text[],

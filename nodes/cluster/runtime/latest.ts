@@ -1,9 +1,9 @@
 import { Notifier } from "./notifier.ts";
 
 /**
- * A mailbox that holds only the newest value of each kind, for news that makes older news of its kind worthless, such
- * as how far somebody has come. However slow its only reader is, nothing piles up. Kinds come out in the order in which
- * they were first put since they were last read.
+ * A single-reader mailbox that keeps only the newest value of each kind, for messages that supersede earlier ones, such
+ * as acknowledgements. Memory is bounded however slow the reader is. Kinds are delivered in the order in which they
+ * became unread.
  */
 export class Latest<Value extends { readonly kind: string }> implements AsyncIterable<Value> {
   readonly #notifier = new Notifier();
@@ -15,7 +15,7 @@ export class Latest<Value extends { readonly kind: string }> implements AsyncIte
     this.#notifier.notify();
   }
 
-  /** Ends the reading; what was not read is dropped. */
+  /** Ends the iteration, and drops unread values. */
   close(): void {
     this.#closing.abort(new Error("the mailbox is closed"));
   }

@@ -1,6 +1,6 @@
 /**
- * Work that is not waited for where it begins. It must handle every failure of disks and peers itself. A rejection is
- * our own mistake: nobody catches it, so it ends the process.
+ * Tracks background tasks, so that a shutdown can wait for them. A task must handle disk and peer failures itself. A
+ * rejection is a bug: it is not caught, and ends the process.
  */
 export class Tasks {
   readonly #running = new Set<Promise<void>>();
@@ -10,7 +10,7 @@ export class Tasks {
     this.#running.add(running);
   }
 
-  /** Resolves when nothing runs any more, including what was begun meanwhile. */
+  /** Resolves when all tasks have finished, including those started meanwhile. */
   async ended(): Promise<void> {
     while (this.#running.size > 0) await Promise.all(this.#running);
   }

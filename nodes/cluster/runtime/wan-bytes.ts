@@ -4,11 +4,11 @@ import type { Telemetry } from "../../ports/telemetry.ts";
 export type WanBytes = {
   readonly source: Region;
   readonly target: Region;
-  /** Layers and configurations; manifests that are too large for their op; all other metadata. */
+  /** `blob`: layers and configs. `manifest`: those too large for their op. `changes`: all other metadata. */
   readonly kind: "blob" | "manifest" | "changes";
 };
 
-/** Counts what was received, unless it never left the region. */
+/** Counts bytes received from another region; ignores traffic within a region. */
 export function countWanBytes(telemetry: Telemetry, { source, target, kind }: WanBytes, bytes: number): void {
   if (source !== target) telemetry.count("meridian_wan_bytes_total", { source, target, kind }, bytes);
 }

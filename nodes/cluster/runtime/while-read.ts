@@ -7,10 +7,10 @@ import { IdleTimeout } from "./idle-timeout.ts";
 const UNREAD_MS_MAX = 60_000;
 
 /**
- * Yields `frames` for as long as the caller reads them, has not hung up (`signal`), and the node runs. One that stops
- * reading and stays connected would keep its place among the few sessions for ever, and with its scans old tables on
- * the disk. `release` is called once, when the frames have ended or were left unread for too long.
- * @throws {RegistryError} `TOOMANYREQUESTS` to a caller that reads on after that: it may try again.
+ * Yields `frames` until the caller stops reading, disconnects (`signal`), or the node stops. A stalled reader would
+ * hold a session slot for ever, and its iterators would keep LevelDB from deleting old files. `release` is called once,
+ * when the frames end or the reader times out.
+ * @throws {RegistryError} `TOOMANYREQUESTS` if the caller reads after the timeout; it may retry.
  */
 export async function* whileRead<Frame>(
   deps: { readonly clock: Clock; readonly timers: Timers },
@@ -23,7 +23,7 @@ export async function* whileRead<Frame>(
   const unread = new IdleTimeout(deps, UNREAD_MS_MAX, () => {
     session.isGivenUp = true;
     release();
-    // To close a scan reads from it, and what goes wrong there concerns nobody any more.
+    // Closing a scan can fail with a read error, which no longer matters.
     frames.return().catch(() => undefined);
   });
   // The node may stop while the caller is not reading.

@@ -11,20 +11,20 @@ import { alignedMs } from "./schedule.ts";
 import { Tasks } from "./tasks.ts";
 
 const RETRY: Backoff = { firstMs: 1_000, maxMs: 30_000 };
-/** A step that took longer has mostly waited, and has not kept clients from the processor. */
+/** The longest pause between busy steps. A longer step has mostly waited for I/O, not used the CPU. */
 const REST_MS_MAX = 250;
 
-/** `busy`: there is more to do at once. `done`: there will never be. */
+/** `busy`: more work is ready. `idle`: wait for more. `done`: the worker has finished for good. */
 export type Progress = "busy" | "idle" | "done";
 
 export type Worker = {
-  /** A label of metrics. */
+  /** Used as a metric label. */
   readonly name: string;
   /** Does one step. If it throws, it runs again after a back-off. */
   readonly work: (signal: AbortSignal) => Promise<Progress>;
   /** Called after an `idle` step. Must end when `signal` aborts. */
   readonly waitForWork: (signal: AbortSignal) => Promise<void>;
-  /** Items that are known to wait. Reads memory only. */
+  /** The number of items known to be waiting. Reads memory only. */
   readonly backlog?: () => number;
   /** For a worker that records or delivers events: how long the oldest has been waiting. Reads memory only. */
   readonly eventDelayMs?: () => number;
@@ -99,7 +99,7 @@ export class Workers {
     });
   }
 
-  /** Runs a task beside the steps of a worker. A stop waits for it, and it must handle its own failures. */
+  /** Starts a background task. `stop` waits for it, and it must handle its own failures. */
   begin(task: () => Promise<void>): void {
     this.#tasks.begin(task);
   }
@@ -156,7 +156,7 @@ export class Workers {
     }
   }
 
-  /** A busy worker rests for as long as it has worked, which leaves time for clients. */
+  /** A busy worker pauses for as long as it has worked, which leaves time for clients. */
   async #step(entry: Entry): Promise<void> {
     const { clock, timers } = this.#deps;
     const startedMs = clock.monotonicMs();
@@ -169,7 +169,7 @@ export class Workers {
     await pause(timers, Math.min(REST_MS_MAX, Math.max(1, clock.monotonicMs() - startedMs)), this.signal);
   }
 
-  /** @throws {InvariantError} which is our own mistake, and ends the process. */
+  /** Rethrows an `InvariantError`, which is a bug and ends the process. */
   #recordFailure(entry: Entry, cause: unknown): void {
     if (cause instanceof InvariantError) throw cause;
     const { clock, telemetry } = this.#deps;

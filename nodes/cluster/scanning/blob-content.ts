@@ -3,7 +3,7 @@ import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { Transfers } from "../transfer/transfers.ts";
 
-/** Reads blobs for the node itself, from here or from a peer. Gates do not apply, but `never` does. */
+/** Reads local or remote blobs for internal use. Pull gates do not apply, but the policy's `never` rules do. */
 export class BlobContent {
   readonly #transfers: Pick<Transfers, "fetchBlob" | "residency">;
 

@@ -1,7 +1,7 @@
 /**
- * Decides what gates and scans may leave out. Media types, tags, subjects and annotations are the pusher's choice, so
- * they can make a manifest an image but never exempt it: that takes the bytes of its config or layers. The config alone
- * would not do, because cosign and BuildKit give their documents the config of an image.
+ * Decides which manifests are exempt from gates and scans. Media types, tags, subjects and annotations are the pusher's
+ * choice, so they can make a manifest an image but never exempt it: that takes the bytes of its config or layers. The
+ * config alone is not enough, because cosign and BuildKit give their documents the config of an image.
  */
 import { LRUCache } from "lru-cache";
 import { InvariantError } from "../../../shared/invariant.ts";
@@ -30,7 +30,7 @@ const CACHE = { maxSize: 50_000, sizeCalculation: () => 1 };
 
 type Source = { readonly images: ImageReader; readonly signal: AbortSignal };
 
-/** The bytes that would decide cannot be had now. */
+/** A blob that is needed to classify the manifest cannot be read now. */
 export class UnclassifiedError extends Error {}
 
 export class Classifier {
@@ -42,12 +42,12 @@ export class Classifier {
     this.#content = content;
   }
 
-  /** Reports whether a runtime may be able to run it. @throws {UnclassifiedError} */
+  /** Reports whether a runtime may be able to run the manifest. @throws {UnclassifiedError} */
   async isImage(source: Source, { digest, kind, manifest }: Labelled): Promise<boolean> {
     if (kind === "image") return true;
     if (manifest?.kind !== "image" || !mayBeImage(manifest)) return false;
     const { result, isNoImage } = (await source.images.ownVerdict(digest)) ?? {};
-    // Before the result, because earlier releases scan a model as an image.
+    // Check for an ML model before trusting a scan result, because earlier releases scan models as images.
     if (isNoImage !== true && (await this.#isModel(source, manifest))) return false;
     if (result !== undefined || isNoImage === true) return result !== undefined;
 
@@ -58,7 +58,7 @@ export class Classifier {
     return await this.#configMayMatch(source, manifest.config, (bytes) => listsOtherLayers(bytes, manifest.layers));
   }
 
-  /** Reports whether it is called a signature, SBOM or the like, and has only documents. @throws {UnclassifiedError} */
+  /** Whether it claims to be a signature, SBOM or similar, and has only documents. @throws {UnclassifiedError} */
   async isAttachment(source: Source, leaf: Labelled): Promise<boolean> {
     const { kind, manifest } = leaf;
     if (kind !== "attachment" || manifest?.kind !== "image" || (await this.isImage(source, leaf))) return false;
@@ -68,11 +68,11 @@ export class Classifier {
     return true;
   }
 
-  /** Reports whether it is called a BuildKit cache, and has no config that a runtime could use. @throws {UnclassifiedError} */
+  /** Whether it claims to be a BuildKit cache, and has no runnable config. @throws {UnclassifiedError} */
   async isBuildCache(source: Source, { manifest }: Labelled): Promise<boolean> {
     const cache = buildCacheOf(manifest);
     if (cache === undefined) return false;
-    // Each layer of a cache asks about all earlier caches that have it too.
+    // Cached, because the pull of each layer checks all earlier build caches that share it.
     const key = `${source.images.repo}@${cache.config.digest}`;
     if (this.#cacheConfigs.has(key) && !isExternal(cache.config)) return true;
     if (await this.#configMayMatch(source, cache.config, hasRootFilesystem)) return false;
@@ -80,7 +80,7 @@ export class Classifier {
     return true;
   }
 
-  /** A runtime has to unpack every layer that the config lists, and fails at the weights. */
+  /** An ML model cannot run: a runtime must unpack every layer that the config lists, and fails at the weights. */
   async #isModel(source: Source, manifest: ImageManifest): Promise<boolean> {
     const { config, layers } = manifest;
     if (!claimsModel(manifest) || config.digest === EMPTY_JSON || layers.some(isExternal)) return false;

@@ -1,7 +1,8 @@
 /**
- * Tells from three bytes for each ID and package whether an image may match a search. The filter is a sorted list of
- * words: 21 bits of the term's hash, then its worst severity. With 300 terms it errs for one image in 7,000, and never by
- * leaving one out. Each image has its own hash function, so that those with the same base do not all err together.
+ * A probabilistic filter, with three bytes per vulnerability ID and package, that tests whether an image may match a
+ * search. The filter is a sorted list of words: 21 bits of the term's hash, then its worst severity. With 300 terms one
+ * image in 7,000 is a false positive; there are no false negatives. Each image has its own hash function, so that those
+ * with the same base do not share false positives.
  */
 import { crc32 } from "node:zlib";
 import { SEVERITIES, type Severity } from "../../../shared/api/scans.ts";
@@ -14,7 +15,7 @@ const RANK_BITS = 3;
 /** The hash of a term that every finding has. */
 const ANY = 0;
 
-/** Names match whole, in any case. `severity` includes all that are worse. */
+/** Names match in full, ignoring case. `severity` includes all that are worse. */
 export type FindingQuery = {
   readonly id?: string | undefined;
   readonly package?: string | undefined;
@@ -45,7 +46,7 @@ export function filterOf(digest: string, findings: readonly ListedFinding[]): Ui
   return filter;
 }
 
-/** Returns the test of a filter. The ID and the package that pass it may belong to different findings. */
+/** Returns a predicate on filters. The ID and the package that pass it may belong to different findings. */
 export function mayMatch(query: FindingQuery): (filter: Uint8Array) => boolean {
   const [terms, rank] = [termsOf(query), rankOf(query)];
   return (filter) => filter.length > 0 && terms.every((term) => rankIn(bufferOf(filter), term) <= rank);

@@ -17,14 +17,14 @@ export type Labelled = { readonly digest: Digest; readonly kind: ContentKind; re
 export type Leaf = Labelled & { readonly platform: Platform | undefined };
 
 /**
- * Reports whether an index lists it as BuildKit lists attestations. No runtime selects such an entry, and it is gated by
- * itself, so the index need not wait for its content, which a region that pulls only images does not have.
+ * Reports whether an index lists the leaf as BuildKit lists attestations. No runtime selects such an entry, and it is
+ * gated by itself, so the index need not wait for its content, which a region that pulls only images does not have.
  */
 export function isListedAttestation({ kind, platform }: Leaf, leaves: readonly Leaf[]): boolean {
   return kind === "attachment" && platform?.os === "unknown" && leaves.some((leaf) => leaf.kind === "image");
 }
 
-/** What scans and gates ask of the metadata of one repository. */
+/** The metadata queries that scans and pull gates make in one repository. */
 export class ImageReader {
   readonly repo: RepositoryName;
   manifestsRead = 0;
@@ -52,7 +52,7 @@ export class ImageReader {
     return { digest, manifest, kind: isUnknown && hasImageFields(record.bytes) ? "image" : contentKindOf(manifest) };
   }
 
-  /** Bytes are not read through this reader. This makes a cached answer end when the blob is deleted. */
+  /** Reads the blob's register only to record a dependency, so that deleting the blob invalidates a cached answer. */
   async dependOnBlob(digest: Digest): Promise<void> {
     await this.#reader.register({ kind: "blob", repo: this.repo, digest });
   }
@@ -61,7 +61,7 @@ export class ImageReader {
     return await storedVerdict(this.#reader, { repo: this.repo, digest });
   }
 
-  /** Has the best result that any copy of the image has. */
+  /** Returns this repository's verdict, with the best result from any repository that has the image. */
   async verdict(digest: Digest): Promise<Verdict | undefined> {
     const own = await this.ownVerdict(digest);
     const best = await bestResult(this.#reader, { repo: this.repo, digest });
@@ -69,7 +69,7 @@ export class ImageReader {
   }
 
   /**
-   * Returns the manifest itself, or for an index all that is below it and is no index. It follows what a runtime may
+   * Returns the manifest itself, or for an index all its non-index descendants. It follows what a runtime may
    * select, not the graph's parts: those omit entries that are hosted elsewhere, and descend into unknown types.
    */
   async leavesOf(root: Digest): Promise<readonly Leaf[]> {
@@ -173,7 +173,7 @@ export class ImageReader {
     return dated.toSorted((left, right) => left.pushedMs - right.pushedMs).map(({ digest }) => digest);
   }
 
-  /** A manifest of an unknown type is not inspected, so it must not open the blobs that it lists. */
+  /** A manifest of an unknown type is not inspected, so it must not grant access to the blobs that it lists. */
   async #asParent(digest: Digest): Promise<readonly Labelled[]> {
     const manifest = await this.manifest(digest);
     return manifest === undefined || manifest.kind === "opaque"

@@ -1,4 +1,4 @@
-/** What the vulnerability index says of an image: the same result that the gate goes by. */
+/** Builds the entries of the vulnerability index, from the same scan results that the pull gate uses. */
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
 import { NO_BYTES } from "../../../shared/encoding/bytes.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
@@ -21,7 +21,7 @@ const READ_CONCURRENCY = 8;
 
 export const ENTRY_FLAGS = { unscanned: 1, withGaps: 2, truncated: 4, withoutPackages: 8 } as const;
 
-/** Includes the copies of the manifests, which share their results. */
+/** Also covers the same manifests in other repositories, which share their results. */
 export async function editsFor(store: Store, names: readonly ManifestName[]): Promise<IndexEdits> {
   const reader = new MetadataReader((await unlessDamaged(PrefetchedView.around(store, inKeyOrder(names)))) ?? store);
   const edits: IndexEdits = new Map();
@@ -36,7 +36,7 @@ export async function editsFor(store: Store, names: readonly ManifestName[]): Pr
   return edits;
 }
 
-/** Returns the manifests that may have gone by the result of a deleted one. */
+/** Adds one image's edits. For a deleted image, returns the copies that may have relied on its result. */
 async function edit(reader: MetadataReader, image: ManifestName, edits: IndexEdits): Promise<readonly ManifestName[]> {
   if ((await reader.manifestLink(image.repo, image.digest)) === undefined) {
     edits.set(entryName(image), undefined);
@@ -63,7 +63,7 @@ async function possibleCopies(reader: MetadataReader, digest: Digest): Promise<r
   return await Array.fromAsync(reader.repositoriesOfBlob(config.digest), (repo) => ({ repo, digest }));
 }
 
-/** Goes by the manifest's labels until a scanner has read the content. */
+/** Trusts the manifest's media types until a scanner has read the content. */
 async function needsScan(reader: MetadataReader, image: ManifestName, verdict: Verdict = {}): Promise<boolean> {
   if (verdict.isNoImage === true) return false;
   const labelled = await new ImageReader(reader, image.repo).labelled(image.digest);

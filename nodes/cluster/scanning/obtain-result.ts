@@ -1,4 +1,4 @@
-/** Gets an image's result in the cheapest way that equals a scan of its layers: from a copy, its SBOM, or the layers. */
+/** Gets a scan result in the cheapest valid way: from another repository's copy, the stored SBOM, or the layers. */
 
 import { isExternal, isSupported } from "../../../shared/oci/descriptor.ts";
 import { type Digest, digestOf, parseDigest } from "../../../shared/oci/digest.ts";
@@ -34,7 +34,7 @@ export type ObtainedResult = Pick<ImageScan, "report" | "sbom"> & {
   readonly summary: Omit<ScanResult, "report" | "sbom">;
 };
 
-/** `requests` are those that were open when the attempt began. */
+/** `requests` are the IDs of the rescan requests that were open when the attempt began. */
 export type ScanTarget = ManifestName & { readonly requests: readonly string[] };
 
 type Context = ObtainResultDeps & { readonly databaseMs: number; readonly signal: AbortSignal };
@@ -44,7 +44,7 @@ export async function obtainResult(context: Context, name: ScanTarget): Promise<
   const copied = await copyResult(context, name);
   if (copied !== undefined) return copied;
   const scanned = await scan(context, name);
-  // Another node may have scanned a copy meanwhile, and no two SBOMs are alike.
+  // Prefer a result that another node stored meanwhile: two scans never produce identical SBOMs.
   return (await copyResult(context, name)) ?? scanned;
 }
 
@@ -93,7 +93,7 @@ async function scan(context: Context, name: ScanTarget): Promise<ObtainedResult>
   const unread = gapHiding(summary, last);
   if (unread !== undefined) throw new Error(unread.message);
 
-  // Trivy stamps all that it writes, so the old bytes are kept while they say the same.
+  // Trivy timestamps its output, so keep the old bytes while the findings are unchanged.
   const isSame = last?.fingerprint === fingerprint && JSON.stringify(last.gaps) === JSON.stringify(gaps);
   const kept = async (part: "report" | "sbom"): Promise<Uint8Array | undefined> =>
     isSame && last.sbomSuffices === sbomSuffices ? await readIfPossible(context, repo, last[part]) : undefined;
@@ -118,7 +118,7 @@ async function openImage(
 
   const blobs = new Set<Digest>();
   for (const part of [parsed.config, ...parsed.layers].filter(isSupported)) {
-    // A layer that was deleted fails the scan: a result without it would pass for that of every copy.
+    // A layer that was deleted fails the scan: a result without it would be shared with every copy.
     const isRequired = !isExternal(part) && !absentParts.includes(part.digest);
     if (isRequired || (await metadata.reader.linksBlob(repo, part.digest))) blobs.add(part.digest);
   }
@@ -135,7 +135,7 @@ async function openImage(
   };
 }
 
-/** What was deleted, or is out of reach, is made again. */
+/** Returns `undefined` for a deleted or unreachable blob, which the caller then regenerates. */
 async function readIfPossible(
   { content, signal }: Context,
   repo: RepositoryName,

@@ -1,6 +1,6 @@
 /**
- * The packages and fixes in a verdict, so that a node can search them without the report. They are compressed, because
- * every new database writes and replicates every verdict again.
+ * Packs the packages and fixes in a verdict, so that a node can search them without the report. They are compressed,
+ * because every new database writes and replicates every verdict again.
  */
 import { deflateRawSync, inflateRawSync } from "node:zlib";
 import { type Finding, SEVERITIES } from "../../../shared/api/scans.ts";
@@ -13,7 +13,7 @@ const FINDINGS_MAX = 20_000;
 /** Names and versions come from the image, so their length is the pusher's choice. */
 const FIELD_LENGTH_MAX = 256;
 
-/** `findings` has the most severe first, and loses its end if it is too long. */
+/** `findings` must have the most severe first, because the list is truncated to fit. */
 export function packFindings(findings: readonly Finding[]): NonNullable<ScanResult["findings"]> {
   const lines = findings.slice(0, FINDINGS_MAX).map(lineOf);
   for (let kept = lines.length; ; kept = Math.floor(kept * 0.75)) {
@@ -22,7 +22,7 @@ export function packFindings(findings: readonly Finding[]): NonNullable<ScanResu
   }
 }
 
-/** Returns all that the result lists, the most severe first. Where it has no package, the ID stands alone. */
+/** Returns the result's findings, the most severe first. Those that were not packed have only ID and severity. */
 export function listedFindings({ findings, ids }: Pick<ScanResult, "findings" | "ids">): readonly ListedFinding[] {
   const text = findings === undefined ? "" : inflateRawSync(Buffer.from(findings.packed, "base64")).toString();
   const detailed = text === "" ? [] : text.split("\n").map(findingOf);

@@ -66,7 +66,7 @@ async function scan(deps: ScanImageDeps, name: ScanTarget, database: Database, s
 
   const obtained = await obtainResult({ ...deps, databaseMs: database.builtMs, signal }, name);
   const unread = obtained.summary.gaps?.find(({ kind }) => kind === "partial");
-  // An older node would take the result for a whole one, and serve what `unscanned: block` has refused so far.
+  // An older node would treat a partial result as complete, and serve what `unscanned: block` has refused so far.
   if (unread !== undefined && outdatedMembers(deps, "scanGaps").length > 0) throw new Error(unread.message);
   await verdicts.recordResult(name, obtained, signal);
   telemetry.count("meridian_scans_total", { result: obtained.how });

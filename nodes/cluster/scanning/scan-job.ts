@@ -12,7 +12,7 @@ import { bestResult, isSettled, scanRequests } from "./shared-results.ts";
 const RETRY: Backoff = { firstMs: 10_000, maxMs: 6 * 60 * 60_000 };
 
 export type ScanJob = ManifestName & {
-  /** `forget`: the image was deleted, and its verdict and reports follow it. */
+  /** `forget`: the image was deleted, and its verdict and reports must be deleted too. */
   readonly kind: "scan" | "forget";
   readonly pushedIn: string;
   readonly failures: number;
@@ -20,9 +20,9 @@ export type ScanJob = ManifestName & {
   readonly pushedMs: number;
   /** `undefined` before the first scan. */
   readonly lastTriedMs: number | undefined;
-  /** The requests that it answers. With any, the layers are read. */
+  /** The rescan requests that this job serves. With any, the layers are scanned instead of the SBOM. */
   readonly requests: readonly string[];
-  /** Goes first if it is alive. */
+  /** The node that should scan, if it is alive. */
   readonly preferred?: string | undefined;
 };
 
@@ -50,7 +50,7 @@ export async function jobFor(
   if (written.value.kind !== "manifest") return verdict === undefined ? undefined : { ...job, kind: "forget" };
 
   if (job.requests.length > 0) {
-    // Somebody is waiting. The node that made the result has a database that is new enough to replace it.
+    // A user is waiting. The node that made the result has a database that is new enough to replace it.
     const preferred = (await bestResult(reader, job))?.result.node;
     return { ...job, preferred, pushedMs: Number.MAX_SAFE_INTEGER, lastTriedMs: undefined };
   }

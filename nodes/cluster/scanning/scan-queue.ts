@@ -1,6 +1,7 @@
 /**
  * Runs the scans that are due on this node, a few at a time. It holds a window of the outstanding ones: the most urgent
- * of those that are due, and the next to become due. When the turn of one outside it comes, it has all offered again.
+ * of those that are due, and the next to become due. When a scan outside the window is next, it refills from the
+ * pending set.
  */
 import { NO_LABELS } from "../../../shared/api/metrics.ts";
 import type { ClusterMember } from "../../../shared/cluster/member.ts";
@@ -24,7 +25,7 @@ import { Shortlist } from "./shortlist.ts";
 const TAKEOVER_TIMEOUTS = 3;
 const RETRY_MS = 30_000;
 export const POLL_PERIOD_MS = 1_000;
-/** This many scans pay for one pass over the pending set. */
+/** The window's size. One pass over the pending set is amortized over this many scans. */
 const WINDOW_SCANS = 4_096;
 
 export type ScanQueueDeps = ScanImageDeps & {
@@ -33,18 +34,18 @@ export type ScanQueueDeps = ScanImageDeps & {
   readonly windowScans: number | undefined;
 };
 
-/** `rank` is this node's place among the scanners; `sinceMs` is when the job entered the window. */
+/** `rank` is this node's position in the scanner order; `sinceMs` is when the job entered the window. */
 type PlannedScan = { readonly job: ScanJob; readonly rank: number; readonly sinceMs: number; readonly dueMs: number };
 
 export class ScanQueue implements Worker {
   readonly name = "scanner";
-  /** Lets the verdicts arrive that others have made while this node was down. */
+  /** Time to receive the verdicts that other nodes wrote while this one was down. */
   readonly startDelayMs = 1_000;
   readonly #deps: ScanQueueDeps;
   readonly #source: Subscription;
   readonly #due: Shortlist<PlannedScan>;
   readonly #waiting: Shortlist<PlannedScan>;
-  /** Names by digest. A copy in another repository waits, and then takes over the result. */
+  /** Manifest names by digest. The same image in another repository waits, and then reuses the result. */
   readonly #running = new Map<string, string>();
   readonly #tasks = new Tasks();
   readonly #changed = new Notifier();
@@ -124,7 +125,7 @@ export class ScanQueue implements Worker {
     this.#running.set(taken.job.digest, key);
     let later: PlannedScan | undefined;
     try {
-      // Another node may have done it while it was queued.
+      // Another node may have run the scan while it was queued.
       const job = await jobFor(metadata.reader, taken.job, this.#database.builtMs);
       const planned = job && this.#plan(job, taken.sinceMs);
       if (planned === undefined || planned.dueMs > clock.wallMs()) later = planned;
@@ -148,11 +149,11 @@ export class ScanQueue implements Worker {
     return rank < 0 ? undefined : { job, rank, sinceMs, dueMs: rank === 0 ? job.notBeforeMs : takeoverMs };
   }
 
-  /** Returns the members that take turns. Has all scans planned again if anything that plans rest on has changed. */
+  /** Returns the eligible scanners. Replans all scans if they, the database or the `never` rules have changed. */
   #refreshScanners(): readonly ClusterMember[] {
     const { membership, policy } = this.#deps;
     const members = outdatedMembers(this.#deps).length > 0 ? [] : membership.members();
-    // What an older release scans has to be scanned again, so its turn is not waited for.
+    // Skip scanners of an older release: their results would have to be redone.
     const older = new Set(outdatedMembers(this.#deps, "scanGaps").map(({ name }) => name));
     const scanners = members.filter((one) => hasScanner(one) && one.status === "alive" && !older.has(one.node));
     const never = this.#neverHashes.getOrInsertComputed(policy.current(), (one) => fingerprintOf(one.neverRules).hash);
@@ -181,8 +182,8 @@ export class ScanQueue implements Worker {
 }
 
 /**
- * First scans lead, the latest push first: somebody is waiting for it. Then come this node's own repeated scans, and
- * then those that it takes over. The longest untried goes first, so that frequent databases starve no image.
+ * First scans have priority, the latest push first: a user is waiting for it. Then come this node's own repeated scans,
+ * and then those that it takes over. The least recently tried goes first, so that database updates starve no image.
  */
 function orderOf({ job: { pushedMs, lastTriedMs }, rank }: PlannedScan): number {
   return lastTriedMs === undefined ? -pushedMs : lastTriedMs * (rank + 1);

@@ -92,7 +92,7 @@ export class ScanWatcher {
     const job = isBarred ? undefined : await jobFor(metadata.reader, name, this.#lastBuiltMs ?? 0);
     if (job === undefined) this.#subscription.pending.delete(name);
     else this.#subscription.pending.add(name);
-    // Without a database a first scan fails, which tells its user why, and a repeated one waits.
+    // Without a database, a first scan runs and fails, so that the user sees why. A rescan waits.
     const isOutage = job !== undefined && this.#queue.database.problem !== undefined;
     this.#queue.offer(name, isOutage ? await jobFor(metadata.reader, name, 0) : job);
   }

@@ -1,7 +1,7 @@
 /**
- * The result of a scan belongs to the digest. It is stored for each repository, where older releases and events look for
- * it, and shared among those that have the whole image. Whoever has the layers could scan them, so this reveals nothing
- * of another repository. Failures are not shared: their causes may name one.
+ * The result of a scan belongs to the digest. It is stored for each repository, where older releases and events look
+ * for it, and shared among those that have the complete image. Anyone with the layers could scan them, so this reveals
+ * nothing of another repository. Failures are not shared: their causes may name one.
  */
 import { winnerOf } from "../../../shared/crdt/register.ts";
 import { absentPartsOf } from "../../../shared/crdt/sparse.ts";
@@ -29,7 +29,7 @@ export async function storedVerdict(reader: MetadataReader, image: ManifestName)
   return verdictOf(await reader.document(VERDICTS, formatManifestName(image)));
 }
 
-/** Returns the open requests to read the layers again, also those in a version that lost against a concurrent one. */
+/** Returns the open rescan requests, also those in a version that lost against a concurrent one. */
 export async function scanRequests(reader: MetadataReader, image: ManifestName): Promise<readonly string[]> {
   const { versions } = await reader.document(VERDICTS, formatManifestName(image));
   return versions.flatMap(({ value }) => value?.request ?? []);

@@ -1,6 +1,6 @@
 type Entry<Item> = { readonly item: Item; readonly order: number };
 
-/** Keeps the items that come first, at least `length` and at most twice as many. Of the others it knows where they begin. */
+/** A bounded priority list: keeps the `length` to `2 * length` lowest-order items, and the lowest order dropped. */
 export class Shortlist<Item> {
   readonly #length: number;
   readonly #entries = new Map<string, Entry<Item>>();

@@ -66,13 +66,14 @@ export class VerdictStore {
 
   async recordFailure(image: ScanTarget, failure: Failure): Promise<void> {
     await this.#record(image, failure.databaseMs, async (_, { failure: last, ...rest } = {}) => {
-      // A newer database cuts the back-off short. Scanners whose databases differ must not do so in turns.
+      // A newer database resets the backoff. Store the newest, so scanners with different ones do not keep resetting
+      // it.
       const databaseMs = Math.max(failure.databaseMs, last?.databaseMs ?? 0);
       return { ...rest, failure: { ...failure, databaseMs, attempts: (last?.attempts ?? 0) + 1 } };
     });
   }
 
-  /** Leaves results and failures in force. */
+  /** Records a rescan request. Existing results and failures stay in force. */
   async recordRequest(images: readonly ManifestName[], request: string): Promise<CausalToken | undefined> {
     const { token } = await this.#deps.metadata.transact(SCANNER_ACTOR, async (transaction) => {
       for (const image of images) {
@@ -166,8 +167,8 @@ async function replace(
 }
 
 /**
- * A requested result may have the same database as those of the copies, which would then keep theirs, and bring the old
- * SBOM back with the next database. Returns the referrers of the results that it replaces.
+ * Copies a rescan's result to other repositories. With the same database they would keep their own, and bring the old
+ * SBOM back with the next database. Returns the replaced results' referrers.
  */
 async function passToCopies(transaction: Transaction, image: ManifestName, result: ScanResult): Promise<string[]> {
   const replaced: string[] = [];

@@ -1,10 +1,10 @@
-/** Following and exporting as one list of rules, with their gauges. */
+/** Combines the policy's `follow` and `exports` rules into one list, and publishes their gauges. */
 import type { SyncReport, SyncRule } from "../../../shared/api/sync.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { Workers } from "../runtime/worker.ts";
 import type { SyncWork } from "./sync-work.ts";
 
-/** The gauges have a worker of their own, because one that is behind may be stuck. */
+/** The gauges have their own worker, because a lagging worker may be stuck and unable to update them. */
 const GAUGE_PERIOD_MS = 5_000;
 
 type Deps = Pick<Ports, "clock" | "telemetry"> & { readonly workers: Pick<Workers, "every"> };
@@ -31,14 +31,14 @@ export class SyncRules implements SyncWork {
     return this.#works.flatMap((work) => work.reports());
   }
 
-  /** One after the other, so that an export sees what a follow has just brought. */
+  /** Runs sequentially, so that an export sees the images that a follow rule has just fetched. */
   async runNow(signal: AbortSignal): Promise<readonly SyncReport[]> {
     const reports: SyncReport[] = [];
     for (const work of this.#works) reports.push(...(await work.runNow(signal)));
     return reports;
   }
 
-  /** A rule that another node has taken over loses its series here, or its alert would never end. */
+  /** Deletes the series of a rule that another node has taken over, or its alert would never clear. */
   #setGauges(): void {
     const { clock, telemetry } = this.#deps;
     const reports = new Map(this.reports().map((report) => [report.rule, report]));

@@ -47,13 +47,13 @@ export type FetchBlobDeps = UpstreamRoutesDeps &
   };
 
 export type PrefetchHints = {
-  /** In bytes. It may be a client's claim, so it only decides how the blob travels. */
+  /** In bytes. It may be a client's claim, so it only decides whether the blob is batched. */
   readonly size?: number | undefined;
   /** The repository for which the blob is wanted. It matters while no manifest names the blob. */
   readonly repo?: RepositoryName | undefined;
   /** Copies of one lane may wait for each other, but not for those of another. */
   readonly lane?: string;
-  /** Whether it is part of a backlog, which other copies may pass. */
+  /** Whether this copies an existing image, so that copies of new pushes may overtake it. */
   readonly isBackfill?: boolean;
 };
 
@@ -61,22 +61,23 @@ type Demand = {
   readonly repo: RepositoryName | undefined;
   readonly digest: Digest;
   readonly priority: Priority;
-  /** `fetcher`: a peer wants it from the upstream. The default is `pull`. */
+  /** `fetcher`: a peer asks this node to download the blob from the upstream. The default is `pull`. */
   readonly purpose?: "pull" | "copy" | "fetcher";
   readonly isRelay?: boolean;
-  /** The bytes will be taken for those of `repo`, so it needs a proof also if this node knows no manifest that names them. */
+  /** The bytes will be served for `repo`, so its upstream must verify them even if no manifest here names them. */
   readonly needsGrant?: boolean;
   readonly isBackfill?: boolean;
 };
 
 /**
- * Fetches blobs from other nodes and upstreams, with one transfer for each digest, however many readers wait for it. A blob
- * that is unproven below a prefix has a further transfer for that prefix, whether or not it is stored here.
+ * Fetches blobs from other nodes and upstreams, with one transfer for each digest, however many readers wait for it. A
+ * blob that an upstream has not yet been verified to have gets a separate transfer from that upstream, whether or not
+ * it is stored here.
  */
 export class FetchBlob {
   readonly #deps: FetchBlobDeps;
   readonly #transfers = new Map<string, StoringTransfer>();
-  /** Includes transfers that can't be joined any more and are clearing up. */
+  /** Includes transfers that can't be joined any more and are cleaning up. */
   readonly #unfinished = new Set<BlobTransfer>();
   readonly #scheduler = new TransferScheduler();
   readonly partials: PartialBlobs;
@@ -110,7 +111,7 @@ export class FetchBlob {
   }
 
   /**
-   * Resolves as soon as one holder is known; the bytes follow while they are read. They are stored if there is room.
+   * Resolves as soon as one holder is known; the bytes follow while they are read. They are stored if space allows.
    *
    * @throws {RegistryError} `BLOB_UNKNOWN` when no node that can be reached knows that `repo` has the blob;
    * `UNAVAILABLE`, with the likely holders, when `repo` has it but no node that can be reached holds the bytes.
@@ -129,14 +130,14 @@ export class FetchBlob {
     return await this.#open({ repo, digest, priority: "client", needsGrant: isLinked }, signal);
   }
 
-  /** Reads `span` from the blob's other holders, without this node's disk or bucket. It costs the whole blob. */
+  /** Reads `span` from the blob's other holders, without this node's disk or bucket. Transfers the whole blob. */
   stream(repo: RepositoryName, blob: SizedBlob, span: ByteSpan, signal: AbortSignal): AsyncIterable<Uint8Array> {
     const { digest, size } = blob;
     const read = { digest, size, span, beginning: undefined };
     return this.#streamThrough.read({ repo, digest, proof: undefined }, read, signal);
   }
 
-  /** Opens a blob for a node that takes this one for the blob's gateway, or for its fetcher. */
+  /** Opens a blob for a peer that uses this node as the blob's gateway, or to download it from the upstream. */
   async relay(demand: Omit<Demand, "isRelay" | "isBackfill">, signal: AbortSignal): Promise<FetchedBlob> {
     const { repo, digest } = demand;
     if (repo !== undefined && this.#deps.cachedBlobs.upstreamOf(repo) !== undefined) {
@@ -151,7 +152,7 @@ export class FetchBlob {
     return { ...blob, close };
   }
 
-  /** Downloads a blob of a manifest that is not stored yet, and marks it as sent. It goes on after `signal` aborts. */
+  /** Verifies, by downloading it, that the upstream has a blob of a not yet stored manifest. Outlives `signal`. */
   async prove(from: UpstreamRepository, { digest, size }: SizedBlob, signal: AbortSignal): Promise<void> {
     const { metadata, clock } = this.#deps;
     const claimed = { from, digest, size, authors: [metadata.self.node], cachedAtMs: clock.wallMs() };
@@ -169,7 +170,7 @@ export class FetchBlob {
     if (!this.isUnderWay(digest) && !this.#stopping.signal.aborted) this.#begin(repo, digest);
   }
 
-  /** Resolves when the blobs whose last bytes clients may have already are stored and marked, or have failed. */
+  /** Waits for transfers that are verified, so that clients may have all bytes, but are not yet committed. */
   async settled(signal: AbortSignal): Promise<void> {
     const verified = this.#transfers.values().filter(({ target }) => target.blob?.isVerified === true);
     await unlessAborted(Promise.allSettled(verified.map(async ({ finished }) => await finished)), signal);
@@ -179,7 +180,7 @@ export class FetchBlob {
     return this.#transfers.has(digest) || this.#batches.has(digest);
   }
 
-  /** Returns how far the transfer of the blob has come; 0 without one. */
+  /** Returns the bytes received by the blob's running transfer; 0 without one. */
   receivedBytes(digest: Digest): number {
     return this.#transfers.get(digest)?.target.receivedBytes ?? 0;
   }
@@ -206,12 +207,12 @@ export class FetchBlob {
     }
   }
 
-  /** Takes a blob that a new push needs out of a backlog's batch, if it is in one. */
+  /** Takes a blob that a new push needs out of a backfill batch, if it is in one. */
   promote(digest: Digest): void {
     this.#batches.promote(digest);
   }
 
-  /** Like `prefetch`, for a node of this region that takes this one for the blob's gateway. */
+  /** Like `prefetch`, for a node of this region that uses this one as the blob's gateway. */
   async prefetchAsGateway(demand: Omit<BatchDemand, "isRelay">, signal: AbortSignal): Promise<void> {
     try {
       await this.#fetchSized({ ...demand, isRelay: true }, signal);
@@ -221,7 +222,7 @@ export class FetchBlob {
     }
   }
 
-  /** Reports whether a transfer of the blob is going on, or has left bytes to resume from. */
+  /** Reports whether a transfer of the blob is running, or has left bytes to resume from. */
   hasPartOf(digest: Digest): boolean {
     return (
       this.#batches.has(digest) ||
@@ -254,7 +255,7 @@ export class FetchBlob {
     await this.partials.stop();
   }
 
-  /** What has arrived would otherwise be kept for a next attempt, in a region that has become `never`. */
+  /** Partial bytes would otherwise be kept for a retry, in a region that a new `never` rule bars. */
   async #discardIfBarred(digest: Digest, repo: RepositoryName | undefined): Promise<void> {
     if (this.hasPartOf(digest) && (await this.#deps.residency.isKnownToBeBarred(digest, repo))) {
       await this.discard(digest, "the replication policy does not allow this blob in this region");
@@ -293,20 +294,20 @@ export class FetchBlob {
     const blob = await this.#open({ ...demand, repo, purpose: "copy" }, signal);
     try {
       if (blob.stored !== undefined) await unlessAborted(blob.stored, signal);
-      // A disk that takes bytes and can't return them must fail the copy, or its repair would start over at once.
+      // Read back the last byte: a disk that cannot return it must fail the copy, or its repair would loop.
       for await (const _ of blob.read({ start: Math.max(0, blob.size - 1), end: blob.size }, signal));
     } finally {
       await blob.close();
     }
   }
 
-  /** A copy has to know at once whether the stored bytes are valid; a reader learns it while it reads. */
+  /** For a copy, the stored bytes are verified on opening; with `isRead`, while they are read. */
   async #openStored(digest: Digest, isRead = false): ReturnType<Blobs["open"]> {
     await this.partials.arrival(digest);
     return await this.#deps.blobs.open(digest, isRead ? { firstSpan: () => undefined } : undefined);
   }
 
-  /** @throws {RegistryError} `BLOB_UNKNOWN` if a proof is needed, and this node may ask no upstream for it. */
+  /** Returns the upstream that must verify the blob. @throws {RegistryError} `BLOB_UNKNOWN` if none is allowed. */
   async #proofFor({ repo, digest, needsGrant }: Omit<Demand, "priority">): Promise<Proof | undefined> {
     if (repo === undefined) return undefined;
     const { reader } = this.#deps.metadata;
@@ -317,7 +318,7 @@ export class FetchBlob {
       if (rule === undefined) throw unknown(digest);
       return { rule };
     }
-    // The mark of a faster node may arrive while this one is still receiving the bytes.
+    // A faster node's verification record may arrive while this node is still receiving the bytes.
     const isArriving = rule !== undefined && this.#transfers.has(keyOf(digest, { rule }));
     return isArriving && (await reader.blobSize(digest)) === undefined ? { rule } : undefined;
   }
@@ -327,7 +328,7 @@ export class FetchBlob {
     if (proof !== undefined) return await this.#join(demand, proof, signal);
     const { digest, priority, purpose = "pull", isRelay = false } = demand;
     const isPatient = priority === "background" && !isRelay;
-    // A batch may take the blob on while the store is being asked.
+    // Loop, because a batch may start to fetch the blob during the store lookup.
     do {
       if (this.#batches.has(digest)) await this.#batches.withdraw(digest, isPatient, signal);
       const stored = this.#transfers.has(digest) ? undefined : await this.#openStored(digest, purpose !== "copy");
@@ -369,7 +370,7 @@ export class FetchBlob {
     const transfer: StoringTransfer = new BlobTransfer(
       this.#transferDeps,
       { repo, digest, proof },
-      // What an earlier transfer has left may come from a holder, but an edge has none.
+      // A verification must not resume partial bytes, which may be from a peer. An edge has no peers, so it may.
       new StagedCopy({ ...this.#deps, partials: this.partials }, digest, proof === undefined || isHub(proof.rule)),
       {
         onOver: () => {

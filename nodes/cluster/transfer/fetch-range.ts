@@ -1,7 +1,7 @@
 /**
- * Reads ranges of a blob that is not here. The parts of a download share the transfer of the whole blob. Any other range
- * is read straight from a holder, and not stored. It has no digest, so this node relies on the holder, which completes no
- * read before it has verified its copy.
+ * Reads ranges of a blob that is not here. Ranges that are parts of a full download share the transfer of the whole
+ * blob. Any other range is read straight from a holder, and not stored. It has no digest, so this node relies on the
+ * holder, which completes no read before it has verified its copy.
  */
 
 import { InvariantError } from "../../../shared/invariant.ts";
@@ -22,7 +22,7 @@ import { SharedRange } from "./range/shared-range.ts";
 
 /** A slow client leaves up to a flow-control window in memory. Beyond this many large reads, the disk is the buffer. */
 const LARGE_READS_MAX = 8;
-/** Time for a broken connection to come back: a transfer that finds no holder gives up at once. */
+/** Time for a broken connection to come back: a transfer that finds no holder fails immediately. */
 const RECONNECT_MS = 1_000;
 
 export type FetchRangeDeps = Pick<
@@ -132,7 +132,7 @@ export class FetchRange {
     const { fetchBlob, metadata } = this.#deps;
     const { digest, size } = blob;
     const [receivedBytes, isUnderWay] = [fetchBlob.receivedBytes(digest), fetchBlob.isUnderWay(digest)];
-    // A client that resumes a download needs just what the transfer of the whole blob has yet to bring.
+    // A client that resumes a download needs just what the transfer of the whole blob has not received yet.
     if (span.end === size && span.start <= receivedBytes) return true;
     if (!isLarge(span) || member.nodeInfo.region === metadata.self.region) return false;
     // The transfer may have ended during the search.
@@ -183,7 +183,7 @@ export class FetchRange {
     throw new RegistryError("UNAVAILABLE", { digest }, { message: "holders disagree about the size of the blob" });
   }
 
-  /** Searches anew, because the first holder may be gone after a long wait. */
+  /** Searches again, because the first holder may be gone after a long wait. */
   async *#readFewBytes(remote: RemoteBlob, span: ByteSpan, signal: AbortSignal): AsyncGenerator<Uint8Array> {
     const holder = await this.#nearestHolder(remote.repo, remote.blob.digest, signal);
     if (!signal.aborted) yield* this.#readDirect({ ...remote, ...holder }, span, signal, true);
@@ -205,7 +205,7 @@ export class FetchRange {
     let at = span.start;
     if (isLarge(span)) this.#largeReads += 1;
     try {
-      // On the connection for manifests, bytes do not queue behind layers.
+      // `isUrgent` uses the metadata connection, where bytes do not queue behind layers.
       const options = { repo, length: span.end - span.start, isUrgent };
       const reading = AbortSignal.any([signal, stalled.signal]);
       for await (const chunk of member.link.readBlob(blob.digest, at, reading, options)) {

@@ -7,21 +7,21 @@ export type FetchedFrom = "local" | `peer:${string}` | `upstream:${string}`;
 
 /** A blob that is, or was a moment ago, on another node. The caller closes it. */
 export type FetchedBlob = {
-  /** In bytes, as the holder says. If that is wrong, every read ends in an error. */
+  /** In bytes, as the holder reports it. If that is wrong, every read ends in an error. */
   readonly size: number;
   /** `local` when the bytes are here already, and other nodes were only asked whether the repository has the blob. */
   readonly source: FetchedFrom;
   /** Whether it comes from an upstream, perhaps through a peer, so that no node has verified it yet. */
   readonly isUnverified?: boolean;
   /**
-   * The bytes of `span`, each chunk valid until the next is asked for. Waits for bytes that are still on their way. From a
-   * transfer, the last chunk comes only when the blob is verified. Bytes that take `sendfile` are left out.
+   * The bytes of `span`, each chunk valid until the next is asked for. Waits for bytes that are still in transit. From
+   * a transfer, the last chunk comes only when the blob is verified. Bytes sent by `sendfile` are not yielded.
    * @throws {RegistryError} `UNAVAILABLE` when the transfer fails; never a clean end after a wrong byte.
    */
   readonly read: (span: ByteSpan, signal: AbortSignal, sendfile?: Sendfile) => AsyncIterable<Uint8Array>;
   /** Present while the blob arrives. Resolves when it is durable here, which may be after the last chunk. */
   readonly stored?: Promise<undefined>;
-  /** Whether there is no room for it here. It can then be read only once, and `stored` rejects. */
+  /** Whether there is no disk space for the blob. It can then be read only once, and `stored` rejects. */
   readonly isStreamed?: boolean;
   /** Present if clients are to fetch the bytes from the blob store themselves. */
   readonly url?: StoredBlob["url"];

@@ -37,8 +37,8 @@ type SearchResult = {
 };
 
 /**
- * Asks the nearest peers at once, and the next group only for the blobs that none of these holds, so that a pull in a
- * large cluster doesn't ask everybody. Resolves when all that were asked have answered or had their time.
+ * Asks the nearest peers in parallel, and the next group only for the blobs that none of these holds, so that a pull in
+ * a large cluster doesn't ask everybody. Resolves when all that were asked have answered or timed out.
  */
 export async function findHolders(
   question: HolderQuestion,
@@ -66,9 +66,9 @@ export async function findHolders(
 }
 
 /**
- * Goes on after `findHolders` with the peers that are being greeted for the first time, each as soon as it has answered.
- * A node is ready, and may have heard of an image, before it has met the one that holds its layers. Resolves when a
- * holder is found, nobody is left to wait for, or the time of a search is over.
+ * Continues after `findHolders` with the peers that are still in their first handshake, each as soon as it has
+ * answered. A node is ready, and may have heard of an image, before it has connected to the one that holds its layers.
+ * Resolves when a holder is found, nobody is left to wait for, or the search times out.
  */
 export async function findHoldersAmongNew(
   question: HolderQuestion,

@@ -1,6 +1,6 @@
 /**
- * The search for a holder that can read its copy now. A node says from its metadata that it holds a blob, also while its
- * bucket is down, and that may be the bucket of the node that asks. So each holder has to send a byte.
+ * The search for a holder that can read its copy now. A node reports holding a blob from its metadata, even while its
+ * bucket is down, and this node may share that bucket. So each holder has to send a byte.
  */
 import { InvariantError } from "../../../shared/invariant.ts";
 import { BLOB_FETCH_LAST_STALL_MS } from "../../../shared/limits.ts";

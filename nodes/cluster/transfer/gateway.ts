@@ -1,6 +1,6 @@
 /**
  * A blob crosses the WAN once per region: only its gateway, the first reachable node on the region's ring, fetches it
- * from abroad. The others read it through the gateway while it arrives there.
+ * from another region. The others read it through the gateway while it arrives there.
  */
 import { LRUCache } from "lru-cache";
 import type { NodeId, NodeIdentity, Region } from "../../../shared/cluster/identity.ts";
@@ -10,7 +10,7 @@ import type { Ring } from "../../protocol/placement.ts";
 import { owningPeer } from "../membership/owning-peer.ts";
 import type { PeerDirectory, ReachablePeer } from "../membership/peer-directory.ts";
 
-/** The nodes of this region that have followed recent uploads. Each is its blob's gateway, whatever the ring says. */
+/** By digest, the node of this region that streamed the blob's upload. It is the gateway, overriding the ring. */
 export type Followers = LRUCache<Digest, NodeId>;
 
 export function createFollowers(): Followers {

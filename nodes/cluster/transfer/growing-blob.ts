@@ -2,15 +2,16 @@
  * A blob that is still being fetched, as its readers see it.
  *
  * The bytes grow in one staging file, and every reader reads that file at its own pace. The transfer only tells readers
- * that there is more. So a slow reader holds up nobody and takes no memory, and a late one reads what landed before it
- * came. The alternative, dividing the incoming stream among the readers, needs a queue for each, and either the slowest
- * sets the pace or the queues have no limit.
+ * that there is more. So a slow reader delays no other and takes no memory, and a late one reads what arrived earlier.
+ * The alternative, dividing the incoming stream among the readers, needs a queue for each, and either the slowest sets
+ * the pace or the queues have no limit.
  *
  * No reader comes to a clean end before the whole blob is verified. The last chunk of *its span* is held back until
  * then, even when the span ends long before the blob does, because a part can't be verified alone. So a wrong copy
  * always ends in a thrown error, which becomes a broken response, never in a complete one. A reader that has been given
- * nothing yet (its span is one chunk or less, or has not landed) doesn't notice that a wrong copy was dropped, and goes
- * on with the next. Readers don't wait for the sync or the upload to a bucket: only this node's copy depends on those.
+ * nothing yet (its span is one chunk or less, or has not arrived) doesn't notice that a wrong copy was dropped, and
+ * continues with the next. Readers don't wait for the sync or the upload to a bucket: only this node's copy depends on
+ * those.
  */
 
 import { invariant } from "../../../shared/invariant.ts";
@@ -24,12 +25,12 @@ import { startedOver, tryAgain } from "./unavailable.ts";
 
 /** Bytes at the end of each reader's span that it gets only when the blob is verified. */
 const HELD_BACK_BYTES = BLOB_READ_CHUNK_BYTES;
-/** For shorter spans, handing the connection to the operating system again and again does not pay. */
+/** For shorter spans, repeated `sendfile` calls cost more than they save. */
 const SENT_BY_SYSTEM_BYTES_MIN = 8 * 1024 * 1024;
 
 type State =
   | { readonly kind: "growing" }
-  /** The bytes are right, and are being committed. The staging file may end at any moment. */
+  /** The digest matches, and the bytes are being committed. The staging file may be closed at any moment. */
   | { readonly kind: "verified" }
   | { readonly kind: "durable" }
   | { readonly kind: "failed"; readonly error: unknown };
@@ -37,7 +38,7 @@ type State =
 export type GrowingBlobDeps = {
   /** Opens the blob once it is durable. */
   readonly openStored: (span: ByteSpan) => Promise<StoredBlob | undefined>;
-  /** Is told when the staged bytes can't be read, and returns the error for the reader. */
+  /** Called when the staged bytes can't be read, and returns the error for the reader. */
   readonly refusalOf: (cause: unknown) => unknown;
 };
 
@@ -47,7 +48,7 @@ export class GrowingBlob implements Arriving {
   readonly #waiting = new Set<() => void>();
   #state: State = { kind: "growing" };
   #size: number;
-  /** Number of the current copy, from 1. Bytes that were read from an earlier copy are worth nothing. */
+  /** The number of the current attempt, from 1. Bytes read from an earlier attempt are invalid. */
   #copy = 1;
   /** Readable bytes of the current copy. The staging file may hold more, of a copy that is being dropped. */
   #readable: number;
@@ -70,7 +71,7 @@ export class GrowingBlob implements Arriving {
     this.#wakeReaders();
   }
 
-  /** Sets the expected size. Readers that were told another one fail. */
+  /** Sets the expected size. Readers that were given another one fail. */
   expect(size: number): void {
     if (this.#size === size) return;
     this.#size = size;
@@ -79,7 +80,7 @@ export class GrowingBlob implements Arriving {
 
   /** Drops all bytes. Readers that were given any of them fail. */
   async restart(): Promise<void> {
-    // The number changes before the bytes: no reader may take a byte of the next copy for one of this.
+    // Increment before truncating, so that no reader mistakes the next attempt's bytes for this one's.
     this.#copy += 1;
     this.#readable = 0;
     this.#wakeReaders();
@@ -90,7 +91,7 @@ export class GrowingBlob implements Arriving {
     return this.#state.kind === "verified" || this.#state.kind === "durable";
   }
 
-  /** Called when the digest is right: readers may come to their ends. */
+  /** Called when the digest matches: readers may now get their last bytes. */
   verified(): void {
     this.#settle({ kind: "verified" });
   }
@@ -100,7 +101,7 @@ export class GrowingBlob implements Arriving {
     this.#settle({ kind: "durable" });
   }
 
-  /** Makes every reader that is not at its end throw `error`, at once or when it next asks. */
+  /** Makes every unfinished reader throw `error`, now or at its next read. */
   fail(error: unknown): void {
     this.#settle({ kind: "failed", error });
   }
@@ -136,7 +137,7 @@ export class GrowingBlob implements Arriving {
         if (isVerified && at === span.end) return;
         continue;
       }
-      // The head of the response goes out with a chunk, so the first is sent by hand.
+      // The response headers go out with the first chunk, so that one is not sent by `sendfile`.
       const byHand = { start: at, end: bypass === undefined ? end : Math.min(end, at + BLOB_READ_CHUNK_BYTES) };
       for await (const chunk of this.#landed(byHand, copy)) {
         at += chunk.length;
@@ -150,7 +151,7 @@ export class GrowingBlob implements Arriving {
     yield* this.#stored({ start: at, end: span.end }, signal, sendfile);
   }
 
-  /** Has the operating system send landed bytes, which spares the node two copies of each. Reports whether it has. */
+  /** Sends staged bytes by `sendfile`, which saves two memory copies. Returns whether it did. */
   async #send(span: ByteSpan, sendfile: Sendfile): Promise<boolean> {
     try {
       const file = await this.#staging.fileUpTo?.(span.end);

@@ -11,7 +11,7 @@ import { unlessAborted } from "../runtime/deadline.ts";
 import { findHolders, type HolderQuestion } from "./find-holders.ts";
 import type { Fetchers } from "./upstream/fetchers.ts";
 
-/** Short, because reading from a holder that has been cut off since takes far longer to fail than a search. */
+/** Short, because reading from a holder that is now unreachable takes far longer to fail than a search. */
 export const HOLDERS_KEPT_MS = 5_000;
 const ENTRIES_MAX = 4_000;
 const NEW_BLOBS_MAX = 128;
@@ -30,7 +30,7 @@ type Entry = {
   readonly first: Promise<BlobFound | undefined>;
   /** Present for a blob of an image that has just come from its upstream. */
   fetcher?: Promise<NodeId>;
-  /** Set by the one transfer that uses the holders: a second search means that they were of no use. */
+  /** Set by the one transfer that uses the holders: a second search means that they did not deliver. */
   onHolder?: () => void;
 };
 
@@ -48,7 +48,7 @@ export class HolderCache {
     this.#search(repo, unasked, signal);
   }
 
-  /** For an image that has just come from its upstream. Mostly nobody holds its blobs, so their fetchers are agreed on too. */
+  /** For an image just fetched from its upstream. Usually no node holds its blobs, so this also picks fetchers. */
   prefetchNew(repo: RepositoryName, digests: readonly Digest[], signal: AbortSignal): void {
     const { directory, fetchers } = this.#deps;
     const peers = directory.reachable().length;

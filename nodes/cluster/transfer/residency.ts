@@ -43,7 +43,7 @@ export class Residency {
     throw new RegistryError("DENIED", { repository: repo, region, regions }, { message });
   }
 
-  /** `wantedFor` is the repository for which the blob is asked for. It matters while no manifest there names the blob. */
+  /** `wantedFor` is the requesting repository. It matters while no manifest there names the blob. */
   async isBarred(digest: Digest, region: Region, wantedFor?: RepositoryName): Promise<boolean> {
     const { reader } = this.#deps.metadata;
     const policy = this.#deps.policy.current();

@@ -12,7 +12,7 @@ export type ScheduledTransfer = {
   readonly isWaitedFor: boolean;
   /** Whether an upstream may have sent the rest already, and would have to send it again. */
   readonly isNearlyDownloaded?: boolean;
-  /** Makes the transfer leave its place. It asks for another, and goes on from there. */
+  /** Makes the transfer release its slot. It queues for another, and then resumes. */
   readonly giveWay: () => void;
 };
 
@@ -22,7 +22,7 @@ const PASSING_PRIORITY = 1;
 type Waiting = { readonly transfer: ScheduledTransfer; readonly id: string };
 type Place = { readonly transfer: ScheduledTransfer; isGivenUp: boolean };
 
-/** Limits how many blobs are transferred at once. Each source has places of its own, so a slow one holds up no other. */
+/** Limits concurrent blob transfers. Each source has its own slots, so a slow one delays no other. */
 export class TransferScheduler {
   readonly #bySource = new Map<FetchedFrom, Places>();
   readonly #backfill = new WeakSet<ScheduledTransfer>();
@@ -42,9 +42,9 @@ export class TransferScheduler {
 }
 
 /**
- * The places of one source. A transfer that somebody waits for comes before those whose readers have all gone. When
- * these have every place, one of them gives way: over a slow line it would hold its place for hours. A backlog that has
- * more than half of the places gives way to other background copies too.
+ * The slots of one source. Transfers with a waiting client go first. If transfers without one hold every slot, one is
+ * preempted: over a slow link it could hold its slot for hours. Backfill that holds more than half of the slots is also
+ * preempted by other background copies.
  */
 class Places {
   readonly #queue = new PQueue({ concurrency: BLOB_FETCHES_MAX });
@@ -57,12 +57,12 @@ class Places {
     this.#backfill = backfill;
   }
 
-  /** Whether there is a free place that nobody waits for. */
+  /** Whether a slot is free and the queue is empty. */
   get isOneFree(): boolean {
     return this.#queue.size === 0 && this.#queue.pending < BLOB_FETCHES_MAX;
   }
 
-  /** Does `work` when there is a place for it. Resolves when it is done. */
+  /** Runs `work` once a slot is free. Resolves when it is done. */
   async take(transfer: ScheduledTransfer, work: () => Promise<void>): Promise<void> {
     const priority = this.#passBackfill(transfer) ? PASSING_PRIORITY : priorityOf(transfer);
     this.#taken += 1;
@@ -96,7 +96,7 @@ class Places {
     }
   }
 
-  /** Returns whether a copy of the backlog gives up its place for this one. */
+  /** Preempts a backfill transfer for `copy` if backfill has over half of the slots. Returns whether it did. */
   #passBackfill(copy: ScheduledTransfer): boolean {
     if (this.isOneFree || copy.isWaitedFor || this.#backfill.has(copy)) return false;
     const place = [...this.#places]

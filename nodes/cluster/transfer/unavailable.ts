@@ -11,7 +11,7 @@ export type GiveUpReason = (BlobFetchEffect & { readonly kind: "give-up" })["rea
 const DAMAGED = "known, but every node that has it sends damaged bytes";
 const LOST = "known, but no node that can be reached has it any more";
 
-/** Explains why a transfer gave up, and names the nodes that are likely to hold the blob. */
+/** Explains why a transfer failed, and names the nodes that are likely to hold the blob. */
 export function blobUnavailable(
   {
     self,

@@ -1,4 +1,4 @@
-/** The end of every copy that comes from another node, whether alone, in a batch or ahead of its manifest. */
+/** Verifies and commits a blob copied from another node, whether alone, in a batch or ahead of its manifest. */
 import type { NodeIdentity } from "../../../shared/cluster/identity.ts";
 import { algorithmOf, type Digest } from "../../../shared/oci/digest.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
@@ -19,7 +19,7 @@ type Copy = {
   readonly onVerified?: () => Promise<void> | void;
 };
 
-/** Stores the staged bytes durably if they have the digest, and blames their senders otherwise. Reports which. */
+/** Commits the staged bytes if they match the digest. Otherwise logs their senders, and returns false. */
 export async function commitCopy(
   { blobs, telemetry }: CommitCopyDeps,
   { staging, digest, senders, onVerified }: Copy,
@@ -30,7 +30,7 @@ export async function commitCopy(
   }
   await onVerified?.();
   // Commits without the repository, which links the blob through a manifest or on another node. A link written here
-  // would bring back one that was deleted while the bytes were on their way.
+  // would bring back one that was deleted while the bytes were in transit.
   await blobs.commit(staging, digest);
   return true;
 }

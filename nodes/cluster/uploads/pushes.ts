@@ -1,10 +1,10 @@
 /**
- * Groups the requests to a repository into pushes, to tell a layer that waits for its manifest from one that was left
- * behind. Clients name no push and do not say when they give up. So a push is a run of requests without a long silence.
+ * Groups a repository's requests into pushes, to distinguish a layer that awaits its manifest from an abandoned one.
+ * Clients neither identify a push nor announce an abort, so a push is a run of requests without a long idle time.
  *
- * One that was refused for lack of room takes in no new uploads, or its retries would keep its leftovers for good. But
- * it may hold the layers of another job that goes on. So its silence does not grow while a request to the repository
- * runs, unless that request is refused too.
+ * A push that was refused for lack of space gets no new uploads, or its retries would keep its leftovers for ever. But
+ * it may include layers of another job that is still running. So its idle time does not grow during a request to the
+ * repository, unless that request is refused too.
  */
 import { LRUCache } from "lru-cache";
 import { UPLOAD_ABANDONED_MS, UPLOAD_SESSIONS_MAX } from "../../../shared/limits.ts";
@@ -35,7 +35,7 @@ export class Pushes {
     this.#clock = clock;
   }
 
-  /** Returns the push that a request belongs to, which counts as heard from. */
+  /** Returns the push that a request belongs to, and marks it as active. */
   join(repo: RepositoryName, session?: string): Push {
     const own = session === undefined ? undefined : this.#ofSession.get(session);
     const push = own?.repo === repo ? own : this.#current(repo);
@@ -48,7 +48,7 @@ export class Pushes {
     push.heardMs = this.#clock.monotonicMs();
   }
 
-  /** Runs a request of the push. `isRefusal` tells whether it has failed for lack of room. */
+  /** Runs a request of the push. `isRefusal` tells whether it has failed for lack of space. */
   async during<Result>(
     push: Push,
     work: () => Promise<Result>,
@@ -83,7 +83,7 @@ export class Pushes {
     return this.silenceMs(push) >= UPLOAD_ABANDONED_MS;
   }
 
-  /** Takes the duration of a request out of all silences. The running ones move too, so that an overlap counts once. */
+  /** Subtracts a request's duration from all idle times. Running requests shift too, so an overlap counts once. */
   #deductTimeOf({ push, startedMs }: Request): void {
     const nowMs = this.#clock.monotonicMs();
     const moved = (ms: number): number => nowMs - Math.max(0, startedMs - ms);

@@ -1,6 +1,6 @@
 /**
- * Shows the bytes of pushes that have not ended, and gives up the abandoned ones when their room is needed: first open
- * sessions, then the beginnings of interrupted copies, then blobs without a manifest. Each node decides for its own disk.
+ * Reports the bytes of unfinished pushes, and discards abandoned ones when disk space is needed: first open sessions,
+ * then partial copies, then blobs without a manifest. Each node decides for its own disk.
  */
 import type { UnfinishedUploadsJson } from "../../../shared/api/gc.ts";
 import { totalSize } from "../../../shared/collections/total-size.ts";
@@ -21,7 +21,7 @@ import type { FetchBlob } from "../transfer/fetch-blob.ts";
 import type { UnnamedBlob, UnnamedBlobs } from "./unnamed-blobs.ts";
 
 const WATCH_MS = 5_000;
-/** How long a request that lacks room waits for the removal of blobs. */
+/** How long a request that is out of space waits for the removal of blobs. */
 const REMOVAL_WAIT_MS = 10_000;
 const REMOVAL_RETRY_MS = UPLOAD_ABANDONED_MS / 2;
 
@@ -36,7 +36,7 @@ export type UnfinishedUploadsDeps = Pick<Ports, "timers" | "telemetry"> & {
   readonly watchDisk: Pick<WatchDisk, "shortage">;
   readonly placement: Pick<Placement, "budget">;
   readonly workers: Pick<Workers, "add" | "every" | "signal">;
-  /** Removes what is still abandoned of the blobs, or nothing while collection waits. */
+  /** Removes those of the blobs that are still abandoned. Does nothing while garbage collection is blocked. */
   readonly removeAbandoned: (digests: readonly Digest[], signal: AbortSignal) => Promise<void>;
 };
 
@@ -81,7 +81,7 @@ export class UnfinishedUploads {
     };
   }
 
-  /** Has abandoned blobs removed in the background. */
+  /** Schedules abandoned blobs for removal in the background. */
   giveUp(blobs: readonly UnnamedBlob[]): void {
     for (const blob of blobs) blob.isGivenUp = true;
     if (blobs.length > 0) this.#hasGivenUp.notify();
@@ -99,7 +99,7 @@ export class UnfinishedUploads {
     if (isShort && abandonedBytes > 0) await this.#makeRoomOnce(Number.POSITIVE_INFINITY);
   }
 
-  /** A push that is silent here may be sending its next layer to another node. */
+  /** A push that is idle here may be sending its next layer to another node. */
   async #hearFromPeers(signal: AbortSignal): Promise<void> {
     const { unnamed, directory } = this.#deps;
     const { pushes } = unnamed;
@@ -114,7 +114,7 @@ export class UnfinishedUploads {
     for (const push of silent) if (repos.has(push.repo)) pushes.hear(push);
   }
 
-  /** Returns the most that `#makeRoom` can free. */
+  /** Returns the most that `#reclaim` can free. */
   async #spareBytes(): Promise<number> {
     const { uploads, fetchBlob } = this.#deps;
     const refused = uploads.unfinished().filter(({ isOutOfSpace, isAbandoned }) => isOutOfSpace && !isAbandoned);
@@ -128,13 +128,13 @@ export class UnfinishedUploads {
     return await this.#makingRoom;
   }
 
-  /** Gives up one kind of bytes, and reports whether there were any. */
+  /** Discards the first category of unfinished data that is not empty. Returns whether there was one. */
   async #makeRoom(lackingBytes: number): Promise<boolean> {
     const { metadata, uploads, fetchBlob, unnamed, timers, workers } = this.#deps;
     if (metadata.fenceReason() !== undefined) return false;
     const sessions = uploads.unfinished();
     if ((await uploads.giveUp(sessions.filter(({ isAbandoned }) => isAbandoned))).length > 0) return true;
-    // The client of a refused session was told to come back, so the session goes only if that saves another upload.
+    // The client of a refused session was asked to retry, so discard it only if that lets another upload succeed.
     const refused = sessions.find(({ isOutOfSpace, size }) => isOutOfSpace && size >= lackingBytes);
     if (refused !== undefined && (await uploads.giveUp([refused])).length > 0) return true;
     if (Number.isFinite(lackingBytes) && (await fetchBlob.partials.giveUp(lackingBytes))) return true;

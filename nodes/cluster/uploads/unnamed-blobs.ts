@@ -1,7 +1,7 @@
 /**
  * The blobs that were uploaded to this node, or copied to it during a push, and that no manifest of their repository
- * names yet. Most leave the list within a second, so it is kept in memory and a push writes nothing for it. What stays is
- * saved now and then. A blob that is missing from the list is ordinary garbage.
+ * names yet. Most leave the list within a second, so it is kept in memory and a push writes nothing for it. The rest
+ * are saved periodically. A blob that is missing from the list is ordinary garbage.
  */
 import { OneAtATime } from "../../../shared/collections/one-at-a-time.ts";
 import { type Digest, isDigest } from "../../../shared/oci/digest.ts";
@@ -36,7 +36,7 @@ export class UnnamedBlobs {
   readonly #deps: UnnamedBlobsDeps;
   readonly #blobs = new Map<Digest, UnnamedBlob>();
   readonly #updates = new OneAtATime();
-  /** Blobs that an earlier manifest may name, and manifests that may name a blob. */
+  /** New blobs and manifests that `update` has yet to match against each other. */
   readonly #newBlobs = new Set<UnnamedBlob>();
   readonly #newManifests = new Set<ManifestName>();
   #saved = "[]";
@@ -52,7 +52,7 @@ export class UnnamedBlobs {
     const unnamed = new UnnamedBlobs(deps);
     const { blobs = [], isFinal, isOfLastProcess } = (await readState(deps.metadata, "unnamed")) ?? {};
     for (const blob of blobs) for (const repo of blob.repos) unnamed.add(unnamed.pushes.join(repo), blob);
-    // The list of a clean stop is exact, so such a start reads no row of a blob.
+    // The list from a clean stop is exact, so its blobs need no recheck.
     if (isFinal === true && isOfLastProcess === true) unnamed.#newBlobs.clear();
     unnamed.#saved = JSON.stringify(blobs);
     return unnamed;
@@ -94,7 +94,7 @@ export class UnnamedBlobs {
     return [...this.#blobs.values()];
   }
 
-  /** Reports whether the blob is in the list, and all pushes that relied on it are over. */
+  /** Reports whether the blob is in the list, and all pushes that relied on it have timed out. */
   isAbandoned(digest: Digest): boolean {
     return (
       this.#blobs
@@ -112,7 +112,7 @@ export class UnnamedBlobs {
     });
   }
 
-  /** Saves the blobs that `isLasting` chooses for the next start, unless they are the same as last time. */
+  /** Saves the blobs that `shouldSave` selects for the next start, unless the list is unchanged. */
   async save(isLasting: (blob: UnnamedBlob) => boolean, { isFinal = false } = {}): Promise<void> {
     const largest = this.list()
       .filter(isLasting)
@@ -138,7 +138,7 @@ export class UnnamedBlobs {
     }
   }
 
-  /** Goes by the manifest's bytes, which outlast its delete. */
+  /** Uses the manifest's bytes, which outlast its delete. */
   async #dropPartsOf({ repo, digest }: ManifestName): Promise<void> {
     const content = await this.#deps.metadata.reader.contentRow(digest);
     const manifest = content && readManifest(content.bytes, content.mediaType);

@@ -1,8 +1,8 @@
 /**
- * Keeps following from using up an upstream's rate limit, which clients need for images that are not cached yet.
+ * Keeps `follow` rules from using up an upstream's rate limit, which clients need for images that are not cached yet.
  *
- * Only the GET of a manifest is metered. A HEAD is free and tells what is left, and an answer without the headers means that
- * the repository or the login has no limit. Source: Docker's manual, "Docker Hub pull usage and limits".
+ * Only the GET of a manifest is metered. A HEAD is free and reports what is left, and an answer without the headers
+ * means that the repository or the account has no limit. Source: Docker's manual, "Docker Hub pull usage and limits".
  */
 import { LRUCache } from "lru-cache";
 import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
@@ -10,7 +10,7 @@ import type { Ports } from "../../ports/ports.ts";
 import type { UpstreamSource } from "../../ports/upstreams.ts";
 
 const RESERVED_PERCENT = 20;
-/** For an upstream that tells only what is left. */
+/** For an upstream that reports the remaining requests but not the limit. */
 const ASSUMED_LIMIT = 50;
 /** Thousands of tags may wait, and one HEAD answers for all of a repository. */
 const RECHECK_MS = 30_000;
@@ -20,7 +20,7 @@ type ClientReserveDeps = Pick<Ports, "upstreams" | "clock">;
 
 export class ClientReserve {
   readonly #deps: ClientReserveDeps;
-  /** By the upstream's origin, the admitted requests that no reading shows yet. */
+  /** By the upstream's origin, the admitted requests that its rate limit headers do not reflect yet. */
   readonly #inFlight = new Map<string, number>();
   readonly #checkedMs = new LRUCache<string, number>({ max: REPOSITORIES_MAX });
 
@@ -29,7 +29,7 @@ export class ClientReserve {
   }
 
   /**
-   * Admits one metered request of a follower, which disposes of the result when it has the answer.
+   * Admits one metered request of a `follow` rule. Dispose of the result once it is answered.
    * @throws {UpstreamError} `limited` if only the reserve is left, or the failure of `sendHead`.
    */
   async admit(source: UpstreamSource, sendHead: () => Promise<unknown>): Promise<Disposable> {
@@ -47,7 +47,7 @@ export class ClientReserve {
     return { [Symbol.dispose]: () => this.#count(source, -1) };
   }
 
-  /** Makes the next refusal depend on a new reading. */
+  /** Forces a new HEAD request, to read the rate limit, before the next refusal. */
   expireReadings(): void {
     this.#checkedMs.clear();
   }

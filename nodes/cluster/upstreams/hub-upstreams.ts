@@ -1,6 +1,6 @@
 /**
- * The registries that an edge's hub caches. With them the edge gives a request with `ns` the name that the hub would. They
- * are stored, because that name must stay the same while the hub is away.
+ * The registries that an edge's hub caches. With them, the edge maps containerd's `ns` parameter to the same repository
+ * as the hub. They are stored, because that mapping must stay the same while the hub is unreachable.
  */
 import { isDeepStrictEqual } from "node:util";
 import { HUB_UPSTREAMS, type HubUpstream } from "../../../shared/crdt/hub-upstreams.ts";
@@ -39,7 +39,7 @@ export class HubUpstreams {
     return this.#current;
   }
 
-  /** Asks `rule`, if it is a hub that has shown itself to be a Meridian, and reports that. A failure changes nothing. */
+  /** Fetches the list if `rule` is a Meridian hub, and returns whether it is. A failure keeps the old list. */
   async refresh(rule: UpstreamRule, signal: AbortSignal): Promise<boolean> {
     const { metadata, upstreamAccess, timers, telemetry } = this.#deps;
     if (!isHub(rule) || !upstreamAccess.isMeridian(rule)) return false;
@@ -53,7 +53,7 @@ export class HubUpstreams {
       this.#current = upstreams;
     } catch (cause) {
       if (cause instanceof InvariantError || signal.aborted) throw cause;
-      // The round itself reports an outage or a revoked login.
+      // The caller's follow round already reports an outage or revoked credentials.
       telemetry.log("debug", "cannot learn the hub's upstreams", { problem: messageOf(cause) });
     }
     return true;

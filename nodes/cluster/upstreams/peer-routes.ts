@@ -1,11 +1,11 @@
 /**
  * Asks an upstream through a peer when this node cannot reach it.
  *
- * A firewall may drop packets in silence, so the routes overlap: the node's own comes first, and each further one begins
- * when one has failed or the last is overdue. A peer that has got through is remembered, and from then on asked at once.
- * The node's own call is still made, and never cut short, because its success ends that.
+ * A firewall may drop packets silently, so requests are hedged: the node's own comes first, and each further one begins
+ * when one has failed or the last is overdue. A peer that succeeds is remembered, and from then on asked immediately.
+ * The node's own call is still made, and never cancelled, because its success ends the relaying.
  *
- * No question goes in a circle: a peer asks only the upstream.
+ * Requests cannot loop: a peer asks only the upstream.
  */
 import type { NodeId } from "../../../shared/cluster/identity.ts";
 import { supports } from "../../../shared/cluster/protocol-features.ts";
@@ -64,7 +64,7 @@ export class PeerRoutes {
       const relayed = isReached ? undefined : await this.#askPeers(call, limit);
       if (relayed === undefined || isReached) return await own;
       this.#relays.set(url, relayed.node);
-      // A peer's rate limit or login says nothing about this node's, whose call may only be slow.
+      // A peer's rate limit or credentials say nothing about this node's, whose call may only be slow.
       if (relayed.answer.failure !== undefined && !isRelayed && hasReached(await own)) return await own;
       return relayed.answer;
     };
@@ -96,7 +96,7 @@ export class PeerRoutes {
     return await Promise.race([first.promise, Promise.all(calls).then(() => undefined)]);
   }
 
-  /** The remembered one, then the nearest of each region. This node's region is last: it probably has the same route. */
+  /** The last relay, then the nearest peer of each region. This region is last: it probably has the same route. */
   #peersFor({ rule, repo }: UpstreamRepository): readonly ReachablePeer[] {
     const { directory, policy, metadata } = this.#deps;
     const able = directory

@@ -1,4 +1,4 @@
-/** Every call to an upstream passes here, where the policy is checked, failures cause a pause, and all is counted. */
+/** The single entry point for calls to upstreams: checks the policy, backs off after failures, and keeps counters. */
 
 import { backoffMs } from "../../../shared/backoff.ts";
 import type { Region } from "../../../shared/cluster/identity.ts";
@@ -41,12 +41,12 @@ import { PeerRoutes, type PeerRoutesDeps } from "./peer-routes.ts";
 import { UpstreamBackoff, type UpstreamCall } from "./upstream-backoff.ts";
 import { type ManifestResult, UpstreamCounters } from "./upstream-counters.ts";
 
-/** Of a call that gets 429. */
+/** Attempts of a call that is answered with 429. */
 const ATTEMPTS_MAX = 3;
 const RETRY = { firstMs: 200 };
 const RETRY_WAIT_MS_MAX = 5_000;
 const ROUND_TRIPS_KEPT = 32;
-/** The name under which the request for the catalogue is paused, counted and passed to peers. */
+/** A placeholder repository for catalogue requests, used for backoff, counters and relaying. */
 const CATALOG = parseRepositoryName("catalog");
 
 type Deps = Pick<Ports, "upstreams" | "clock" | "telemetry"> & PeerRoutesDeps & { readonly isRescue: boolean };
@@ -56,8 +56,8 @@ type OwnQuestion = UpstreamQuestion & { readonly onProgress?: (() => void) | und
 type Request = Pick<UpstreamCall, "method" | "item">;
 
 /**
- * The reading methods are those of the port. Besides an `UpstreamError`, they throw a `RegistryError` when this node may
- * not make the call. If the upstream is unreachable, tags, manifests and lists come through a peer.
+ * The reading methods mirror the `Upstreams` port. Besides an `UpstreamError`, they throw a `RegistryError` when this
+ * node may not make the call. If the upstream is unreachable, tags, manifests and lists come through a peer.
  */
 export class UpstreamAccess {
   readonly counters: UpstreamCounters;
@@ -87,7 +87,7 @@ export class UpstreamAccess {
     return new UpstreamAccess({ ...this.#deps, telemetry, policy: { current: () => draft } });
   }
 
-  /** Lets the next calls through, although earlier ones have failed. */
+  /** Resets the upstream's backoff. */
   resume({ url }: UpstreamRule): void {
     this.#backoff.resume(url);
     this.#reserve.expireReadings();
@@ -106,7 +106,7 @@ export class UpstreamAccess {
     return await this.#call(from, request, async (port, source) => await port.blobSize(source, digest, signal), signal);
   }
 
-  /** Only this node's own call tells `onProgress`, and not a peer's. */
+  /** `onProgress` is called only for a direct request, not for one relayed by a peer. */
   async tags(
     from: UpstreamRepository,
     signal: AbortSignal,
@@ -125,7 +125,7 @@ export class UpstreamAccess {
     return (await this.#ask(from, { method: "catalog" }, signal)).catalog;
   }
 
-  /** Whether a Meridian's own API may be asked. No peer asks it for this node. */
+  /** Whether the upstream is a Meridian and directly reachable. Calls to its own API are not relayed by peers. */
   isMeridian(rule: UpstreamRule): boolean {
     return this.#deps.upstreams?.isMeridian(rootOf(rule).url) === true && this.routes.relayFor(rule.url) === undefined;
   }
@@ -159,7 +159,7 @@ export class UpstreamAccess {
     yield* this.#deps.upstreams?.changes(rootOf(rule), agoMs, signal) ?? [];
   }
 
-  /** Asks the upstream for a peer in `region`, by this node's own route, policy and login. */
+  /** Asks the upstream for a peer in `region`, by this node's own route, policy and credentials. */
   async answerPeer(region: Region, question: RelayedQuestion, signal: AbortSignal): Promise<UpstreamAnswer> {
     const from = this.#allowed(question, question, region);
     if (from.rule.url === question.url) return await this.#askDirectly(from, question, signal);
@@ -189,7 +189,7 @@ export class UpstreamAccess {
     }
   }
 
-  /** Obeys the pauses of `readBlob`. A failure begins none and is not counted, because the caller has other ways left. */
+  /** Obeys the backoff of `readBlob`. A failure starts none and is not counted, because the caller has a fallback. */
   async *readRange(from: UpstreamRepository, read: UpstreamRangeRead, signal: AbortSignal): AsyncGenerator<Uint8Array> {
     const { port, source, call } = this.#begin(from, { method: "readBlob", item: read.digest });
     for await (const chunk of port.readRange(source, read, signal)) {
@@ -256,7 +256,7 @@ export class UpstreamAccess {
     }
   }
 
-  /** A refusal is no failure of the upstream, so it is not counted and begins no pause. */
+  /** A refusal is not a failure of the upstream, so it is not counted and starts no backoff. */
   async #admitFollower(from: UpstreamRepository, reference: Reference, signal: AbortSignal): Promise<Disposable> {
     return await this.#reserve.admit(sourceOf(from.rule, from.remote), async () => {
       const { failure } = await this.#askDirectly(from, { method: "resolve", reference, isFollowing: true }, signal);
@@ -292,7 +292,7 @@ export class UpstreamAccess {
     }
   }
 
-  /** Waits out a brief rate limit. @throws any other `error`, which begins a pause. */
+  /** Waits out a brief rate limit. @throws any other `error`, which starts a backoff. */
   async #awaitRetry(call: UpstreamCall, error: UpstreamError, attempt: number, signal: AbortSignal): Promise<void> {
     const waitMs = Math.max(error.retryAfterMs ?? 0, backoffMs(RETRY, attempt));
     if (error.kind === "limited" && attempt < ATTEMPTS_MAX && waitMs <= RETRY_WAIT_MS_MAX) {

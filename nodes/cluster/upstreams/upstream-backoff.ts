@@ -1,7 +1,8 @@
 /**
  * Pauses calls to an upstream after a failure. Clients choose what is asked for, so a failure pauses only that request,
- * unless it says more: a rate limit pauses its namespace, which GHCR limits by itself, and an outage the whole upstream.
- * Even then other kinds of calls go on: registries meter manifests apart from the rest, and serve blobs from other hosts.
+ * unless it implies more: a rate limit pauses its namespace, which GHCR limits separately, and an outage the whole
+ * upstream. Even then other kinds of calls continue: registries limit manifests apart from the rest, and serve blobs
+ * from other hosts.
  */
 import { LRUCache } from "lru-cache";
 import { backoffMs } from "../../../shared/backoff.ts";
@@ -12,7 +13,7 @@ import type { UpstreamSource, Upstreams } from "../../ports/upstreams.ts";
 const BACKOFF = { firstMs: 1_000, maxMs: 30_000 };
 /** New credentials may end a rate limit long before its `Retry-After`. */
 const RETRY_AFTER_MS_MAX = 5 * 60_000;
-/** When so many repositories are unreachable without a success in between, the upstream counts as down. */
+/** When this many repositories are unreachable without a success in between, the upstream counts as down. */
 const OUTAGE_REPOSITORIES = 3;
 const PAUSES_MAX = 10_000;
 
@@ -43,7 +44,7 @@ export class UpstreamBackoff {
     }
   }
 
-  /** Ends the pauses for an upstream, but for those that it has asked for. */
+  /** Ends the pauses for an upstream, except those caused by its rate limit. */
   resume(url: string): void {
     const ended = [...this.#pauses].filter(([key, { error }]) => key.startsWith(`${url} `) && error.kind !== "limited");
     for (const [key] of ended) this.#pauses.delete(key);
@@ -57,7 +58,7 @@ export class UpstreamBackoff {
   }
 
   failed(call: UpstreamCall, error: UpstreamError): void {
-    // A signature or a scan may open the gate at any moment, and a Meridian meters nothing.
+    // No backoff: a signature or scan may unblock the image at any moment, and a Meridian has no pull limit.
     if (isBlockedAtUpstream(error)) return;
     this.#pause(requestKey(call), error);
     if (error.kind !== "limited" && !(error.kind === "unreachable" && this.#noteUnreachable(call))) return;
@@ -75,7 +76,7 @@ export class UpstreamBackoff {
   }
 
   #pause(key: string, error: UpstreamError): void {
-    // Calls that were under way together count as one failure.
+    // Concurrent calls count as one failure.
     if (this.#isPaused(key)) return;
     const failures = (this.#pauses.get(key)?.failures ?? 0) + 1;
     const pauseMs = Math.max(backoffMs(BACKOFF, failures), Math.min(error.retryAfterMs ?? 0, RETRY_AFTER_MS_MAX));

@@ -1,4 +1,4 @@
-/** What this node has done for each upstream since it started. */
+/** Request, cache and error statistics for each upstream, since this node started. */
 
 import type { UpstreamReport } from "../../../shared/api/upstreams.ts";
 import type { UpstreamError, UpstreamFailure } from "../../../shared/cluster/upstream-error.ts";
@@ -59,7 +59,7 @@ export class UpstreamCounters {
     this.#deps.telemetry.count("meridian_upstream_errors_total", { upstream: upstreamName(from.rule), kind });
   }
 
-  /** Sets the last error, and counts no failed call. */
+  /** Sets the last error without counting a failed call. */
   showError({ rule, repo }: UpstreamRepository, kind: UpstreamFailure | "quota", text: string): void {
     const message = text.slice(0, MESSAGE_LENGTH_MAX);
     this.#of(rule).lastError = { ...this.#observed(), kind, repository: repo, message };
@@ -88,7 +88,7 @@ export class UpstreamCounters {
     return { node: this.#deps.metadata.self.node, at: new Date(this.#deps.clock.wallMs()).toISOString() };
   }
 
-  /** The counts outlast a change of `url`; what the former registry said does not. */
+  /** The counts survive a change of `url`; the last error, rate limit and credentials are reset. */
   #of({ prefix, url }: UpstreamRule): UpstreamReport {
     const known = this.#byPrefix.getOrInsertComputed(prefix, () => ({ prefix, url, ...ZERO }));
     if (known.url === url) return known;

@@ -1,7 +1,7 @@
 /**
  * Fetches small blobs in the background, many with each call. A blob is located together with others, waits for a
- * stream from its holder or gateway, and is committed while the next ones arrive. A backlog has queues of its own at
- * both steps, so that a new push passes it.
+ * stream from its holder or gateway, and is committed while the next ones arrive. Backfill has its own queues at
+ * both steps, so that a new push overtakes it.
  *
  * A batch is tried once. Whatever it does not deliver goes to the single transfer, which knows how to resume, to change
  * holders and to report a failure. Clients never read from a batch: their transfer takes the blob out of it.
@@ -31,14 +31,14 @@ import { type ReadBatchDeps, readBatch } from "./read-batch.ts";
  */
 const FAR_SEARCH_TIMEOUT_MS = 10_000;
 const GATHER_MS = 5;
-/** Most batches arrive within this time, and so sooner than many single transfers would. */
+/** How long a promoted blob stays in its batch. Most batches arrive by then, sooner than single transfers would. */
 const PROMOTION_DELAY_MS = 1_000;
 const SEARCHES = { concurrency: 8, blobs: BATCH_BLOBS_MAX, bytes: Number.POSITIVE_INFINITY };
 /** For each peer. Together they ask for twice its flow-control window, and leave enough of its streams to clients. */
 const READS = { concurrency: 4, blobs: BATCH_BLOBS_MAX, bytes: 8 * 1024 * 1024 };
 /** For each gateway and region of origin, because a relayed batch waits for as long as that link takes. */
 const RELAYS = { ...READS, concurrency: 2 };
-/** For each lane. Each single transfer asks all peers, and opens its file before it has a place. */
+/** For each lane. Each single transfer asks all peers, and opens its file before it has a slot. */
 const FALLBACKS = { concurrency: 8, blobs: 1, bytes: Number.POSITIVE_INFINITY };
 const FILE_COMMITS_MAX = 32;
 
@@ -79,14 +79,14 @@ export class BatchFetch {
     if (known === undefined) return await this.#add(demand).outcome.promise;
     this.#deps.telemetry.count("meridian_blob_fetches_joined_total", {});
     known.isRelay ||= demand.isRelay;
-    // Two nodes that take each other for the gateway would wait for ever.
+    // Two nodes that each consider the other the gateway would deadlock.
     if (known.isRelay && known.isFromGateway) this.#fallBack(known);
     return await known.outcome.promise;
   }
 
   /**
-   * Takes a blob out of its batch for a single transfer, unless it has arrived by then. Bytes that were asked for come
-   * in any case, so they are waited for: until they are due, or with `isPatient` for as long as they take.
+   * Takes a blob out of its batch for a single transfer, unless it has arrived by then. Bytes already requested arrive
+   * anyway, so this waits for them: until they are due, or with `waitsForBatch` without a timeout.
    */
   async withdraw(digest: Digest, isPatient: boolean, signal: AbortSignal): Promise<void> {
     const { clock, timers } = this.#deps;
@@ -96,7 +96,7 @@ export class BatchFetch {
       const wait = async (limit: AbortSignal): Promise<unknown> => await unlessAborted(blob.outcome.promise, limit);
       const dueInMs = Math.ceil(blob.read.dueAtMs - clock.monotonicMs());
       if (isPatient) await wait(signal);
-      // The single transfer will meet, and report, whatever made this fail.
+      // The single transfer will hit the same error, and report it.
       else if (dueInMs > 0) await within(timers, dueInMs, wait, signal).catch(() => signal.throwIfAborted());
     }
     if (blob.storing !== undefined) await unlessAborted(blob.storing, signal);
@@ -145,7 +145,7 @@ export class BatchFetch {
     }
   }
 
-  /** Gives each blob to the first peer that holds it. Other regions are asked only for what this one lacks. */
+  /** Assigns each blob to the first peer that holds it. Other regions are queried only for blobs not found here. */
   async #locate(batch: readonly BatchedBlob[]): Promise<void> {
     const { self, directory, timers, stopping } = this.#deps;
     const left = new Map(batch.filter(({ isReleased }) => !isReleased).map((blob) => [blob.digest, blob]));
@@ -174,7 +174,7 @@ export class BatchFetch {
     for (const [node, blobs] of Map.groupBy(held, sourceOf)) {
       const isFromGateway = node !== holder.nodeInfo.node;
       for (const blob of blobs) blob.isFromGateway = isFromGateway;
-      // Relayed reads have streams of their own, or two nodes could fill theirs waiting for each other.
+      // Relayed reads have separate streams, or two nodes could use up theirs waiting for each other.
       const [step, limits] = isFromGateway ? [`relay from ${holder.nodeInfo.region}`, RELAYS] : ["read", READS];
       const create = (): BatchQueue =>
         new BatchQueue(this.#tasks, limits, async (batch, letNextBegin) => await this.#read(node, batch, letNextBegin));
@@ -191,7 +191,7 @@ export class BatchFetch {
       let receivedBytes = 0;
       await readBatch(this.#deps, peer, wanted, async (part) => {
         if (part.kind === "bytes") receivedBytes += part.bytes.length;
-        // Streams that share a link end together, and it would be idle until the next ones are answered.
+        // Start the next batch early: streams that share a link end together, which would idle it for a round trip.
         if (receivedBytes > bytes / 2) letNextBegin();
         await this.#receive(part, peer);
       });
@@ -199,7 +199,7 @@ export class BatchFetch {
     for (const blob of wanted) if (blob.storing === undefined) this.#fallBack(blob);
   }
 
-  /** Keeps bytes off the link that would be thrown away. The single transfers report why. */
+  /** Avoids transferring bytes that could not be stored. The fallback to single transfers reports the reason. */
   async #canStore(bytes: number): Promise<boolean> {
     if (this.#isLeaving() || this.#deps.stopping.aborted) return false;
     try {
@@ -236,7 +236,7 @@ export class BatchFetch {
     blob.outcome.resolve(true);
   }
 
-  /** Fails the blob when this node refuses it: no other holder could help. */
+  /** Runs a disk operation. A local error fails the blob, since no other holder could help. */
   async #onDisk(blob: BatchedBlob, work: () => Promise<void>): Promise<void> {
     try {
       await work();
@@ -254,13 +254,13 @@ export class BatchFetch {
     if (!blob.isReleased) this.#queueSingly(blob);
   }
 
-  /** A blob may be queued twice. It is fetched at its first turn. */
+  /** A blob may be queued twice; only the first entry fetches it. */
   #queueSingly(blob: BatchedBlob): void {
     const run = async (batch: readonly BatchedBlob[]): Promise<void> => {
       for (const one of batch) await this.#fetchSingly(one);
     };
     this.#tasks.begin(async () => {
-      // Complete bytes that were not committed are wrong.
+      // Keep a partial blob for resuming. A complete one that was not committed is corrupt.
       await blob.release(blob.storing === undefined);
       this.#enqueue(`single ${blob.lane ?? "relayed"}`, [blob], () => new BatchQueue(this.#tasks, FALLBACKS, run));
     });

@@ -5,10 +5,10 @@ import type { BatchedBlob } from "./batched-blob.ts";
 /** A batch is full with `blobs` blobs, or with the one that reaches `bytes`. */
 export type BatchLimits = { readonly concurrency: number; readonly blobs: number; readonly bytes: number };
 
-/** `letNextBegin` gives up the place before the end. At most twice `concurrency` batches run in all. */
+/** `releaseSlot` lets the next batch start early. At most twice `concurrency` batches run in total. */
 type Run = (batch: readonly BatchedBlob[], letNextBegin: () => void) => Promise<void>;
 
-/** Runs a few batches at a time. Blobs that come meanwhile gather, so batches grow with the load. */
+/** Runs a few batches at a time. Blobs that arrive meanwhile are queued, so batches grow with the load. */
 export class BatchQueue {
   readonly #tasks: Tasks;
   readonly #limits: BatchLimits;

@@ -1,6 +1,7 @@
 /**
- * The answer to `readBatch` is one stream of bytes, so that it can be cut anywhere and paced like a single blob. For each
- * blob, in the order of the request, it has a marker byte, and after `PRESENT` exactly the size that was asked for.
+ * The answer to `readBatch` is one stream of bytes, so that it can be split anywhere and throttled like a single blob.
+ * For each blob, in the order of the request, it has a marker byte, and after `PRESENT` exactly the size that was asked
+ * for.
  */
 import { PeerError } from "../../../../shared/cluster/peer-error.ts";
 

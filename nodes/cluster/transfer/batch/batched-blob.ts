@@ -17,14 +17,14 @@ export type BatchedBlobDeps = Pick<Ports, "clock" | "telemetry"> & {
   readonly residency: Pick<Residency, "expectNotBarred">;
 };
 
-/** With `isRelay`, a neighbour takes this node for the blob's gateway. */
+/** With `isRelay`, another node of the region requests the blob through this one, as its gateway. */
 export type BatchDemand = BatchItem & {
   readonly lane?: string | undefined;
   readonly isBackfill: boolean;
   readonly isRelay: boolean;
 };
 
-/** One blob on its way through a batch: its staging, and those who wait for it. */
+/** One blob in a batch: its staged bytes, and the promise that its callers wait for. */
 export class BatchedBlob {
   readonly digest: Digest;
   readonly size: number;
@@ -36,7 +36,7 @@ export class BatchedBlob {
   isBackfill: boolean;
   isRelay: boolean;
   isFromGateway = false;
-  /** Set once the bytes were asked for. By `dueAtMs` they have come, unless the batch is paced or long. */
+  /** Set once the bytes are requested. They are expected by `dueAtMs`, unless the batch is throttled or long. */
   read: { readonly dueAtMs: number; readonly onReleased: () => void } | undefined;
   /** Set once all bytes have come. Never rejects. */
   storing: Promise<void> | undefined;
@@ -56,7 +56,7 @@ export class BatchedBlob {
     this.startedMs = deps.clock.monotonicMs();
   }
 
-  /** Whether it takes no more bytes from its batch. */
+  /** Whether the blob has left its batch, and accepts no more bytes from it. */
   get isReleased(): boolean {
     return this.#isReleased;
   }

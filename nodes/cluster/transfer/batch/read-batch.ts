@@ -21,8 +21,8 @@ export type ReadBatchDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
 };
 
 /**
- * Makes one call for `blobs`, none of which may be released yet, and passes on what comes. Resolves when the call has
- * ended, broken or stalled, or when every blob that is still to come was released.
+ * Makes one call for `blobs`, none of which may be released yet, and passes each part to `onPart`. Resolves when the
+ * call has ended, broken or stalled, or when every blob that is still to come was released.
  */
 export async function readBatch(
   deps: ReadBatchDeps,

@@ -1,9 +1,10 @@
 /**
- * Holds background transfers to the policy's limit for a pair of regions, however many nodes and streams there are.
+ * Throttles background transfers to the policy's limit for a pair of regions, however many nodes and streams there are.
  *
  * Time is divided into slots, each worth `limit × SLOT_MS` bytes. The first reachable node of the sending region, by
- * name, hands them out in turn. A node that sends alone therefore gets the whole limit, which a fixed share for each node
- * would not give it. The sender paces, because a slow reader would still receive a full flow-control window per stream.
+ * name, hands them out in order. A node that sends alone therefore gets the whole limit, which a fixed share for each
+ * node would not give it. The sender paces, because a slow reader would still receive a full flow-control window per
+ * stream.
  *
  * Downloads from upstreams have a limit of their own, for each node. There only the reader can pace.
  */
@@ -31,7 +32,7 @@ export type BandwidthLimiterDeps = Pick<Ports, "clock" | "timers"> & {
   readonly upstreamBandwidth?: string | undefined;
 };
 
-/** No region has this name. */
+/** The key of the limit for upstream downloads. The space keeps it from colliding with a region's name. */
 const DOWNLOADS = " downloads";
 type Lane = Region | typeof DOWNLOADS;
 
@@ -99,7 +100,7 @@ export class BandwidthLimiter {
     const coordinator = owningPeer({ kind: "singleton" }, self, neighbours(directory, self.region));
     const reserve: PeerCall<number> = async (link, limit) => await link.reserveBandwidth(target, limit);
     const { answer } = await askPeer(this.#deps, coordinator, { timeoutMs: RESERVE_TIMEOUT_MS, signal }, reserve);
-    // Replication must not stop with one node. The next takes over as soon as this one counts as unreachable.
+    // Fall back to a local slot if the coordinator fails. The next node takes over once it counts as unreachable.
     return answer ?? this.reserve(target);
   }
 }

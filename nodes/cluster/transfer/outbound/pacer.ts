@@ -5,7 +5,7 @@ import type { Digest } from "../../../../shared/oci/digest.ts";
 import type { Ports } from "../../../ports/ports.ts";
 import type { BandwidthLimiter } from "./bandwidth-limiter.ts";
 
-/** A yielding copy still sends this much in each pause, or its reader would take it for stalled. */
+/** A yielding copy still sends this much in each pause, or its reader would time out. */
 const TRICKLE_BYTES = 8 * 1024;
 const TRICKLE_PAUSE_MS = 200;
 /** Client streams that have moved nothing for this long are not using the link. */

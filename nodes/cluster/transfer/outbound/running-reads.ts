@@ -1,4 +1,4 @@
-/** The request for the next piece comes when earlier ones have arrived, which on a thin link takes a while. */
+/** How long to wait for the next piece's request. It is sent once earlier ones arrive, which can be slow. */
 export const NEXT_PIECE_MS = 2_000;
 
 type After = (delayMs: number, callback: () => void) => unknown;

@@ -16,7 +16,7 @@ import type { FetchBlob } from "../fetch-blob.ts";
 import type { Residency } from "../residency.ts";
 import type { Pacer } from "./pacer.ts";
 
-/** Blobs of at most one chunk that are read before their turn. A larger one is the only open file of its batch. */
+/** Blobs of at most one chunk that are read ahead. A larger one is the only open file of its batch. */
 const READ_AHEAD = 8;
 const WAIT_PERIOD_MS = 5_000;
 
@@ -63,7 +63,7 @@ export class ServeBatches {
     }
   }
 
-  /** Keeps the caller from taking a limited link for a stall and going abroad itself. What fails here will be absent. */
+  /** Sends `WAIT` markers while fetching, or the caller would time out and cross the WAN. Failed blobs are absent. */
   async *#fetchMissing({ blobs, isBackfill }: BatchRequest, signal: AbortSignal): AsyncGenerator<Uint8Array, void> {
     const { fetchBlob, timers } = this.#deps;
     const ended = new Notifier();

@@ -113,7 +113,7 @@ export class ServeBlobs {
       else yield* pacer.forClient(chunks, region, isPiece && blob.size > (read.length ?? 0));
     } catch (cause) {
       if (!(cause instanceof CorruptBlobError)) throw cause;
-      // This code tells the caller to drop what it was sent. After any other break it goes on at another holder.
+      // This code tells the caller to drop what it was sent. After any other error it resumes at another holder.
       throw new RegistryError("DIGEST_INVALID", { digest }, { message: cause.message });
     } finally {
       await blob.close();
@@ -121,7 +121,7 @@ export class ServeBlobs {
   }
 
   async #openStored({ digest, offset, length, checksRanges, isPiece = false }: PeerRead): ReturnType<Blobs["open"]> {
-    // An older node relies on every byte of a range, so the file is hashed before the first. A read without a plan does that.
+    // An older node does not verify ranges, so hash the file first. `open` without `firstSpan` does that.
     if (length !== undefined && !checksRanges) return await this.#deps.blobs.open(digest);
     const firstSpan = (size: number): ByteSpan => ({ start: offset, end: Math.min(offset + (length ?? size), size) });
     return await this.#deps.blobs.open(digest, { firstSpan, isHashedByReader: isPiece });
@@ -137,7 +137,7 @@ export class ServeBlobs {
     const end = Math.min(offset + length, blob.size);
     let checkedPolicy: unknown;
     let isFirst = isPiece !== true || offset === 0;
-    // One span, because a blob that is not verified yet holds back the end of each.
+    // Read a single span: an unverified blob withholds the end of every span until it is verified.
     for await (const chunk of blob.read({ start: offset, end }, signal)) {
       if (signal.aborted) return;
       // A limited transfer can take hours, and a new rule must end it.

@@ -17,11 +17,11 @@ const FAR_ROUND_TRIP_MS = 5;
 /** Covers the time that a source takes to begin its answer, which is long at a bucket. */
 const PERIOD_MS_MIN = 100;
 const SAMPLE_PERIODS = 2;
-/** On a thin link a sample lasts until it has this much, or a single retransmission would decide a trial. */
+/** On a slow link a sample lasts until it has this much, or a single retransmission would decide the pool's size. */
 const SAMPLE_BYTES_MIN = 128 * 1024;
 /** Less than this arrives sooner on a connection that is open than on a new one. */
 export const PENDING_BYTES_MIN = 512 * 1024;
-/** What a stream of unknown length counts for. */
+/** The load assumed for a stream of unknown length. */
 const OPEN_ENDED_BYTES = PENDING_BYTES_MIN;
 
 export type PoolOptions = {
@@ -34,7 +34,7 @@ export type PoolOptions = {
 
 /** A transfer, for as long as it uses the pool. */
 export type PoolUser = {
-  /** Whether only the link holds it back: no bandwidth limit, upload or other transfer. */
+  /** Whether only the link limits its speed, and not a bandwidth limit, an upload or another transfer. */
   readonly isMeasured: boolean;
   /** Whether it could use another connection while the pool delivers this much. */
   readonly wantsMoreThan: (bytesPerSecond: number) => boolean;
@@ -88,7 +88,7 @@ export class ConnectionPool {
     return working.length > 0 ? working : [this.#first];
   }
 
-  /** For a request that cannot wait for room. */
+  /** Returns a connection for a request that cannot wait for spare capacity. */
   leastLoaded(): PooledConnection {
     const loadOf = (connection: PooledConnection): number =>
       Math.floor(connection.pendingBytes(true) / PENDING_BYTES_MIN);
@@ -198,7 +198,8 @@ export class ConnectionPool {
 
   #leave(user: PoolUser): void {
     this.#users.delete(user);
-    // Cancelled pieces still cross the link. On a thin one, each retry of a large pool would stall behind those of the last.
+    // Cancelled pieces still cross the link. On a slow one, each retry of a large pool would stall behind those of the
+    // last.
     if (this.#clock.monotonicMs() - this.heardMs >= BLOB_FETCH_STALL_MS) this.#size.startOver();
     if (!this.#isMeasured()) this.meter.pause(this.#clock.monotonicMs());
     if (this.#users.size > 0) return;

@@ -1,4 +1,4 @@
-/** Finds the connections that hold up a read, or would if they were given another piece. */
+/** Finds the connections that delay a read, or would if they were given another piece. */
 import { RPC_BLOB_CHUNK_BYTES } from "../../../../shared/limits.ts";
 import type { ConnectionPool } from "./connection-pool.ts";
 import type { PooledConnection } from "./pooled-connection.ts";
@@ -16,7 +16,7 @@ export function isSilent(pool: ConnectionPool, connection: PooledConnection, now
   if (connection.silentMs(nowMs) < pauseMs) return false;
   const others = pool.usable().filter((other) => other.silentMs(nowMs) < pauseMs);
   if (others.length === 0) return false;
-  // Its bytes may be queued behind those of the others, unless a later request has passed them or the link is idle.
+  // Its bytes may be queued behind those of the others, unless a later request has overtaken them or the link is idle.
   const silentSinceMs = nowMs - connection.silentMs(nowMs);
   if (others.some(({ answeredRequestMs }) => answeredRequestMs > silentSinceMs + pool.periodMs)) return true;
   const chunkMs = RPC_BLOB_CHUNK_BYTES / (pool.meter.typicalBytesPerMs ?? SLOW_LINK_BYTES_PER_MS);

@@ -1,12 +1,12 @@
 /**
- * Reads stored blobs from one source in pieces, over all connections of its pool, and yields the bytes of each in order.
+ * Reads stored blobs from one source in ranges (pieces) over a connection pool, and yields the bytes in order.
  *
- * Connections differ widely in speed when packets are lost. So a piece is what its connection delivers in about one round
- * trip, and a connection gets the next while it still owes enough to stay busy until that request has arrived.
+ * Connections differ widely in speed when packets are lost. So a piece is what its connection delivers in about one
+ * round trip, and a connection is sent the next request early enough to stay busy.
  *
  * Background pieces are paced by their sender, so they leave a connection only if it is dead, never because it is slow.
- * The sender cannot hold back what is already in its socket, so while a client waits, this side requests next to nothing
- * for the background either.
+ * The sender cannot hold back what is already in its socket, so while a client waits, this side requests next to
+ * nothing for the background either.
  */
 import { InvariantError } from "../../../../shared/invariant.ts";
 import type { ByteSpan } from "../../../../shared/oci/byte-range.ts";
@@ -29,12 +29,12 @@ export const FIRST_PIECE_BYTES_MIN = 128 * KIB;
 const PIECE_BYTES = { min: 256 * KIB, max: 4 * MIB };
 /** Enough for a connection in slow start, which doubles its rate in each round trip. */
 const PENDING_PERIODS = 2.5;
-/** For all reads together. One read, or all background reads, get only `partial`, which leaves room for a client. */
+/** Buffer limits. One read, or all background reads together, get only `partial`, so a client always has some. */
 export const WINDOW_BYTES = { total: 80 * MIB, partial: 56 * MIB, clientPaced: 4 * MIB };
 /** Each read may have this much whatever the others hold, so that none stalls. */
 const GUARANTEED = { windowBytes: MIB, pieceBytes: 128 * KIB };
 const YIELDING = { pieceBytes: 40 * KIB, everyMs: 1_000 };
-/** A slow piece that is requested again may cross the link twice, so only this share of all bytes is. */
+/** The fraction of all bytes that may be requested again for being slow, since those may cross the link twice. */
 const REPEATED_SHARE = 0.04;
 const LIMIT_REACHED_SHARE = 0.85;
 /** Until then a request may be waiting for a handshake and for slow start. */
@@ -85,7 +85,7 @@ type PieceRequest = Load & {
   readonly cancellation: AbortController;
 };
 
-/** One error for all, because nobody reads its stack trace. */
+/** A shared error object, because its stack trace is never read. */
 const NOT_NEEDED = new Error("this request is no longer needed");
 
 export class PieceReader {
@@ -96,7 +96,7 @@ export class PieceReader {
   readonly #alarm: Alarm;
   #isAlarmSet = false;
   #repeatableBytes = 0;
-  /** When a piece last left a silent connection. */
+  /** When a stalled connection was last suspended. */
   #suspendedMs = Number.NEGATIVE_INFINITY;
 
   constructor(deps: Pick<Ports, "clock" | "timers">, pool: ConnectionPool) {
@@ -235,7 +235,7 @@ export class PieceReader {
     return pendingBytes >= PENDING_PERIODS * limitBytes * Math.max(1, connections.length / CONNECTIONS_MIN);
   }
 
-  /** A read without a request would take its source for stalled. */
+  /** Gives each idle read one request, or its transfer would time out. */
   #keepAlive(reads: readonly Read[], pieceBytes: number): void {
     for (const read of reads) {
       if (read.window.reservedBytes > 0 || read.window.unrequestedBytes === 0) continue;
@@ -293,7 +293,7 @@ export class PieceReader {
 
   #onAlarm(): void {
     const nowMs = this.#clock.monotonicMs();
-    // On a thin link that many connections share, a whole chunk can take longer than a transfer waits.
+    // Report partial progress: on a slow, shared link a full chunk can take longer than the stall timeout.
     for (const read of this.#reads) {
       if (read.hasProgress) read.window.noteProgress();
       read.hasProgress = false;

@@ -3,7 +3,7 @@ import { Notifier } from "../../runtime/notifier.ts";
 
 const NO_BYTES = new Uint8Array();
 
-/** A range of a blob. It may take several requests, each of which goes on at `offset`. */
+/** A range of a blob. It may take several requests, each of which resumes at `offset`. */
 export type Piece = {
   offset: number;
   readonly end: number;
@@ -60,7 +60,7 @@ export class PieceWindow {
     this.#changed.notify();
   }
 
-  /** If the piece is incomplete, the read will end with its bytes. */
+  /** Records that a piece's request has ended. If the piece is incomplete, the read ends after its bytes. */
   finish(piece: Piece, outcome: NonNullable<Piece["outcome"]>): void {
     if (piece.offset === piece.end) return;
     piece.outcome = outcome;

@@ -12,10 +12,10 @@ export type Load = { pendingBytes: number; readonly isBackground: boolean };
 /** What a pool knows of one of its connections. The transport opens it at its first use, and closes it when idle. */
 export class PooledConnection {
   readonly number: number;
-  /** When the latest request was made of which bytes have arrived. */
+  /** The send time of the latest request that has received bytes. */
   answeredRequestMs = Number.NEGATIVE_INFINITY;
   readonly #loads = new Set<Load>();
-  /** A sum that decays exponentially while the connection is in use, as it was at `#heardMs`. */
+  /** An exponentially decaying sum of received bytes, as of `#lastReceivedMs`. Decays only while in use. */
   #recentBytes = 0;
   #heardMs = 0;
   #failures = 0;
@@ -29,7 +29,7 @@ export class PooledConnection {
     return this.#loads.size === 0;
   }
 
-  /** Bytes that a new request would share the connection with. The sender lets a client pass background copies. */
+  /** Bytes that a new request would share the connection with. The sender prefers clients to background copies. */
   pendingBytes(isBackground: boolean): number {
     let bytes = 0;
     for (const load of this.#loads) if (isBackground || !load.isBackground) bytes += load.pendingBytes;
@@ -68,7 +68,7 @@ export class PooledConnection {
     this.#failures = 0;
   }
 
-  /** Takes it out of the pool, for longer each time that it is refused, breaks or falls silent. */
+  /** Takes the connection out of use after a refusal, error or stall, with exponential backoff. */
   suspend(nowMs: number): void {
     if (this.isSuspended(nowMs)) return;
     this.#failures += 1;

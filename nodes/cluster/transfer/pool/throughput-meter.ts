@@ -1,4 +1,4 @@
-/** Measures how fast one source sends, over all its connections, while a read runs that only the link holds back. */
+/** Measures how fast one source sends, over all its connections, during reads that only the link limits. */
 import { upperMedianOf } from "../../../../shared/collections/median.ts";
 
 /** TCP's slow start says nothing about a link. */
@@ -11,7 +11,7 @@ const CURRENT_FOR_MS = 120_000;
 export const MEASURED_BYTES_MIN = 1024 * 1024;
 
 type Interval = { readonly sinceMs: number; bytes: number };
-/** A time without a pause, from its first byte on. */
+/** An uninterrupted period of transfer, from its first byte on. */
 type BusyPeriod = Interval & { interval: Interval | undefined; rates: readonly number[] };
 
 export class ThroughputMeter {
@@ -19,12 +19,12 @@ export class ThroughputMeter {
   #current: { readonly bytesPerMs: number; readonly atMs: number } | undefined;
   #typicalBytesPerMs: number | undefined;
 
-  /** The median interval of the latest long transfer, or a short transfer since then that was faster. */
+  /** The median rate of the latest long transfer, or the rate of a later short one that was faster. */
   get typicalBytesPerMs(): number | undefined {
     return this.#typicalBytesPerMs;
   }
 
-  /** The latest interval, unless that was long ago. */
+  /** The rate of the latest interval, unless that is stale. */
   currentBytesPerMs(nowMs: number): number | undefined {
     return nowMs - (this.#current?.atMs ?? 0) < CURRENT_FOR_MS ? this.#current?.bytesPerMs : undefined;
   }

@@ -1,7 +1,7 @@
 /**
- * Tells the parts of a download, which should share one transfer, from ranges that want little of a blob. No request says
- * which it is, and a shared range ends only when the whole blob is verified. So a range shares only if that wait is in
- * proportion to what clients have asked for.
+ * Distinguishes the parts of a full download, which should share one transfer, from ranges that read little of a blob.
+ * No request says which it is, and a shared range ends only when the whole blob is verified. So a range shares only if
+ * that wait is in proportion to what clients have asked for.
  */
 import { LRUCache } from "lru-cache";
 import { RPC_BLOB_CHUNK_BYTES } from "../../../../shared/limits.ts";
@@ -11,16 +11,16 @@ import type { Ports } from "../../../ports/ports.ts";
 import type { SizedBlob } from "../../../storage/images/repository-graph.ts";
 
 const MIB = 1024 * 1024;
-/** A closed range up to this size is taken for the read of a lazy runtime, however many there are. */
+/** A closed range up to this size counts as a read by a lazy-loading runtime, however many there are. */
 const SMALL_BYTES_MAX = MIB;
-/** So is one up to this size, if it is less than `PART_SHARE` of its blob. */
+/** So does a range up to this size, if it is less than `PART_SHARE` of its blob. */
 const MEDIUM_BYTES_MAX = 4 * MIB;
 const PART_SHARE = 1 / 16;
-/** Of the missing bytes. It is enough by itself, because a load balancer may give the other parts to other nodes. */
+/** A range with this fraction of the missing bytes is a download by itself: other nodes may get the other parts. */
 const LONE_SHARE = 1 / 8;
-/** Of the missing bytes, if there are signs of a download. About this much may cross the link twice before. */
+/** The fraction of the missing bytes at which several ranges count as a download. This much may be fetched twice. */
 const DOWNLOAD_SHARE = 1 / 32;
-/** Time for the parts that a client has asked for together to come in. */
+/** How long to wait for a client's parallel range requests. */
 const GATHER_MS = 25;
 const PARTS_KEPT_MS = 10 * 60_000;
 const BLOBS_MAX = 10_000;

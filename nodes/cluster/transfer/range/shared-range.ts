@@ -2,8 +2,8 @@
  * One client's range, when it is read from the transfer of the whole blob.
  *
  * A transfer arrives in order, so a range can wait for minutes: for its first byte, and again for the digest before its
- * last ones. containerd waits 30 s for the head of a response, and proxies close a silent connection. So a waiting range
- * is kept alive with its next bytes, read straight from a holder. Whatever the client has from a holder is compared with
+ * last ones. containerd waits 30 s for response headers, and proxies close a silent connection. So a waiting range is
+ * kept alive with its next bytes, read straight from a holder. Whatever the client has from a holder is compared with
  * the transfer's bytes, and the last byte always comes from the transfer.
  */
 import { crc32 } from "node:zlib";
@@ -15,7 +15,7 @@ import { pause } from "../../runtime/deadline.ts";
 import type { FetchedBlob } from "../fetched-blob.ts";
 
 const SILENCE_MS = 10_000;
-/** A buffering proxy passes on the head only with a full buffer, which in nginx has 4 or 8 KiB. After that a byte will do. */
+/** A buffering proxy forwards the headers only with a full buffer (4 or 8 KiB in nginx). Later, one byte is enough. */
 const FIRST_BYTES = 8 * 1024;
 
 /** Ends early, without an error, if the holder fails or `signal` aborts. */
@@ -89,7 +89,7 @@ export class SharedRange {
     }
   }
 
-  /** Returns the part of the transfer's next chunk that the client lacks. */
+  /** Returns the part of the transfer's next chunk that the client has not received. */
   #unsentOf(chunk: Uint8Array): Uint8Array {
     const sent = chunk.subarray(0, this.#sentTo - this.#comparedTo);
     if (sent.length > 0) this.#transferChecksum = crc32(sent, this.#transferChecksum);

@@ -3,10 +3,10 @@
  * it moves bytes from a `Source` to the `Target`, which the clients read.
  *
  * The source is asked for the next chunk when the target has the last. Work on the target is done in the order in which
- * the machine asked for it.
+ * the state machine asked for it.
  *
- * A transfer with a `proof` looks for no holder. Every byte comes from that one upstream, perhaps through nodes that obey
- * the same rule, and at the end the blob is marked as sent.
+ * A transfer with a `verification` uses no holder. Every byte comes from that one upstream, perhaps through nodes that
+ * obey the same rule, and at the end the blob is recorded as verified for that upstream.
  */
 
 import type { LRUCache } from "lru-cache";
@@ -42,14 +42,14 @@ export type BlobTransferDeps = UpstreamRoutesDeps &
     readonly blobs: Pick<Blobs, "refusalOf">;
     readonly scheduler: TransferScheduler;
     /**
-     * Blobs whose pieces have added up to a wrong digest. Only one stream makes their source check its copy. This outlasts
-     * a transfer, because one into no file ends with its client, before it has read the blob again.
+     * Blobs whose pieces have added up to a wrong digest. They are retried as one stream, which makes the source check
+     * its copy. This outlasts a transfer, because a streamed one ends with its client, before the retry.
      */
     readonly mismatched: LRUCache<Digest, true>;
   };
 
 export type WantedBlob = {
-  /** The repository whose reader asked first; none for a blob that is only to be kept. */
+  /** The first reader's repository; `undefined` for a blob that is only to be stored. */
   readonly repo: RepositoryName | undefined;
   readonly digest: Digest;
   readonly proof?: Proof | undefined;
@@ -57,16 +57,16 @@ export type WantedBlob = {
 
 /** Each is called once. */
 export type TransferListener = {
-  /** Called when nobody may join any more. */
+  /** Called when no reader may join any more. */
   readonly onOver: () => void;
-  /** Called when nothing of the transfer runs any more. */
+  /** Called when the cleanup has finished. */
   readonly onCleared: () => void;
 };
 
 /** Values of the label `result` of `meridian_blob_fetches_total`. */
 type Result = "fetched" | "unavailable" | "mismatched" | "failed" | "aborted";
 
-/** Readers that have had no byte for this long are told why, while the transfer tries further routes to the upstream. */
+/** Readers without a byte for this long get an error, while the transfer tries other routes to the upstream. */
 const FIRST_BYTE_MS = 30_000;
 /** How often the holder's speed is compared with that of the others. */
 const COMPARE_EVERY_MS = 500;
@@ -94,7 +94,7 @@ export class BlobTransfer<Into extends Target = Target> implements ScheduledTran
   #arrived: Uint8Array = new Uint8Array();
   #readers = 0;
   #hasHadClient = false;
-  /** Whether another node reads through this one, which then must not wait for a gateway: they might wait for each other. */
+  /** Whether a peer reads through this node, which then must not use a gateway itself: the two could deadlock. */
   #isRelaying = false;
   /** The current stream, while its source sends at the pace of a background copy. */
   #paced: Stream | undefined;
@@ -126,7 +126,7 @@ export class BlobTransfer<Into extends Target = Target> implements ScheduledTran
     });
     this.#driver = new Driver(new BlobFetch(), (effect) => this.#perform(effect));
     this.#alarm = new Alarm(deps, () => this.#give({ kind: "woke" }));
-    // Only those who need the blob stored wait for this.
+    // Avoids an unhandled rejection: only callers that need the blob stored await this.
     this.#finished.promise.catch(() => undefined);
   }
 
@@ -148,7 +148,7 @@ export class BlobTransfer<Into extends Target = Target> implements ScheduledTran
     return this.#finished.promise;
   }
 
-  /** What is read from, or was last. */
+  /** The current or most recent source. */
   get source(): FetchedFrom {
     return this.#current?.source.from ?? `peer:${this.#deps.self.region}`;
   }
@@ -207,8 +207,8 @@ export class BlobTransfer<Into extends Target = Target> implements ScheduledTran
   }
 
   /**
-   * Without readers the transfer goes on as long as nobody else needs its place: a blob that was asked for once will be
-   * asked for again.
+   * Without readers the transfer continues until another needs its slot: a blob that was requested once is likely to be
+   * requested again.
    */
   removeReader(priority: Priority): void {
     if (priority === "background") return;
@@ -216,7 +216,7 @@ export class BlobTransfer<Into extends Target = Target> implements ScheduledTran
     if (this.#readers === 0) this.#deps.scheduler.reconsider(this);
   }
 
-  /** Ends the current read, and keeps what has landed. */
+  /** Ends the current read to free its slot, and keeps the received bytes. */
   giveWay(): void {
     this.#holders.abandonAnticipated();
     this.#give({ kind: "interrupted" });
@@ -285,13 +285,13 @@ export class BlobTransfer<Into extends Target = Target> implements ScheduledTran
       this.#opened.reject(error);
       this.#reopen();
     }
-    // Placement fetches every cached image whole, and so will try again.
+    // Placement fetches all blobs of a cached image, so a failed download will be retried.
     this.#isResumable = true;
     const unmeasured = { isNear: false, roundTripMs: undefined, bytesPerMs: undefined };
     this.#give({ kind: "fallback", holder: { ...unmeasured, node: source.name, size: source.route.blob.size } });
   }
 
-  /** A speculative read takes a place like any other, but only when one is free at once. */
+  /** A speculative read needs a slot like any other, but never waits for one. */
   async #anticipate(): Promise<void> {
     const author = await this.#holders.nearestAuthor();
     if (author === undefined) return;
@@ -353,12 +353,13 @@ export class BlobTransfer<Into extends Target = Target> implements ScheduledTran
     try {
       this.#give({ kind: "asked", read, graceMs, isSplit });
       for await (const chunk of chunks) {
-        // An empty chunk from the holder itself does not count: it still owes bytes.
+        // An empty chunk counts as progress only in a read that is split into pieces.
         if (chunk.length === 0 && !isSplit) continue;
         if (peer !== undefined) countWanBytes(telemetry, link, chunk.length);
         const arrivedMs = clock.monotonicMs();
         if (chunk.length > 0) await this.#receive(read, chunk);
-        // Never due while the target takes longer than the source: another holder would not help a slow disk or client.
+        // Postpone the comparison while the target is the bottleneck: another holder would not help a slow disk or
+        // client.
         comparedMs += 2 * (clock.monotonicMs() - arrivedMs);
         if (clock.monotonicMs() - comparedMs >= COMPARE_EVERY_MS) {
           comparedMs = clock.monotonicMs();
@@ -417,7 +418,7 @@ export class BlobTransfer<Into extends Target = Target> implements ScheduledTran
     this.#tasks.begin(async () => await this.#targetWork.run(run));
   }
 
-  /** Ends the transfer when this node's own disk refuses: no other holder could help. */
+  /** Runs `work`, and fails the transfer on a local error, since no other holder could help. */
   async #attempt(work: () => Promise<void>): Promise<void> {
     try {
       await work();
@@ -482,7 +483,7 @@ export class BlobTransfer<Into extends Target = Target> implements ScheduledTran
     const earlier = this.#opened;
     this.#opened = Promise.withResolvers();
     earlier.resolve(this.#opened.promise);
-    // There may be no reader to hear of a rejection.
+    // There may be no reader to handle a rejection.
     for (const { promise } of [earlier, this.#opened]) promise.catch(() => undefined);
   }
 }

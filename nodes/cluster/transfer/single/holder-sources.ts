@@ -33,7 +33,7 @@ export type HolderSourcesDeps = GatewayDeps & {
 };
 
 type Transfer = {
-  /** The repository whose reader asked first; none for a blob that is only to be kept. */
+  /** The first reader's repository; `undefined` for a blob that is only to be stored. */
   readonly repo: RepositoryName | undefined;
   readonly digest: Digest;
   readonly ending: AbortSignal;
@@ -41,14 +41,14 @@ type Transfer = {
   readonly onFound: (holder: Holder) => void;
 };
 
-/** Extra patience with a gateway, whose own transfer may be queued or limited. Leaving it means a second WAN copy. */
+/** Extra stall timeout for a gateway, whose transfer may be queued or throttled. Skipping it costs a WAN copy. */
 const GATEWAY_GRACE_MS: Readonly<Record<Priority, number>> = { client: 10_000, background: 60_000 };
 
 export class HolderSources {
   readonly #deps: HolderSourcesDeps;
   readonly #transfer: Transfer;
   readonly #members = new Map<string, ReachablePeer>();
-  /** The node of this region that fetches the blob from abroad in place of this one. */
+  /** The node of this region that fetches the blob from other regions for this one. */
   #gateway: ReachablePeer | undefined;
   #anticipated: SpeculativeRead | undefined;
 
@@ -87,7 +87,7 @@ export class HolderSources {
     return new Map(comparable.map((node) => [node, pools.currentBytesPerMs(node)]));
   }
 
-  /** Returns the nodes that announced the blob. */
+  /** Returns the nodes that wrote the manifests that name the blob. */
   async authors(): Promise<readonly Author[]> {
     const { repo, digest } = this.#transfer;
     return repo === undefined ? [] : await this.#deps.reader.blobAuthors(repo, digest);
@@ -105,7 +105,7 @@ export class HolderSources {
     const question = { repo, digests: [digest], peers: directory.reachable(), askedAtOnce, onFound } as const;
     const peersLeft =
       round === 1 ? await holderCache.find(question, ending) : (await findHolders(question, timers, ending)).peersLeft;
-    // If the anticipated read was not used by now, its node has not answered, and others wait for its place.
+    // An unused speculative read means that its node has not answered. Free its slot for others.
     this.abandonAnticipated();
     if (this.#members.size === 0) await findHoldersAmongNew(question, this.#deps, ending);
     return peersLeft;
@@ -142,7 +142,7 @@ export class HolderSources {
       from: `peer:${peer.nodeInfo.region}`,
       peer,
       isHolder: true,
-      // A relayed read takes its place at the gateway only, or two nodes could fill theirs waiting for each other.
+      // A relayed read takes a slot only at the gateway, or two nodes could use up theirs waiting for each other.
       needsPlace: anticipated === undefined && !isRelayed,
       reading,
       open: (priority) => {
@@ -169,7 +169,7 @@ export class HolderSources {
     };
   }
 
-  /** Returns the anticipated read if it is the one that `read` asks for, and ends it otherwise. */
+  /** Returns the speculative read if it is the one that `read` asks for, and ends it otherwise. */
   #anticipatedFor({ node, offset }: Read): SpeculativeRead | undefined {
     const anticipated = this.#anticipated;
     if (anticipated?.node !== node || offset !== 0) return this.abandonAnticipated();
@@ -180,7 +180,7 @@ export class HolderSources {
   #found({ member, blob }: HolderFound): void {
     const gateway = this.#gateway;
     if (this.isGateway(member.nodeInfo.node)) this.#gateway = undefined;
-    // The machine takes the gateway for a near holder: it prefers it, and goes abroad if it fails.
+    // The state machine sees the gateway as a near holder: it prefers it, and falls back to other regions.
     const isAbroad = member.nodeInfo.region !== this.#deps.self.region;
     if (isAbroad && gateway !== undefined && !this.#members.has(gateway.nodeInfo.node)) this.#add(gateway, blob.size);
     this.#add(member, blob.size);

@@ -12,7 +12,7 @@ export async function joinTransfer(
   priority: Priority,
   signal: AbortSignal,
 ): Promise<FetchedBlob> {
-  // The client before may have its last byte already. To it, and so to the next, the blob is here.
+  // Once the blob is verified, an earlier client may have all of it, so report it as local to later ones.
   const isHere = transfer.target.blob?.isVerified === true;
   let isClosed = false;
   const close = async (): Promise<void> => {

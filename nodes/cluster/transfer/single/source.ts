@@ -11,13 +11,13 @@ export type Read = BlobFetchEffect & { readonly kind: "read"; readonly needsOneS
 export type Stream = {
   /** Each is valid until the next is asked for. */
   readonly chunks: AsyncIterable<Uint8Array>;
-  /** How much longer than a holder the source may be silent. */
+  /** Extra time before the source counts as stalled. */
   readonly graceMs: number;
   /** Whether it sends at the pace of a background copy. */
   readonly isPaced: boolean;
   /** Whether it comes in pieces. An empty chunk then means that a later piece has made progress. */
   readonly isSplit?: boolean;
-  /** Ends the pacing. Without it, a new read has to. */
+  /** Raises the stream to client priority. If absent, that takes a new read. */
   readonly promote?: () => void;
 };
 
@@ -25,9 +25,9 @@ export type Source = {
   readonly from: FetchedFrom;
   /** Absent when this node reads from the upstream itself. */
   readonly peer: ReachablePeer | undefined;
-  /** Whether it has said that it can send the blob. An upstream shows that only by sending. */
+  /** Whether the source has confirmed that it has the blob. An upstream shows that only by sending. */
   readonly isHolder: boolean;
-  /** Whether the read has to wait for a place in the `TransferScheduler`. */
+  /** Whether the read has to wait for a slot in the `TransferScheduler`. */
   readonly needsPlace: boolean;
   /** Aborting it ends the read. */
   readonly reading: AbortController;
@@ -36,7 +36,7 @@ export type Source = {
   readonly close?: () => Promise<void>;
 };
 
-/** Extra patience with a fetcher, whose own transfer may be queued. Leaving it means a second download from the upstream. */
+/** Extra stall timeout for a peer whose upstream download may be queued. Skipping it costs a second download. */
 const FETCHER_GRACE_MS: Readonly<Record<Priority, number>> = { client: 10_000, background: 600_000 };
 
 export function upstreamSource(attempt: RouteAttempt, { offset, needsOneStream }: Read): Source {

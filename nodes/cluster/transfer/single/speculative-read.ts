@@ -3,7 +3,7 @@
  *
  * Asking who holds a blob and then reading it takes two round trips before the first byte, which between continents is
  * a quarter of a second. The node that announced a blob most likely still has it, so it is asked for the bytes while
- * all are being asked whether they hold it. The answers are judged as usual. When the first read is to be from that
+ * all are being asked whether they hold it. The answers are evaluated as usual. When the first read is to be from that
  * node, its bytes are there already; when it is not, the call ends, and at most a window of bytes is wasted.
  */
 
@@ -54,7 +54,7 @@ export class SpeculativeRead {
 function begin(stream: AsyncIterable<Uint8Array>): Begun {
   const chunks = stream[Symbol.asyncIterator]();
   const first = chunks.next();
-  // A failure reaches whoever reads the chunks; without a reader it does not matter.
+  // A failure reaches the reader of the chunks; without a reader it does not matter.
   first.catch(() => undefined);
   return { chunks, first };
 }

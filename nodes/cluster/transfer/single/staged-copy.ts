@@ -22,7 +22,7 @@ export class StagedCopy implements Target {
   readonly #digest: Digest;
   readonly #mayResume: boolean;
   #opened: Opened | undefined;
-  /** What had arrived when the disk ran out of room. Readers that were given some of it go on without the disk. */
+  /** The bytes that had arrived when the disk filled up. Readers that got some of them continue by streaming. */
   beginning: Beginning | undefined;
 
   constructor(deps: StagedCopyDeps, digest: Digest, mayResume: boolean) {
@@ -80,7 +80,7 @@ export class StagedCopy implements Target {
       this.beginning = { size: staging.size(), digest };
       blob.verified();
     };
-    // Whom to blame is for `protocol/blob-fetch` to say, because several nodes may have sent a part.
+    // No senders: `protocol/blob-fetch` assigns the blame, because several nodes may have sent a part.
     const isRight = await commitCopy(this.#deps, { staging, digest, senders: [], onVerified });
     if (isRight) blob.complete();
     return isRight;

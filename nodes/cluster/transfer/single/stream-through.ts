@@ -1,9 +1,9 @@
 /**
- * Keeps a node that is short of disk serving. A client whose shared transfer fails for lack of room gets a transfer of
+ * Lets a node with a full disk keep serving. A client whose shared transfer fails for lack of space gets a transfer of
  * its own, into a `StreamedCopy`.
  *
- * If the disk fills midway, the client already has unverified bytes. The new transfer therefore starts at the first byte,
- * checks that the blob begins with what the failed one had staged, and sends only the rest.
+ * If the disk fills midway, the client already has unverified bytes. The new transfer therefore starts at the first
+ * byte, checks that the blob begins with what the failed one had staged, and sends only the rest.
  */
 import PQueue from "p-queue";
 import type { ByteSpan } from "../../../../shared/oci/byte-range.ts";
@@ -18,9 +18,9 @@ import { BlobTransfer, type BlobTransferDeps, type WantedBlob } from "./blob-tra
 import { joinTransfer, type StoringTransfer } from "./join-transfer.ts";
 import { StreamedCopy, type StreamedRead } from "./streamed-copy.ts";
 
-/** Up to this size a blob needs no place: however slow its client, it holds little memory. */
+/** Up to this size a blob needs no slot: however slow its client, it holds little memory. */
 const SMALL_BYTES_MAX = 256 * 1024;
-/** After this wait for a place the client is refused, so that it can turn to another node. */
+/** After this wait for a slot the client is refused, so that it can turn to another node. */
 export const STREAM_WAIT_MS = 10_000;
 
 /** One request of a client. Each of its reads would cost the whole blob, so only one is streamed. */
@@ -40,7 +40,7 @@ export class StreamThrough {
     this.#stopping = stopping;
   }
 
-  /** Like `joinTransfer`, for a client of `repo`, which gets the blob whether or not there is room for it. */
+  /** Like `joinTransfer`, for a client of `repo`, which gets the blob whether or not there is disk space for it. */
   async join(shared: StoringTransfer, repo: RepositoryName | undefined, signal: AbortSignal): Promise<FetchedBlob> {
     const client = { shared, wanted: { ...shared.wanted, repo }, hasStreamed: false };
     const { digest } = shared.wanted;
@@ -118,7 +118,7 @@ export class StreamThrough {
     }
   }
 
-  /** Reports whether a place became free in time. It is held until `ended`. */
+  /** Reports whether a slot became free in time. It is held until `ended`. */
   async #takePlace(ended: Promise<undefined>, signal: AbortSignal): Promise<boolean> {
     const taken = Promise.withResolvers<boolean>();
     const hold = async (): Promise<void> => {
@@ -133,7 +133,7 @@ export class StreamThrough {
   async *#transfer(wanted: WantedBlob, read: StreamedRead, signal: AbortSignal): AsyncGenerator<Uint8Array> {
     this.#stopping.throwIfAborted();
     const target = new StreamedCopy(read);
-    // With a scheduler of its own, because a slow client must not hold a place of the transfers that are stored.
+    // A separate scheduler, because a slow client must not hold a slot that stored transfers need.
     const deps = { ...this.#deps, scheduler: new TransferScheduler(), isClientPaced: true };
     const listener = { onOver: () => undefined, onCleared: () => this.#unfinished.delete(transfer) };
     const transfer: BlobTransfer = new BlobTransfer(deps, wanted, target, listener);

@@ -1,5 +1,5 @@
 /**
- * The target of a transfer on a node that is short of disk: one client gets the bytes as they arrive, and nothing is
+ * The target of a transfer on a node with a full disk: one client gets the bytes as they arrive, and nothing is
  * stored. The transfer waits while the client takes a chunk, so the client sets the pace and no queue is needed.
  *
  * Every byte of the blob is hashed, also outside the client's span. The last byte of the span is held back until the
@@ -12,15 +12,15 @@ import { Notifier } from "../../runtime/notifier.ts";
 import { startedOver } from "../unavailable.ts";
 import type { Arriving, Target } from "./target.ts";
 
-/** The first `size` bytes of a copy. */
+/** The digest of the first `size` bytes of a copy. */
 export type Beginning = { readonly size: number; readonly digest: Digest };
 
 export type StreamedRead = {
   readonly digest: Digest;
-  /** The size that the client was told. */
+  /** The size that was announced to the client. */
   readonly size: number;
   readonly span: ByteSpan;
-  /** An unfinished copy from which the client has its earlier bytes. They are right only if this copy begins with it. */
+  /** The failed copy that sent the client's earlier bytes. They are valid only if this copy has the same prefix. */
   readonly beginning: Beginning | undefined;
 };
 

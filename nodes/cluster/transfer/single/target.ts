@@ -1,17 +1,16 @@
 import type { ByteSpan } from "../../../../shared/oci/byte-range.ts";
 import type { Sendfile } from "../sendfile.ts";
 
-/** A blob on its way, as its readers see it. */
+/** A blob in transit, as its readers see it. */
 export type Arriving = {
   /** As the source announces it. */
   readonly size: number;
   /**
-   * Yields the bytes of `span`, each chunk valid until the next is asked for. The last comes only when the whole blob is
-   * verified. Bytes that take `sendfile` are left out.
+   * Yields the bytes of `span`, each chunk valid until the next is requested. The last comes only when the whole blob
+   * is verified. Bytes sent by `sendfile` are not yielded.
    *
-   * @param sizeTold size of the blob that the reader was told; `span` lies within it.
-   * @throws {RegistryError} `UNAVAILABLE` when the transfer failed, or had to start over after this reader was given a
-   * byte.
+   * @param announcedSize the blob's size as given to the reader; `span` lies within it.
+   * @throws {RegistryError} `UNAVAILABLE` when the transfer failed, or restarted after this reader got a byte.
    */
   readonly read: (
     span: ByteSpan,
@@ -28,7 +27,7 @@ export type Target = {
   readonly receivedBytes: number;
   /** Prepares for `size` bytes, some of which an earlier transfer may have left. */
   readonly open: (size: number, isResumable: boolean) => Promise<void>;
-  /** Changes the expected size. Readers that were told another one fail. */
+  /** Changes the expected size. Readers that were given another one fail. */
   readonly expect: (size: number) => void;
   /** Resolves when the memory of `chunk` may be used again. */
   readonly append: (chunk: Uint8Array) => Promise<void>;

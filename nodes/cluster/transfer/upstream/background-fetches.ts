@@ -7,7 +7,7 @@ import type { Metadata } from "../../../storage/metadata/metadata.ts";
 import { isReachable, type PeerDirectory } from "../../membership/peer-directory.ts";
 import type { CachedBlob } from "./cached-blobs.ts";
 
-/** For a blob that is withdrawn or wrong. Neither passes soon, and each attempt at the latter is a whole download. */
+/** Backoff for a missing or corrupt upstream blob. Neither is fixed soon, and the latter costs a full download. */
 const RETRY = { firstMs: 10_000, maxMs: 60 * 60_000 };
 const PAUSES_MAX = 10_000;
 const RECENT_MS = 60 * 60_000;
@@ -28,7 +28,7 @@ export class BackgroundFetches {
     this.#deps = deps;
   }
 
-  /** A region that is cut off takes itself for the keeper of every image, and must not download the whole cache again. */
+  /** A partitioned region assigns every image to itself, but must not download the whole cache again. */
   mayBeHeldOutOfReach({ authors, cachedAtMs }: CachedBlob): boolean {
     const { metadata, directory, clock } = this.#deps;
     if (authors.includes(metadata.self.node) || clock.wallMs() - cachedAtMs < RECENT_MS) return false;

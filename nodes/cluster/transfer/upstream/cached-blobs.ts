@@ -1,4 +1,4 @@
-/** Tells which blobs an upstream may be asked for: only those that a manifest from that repository of it names. */
+/** Decides which blobs may be requested from an upstream repository: only those named by a manifest cached from it. */
 
 import type { NodeId } from "../../../../shared/cluster/identity.ts";
 import { wallMsOf } from "../../../../shared/crdt/hlc.ts";
@@ -17,7 +17,7 @@ import type { UpstreamAccess } from "../../upstreams/upstream-access.ts";
 /** Very many manifests and repositories name a base layer. */
 const MANIFESTS_READ_MAX = 8;
 const REPOSITORIES_MAX = 8;
-/** Well below `BLOB_FETCH_STALL_MS`, after which the peer that asks may leave this node. */
+/** Well below `BLOB_FETCH_STALL_MS`, after which the requesting peer may switch to another source. */
 const MANIFEST_WAIT_MS = 3_000;
 
 export type CachedBlobsDeps = Pick<Ports, "clock" | "timers"> & {
@@ -116,7 +116,7 @@ export class CachedBlobs {
     return repos;
   }
 
-  /** Returns what counts the bytes that clients read from the repository; nothing unless it is below a prefix. */
+  /** Returns a counter for the bytes that clients read; `undefined` unless the repository caches an upstream. */
   counterFor(repo: RepositoryName): ((bytes: number) => void) | undefined {
     const { policy, upstreamAccess } = this.#deps;
     const rule = upstreamOf(policy.current().upstreams, repo)?.rule;

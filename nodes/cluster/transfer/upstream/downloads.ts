@@ -1,10 +1,10 @@
 /**
- * This node's own downloads from upstreams. An edge reads a large layer from a distant Meridian hub in pieces, as from a
- * peer. Other registries meter requests, and get one for each layer.
+ * This node's own downloads from upstreams. An edge reads a large layer from a distant Meridian hub in pieces, as from
+ * a peer. Other registries rate-limit requests, and get one for each layer.
  *
- * A request for one byte first shows whether the hub's node stores the layer, and whether ranges get through. A HEAD would
- * not show the second, and the hub would take it for the start of a push. When pieces fail, for example because a balancer
- * leads one to another node, the rest of the layer comes in one request.
+ * A request for one byte first shows whether the hub's node stores the layer, and whether ranges get through. A HEAD
+ * would not show the second, and the hub would treat it as the start of a push. When pieces fail, for example because a
+ * load balancer sends one to another node, the rest of the layer comes in one request.
  */
 import { UpstreamError } from "../../../../shared/cluster/upstream-error.ts";
 import { invariant } from "../../../../shared/invariant.ts";
@@ -22,11 +22,11 @@ import type { CachedBlob } from "./cached-blobs.ts";
 
 /** Less would not make up for the round trip of the first request. */
 const SPLIT_BYTES_MIN = 4 * 1024 * 1024;
-/** One connection carries less than this even on a poor link. */
+/** Under a lower bandwidth limit, one connection is enough even on a poor link. */
 const LIMIT_BYTES_PER_SECOND_MIN = 1_000_000;
 /**
- * A hub holds a range back while it hashes the layer, a proxy may queue further connections, and on a thin link a piece
- * waits behind those of other layers. One request has none of these delays.
+ * After this, fall back to one request. A hub delays a range while it hashes the layer, a proxy may queue further
+ * connections, and on a slow link a piece waits behind those of other layers.
  */
 const SILENCE_MS_MAX = 8_000;
 /** A proxy that ignores `Range` begins to send the whole layer each time that it is asked. */
@@ -102,7 +102,7 @@ export class Downloads {
 
   async *#pieces({ from, digest, size }: CachedBlob, start: number, signal: AbortSignal): AsyncGenerator<Uint8Array> {
     const { limiter, upstreamAccess } = this.#deps;
-    // The byte is dropped: only a request from the very start makes a hub's node fetch and keep a layer that it lacks.
+    // Drop the byte: only a request from offset 0 makes a hub's node fetch and store a layer that it does not have.
     await Array.fromAsync(upstreamAccess.readRange(from, { digest, size, span: { start, end: start + 1 } }, signal));
     yield new Uint8Array();
 

@@ -4,7 +4,7 @@
  * The best one is where the client is, which is the node that fetched the manifest. But regions that miss at the same
  * moment each fetch the manifest, and want the blob before they have heard of each other. So each proposes a fetcher to
  * one arbiter, which gives all of them the first proposal. That happens while they look for holders, and so takes no
- * time. It is a hint and no lock: a lost or outdated answer costs at most a second download.
+ * time. It is a hint, not a lock: a lost or outdated answer costs at most a second download.
  */
 import { LRUCache } from "lru-cache";
 import type { NodeId } from "../../../../shared/cluster/identity.ts";
@@ -55,7 +55,7 @@ export class Fetchers {
     return proposed;
   }
 
-  /** Asks the arbiter. */
+  /** Proposes a fetcher to the arbiter, and returns its choice. */
   async agreeOn(blob: CachedBlob, signal: AbortSignal): Promise<NodeId> {
     const { self } = this.#deps.metadata;
     const candidates = [self, ...this.#peersFor(blob).map(({ nodeInfo }) => nodeInfo)];

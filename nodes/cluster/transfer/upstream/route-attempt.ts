@@ -23,7 +23,7 @@ export type RouteAttemptDeps = {
   readonly directory: Pick<PeerDirectory, "peer" | "onChanged">;
 };
 
-/** A `fetcher` is asked to go to the upstream itself. A `gateway` finds its own way, for its region. */
+/** A `fetcher` peer must download from the upstream itself. A `gateway` chooses the route for its region. */
 export type Route = { readonly blob: CachedBlob; readonly isProof?: boolean } & (
   | { readonly kind: "direct"; readonly peer?: undefined }
   | { readonly kind: "fetcher" | "gateway"; readonly peer: ReachablePeer }
@@ -33,7 +33,7 @@ type RouteRead = { readonly offset: number; readonly isPaced: boolean; readonly 
 
 /** One attempt to get a blob from its upstream, by one route. */
 export class RouteAttempt {
-  /** Unique in its transfer, and no node's name. */
+  /** Unique within the transfer, and distinct from all node names. */
   readonly name: string;
   readonly route: Route;
   readonly #deps: RouteAttemptDeps;
@@ -50,7 +50,7 @@ export class RouteAttempt {
     return this.#receivedBytes;
   }
 
-  /** Why the transfer has left it. Without an error, that was for its silence. */
+  /** Why the transfer abandoned this attempt. Without a recorded error, it timed out. */
   get failure(): unknown {
     return this.#error ?? new UpstreamError("unreachable", "it sent nothing for too long");
   }
@@ -97,7 +97,7 @@ export class RouteAttempt {
     return isSplit ? downloads.inPieces(blob, offset, signal) : downloads.inOneRequest(blob, offset, signal);
   }
 
-  /** The peer may be silent for long while its own transfer is queued, so its loss is learned from the directory. */
+  /** No idle timeout: the peer's own transfer may be queued for long. The peer directory reports its loss. */
   async *#readThrough(
     peer: ReachablePeer,
     offset: number,

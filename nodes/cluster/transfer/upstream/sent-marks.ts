@@ -1,4 +1,4 @@
-/** Writes the marks of `shared/crdt/upstream-proof.ts`. */
+/** Records that an upstream has sent a blob, which verifies that the repositories cached from it may serve it. */
 import { hasLiveVersion } from "../../../../shared/crdt/document.ts";
 import { UPSTREAM_ACTOR_PREFIX } from "../../../../shared/crdt/register.ts";
 import { markName, SENT_BLOBS } from "../../../../shared/crdt/upstream-proof.ts";

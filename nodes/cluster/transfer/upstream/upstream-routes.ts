@@ -1,9 +1,8 @@
 /**
- * The ways by which one transfer can get its blob from an upstream, when no holder delivers. They are tried one by one.
+ * The routes by which a transfer can get its blob from an upstream when no holder delivers, tried one by one.
  *
- * No nodes wait for each other in a circle: one that is asked to be the fetcher reads through no other node. If the
- * upstream fails it, it ends the reads of those who asked before it turns to the next fetcher, and it does that only if
- * it wants the blob itself.
+ * To prevent deadlock, a node that peers use as their *fetcher* downloads only directly. If that fails, it aborts those
+ * peers' reads before it tries the next fetcher, and it tries one only if it needs the blob itself.
  */
 import { backoffMs } from "../../../../shared/backoff.ts";
 import type { NodeId } from "../../../../shared/cluster/identity.ts";
@@ -34,7 +33,7 @@ export type UpstreamRoutesDeps = RouteAttemptDeps & {
   readonly timers: Timers;
 };
 
-/** Restricts a transfer to the upstream that has to show that it has the blob. */
+/** Restricts a transfer to one upstream, to verify that this upstream has the blob. */
 export type Proof = {
   readonly rule: UpstreamRule;
   /** Stands in for a manifest that is not stored yet. */
@@ -57,7 +56,7 @@ export class UpstreamRoutes {
   readonly #failed = new Map<string, RouteAttempt>();
   #isForAnyRepository = false;
   #isWantedHere = false;
-  /** Present while peers take this node for the fetcher. Aborting it ends their reads. */
+  /** Present while peers use this node as their fetcher. Aborting it ends their reads. */
   #serving: AbortController | undefined;
   #firstFetcher: Promise<NodeId> | undefined;
   #current: RouteAttempt | undefined;
@@ -70,7 +69,7 @@ export class UpstreamRoutes {
     this.#transfer = transfer;
   }
 
-  /** The answer for clients once a route has failed. What this node has seen itself says most. */
+  /** The error for clients once a route has failed. Prefers the direct route's, which is the most informative. */
   get error(): RegistryError | undefined {
     const failed = [...this.#failed.values()];
     const source = failed.find(({ route }) => route.kind === "direct") ?? failed[0];
@@ -80,7 +79,7 @@ export class UpstreamRoutes {
   }
 
   /**
-   * An unfinished download has no digest to prove it, and wrong bytes would break the pull that resumes it. A hub is
+   * An unfinished download cannot be verified, and wrong bytes would break the pull that resumes it. A hub is
    * trusted like a peer, because on a poor link a large layer might otherwise never arrive.
    */
   get mayHaveSentWrongBytes(): boolean {
@@ -124,7 +123,7 @@ export class UpstreamRoutes {
     return isCircular;
   }
 
-  /** Finds the upstreams of all who want the blob so far, and returns the first fetcher if there are any. */
+  /** Finds the upstreams of the repositories that want the blob, and returns the first fetcher, if any. */
   async prepare(): Promise<NodeId | undefined> {
     const { fetchers, holderCache } = this.#deps;
     const { digest, ending } = this.#transfer;
@@ -140,7 +139,7 @@ export class UpstreamRoutes {
     return await this.#firstFetcher;
   }
 
-  /** Takes the last source for failed, and returns the next. */
+  /** Treats the current attempt as failed, and returns the next. */
   async next(): Promise<RouteAttempt | undefined> {
     await this.#leaveCurrent();
     if (this.#isForAnyRepository) {
@@ -209,7 +208,7 @@ export class UpstreamRoutes {
     );
   }
 
-  /** An older peer would send whatever copy it finds. */
+  /** A verification must use its own upstream, and no older peer, which would send any copy that it finds. */
   #servesProof({ peer }: Route, { prefix }: UpstreamRule): boolean {
     const { proof } = this.#transfer;
     if (proof === undefined) return true;
