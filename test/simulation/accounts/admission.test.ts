@@ -330,9 +330,9 @@ test("a push to such a member does not stop the others", async () => {
 
 test("a node that is changed while it inspects another does not give way as if it were unused", async () => {
   const { eu, us, settle, heal } = await startDivided();
-  const meeting = Reflect.get(Inspector.prototype, "meeting");
+  const compare = Reflect.get(Inspector.prototype, "compare");
   using _ = vi.spyOn(Inspector.prototype, "compare").mockImplementation(async function (this: Inspector, sides) {
-    const met = await meeting.call(this, sides);
+    const met = await compare.call(this, sides);
     if (sides.own.nodeInfo.node === us.name && !met.own.hasChanges) {
       await us.node.operations.manageAccounts.setPassword("admin", "admin", "second");
     }
