@@ -51,10 +51,10 @@ export class AccountsRun {
   #agreedAfterMs: number | undefined;
   #ops = 0;
 
-  constructor(story: Story, { eventLog, wire }: Telling) {
+  constructor(story: Story, { eventLog }: Telling) {
     const { settings, seed } = story;
     const world = new World(seed);
-    const network = new SimNetwork(world, { wire, witness: eventLog?.carried });
+    const network = new SimNetwork(world, { witness: eventLog?.carried });
     [this.#story, this.#world, this.#network] = [story, world, network];
     this.#trace = new Trace(() => world.nowMs);
     this.#note = (subject, event) => {

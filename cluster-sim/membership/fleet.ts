@@ -8,6 +8,15 @@
  * for a while. Afterwards its timers may fire before it has read what came meanwhile, as in a process that was
  * suspended.
  */
+
+import { loadProto, type Proto } from "../../nodes/codec/load-proto.ts";
+import {
+  compareAnswerToMessage,
+  comparedToMessage,
+  membersToldToMessage,
+  probeAnswerToMessage,
+  probeToMessage,
+} from "../../nodes/codec/members.ts";
 import { Swim } from "../../nodes/protocol/membership/swim.ts";
 import type { SwimEffect, SwimInput } from "../../nodes/protocol/membership/swim-io.ts";
 import type { NodeId } from "../../shared/cluster/identity.ts";
@@ -17,7 +26,9 @@ import { unreachable } from "../../shared/invariant.ts";
 import { latencyMsBetween, REGION_NAMES } from "../network/regions.ts";
 import { Prng } from "../prng.ts";
 import { Events } from "./events.ts";
-import { FRAMING_BYTES, REAL_SIZES, type Sizes, ZERO_SIZES } from "./wire-sizes.ts";
+
+/** Bytes that gRPC and HTTP/2 add to a request and to its response: the mean over 400 probes on one connection. */
+const FRAMING_BYTES = { request: 56, answer: 43 } as const;
 
 export type FleetOptions = {
   readonly seed: string | number;
@@ -63,7 +74,8 @@ export class Fleet {
   readonly #events = new Events();
   readonly #residents: readonly Resident[];
   readonly #indexes: ReadonlyMap<NodeId, number>;
-  readonly #sizes: Sizes;
+  /** Serialises messages to count their bytes. Unset unless `isWeighed`. */
+  readonly #control: Proto["control"] | undefined;
   /** One-way latencies in ms, by the indexes of two regions in `REGION_NAMES`. */
   readonly #latenciesMs: readonly (readonly number[])[];
   readonly #onBelief: (belief: Belief) => void;
@@ -74,7 +86,7 @@ export class Fleet {
   constructor(options: FleetOptions, onBelief: (belief: Belief) => void = () => undefined) {
     this.#options = options;
     this.#onBelief = onBelief;
-    this.#sizes = options.isWeighed === true ? REAL_SIZES : ZERO_SIZES;
+    this.#control = options.isWeighed === true ? loadProto().control : undefined;
     this.#latenciesMs = REGION_NAMES.map((left) => REGION_NAMES.map((right) => latencyMsBetween(left, right)));
     this.#prng = new Prng(options.seed);
     const places = Array.from({ length: options.nodes }, (_, index) => placeOf(index));
@@ -205,8 +217,13 @@ export class Fleet {
       answer(said);
     };
     this.#events.at(this.nowMs + timeoutMs, () => this.#turnOf(caller, () => end(undefined)));
-    this.#send(caller, target, this.#sizes.probeBytes(target.name, news), () => {
-      target.reply = (said) => this.#reply(target, caller, this.#sizes.probeAnswerBytes(said), () => end(said));
+    const method = this.#control?.Probe;
+    const request = method?.requestSerialize(probeToMessage({ target: target.name, sentWallMs: 1, news }));
+    this.#send(caller, target, request, () => {
+      target.reply = (said) => {
+        const response = { receivedWallMs: 1, answeredWallMs: 1, news: said };
+        this.#reply(target, caller, method?.responseSerialize(probeAnswerToMessage(response)), () => end(said));
+      };
       this.#give(target, { kind: "asked", callNumber: this.calls, by: caller.name, news, nowMs: this.nowMs });
     });
   }
@@ -228,10 +245,10 @@ export class Fleet {
   ): void {
     const helper = this.#named(name);
     const address = `${target}:7000`;
-    this.#send(resident, helper, this.#sizes.probeForBytes(target, address, withinMs), () => {
+    this.#send(resident, helper, this.#control?.ProbeFor.requestSerialize({ target, address, withinMs }), () => {
       this.#callProbe(helper, this.#named(target), { timeoutMs: withinMs, news: [] }, (news) => {
         const isReached = news !== undefined;
-        this.#reply(helper, resident, this.#sizes.probeForAnswerBytes(), () =>
+        this.#reply(helper, resident, this.#control?.ProbeFor.responseSerialize({ isReached }), () =>
           this.#give(resident, { kind: "helped", probeNumber, isReached, nowMs: this.nowMs }),
         );
       });
@@ -244,13 +261,13 @@ export class Fleet {
     this.#travel(resident, target, () => {
       if (target.isCrashed) return;
       const open = (): void => this.#give(resident, { kind: "opened", node: target.name, nowMs: this.nowMs });
-      this.#events.at(this.nowMs + STAYS_OPEN_MS, () => this.#reply(target, resident, 0, open));
+      this.#events.at(this.nowMs + STAYS_OPEN_MS, () => this.#reply(target, resident, undefined, open));
     });
   }
 
   #tell(resident: Resident, { target: name, news }: SwimEffect & { readonly kind: "tell" }): void {
     const target = this.#named(name);
-    this.#send(resident, target, this.#sizes.toldBytes(news), () => {
+    this.#send(resident, target, this.#control?.TellMembers.requestSerialize(membersToldToMessage(news)), () => {
       this.#give(target, { kind: "told", by: resident.name, news, nowMs: this.nowMs });
       // Nobody waits for the answer.
       this.sentBytes += FRAMING_BYTES.answer;
@@ -259,24 +276,25 @@ export class Fleet {
 
   #compare(resident: Resident, { target: name, digest, news }: SwimEffect & { readonly kind: "compare" }): void {
     const target = this.#named(name);
-    this.#send(resident, target, this.#sizes.compareBytes(digest, news), () => {
+    const method = this.#control?.CompareMembers;
+    this.#send(resident, target, method?.requestSerialize(comparedToMessage({ digest, news })), () => {
       this.#give(target, { kind: "told", by: resident.name, news, nowMs: this.nowMs });
       const isEqual = Buffer.from(target.swim.digest()).equals(digest);
       const theirs = isEqual ? undefined : target.swim.everything();
-      this.#reply(target, resident, this.#sizes.compareAnswerBytes(theirs), () =>
+      this.#reply(target, resident, method?.responseSerialize(compareAnswerToMessage(theirs)), () =>
         this.#give(resident, { kind: "compared", by: target.name, news: theirs, nowMs: this.nowMs }),
       );
     });
   }
 
-  #send(source: Resident, target: Resident, bytes: number, arrive: () => void): void {
+  #send(source: Resident, target: Resident, message: Buffer | undefined, arrive: () => void): void {
     this.calls += 1;
-    this.sentBytes += bytes + FRAMING_BYTES.request;
+    this.sentBytes += (message?.length ?? 0) + FRAMING_BYTES.request;
     this.#travel(source, target, () => this.#turnOf(target, arrive));
   }
 
-  #reply(source: Resident, target: Resident, bytes: number, arrive: () => void): void {
-    this.sentBytes += bytes + FRAMING_BYTES.answer;
+  #reply(source: Resident, target: Resident, message: Buffer | undefined, arrive: () => void): void {
+    this.sentBytes += (message?.length ?? 0) + FRAMING_BYTES.answer;
     this.#travel(source, target, () => this.#turnOf(target, arrive));
   }
 

@@ -5,8 +5,7 @@ import { OriginInUseError, PeerError } from "../../shared/cluster/peer-error.ts"
 import { MalformedBytesError } from "../../shared/encoding/bytes.ts";
 import { RegistryError } from "../../shared/oci/errors.ts";
 import type { Carry } from "./sim-line.ts";
-import { bytesOf } from "./sim-message.ts";
-import { SimPipe } from "./sim-pipe.ts";
+import { bytesOf, SimPipe } from "./sim-pipe.ts";
 
 export type Listener = { readonly self: NodeInfo; readonly service: PeerService };
 

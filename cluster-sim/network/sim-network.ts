@@ -22,7 +22,6 @@ import {
 } from "./sim-call.ts";
 import { type Carry, type LineQuality, SimLine } from "./sim-line.ts";
 import { linkOver, PLANES, type Plane, type Route } from "./sim-link.ts";
-import { COPYING, type Wire } from "./sim-message.ts";
 import { SimRegistries } from "./sim-registries.ts";
 
 /** How long a call survives on a cut line, and how long a caller waits for a host that does not answer. */
@@ -51,14 +50,12 @@ type Connection = {
 };
 
 export type NetworkOptions = {
-  readonly wire?: Wire | undefined;
   readonly witness?: ((message: Message) => void) | undefined;
 };
 
 export class SimNetwork {
   readonly registries: SimRegistries;
   readonly #world: World;
-  readonly #wire: Wire;
   readonly #listeners = new Map<PeerAddress, Listener>();
   /** By source, then by target. */
   readonly #lines = new Map<NodeId, Map<NodeId, Partial<Record<Plane, SimLine>>>>();
@@ -70,14 +67,14 @@ export class SimNetwork {
   readonly #gone = new WeakSet<Link["nodeInfo"]>();
   /** Addresses of hosts without power, where nobody even refuses a call, and the callers that wait there. */
   readonly #silent = new Map<PeerAddress, Set<() => void>>();
+  readonly #blobConnections = new Map<PeerAddress, Set<number>>();
 
   /** Called with each message as it arrives, when a picture of the run is wanted. */
   readonly #witness: ((message: Message) => void) | undefined;
 
-  constructor(world: World, { wire = COPYING, witness }: NetworkOptions = {}) {
+  constructor(world: World, { witness }: NetworkOptions = {}) {
     this.registries = new SimRegistries(world);
     this.#world = world;
-    this.#wire = wire;
     this.#witness = witness;
   }
 
@@ -105,6 +102,11 @@ export class SimNetwork {
   openBy({ nonce }: NodeInfo): { readonly links: number; readonly calls: number } {
     const links = [...this.#links].filter(({ self }) => self.nonce === nonce);
     return { links: links.length, calls: this.#calls.get(nonce) ?? 0 };
+  }
+
+  /** Returns a live set of the numbers of the blob connections over which `address` is read from now on. */
+  watchBlobConnections(address: PeerAddress): ReadonlySet<number> {
+    return this.#blobConnections.getOrInsert(address, new Set());
   }
 
   /** Ends the process of a node: its calls, and those to it, break. */
@@ -184,15 +186,12 @@ export class SimNetwork {
 
   #dial(link: Link): PeerLink {
     this.#links.add(link);
-    return linkOver(
-      {
-        ask: async (plane, question, signal) => await this.#ask({ link, plane, signal }, question),
-        stream: (route, ask, signal, sent) => this.#call({ ...route, link, signal }, ask, sent),
-        tcpProbe: async (signal) => await this.#tcpProbe({ link, plane: "control", signal }),
-        close: () => this.#close(link),
-      },
-      this.#wire,
-    );
+    return linkOver({
+      ask: async (plane, question, signal) => await this.#ask({ link, plane, signal }, question),
+      stream: (route, ask, signal, sent) => this.#call({ ...route, link, signal }, ask, sent),
+      tcpProbe: async (signal) => await this.#tcpProbe({ link, plane: "control", signal }),
+      close: () => this.#close(link),
+    });
   }
 
   #close(link: Link): void {
@@ -208,6 +207,7 @@ export class SimNetwork {
   ): AsyncGenerator<Answer, void> {
     using _ = this.#counted(dialled);
     const listener = this.#listenerAt(dialled) ?? (await this.#waitUntilTimeout(dialled));
+    if (dialled.connection !== undefined) this.#blobConnections.get(dialled.link.address)?.add(dialled.connection);
     const call = new SimCall(dialled.link.nodeInfo(), listener, this.#ways(dialled, listener), ask);
     const connection = this.#begin(dialled, listener, call);
     try {

@@ -3,7 +3,6 @@
  * sent than the receiver has room for.
  */
 import type { Carry } from "./sim-line.ts";
-import { bytesOf } from "./sim-message.ts";
 
 /** Maximum number of items that are sent and not yet received. */
 const WINDOW_ITEMS = 16;
@@ -76,4 +75,14 @@ export class SimPipe<Item> {
     for (const wake of this.#waiting) wake();
     this.#waiting.clear();
   }
+}
+
+/** Bytes of the large parts of a message: blobs, ops and registers. The rest makes no difference on a narrow line. */
+export function bytesOf(message: unknown): number {
+  if (message instanceof Uint8Array) return message.length;
+  if (typeof message !== "object" || message === null) return 0;
+  if ("batch" in message) return bytesOf(message.batch);
+  if ("ops" in message) return bytesOf(message.ops);
+  if ("changes" in message) return bytesOf(message.changes);
+  return Array.isArray(message) ? message.reduce<number>((sum, part: unknown) => sum + bytesOf(part), 0) : 0;
 }

@@ -2,7 +2,6 @@ import type { NodeId } from "../../shared/cluster/identity.ts";
 import type { Finding } from "../model/findings.ts";
 import type { ProbeCounts } from "../model/probes.ts";
 import type { EventLog } from "../network/event-log.ts";
-import type { Wire } from "../network/sim-message.ts";
 import type { Story } from "../stories/story.ts";
 import type { WorkloadCounts } from "../workload/workload.ts";
 
@@ -25,8 +24,6 @@ export type RunOutcome = {
 export type Telling = {
   /** Records what a picture of the run needs. */
   readonly eventLog?: EventLog | undefined;
-  /** Copies or encodes the messages between nodes. */
-  readonly wire?: Wire;
   /** Called for each wait of a node for its disk or store while faults happen, with a fault's `atMs` that hits it. */
   readonly onStep?: (node: NodeId, atMs: number) => void;
 };

@@ -129,7 +129,7 @@ class Run {
   /** Requests of clients and operators that were still under way when the safety phase ended. */
   #unfinished: Promise<unknown> = Promise.resolve();
 
-  constructor(story: Story, { eventLog, wire, onStep }: Telling) {
+  constructor(story: Story, { eventLog, onStep }: Telling) {
     this.#story = story;
     const { settings } = story;
     const world = new World(story.seed);
@@ -140,7 +140,7 @@ class Run {
       eventLog?.note({ atMs: world.nowMs, subject, event });
     };
     this.#note = note;
-    this.#network = new SimNetwork(world, { wire, witness: eventLog?.carried });
+    this.#network = new SimNetwork(world, { witness: eventLog?.carried });
     const findings = new Findings(({ invariant, what }) => {
       this.#foundAtMs ??= world.nowMs;
       note("FOUND", `${invariant}: ${what}`);

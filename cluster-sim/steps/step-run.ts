@@ -23,7 +23,7 @@ export class StepRun {
   readonly #counts: Record<string, number> = {};
   #foundAtMs: number | undefined;
 
-  constructor(story: Story, { eventLog, wire }: Telling) {
+  constructor(story: Story, { eventLog }: Telling) {
     const world = new World(story.seed);
     this.#story = story;
     this.#trace = new Trace(() => world.nowMs);
@@ -38,7 +38,7 @@ export class StepRun {
     const unused = { onDurable: ignore, onHeld: ignore, onStarted: ignore, onPromised: ignore, onNamed: ignore };
     this.deps = {
       world,
-      network: new SimNetwork(world, { wire, witness: eventLog?.carried }),
+      network: new SimNetwork(world, { witness: eventLog?.carried }),
       upstreams: new SimUpstreams(world),
       settings: story.settings,
       note,

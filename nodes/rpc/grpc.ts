@@ -1,9 +1,9 @@
 /** Both sides of gRPC, client and server, for the services of the .proto files. */
 
+import { loadProto } from "../codec/load-proto.ts";
 import type { NodeInfo, Peers } from "../ports/peers.ts";
 import type { Telemetry } from "../ports/telemetry.ts";
 import { createGrpcPeers } from "./client/peers.ts";
-import { loadProto } from "./codec/load-proto.ts";
 import { createGrpcServer, type GrpcServer, type GrpcServerDeps } from "./server/grpc-server.ts";
 import type { PeerTls } from "./tls/peer-tls.ts";
 

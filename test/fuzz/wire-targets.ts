@@ -1,16 +1,15 @@
 /** Fuzz targets for messages of peers. gRPC decodes the bytes, and our code converts the message to a value. */
-import { CHUNK_MESSAGE_BYTES_MAX, chunkData } from "../../nodes/rpc/blob-stream/chunk-message.ts";
-import { MessageAssembler } from "../../nodes/rpc/blob-stream/message-assembler.ts";
+
 import {
   auditAnswerFromMessage,
   auditLaneRequestFromMessage,
   auditRequestFromMessage,
   laneFrameFromMessage,
-} from "../../nodes/rpc/codec/audit.ts";
-import { blobFoundFromMessage, haveRequestFromMessage, readRequestFromMessage } from "../../nodes/rpc/codec/blobs.ts";
-import { nodeInfoFromMessage, reportFromMessage } from "../../nodes/rpc/codec/control.ts";
-import { imageRequestFromMessage, imageStateFromMessage } from "../../nodes/rpc/codec/images.ts";
-import { loadProto } from "../../nodes/rpc/codec/load-proto.ts";
+} from "../../nodes/codec/audit.ts";
+import { blobFoundFromMessage, haveRequestFromMessage, readRequestFromMessage } from "../../nodes/codec/blobs.ts";
+import { nodeInfoFromMessage, reportFromMessage } from "../../nodes/codec/control.ts";
+import { imageRequestFromMessage, imageStateFromMessage } from "../../nodes/codec/images.ts";
+import { loadProto } from "../../nodes/codec/load-proto.ts";
 import {
   compareAnswerFromMessage,
   comparedFromMessage,
@@ -18,14 +17,16 @@ import {
   probeAnswerFromMessage,
   probeForFromMessage,
   probeFromMessage,
-} from "../../nodes/rpc/codec/members.ts";
+} from "../../nodes/codec/members.ts";
 import {
   publisherFrameFromMessage,
   pullFrameFromMessage,
   pullRequestFromMessage,
   subscriberFrameFromMessage,
-} from "../../nodes/rpc/codec/replication.ts";
-import { isMalformed } from "../../nodes/rpc/codec/status.ts";
+} from "../../nodes/codec/replication.ts";
+import { CHUNK_MESSAGE_BYTES_MAX, chunkData } from "../../nodes/rpc/blob-stream/chunk-message.ts";
+import { MessageAssembler } from "../../nodes/rpc/blob-stream/message-assembler.ts";
+import { isMalformed } from "../../nodes/rpc/call/status.ts";
 import type { FuzzTarget } from "../support/fuzz/fuzzer.ts";
 
 const { control, metadata, blobs } = loadProto();

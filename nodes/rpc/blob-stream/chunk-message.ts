@@ -4,7 +4,7 @@
  * compare.
  */
 import { RPC_BLOB_CHUNK_BYTES } from "../../../shared/limits.ts";
-import { MalformedMessageError } from "../codec/fields.ts";
+import { MalformedMessageError } from "../../codec/fields.ts";
 
 /** Maximum size of a chunk's message without the data: its head, and fields that later versions add. */
 const OTHER_BYTES_MAX = 256;

@@ -4,7 +4,7 @@
  * of its message, and that memory is used again for later messages: allocating a quarter of a MiB for each costs more
  * than everything that is done with it.
  */
-import { MalformedMessageError } from "../codec/fields.ts";
+import { MalformedMessageError } from "../../codec/fields.ts";
 
 const PREFIX_BYTES = 5;
 /** Minimum size of memory that is worth keeping for later messages. */

@@ -2,17 +2,10 @@
 import type { Client, ClientReadableStream, Metadata } from "@grpc/grpc-js";
 import { PeerError } from "../../../shared/cluster/peer-error.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
-import { received, send } from "../codec/messages.ts";
+import { passThrough, received, send } from "../call/messages.ts";
 import { type Connection, readyUnlessAborted } from "./connection.ts";
 import type { GrpcTransport } from "./grpc-transport.ts";
 import { Outcomes } from "./outcomes.ts";
-
-/** The caller's half of a method of the generated service definitions. */
-export type Method<Request, Response> = {
-  readonly path: string;
-  readonly requestSerialize: (message: Request) => Buffer;
-  readonly responseDeserialize: (bytes: Buffer) => Response;
-};
 
 export type CallsDeps = {
   readonly connection: Connection<GrpcTransport>;
@@ -34,15 +27,15 @@ export class Calls {
   }
 
   /** One request, one answer. `read` parses the answer; an error that it throws counts as the peer's failure. */
-  async ask<Request, Response, Answer>(
-    method: Method<Request, Response>,
-    request: Request,
-    read: (response: Response) => Answer,
+  async ask<Answer>(
+    path: string,
+    request: Buffer,
+    read: (response: Buffer) => Answer,
     signal: AbortSignal,
   ): Promise<Answer> {
-    return await this.#outcomes.one(method, signal, async () => {
+    return await this.#outcomes.one(path, signal, async () => {
       const { client } = await readyUnlessAborted(this.#deps.connection, signal);
-      return read(await this.#answerOf(client, method, request, signal));
+      return read(await this.#answerOf(client, path, request, signal));
     });
   }
 
@@ -50,26 +43,26 @@ export class Calls {
    * One request, many answers. Nothing is sent before the first answer is asked for; leaving the iteration cancels the
    * call.
    */
-  stream<Request, Response, Answer>(
-    method: Method<Request, Response>,
-    request: Request,
-    read: (response: Response) => Answer,
+  stream<Answer>(
+    path: string,
+    request: Buffer,
+    read: (response: Buffer) => Answer,
     signal: AbortSignal,
   ): AsyncIterable<Answer> {
-    return this.#outcomes.many(method, signal, this.#streamed(method, request, read, signal));
+    return this.#outcomes.many(path, signal, this.#streamed(path, request, read, signal));
   }
 
   /**
    * Many requests, many answers. `requests` is closed when the call ends, whoever ended it; when `requests` fails, so
    * does the call.
    */
-  exchange<Request, Response, Answer>(
-    method: Method<Request, Response>,
-    requests: AsyncIterable<Request>,
-    read: (response: Response) => Answer,
+  exchange<Answer>(
+    path: string,
+    requests: AsyncIterable<Buffer>,
+    read: (response: Buffer) => Answer,
     signal: AbortSignal,
   ): AsyncIterable<Answer> {
-    return this.#outcomes.many(method, signal, this.#exchanged(method, requests, read, signal));
+    return this.#outcomes.many(path, signal, this.#exchanged(path, requests, read, signal));
   }
 
   /** Ends all running calls, as if the connection had broken. */
@@ -78,26 +71,13 @@ export class Calls {
     for (const call of this.#running) call.cancel();
   }
 
-  async #answerOf<Request, Response>(
-    client: Client,
-    method: Method<Request, Response>,
-    request: Request,
-    signal: AbortSignal,
-  ): Promise<Response> {
-    const answer = Promise.withResolvers<Response>();
-    const { path, requestSerialize, responseDeserialize } = method;
+  async #answerOf(client: Client, path: string, request: Buffer, signal: AbortSignal): Promise<Buffer> {
+    const answer = Promise.withResolvers<Buffer>();
     const metadata = this.#deps.metadata();
-    const call = client.makeUnaryRequest(
-      path,
-      requestSerialize,
-      responseDeserialize,
-      request,
-      metadata,
-      (error, response) => {
-        if (response === undefined) answer.reject(error ?? new Error("the call ended without an answer"));
-        else answer.resolve(response);
-      },
-    );
+    const call = client.makeUnaryRequest(path, passThrough, passThrough, request, metadata, (error, response) => {
+      if (response === undefined) answer.reject(error ?? new Error("the call ended without an answer"));
+      else answer.resolve(response);
+    });
     const release = this.#cancelOn(signal, call);
     try {
       return await answer.promise;
@@ -106,26 +86,26 @@ export class Calls {
     }
   }
 
-  async *#streamed<Request, Response, Answer>(
-    { path, requestSerialize, responseDeserialize }: Method<Request, Response>,
-    request: Request,
-    read: (response: Response) => Answer,
+  async *#streamed<Answer>(
+    path: string,
+    request: Buffer,
+    read: (response: Buffer) => Answer,
     signal: AbortSignal,
   ): AsyncGenerator<Answer, void> {
     const { client } = await readyUnlessAborted(this.#deps.connection, signal);
     const metadata = this.#deps.metadata();
-    const call = client.makeServerStreamRequest(path, requestSerialize, responseDeserialize, request, metadata);
+    const call = client.makeServerStreamRequest(path, passThrough, passThrough, request, metadata);
     yield* this.#received(call, read, signal);
   }
 
-  async *#exchanged<Request, Response, Answer>(
-    { path, requestSerialize, responseDeserialize }: Method<Request, Response>,
-    requests: AsyncIterable<Request>,
-    read: (response: Response) => Answer,
+  async *#exchanged<Answer>(
+    path: string,
+    requests: AsyncIterable<Buffer>,
+    read: (response: Buffer) => Answer,
     signal: AbortSignal,
   ): AsyncGenerator<Answer, void> {
     const { client } = await readyUnlessAborted(this.#deps.connection, signal);
-    const call = client.makeBidiStreamRequest(path, requestSerialize, responseDeserialize, this.#deps.metadata());
+    const call = client.makeBidiStreamRequest(path, passThrough, passThrough, this.#deps.metadata());
     const over = new AbortController();
     const failures: PeerError[] = [];
     send(requests, call, over.signal).then(
@@ -144,9 +124,9 @@ export class Calls {
     }
   }
 
-  async *#received<Response, Answer>(
-    call: ClientReadableStream<Response>,
-    read: (response: Response) => Answer,
+  async *#received<Answer>(
+    call: ClientReadableStream<Buffer>,
+    read: (response: Buffer) => Answer,
     signal: AbortSignal,
   ): AsyncGenerator<Answer, void> {
     // Once the iteration is left, nothing else listens for the call's last error, and an `error` event without a
@@ -154,7 +134,7 @@ export class Calls {
     call.on("error", ignore);
     const release = this.#cancelOn(signal, call);
     try {
-      for await (const response of received<Response>(call)) {
+      for await (const response of received<Buffer>(call)) {
         signal.throwIfAborted();
         yield read(response);
       }

@@ -12,11 +12,10 @@ import { type ClientHttp2Stream, constants, type IncomingHttpHeaders } from "nod
 import { Metadata, status } from "@grpc/grpc-js";
 import { freeMemory } from "../../../shared/free-memory.ts";
 import { RPC_MESSAGE_BYTES_MAX } from "../../../shared/limits.ts";
+import { MalformedMessageError } from "../../codec/fields.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import { MessageAssembler, messagePrefix } from "../blob-stream/message-assembler.ts";
-import { MalformedMessageError } from "../codec/fields.ts";
-import { isStatus } from "../codec/status.ts";
-import type { Method } from "./calls.ts";
+import { isStatus } from "../call/status.ts";
 import { type Connection, readyUnlessAborted } from "./connection.ts";
 import type { Http2Transport } from "./http2-transport.ts";
 import { Outcomes } from "./outcomes.ts";
@@ -31,7 +30,9 @@ export type Http2CallsDeps = {
   readonly telemetry: Telemetry;
 };
 
-type Asked<Request> = Pick<Method<Request, unknown>, "path" | "requestSerialize"> & {
+type Http2Request = {
+  readonly path: string;
+  readonly message: Buffer;
   /** Maximum length of a message in the response; a longer one is malformed. */
   readonly bytesMax: number;
   /** Called with the bytes of the response as they arrive. */
@@ -54,15 +55,15 @@ export class Http2Calls {
   }
 
   /** One request, one answer. An error that `read` throws counts as the peer's failure. */
-  async ask<Request, Response, Answer>(
-    method: Method<Request, Response>,
-    request: Request,
-    read: (response: Response) => Answer,
+  async ask<Answer>(
+    path: string,
+    message: Buffer,
+    read: (response: Buffer) => Answer,
     signal: AbortSignal,
   ): Promise<Answer> {
-    return await this.#outcomes.one(method, signal, async () => {
-      for await (const message of this.#received({ ...method, bytesMax: RPC_MESSAGE_BYTES_MAX }, request, signal)) {
-        return read(method.responseDeserialize(message));
+    return await this.#outcomes.one(path, signal, async () => {
+      for await (const response of this.#received({ path, message, bytesMax: RPC_MESSAGE_BYTES_MAX }, signal)) {
+        return read(response);
       }
       throw new MalformedMessageError("an answer without a message");
     });
@@ -72,13 +73,8 @@ export class Http2Calls {
    * One request, many answers. Each answer, and what `read` makes of it, is valid until the next is asked for. Nothing
    * is sent before the first is asked for; leaving the iteration cancels the call.
    */
-  stream<Request, Answer>(
-    method: Asked<Request>,
-    request: Request,
-    read: (message: Buffer) => Answer,
-    signal: AbortSignal,
-  ): AsyncIterable<Answer> {
-    return this.#outcomes.many(method, signal, this.#read(method, request, read, signal));
+  stream<Answer>(request: Http2Request, read: (message: Buffer) => Answer, signal: AbortSignal): AsyncIterable<Answer> {
+    return this.#outcomes.many(request.path, signal, this.#read(request, read, signal));
   }
 
   /** Ends all running calls, as if the connection had broken. */
@@ -87,21 +83,19 @@ export class Http2Calls {
     for (const stream of this.#running) stream.close(constants.NGHTTP2_CANCEL);
   }
 
-  async *#read<Request, Answer>(
-    method: Asked<Request>,
-    request: Request,
+  async *#read<Answer>(
+    request: Http2Request,
     read: (message: Buffer) => Answer,
     signal: AbortSignal,
   ): AsyncGenerator<Answer, void> {
-    for await (const message of this.#received(method, request, signal)) {
+    for await (const message of this.#received(request, signal)) {
       signal.throwIfAborted();
       yield read(message);
     }
   }
 
-  async *#received<Request>(
-    { path, requestSerialize, bytesMax, onProgress }: Asked<Request>,
-    request: Request,
+  async *#received(
+    { path, message, bytesMax, onProgress }: Http2Request,
     signal: AbortSignal,
   ): AsyncGenerator<Buffer, void> {
     const { session } = await readyUnlessAborted(this.#deps.connection, signal);
@@ -112,7 +106,6 @@ export class Http2Calls {
       [constants.HTTP2_HEADER_CONTENT_TYPE]: "application/grpc",
       [constants.HTTP2_HEADER_TE]: "trailers",
     });
-    const message = requestSerialize(request);
     stream.end(Buffer.concat([messagePrefix(message.length), message]));
     this.#running.add(stream);
     stream.once("close", () => this.#running.delete(stream));

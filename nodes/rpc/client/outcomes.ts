@@ -3,9 +3,7 @@ import { status } from "@grpc/grpc-js";
 import type { PeerError } from "../../../shared/cluster/peer-error.ts";
 import type { PeerAddress } from "../../ports/peers.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
-import { isMalformed, methodName, peerErrorOf, statusOf } from "../codec/status.ts";
-
-type Named = { readonly path: string };
+import { isMalformed, methodName, peerErrorOf, statusOf } from "../call/status.ts";
 
 export class Outcomes {
   readonly #address: PeerAddress;
@@ -17,40 +15,36 @@ export class Outcomes {
   }
 
   /** @throws {PeerError} */
-  async one<Answer>(method: Named, signal: AbortSignal, ask: () => Promise<Answer>): Promise<Answer> {
+  async one<Answer>(path: string, signal: AbortSignal, ask: () => Promise<Answer>): Promise<Answer> {
     let outcome: status = status.OK;
     try {
       return await ask();
     } catch (cause) {
-      const error = this.#failed(method, cause, signal);
+      const error = this.#failed(path, cause, signal);
       outcome = statusOf(error);
       throw error;
     } finally {
-      this.#count(method, outcome);
+      this.#count(path, outcome);
     }
   }
 
   /** Whatever it throws is a {@link PeerError}. */
-  async *many<Answer>(
-    method: Named,
-    signal: AbortSignal,
-    answers: AsyncIterable<Answer>,
-  ): AsyncGenerator<Answer, void> {
+  async *many<Answer>(path: string, signal: AbortSignal, answers: AsyncIterable<Answer>): AsyncGenerator<Answer, void> {
     // The outcome when the caller leaves the iteration.
     let outcome: status = status.CANCELLED;
     try {
       yield* answers;
       outcome = status.OK;
     } catch (cause) {
-      const error = this.#failed(method, cause, signal);
+      const error = this.#failed(path, cause, signal);
       outcome = statusOf(error);
       throw error;
     } finally {
-      this.#count(method, outcome);
+      this.#count(path, outcome);
     }
   }
 
-  #failed({ path }: Named, cause: unknown, signal: AbortSignal): PeerError {
+  #failed(path: string, cause: unknown, signal: AbortSignal): PeerError {
     const error = peerErrorOf(cause, signal);
     if (error.kind === "failed" && isMalformed(cause)) {
       const fields = { method: methodName(path), address: this.#address, problem: cause.message };
@@ -59,7 +53,7 @@ export class Outcomes {
     return error;
   }
 
-  #count({ path }: Named, outcome: status): void {
+  #count(path: string, outcome: status): void {
     const labels = { method: methodName(path), side: "client", code: status[outcome] };
     this.#telemetry.count("meridian_rpc_calls_total", labels);
   }

@@ -17,9 +17,9 @@ import type { NodeId } from "../../../shared/cluster/identity.ts";
 import { mapped } from "../../../shared/collections/mapped.ts";
 import type { NodeInfo, PeerCalls, PeerService } from "../../ports/peers.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
-import { callerOf } from "../codec/caller.ts";
-import { type MessageSink, type MessageSource, received, send } from "../codec/messages.ts";
-import { type Failure, failureOf, methodName, StatusError } from "../codec/status.ts";
+import { callerOf } from "../call/caller.ts";
+import { type MessageSink, type MessageSource, received, send } from "../call/messages.ts";
+import { type Failure, failureOf, methodName, StatusError } from "../call/status.ts";
 import { expectCertified, expectOpenToEvicted } from "../tls/authorize-peer.ts";
 
 export type AnswersDeps = {

@@ -9,23 +9,21 @@
  * When that stream can't be found, chunks go the ordinary way. The rejected alternative, a server of our own beside that
  * of grpc-js, would have to tell the connections of the two apart before either has read a byte.
  */
-import type { Chunk } from "../../../proto/gen/meridian/v1/Chunk.ts";
 import { chunkHead } from "../blob-stream/chunk-message.ts";
 import { messagePrefix } from "../blob-stream/message-assembler.ts";
-import type { MessageSink } from "../codec/messages.ts";
+import type { MessageSink } from "../call/messages.ts";
 import { streamBelow } from "./call-internals.ts";
 
 /**
  * Returns a sink for the messages of `call`, which sends them in order, or `undefined` when there is no way past
  * grpc-js.
  */
-export function chunkSink(call: object): MessageSink<Chunk> | undefined {
+export function chunkSink(call: object): MessageSink<Uint8Array> | undefined {
   const stream = streamBelow(call);
   if (stream === undefined) return undefined;
   return {
     isHolding: true,
-    write: ({ data }, taken) => {
-      if (data === undefined || typeof data === "string") throw new TypeError("a chunk has bytes");
+    write: (data, taken) => {
       const head = chunkHead(data.length);
       stream.cork();
       stream.write(Buffer.concat([messagePrefix(head.length + data.length), head]));

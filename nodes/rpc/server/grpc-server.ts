@@ -6,13 +6,12 @@ import type { Socket } from "node:net";
 import { logVerbosity, Server, ServerCredentials, type ServerOptions, setLogVerbosity } from "@grpc/grpc-js";
 import { RPC_MESSAGE_BYTES_MAX } from "../../../shared/limits.ts";
 import { RunningReads } from "../../cluster/transfer/outbound/running-reads.ts";
-import type { Proto } from "../codec/load-proto.ts";
+import type { Proto } from "../../codec/load-proto.ts";
+import type { PeerCalls } from "../../ports/peers.ts";
 import { Answers, type AnswersDeps } from "./answers.ts";
-import { blobService } from "./blob-service.ts";
 import { CallLimits } from "./call-limits.ts";
-import { controlService } from "./control-service.ts";
 import { HealthService } from "./health-service.ts";
-import { metadataService } from "./metadata-service.ts";
+import { addPeerMethods } from "./peer-methods.ts";
 
 export type GrpcServerDeps = Omit<AnswersDeps, "readNodeInfo"> & {
   readonly proto: Proto;
@@ -44,14 +43,12 @@ export function createGrpcServer({ proto, isReady = () => true, ...deps }: GrpcS
   // grpc-js also throws what it would print, and a line that is not JSON breaks programs that read the log.
   setLogVerbosity(logVerbosity.NONE);
   const readNodeInfo = proto.control.Greet.requestType.deserialize;
-  const answers = new Answers({ ...deps, readNodeInfo });
   const reads = new RunningReads((delayMs, callback) => setTimeout(callback, delayMs).unref());
+  const answers = new Answers({ ...deps, readNodeInfo, service: (caller) => trackReads(deps.service(caller), reads) });
   const health = new HealthService(["meridian.v1.Control", "meridian.v1.Metadata", "meridian.v1.Blobs"], isReady);
 
   const server = new Server({ ...OPTIONS, interceptors: [new CallLimits(deps.telemetry).intercept] });
-  server.addService(proto.control, controlService(answers));
-  server.addService(proto.metadata, metadataService(answers));
-  server.addService(proto.blobs, blobService(answers, reads));
+  addPeerMethods(server, answers);
   server.addService(proto.health, health.handlers());
   // Under mutual TLS the listener has already done the handshake.
   const injector = server.createConnectionInjector(ServerCredentials.createInsecure());
@@ -63,6 +60,16 @@ export function createGrpcServer({ proto, isReady = () => true, ...deps }: GrpcS
       answers.endAll();
       // Asks every peer to close its connection (GOAWAY); running calls may finish first.
       injector.drain(graceMs);
+    },
+  };
+}
+
+function trackReads(calls: PeerCalls, reads: RunningReads): PeerCalls {
+  return {
+    ...calls,
+    readBlob: (digest, offset, signal, options) => {
+      signal.addEventListener("abort", reads.begin(digest, options?.isPiece === true), { once: true });
+      return calls.readBlob(digest, offset, signal, options);
     },
   };
 }

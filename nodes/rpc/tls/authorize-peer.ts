@@ -3,7 +3,7 @@ import { status } from "@grpc/grpc-js";
 
 import { type CertificateNames, certifiedNode } from "../../../shared/cluster/certified-node.ts";
 import type { NodeId } from "../../../shared/cluster/identity.ts";
-import { StatusError } from "../codec/status.ts";
+import { StatusError } from "../call/status.ts";
 
 /** By these calls an evicted node learns that it is evicted, or admitted again. Their answers describe only members. */
 const OPEN_TO_EVICTED: ReadonlySet<string> = new Set([

@@ -3,10 +3,10 @@
  * fetches nor pins. A `HEAD` of a missing blob would cross the link, and a metric depends on the way that a blob came.
  */
 import { type ClientHttp2Session, connect } from "node:http2";
+import { nodeInfoToMessage } from "../../../nodes/codec/control.ts";
+import { loadProto } from "../../../nodes/codec/load-proto.ts";
 import type { TlsMaterial } from "../../../nodes/ports/tls.ts";
-import { NODE_INFO_HEADER } from "../../../nodes/rpc/codec/caller.ts";
-import { nodeInfoToMessage } from "../../../nodes/rpc/codec/control.ts";
-import { loadProto } from "../../../nodes/rpc/codec/load-proto.ts";
+import { NODE_INFO_HEADER } from "../../../nodes/rpc/call/caller.ts";
 import { parseClusterId } from "../../../shared/cluster/identity.ts";
 import { framed, rawCallOn } from "../../support/clients/raw-grpc.ts";
 import { nodeInfo } from "../../support/fixtures/rpc-fixture.ts";

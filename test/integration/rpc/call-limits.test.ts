@@ -2,7 +2,7 @@
 import { type ClientHttp2Session, type ClientHttp2Stream, connect, constants } from "node:http2";
 import { gzipSync } from "node:zlib";
 import { expect, onTestFinished, test } from "vitest";
-import { loadProto } from "../../../nodes/rpc/codec/load-proto.ts";
+import { loadProto } from "../../../nodes/codec/load-proto.ts";
 import { ByteWriter } from "../../../shared/encoding/bytes.ts";
 import { RPC_MESSAGE_BYTES_MAX, RPC_REQUESTS_BYTES_MAX } from "../../../shared/limits.ts";
 import { framed, GREETED, rawCall } from "../../support/clients/raw-grpc.ts";

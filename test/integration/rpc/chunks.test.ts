@@ -1,10 +1,10 @@
 import { PassThrough } from "node:stream";
 import { describe, expect, test } from "vitest";
+import { MalformedMessageError } from "../../../nodes/codec/fields.ts";
+import { loadProto } from "../../../nodes/codec/load-proto.ts";
 import { CHUNK_MESSAGE_BYTES_MAX, chunkData, chunkHead } from "../../../nodes/rpc/blob-stream/chunk-message.ts";
 import { MessageAssembler } from "../../../nodes/rpc/blob-stream/message-assembler.ts";
-import { MalformedMessageError } from "../../../nodes/rpc/codec/fields.ts";
-import { loadProto } from "../../../nodes/rpc/codec/load-proto.ts";
-import { send } from "../../../nodes/rpc/codec/messages.ts";
+import { send } from "../../../nodes/rpc/call/messages.ts";
 import { chunkSink } from "../../../nodes/rpc/server/chunk-sink.ts";
 import { RPC_BLOB_CHUNK_BYTES } from "../../../shared/limits.ts";
 import { framed } from "../../support/clients/raw-grpc.ts";
@@ -57,7 +57,7 @@ describe("the direct path for chunks", () => {
     const sink = chunkSink({ call: { stream } });
     const taken = Promise.withResolvers<undefined>();
 
-    sink?.write({ data: Buffer.from("hi") }, () => taken.resolve(undefined));
+    sink?.write(Buffer.from("hi"), () => taken.resolve(undefined));
     await taken.promise;
     stream.end();
     const sent: AsyncIterable<Buffer> = stream;

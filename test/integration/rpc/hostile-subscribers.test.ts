@@ -6,9 +6,9 @@
 import { type ClientHttp2Session, type ClientHttp2Stream, connect } from "node:http2";
 import { describe, expect, test } from "vitest";
 import { type Lab, startLab } from "../../../cluster-sim/lab/lab.ts";
-import { NODE_INFO_HEADER } from "../../../nodes/rpc/codec/caller.ts";
-import { nodeInfoToMessage } from "../../../nodes/rpc/codec/control.ts";
-import { loadProto } from "../../../nodes/rpc/codec/load-proto.ts";
+import { nodeInfoToMessage } from "../../../nodes/codec/control.ts";
+import { loadProto } from "../../../nodes/codec/load-proto.ts";
+import { NODE_INFO_HEADER } from "../../../nodes/rpc/call/caller.ts";
 import { parseClusterId } from "../../../shared/cluster/identity.ts";
 import { encodeVersionVector, VersionVector } from "../../../shared/crdt/version-vector.ts";
 import { OP_CREDIT_BYTES } from "../../../shared/limits.ts";

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
-import { nodeInfoToMessage } from "../../../nodes/rpc/codec/control.ts";
-import { loadProto } from "../../../nodes/rpc/codec/load-proto.ts";
+import { nodeInfoToMessage } from "../../../nodes/codec/control.ts";
+import { loadProto } from "../../../nodes/codec/load-proto.ts";
 import { parseClusterId } from "../../../shared/cluster/identity.ts";
 import { MANIFEST_DESCRIPTORS_MAX, RPC_MESSAGE_BYTES_MAX } from "../../../shared/limits.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";

@@ -1,7 +1,7 @@
 import { setTimeout as delay, setImmediate as turn } from "node:timers/promises";
 import { describe, expect, test } from "vitest";
 import type { PublisherFrame, SubscriberFrame } from "../../../nodes/ports/peers.ts";
-import { send } from "../../../nodes/rpc/codec/messages.ts";
+import { send } from "../../../nodes/rpc/call/messages.ts";
 import { mapped } from "../../../shared/collections/mapped.ts";
 import { RPC_BLOB_CHUNK_BYTES, RPC_WINDOW_BYTES } from "../../../shared/limits.ts";
 import { parseRepositoryName, parseTag } from "../../../shared/oci/reference.ts";

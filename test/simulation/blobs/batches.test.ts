@@ -31,6 +31,7 @@ async function pushed(content: readonly Buffer[], others: readonly string[] = []
   const cluster = await BlobCluster.start(["eu-1", "us-1", ...others], { wan });
   const { world, network } = cluster;
   const [eu, us] = [cluster.at("eu-1"), cluster.at("us-1")];
+  const digests = new Set(content.map((bytes) => digestOf(bytes)));
   const reads = { batches: 0, singles: 0 };
   const changes: { readBatch?: PeerCalls["readBatch"] } = {};
   network.listen(eu.node.self, (caller) => {
@@ -42,7 +43,7 @@ async function pushed(content: readonly Buffer[], others: readonly string[] = []
         return calls.readBatch(...read);
       },
       readBlob: (digest, offset, signal, options) => {
-        if (options?.isUrgent !== true) reads.singles += 1;
+        if (digests.has(digest)) reads.singles += 1;
         return calls.readBlob(digest, offset, signal, options);
       },
     };

@@ -28,12 +28,11 @@ async function start(names: readonly string[], policy = LAZY, wan: Partial<LineQ
  * chunk of each range waits for `hashed`.
  */
 function watch(cluster: BlobCluster, { node }: Member, changes: ReadOptions = {}, hashed?: Promise<unknown>) {
-  const seen = { reads: new Array<ReadOptions>(), connections: new Set<number | undefined>(), bytes: 0 };
+  const seen = { reads: new Array<ReadOptions>(), connections: cluster.network.watchBlobConnections(node.self.advertise.peer), bytes: 0 };
   cluster.network.listen(node.self, (caller) => ({
     ...node.peerService(caller),
     async *readBlob(digest, offset, signal, options = {}) {
       seen.reads.push(options);
-      seen.connections.add(options.connection);
       let bytesLeft = options.length ?? Number.POSITIVE_INFINITY;
       for await (const chunk of node.peerService(caller).readBlob(digest, offset, signal, { ...options, ...changes })) {
         bytesLeft -= chunk.length;

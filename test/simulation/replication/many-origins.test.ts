@@ -6,7 +6,6 @@ import { encodeChange, opOf } from "../../../shared/crdt/change.ts";
 import { hlcAt } from "../../../shared/crdt/hlc.ts";
 import { parseTag } from "../../../shared/oci/reference.ts";
 import { imageNamed, push, REPO } from "../../support/fixtures/metadata-fixture.ts";
-import { grpcWire } from "../../support/simulated/grpc-wire.ts";
 import { ReplicatingCluster } from "../../support/simulated/replicating-cluster.ts";
 
 /** Number of machines without a persistent disk, each of which took one push. */
@@ -25,7 +24,7 @@ async function arriveFrom(metadata: Metadata, index: number): Promise<void> {
 }
 
 test("nodes agree on what ten thousand data directories have written", async () => {
-  const cluster = new ReplicatingCluster({ nodes: 2, wire: grpcWire() });
+  const cluster = new ReplicatingCluster({ nodes: 2 });
   const { world } = cluster;
   cluster.network.cut(cluster.name(0), cluster.name(1));
   for (const name of cluster.names) await cluster.start(name);

@@ -1,7 +1,7 @@
 /** gRPC by hand over HTTP/2: for what a well-behaved client would never send. */
 import { type ClientHttp2Session, connect, type IncomingHttpHeaders } from "node:http2";
-import { nodeInfoToMessage } from "../../../nodes/rpc/codec/control.ts";
-import { loadProto } from "../../../nodes/rpc/codec/load-proto.ts";
+import { nodeInfoToMessage } from "../../../nodes/codec/control.ts";
+import { loadProto } from "../../../nodes/codec/load-proto.ts";
 import { nodeInfo } from "../fixtures/rpc-fixture.ts";
 
 const said = loadProto().control.Greet.requestSerialize(nodeInfoToMessage(nodeInfo("us-1")));

@@ -4,7 +4,6 @@
  */
 
 import { everyRowOf } from "../../../cluster-sim/host/host-store.ts";
-import type { Wire } from "../../../cluster-sim/network/sim-message.ts";
 import { SimNetwork } from "../../../cluster-sim/network/sim-network.ts";
 import { SimClock } from "../../../cluster-sim/ports/sim-clock.ts";
 import { SimDisk } from "../../../cluster-sim/ports/sim-disk.ts";
@@ -36,8 +35,6 @@ export type ClusterOptions = Pick<Tunables, "opLogOpsMax" | "laneRegistersMax" |
   readonly wrapPeers?: (peers: Peers, self: NodeInfo) => Peers;
   /** Gives each node one webhook, and answers what the node sends to it. */
   readonly webhookOf?: (node: NodeId) => SendWebhook;
-  /** Encoding of messages on the network; by default, they are only copied. */
-  readonly wire?: Wire;
 };
 
 /** What survives a node's process. */
@@ -57,7 +54,7 @@ export class ReplicatingCluster {
   constructor(options: ClusterOptions = {}) {
     this.#options = options;
     this.world = new World(options.seed ?? 1);
-    this.network = new SimNetwork(this.world, { wire: options.wire });
+    this.network = new SimNetwork(this.world);
     this.names = Array.from({ length: options.nodes ?? 3 }, (_, index) => parseNodeId(`n${index + 1}`));
     this.#machines = new Map(this.names.map((name) => [name, newMachine(this.world, name, options)]));
   }

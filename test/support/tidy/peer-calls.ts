@@ -9,7 +9,7 @@ import type { Breach, SourceFile } from "./source-file.ts";
 
 const PORT = "nodes/ports/peers.ts";
 /** Implements the port, or has no peers. */
-const UNEXAMINED = /^nodes\/(?:ports|protocol|storage|platform|rpc|cli|console)\//;
+const UNEXAMINED = /^nodes\/(?:ports|protocol|storage|platform|codec|rpc|cli|console)\//;
 
 /** May make any call. */
 const DRIVERS: readonly string[] = [

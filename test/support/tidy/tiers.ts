@@ -28,6 +28,7 @@ export const MODULES: readonly Module[] = [
   { name: "nodes/cluster", holds: ["nodes/cluster/"], tier: 3 },
   { name: "nodes/registry", holds: ["nodes/registry/"], tier: 4 },
   { name: "nodes/node.ts", holds: ["nodes/node.ts", "nodes/wiring/"], tier: 5 },
+  { name: "nodes/codec", holds: ["nodes/codec/"], tier: 5, imports: ["shared", "proto/gen", "nodes/ports"] },
   { name: "nodes/http", holds: ["nodes/http/"], tier: 6 },
   {
     name: "nodes/console",
@@ -43,7 +44,7 @@ export const MODULES: readonly Module[] = [
     name: "cluster-sim",
     holds: ["cluster-sim/"],
     tier: 6,
-    imports: ["shared", "nodes/protocol", "nodes/ports", "nodes/node.ts"],
+    imports: ["shared", "nodes/protocol", "nodes/ports", "nodes/codec", "nodes/node.ts"],
     // The simulator also runs bare state machines of the protocol, so it may import their code.
     typesOnlyFrom: ["nodes/ports"],
   },
@@ -55,14 +56,16 @@ export const MODULES: readonly Module[] = [
 
 /** Modules that only these modules, and tests, may import. */
 const IMPORTERS: Readonly<Record<string, readonly string[]>> = {
-  "proto/gen": ["nodes/rpc"],
+  "proto/gen": ["nodes/codec", "nodes/rpc"],
+  "nodes/codec": ["nodes/rpc", "cluster-sim"],
   "nodes/console": [],
   test: [],
 };
 
 const ALLOWED_IMPORTS: readonly { readonly packages: RegExp; readonly paths: readonly string[] }[] = [
   { packages: /^(?:fastify|@fastify\/.+|jose|openid-client|bcryptjs)$/, paths: ["nodes/http/"] },
-  { packages: /^@grpc\/(?:grpc-js|proto-loader)$/, paths: ["nodes/rpc/", "proto/gen/"] },
+  { packages: /^@grpc\/grpc-js$/, paths: ["nodes/rpc/", "proto/gen/"] },
+  { packages: /^@grpc\/proto-loader$/, paths: ["nodes/codec/", "proto/gen/"] },
   { packages: /^(?:level|classic-level|snappyjs|prom-client|pino|@aws-sdk\/.+)$/, paths: ["nodes/platform/"] },
   { packages: /^(?:@aws-sdk\/client-s3|jose)$/, paths: ["test/"] },
   { packages: /^(?:svelte|vite|@sveltejs\/.+|eventsource-parser|typebox)$/, paths: ["nodes/console/"] },
@@ -101,6 +104,7 @@ const PURE_BUILTINS: readonly string[] = [
   "node:stream",
   "node:stream/promises",
   "node:string_decoder",
+  "node:url",
   "node:util",
   "node:zlib",
 ];

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import { batchRequestFromMessage } from "../../../nodes/rpc/codec/batch.ts";
-import { MalformedMessageError } from "../../../nodes/rpc/codec/fields.ts";
+import { batchRequestFromMessage } from "../../../nodes/codec/batch.ts";
+import { MalformedMessageError } from "../../../nodes/codec/fields.ts";
 import { BATCH_BLOBS_MAX, BATCHED_BLOB_BYTES_MAX } from "../../../shared/limits.ts";
 import { LAYER } from "../../support/fixtures/rpc-fixture.ts";
 

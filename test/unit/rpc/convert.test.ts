@@ -1,16 +1,15 @@
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import type { PublisherFrame, PullFrame, SubscriberFrame } from "../../../nodes/ports/peers.ts";
 import {
   auditAnswerFromMessage,
   auditLaneRequestFromMessage,
   auditRequestFromMessage,
   laneFrameFromMessage,
-} from "../../../nodes/rpc/codec/audit.ts";
-import { blobFoundFromMessage } from "../../../nodes/rpc/codec/blobs.ts";
-import { reportFromMessage, reportToMessage } from "../../../nodes/rpc/codec/control.ts";
-import { imageStateFromMessage } from "../../../nodes/rpc/codec/images.ts";
-import { loadProto, type Proto } from "../../../nodes/rpc/codec/load-proto.ts";
+} from "../../../nodes/codec/audit.ts";
+import { blobFoundFromMessage } from "../../../nodes/codec/blobs.ts";
+import { reportFromMessage, reportToMessage } from "../../../nodes/codec/control.ts";
+import { imageStateFromMessage } from "../../../nodes/codec/images.ts";
+import { loadProto, type Proto } from "../../../nodes/codec/load-proto.ts";
 import {
   publisherFrameFromMessage,
   publisherFrameToMessage,
@@ -18,7 +17,8 @@ import {
   pullFrameToMessage,
   subscriberFrameFromMessage,
   subscriberFrameToMessage,
-} from "../../../nodes/rpc/codec/replication.ts";
+} from "../../../nodes/codec/replication.ts";
+import type { PublisherFrame, PullFrame, SubscriberFrame } from "../../../nodes/ports/peers.ts";
 import { type Origin, parseOrigin } from "../../../shared/cluster/identity.ts";
 import { hlcOf } from "../../../shared/crdt/hlc.ts";
 import { encodeVersionVector, VersionVector } from "../../../shared/crdt/version-vector.ts";

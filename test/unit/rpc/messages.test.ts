@@ -1,7 +1,7 @@
 import { setImmediate } from "node:timers/promises";
 import { expect, test } from "vitest";
 
-import { send } from "../../../nodes/rpc/codec/messages.ts";
+import { send } from "../../../nodes/rpc/call/messages.ts";
 
 test("a source that fails to close after an abort fails only the sending, without an unhandled rejection", async () => {
   const stop = new AbortController();

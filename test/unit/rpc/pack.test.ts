@@ -1,9 +1,9 @@
 import { deflateRawSync } from "node:zlib";
 import { describe, expect, test } from "vitest";
 import { SimKv } from "../../../cluster-sim/ports/sim-kv.ts";
-import { loadProto } from "../../../nodes/rpc/codec/load-proto.ts";
-import { pack, unpack } from "../../../nodes/rpc/codec/pack.ts";
-import { pullFrameToMessage } from "../../../nodes/rpc/codec/replication.ts";
+import { loadProto } from "../../../nodes/codec/load-proto.ts";
+import { pack, unpack } from "../../../nodes/codec/pack.ts";
+import { pullFrameToMessage } from "../../../nodes/codec/replication.ts";
 import { VersionVector } from "../../../shared/crdt/version-vector.ts";
 import { MalformedBytesError } from "../../../shared/encoding/bytes.ts";
 import { RPC_MESSAGE_BYTES_MAX } from "../../../shared/limits.ts";

@@ -2,20 +2,20 @@
  * Converts between messages and values for the calls by which nodes watch each other. Everything that arrives is
  * parsed.
  */
-import type { CompareAnswer, CompareAnswer__Output } from "../../../proto/gen/meridian/v1/CompareAnswer.ts";
-import type { CompareRequest, CompareRequest__Output } from "../../../proto/gen/meridian/v1/CompareRequest.ts";
-import type { MembersTold, MembersTold__Output } from "../../../proto/gen/meridian/v1/MembersTold.ts";
+import type { CompareAnswer, CompareAnswer__Output } from "../../proto/gen/meridian/v1/CompareAnswer.ts";
+import type { CompareRequest, CompareRequest__Output } from "../../proto/gen/meridian/v1/CompareRequest.ts";
+import type { MembersTold, MembersTold__Output } from "../../proto/gen/meridian/v1/MembersTold.ts";
 import type {
   ProbeAnswer__Output,
   ProbeAnswer as ProbeAnswerMessage,
-} from "../../../proto/gen/meridian/v1/ProbeAnswer.ts";
-import type { ProbeForRequest__Output } from "../../../proto/gen/meridian/v1/ProbeForRequest.ts";
-import type { ProbeRequest, ProbeRequest__Output } from "../../../proto/gen/meridian/v1/ProbeRequest.ts";
-import { isNodeId, type NodeId } from "../../../shared/cluster/identity.ts";
-import type { MemberNews } from "../../../shared/cluster/member.ts";
-import { decodeMemberNews, encodeMemberNews } from "../../../shared/cluster/member-news.ts";
-import { MEMBER_ADDRESS_LENGTH_MAX } from "../../../shared/limits.ts";
-import type { MembersCompared, Probe, ProbeAnswer, ProbeFor } from "../../ports/peers.ts";
+} from "../../proto/gen/meridian/v1/ProbeAnswer.ts";
+import type { ProbeForRequest__Output } from "../../proto/gen/meridian/v1/ProbeForRequest.ts";
+import type { ProbeRequest, ProbeRequest__Output } from "../../proto/gen/meridian/v1/ProbeRequest.ts";
+import { isNodeId, type NodeId } from "../../shared/cluster/identity.ts";
+import type { MemberNews } from "../../shared/cluster/member.ts";
+import { decodeMemberNews, encodeMemberNews } from "../../shared/cluster/member-news.ts";
+import { MEMBER_ADDRESS_LENGTH_MAX } from "../../shared/limits.ts";
+import type { MembersCompared, Probe, ProbeAnswer, ProbeFor } from "../ports/peers.ts";
 import { bytes, MalformedMessageError, milliseconds } from "./fields.ts";
 
 /**

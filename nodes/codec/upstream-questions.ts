@@ -1,11 +1,11 @@
 /** Messages of the Blobs service by which a peer asks an upstream for a node. */
-import type { UpstreamReply, UpstreamReply__Output } from "../../../proto/gen/meridian/v1/UpstreamReply.ts";
-import type { UpstreamRequest, UpstreamRequest__Output } from "../../../proto/gen/meridian/v1/UpstreamRequest.ts";
-import { UPSTREAM_FAILURES, UpstreamError } from "../../../shared/cluster/upstream-error.ts";
-import { isJsonObject, type JsonObject, parseJson } from "../../../shared/encoding/json.ts";
-import { MANIFEST_JSON_DEPTH_MAX } from "../../../shared/limits.ts";
-import { isRepositoryName } from "../../../shared/oci/reference.ts";
-import type { RelayedQuestion, UpstreamAnswer } from "../../ports/upstream-questions.ts";
+import type { UpstreamReply, UpstreamReply__Output } from "../../proto/gen/meridian/v1/UpstreamReply.ts";
+import type { UpstreamRequest, UpstreamRequest__Output } from "../../proto/gen/meridian/v1/UpstreamRequest.ts";
+import { UPSTREAM_FAILURES, UpstreamError } from "../../shared/cluster/upstream-error.ts";
+import { isJsonObject, type JsonObject, parseJson } from "../../shared/encoding/json.ts";
+import { MANIFEST_JSON_DEPTH_MAX } from "../../shared/limits.ts";
+import { isRepositoryName } from "../../shared/oci/reference.ts";
+import type { RelayedQuestion, UpstreamAnswer } from "../ports/upstream-questions.ts";
 import { bytes, MalformedMessageError, milliseconds, parsedDigest, present } from "./fields.ts";
 import { imageRequestFromMessage, imageRequestToMessage } from "./images.ts";
 import { parsedTag } from "./last-values.ts";

@@ -1,14 +1,14 @@
 /** Messages of the Metadata service by which histories are copied. */
-import type { HistoriesAnswer, HistoriesAnswer__Output } from "../../../proto/gen/meridian/v1/HistoriesAnswer.ts";
-import type { HistoriesRequest, HistoriesRequest__Output } from "../../../proto/gen/meridian/v1/HistoriesRequest.ts";
+import type { HistoriesAnswer, HistoriesAnswer__Output } from "../../proto/gen/meridian/v1/HistoriesAnswer.ts";
+import type { HistoriesRequest, HistoriesRequest__Output } from "../../proto/gen/meridian/v1/HistoriesRequest.ts";
 import type {
   HistoryCoverageAnswer,
   HistoryCoverageAnswer__Output,
-} from "../../../proto/gen/meridian/v1/HistoryCoverageAnswer.ts";
-import { decodeHistoryGaps, encodeHistoryGaps } from "../../../shared/crdt/history-gaps.ts";
-import { decodeVersionVector, encodeVersionVector } from "../../../shared/crdt/version-vector.ts";
-import { isRepositoryName } from "../../../shared/oci/reference.ts";
-import type { HistoriesPage, HistoriesQuestion, HistoryCoverage } from "../../ports/histories.ts";
+} from "../../proto/gen/meridian/v1/HistoryCoverageAnswer.ts";
+import { decodeHistoryGaps, encodeHistoryGaps } from "../../shared/crdt/history-gaps.ts";
+import { decodeVersionVector, encodeVersionVector } from "../../shared/crdt/version-vector.ts";
+import { isRepositoryName } from "../../shared/oci/reference.ts";
+import type { HistoriesPage, HistoriesQuestion, HistoryCoverage } from "../ports/histories.ts";
 import { bytes, integer, MalformedMessageError, parsedDigest } from "./fields.ts";
 import { parsedTag } from "./last-values.ts";
 

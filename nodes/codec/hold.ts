@@ -1,6 +1,6 @@
-import type { HoldRequest as HoldMessage, HoldRequest__Output } from "../../../proto/gen/meridian/v1/HoldRequest.ts";
-import { isCausalToken } from "../../../shared/crdt/causal-token.ts";
-import type { HoldRequest } from "../../ports/peers.ts";
+import type { HoldRequest as HoldMessage, HoldRequest__Output } from "../../proto/gen/meridian/v1/HoldRequest.ts";
+import { isCausalToken } from "../../shared/crdt/causal-token.ts";
+import type { HoldRequest } from "../ports/peers.ts";
 import { haveRequestFromMessage, haveRequestToMessage } from "./blobs.ts";
 import { MalformedMessageError, parsedDigest, present } from "./fields.ts";
 

@@ -1,10 +1,10 @@
 /** Messages of the Metadata service about what deletes have replaced. */
-import type { LastValuesAnswer, LastValuesAnswer__Output } from "../../../proto/gen/meridian/v1/LastValuesAnswer.ts";
-import type { LastValuesRequest, LastValuesRequest__Output } from "../../../proto/gen/meridian/v1/LastValuesRequest.ts";
-import { hlcOf } from "../../../shared/crdt/hlc.ts";
-import { DIGESTS_ASKED_MAX } from "../../../shared/limits.ts";
-import { isRepositoryName, isTag, type Tag } from "../../../shared/oci/reference.ts";
-import type { LastValues, LastValuesQuestion } from "../../ports/last-values.ts";
+import type { LastValuesAnswer, LastValuesAnswer__Output } from "../../proto/gen/meridian/v1/LastValuesAnswer.ts";
+import type { LastValuesRequest, LastValuesRequest__Output } from "../../proto/gen/meridian/v1/LastValuesRequest.ts";
+import { hlcOf } from "../../shared/crdt/hlc.ts";
+import { DIGESTS_ASKED_MAX } from "../../shared/limits.ts";
+import { isRepositoryName, isTag, type Tag } from "../../shared/oci/reference.ts";
+import type { LastValues, LastValuesQuestion } from "../ports/last-values.ts";
 import { MalformedMessageError, parsedDigest } from "./fields.ts";
 
 export function lastValuesQuestionToMessage({ repo, digests, tags }: LastValuesQuestion): LastValuesRequest {

@@ -1,10 +1,10 @@
 import type {
   BatchRequest__Output,
   BatchRequest as BatchRequestMessage,
-} from "../../../proto/gen/meridian/v1/BatchRequest.ts";
-import { BATCH_BLOBS_MAX, BATCHED_BLOB_BYTES_MAX } from "../../../shared/limits.ts";
-import { isRepositoryName } from "../../../shared/oci/reference.ts";
-import type { BatchRequest } from "../../ports/peers.ts";
+} from "../../proto/gen/meridian/v1/BatchRequest.ts";
+import { BATCH_BLOBS_MAX, BATCHED_BLOB_BYTES_MAX } from "../../shared/limits.ts";
+import { isRepositoryName } from "../../shared/oci/reference.ts";
+import type { BatchRequest } from "../ports/peers.ts";
 import { integer, MalformedMessageError, parsedDigest } from "./fields.ts";
 
 export function batchRequestToMessage({ blobs, isRelayed, isBackfill }: BatchRequest): BatchRequestMessage {

@@ -2,17 +2,24 @@
  * Parsers for the fields that the messages of all services share. Every digest, name, number and vector that arrives is
  * checked, so that a peer that is broken, or newer than it says, is refused at once.
  */
-import { isOrigin, type Origin } from "../../../shared/cluster/identity.ts";
-import { type Digest, isDigest } from "../../../shared/oci/digest.ts";
+import { isOrigin, type Origin } from "../../shared/cluster/identity.ts";
+import { type Digest, isDigest } from "../../shared/oci/digest.ts";
 
 /** A message that breaks the rules of the .proto files. A bad version vector is a `MalformedBytesError` instead. */
 export class MalformedMessageError extends Error {
   override readonly name = "MalformedMessageError";
 }
 
+/** Bytes that cannot be deserialised at all. */
+export class InvalidProtobufError extends MalformedMessageError {}
+
 /** Returns a view of `buffer` as a plain `Uint8Array`, which the rest of the node compares and stores. */
 export function bytes(buffer: Buffer): Uint8Array {
   return new Uint8Array(buffer.buffer, buffer.byteOffset, buffer.length);
+}
+
+export function jsonToMessage(value: unknown): { readonly json: string } {
+  return { json: JSON.stringify(value) };
 }
 
 export function present<Value>(value: Value | null | undefined, complaint: string): Value {

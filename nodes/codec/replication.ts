@@ -1,29 +1,29 @@
 /** Messages of the Metadata service that carry ops: subscriptions and catch-up. */
-import type { Chain__Output } from "../../../proto/gen/meridian/v1/Chain.ts";
-import type { OpBatch__Output } from "../../../proto/gen/meridian/v1/OpBatch.ts";
+import type { Chain__Output } from "../../proto/gen/meridian/v1/Chain.ts";
+import type { OpBatch__Output } from "../../proto/gen/meridian/v1/OpBatch.ts";
 import type {
   PublisherFrame__Output,
   PublisherFrame as PublisherFrameMessage,
-} from "../../../proto/gen/meridian/v1/PublisherFrame.ts";
-import type { PullFrame__Output, PullFrame as PullFrameMessage } from "../../../proto/gen/meridian/v1/PullFrame.ts";
-import type { PullRequest, PullRequest__Output } from "../../../proto/gen/meridian/v1/PullRequest.ts";
+} from "../../proto/gen/meridian/v1/PublisherFrame.ts";
+import type { PullFrame__Output, PullFrame as PullFrameMessage } from "../../proto/gen/meridian/v1/PullFrame.ts";
+import type { PullRequest, PullRequest__Output } from "../../proto/gen/meridian/v1/PullRequest.ts";
 import type {
   SubscriberFrame__Output,
   SubscriberFrame as SubscriberFrameMessage,
-} from "../../../proto/gen/meridian/v1/SubscriberFrame.ts";
-import type { Want__Output } from "../../../proto/gen/meridian/v1/Want.ts";
-import type { Origin } from "../../../shared/cluster/identity.ts";
-import { type Hlc, isHlc } from "../../../shared/crdt/hlc.ts";
+} from "../../proto/gen/meridian/v1/SubscriberFrame.ts";
+import type { Want__Output } from "../../proto/gen/meridian/v1/Want.ts";
+import type { Origin } from "../../shared/cluster/identity.ts";
+import { type Hlc, isHlc } from "../../shared/crdt/hlc.ts";
 import {
   type Dot,
   decodeVersionVector,
   encodeVersionVector,
   VECTOR_HASH_BYTES,
   type VersionVector,
-} from "../../../shared/crdt/version-vector.ts";
-import { unreachable } from "../../../shared/invariant.ts";
-import { OP_BATCH_OPS_MAX, UNAPPLIED_MAX, VECTOR_ORIGINS_MAX } from "../../../shared/limits.ts";
-import type { OpBatch, PublisherFrame, PullFrame, SubscriberFrame, Wanted } from "../../ports/peers.ts";
+} from "../../shared/crdt/version-vector.ts";
+import { unreachable } from "../../shared/invariant.ts";
+import { OP_BATCH_OPS_MAX, UNAPPLIED_MAX, VECTOR_ORIGINS_MAX } from "../../shared/limits.ts";
+import type { OpBatch, PublisherFrame, PullFrame, SubscriberFrame, Wanted } from "../ports/peers.ts";
 import { bytes, integer, MalformedMessageError, milliseconds, parsedOrigin, present } from "./fields.ts";
 import { pack, unpack } from "./pack.ts";
 

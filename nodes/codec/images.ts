@@ -1,10 +1,10 @@
 /** Messages of the Metadata service about one image. */
-import type { ImageRequest, ImageRequest__Output } from "../../../proto/gen/meridian/v1/ImageRequest.ts";
-import type { ImageState__Output, ImageState as ImageStateMessage } from "../../../proto/gen/meridian/v1/ImageState.ts";
-import { decodeVersionVector, encodeVersionVector } from "../../../shared/crdt/version-vector.ts";
-import { isDigest } from "../../../shared/oci/digest.ts";
-import { isRepositoryName, isTag, type Reference, type RepositoryName } from "../../../shared/oci/reference.ts";
-import type { ImageState, Lease } from "../../ports/peers.ts";
+import type { ImageRequest, ImageRequest__Output } from "../../proto/gen/meridian/v1/ImageRequest.ts";
+import type { ImageState__Output, ImageState as ImageStateMessage } from "../../proto/gen/meridian/v1/ImageState.ts";
+import { decodeVersionVector, encodeVersionVector } from "../../shared/crdt/version-vector.ts";
+import { isDigest } from "../../shared/oci/digest.ts";
+import { isRepositoryName, isTag, type Reference, type RepositoryName } from "../../shared/oci/reference.ts";
+import type { ImageState, Lease } from "../ports/peers.ts";
 import { integer, MalformedMessageError, parsedDigest } from "./fields.ts";
 
 export type AskedImage = { readonly repo: RepositoryName; readonly reference: Reference };
@@ -21,6 +21,14 @@ export function imageRequestFromMessage({
   if (isDigest(reference)) return { repo, reference: { kind: "digest", digest: reference } };
   if (isTag(reference)) return { repo, reference: { kind: "tag", tag: reference } };
   throw new MalformedMessageError("a request names neither a tag nor a digest");
+}
+
+export function lookupArgsFromMessage(
+  message: ImageRequest__Output,
+  signal: AbortSignal,
+): [RepositoryName, Reference, AbortSignal] {
+  const { repo, reference } = imageRequestFromMessage(message);
+  return [repo, reference, signal];
 }
 
 export function leaseToMessage(lease: Lease | undefined): ImageRequest {

@@ -1,16 +1,16 @@
 /** Messages of the Control service that describe a node. */
 
-import type { LagFrom__Output } from "../../../proto/gen/meridian/v1/LagFrom.ts";
-import type { NodeInfo__Output, NodeInfo as NodeInfoMessage } from "../../../proto/gen/meridian/v1/NodeInfo.ts";
-import type { NodeReport__Output, NodeReport as NodeReportMessage } from "../../../proto/gen/meridian/v1/NodeReport.ts";
-import type { PlacementReport__Output } from "../../../proto/gen/meridian/v1/PlacementReport.ts";
-import type { WebhookStatus__Output } from "../../../proto/gen/meridian/v1/WebhookStatus.ts";
-import type { WebhookStatusJson } from "../../../shared/api/events.ts";
-import { parseCertificates, parseSyncReports, parseUpstreamReports } from "../../../shared/api/peer-reports.ts";
-import { type DomainReport, isDomainReport } from "../../../shared/auth/trust-domain.ts";
-import { isClusterId, isNodeId, isOrigin, isRegion } from "../../../shared/cluster/identity.ts";
-import { decodeVersionVector, encodeVersionVector, VersionVector } from "../../../shared/crdt/version-vector.ts";
-import type { LagFrom, NodeInfo, NodeReport, PlacementReport } from "../../ports/peers.ts";
+import type { LagFrom__Output } from "../../proto/gen/meridian/v1/LagFrom.ts";
+import type { NodeInfo__Output, NodeInfo as NodeInfoMessage } from "../../proto/gen/meridian/v1/NodeInfo.ts";
+import type { NodeReport__Output, NodeReport as NodeReportMessage } from "../../proto/gen/meridian/v1/NodeReport.ts";
+import type { PlacementReport__Output } from "../../proto/gen/meridian/v1/PlacementReport.ts";
+import type { WebhookStatus__Output } from "../../proto/gen/meridian/v1/WebhookStatus.ts";
+import type { WebhookStatusJson } from "../../shared/api/events.ts";
+import { parseCertificates, parseSyncReports, parseUpstreamReports } from "../../shared/api/peer-reports.ts";
+import { type DomainReport, isDomainReport } from "../../shared/auth/trust-domain.ts";
+import { isClusterId, isNodeId, isOrigin, isRegion } from "../../shared/cluster/identity.ts";
+import { decodeVersionVector, encodeVersionVector, VersionVector } from "../../shared/crdt/version-vector.ts";
+import type { LagFrom, NodeInfo, NodeReport, PlacementReport } from "../ports/peers.ts";
 import { integer, MalformedMessageError, milliseconds, parsedOrigin, present } from "./fields.ts";
 
 const STATE_HASH = /^[0-9a-f]{0,128}$/;

@@ -4,12 +4,12 @@
  */
 import { fileURLToPath } from "node:url";
 import { loadSync, type PackageDefinition } from "@grpc/proto-loader";
-import type { HealthDefinition } from "../../../proto/gen/grpc/health/v1/Health.ts";
-import type { BlobsDefinition } from "../../../proto/gen/meridian/v1/Blobs.ts";
-import type { ControlDefinition } from "../../../proto/gen/meridian/v1/Control.ts";
-import type { MetadataDefinition } from "../../../proto/gen/meridian/v1/Metadata.ts";
-import { invariant } from "../../../shared/invariant.ts";
-import { packageFile } from "../../../shared/package-files.ts";
+import type { HealthDefinition } from "../../proto/gen/grpc/health/v1/Health.ts";
+import type { BlobsDefinition } from "../../proto/gen/meridian/v1/Blobs.ts";
+import type { ControlDefinition } from "../../proto/gen/meridian/v1/Control.ts";
+import type { MetadataDefinition } from "../../proto/gen/meridian/v1/Metadata.ts";
+import { invariant } from "../../shared/invariant.ts";
+import { packageFile } from "../../shared/package-files.ts";
 
 const PROTO_FOLDER = fileURLToPath(packageFile("proto/"));
 const FILES = [
@@ -26,8 +26,15 @@ export type Proto = {
   readonly health: HealthDefinition;
 };
 
-/** Reads the files on each call, which takes some 20 ms. Once is enough for a process. */
+let cached: Proto | undefined;
+
+/** The first call reads the files, which takes about 20 ms. */
 export function loadProto(): Proto {
+  cached ??= readProto();
+  return cached;
+}
+
+function readProto(): Proto {
   const loaded = loadSync(FILES, {
     includeDirs: [PROTO_FOLDER],
     longs: String,

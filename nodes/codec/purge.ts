@@ -1,7 +1,7 @@
-import type { PurgeAnswer as AnswerMessage, PurgeAnswer__Output } from "../../../proto/gen/meridian/v1/PurgeAnswer.ts";
-import type { PurgeRequest, PurgeRequest__Output } from "../../../proto/gen/meridian/v1/PurgeRequest.ts";
-import { DIGEST_STEPS, type PurgeAnswer, type PurgeStep } from "../../../shared/cluster/purge-step.ts";
-import { isRepositoryName } from "../../../shared/oci/reference.ts";
+import type { PurgeAnswer as AnswerMessage, PurgeAnswer__Output } from "../../proto/gen/meridian/v1/PurgeAnswer.ts";
+import type { PurgeRequest, PurgeRequest__Output } from "../../proto/gen/meridian/v1/PurgeRequest.ts";
+import { DIGEST_STEPS, type PurgeAnswer, type PurgeStep } from "../../shared/cluster/purge-step.ts";
+import { isRepositoryName } from "../../shared/oci/reference.ts";
 import { integer, MalformedMessageError, parsedDigest, present } from "./fields.ts";
 
 export function purgeStepToMessage(step: PurgeStep): PurgeRequest {

@@ -2,17 +2,17 @@
 import type {
   AuditAnswer__Output,
   AuditAnswer as AuditAnswerMessage,
-} from "../../../proto/gen/meridian/v1/AuditAnswer.ts";
+} from "../../proto/gen/meridian/v1/AuditAnswer.ts";
 import type {
   AuditLaneFrame__Output,
   AuditLaneFrame as AuditLaneFrameMessage,
-} from "../../../proto/gen/meridian/v1/AuditLaneFrame.ts";
-import type { AuditLaneRequest, AuditLaneRequest__Output } from "../../../proto/gen/meridian/v1/AuditLaneRequest.ts";
-import type { AuditRequest, AuditRequest__Output } from "../../../proto/gen/meridian/v1/AuditRequest.ts";
-import { decodeVersionVector, encodeVersionVector } from "../../../shared/crdt/version-vector.ts";
-import { unreachable } from "../../../shared/invariant.ts";
-import { AUDIT_GROUPS, AUDIT_LANES } from "../../../shared/limits.ts";
-import type { AuditAnswer, AuditQuestion, LaneFrame } from "../../ports/peers.ts";
+} from "../../proto/gen/meridian/v1/AuditLaneFrame.ts";
+import type { AuditLaneRequest, AuditLaneRequest__Output } from "../../proto/gen/meridian/v1/AuditLaneRequest.ts";
+import type { AuditRequest, AuditRequest__Output } from "../../proto/gen/meridian/v1/AuditRequest.ts";
+import { decodeVersionVector, encodeVersionVector } from "../../shared/crdt/version-vector.ts";
+import { unreachable } from "../../shared/invariant.ts";
+import { AUDIT_GROUPS, AUDIT_LANES } from "../../shared/limits.ts";
+import type { AuditAnswer, AuditQuestion, LaneFrame } from "../ports/peers.ts";
 import { MalformedMessageError, present } from "./fields.ts";
 import { pack, unpack } from "./pack.ts";
 
@@ -44,7 +44,7 @@ export function auditAnswerFromMessage({ isReady, held, sums }: AuditAnswer__Out
   return { isReady, held: decodeVersionVector(held), sums: sumsFromBytes(sums) };
 }
 
-export type AskedLane = { readonly lane: number; readonly known: readonly bigint[] };
+type AskedLane = [lane: number, known: readonly bigint[]];
 
 export function auditLaneRequestToMessage(lane: number, known: readonly bigint[]): AuditLaneRequest {
   return { lane, known: sumsToBytes(known) };
@@ -52,7 +52,7 @@ export function auditLaneRequestToMessage(lane: number, known: readonly bigint[]
 
 export function auditLaneRequestFromMessage({ lane, known }: AuditLaneRequest__Output): AskedLane {
   if (lane >= AUDIT_LANES) throw new MalformedMessageError("an audit asks for a lane that there is");
-  return { lane, known: sumsFromBytes(known) };
+  return [lane, sumsFromBytes(known)];
 }
 
 export function laneFrameToMessage(frame: LaneFrame): AuditLaneFrameMessage {

@@ -1,22 +1,26 @@
 /** Messages about clients' last pulls. */
-import type { LastPullsAnswer__Output } from "../../../proto/gen/meridian/v1/LastPullsAnswer.ts";
-import type { LastPullsRequest__Output } from "../../../proto/gen/meridian/v1/LastPullsRequest.ts";
+import type { LastPullsAnswer, LastPullsAnswer__Output } from "../../proto/gen/meridian/v1/LastPullsAnswer.ts";
+import type { LastPullsRequest__Output } from "../../proto/gen/meridian/v1/LastPullsRequest.ts";
 import type {
   RepositoryPullsAnswer,
   RepositoryPullsAnswer__Output,
-} from "../../../proto/gen/meridian/v1/RepositoryPullsAnswer.ts";
-import { DIGESTS_ASKED_MAX } from "../../../shared/limits.ts";
-import type { Digest } from "../../../shared/oci/digest.ts";
-import { isRepositoryName, isTag, type RepositoryName, type Tag } from "../../../shared/oci/reference.ts";
-import type { PullTimes, RepositoryPullTimes } from "../../ports/peers.ts";
+} from "../../proto/gen/meridian/v1/RepositoryPullsAnswer.ts";
+import { DIGESTS_ASKED_MAX } from "../../shared/limits.ts";
+import type { Digest } from "../../shared/oci/digest.ts";
+import { isRepositoryName, isTag, type RepositoryName, type Tag } from "../../shared/oci/reference.ts";
+import type { PullTimes, RepositoryPullTimes } from "../ports/peers.ts";
 import { integer, MalformedMessageError, parsedDigest } from "./fields.ts";
 
-type AskedPulls = { readonly repo: RepositoryName; readonly names: readonly (Tag | Digest)[] };
+type AskedPulls = [repo: RepositoryName, names: readonly (Tag | Digest)[]];
 
 export function lastPullsRequestFromMessage({ repository: repo, references }: LastPullsRequest__Output): AskedPulls {
   if (!isRepositoryName(repo)) throw new MalformedMessageError("a request names no repository");
   if (references.length > DIGESTS_ASKED_MAX) throw new MalformedMessageError("a request names too many images");
-  return { repo, names: references.map((name) => (isTag(name) ? name : parsedDigest(name))) };
+  return [repo, references.map((name) => (isTag(name) ? name : parsedDigest(name)))];
+}
+
+export function pullTimesToMessage(times: PullTimes): LastPullsAnswer {
+  return { ...times, pulledMs: [...times.pulledMs], pushedMs: [...times.pushedMs], waitedMs: [...times.waitedMs] };
 }
 
 export function pullTimesFromMessage(message: LastPullsAnswer__Output, asked: number): PullTimes {

@@ -1,6 +1,6 @@
-import type { StoreCheckPage__Output } from "../../../proto/gen/meridian/v1/StoreCheckPage.ts";
-import type { StoreCheckRequest__Output } from "../../../proto/gen/meridian/v1/StoreCheckRequest.ts";
-import type { StoreCheckPage, StoreCheckRequest } from "../../ports/peers.ts";
+import type { StoreCheckPage__Output } from "../../proto/gen/meridian/v1/StoreCheckPage.ts";
+import type { StoreCheckRequest__Output } from "../../proto/gen/meridian/v1/StoreCheckRequest.ts";
+import type { StoreCheckPage, StoreCheckRequest } from "../ports/peers.ts";
 import { integer, parsedDigest } from "./fields.ts";
 
 export function storeCheckRequestFromMessage({ after, isDeep }: StoreCheckRequest__Output): StoreCheckRequest {

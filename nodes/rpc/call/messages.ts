@@ -15,6 +15,11 @@ export type MessageSink<Message> = {
   readonly isHolding?: true;
 };
 
+/** The serialiser and deserialiser for grpc-js: `nodes/codec` does the real work. */
+export function passThrough(message: Buffer): Buffer {
+  return message;
+}
+
 /**
  * Iterates over the messages of a stream. Leaving the iteration early stops the reading but does not destroy the
  * stream: its other direction may go on.

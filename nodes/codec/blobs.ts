@@ -1,13 +1,13 @@
 /** Messages of the Blobs service. */
-import type { BandwidthRequest__Output } from "../../../proto/gen/meridian/v1/BandwidthRequest.ts";
-import type { BlobFound__Output, BlobFound as BlobFoundMessage } from "../../../proto/gen/meridian/v1/BlobFound.ts";
-import type { HaveRequest, HaveRequest__Output } from "../../../proto/gen/meridian/v1/HaveRequest.ts";
-import type { ReadRequest, ReadRequest__Output } from "../../../proto/gen/meridian/v1/ReadRequest.ts";
-import { isNodeId, isRegion, type NodeId, type Region } from "../../../shared/cluster/identity.ts";
-import { MANIFEST_DESCRIPTORS_MAX } from "../../../shared/limits.ts";
-import type { Digest } from "../../../shared/oci/digest.ts";
-import { isRepositoryName, type RepositoryName } from "../../../shared/oci/reference.ts";
-import type { BlobFound, ReadOptions } from "../../ports/peers.ts";
+import type { BandwidthRequest__Output } from "../../proto/gen/meridian/v1/BandwidthRequest.ts";
+import type { BlobFound__Output, BlobFound as BlobFoundMessage } from "../../proto/gen/meridian/v1/BlobFound.ts";
+import type { HaveRequest, HaveRequest__Output } from "../../proto/gen/meridian/v1/HaveRequest.ts";
+import type { ReadRequest, ReadRequest__Output } from "../../proto/gen/meridian/v1/ReadRequest.ts";
+import { isNodeId, isRegion, type NodeId, type Region } from "../../shared/cluster/identity.ts";
+import { MANIFEST_DESCRIPTORS_MAX } from "../../shared/limits.ts";
+import type { Digest } from "../../shared/oci/digest.ts";
+import { isRepositoryName, type RepositoryName } from "../../shared/oci/reference.ts";
+import type { BlobFound, ReadOptions } from "../ports/peers.ts";
 import { integer, MalformedMessageError, milliseconds, parsedDigest } from "./fields.ts";
 
 export type AskedBlobs = {

@@ -4,7 +4,7 @@ import {
   type EdgeRecordsRequest,
   parseEdgeRecordsPage,
   parseEdgeRecordsRequest,
-} from "../../../shared/api/edge-records.ts";
+} from "../../shared/api/edge-records.ts";
 import { MalformedMessageError } from "./fields.ts";
 
 export function edgeRequestFromMessage({ json }: { readonly json: string }): EdgeRecordsRequest {

@@ -2,9 +2,9 @@
 import { type Metadata, status } from "@grpc/grpc-js";
 import type { NodeInfo__Output } from "../../../proto/gen/meridian/v1/NodeInfo.ts";
 import { noCommonProtocol } from "../../../shared/cluster/no-common-protocol.ts";
+import { nodeInfoFromMessage } from "../../codec/control.ts";
+import { MalformedMessageError } from "../../codec/fields.ts";
 import type { NodeInfo } from "../../ports/peers.ts";
-import { nodeInfoFromMessage } from "./control.ts";
-import { MalformedMessageError } from "./fields.ts";
 import { StatusError } from "./status.ts";
 
 /** Metadata entry with the caller's serialised NodeInfo. gRPC requires the suffix `-bin` for binary entries. */

@@ -1,9 +1,9 @@
 /** Messages about garbage collection. */
-import type { CollectAnswer__Output } from "../../../proto/gen/meridian/v1/CollectAnswer.ts";
-import type { CollectRequest__Output } from "../../../proto/gen/meridian/v1/CollectRequest.ts";
-import type { SettleRequest__Output } from "../../../proto/gen/meridian/v1/SettleRequest.ts";
-import { GC_ACTIONS, type GcAction, type GcReport, isGcReport } from "../../../shared/api/gc.ts";
-import { isNodeId, type NodeId } from "../../../shared/cluster/identity.ts";
+import type { CollectAnswer__Output } from "../../proto/gen/meridian/v1/CollectAnswer.ts";
+import type { CollectRequest__Output } from "../../proto/gen/meridian/v1/CollectRequest.ts";
+import type { SettleRequest__Output } from "../../proto/gen/meridian/v1/SettleRequest.ts";
+import { GC_ACTIONS, type GcAction, type GcReport, isGcReport } from "../../shared/api/gc.ts";
+import { isNodeId, type NodeId } from "../../shared/cluster/identity.ts";
 import { MalformedMessageError, present } from "./fields.ts";
 
 export function settleRequestFromMessage({ members }: SettleRequest__Output): readonly NodeId[] {

@@ -5,7 +5,7 @@ import { MalformedBytesError } from "../../../shared/encoding/bytes.ts";
 import { parseHostPort } from "../../../shared/host-port.ts";
 import { unreachable } from "../../../shared/invariant.ts";
 import { REGISTRY_ERRORS, RegistryError, type RegistryErrorCode } from "../../../shared/oci/errors.ts";
-import { MalformedMessageError } from "./fields.ts";
+import { InvalidProtobufError, MalformedMessageError } from "../../codec/fields.ts";
 
 const ERROR_TRAILER = "meridian-error";
 const COPY_TRAILER = "meridian-copy-address";
@@ -58,6 +58,8 @@ export type Failure = { readonly code: status; readonly details: string; readonl
 export function failureOf(error: unknown): Failure | undefined {
   const metadata = new Metadata();
   if (error instanceof StatusError) return { code: error.code, details: error.message, metadata };
+  // gRPC prescribes INTERNAL for a request that cannot be deserialised.
+  if (error instanceof InvalidProtobufError) return { code: status.INTERNAL, details: error.message, metadata };
   if (isMalformed(error)) {
     return { code: status.INVALID_ARGUMENT, details: error.message, metadata };
   }

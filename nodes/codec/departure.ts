@@ -1,6 +1,6 @@
-import type { DepartAnswer, DepartAnswer__Output } from "../../../proto/gen/meridian/v1/DepartAnswer.ts";
-import type { DepartRequest__Output } from "../../../proto/gen/meridian/v1/DepartRequest.ts";
-import type { DepartureRefusal, DepartureRequest } from "../../ports/peers.ts";
+import type { DepartAnswer, DepartAnswer__Output } from "../../proto/gen/meridian/v1/DepartAnswer.ts";
+import type { DepartRequest__Output } from "../../proto/gen/meridian/v1/DepartRequest.ts";
+import type { DepartureRefusal, DepartureRequest } from "../ports/peers.ts";
 import { MalformedMessageError } from "./fields.ts";
 
 export function departureFromMessage({ node, action }: DepartRequest__Output): DepartureRequest {

@@ -1,9 +1,9 @@
-import type { Offer__Output, Offer as OfferMessage } from "../../../proto/gen/meridian/v1/Offer.ts";
-import type { OfferRequest, OfferRequest__Output } from "../../../proto/gen/meridian/v1/OfferRequest.ts";
-import { isNodeId } from "../../../shared/cluster/identity.ts";
-import { OFFERS_PER_CALL_MAX } from "../../../shared/limits.ts";
-import { isRepositoryName } from "../../../shared/oci/reference.ts";
-import type { Offer } from "../../ports/offers.ts";
+import type { Offer__Output, Offer as OfferMessage } from "../../proto/gen/meridian/v1/Offer.ts";
+import type { OfferRequest, OfferRequest__Output } from "../../proto/gen/meridian/v1/OfferRequest.ts";
+import { isNodeId } from "../../shared/cluster/identity.ts";
+import { OFFERS_PER_CALL_MAX } from "../../shared/limits.ts";
+import { isRepositoryName } from "../../shared/oci/reference.ts";
+import type { Offer } from "../ports/offers.ts";
 import { bytes, integer, MalformedMessageError, parsedDigest } from "./fields.ts";
 
 export function offersToMessage(offers: readonly Offer[]): OfferRequest {

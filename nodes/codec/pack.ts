@@ -7,8 +7,8 @@
  * few per cent of what one stream over everything would, because deflate looks back only half as far.
  */
 import { deflateRawSync, inflateRawSync } from "node:zlib";
-import { ByteReader, ByteWriter, MalformedBytesError } from "../../../shared/encoding/bytes.ts";
-import { OP_BATCH_BYTES_MAX, RPC_MESSAGE_BYTES_MAX } from "../../../shared/limits.ts";
+import { ByteReader, ByteWriter, MalformedBytesError } from "../../shared/encoding/bytes.ts";
+import { OP_BATCH_BYTES_MAX, RPC_MESSAGE_BYTES_MAX } from "../../shared/limits.ts";
 
 /**
  * Maximum number of changes in a pack: its sender stops at `OP_BATCH_BYTES_MAX`, and a valid change has at least the

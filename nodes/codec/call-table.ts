@@ -1,0 +1,300 @@
+/**
+ * Every call between nodes: its gRPC method, its connection, and an [encode, decode] pair for its request and for its
+ * response. The gRPC client, the gRPC server and the simulator's network are all built from this table.
+ */
+
+import { decodeVersionVector, encodeVersionVector } from "../../shared/crdt/version-vector.ts";
+import { invariant } from "../../shared/invariant.ts";
+import type { PeerCalls } from "../ports/peers.ts";
+import {
+  auditAnswerFromMessage,
+  auditAnswerToMessage,
+  auditLaneRequestFromMessage,
+  auditLaneRequestToMessage,
+  auditRequestFromMessage,
+  auditRequestToMessage,
+  laneFrameFromMessage,
+  laneFrameToMessage,
+} from "./audit.ts";
+import { batchRequestFromMessage, batchRequestToMessage } from "./batch.ts";
+import {
+  bandwidthRequestFromMessage,
+  blobFoundFromMessage,
+  blobFoundToMessage,
+  fetcherFromMessage,
+  haveRequestFromMessage,
+  haveRequestToMessage,
+  readRequestFromMessage,
+  readRequestToMessage,
+} from "./blobs.ts";
+import { type CallClient, type CallRow, type CallServer, download, duplex, stream, unary } from "./call-kinds.ts";
+import { nodeInfoFromMessage, nodeInfoToMessage, reportFromMessage, reportToMessage } from "./control.ts";
+import { departureFromMessage, refusalFromMessage, refusalToMessage } from "./departure.ts";
+import { edgePageFromMessage, edgeRequestFromMessage } from "./edges.ts";
+import { bytes, integer, jsonToMessage, milliseconds, parsedDigest } from "./fields.ts";
+import { collectAnswerFromMessage, collectRequestFromMessage, settleRequestFromMessage } from "./gc.ts";
+import {
+  historiesFromMessage,
+  historiesQuestionFromMessage,
+  historiesQuestionToMessage,
+  historiesToMessage,
+  historyCoverageFromMessage,
+  historyCoverageToMessage,
+} from "./histories.ts";
+import { holdRequestFromMessage, holdRequestToMessage } from "./hold.ts";
+import {
+  imageRequestToMessage,
+  imageStateFromMessage,
+  imageStateToMessage,
+  leaseFromMessage,
+  leaseToMessage,
+  lookupArgsFromMessage,
+} from "./images.ts";
+import {
+  lastValuesFromMessage,
+  lastValuesQuestionFromMessage,
+  lastValuesQuestionToMessage,
+  lastValuesToMessage,
+} from "./last-values.ts";
+import type { Proto } from "./load-proto.ts";
+import {
+  compareAnswerFromMessage,
+  compareAnswerToMessage,
+  comparedFromMessage,
+  comparedToMessage,
+  membersToldFromMessage,
+  membersToldToMessage,
+  probeAnswerFromMessage,
+  probeAnswerToMessage,
+  probeForFromMessage,
+  probeFromMessage,
+  probeToMessage,
+} from "./members.ts";
+import { offersFromMessage, offersToMessage } from "./offers.ts";
+import {
+  lastPullsRequestFromMessage,
+  pullTimesFromMessage,
+  pullTimesToMessage,
+  repositoryCursorFromMessage,
+  repositoryPullsFromMessage,
+  repositoryPullsToMessage,
+} from "./pulls.ts";
+import { purgeAnswerFromMessage, purgeAnswerToMessage, purgeStepFromMessage, purgeStepToMessage } from "./purge.ts";
+import {
+  publisherFrameFromMessage,
+  publisherFrameToMessage,
+  pullFrameFromMessage,
+  pullFrameToMessage,
+  pullRequestFromMessage,
+  pullRequestToMessage,
+  subscriberFrameFromMessage,
+  subscriberFrameToMessage,
+} from "./replication.ts";
+import { storeCheckPageFromMessage, storeCheckRequestFromMessage } from "./store-check.ts";
+import {
+  upstreamAnswerFromMessage,
+  upstreamAnswerToMessage,
+  upstreamQuestionFromMessage,
+  upstreamQuestionToMessage,
+} from "./upstream-questions.ts";
+
+const CALLS: { readonly [Name in keyof PeerCalls]: CallRow<PeerCalls[Name]> } = {
+  greet: unary((proto: Proto) => proto.control.Greet, "control", {
+    request: [nodeInfoToMessage, (message, signal) => [nodeInfoFromMessage(message), signal]],
+    response: [nodeInfoToMessage, nodeInfoFromMessage],
+  }),
+  probe: unary((proto: Proto) => proto.control.Probe, "control", {
+    request: [probeToMessage, (message, signal) => [probeFromMessage(message), signal]],
+    response: [probeAnswerToMessage, probeAnswerFromMessage],
+  }),
+  probeFor: unary((proto: Proto) => proto.control.ProbeFor, "control", {
+    request: [(request) => request, (message, signal) => [probeForFromMessage(message), signal]],
+    response: [(isReached) => ({ isReached }), ({ isReached }) => isReached],
+  }),
+  tellMembers: unary((proto: Proto) => proto.control.TellMembers, "control", {
+    request: [membersToldToMessage, (message, signal) => [membersToldFromMessage(message), signal]],
+    response: [() => ({}), () => undefined],
+  }),
+  compareMembers: unary((proto: Proto) => proto.control.CompareMembers, "control", {
+    request: [comparedToMessage, (message, signal) => [comparedFromMessage(message), signal]],
+    response: [compareAnswerToMessage, compareAnswerFromMessage],
+  }),
+  // A departure has no timeout, so it needs a connection whose keepalive pings detect a dead peer.
+  depart: unary((proto: Proto) => proto.control.Depart, "metadata", {
+    request: [(request) => request, (message, signal) => [departureFromMessage(message), signal]],
+    response: [refusalToMessage, refusalFromMessage],
+  }),
+  report: unary((proto: Proto) => proto.control.Report, "control", {
+    request: [
+      (_, detail) => ({ brief: detail === "brief" }),
+      ({ brief }, signal) => [signal, brief ? "brief" : undefined],
+    ],
+    response: [reportToMessage, reportFromMessage],
+  }),
+
+  replicate: duplex((proto: Proto) => proto.metadata.Replicate, {
+    request: [subscriberFrameToMessage, subscriberFrameFromMessage],
+    response: [publisherFrameToMessage, publisherFrameFromMessage],
+  }),
+  pull: stream((proto: Proto) => proto.metadata.Pull, {
+    request: [pullRequestToMessage, (message, signal) => [pullRequestFromMessage(message), signal]],
+    response: [pullFrameToMessage, pullFrameFromMessage],
+  }),
+  lookup: unary((proto: Proto) => proto.metadata.Lookup, "metadata", {
+    request: [imageRequestToMessage, lookupArgsFromMessage],
+    response: [(changes) => ({ changes: [...changes] }), ({ changes }) => changes.map(bytes)],
+  }),
+  lastValues: unary((proto: Proto) => proto.metadata.LastValues, "metadata", {
+    request: [lastValuesQuestionToMessage, (message, signal) => [lastValuesQuestionFromMessage(message), signal]],
+    response: [lastValuesToMessage, lastValuesFromMessage],
+  }),
+  historyCoverage: unary((proto: Proto) => proto.metadata.HistoryCoverage, "metadata", {
+    request: [() => ({}), (_, signal) => [signal]],
+    response: [historyCoverageToMessage, historyCoverageFromMessage],
+  }),
+  histories: unary((proto: Proto) => proto.metadata.Histories, "metadata", {
+    request: [historiesQuestionToMessage, (message, signal) => [historiesQuestionFromMessage(message), signal]],
+    response: [historiesToMessage, historiesFromMessage],
+  }),
+  describeImage: unary((proto: Proto) => proto.metadata.DescribeImage, "metadata", {
+    request: [
+      (repo, reference, _, lease) => ({ ...imageRequestToMessage(repo, reference), ...leaseToMessage(lease) }),
+      (message, signal) => [...lookupArgsFromMessage(message, signal), leaseFromMessage(message)],
+    ],
+    response: [imageStateToMessage, imageStateFromMessage],
+  }),
+  lastPulls: unary((proto: Proto) => proto.metadata.LastPulls, "metadata", {
+    request: [
+      (repository, names) => ({ repository, references: [...names] }),
+      (message, signal) => [...lastPullsRequestFromMessage(message), signal],
+    ],
+    response: [pullTimesToMessage, (message, [, names]) => pullTimesFromMessage(message, names.length)],
+  }),
+  edgeRecords: unary((proto: Proto) => proto.metadata.EdgeRecords, "metadata", {
+    request: [jsonToMessage, (message, signal) => [edgeRequestFromMessage(message), signal]],
+    response: [jsonToMessage, edgePageFromMessage],
+  }),
+  repositoryPulls: unary((proto: Proto) => proto.metadata.RepositoryPulls, "metadata", {
+    request: [(after) => ({ after: after ?? "" }), ({ after }, signal) => [repositoryCursorFromMessage(after), signal]],
+    response: [repositoryPullsToMessage, repositoryPullsFromMessage],
+  }),
+  audit: unary((proto: Proto) => proto.metadata.Audit, "metadata", {
+    request: [auditRequestToMessage, (message, signal) => [auditRequestFromMessage(message), signal]],
+    response: [auditAnswerToMessage, auditAnswerFromMessage],
+  }),
+  auditLane: stream((proto: Proto) => proto.metadata.AuditLane, {
+    request: [auditLaneRequestToMessage, (message, signal) => [...auditLaneRequestFromMessage(message), signal]],
+    response: [laneFrameToMessage, laneFrameFromMessage],
+  }),
+
+  // A client waits for this response, so it must not queue behind a layer on the blob connection.
+  have: unary((proto: Proto) => proto.blobs.Have, "metadata", {
+    request: [
+      (repo, digests, _, pinMs) => haveRequestToMessage(repo, digests, pinMs),
+      (message, signal) => {
+        const { repo, digests, pinMs } = haveRequestFromMessage(message);
+        return [repo, digests, signal, pinMs];
+      },
+    ],
+    response: [(found) => ({ found: found.map(blobFoundToMessage) }), ({ found }) => found.map(blobFoundFromMessage)],
+  }),
+  keep: unary((proto: Proto) => proto.blobs.Keep, "blobs", {
+    request: [
+      (digests, _, pinMs) => haveRequestToMessage(undefined, digests, pinMs),
+      (message, signal) => {
+        const { digests, pinMs } = haveRequestFromMessage(message);
+        return [digests, signal, pinMs];
+      },
+    ],
+    response: [(found) => ({ found: found.map(blobFoundToMessage) }), ({ found }) => found.map(blobFoundFromMessage)],
+  }),
+  checkStore: unary((proto: Proto) => proto.blobs.CheckStore, "metadata", {
+    request: [
+      ({ after = "", isDeep }) => ({ after, isDeep }),
+      (message, signal) => [storeCheckRequestFromMessage(message), signal],
+    ],
+    response: [(page) => ({ ...page, next: page.next ?? "" }), storeCheckPageFromMessage],
+  }),
+  hold: unary((proto: Proto) => proto.blobs.Hold, "metadata", {
+    request: [holdRequestToMessage, (message, signal) => [holdRequestFromMessage(message), signal]],
+    response: [(isHeld) => ({ isHeld }), ({ isHeld }) => isHeld],
+  }),
+  settle: unary((proto: Proto) => proto.blobs.Settle, "metadata", {
+    request: [
+      (members) => ({ members: [...members] }),
+      (message, signal) => [settleRequestFromMessage(message), signal],
+    ],
+    response: [(held) => ({ held: encodeVersionVector(held) }), ({ held }) => decodeVersionVector(held)],
+  }),
+  purge: unary((proto: Proto) => proto.blobs.Purge, "metadata", {
+    request: [purgeStepToMessage, (message, signal) => [purgeStepFromMessage(message), signal]],
+    response: [purgeAnswerToMessage, purgeAnswerFromMessage],
+  }),
+  offer: unary((proto: Proto) => proto.blobs.OfferUploads, "metadata", {
+    request: [offersToMessage, (message, signal) => [offersFromMessage(message), signal]],
+    response: [() => ({}), () => undefined],
+  }),
+  collect: unary((proto: Proto) => proto.blobs.Collect, "metadata", {
+    request: [(action) => ({ action }), (message, signal) => [collectRequestFromMessage(message), signal]],
+    response: [(report) => ({ reportJson: JSON.stringify(report) }), collectAnswerFromMessage],
+  }),
+  chooseFetcher: unary((proto: Proto) => proto.blobs.ChooseFetcher, "control", {
+    request: [
+      (digest, node) => ({ digest, node }),
+      (message, signal) => [parsedDigest(message.digest), fetcherFromMessage(message), signal],
+    ],
+    response: [(node) => ({ node }), fetcherFromMessage],
+  }),
+  askUpstream: unary((proto: Proto) => proto.blobs.AskUpstream, "metadata", {
+    request: [upstreamQuestionToMessage, (message, signal) => [upstreamQuestionFromMessage(message), signal]],
+    response: [upstreamAnswerToMessage, upstreamAnswerFromMessage],
+  }),
+  reserveBandwidth: unary((proto: Proto) => proto.blobs.ReserveBandwidth, "control", {
+    request: [
+      (targetRegion) => ({ targetRegion }),
+      (message, signal) => [bandwidthRequestFromMessage(message), signal],
+    ],
+    response: [(waitMs) => ({ waitMs }), ({ waitMs }) => milliseconds(waitMs)],
+  }),
+  readUpload: download((proto: Proto) => proto.blobs.ReadUpload, {
+    request: [(upload) => ({ upload }), ({ upload }, signal) => [integer(upload), signal]],
+    options: (_upload, _signal, via) => via,
+  }),
+  readBatch: download((proto: Proto) => proto.blobs.ReadBatch, {
+    request: [batchRequestToMessage, (message, signal) => [batchRequestFromMessage(message), signal]],
+    options: (_request, _signal, via) => via,
+  }),
+  readBlob: download((proto: Proto) => proto.blobs.Read, {
+    request: [
+      (digest, offset, _, options) => readRequestToMessage(digest, offset, options ?? {}),
+      (message, signal) => {
+        const { digest, offset, options } = readRequestFromMessage(message);
+        return [digest, offset, signal, options];
+      },
+    ],
+    options: (_digest, _offset, _signal, options) => options,
+  }),
+};
+
+/** Returns methods that make each call through `client`. */
+export function createStubs(client: CallClient): PeerCalls {
+  const stubs = Object.fromEntries(callNames().map((name) => [name, bindRow(name).createStub(client)]));
+  invariant(hasEveryCall(stubs), "every call has a stub");
+  return stubs;
+}
+
+export function registerCalls(server: CallServer): void {
+  for (const name of callNames()) bindRow(name).register(server);
+}
+
+function bindRow<Name extends keyof PeerCalls>(name: Name): ReturnType<CallRow<PeerCalls[Name]>> {
+  return CALLS[name]((calls) => calls[name]);
+}
+
+function callNames(): readonly (keyof PeerCalls)[] {
+  return Object.keys(CALLS).filter((name): name is keyof PeerCalls => name in CALLS);
+}
+
+function hasEveryCall(stubs: object): stubs is PeerCalls {
+  return callNames().every((name) => name in stubs);
+}
