@@ -1,12 +1,12 @@
 /**
- * Folders for bytes below the data directory, readable by the node alone:
+ * The blob directories below the data directory, readable only by the node's user:
  *
- *   blobs/sha256/ab/ab12…   durable bytes, named by their digest
- *   staging/NAME            bytes that are being received
- *   quarantine/sha256-ab12… bytes that turned out not to match their name
+ *   blobs/sha256/ab/ab12…   committed blobs, named by digest
+ *   staging/NAME            uploads and transfers in progress
+ *   quarantine/sha256-ab12… blobs that failed digest verification
  *
- * All are on one mount, because only there is a rename atomic: if blobs/ is a volume of its own, the other two are
- * inside it. Each algorithm has 256 folders, so that each stays small, and with it what is synced for a new name.
+ * All are on one mount, so that renames are atomic: if blobs/ is a separate volume, the other two are inside it. Each
+ * algorithm is sharded into 256 directories, which keeps them small and their fsyncs cheap.
  */
 import { readdir, rename, stat } from "node:fs/promises";
 import { join } from "node:path";
@@ -18,14 +18,14 @@ import { makeFolder, makeFolders, syncFolder } from "../files/folders.ts";
 import { codeOf } from "../system/system-error.ts";
 
 const STAGING_NAME = /^[a-z0-9-]{1,64}$/;
-/** Name of a folder: the first byte of a digest. */
+/** Name of a shard directory: the first byte of a digest. */
 const FOLDER = /^[0-9a-f]{2}$/;
 
 export class BlobFolders {
   readonly staging: string;
   readonly #blobs: string;
   readonly #quarantine: string;
-  /** Folders whose names this process has synced. Any other may be from a process that died before it did so. */
+  /** Shards whose directory entry this process has synced. A crashed process may have left others unsynced. */
   readonly #durable = new Set<string>();
 
   private constructor(blobs: string, beside: string) {
@@ -34,7 +34,7 @@ export class BlobFolders {
     this.#quarantine = join(beside, "quarantine");
   }
 
-  /** Makes the folders below `root`, durably. @throws {DataDirectoryError} when they are not on one mount. */
+  /** Makes the directories below `root`, durably. @throws {DataDirectoryError} when they are not on one mount. */
   static async open(root: string): Promise<BlobFolders> {
     const blobs = join(root, "blobs");
     await makeFolders(blobs, 0o700);
@@ -65,10 +65,10 @@ export class BlobFolders {
     return join(this.#quarantine, `${algorithmOf(digest)}-${hexOf(digest)}`);
   }
 
-  /** Every file in the place of a blob, in the order of their digests. */
+  /** Yields the digests of all blob files, in order. */
   async *blobs(): AsyncGenerator<Digest, void> {
     for (const algorithm of [...DIGEST_ALGORITHMS].toSorted()) {
-      // Files of others, such as `.DS_Store` or `lost+found`, are left alone.
+      // Unrelated files, such as `.DS_Store` or `lost+found`, are ignored.
       const folders = (await readdir(join(this.#blobs, algorithm))).filter((name) => FOLDER.test(name));
       for (const folder of folders.toSorted()) {
         for (const name of (await readdir(join(this.#blobs, algorithm, folder))).toSorted()) {
@@ -83,7 +83,7 @@ export class BlobFolders {
     return join(this.#blobs, algorithmOf(digest), hexOf(digest).slice(0, 2));
   }
 
-  /** Makes the folder that will hold `digest`; the folder's own name is durable when it resolves. */
+  /** Creates the shard directory of `digest`, and syncs its parent. */
   async prepare(digest: Digest): Promise<void> {
     const folder = this.folderOf(digest);
     if (this.#durable.has(folder)) return;
@@ -103,13 +103,13 @@ export class BlobFolders {
   }
 }
 
-/** Two mounts of one file system share a device number, but Linux refuses a rename between them, even of no file. */
+/** Bind mounts share a device number, but a rename between them fails with EXDEV, even for a missing file. */
 async function canRename(source: string, target: string): Promise<boolean> {
   if ((await stat(source)).dev !== (await stat(target)).dev) return false;
   return (await rename(join(source, ".absent"), join(target, ".absent")).catch(codeOf)) !== "EXDEV";
 }
 
-/** The place of a blob in a data directory, a backup or a bucket. */
+/** The path of a blob in a data directory, a backup or a bucket. */
 export function relativeBlobPath(digest: Digest): string {
   return `blobs/${algorithmOf(digest)}/${hexOf(digest).slice(0, 2)}/${hexOf(digest)}`;
 }

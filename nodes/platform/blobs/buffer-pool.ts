@@ -1,12 +1,12 @@
 /**
- * Buffers that are reused. A new buffer of 256 KiB for every read would cost more than the read, because its pages are
- * zeroed each time and the garbage collector notices it late.
+ * A pool of read buffers. Allocating 256 KiB for every read would cost more than the read, because the pages are zeroed
+ * each time and the garbage collector frees them late.
  *
- * A client that stops reading holds its buffers until it is given up, and there may be thousands of such clients. So
- * there is a budget for all buffers in use, and the more of it is used, the smaller new buffers are: a few readers get
- * the fastest size, a crowd gets what the budget allows, and nobody waits for a slow reader to return a buffer.
+ * A stalled client holds its buffers until it times out, and there may be thousands of such clients. So all buffers in
+ * use share a memory budget, and new buffers shrink as it fills: a few readers get the fastest size, many get smaller
+ * ones, and no reader waits for a buffer.
  *
- * Beside that budget there are a few large buffers, with which long reads need fewer trips to the thread pool.
+ * Outside that budget there are a few large buffers, with which long reads need fewer thread pool calls.
  */
 import { BLOB_READ_CHUNK_BYTES, READ_BUFFER_BYTES_MIN, READ_BUFFERS_BYTES_MAX } from "../../../shared/limits.ts";
 
@@ -32,7 +32,7 @@ export class BufferPool {
     return spare ?? Buffer.allocUnsafeSlow(size);
   }
 
-  /** Takes a buffer back. Nothing may read or write it any more. */
+  /** Returns a buffer to the pool. The caller must not use it afterwards. */
   give(buffer: Buffer): void {
     if (buffer.length === LARGE_BUFFER_BYTES) {
       this.#outLarge -= 1;
@@ -50,7 +50,7 @@ export class BufferPool {
     this.#spareLarge.length = 0;
   }
 
-  /** Returns the buffer, or a larger one if that is free and of use. As for {@link give}, nothing may use it. */
+  /** Swaps `buffer` for a larger one if that is available and worthwhile. No read or write may still be using it. */
   renewed(buffer: Buffer, leftBytes = 0): Buffer {
     if (buffer.length === LARGE_BUFFER_BYTES) return buffer;
     if (leftBytes > LARGE_BUFFER_BYTES && this.#outLarge < LARGE_BUFFERS_MAX) {

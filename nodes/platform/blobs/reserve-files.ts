@@ -1,8 +1,7 @@
 /**
- * The reserve as files: `reserve/0`, `reserve/1` and so on in the data directory. There are several, because a disk may
- * also run out of inodes, and each file that is removed frees one. They hold random bytes, written and synced, because
- * a hole takes no room, and zeros take none on a file system that compresses. `fallocate` would do better, but Node
- * lacks it.
+ * Disk space reserved as ballast files, `reserve/0`, `reserve/1` and so on, which are deleted when the disk is full.
+ * There are several, because a disk may also run out of inodes. They hold synced random bytes, because a sparse file
+ * takes no space, nor do zeros on a compressing file system. `fallocate` would be better, but Node does not expose it.
  */
 import { randomBytes } from "node:crypto";
 import { constants } from "node:fs";
@@ -36,9 +35,8 @@ export class ReserveFiles implements Reserve {
   }
 
   /**
-   * Finds what earlier processes have reserved. It reserves nothing, and if there is no room for the folder, there is
-   * none for the files either. It removes nothing, because another process may be using the data directory, and only
-   * the store's lock tells.
+   * Finds the existing reserve files. It creates and removes none: the data directory is not locked yet, so another
+   * process may be using it.
    */
   static async open(root: string): Promise<ReserveFiles> {
     const folder = join(root, FOLDER);
@@ -51,7 +49,7 @@ export class ReserveFiles implements Reserve {
         (isPart ? held : unfinished).add(name);
       }
     } catch {
-      // A node works without a reserve. If the disk is at fault, the next call that needs it says so.
+      // A node works without a reserve. If the disk is full or failing, the next write reports that.
     }
     const reserve = new ReserveFiles(root, held, unfinished);
     await reserve.measure();

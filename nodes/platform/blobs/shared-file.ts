@@ -1,10 +1,9 @@
 /**
- * An open file with any number of readers, which is closed when the last user has released it. A blob that is being
- * received is read by clients at their own pace, while it becomes durable under its digest or is thrown away. Readers
- * that have started go on in either case.
+ * A reference-counted open file with any number of readers. Clients read an incoming blob at their own pace, and can
+ * finish even if it is committed or discarded meanwhile.
  *
- * Reading uses pooled buffers and is one read ahead, so that the disk works while the consumer does. Measured at twice
- * the throughput of `createReadStream`, with half its processor time.
+ * Reads use pooled buffers and one buffer of read-ahead, so that the disk works while the consumer does. Measured at
+ * twice the throughput of `createReadStream`, with half its CPU time.
  */
 
 import { read } from "node:fs";
@@ -19,7 +18,7 @@ import type { BufferPool } from "./buffer-pool.ts";
 
 /** Bytes of a file that is still being received. */
 export type Incoming = {
-  /** Copies bytes from offset `at` on that are in memory, as many as there are or fit. @returns how many. */
+  /** Copies the bytes from offset `at` that are still in memory, as many as fit. @returns the number copied. */
   readonly copyRecent: (target: Buffer, at: number) => number;
   /** Resolves when the first `end` bytes are in the file. */
   readonly reach: (end: number) => Promise<void>;
@@ -46,7 +45,7 @@ export class SharedFile {
   }
 
   /**
-   * Yields the bytes of `span`, in chunks that are valid until the next is asked for. With `incoming`, bytes that are
+   * Yields the bytes of `span`, in chunks that are valid until the next is requested. With `incoming`, bytes that are
    * still in memory come from there.
    * @throws when the file ends before the span.
    */
@@ -63,7 +62,7 @@ export class SharedFile {
         // The chunk is in `spare` now. What was there before has been consumed.
         [buffer, spare] = [this.#pool.renewed(spare, end - at), buffer];
         ahead = this.#fill(buffer, { start: at, end }, incoming);
-        // A read ahead may fail long before the consumer asks for it, and only then throws.
+        // A failed read-ahead throws when it is awaited; until then it must not be an unhandled rejection.
         ahead.catch(() => undefined);
         // A TLS connection keeps memory for its largest write until it closes, and readers have a time limit per chunk.
         for (let from = 0; from < chunk.length; from += BLOB_READ_CHUNK_BYTES) {
@@ -71,7 +70,7 @@ export class SharedFile {
         }
       }
     } finally {
-      // A buffer goes back only once nobody writes into it.
+      // The pending read-ahead must finish before its buffer returns to the pool.
       await Promise.allSettled([ahead]);
       this.#pool.give(buffer);
       this.#pool.give(spare);
@@ -79,7 +78,7 @@ export class SharedFile {
     }
   }
 
-  /** Like `Sendable.sendTo`. The system counts as a reader. */
+  /** See `Sendable.sendTo`. Holds a reference to the file until sendfile has finished. */
   sendTo(span: ByteSpan, outlet: Outlet): Promise<boolean | undefined> | undefined {
     if (this.#users === 0) throw new Error("the file is closed");
     const sending = this.#sender.send(this.handle.fd, span, outlet);
@@ -110,7 +109,7 @@ export class SharedFile {
   }
 }
 
-/** Runs four thousand times per gibibyte, and the handle's own `read` makes several objects and promises each time. */
+/** Uses the callback API: this runs 4,000 times per GiB, and `FileHandle.read` allocates several objects per call. */
 async function readInto(fd: number, target: Buffer, offset: number, position: number): Promise<number> {
   const { promise, resolve, reject } = Promise.withResolvers<number>();
   read(fd, target, offset, target.length - offset, position, (error, bytesRead) => {

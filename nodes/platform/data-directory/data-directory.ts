@@ -1,17 +1,17 @@
 /**
- * The data directory, which holds all that a node keeps:
+ * The data directory, which holds all of a node's state:
  *
  *   format.json   version of the layout (`format.ts`)
- *   meta/         the metadata store, whose lock is the lock of the whole directory
- *   journal/      what the metadata store is rebuilt from
- *   holder.json   which process has the directory, or had it last; only for people, because the lock is the store's
- *   crash.json    report of the last process that has ended over a bug, if any
- *   blobs/        bytes that are durable, unless they are in the bucket that blob-store.json names
- *   staging/      bytes that are being received, and the disk cache of a node on S3
- *   reserve/      room that is given up when the disk is full
+ *   meta/         the metadata store, whose lock protects the whole directory
+ *   journal/      the write-ahead log, from which the metadata store can be rebuilt
+ *   holder.json   the process that last took the lock; informational only
+ *   crash.json    diagnostic report of the last crash, if any
+ *   blobs/        committed blobs, unless they are in the bucket that blob-store.json names
+ *   staging/      uploads and transfers in progress, and the disk cache of a node on S3
+ *   reserve/      ballast files, deleted when the disk is full
  *
- * Order: nothing but empty folders is written before the lock is held, except a new store, which is created beside its
- * place. So two processes never work in one directory, whichever containers they run in.
+ * Before the lock is held, only empty directories are created, and a new store under a temporary name. So two processes
+ * never use one directory, even from different containers.
  */
 import { constants } from "node:fs";
 import { access } from "node:fs/promises";
@@ -51,7 +51,7 @@ export type DataDirectory = {
 };
 
 const STORE = "meta";
-/** Lies in a directory while `meridian restore` fills it. */
+/** This file exists while `meridian restore` is filling the data directory. */
 export const RESTORE_MARKER = "restore.incomplete";
 const HOLDER = "holder.json";
 const FORBIDDEN: ReadonlySet<string> = new Set(["EACCES", "EPERM"]);
@@ -90,14 +90,14 @@ async function openMade(root: string, telemetry: Telemetry): Promise<DataDirecto
   const unreadable = new Notifier();
   const openKv = async (): Promise<JournaledKv> => await openStore(root, { reserve, telemetry, isUsed, unreadable });
   const kv = await openKv().catch(async (cause: unknown) => {
-    // This error only comes after the lock was taken, so the reserve may be used.
+    // A DiskFullError means that this process got the lock, so it may delete the reserve.
     if (!(cause instanceof DiskFullError) || reserve.heldBytes() === 0) throw cause;
     await reserve.release();
     return await openKv();
   });
   try {
     await restrictMetadata(root, telemetry);
-    // The start itself writes as well.
+    // Startup needs some free space too.
     await reserve.measure();
     if (reserve.freeBytes() < COMMIT_SPACE_BYTES) await reserve.release();
     const holder = { pid: process.pid, since: new Date().toISOString() };
@@ -124,7 +124,7 @@ async function makeRoot(root: string): Promise<void> {
   let isThere = false;
   try {
     isThere = !(await makeDurableFolder(root));
-    // A folder that can't be written is reported here, in one sentence, and not by the first write.
+    // Check now, for a clearer error than the first write would give.
     if (isThere) await access(root, constants.W_OK);
   } catch (cause) {
     if (codeOf(cause) === "EROFS") {
@@ -141,7 +141,7 @@ async function openStore(root: string, { unreadable, ...deps }: StoreDeps): Prom
   const { telemetry } = deps;
   try {
     const journal: JournalFiles = await FileJournal.open(join(root, "journal"));
-    // The journal is first listed when the lock is held.
+    // The migration needs the lock, which is held by the time the journal is first listed.
     let absorbing: Promise<void> | undefined;
     const list: JournalFiles["list"] = async () => {
       absorbing ??= absorbJournalLinks(root, telemetry);
@@ -174,7 +174,7 @@ function tellTorn(files: readonly string[], telemetry: Telemetry): void {
   telemetry.log("warn", event, { files });
 }
 
-/** Logs what an operator has to know about the store. */
+/** Logs any replay, rebuild or data loss found while opening the store. */
 function tellRecovery(root: string, { report }: JournaledKv, telemetry: Telemetry): void {
   const { replayed, rebuilt, lost, journalDamage } = report;
   if (replayed > 0) {

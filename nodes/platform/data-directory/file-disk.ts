@@ -1,4 +1,4 @@
-/** The disk port on a folder of the local file system. `blob-folders.ts` describes the layout of the files. */
+/** The disk port on a directory of the local file system. `blob-directories.ts` describes the layout of the files. */
 import { type BigIntStats, constants, type Stats } from "node:fs";
 import { type FileHandle, lstat, open, readdir, rename, rm, statfs } from "node:fs/promises";
 import { join } from "node:path";
@@ -29,7 +29,7 @@ export class FileDisk implements Disk {
   readonly #slots = new SlotPool();
   readonly #lanes = new WriteLanes();
   readonly #sender = new FileSender();
-  /** Names that are being staged. Each has one writer, because two would each believe in a size of their own. */
+  /** Open staging files. Each has one writer, because a writer tracks the file's size in memory. */
   readonly #openNames = new Set<StagingName>();
 
   private constructor(folders: BlobFolders, reserve: Reserve) {
@@ -79,7 +79,7 @@ export class FileDisk implements Disk {
   readonly open = async (digest: Digest): Promise<StoredBlob | undefined> =>
     await this.#openFile(this.#folders.blobPath(digest));
 
-  /** Opens staged bytes, which must be settled, for reading like a blob. */
+  /** Opens a staging file for reading like a blob. Its pending writes must have finished. */
   readonly openStaged = async (name: StagingName): Promise<StoredBlob | undefined> =>
     await this.#openFile(this.#folders.stagingPath(name));
 
@@ -122,14 +122,14 @@ export class FileDisk implements Disk {
     });
   };
 
-  /** Frees what is kept only to be faster the next time. Called when the node has been idle for a while. */
+  /** Frees pooled buffers and idle worker threads. Called when the node has been idle for a while. */
   dropSpareBuffers(): void {
     this.#pool.dropSpares();
     this.#sender.rest();
     if (this.#lanes.rest()) this.#slots.dropSpares();
   }
 
-  /** Ends the threads. Nothing may be staged any more. */
+  /** Stops the worker threads. All staging files must be closed. */
   async close(): Promise<void> {
     await Promise.all([this.#lanes.stop(), this.#sender.stop()]);
   }
@@ -171,7 +171,7 @@ async function openExisting(path: string, access: number): Promise<FileHandle | 
   return await usingDisk("opening a blob", async () => await unlessMissing(open(path, access | constants.O_NOFOLLOW)));
 }
 
-/** Closes the file if it fails: a handle that is left to the garbage collector ends the process. */
+/** Closes the handle if `stat` fails: Node crashes when it garbage-collects an open handle. */
 async function statOrClose(handle: FileHandle): Promise<BigIntStats> {
   try {
     return await handle.stat({ bigint: true });

@@ -1,10 +1,10 @@
 /**
- * `format.json`, which says how a data directory is laid out. A later format is refused and never misread; an earlier
- * one is upgraded at the start, in an order that a crash may cut anywhere:
+ * `format.json` holds the version of the data directory's layout. A newer format is refused; an older one is upgraded
+ * at startup, in an order that is safe against a crash at any point:
  *
- *   1. the journal, from which all metadata can be rebuilt, is copied to `format-N.backup/`, whole or not at all
+ *   1. the journal, from which all metadata can be rebuilt, is copied atomically to `format-N.backup/`
  *   2. `format.json` gets the new format and `upgradingFrom`, so that the earlier version refuses the directory
- *   3. the rows are changed (`storage/repair/upgrades.ts`); a start that finds `upgradingFrom` goes on here
+ *   3. the rows are migrated (`storage/repair/upgrades.ts`); a start that finds `upgradingFrom` resumes here
  *   4. `upgradingFrom` is removed
  */
 import { open, readdir, rename, rm } from "node:fs/promises";
@@ -27,7 +27,7 @@ const JOURNAL = "journal";
 export type Format = { readonly number: number; readonly isBackedUp: boolean };
 
 /**
- * Returns the format of the directory; `undefined` if it does not say, as a new one.
+ * Returns the format of the directory; `undefined` if it has no `format.json` yet.
  * @throws {DataDirectoryError} when this version can't read it.
  */
 export async function formatOf(root: string): Promise<Format | undefined> {
@@ -53,8 +53,8 @@ function isKnown(format: unknown): format is number {
 }
 
 /**
- * Brings the directory from the format `from` to the present one. If it does not say, every step is run, which finds
- * nothing to do in a new one. The caller holds the lock, and nobody else uses `kv` yet.
+ * Upgrades the directory from the format `from` to the current one. Without `from`, every migration runs; in a new
+ * directory they do nothing. The caller holds the lock, and nothing else uses `kv` yet.
  */
 export async function upgrade(root: string, from: Format | undefined, kv: Kv, telemetry: Telemetry): Promise<void> {
   if (from?.number === DATA_FORMAT) return;
@@ -70,7 +70,7 @@ export async function upgrade(root: string, from: Format | undefined, kv: Kv, te
   telemetry.log("info", "the data directory was upgraded", { from: number, to: DATA_FORMAT, backup });
 }
 
-/** Replaces what is left of the backup from which somebody has gone back. */
+/** Replaces any backup left over from an earlier upgrade that was rolled back. */
 async function backUp(root: string, backup: string): Promise<void> {
   const draft = `${backup}.new`;
   await rm(draft, { recursive: true, force: true });
@@ -79,7 +79,7 @@ async function backUp(root: string, backup: string): Promise<void> {
     await rm(backup, { recursive: true, force: true });
     await rename(draft, backup);
   } finally {
-    // It may have filled the disk, on which the earlier version could still run.
+    // A partial copy may have filled the disk, which would stop the earlier version from running too.
     await rm(draft, { recursive: true, force: true });
   }
   await syncFolder(root);
@@ -93,6 +93,6 @@ async function copyDurably(root: string, target: string): Promise<void> {
   await makeFolder(target);
   await makeFolder(join(target, JOURNAL));
   for (const name of await readdir(join(root, JOURNAL))) await copy(JOURNAL, name);
-  // Last, because it syncs the name of the journal's folder as well.
+  // Copied last, because syncing `target` also makes the new journal directory durable.
   await copy(".", FILE);
 }

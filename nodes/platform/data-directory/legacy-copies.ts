@@ -1,7 +1,7 @@
 /**
  * Earlier versions kept two more copies of the metadata beside the blobs, and promised that `blobs/` alone restores a
  * node: hard links to the journal in `blobs/journal/`, and a file of rows for each tag, manifest and small blob in
- * `blobs/spares/`. The first start takes from them what the directory lacks and removes them, because they would go
+ * `blobs/spares/`. The first start recovers missing data from them and removes them, because they would go
  * stale. The caller holds the lock of the directory.
  */
 import { open, readdir, readFile, rm, stat } from "node:fs/promises";
@@ -36,7 +36,7 @@ export async function absorbJournalLinks(root: string, telemetry: Telemetry): Pr
   await removeLegacyCopy(root, LEGACY_JOURNAL);
 }
 
-/** Yields each spare as a small store to salvage from. */
+/** Yields each file in `blobs/spares/` as a small store to salvage from. */
 export async function* legacySpares(root: string): AsyncGenerator<Remains, void> {
   for (const name of (await namesIn(join(root, LEGACY_SPARES))) ?? []) {
     if (!SPARE_NAME.test(name)) continue;
@@ -57,7 +57,7 @@ export async function removeLegacyCopy(root: string, folder: string): Promise<vo
   await syncFolder(join(root, "blobs"));
 }
 
-/** Returns no rows of a damaged spare: some of them would refer to others that are missing. */
+/** Returns no rows of a damaged file, because the intact ones could refer to missing ones. */
 function rowsOf(spare: Uint8Array): readonly KvEntry[] {
   try {
     const { seq: count, writes } = decodeBatch(spare);

@@ -1,6 +1,6 @@
 /**
  * Opens the configured blob store. Once a node has used a bucket, `blob-store.json` in its data directory says which,
- * and a start with another is refused: after a slip in the configuration, every blob would be taken for lost.
+ * and a start with another is refused: after a typo in the configuration, every blob would appear lost.
  */
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -29,7 +29,7 @@ export type OpenedBlobStore = {
   readonly blobStore: BlobStore;
   readonly diskCache?: DiskCache | undefined;
   readonly onFailed?: Ports["onBlobStoreFailed"];
-  /** Fails all requests to a bucket from now on, so that a stop does not wait for one that is down. */
+  /** Fails all further S3 requests, so that shutdown does not wait for an unreachable bucket. */
   readonly disconnect?: () => void;
   readonly close: () => Promise<void>;
 };
@@ -49,7 +49,7 @@ export async function openBlobStore(
 
   const prefix = `${[s3.prefix, config.cluster, config.node].filter((part) => part !== "").join("/")}/`;
   const location = `s3://${s3.bucket}/${prefix}`;
-  // A store that counts as marked only checks its marker, and never writes it.
+  // With `isMarked`, the store only checks its marker object in the bucket, and never writes it.
   const isMarked = (await isRecorded(config.data, location)) || isReadOnly;
   const onMarked = async (): Promise<void> =>
     await usingDisk(FILE, async () => await writeJson(config.data, FILE, { location }));
@@ -108,7 +108,7 @@ async function isEmpty(store: BlobStore): Promise<boolean> {
   return true;
 }
 
-/** Moves the files that are left, then keeps freeing abandoned parts. Resolves when `signal` has aborted. */
+/** Migrates local blobs to S3, then periodically aborts abandoned multipart uploads, until `signal` aborts. */
 async function maintain(
   bucket: S3BlobStore,
   migrating: MigratingBlobStore | undefined,

@@ -1,6 +1,6 @@
 /**
- * Keeps other users out of the folders that hold password hashes and the key that signs tokens. The data directory's own
- * mode is the operator's: it may be a volume that the node does not own.
+ * Keeps other users out of the directories that hold password hashes and the key that signs tokens. The data
+ * directory's own mode is the operator's: it may be a volume that the node does not own.
  */
 import { chmod, readdir, stat } from "node:fs/promises";
 import { join } from "node:path";
@@ -11,7 +11,7 @@ import type { Telemetry } from "../../ports/telemetry.ts";
 const METADATA_FOLDER = /^(?:meta|meta\.damaged-.+|journal|format-\d+\.backup)$/;
 const GROUP_AND_OTHERS = 0o077;
 
-/** Only warns where it fails: some volumes have a fixed owner or no modes, and the node works there all the same. */
+/** A failure is only a warning: some volumes have a fixed owner or no file modes, and the node still works on them. */
 export async function restrictMetadata(root: string, telemetry: Telemetry): Promise<void> {
   for (const name of (await readdir(root)).filter((found) => METADATA_FOLDER.test(found))) {
     const folder = join(root, name);

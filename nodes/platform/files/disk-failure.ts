@@ -1,9 +1,8 @@
 /**
- * What it means when a call to the disk fails. A lack of room passes: nothing was lost, and the call may be
- * tried again when some was freed. An input-output error, or a file system that the kernel has made read-only, is a
- * verdict on the disk: earlier writes may be lost as well, whichever call got the error. Too many open files say
- * nothing about the disk, and pass like a full one. Everything else (a name that exists, a missing folder) is for the
- * caller to handle.
+ * Classifies file system errors. A full disk is transient: nothing was lost, and the call may be retried once space is
+ * freed. Running out of file descriptors is transient too. An I/O error, or a file system that the kernel has remounted
+ * read-only, means that the disk is failing: earlier writes may be lost as well, whichever call got the error. The
+ * caller handles all other errors, such as EEXIST and ENOENT.
  */
 import { DiskFullError, DurabilityError, TooManyFilesError } from "../../../shared/disk-errors.ts";
 import { codeOf } from "../system/system-error.ts";
@@ -13,7 +12,7 @@ const NO_DESCRIPTOR: ReadonlySet<string> = new Set(["EMFILE", "ENFILE"]);
 const FAILING: ReadonlySet<string> = new Set(["EIO", "EROFS"]);
 
 /**
- * Makes a call to the disk, which `doing` names in the errors.
+ * Runs a file system call and classifies its error. `operation` describes the call in the message.
  * @throws {DiskFullError}, {TooManyFilesError} or {DurabilityError}; any other error passes through.
  */
 export async function usingDisk<T>(doing: string, call: () => Promise<T>): Promise<T> {
@@ -24,7 +23,7 @@ export async function usingDisk<T>(doing: string, call: () => Promise<T>): Promi
   }
 }
 
-/** Like `usingDisk`, for an error that was caught elsewhere. */
+/** Like `withDiskErrors`, for an error that was caught elsewhere. */
 export function failureOf(doing: string, cause: unknown): unknown {
   const code = codeOf(cause) ?? "";
   if (FULL.has(code)) return new DiskFullError(`no space left for ${doing}`, { cause });
@@ -32,7 +31,7 @@ export function failureOf(doing: string, cause: unknown): unknown {
   return withoutDescriptor(cause);
 }
 
-/** Returns `cause`, or a {@link TooManyFilesError} if that is why no file could be opened. */
+/** Turns EMFILE and ENFILE into a {@link TooManyFilesError}, and returns other errors unchanged. */
 export function withoutDescriptor(cause: unknown): unknown {
   if (!NO_DESCRIPTOR.has(codeOf(cause) ?? "")) return cause;
   return new TooManyFilesError("too many files are open", { cause });

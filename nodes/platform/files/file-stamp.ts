@@ -3,7 +3,7 @@ import { lstat } from "node:fs/promises";
 import { unlessMissing } from "../system/system-error.ts";
 import { usingDisk } from "./disk-failure.ts";
 
-/** Writing to a file, truncating it or replacing it changes at least one of these. */
+/** Returns a fingerprint of a file's metadata, which changes when the file is written, truncated or replaced. */
 export function stampOf({ ino, size, mtimeNs, ctimeNs }: BigIntStats): string {
   return `${ino}:${size}:${mtimeNs}:${ctimeNs}`;
 }

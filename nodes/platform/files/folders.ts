@@ -11,16 +11,15 @@ const PRIVATE_FOLDER = 0o700;
 export const PRIVATE_FILE = 0o600;
 
 /**
- * Makes the names in a folder durable. A rename, a new file or an unlink is only in the cache until the folder is
- * synced.
+ * Fsyncs a directory. Until then a rename, a new file or an unlink in it is not durable.
  *
- * @throws {DurabilityError} when syncing fails; {TooManyFilesError} when the folder could not be opened for it.
+ * @throws {DurabilityError} when the sync fails; {TooManyFilesError} when the directory cannot be opened.
  */
 export async function syncFolder(path: PathLike): Promise<void> {
   await syncOpened(path, constants.O_RDONLY | constants.O_DIRECTORY);
 }
 
-/** Writes a file durably, whole or not at all. @throws as `syncFolder` does, and the errors of the system. */
+/** Writes a file atomically and durably. @throws as `syncDirectory` does, and file system errors. */
 export async function writeWhole(
   folder: string,
   name: string,
@@ -51,16 +50,16 @@ export async function readIfThere(path: string): Promise<Buffer | undefined> {
   return await unlessMissing(readFile(path));
 }
 
-/** Lists a folder; `undefined` when there is none. */
+/** Lists a directory; `undefined` when there is none. */
 export async function namesIn(folder: string): Promise<readonly string[] | undefined> {
   return await unlessMissing(readdir(folder));
 }
 
-/** Creates `path` and the missing folders above it, durably and for their owner alone. @returns whether it is new. */
+/** Creates `path` and its missing parents, durably and with mode 0700. @returns whether `path` is new. */
 export async function makeDurableFolder(path: string): Promise<boolean> {
   const made = await makeFolders(path, PRIVATE_FOLDER);
   if (made === undefined) return false;
-  // Each folder that was created is a new name in the one above it.
+  // Sync the parent of each new directory.
   for (let folder = path; folder !== dirname(made); folder = dirname(folder)) await syncFolder(dirname(folder));
   return true;
 }
@@ -80,9 +79,9 @@ export async function makeFolder(path: PathLike): Promise<boolean> {
 }
 
 /**
- * Creates `path` and every folder above it that is missing. Node's own `recursive` option never ends on a file system
- * that reports a missing folder for each new name, as /proc does.
- * @returns the highest folder that was created; `undefined` when `path` existed.
+ * Creates `path` and its missing parents. Node's `recursive` option loops forever on a file system that fails every
+ * `mkdir` with ENOENT, as /proc does.
+ * @returns the highest directory that was created; `undefined` when `path` existed.
  */
 export async function makeFolders(path: string, mode?: number): Promise<string | undefined> {
   try {
@@ -95,7 +94,7 @@ export async function makeFolders(path: string, mode?: number): Promise<string |
   return highest ?? made;
 }
 
-/** @returns `path`; `undefined` when the folder existed. */
+/** @returns `path`; `undefined` when the directory existed. */
 async function makeOne(path: string, mode?: number): Promise<string | undefined> {
   try {
     await mkdir(path, { mode });

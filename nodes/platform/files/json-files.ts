@@ -1,4 +1,4 @@
-/** The small files of a data directory that people read, too. */
+/** Reads and writes the small JSON files of a data directory. */
 import { join } from "node:path";
 
 import { isJsonObject, type JsonObject } from "../../../shared/encoding/json.ts";
@@ -13,7 +13,7 @@ export async function readJson(folder: string, name: string): Promise<JsonObject
   return isJsonObject(value) ? value : "damaged";
 }
 
-/** Durable when it resolves, whole or not at all. */
+/** Writes atomically and durably. */
 export async function writeJson(folder: string, name: string, value: object): Promise<void> {
   await writeWhole(folder, name, Buffer.from(`${JSON.stringify(value)}\n`));
 }

@@ -1,7 +1,7 @@
 /**
- * Reads secrets as editors and shells save them. Where a format says what white space means, as PEM does, it is tidied.
- * A password or a key has no format: it keeps what may be meant, and is never decoded by a guess.
- * No message quotes the content.
+ * Reads secret files, tolerating the encodings and line ends that editors and shells produce. White space is normalised
+ * only in PEM. In a password or key it may be intended, so it is kept, and the encoding is never guessed. No error
+ * message quotes the content.
  */
 import { readFile } from "node:fs/promises";
 import { decodeText } from "../../../shared/encoding/text.ts";
@@ -29,7 +29,7 @@ const ODDITIES: readonly (readonly [RegExp, string])[] = [
   [/[\p{Cc}\p{Cf}]/u, "has an invisible character"],
 ];
 
-/** @throws with the cause and the path, which the system's error about a folder lacks. */
+/** @throws with the cause and the path, which Node's EISDIR error omits. */
 export async function readSecretFile(path: string): Promise<Buffer> {
   try {
     return await readFile(path);
@@ -52,7 +52,7 @@ export function decodeSecret(bytes: Uint8Array): string | undefined {
   }
 }
 
-/** Names a part of a secret that its owner may not see, and would leave out when typing it. */
+/** Describes invisible content in a secret, such as a trailing space, that a user would omit when typing it. */
 export function oddityOf(secret: string): string | undefined {
   return ODDITIES.find(([pattern]) => pattern.test(secret))?.[1];
 }

@@ -1,7 +1,8 @@
 /**
- * The journal's files in a folder. An append is one write and one `fdatasync`, which also makes the file's new length
- * durable. Opening the file with `O_DSYNC` would save a call, but was slower here. Allocating a segment in advance
- * would halve the work of the file system's own journal, but leave bytes at the end that only look like a torn append.
+ * The journal's files in a directory. An append is one write and one `fdatasync`, which also makes the file's new
+ * length durable. Opening the file with `O_DSYNC` would save a call, but was slower here. Allocating a segment in
+ * advance would halve the work of the file system's own journal, but leave bytes at the end that only look like a torn
+ * append.
  */
 import { constants } from "node:fs";
 import { type FileHandle, open, readdir, rename, rm, stat, truncate } from "node:fs/promises";
@@ -15,7 +16,7 @@ import { makeFolder, PRIVATE_FILE, syncFolder } from "../files/folders.ts";
 import { codeOf } from "../system/system-error.ts";
 
 const READ_BYTES = 1024 * 1024;
-/** Smallest part of a file that a disk loses. */
+/** The unit in which a disk loses data to a bad sector. */
 const PAGE_BYTES = 4096;
 
 export class FileJournal implements JournalFiles {
@@ -26,7 +27,7 @@ export class FileJournal implements JournalFiles {
     this.#folder = folder;
   }
 
-  /** Creates the folder if necessary. Its parent exists. */
+  /** Creates the directory if necessary. Its parent exists. */
   static async open(folder: string): Promise<FileJournal> {
     await makeFolder(folder);
     await syncFolder(join(folder, ".."));
@@ -94,9 +95,9 @@ async function* chunksOf(path: string, onGap: () => void): AsyncGenerator<Uint8A
 }
 
 /**
- * Reads zeros where the disk can't return the bytes. That is damage like any other, which the checksums of the records
- * reveal, and no reason to do without the rest. But zeros at the end of a file look like a torn append, which was never
- * acknowledged. So `onGap` is called.
+ * Returns zeros for unreadable pages, so that the rest of the file stays usable; the records' checksums reveal the
+ * damage. But zeros at the end of a file look like a torn append that was never acknowledged, so `onGap` reports the
+ * read error.
  */
 async function readAt(handle: FileHandle, at: number, length: number, onGap: () => void): Promise<Uint8Array> {
   const bytes = Buffer.alloc(length);

@@ -1,6 +1,6 @@
 /**
- * CRC-32C (Castagnoli), which LevelDB uses and Node lacks: zlib's CRC-32 has another polynomial. It takes eight bytes
- * per step with eight tables ("slicing by 8", Kounavis and Berry, 2008).
+ * CRC-32C (Castagnoli), which LevelDB uses and Node does not provide: zlib's CRC-32 has another polynomial. It takes
+ * eight bytes per step with eight tables ("slicing by 8", Kounavis and Berry, 2008).
  */
 const POLYNOMIAL = 0x82f63b78;
 const SLICES = 8;
@@ -45,7 +45,7 @@ export function crc32c(bytes: Uint8Array): number {
   return ~crc >>> 0;
 }
 
-/** Masks a checksum as LevelDB stores it, because a CRC over bytes that contain CRCs says little. */
+/** Masks a checksum as LevelDB stores it, because a CRC over bytes that contain CRCs is weak. */
 export function masked(crc: number): number {
   return (((crc >>> 15) | (crc << 17)) + MASK_DELTA) >>> 0;
 }

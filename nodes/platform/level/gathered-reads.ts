@@ -1,9 +1,9 @@
 /**
- * Makes one read of the single rows that are asked for in one turn of the event loop. A trip through the thread pool
- * costs far more than finding a row, and a busy node asks for dozens in each turn.
+ * Batches the point reads of one event loop iteration into one `getMany`. A thread pool call costs far more than a row
+ * lookup, and a busy node reads dozens of rows per iteration.
  */
 
-/** One thread reads them in turn, so more would wait too long for a slow disk. */
+/** One thread reads a batch sequentially, so a larger one would add too much latency on a slow disk. */
 const GATHERED_MAX = 32;
 
 type Value = Uint8Array | undefined;
@@ -28,12 +28,12 @@ export class GatheredReads {
     return await promise;
   }
 
-  /** Hands the waiting reads to the store. Call it before a write, so that they do not show it, and before closing. */
+  /** Issues the queued reads. Call it before a write, so that they do not see that write, and before closing. */
   flush(): void {
     const reads = this.#waiting.splice(0);
     if (reads.length === 0) return;
     this.#read(reads).catch(() => {
-      // One row that can't be read fails them all, so each is read alone.
+      // One unreadable row fails the whole batch, so retry each read separately.
       for (const { key, resolve } of reads) resolve(this.#source.get(key));
     });
   }

@@ -1,11 +1,11 @@
 /**
- * Checks the files that LevelDB appends to: the logs of its latest rows, and `MANIFEST`, the list of its tables. It
- * takes most damage in them for an append that a crash has torn, and drops it without a word.
+ * Verifies LevelDB's append-only files: its write-ahead logs, and `MANIFEST`, which lists its tables. LevelDB treats
+ * most corruption in them as a torn append, and silently drops the records.
  *
- * In a log of rows that is harmless, because they are replayed from the journal. In the list it is not: LevelDB deletes
- * a table that is no longer listed, while our mark, in a later log, still says that its rows were flushed. But the two
- * cases can be told apart. Each record of the list names the oldest log that is still needed, and LevelDB removes that
- * log only when a later record is synced. So if the log of the last valid record is gone, a synced record was lost.
+ * In a write-ahead log that is harmless, because the rows are replayed from our journal. In `MANIFEST` it is not:
+ * LevelDB deletes an unlisted table, while our flush marker, in a later log, still says that its rows are stored. The
+ * two cases can be distinguished. Each `MANIFEST` record names the oldest log still needed, and LevelDB removes that
+ * log only after syncing a later record. So if the last valid record's log is gone, a synced record was lost.
  *
  *   masked CRC-32C (4) · length (2) · type (1) · payload      in blocks of 32 KiB, which split long records
  *
@@ -21,7 +21,7 @@ import { Numbers } from "./level-tables.ts";
 
 const BLOCK_BYTES = 32 * 1024;
 const HEADER_BYTES = 7;
-/** Types of the pieces of a record. */
+/** Fragment types of a record. */
 const [ONLY, FIRST, MIDDLE, LAST] = [1, 2, 3, 4];
 /** Tag of the field that names a log. A record that has it begins with it. */
 const LOG_NUMBER = 2;
@@ -31,13 +31,13 @@ const UNREADABLE: ReadonlySet<string> = new Set(["ENOENT", "EIO"]);
 export type LogsChecked = {
   /** Names of the files that hold anything but valid records. */
   readonly torn: readonly string[];
-  /** Whether the list of tables has lost a record that was synced. */
+  /** Whether `MANIFEST` has lost a synced record. */
   readonly isListBehind: boolean;
-  /** Names of the tables in the list. LevelDB removes the others unread, such as a half-written one. */
+  /** Names of the tables in `MANIFEST`. LevelDB removes the others unread, such as a half-written one. */
   readonly tables: ReadonlySet<string>;
 };
 
-/** Checks the store in the folder `place`. The answer means nothing while the store is open. */
+/** Checks the store in `directory`. The result is meaningless while the store is open. */
 export async function checkLogs(place: string): Promise<LogsChecked> {
   const names = await readdir(place);
   const logs = names.filter((name) => LOG.test(name));
@@ -58,12 +58,12 @@ export async function checkLogs(place: string): Promise<LogsChecked> {
 
 type Log = {
   readonly records: readonly Buffer[];
-  /** How many of them precede the first damage. */
+  /** Number of records before the first corrupt one. */
   readonly leading: number;
   readonly isWhole: boolean;
 };
 
-/** Returns the records whose pieces are all valid. After damage, the next piece can be found only in the next block. */
+/** Returns the records whose fragments are all valid. After corruption, parsing resumes at the next block. */
 export async function validRecords(path: string): Promise<Log> {
   const bytes = await bytesAt(path);
   if (bytes === undefined) return { records: [], leading: 0, isWhole: false };

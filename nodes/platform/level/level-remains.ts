@@ -1,7 +1,7 @@
 /**
- * Copies what is intact of a damaged store, for LevelDB's repair. That compares no checksums, of tables or of logs: it
- * takes a corrupt row for a good one, and aborts the process when it meets keys that are out of order. So the copy gets
- * only bytes whose checksum is right. The rows of the valid blocks of a damaged table are written as a log, which is the
+ * Copies what is intact of a damaged store, for LevelDB's repair. Repair verifies no checksum, of tables or of logs: it
+ * accepts corrupt rows as valid, and aborts the process when it meets keys that are out of order. So the copy gets only
+ * bytes whose checksum is right. The rows of the valid blocks of a damaged table are written as a log, which is the
  * simpler format. They keep their sequence numbers, so a later version or a deletion in another file still wins.
  *
  *   a batch in a log:  sequence number (8) · count (4) · type (1) · key · value unless it is a deletion
@@ -15,11 +15,11 @@ import { PRIVATE_FILE } from "../files/folders.ts";
 import { LOG, logOf, validRecords } from "./level-logs.ts";
 import { type Entry, TABLE, validEntries } from "./level-tables.ts";
 
-/** Behind the key in a table: the type in one byte, and the sequence number in seven. */
+/** Follows each key in a table: the type in one byte, and the sequence number in seven. */
 const SUFFIX_BYTES = 8;
 const DELETION = 0;
 
-/** Returns the names of the files of which something was left out. */
+/** Returns the names of the files that had corrupt parts. */
 export async function copyIntact(source: string, target: string): Promise<readonly string[]> {
   const damaged: string[] = [];
   const writeLog = async (name: string, records: readonly Uint8Array[]): Promise<void> =>

@@ -1,22 +1,20 @@
 /**
- * The row store on LevelDB. Batches are not synced, because the journal before them is. `flush` writes what has
- * gathered in memory to table files; LevelDB syncs those, and its list of them, before it removes its own log.
+ * The row store on LevelDB. Batches are not synced, because they are already durable in the journal. `flush` writes the
+ * memtable to table files; LevelDB syncs those and its `MANIFEST` before it removes its own log.
  *
- * Creating a store is a trap. If the power fails after LevelDB has created its files and before its first synced write,
- * it refuses to open the folder ("no meta-nextfile entry in descriptor"), even if the store had been closed properly.
- * So a store is created beside its place, written to with a sync, synced as a folder, and only then moved to its place.
- * What a power cut leaves behind has another name, and is swept.
+ * Creating a store is not crash-safe. If the power fails after LevelDB has created its files and before its first
+ * synced write, it refuses to open the directory ("no meta-nextfile entry in descriptor"), even after a clean close. So
+ * a store is created under a temporary name, gets one synced write and a directory sync, and is then renamed. The next
+ * start removes leftover temporary directories.
  *
- * If a table is corrupted while the store is open, the reads that meet it fail, if LevelDB notices at all. Such a read reports
- * a damaged row and calls `onUnreadable`, because the tables have to be checked (`watch-tables.ts`). The same happens
- * when LevelDB itself meets the table, while it merges some into others; from then on it takes no writes. LevelDB maps
- * its tables into memory, so a sector of one that the disk can't read at all ends the process (SIGBUS). That is as safe
- * as any crash, and the next start finds the table and rebuilds the store.
+ * If a table is corrupted while the store is open, reads of it fail, if LevelDB notices at all. Such a read reports a
+ * damaged row and calls `onUnreadable`, which triggers a check of all tables (`watch-tables.ts`). So does a compaction
+ * that hits the table, after which LevelDB rejects all writes. LevelDB memory-maps its tables, so an unreadable sector
+ * kills the process (SIGBUS). That is as safe as any crash: the next start finds the table and rebuilds the store.
  *
- * The store is also the lock of its data directory. LevelDB holds its `LOCK` file by the system's record lock, which
- * ends with the process, however that ends, and which two containers that share a volume both see; a file with a
- * process number in it fails at both. A new store takes its place by a rename, which the system refuses if somebody
- * else was faster.
+ * The store also locks the data directory. LevelDB holds a POSIX record lock on its `LOCK` file, which, unlike a PID
+ * file, is released however the process ends, and works across containers that share a volume. If two processes create
+ * a store at once, the second rename fails.
  */
 import { randomBytes } from "node:crypto";
 import { readdir, rename, rm, stat, writeFile } from "node:fs/promises";
@@ -38,10 +36,7 @@ import { checkLogs } from "./level-logs.ts";
 import { copyIntact } from "./level-remains.ts";
 import { damagedTables, hasStarted, notedDamaged } from "./level-tables.ts";
 
-/**
- * How much of the metadata store, newest tables first, is compared with its checksums before a start goes on. It takes
- * 0.3 s.
- */
+/** Bytes of tables, newest first, whose checksums are verified at startup. It takes 0.3 s. */
 export const TABLES_CHECKED_BYTES_MAX = 128 * 1024 * 1024;
 
 type Store = Level<Uint8Array, Uint8Array>;
@@ -58,13 +53,13 @@ const OPTIONS = {
   /** Size of the cache for uncompressed blocks of tables. The metadata of 100,000 tags fits. */
   cacheSize: 64 * MIB,
   /**
-   * The longest segment of the journal fits, with LevelDB's own bytes, so it makes one table: a full buffer shortly
-   * before each flush would make a second, and twice the compactions. Only what is filled takes memory: up to two
-   * segments, or two whole buffers while the store is rebuilt.
+   * Fits the largest journal segment plus LevelDB's overhead, so each flush makes one table. A buffer that filled up
+   * just before the flush would make two, and double the compactions. Only the used part takes memory: up to two
+   * segments, or two full buffers during a rebuild.
    */
   writeBufferSize: 1.5 * JOURNAL_BULK_FACTOR * JOURNAL_SEGMENT_BYTES,
 } as const;
-/** Takes keys from LevelDB as strings: a buffer made by native code has memory of its own, and is half of a scan's cost. */
+/** Reads keys as strings: a native buffer needs its own allocation, which is half of a scan's cost. */
 const AS_TEXT = {
   name: "bytes as text",
   format: "utf8",
@@ -78,7 +73,7 @@ const ROWS_GROWTH = 8;
 const ROWS_MAX = 256;
 const READ_BYTES_MAX = 256 * 1024;
 const NEW_SUFFIX = ".new";
-/** Name of the file that marks a store whose rows are still wanted. LevelDB ignores it. */
+/** Marker file in a damaged store whose rows have not been salvaged yet. LevelDB ignores it. */
 const WANTED = "WANTED";
 /** Sorts before every row. */
 const NO_KEY = Uint8Array.of(0);
@@ -95,7 +90,7 @@ type OnUnreadable = () => void;
 type OnTorn = (logs: readonly string[]) => void;
 const NOBODY: OnUnreadable = () => undefined;
 
-/** Returns the place of the store in the folder `path`. A damaged store is put aside next to it, under a dated name. */
+/** Opens and replaces the store at `path`. A damaged store is renamed to `PATH.damaged-DATE`. */
 export function levelStoreAt(path: string, today: () => string, onUnreadable = NOBODY, onTorn?: OnTorn): RowStorePlace {
   let current: LevelStore | undefined;
   return {
@@ -104,17 +99,17 @@ export function levelStoreAt(path: string, today: () => string, onUnreadable = N
       return current;
     },
     replace: async () => {
-      // The lock is in the folder that is about to be moved. The guard is held until the new store has its own.
+      // The store's lock moves with its directory, so a second lock is held until the new store is open.
       const guard = await openGuard(`${path}.guard`);
       try {
         await current?.close();
-        // Another process may have just done the same, and be using the store.
+        // Another process may have just replaced the store, and be using it.
         if (current === undefined) await (await LevelStore.openIfWhole(path))?.close();
         if ((await wantedAside(path)) === undefined) {
           await markWanted(path);
           await putAside(path, `${path}.damaged-${today()}`);
-          // The store that was put aside first has what the journal lacks. This one was only filled from that journal,
-          // by a process that died over it.
+          // An earlier damaged store still awaits salvage. The current one is only an interrupted rebuild from the
+          // journal, so it holds nothing worth keeping.
         } else await discard(path);
         current = await LevelStore.open(path, onUnreadable);
         return current;
@@ -141,7 +136,7 @@ async function markWanted(place: string): Promise<void> {
   await syncFolder(place);
 }
 
-/** Returns the folder of the store that was put aside and still has to be searched. */
+/** Returns the directory of the damaged store that still awaits salvage. */
 async function wantedAside(path: string): Promise<string | undefined> {
   for (const name of await readdir(dirname(path))) {
     const place = join(dirname(path), name);
@@ -150,7 +145,7 @@ async function wantedAside(path: string): Promise<string | undefined> {
   return undefined;
 }
 
-/** Opens a copy of the intact parts, because what was put aside stays as it is. */
+/** Opens a repaired copy of the intact parts, so that the damaged store itself stays unchanged. */
 async function openRemains(aside: string, copy: string): Promise<Remains | undefined> {
   try {
     await makeFolder(copy);
@@ -164,18 +159,18 @@ async function openRemains(aside: string, copy: string): Promise<Remains | undef
     return { get: store.get, entries: store.entries, close, damagedFiles };
   } catch (cause) {
     await rm(copy, { recursive: true, force: true });
-    // The store is still there when there is room again, whereas going on without it would forget it.
+    // Fail, so that salvage is retried once there is free space. Continuing would skip it for good.
     if (cause instanceof DiskFullError) throw cause;
     return undefined;
   }
 }
 
-/** Returns a name that is swept if a crash leaves it behind. */
+/** Returns a temporary path, which the next start removes if a crash leaves it behind. */
 function draftOf(place: string): string {
   return `${place}.${randomBytes(8).toString("hex")}${NEW_SUFFIX}`;
 }
 
-/** The store at the given place is held by another process, or twice by this one. */
+/** The store is locked by another process, or is already open in this one. */
 export class StoreInUseError extends Error {
   override readonly name = "StoreInUseError";
 }
@@ -197,16 +192,16 @@ export class LevelStore implements RowStore {
   }
 
   /**
-   * Opens the store in the folder `place`, whose parent exists, and creates it when it is not there.
-   * @throws {StoreInUseError} when somebody else has it open.
+   * Opens the store in `directory`, whose parent exists, and creates it when it is not there.
+   * @throws {StoreInUseError} when another process has it open.
    * @throws {StoreDamagedError} when it cannot be opened as it is.
    */
   static async open(place: string, onUnreadable = NOBODY): Promise<LevelStore> {
     if (!(await exists(place))) await create(place);
     const opened = new LevelStore(await openStore(place, { createIfMissing: false }), onUnreadable);
-    // Opening has just replaced LevelDB's list of its files.
+    // Opening has just written a new `MANIFEST`.
     await syncFolder(place);
-    // Nobody else can be creating this store any more: any draft beside it is dead, or about to fail.
+    // This process holds the lock, so any temporary store is abandoned, or its rename is about to fail.
     await sweepUnfinished(place);
     return opened;
   }
@@ -216,9 +211,9 @@ export class LevelStore implements RowStore {
     try {
       if (!(await exists(place))) return await LevelStore.open(place, onUnreadable);
       const { torn, isListBehind, tables } = await checkLogs(place);
-      // To open it would delete the tables that are not listed, and every sign that there were any.
+      // Opening would delete the tables that `MANIFEST` no longer lists, and hide the loss.
       if (isListBehind) return await expectUnused(place);
-      // A table that was noted was in use then. If it is gone, its rows are in another table, with their damage.
+      // A table marked as damaged counts even if it is gone: a compaction has copied its corrupt rows.
       const noted = await notedDamaged(place);
       const damaged = await damagedTablesAt(place);
       // Opening may start a compaction, which gives corrupt rows valid checksums, or aborts the process.
@@ -238,7 +233,7 @@ export class LevelStore implements RowStore {
   readonly getMany = async (keys: readonly Uint8Array[]): Promise<readonly (Uint8Array | undefined)[]> =>
     await this.#reading(keys[0], async () => await this.#store.getMany([...keys]));
 
-  // The iterator is the snapshot: it is made here, and not when the first entry is asked for.
+  // Creates the iterator eagerly, because that fixes the snapshot.
   readonly entries = ({ from, to, reverse = false, limit = -1, hasTextKeys = false }: KvRange): KvEntries => {
     const reading = { keyEncoding: hasTextKeys ? AS_TEXT : OPTIONS.keyEncoding, highWaterMarkBytes: READ_BYTES_MAX };
     const iterator = this.#store.iterator<Uint8Array, Uint8Array>({ gte: from, lt: to, reverse, limit, ...reading });
@@ -261,8 +256,8 @@ export class LevelStore implements RowStore {
   }
 
   /**
-   * LevelDB also moves rows from table to table on its own, and reports a failure of that to the next writer.
-   * @throws {DiskFullError} when there was no room.
+   * LevelDB reports the failure of a background compaction to the next writer.
+   * @throws {DiskFullError}
    */
   async #changing(change: () => Promise<void>): Promise<void> {
     try {
@@ -278,7 +273,7 @@ export class LevelStore implements RowStore {
 
   readonly write = async (writes: readonly KvWrite[]): Promise<void> => {
     this.#reads.flush();
-    // Added one by one, because an array of operations takes half as long again on the main thread.
+    // A chained batch, because an array batch takes 50 % more time on the main thread.
     const batch = this.#store.batch();
     try {
       for (const write of writes) {
@@ -293,9 +288,9 @@ export class LevelStore implements RowStore {
   };
 
   readonly flush = async (): Promise<void> => {
-    // Compacting a range without rows makes LevelDB write out its memory, and waits for that.
+    // Compacting an empty range flushes the memtable, and waits for that.
     await compactNothing(this.#store);
-    // That reports no failure, but the next batch is refused. Being synced, it also finds a disk that fails now.
+    // A failed compaction shows only in the next write. Syncing that write also detects a failing disk.
     await this.#changing(async () => await this.#store.batch([{ type: "del", key: NO_KEY }], { sync: true }));
   };
 
@@ -313,7 +308,7 @@ async function compactNothing(store: Store): Promise<void> {
 /**
  * Yields the rows of a scan. Iterating to the end, or leaving the loop, closes the iterator and releases the snapshot.
  *
- * It reads `rows` rows first, and more each time. The iterator's own loop reads one and then allocates room for a
+ * It reads `rows` rows first, and more each time. The iterator's own loop reads one and then allocates space for a
  * thousand, which only a full garbage collection frees. A push scans a dozen times and finds next to nothing, so a node
  * under load grew by mebibytes a second.
  */
@@ -332,8 +327,8 @@ async function* entriesOf(iterator: RowIterator, rows: number): KvEntries {
 }
 
 /**
- * Closes the iterator. Even then it keeps a copy of what it has read `last`, of which V8 knows nothing, until the next
- * full collection: 150 MiB gathered while a client paged through tags. Reading one row again replaces that copy.
+ * Closes the iterator. A closed iterator keeps a native copy of its `last` batch, invisible to V8, until the next full
+ * GC: 150 MiB accumulated while a client paged through tags. Re-reading one row replaces that copy.
  */
 async function release(iterator: RowIterator, last: readonly KvEntry[]): Promise<void> {
   const known = last[FIRST_ROWS];
@@ -342,7 +337,7 @@ async function release(iterator: RowIterator, last: readonly KvEntry[]): Promise
     iterator.seek(known.key);
     await iterator.nextv(1);
   } catch {
-    // The store was closed meanwhile, or has failed. The scan has all that it wanted.
+    // The store was closed meanwhile, or has failed. The scan itself is already complete.
   } finally {
     await iterator.close();
   }
@@ -350,7 +345,7 @@ async function release(iterator: RowIterator, last: readonly KvEntry[]): Promise
 
 async function create(place: string): Promise<void> {
   const draft = draftOf(place);
-  // LevelDB would make the folder, like its files, readable by everybody.
+  // LevelDB would make the directory, like its files, readable by everybody.
   await usingDisk("the metadata store", async () => await makeFolder(draft));
   const store = await openStore(draft, { createIfMissing: true });
   const key = Buffer.from("a first synced write");
@@ -374,7 +369,7 @@ async function create(place: string): Promise<void> {
   await syncFolder(dirname(place));
 }
 
-/** Opens a store that holds nothing but its lock. If a power cut has left it half made, it is made again. */
+/** Opens an empty store that serves only as a lock. Recreates it if a power failure has left it incomplete. */
 async function openGuard(place: string): Promise<Store> {
   try {
     return await openStore(place, { createIfMissing: true });
@@ -385,7 +380,7 @@ async function openGuard(place: string): Promise<Store> {
   }
 }
 
-/** Tries the lock, which LevelDB takes before it refuses a store for being there. @throws {StoreInUseError} */
+/** Tests only the lock: LevelDB locks before it checks `errorIfExists`. @throws {StoreInUseError} */
 async function expectUnused(place: string): Promise<undefined> {
   try {
     await openStore(place, { createIfMissing: false, errorIfExists: true });
@@ -417,7 +412,7 @@ async function damagedTablesAt(place: string): Promise<readonly string[]> {
   return (await unlessMissing(damagedTables(place, bytesMax))) ?? [];
 }
 
-/** Moves the store to the first free name, so that nothing that was put aside before is lost. */
+/** Renames the store, with a numeric suffix if needed, so that no earlier damaged store is overwritten. */
 async function putAside(path: string, wanted: string): Promise<void> {
   let name = wanted;
   for (let count = 2; await exists(name); count += 1) name = `${wanted}-${count}`;
@@ -425,7 +420,7 @@ async function putAside(path: string, wanted: string): Promise<void> {
   await syncFolder(dirname(path));
 }
 
-/** Removes the store. It is renamed first, so that the next start sweeps what a crash leaves of it. */
+/** Removes the store. It first gets a temporary name, so that the next start cleans up after a crash. */
 async function discard(path: string): Promise<void> {
   const draft = draftOf(path);
   await rename(path, draft);

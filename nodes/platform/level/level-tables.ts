@@ -1,11 +1,11 @@
 /**
- * Checks whether LevelDB's table files are what LevelDB wrote. LevelDB puts a checksum behind every block but, with the
- * options that its package exposes, never compares it. A flipped bit is then served as a value, or makes a row vanish,
+ * Verifies the checksums of LevelDB's table files (SSTables). LevelDB puts a checksum after every block but, with the
+ * options that its package exposes, never verifies it. A flipped bit is then served as a value, or makes a row vanish,
  * which no checksum around a value can reveal. So the blocks are read here, at every start before the store is used,
  * and while it is in use (`watch-tables.ts`).
  *
  *   block · compression (1) · masked CRC-32C of both (4)      any number of times, the index of them last
- *   footer (48): offsets and sizes of the metaindex and of the index, and eight bytes that never change
+ *   footer (48): offsets and sizes of the metaindex and of the index, and an 8-byte magic number
  *
  * An index names the blocks of its table; a file whose index can't be read is damaged as well. `level-logs.ts` checks
  * the other files. Source: LevelDB, doc/table_format.md.
@@ -25,14 +25,14 @@ const UNCOMPRESSED = 0;
 /** Blocks that are checked in one turn of the event loop: a whole table would hold up requests for 10 ms. */
 const BLOCKS_PER_YIELD = 128;
 export const TABLE = /^\d+\.(?:ldb|sst)$/;
-/** Name of the list of damaged tables. LevelDB ignores it in its folder, and it is removed with the store. */
+/** Marker file that lists damaged tables. It is in the store's directory, where LevelDB ignores it. */
 const NOTE = "DAMAGED";
 const STARTING = "STARTING";
 
 /**
- * Lists the tables in the folder `place` that are not what LevelDB wrote. Reads the newest tables first, until
+ * Lists the corrupt tables in `directory`. Reads the newest tables first, until
  * `bytesMax` have been read, and waits for `pause` after each. The list may include half-written tables from before a
- * power cut, which LevelDB removes when it opens, and, while the store is open, one that is being written.
+ * power failure, which LevelDB removes when it opens, and, while the store is open, one that is being written.
  */
 export async function damagedTables(
   place: string,
@@ -55,7 +55,7 @@ export async function damagedTables(
 
 export type Entry = { readonly key: Buffer; readonly value: Uint8Array };
 
-/** Returns "all" for a whole table, else the entries of its valid blocks. Without its index, no block can be found. */
+/** Returns "all" for an intact table, else the entries of its valid blocks: none if its index is damaged. */
 export async function validEntries(path: string): Promise<readonly Entry[] | "all"> {
   const bytes = await readTable(path, Number.POSITIVE_INFINITY);
   if (!Buffer.isBuffer(bytes) || bytes.length < FOOTER_BYTES) return [];
@@ -65,12 +65,12 @@ export async function validEntries(path: string): Promise<readonly Entry[] | "al
   return (handlesAt(bytes, index) ?? []).flatMap((block) => entriesAt(bytes, block) ?? []);
 }
 
-/** Leaves the names for the next opening of the store, which may check fewer tables. */
+/** Records the damaged tables for the next start, whose own check may not cover them. */
 export async function noteDamaged(place: string, names: readonly string[]): Promise<void> {
   await writeFile(join(place, NOTE), names.join("\n"), { mode: PRIVATE_FILE });
 }
 
-/** Notes a start that is under way, until `noteStarted`. If it never ends, damage in an unchecked table may be why. */
+/** Marks a start as in progress. If `markStarted` never follows, the next start checks every table. */
 export async function noteStart(place: string): Promise<void> {
   await writeFile(join(place, STARTING), "", { mode: PRIVATE_FILE });
 }
@@ -79,12 +79,12 @@ export async function noteStarted(place: string): Promise<void> {
   await rm(join(place, STARTING), { force: true });
 }
 
-/** Reports whether the last start that was noted has come to its end. */
+/** Reports whether the previous start completed. */
 export async function hasStarted(place: string): Promise<boolean> {
   return (await unlessMissing(stat(join(place, STARTING)))) === undefined;
 }
 
-/** Returns the tables that `noteDamaged` has noted, if any. */
+/** Returns the tables that `markDamaged` has recorded. */
 export async function notedDamaged(place: string): Promise<readonly string[]> {
   const note = await readIfThere(join(place, NOTE));
   return (note?.toString().split("\n") ?? []).filter((name) => TABLE.test(name));
@@ -185,7 +185,7 @@ function handleOf(numbers: Numbers): Handle {
   return { offset: numbers.next(), size: numbers.next() };
 }
 
-/** Reads numbers with seven bits in each byte, the lowest first (varints). */
+/** Reads unsigned LEB128 varints. */
 export class Numbers {
   readonly #bytes: Uint8Array;
   #at = 0;

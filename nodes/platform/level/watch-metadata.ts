@@ -6,7 +6,7 @@ import type { JournaledKv } from "../../storage/kv/journaled-kv.ts";
 import { StoredView } from "../../storage/rows/view.ts";
 import { wrongCounters } from "../../storage/writer/recount.ts";
 
-/** Pause of that check after each mebibyte of the journal, and each thousand rows. */
+/** Pause of the scrub after each mebibyte of the journal, and each thousand rows. */
 const METADATA_CHECK_PAUSE_MS = 20;
 
 export type WatchMetadataDeps = {
@@ -17,8 +17,8 @@ export type WatchMetadataDeps = {
 };
 
 /**
- * Reads, once a day, what nobody else reads until it is too late: the journal, whose damage can be repaired while the store
- * is whole, and all rows, which the counters must agree with.
+ * Scrubs the metadata once a day: verifies the journal, which can be rewritten as long as the store is intact, and
+ * compares all rows with the stored counters.
  */
 export function watchMetadata({ kv, workers, timers, telemetry }: WatchMetadataDeps): void {
   workers.every(METADATA_CHECK_MS, {
@@ -27,7 +27,7 @@ export function watchMetadata({ kv, workers, timers, telemetry }: WatchMetadataD
     retryMs: () => METADATA_CHECK_MS,
     work: async (signal) => {
       const pause = async (): Promise<void> => await timers.sleep(METADATA_CHECK_PAUSE_MS, signal);
-      // First, because it repairs rows from the journal, and a store that lacks some must not replace the journal.
+      // Rows first: reading repairs them from the journal, which must not be rewritten from an incomplete store.
       const wrong = await wrongCounters(new StoredView(kv), pause);
       if (wrong.length === 0) await kv.checkJournal(pause);
       else tellWrong(wrong, telemetry);

@@ -1,9 +1,9 @@
 /**
- * Checks the tables of a store while it is in use; `level-tables.ts` describes the check. Rot in a table makes rows
- * vanish, which no reader can notice. LevelDB can't be repaired while it is open, so the node has to restart: the next
- * opening finds the note that is left here, puts the store aside and fills a new one from the journal.
+ * Scrubs the tables of an open store; `level-tables.ts` describes the check. Bit rot in a table makes rows vanish
+ * silently. LevelDB cannot be repaired while it is open, so the node has to restart: the next start finds the marker
+ * file written here, moves the store aside and rebuilds it from the journal.
  *
- * The check runs once a day, and at once when a row could not be read, or was not what had been written.
+ * The check runs once a day, and immediately when a row is unreadable or fails its checksum.
  */
 import { TABLES_WATCH_MS, TABLES_WATCH_START_MS } from "../../../shared/limits.ts";
 import type { Notifier } from "../../cluster/runtime/notifier.ts";
@@ -18,13 +18,13 @@ export const TABLES_WATCH_AGAIN_MS = 10 * 1000;
 
 export type WatchTablesDeps = {
   readonly place: string;
-  /** Rung when a row could not be read, was not what had been written, or LevelDB failed at its tables on its own. */
+  /** Notified when a row is unreadable or fails its checksum, or when a compaction fails. */
   readonly unreadable: Notifier;
   readonly timers: Timers;
   readonly telemetry: Telemetry;
 };
 
-/** Resolves when a table is corrupt, which has been logged and noted by then. @throws the signal's reason. */
+/** Resolves once a corrupt table has been found, logged and marked. @throws the signal's reason. */
 export async function watchTables(
   { place, unreadable, timers, telemetry }: WatchTablesDeps,
   signal: AbortSignal,

@@ -11,27 +11,27 @@ import { Agent, type buildConnector, type Dispatcher, errors, Pool, ProxyAgent }
 import { POOL_IDLE_MS } from "../../../shared/limits.ts";
 
 export type AgentOptions = {
-  /** Longest time without a byte. Without it, undici's limits apply. */
+  /** Connect and idle timeout. The default is undici's. */
   readonly idleMs?: number;
-  /** Off unless asked for: layers on one HTTP/2 connection would share its window. */
+  /** Off by default: layers on one HTTP/2 connection would share its flow-control window. */
   readonly allowH2?: boolean;
-  /** Lists the authorities to trust in place of `defaultAuthorities`. */
+  /** Returns the CAs to trust instead of `defaultCas`. */
   readonly authorities?: (() => string[]) | undefined;
-  /** Opens the connections that use no proxy, by its own TLS settings. */
+  /** Opens direct (unproxied) connections, with its own TLS settings. */
   readonly connector?: buildConnector.connector;
-  /** Told of the trusted certificate of each full handshake, also with a proxy. */
+  /** Called with the verified certificate of each full handshake, including those with a proxy. */
   readonly onCertificate?: ((host: string, certificate: PeerCertificate) => void) | undefined;
 };
 
 type TlsSettings = Pick<ConnectionOptions, "secureContext" | "checkServerIdentity"> & { readonly allowH2: boolean };
 
 /**
- * Without pipelining (RFC 9112, 9.3.2) a connection would stand idle for a round trip after each response. A node takes
- * two requests at a time however busy it is. Unused connections close even if the server would keep them.
+ * Without pipelining (RFC 9112, 9.3.2) a connection would stand idle for a round trip after each response. A node
+ * accepts two requests at a time however busy it is. Unused connections close even if the server would keep them.
  */
 const NUMBERED: Pool.Options = { connections: 1, pipelining: 2, keepAliveMaxTimeout: POOL_IDLE_MS };
 
-/** Node's, which include `NODE_EXTRA_CA_CERTS`, and the system's, which `SSL_CERT_FILE` and `SSL_CERT_DIR` select. */
+/** Node's CAs, including `NODE_EXTRA_CA_CERTS`, and the system's, which `SSL_CERT_FILE` and `SSL_CERT_DIR` select. */
 export function defaultAuthorities(): string[] {
   return getCACertificates().concat(getCACertificates("system"));
 }
@@ -51,8 +51,8 @@ export class Agents {
   }
 
   /**
-   * Ask for each request and each redirect, which may lead to a host with another route. The dispatcher for a numbered
-   * `connection` has one socket to each origin.
+   * Call it for each request and each redirect, because the proxy depends on the host. Each `connection` number gets
+   * its own dispatcher, with one pipelined socket per origin.
    */
   dispatcherFor(url: URL, proxy: URL | undefined, connection?: number): Dispatcher {
     const route = proxy === undefined ? "direct" : `${url.protocol} ${proxy.href}`;
@@ -85,7 +85,7 @@ export class Agents {
   #tlsFor({ protocol }: URL): TlsSettings {
     const { allowH2 = false, authorities = defaultAuthorities, onCertificate } = this.#options;
     if (protocol !== "https:") return { allowH2 };
-    // One context for all connections: parsing the authorities takes far longer than a handshake.
+    // One context for all connections: parsing the CAs takes far longer than a handshake.
     this.#secureContext ??= createSecureContext({ ca: authorities() });
     const settings = { allowH2, secureContext: this.#secureContext };
     if (onCertificate === undefined) return settings;

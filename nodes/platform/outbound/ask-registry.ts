@@ -1,9 +1,9 @@
 /**
- * Asks another node's registry port whether it reaches a member.
+ * Probes another node's registry port, to learn whether that node can reach any other cluster member.
  *
- * The certificate is not verified, as in the kubelet's probes. The request holds no secret, and a forged answer can only
- * turn a node red that is isolated already. Verifying would switch the check off unnoticed wherever the node does not
- * know the clients' CA, or the certificate names only the public host and not the pod.
+ * The certificate is not verified, as in the kubelet's probes. The request holds no secret, and a forged response can
+ * only fail the health check of a node that is already isolated. Verifying would silently disable the probe wherever
+ * the node does not know the clients' CA, or the certificate names only the public host and not the pod.
  */
 import { get as httpGet, type IncomingMessage } from "node:http";
 import { get as httpsGet } from "node:https";

@@ -1,5 +1,5 @@
 /**
- * The node's client for webhooks, OIDC issuers and a Trivy server. It trusts Node's authorities and the
+ * The node's client for webhooks, OIDC issuers and a Trivy server. It trusts Node's CAs and the
  * system's. undici is loaded at the first request, because most nodes never make one.
  */
 import type { Dispatcher } from "undici";
@@ -37,7 +37,7 @@ export class HttpClient {
     return { status: response.status, headers: Object.fromEntries(response.headers), body };
   }
 
-  /** Follows no redirect. It does without `fetch`, which refuses ports such as 10080. */
+  /** Follows no redirect. Avoids `fetch`, which refuses ports such as 10080. */
   async post(url: string, { headers, body }: Post, signal: AbortSignal): Promise<WebhookAnswer> {
     const { request } = await import("undici");
     const options = { headers: { ...USER_AGENT, ...headers }, body, signal, dispatcher: await this.#open() };
@@ -53,7 +53,7 @@ export class HttpClient {
   }
 }
 
-/** Chooses for each request, because `fetch` follows redirects by itself. */
+/** Chooses the proxy for each request, because `fetch` follows redirects by itself. */
 async function createDispatcher(environment: Environment): Promise<Dispatcher> {
   const [{ Dispatcher }, { Agents }] = await Promise.all([import("undici"), import("./agents.ts")]);
   const agents = new Agents({ allowH2: true });

@@ -1,7 +1,7 @@
 import { BlockList, isIPv6 } from "node:net";
 import { LINK_LOCAL_SUBNETS } from "../../../shared/link-local.ts";
 
-/** Takes an address as a `URL` or a resolver writes it; `URL` has already turned octal and other forms into the usual. */
+/** `host` must be normalised, as by `URL` or a resolver: octal and other unusual notations are not recognised. */
 export function isLinkLocal(host: string): boolean {
   const [withoutZone = ""] = host.split("%", 1);
   return linkLocalAddresses().check(withoutZone, isIPv6(withoutZone) ? "ipv6" : "ipv4");

@@ -1,4 +1,4 @@
-/** Reads the files with which a node proves itself to a webhook endpoint. */
+/** Reads the credentials with which a node authenticates to a webhook endpoint. */
 import { Webhook } from "standardwebhooks";
 
 import { decodeText } from "../../../shared/encoding/text.ts";
@@ -26,7 +26,7 @@ export async function readAuthorization(file: string): Promise<string> {
 }
 
 /**
- * Earlier releases read any file as UTF-8, and a receiver may do the same. So UTF-16 signs in both readings.
+ * Earlier releases read any file as UTF-8, and a receiver may do the same. So a UTF-16 file yields two signers.
  * @throws with the cause and the path.
  */
 export async function readSigners(file: string, log: Telemetry["log"]): Promise<readonly Webhook[]> {

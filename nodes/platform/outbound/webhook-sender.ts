@@ -41,7 +41,7 @@ export async function openWebhookSender(
   };
 }
 
-/** Released setups rely on these: lower case wins, `HTTP_PROXY` also serves https, and `.a.b` also exempts `a.b`. */
+/** For backward compatibility: lower case wins, `HTTP_PROXY` also serves https, and `.a.b` also exempts `a.b`. */
 function withWebhookDefaults(environment: Environment): Environment {
   const read = (key: string): string => environment[key.toLowerCase()] ?? environment[key] ?? "";
   return {

@@ -8,7 +8,7 @@ import { PRIVATE_FILE } from "../files/folders.ts";
  */
 export function writeCrashReport(path: string, cause: unknown): void {
   try {
-    // Or the name of every socket's peer would be looked up.
+    // Avoids a reverse DNS lookup for every open socket.
     Object.assign(process.report, { excludeNetwork: true });
     const report = process.report.getReport(cause instanceof Error ? cause : undefined);
     const flag = constants.O_WRONLY | constants.O_CREAT | constants.O_TRUNC | constants.O_NOFOLLOW;
@@ -18,7 +18,7 @@ export function writeCrashReport(path: string, cause: unknown): void {
   }
 }
 
-/** It may hold secrets. Node's own `excludeEnv` leaves it in the reports of other threads. */
+/** The environment may hold secrets. Node's `excludeEnv` leaves it in the reports of other threads. */
 function withoutEnvironment(key: string, value: unknown): unknown {
   return key === "environmentVariables" ? undefined : value;
 }

@@ -1,31 +1,31 @@
 /**
- * Shares out the files that the process may open. If connections could take them all, no request could open a blob, and
- * LevelDB would take no more writes once it had failed to open a table.
+ * Budgets the process's file descriptors. If connections could use them all, no request could open a blob, and LevelDB
+ * would reject all writes once it had failed to open a table.
  */
 import { readFile } from "node:fs/promises";
 
 import type { NodeConfig } from "../../../shared/config/config.ts";
 import { OPS_CONNECTIONS_MAX, PEER_CONNECTIONS_MAX, POOL_CONNECTIONS_DEFAULT } from "../../../shared/limits.ts";
 
-/** Files of the runtime, its threads, the journal and the store. */
+/** Descriptors reserved for the runtime, its threads, the journal and the store. */
 const OWN_FILES = 128;
-/** The socket, a blob, an upload that waits for its next request, and one towards peers, monitoring and refusals. */
+/** The socket, a blob, an open upload, and one set aside for peer, monitoring and rejected connections. */
 const FILES_PER_CONNECTION = 4;
 const CONNECTIONS_MIN = 8;
-/** One pool may open a connection for so many of clients, which seldom use all their files at once. */
+/** A peer's pool gets one connection per this many client connections, which seldom use all their descriptors. */
 const CONNECTIONS_PER_POOLED = 14;
 
 type Limits = NodeConfig["limits"];
 
 export type OtherConnections = { readonly peer: number; readonly ops: number };
 
-/** Returns the soft `RLIMIT_NOFILE`, which Node has raised to the hard one; infinity where the system does not tell. */
+/** Returns the soft `RLIMIT_NOFILE`, which Node has raised to the hard one; infinity if it is unknown. */
 export async function openFilesMax(): Promise<number> {
   const limits = await readFile("/proc/self/limits", "latin1").catch(() => "");
   return Number(/^Max open files +(\d+)/m.exec(limits)?.[1] ?? Number.POSITIVE_INFINITY);
 }
 
-/** Returns `limits` with no more connections than `filesMax` files can serve. A client keeps its share of them. */
+/** Lowers the connection limit to fit `filesMax` descriptors, and the per-client limit in proportion. */
 export function withinOpenFiles(limits: Limits, filesMax: number): Limits {
   const connections = connectionsFor(filesMax);
   if (connections >= limits.connections) return limits;
@@ -33,7 +33,7 @@ export function withinOpenFiles(limits: Limits, filesMax: number): Limits {
   return { ...limits, connections, connectionsPerClient };
 }
 
-/** Returns how many connections the other two listeners may take. With refusals, they share the fourth file of each. */
+/** Returns the limits of the peer and ops listeners, from the descriptor set aside per client connection. */
 export function otherConnections(filesMax: number): OtherConnections {
   const files = connectionsFor(filesMax);
   return {
@@ -42,7 +42,7 @@ export function otherConnections(filesMax: number): OtherConnections {
   };
 }
 
-/** Returns how many connections for blobs the node may open to one peer. 1,024 files allow for the default. */
+/** Returns the size of the pool of blob connections to one peer. 1,024 descriptors suffice for the default. */
 export function poolConnections(filesMax: number, wanted = POOL_CONNECTIONS_DEFAULT): number {
   return Math.min(wanted, Math.ceil(connectionsFor(filesMax) / CONNECTIONS_PER_POOLED));
 }

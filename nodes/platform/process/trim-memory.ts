@@ -14,7 +14,7 @@ const IDLE_PERIODS = 10;
 const IDLE_UTILIZATION = 0.1;
 
 type TrimDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
-  /** Frees what is kept only to be faster the next time. */
+  /** Frees pooled buffers and idle threads. */
   readonly onIdle: () => void;
 };
 
@@ -36,7 +36,7 @@ export function startTrimming({ clock, timers, telemetry, onIdle }: TrimDeps): (
       library?.malloc_trim(0n);
       telemetry.count("meridian_memory_returned_bytes_total", {}, Math.max(0, before - process.memoryUsage.rss()));
     } catch (cause) {
-      // The system reports memory through a file, and there may be no handle left for it.
+      // Reading the RSS opens a file in /proc, which fails when descriptors run out.
       telemetry.log("debug", "cannot read the memory usage", { problem: String(cause) });
     }
   };
@@ -44,7 +44,7 @@ export function startTrimming({ clock, timers, telemetry, onIdle }: TrimDeps): (
   return () => timer.cancel();
 }
 
-/** Not at the start: without the launcher's flags, Node would print a warning about `node:ffi` ahead of the log. */
+/** Loaded lazily: without the launcher's flags, Node would print a warning about `node:ffi` ahead of the log. */
 function loadLibrary() {
   return cFunctions({ malloc_trim: { arguments: ["u64"], return: "i32" } });
 }

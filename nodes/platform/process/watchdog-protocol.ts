@@ -1,9 +1,9 @@
-/** What the watchdog's thread is given. */
+/** The `workerData` of the watchdog thread. */
 export type Watched = {
-  /** One number, which the event loop raises. */
+  /** A shared heartbeat counter, which the main event loop increments. */
   readonly beats: Int32Array;
   readonly tickMs: number;
-  /** The process is ended after this many ticks without a beat. */
+  /** The process is killed after this many ticks without a heartbeat. */
   readonly ticksMax: number;
   readonly blockedMsMax: number;
 };

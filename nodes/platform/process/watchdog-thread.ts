@@ -1,4 +1,4 @@
-/** The thread of `watchdog.ts`: counts ticks since the last beat, and ends the process. */
+/** The watchdog thread: kills the process when the main thread's heartbeat stops. See `watchdog.ts`. */
 
 import { write } from "node:fs";
 import process from "node:process";
@@ -8,7 +8,7 @@ import { cFunctions } from "../system/c-library.ts";
 import { STANDARD_ERROR } from "../telemetry/standard-error.ts";
 import { isWatched } from "./watchdog-protocol.ts";
 
-/** Time for the last log line, which a full disk or a pipe that nobody reads may not take. */
+/** Timeout for the last log line, which a full disk or an unread pipe may block. */
 const WORDS_MS_MAX = 100;
 
 /** What a shell reports for a process that SIGKILL has ended. */
@@ -34,7 +34,7 @@ function watch(watched: unknown): void {
     if (ticks < ticksMax) return;
     const event = `the event loop was blocked for ${blockedMsMax / 1000} s: the process exits, to be restarted`;
     clearInterval(looking);
-    // Written directly, because the log belongs to the event loop that stands still.
+    // Written directly, because the logger runs on the blocked event loop.
     const line = `${JSON.stringify({ level: "fatal", time: new Date().toISOString(), event })}\n`;
     write(STANDARD_ERROR, line, () => undefined);
     setTimeout(endProcess, WORDS_MS_MAX);

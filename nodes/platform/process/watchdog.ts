@@ -1,12 +1,11 @@
 /**
- * Ends a process whose event loop has stood still for too long. Such a node is the worst of neighbours: its kernel
- * still accepts connections, its disk is locked, its clients wait, and nothing inside can notice, because it would run
- * on the same loop. So a separate thread watches a counter that the loop raises, and kills the process when the counter
- * has not moved for `blockedMsMax`. Nothing is lost that a crash would not take, and whatever supervises the process
- * starts it again. The alternative was only to fail health checks, which needs somebody who acts on them.
+ * Kills the process if its event loop is blocked for too long. A hung node still accepts TCP connections and locks its
+ * data directory, its clients wait, and no code on the same loop can notice. So a separate thread watches a heartbeat
+ * counter, and kills the process when it has not changed for `blockedMsMax`. That is as safe as any crash, and the
+ * supervisor restarts the node. Only failing health checks would rely on something acting on them.
  *
- * The thread counts its own ticks and not the time: if the whole process was stopped, or the machine slept, ticks are
- * missing as well as beats.
+ * The thread counts its own ticks instead of elapsed time, so that a stopped process or a suspended machine does not
+ * trigger it.
  */
 import { Worker } from "node:worker_threads";
 import { threadFile } from "../../../shared/package-files.ts";
@@ -30,7 +29,7 @@ export function startWatchdog({ blockedMsMax, log }: WatchdogOptions): Watchdog 
   const watched: Watched = { beats, tickMs, ticksMax: STEPS, blockedMsMax };
   const worker = new Worker(threadFile("watchdog-thread"), { workerData: watched, execArgv: [] });
   worker.unref();
-  // For example when no file could be opened for the thread. The node itself is valid.
+  // For example when descriptors have run out. The node itself is still healthy.
   worker.on("error", (cause) => log("error", "the node runs without its watchdog", { problem: String(cause) }));
   const beating = setInterval(() => Atomics.add(beats, 0, 1), tickMs / 2);
   beating.unref();

@@ -1,13 +1,13 @@
 /** Whether a registry's address means HTTP or HTTPS. */
 import { isLoopbackHost, parseHostPort } from "../../../shared/host-port.ts";
 
-/** Returns the URL of `host` (`host` or `host:port`): HTTP on this machine or when asked for, else HTTPS. */
+/** Returns the URL of `host` (`host` or `host:port`): HTTP for loopback or with `isPlainHttp`, else HTTPS. */
 export function baseOf(host: string, isPlainHttp: boolean | undefined): URL {
   const name = parseHostPort(host)?.host ?? host;
   return new URL(`${isPlainHttp === true || isLoopbackHost(name) ? "http" : "https"}://${host}`);
 }
 
-/** Returns what to type to reach the server of `url`: its host, with the scheme if that is not the default. */
+/** Returns the address as a user would type it: the host, with the scheme if that is not the default. */
 export function addressOf({ host, origin }: URL): string {
   return baseOf(host, undefined).origin === origin && /[.:]/.test(host) ? host : origin;
 }

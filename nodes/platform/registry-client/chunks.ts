@@ -1,16 +1,16 @@
-/** How a blob is cut for a registry, or a proxy in front of it, that limits the size of request bodies. */
+/** Splits a blob into chunks for a registry, or a reverse proxy, that limits the size of request bodies. */
 import type { HttpResponse } from "./http/message.ts";
 
 /** A chunk is held in memory, because a request may have to be repeated. */
 const CHUNK_BYTES = { least: 64 * 1024, usual: 8 * 2 ** 20, most: 128 * 2 ** 20 };
 
-/** What uploads to one registry have found out, so that not every layer is sent in vain first. */
+/** The request size limit learned for one registry, so that later uploads are chunked from the start. */
 export class BodyLimit {
   /** The smallest body that got 413 in an upload that then succeeded. */
   refusedBytes = Number.POSITIVE_INFINITY;
 }
 
-/** Returns a size below `refusedBytes` that the answer which `started` the upload allows, if there is one. */
+/** Returns a chunk size below `refusedBytes` that meets the minimum in the upload's first response, if any does. */
 export function chunkBytesFor(started: HttpResponse, refusedBytes: number): number | undefined {
   const asked = Number(/^[0-9]+$/.exec(started.header("oci-chunk-min-length") ?? "")?.[0] ?? 0);
   const powerOfTwoBelow = 2 ** (Math.ceil(Math.log2(refusedBytes)) - 1);

@@ -24,9 +24,9 @@ import { Transport, type TransportOptions } from "./http/transport.ts";
 export type HttpClientOptions = TransportOptions & {
   /** Without it, challenges are not answered. */
   readonly credentials?: FindCredentials;
-  /** For requests that name no maximum of their own. */
+  /** The default for requests without their own `attemptsMax`. */
   readonly attemptsMax?: number;
-  /** Gives each login this deadline in place of its first caller's signal, so that no caller can end it for the others. */
+  /** Timeout of a shared login. It replaces the first caller's signal, so that one caller cannot abort it for all. */
   readonly loginMsMax?: number;
   /** Receives lines for the user, such as that a server is busy. */
   readonly onNotice?: (line: string) => void;
@@ -39,11 +39,11 @@ export type Sender = Pick<HttpClient, "send" | "mayResume">;
 const ATTEMPTS_MAX = 5;
 const REDIRECTS_MAX = 5;
 const RETRY = { firstMs: 500 };
-/** When a server asks for a longer wait than this and than `idleMs`, its refusal is reported at once. */
+/** If `Retry-After` exceeds both this and `idleMs`, the response is returned without a retry. */
 const WAIT_MS_MAX = 5 * 60_000;
 
 export class HttpClient {
-  /** Whether a download that breaks is taken up again. */
+  /** Whether an interrupted download is resumed. */
   readonly mayResume: boolean = true;
   readonly #options: HttpClientOptions;
   readonly #transport: Transport;
@@ -100,10 +100,10 @@ export class HttpClient {
 }
 
 function isWorthRetrying(request: HttpRequest, response: HttpResponse, attempt: number): boolean {
-  // A load balancer also answers 503 when a node has died with the request.
+  // A load balancer also answers 503 when a node has died while handling the request.
   if (BUSY_STATUSES.includes(response.status)) return request.isAtMostOnce !== true || isFromMeridian(response);
   if (request.isRepeatable !== true) return false;
-  // Each attempt starts at the registry, which signs a new link.
+  // A retry starts at the registry, which issues a new presigned URL.
   return FAULT_STATUSES.includes(response.status) || (attempt === 1 && isRefusedByStorage(request, response));
 }
 
@@ -114,7 +114,7 @@ function isRedirect({ method }: HttpRequest, { status }: HttpResponse): boolean 
 }
 
 function redirected(request: HttpRequest, url: URL): HttpRequest {
-  // A redirect from a tag to its digest is harmless for a read, but here it would take the other tags too.
+  // A redirect from a tag to its digest is harmless for a read, but a DELETE would remove other tags too.
   if (request.method === "DELETE" && url.pathname.split("/").at(-1) !== request.url.pathname.split("/").at(-1)) {
     throw protocolFailure(
       request.url,

@@ -1,13 +1,13 @@
 /**
- * Reads a blob across broken connections. The reader sees one stream, so an upload that it feeds goes on too. Each attempt
- * starts at the registry, because a link to its storage may have expired. Source: RFC 9110, section 14.
+ * Downloads a blob, and resumes after broken connections. The reader sees one uninterrupted stream. Each attempt starts
+ * at the registry, because a presigned URL may have expired. Source: RFC 9110, section 14.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { backoffMs } from "../../../shared/backoff.ts";
 import { type HttpResponse, protocolFailure } from "./http/message.ts";
 import { UnreachableError } from "./http/network-failure.ts";
 
-/** Attempts in a row that bring no new byte. */
+/** Maximum number of consecutive attempts without progress. */
 const FAILURES_MAX = 5;
 const RETRY = { firstMs: 250 };
 

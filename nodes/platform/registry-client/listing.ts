@@ -25,7 +25,7 @@ export async function readPage(
   return { name: document?.["name"], next: link === undefined ? undefined : resolveLink(response, link) };
 }
 
-/** Yields every name once. `Link` is optional, so a page that may be full is not taken for the last one. */
+/** Yields every name once. `Link` is optional, so a page that may be full is not assumed to be the last. */
 export async function* listNames(url: URL, field: string, get: Get): AsyncGenerator<string> {
   let response = await get(pageUrl(url, undefined), [200, 400]);
   if (response.status === 400) {
@@ -68,7 +68,7 @@ export async function* listNames(url: URL, field: string, get: Get): AsyncGenera
     response = await get(next, [200, 400, 404, 405]);
     if (response.status === 200) continue;
     response.discard();
-    // Nothing promised this page, and some registries take only their own tokens for `last`.
+    // This page's URL was a guess, and some registries accept only their own cursors as `last`.
     if (!usesLinks && length !== PAGE_ENTRIES) return;
     throw protocolFailure(next, `the list of ${field} breaks off: its next page answers ${response.status}`);
   }

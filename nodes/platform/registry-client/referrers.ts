@@ -62,13 +62,13 @@ export async function listAsReferrer(
 ): Promise<void> {
   const subject = readManifest(content.bytes, content.mediaType)?.subject?.digest ?? "";
   if (!isDigest(subject)) return;
-  // Quay lists referrers without saying so when they are put.
+  // Quay indexes referrers, but sends no `OCI-Subject` header.
   const listed = await listedByRegistry(repository, subject, signal);
   if (listed?.some(({ digest }) => digest === content.digest) === true) return;
   await updateTaggedList(repository, content, "add", signal);
 }
 
-/** Where a firewall forbids the API, a writer keeps the list under the tag. That loses nothing. */
+/** Treats a denied referrers API, as behind a firewall, as missing. The caller then uses the fallback tag. */
 async function listedByRegistry(
   { client, repo }: Repository,
   subject: Digest,
@@ -90,7 +90,7 @@ export async function removeManifest(
     }
     return await client.manifest(repo, reference, signal);
   };
-  // The right to delete does not imply the right to read.
+  // Delete permission does not imply pull permission.
   const content = await unlessRemoteFails(["denied", "notFound"], readIfListedByClients());
   const removal = await client.remove(repo, reference, signal);
   if (content !== undefined) await updateTaggedList(repository, content, "remove", signal);

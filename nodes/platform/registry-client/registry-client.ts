@@ -36,17 +36,17 @@ import { listNames, readPage } from "./listing.ts";
 import { FAILURE_KINDS, RemoteError, unlessRemoteFails } from "./remote-error.ts";
 import { uploadBlob } from "./upload.ts";
 
-/** The specification asks for 404; registries that are older than it send the others too. */
+/** Statuses that mean "no referrers API". The specification requires 404; older registries also send the others. */
 const UNKNOWN_ROUTE_STATUSES = [400, 404, 405, 406, 501];
-/** Harbor's answer for a route that it does not know. */
+/** Harbor's response for a route that it does not know. */
 const REFUSED_ROUTE_STATUS = 401;
 /**
- * Harbor's answer to the GET and HEAD of a manifest that it has, but that a project's policy blocks as vulnerable, unscanned
- * or unsigned. Source: goharbor/harbor, src/server/registry/route.go and middleware/vulnerable/vulnerable.go.
+ * Harbor's response to the GET and HEAD of a manifest that it has, but that a project's policy blocks as vulnerable,
+ * unscanned or unsigned. Source: goharbor/harbor, src/server/registry/route.go and middleware/vulnerable/vulnerable.go.
  */
 const WITHHELD_STATUS = 412;
 const ACCEPT = [OCI_IMAGE_INDEX, OCI_IMAGE_MANIFEST, DOCKER_MANIFEST_LIST, DOCKER_MANIFEST, "*/*"].join(", ");
-/** A node records only `pull`, and `follow` of a new image, as a pull, and asks no upstream for `inspect`. */
+/** A Meridian counts only `pull`, and `follow` of a new image, as a pull, and contacts no upstream for `inspect`. */
 const PURPOSE_HEADERS = {
   pull: {},
   follow: { "meridian-purpose": "follow" },
@@ -59,7 +59,7 @@ const MANIFEST_ATTEMPTS_MAX = 3;
 /** What a HEAD says about a manifest. */
 export type Resolved = { readonly digest: Digest; readonly mediaType: string; readonly size: number };
 
-/** It is `absent` when an answer was lost and the next attempt found nothing: removed by the first, or never there. */
+/** `absent`: a response was lost and the retry got 404, so the first attempt removed it or it never existed. */
 export type Removal = "removed" | "absent";
 
 export class RegistryClient {
@@ -85,27 +85,27 @@ export class RegistryClient {
     return this.base.host;
   }
 
-  /** Known after the first answer. */
+  /** Known after the first response. */
   get isMeridian(): boolean {
     return this.#isMeridian;
   }
 
-  /** Whether it counts the GETs of manifests. Known after the first answer about one. */
+  /** Whether the registry rate-limits manifest GETs. Known after the first manifest response. */
   get isMetered(): boolean {
     return this.#isMetered;
   }
 
-  /** What to type in order to reach this registry. */
+  /** The registry's address as a user would type it. */
   get address(): string {
     return addressOf(this.base);
   }
 
-  /** @throws {RemoteError} unless this is a registry, and accepts the user's login. */
+  /** @throws {RemoteError} unless this is a registry, and accepts the user's credentials. */
   async ping(signal: AbortSignal): Promise<void> {
     (await this.#expect(undefined, { method: "GET", url: new URL("/v2/", this.base) }, [200], signal)).discard();
   }
 
-  /** Like `isMeridian`, but asks. @throws {RemoteError} when the answer does not tell. */
+  /** Like `isMeridian`, but probes the server. @throws {RemoteError} when the response is inconclusive. */
   async checkIsMeridian(repo: RepositoryName, signal: AbortSignal): Promise<boolean> {
     const request = { method: "GET", url: new URL("/v2/", this.base) } as const;
     if (!this.#isMeridian) (await this.#expect(undefined, request, [200, 401, 403, 404], signal)).discard();
@@ -114,13 +114,13 @@ export class RegistryClient {
     return this.#isMeridian;
   }
 
-  /** From now on reads of `repo` ask for the right to push too. Quay creates a repository then, and answers 401 before. */
+  /** Later reads of `repo` request the push scope too. Quay answers 401 until that scope creates the repository. */
   intendPush(repo: RepositoryName): void {
     this.#pushTargets.add(repo);
   }
 
   async resolve(repo: RepositoryName, reference: Reference, signal: AbortSignal, purpose?: Purpose): Promise<Resolved> {
-    // When it is missing, a GET yields the better error: the response to a HEAD has no body.
+    // When the manifest is missing, a GET yields the better error: the response to a HEAD has no body.
     return (
       (await this.find(repo, reference, signal, purpose)) ??
       resolvedFrom(await this.manifest(repo, reference, signal, purpose))
@@ -128,8 +128,8 @@ export class RegistryClient {
   }
 
   /**
-   * Like `resolve`, but returns `undefined` for a manifest that is not there. `beforePush` names what the caller is about
-   * to push: a Meridian does not find that while its write concern is unmet, and else counts the question as a push.
+   * Like `resolve`, but returns `undefined` for a missing manifest. `beforePush` is the digest that the caller is about
+   * to push: a Meridian reports it missing while its write concern is unmet, and otherwise records a push.
    */
   async find(
     repo: RepositoryName,
@@ -156,7 +156,7 @@ export class RegistryClient {
     return { digest, mediaType: mediaTypeOf(response), size: Number(response.header("content-length") ?? 0) };
   }
 
-  /** Like `find`, for a caller that would write there. `withheld`: it names a manifest, but the registry will not say which. */
+  /** Like `find`, before a write. `withheld`: the tag exists, but the registry's policy hides its digest. */
   async findAtTarget(
     repo: RepositoryName,
     reference: Reference,
@@ -171,7 +171,7 @@ export class RegistryClient {
     }
   }
 
-  /** Fetches a manifest, and checks its digest if the reference or the answer names one. */
+  /** Fetches a manifest, and checks its digest if the reference or the response names one. */
   async manifest(
     repo: RepositoryName,
     reference: Reference,
@@ -211,7 +211,7 @@ export class RegistryClient {
       ? this.#url(repo, `manifests/${digest}?tag=${reference.tag}`)
       : this.#manifestUrl(repo, reference);
     const [headers, body] = [{ "content-type": mediaType, ...condition }, { kind: "bytes", bytes } as const];
-    // A condition would no longer hold if the first attempt had been carried out.
+    // A condition would no longer hold if the first attempt had been executed.
     const isRepeatable = condition === undefined;
     const response = await this.#expect(repo, { method: "PUT", url, headers, body, isRepeatable }, [201], signal);
     response.discard();
@@ -260,7 +260,7 @@ export class RegistryClient {
     yield* this.http.mayResume ? download({ size, get, ...options }, signal) : (await get({}, [200])).body;
   }
 
-  /** Asks once for a part of a blob. A server may answer with all of it. */
+  /** Sends one range request, without resuming. A server may respond with the entire blob. */
   async blobRange(
     repo: RepositoryName,
     { digest, span, connection }: { readonly digest: Digest; readonly span: ByteSpan; readonly connection?: number },
@@ -296,7 +296,7 @@ export class RegistryClient {
     );
   }
 
-  /** Reports whether the registry says so itself. Any other 404 may come from a proxy in front of it. */
+  /** Reports whether the registry answers `NAME_UNKNOWN`. Any other 404 may come from a reverse proxy. */
   async isUnknownRepository(repo: RepositoryName, signal: AbortSignal): Promise<boolean> {
     const response = await this.#expect(repo, { method: "GET", url: this.#url(repo, "tags/list") }, [200, 404], signal);
     const body = jsonIn(await response.bytes(MANIFEST_BYTES_MAX), MANIFEST_JSON_VALUES_MAX);
@@ -320,7 +320,7 @@ export class RegistryClient {
     }
   }
 
-  /** Describes an answer that `referrers` took for a missing API, but that may also hide one. */
+  /** Describes a response that `referrers` treated as "no referrers API", although the API may only be blocked. */
   referrersRefusal(repo: RepositoryName): string | undefined {
     return this.#referrersRefusals.get(repo);
   }
@@ -366,7 +366,7 @@ export class RegistryClient {
     return entries;
   }
 
-  /** Removes a tag alone, or a manifest with every tag that names it. Never tries the one in place of the other. */
+  /** Removes a tag alone, or a manifest with every tag that names it. Neither is a fallback for the other. */
   async remove(repo: RepositoryName, reference: Reference, signal: AbortSignal): Promise<Removal> {
     const url = this.#manifestUrl(repo, reference);
     const send = async (actions: string) =>
@@ -378,7 +378,7 @@ export class RegistryClient {
       );
     const response = await send("delete").catch(async (cause: unknown) => {
       if (!(cause instanceof ScopeError)) throw cause;
-      // Quay wants the right to push, and asking for that would create a repository whose name is mistyped.
+      // Quay needs the push scope, which would create a mistyped repository. So check first that the manifest exists.
       await this.resolve(repo, reference, signal);
       return await send("pull,push");
     });

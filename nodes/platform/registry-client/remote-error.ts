@@ -6,17 +6,17 @@ export type RemoteFailure = {
   readonly kind: FailureKind;
   /** What happened, as a sentence without a full stop. */
   readonly what: string;
-  /** The request or image that it happened at. */
+  /** The request or image that failed. */
   readonly where: string | undefined;
   readonly hint: string;
-  /** Of the answer that refused the request. */
+  /** The HTTP status of the error response. */
   readonly status?: number | undefined;
-  /** The `detail` of that answer's first error. */
+  /** The `detail` of the response's first error. */
   readonly detail?: unknown;
   readonly cause?: unknown;
 };
 
-/** A failure of a registry, of the way to it, or of the credentials for it. */
+/** A registry, network or authentication failure. */
 export class RemoteError extends Error {
   override readonly name = "RemoteError";
   readonly kind: FailureKind;

@@ -29,7 +29,7 @@ const RETRY = { firstMs: 500 };
 /** A registry that will not mount should start an upload instead. Harbor, for one, refuses the request. */
 const NO_MOUNT_STATUSES = [400, 401, 403, 404, 405];
 const TOO_LARGE = 413;
-/** The default of nginx. */
+/** nginx's default `client_max_body_size`. */
 const COMMON_LIMIT_BYTES = 2 ** 20;
 
 type Upload = BlobOffer & {
@@ -52,7 +52,7 @@ export async function uploadBlob(upload: Upload, signal: AbortSignal): Promise<B
     // A proxy that refuses a body without reading it resets the connection, and its 413 is lost.
     const isReset = cause instanceof UnreachableError && isConnectionReset(cause.cause);
     if (!isReset || upload.descriptor.size <= COMMON_LIMIT_BYTES || signal.aborted) throw cause;
-    // The link may be at fault instead, so other uploads do not learn this limit.
+    // The network may be at fault instead, so other uploads do not learn this limit.
     const limit = { refusedBytes: Math.min(upload.limit.refusedBytes, COMMON_LIMIT_BYTES + 1) };
     const arrival = await unlessRemoteFails(FAILURE_KINDS, send({ ...upload, limit }, signal));
     if (arrival === undefined) throw cause;
@@ -80,12 +80,12 @@ async function send(upload: Upload, signal: AbortSignal): Promise<BlobArrival> {
         return "sent";
       }
       if (outcome !== "fault") {
-        // This uses up no attempt: the bodies get smaller each time, until no size is left.
+        // A 413 does not count as an attempt: the chunks shrink each time, down to the minimum size.
         [tooLarge, attempt] = [outcome, attempt - 1];
         continue;
       }
       await sleep(backoffMs(RETRY, attempt), undefined, { signal });
-      // A gateway may have given up while the registry was still storing a large layer.
+      // A gateway may have timed out while the registry was still storing a large layer.
       if (await isThere(upload)) return "sent";
     } catch (cause) {
       if (!(cause instanceof UnreachableError) || isLast || signal.aborted) throw cause;
@@ -93,7 +93,7 @@ async function send(upload: Upload, signal: AbortSignal): Promise<BlobArrival> {
   }
 }
 
-/** In doubt it is not: sending it again does no harm. */
+/** Returns false when in doubt, because uploading a blob again is harmless. */
 async function isThere({ blobs, descriptor, expect }: Upload): Promise<boolean> {
   const request = { method: "HEAD", url: new URL(`./${descriptor.digest}`, blobs) } as const;
   const response = await expect(request, [200, 403, 404]);
@@ -134,7 +134,7 @@ async function sendChunks(
   isLast: boolean,
 ): Promise<Outcome> {
   const { open, expect } = upload;
-  // A chunk gets 416 if it is sent again after its answer was lost.
+  // A chunk gets 416 if it is sent again after its response was lost.
   const tolerated = isLast ? [] : [...FAULT_STATUSES, 416];
   let [last, offset] = [started, 0];
   for await (const bytes of inChunks(open(), chunkBytes)) {

@@ -37,7 +37,7 @@ export class Bucket {
       ...(endpoint === undefined ? {} : { endpoint, region: env["AWS_REGION"] ?? "us-east-1" }),
       ...(region === undefined ? {} : { region }),
       forcePathStyle,
-      // The SDK cannot repeat a request with a streamed body, so `request` repeats all of them.
+      // The SDK cannot retry a request with a streamed body, so `request` does all retries.
       maxAttempts: 1,
       // Several S3-compatible servers mishandle the trailing checksums that the SDK adds by default.
       requestChecksumCalculation: "WHEN_REQUIRED",
@@ -54,7 +54,7 @@ export class Bucket {
     });
   }
 
-  /** Makes a request, and repeats it after a failure that may pass. @throws {BlobStoreUnavailableError} */
+  /** Makes a request, and retries transient failures. @throws {BlobStoreUnavailableError} */
   async request<Result>(
     operation: Operation,
     send: (client: S3) => Promise<Result>,

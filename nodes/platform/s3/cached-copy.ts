@@ -1,6 +1,6 @@
 /**
- * One blob in the disk cache. It is downloaded once, and clients follow the file as they do one that comes from a peer:
- * each at its own pace, and none to its end before the digest is checked. If the copy is given up meanwhile, they go on
+ * One blob in the disk cache. It is downloaded once, while clients read the growing file at their own pace. The last
+ * bytes are held back until the digest is verified. If the copy is evicted or fails meanwhile, its readers continue
  * from the bucket.
  */
 import { BlobStoreUnavailableError } from "../../../shared/disk-errors.ts";
@@ -30,7 +30,7 @@ type CachedCopyDeps = {
   readonly onFailed: (cause: unknown) => void;
 };
 
-/** `stamp` is that of the object. */
+/** A download into the cache. `stamp` identifies the version of the S3 object. */
 type Fill = { readonly growing: GrowingBlob; readonly stamp: string };
 
 export class CachedCopy {
@@ -42,8 +42,8 @@ export class CachedCopy {
   #starting: Promise<Fill | "no file" | undefined> | undefined;
   #state: "filling" | "complete" | "discarded" = "filling";
   /**
-   * The file's stamp at the end of the download. That hashed the bytes in memory, and the file may have been changed
-   * meanwhile, so only its own followers rely on this.
+   * The file's stamp (see `file-stamp.ts`) at the end of the download. The bytes were hashed in memory, not read back
+   * from the file, so only readers that joined during the download trust this stamp.
    */
   #filledStamp: string | undefined;
   #isWrong = false;
@@ -71,7 +71,7 @@ export class CachedCopy {
     return this.isComplete && this.#readers === 0;
   }
 
-  /** Opens the complete file, which is hashed unless its stamp is trusted. Gives it up if anything is wrong. */
+  /** Opens the complete file, and verifies its digest unless its stamp is trusted. Evicts the copy on any failure. */
   async open(trustedStamp?: string): Promise<StoredBlob | undefined> {
     const { files, verified } = this.#deps;
     await using reader = this.#addReader();
@@ -100,7 +100,7 @@ export class CachedCopy {
     }
   }
 
-  /** Opens the blob while it is downloaded. The first call starts that. `left` ends the waits for the download. */
+  /** Opens the blob during its download, which the first call starts. `clientSignal` aborts this reader. */
   async follow(left?: AbortSignal): Promise<StoredBlob | undefined> {
     await using reader = this.#addReader();
     const closed = new AbortController();
@@ -143,7 +143,7 @@ export class CachedCopy {
       refusalOf: (cause) => cause,
     });
     this.#download(object, staging, growing).catch(async (cause: unknown) => {
-      // In this order, so that a client which tries again finds no failed copy.
+      // Evict before failing the readers, so that a retry does not find the failed copy.
       await (cause instanceof BlobStoreUnavailableError ? this.#deps.drop() : this.#giveUp(cause));
       growing.fail(cause);
     });
@@ -182,13 +182,13 @@ export class CachedCopy {
       }
     } catch (cause) {
       if (cause instanceof BlobStoreUnavailableError || cause instanceof InvariantError || signal.aborted) throw cause;
-      // What this client was given may be wrong, and a right end would hide that.
+      // The bytes already sent may be corrupt, and completing the response would hide that.
       if (this.#isWrong && givenBytes > 0) throw cause;
       yield* this.#readFromBucket(span, givenBytes, stamp);
     }
   }
 
-  /** Reads the span from its start, so that all of it is hashed, and leaves out what the client has. */
+  /** Reads the span from its start, so that all of it is hashed, and skips the bytes already sent. */
   async *#readFromBucket(span: ByteSpan, givenBytes: number, stamp: string): AsyncGenerator<Uint8Array, void> {
     const object = await this.#source.bypass(span);
     try {

@@ -16,7 +16,7 @@ export function headOf({ ContentLength = 0, ETag, LastModified }: HeadObjectOutp
 }
 
 export class Download {
-  /** Of the whole object, unless the server keeps its size to itself. */
+  /** Size and version of the entire object; `undefined` if the server does not report the size. */
   readonly head: ObjectHead | undefined;
   readonly #body: Readable;
   readonly #pieces: AsyncIterator<Buffer>;
@@ -54,8 +54,8 @@ export class Download {
   }
 
   /**
-   * Returns the next bytes before `end`, valid until the next call. TLS delivers pieces of 16 KiB. They are
-   * gathered, because passing each on costs more than copying it. Large pieces are passed on as they are.
+   * Returns the next bytes before `end`, valid until the next call. TLS delivers pieces of 16 KiB, which are coalesced,
+   * because forwarding each costs more than copying it. Large pieces are forwarded without a copy.
    */
   async next(end: number): Promise<Uint8Array> {
     if (this.#pieceAt === this.#piece.length) await this.#nextPiece();
@@ -66,7 +66,7 @@ export class Download {
     return this.#piece.subarray(this.#pieceAt - bytes, this.#pieceAt);
   }
 
-  /** Stops at a multiple of the chunk size, so that how the pieces fall does not decide which bytes wait for more. */
+  /** Stops at a multiple of the chunk size, so that chunk boundaries do not depend on network timing. */
   async #gather(end: number): Promise<Uint8Array> {
     this.#chunk ??= Buffer.allocUnsafeSlow(Math.min(BLOB_READ_CHUNK_BYTES, this.#end - this.#at));
     const chunk = this.#chunk.subarray(
@@ -82,7 +82,7 @@ export class Download {
         filled += copied;
       }
     } catch (cause) {
-      // Otherwise the next call fails.
+      // Return the bytes received so far; the next call throws.
       if (filled === 0) throw cause;
     }
     this.#at += filled;
@@ -90,13 +90,13 @@ export class Download {
   }
 
   close(): void {
-    // A body that is read to its end leaves its connection to the next request.
+    // Reading the body to its end lets the connection be reused.
     if (this.#at === this.#end) this.#pieces.next().catch(() => undefined);
     else this.#body.destroy();
   }
 
   async #nextPiece(): Promise<void> {
-    // Otherwise the piece shares its memory with others.
+    // Free the buffer only if no other piece shares it.
     if (this.#piece.length === this.#piece.buffer.byteLength) freeMemory(this.#piece.buffer);
     this.#pieceAt = this.#piece.length;
     const next = await this.#pieces.next();

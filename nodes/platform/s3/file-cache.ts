@@ -1,9 +1,9 @@
 /**
- * The disk cache of a node on S3: which copies are kept, and for how long.
+ * The LRU disk cache of a node on S3: admission and eviction.
  *
- * The copies are staged files that are never committed, and they end with the process. So no power cut, changed size or
- * restore can leave a wrong one, and a release that knows no cache removes them as abandoned, instead of keeping the
- * bytes of purged images. The price is one download per hot layer after a restart.
+ * The copies are staging files that are never committed, and do not survive a restart. So no power failure, resize or
+ * restore can leave a wrong one, and an older release without the cache removes them as abandoned uploads, instead of
+ * keeping the bytes of purged images. The price is one download per hot layer after a restart.
  */
 import { NO_LABELS } from "../../../shared/api/metrics.ts";
 import { OneAtATime } from "../../../shared/collections/one-at-a-time.ts";
@@ -19,14 +19,14 @@ import { CachedCopy, type CacheFiles } from "./cached-copy.ts";
 
 /** The cache takes at most half of the free space above this, so it is empty long before uploads are refused. */
 export const CACHE_FREE_BYTES_MIN = 2 * 2 ** 30;
-/** Bounds the time that a stop, or a start after a crash, takes to remove them. */
+/** Bounds the time that removing all copies takes, at shutdown or after a crash. */
 const COPIES_MAX = 4_096;
-/** Fills share their buffers and threads with uploads. */
+/** Maximum concurrent downloads into the cache, which share buffers and threads with uploads. */
 const FILLS_MAX = 8;
 
 type FileCacheDeps = { readonly files: CacheFiles; readonly bytesMax: number; readonly telemetry: Telemetry };
 
-/** Removes what a crash has left. What it cannot remove, the sweep of abandoned uploads tries again and reports. */
+/** Removes cache files left by a crash. The clean-up of abandoned uploads retries and reports any failures. */
 export async function removeCacheFiles(files: CacheFiles): Promise<void> {
   for (const { name } of await files.staged().catch(() => [])) {
     if (isCacheName(name)) await files.removeStaged(name).catch(() => undefined);
@@ -38,7 +38,7 @@ export class FileCache implements DiskCache {
   readonly #verified = new VerifiedBlobs(systemClock);
   /** The least recently used comes first. */
   readonly #copies = new Map<Digest, CachedCopy>();
-  /** Copies that were given up, and whose files are not removed yet. */
+  /** Evicted copies whose files are not removed yet. */
   readonly #dropped = new Set<CachedCopy>();
   readonly #turns = new OneAtATime();
   #bytesMax: number;
@@ -119,7 +119,7 @@ export class FileCache implements DiskCache {
     return copy;
   }
 
-  /** How much all copies may take, counting those that are being filled at their full size. */
+  /** Returns the byte budget for all copies. Downloads in progress count at their full size. */
   async #budget(): Promise<number> {
     // Taken first, so that bytes which are written meanwhile do not count twice.
     const ownBytes = this.bytes();

@@ -1,6 +1,6 @@
 /**
  * Writes objects: small ones with one request, others in parts, several at a time. Each part is streamed from its
- * source, so memory does not grow with the size of a part or of the object. An object appears whole or not at all.
+ * source, so memory does not grow with the size of a part or of the object. An object appears atomically.
  *
  * Limits: "Amazon S3 multipart upload limits" in the S3 user guide (10,000 parts of 5 MiB to 5 GiB).
  */
@@ -19,7 +19,7 @@ const PARTS_MAX = 10_000;
 const PARTS_IN_FLIGHT = 4;
 /** The limit of CopyObject. Only larger objects are copied in parts, which Google Cloud Storage cannot do. */
 const COPY_BYTES_MAX = 5_000_000_000;
-/** Metadata that tells the object of one multipart upload from an older one under its key, which may be corrupt. */
+/** Metadata key that distinguishes this upload's object from an older, possibly corrupt one with the same key. */
 const WRITE_ID = "meridian-write";
 
 type Upload = ObjectName & { readonly UploadId: string | undefined };
@@ -126,7 +126,7 @@ export class ObjectWriter {
     );
     if (completed !== undefined) return;
 
-    // An attempt whose answer was lost may have completed it. MinIO then no longer knows the upload.
+    // An attempt whose response was lost may have completed it. MinIO then no longer knows the upload.
     const object = { Bucket: upload.Bucket, Key: upload.Key };
     const head = await this.#bucket.request(
       "head",

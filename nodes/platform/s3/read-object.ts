@@ -3,7 +3,7 @@ import type { StoredBlob } from "../../ports/blob-store.ts";
 import type { Bucket, ObjectName } from "./bucket.ts";
 import { Download } from "./download.ts";
 
-/** Reads an object, from the download that `opened` it for as long as the reads follow that, else by new requests. */
+/** Reads an object. Sequential reads reuse the GET that is already `opened`; any other read makes a new request. */
 export function readObject(bucket: Bucket, object: ObjectName, opened?: Download): Pick<StoredBlob, "read" | "close"> {
   let unused = opened;
   let isClosed = false;
@@ -46,7 +46,7 @@ async function* requestSpan(bucket: Bucket, object: ObjectName, span: ByteSpan):
   }
 }
 
-/** Returns how far it got, and why not further. */
+/** Returns the offset reached, and the error if the download broke off. */
 async function* untilBroken(
   download: Download,
   { start, end }: ByteSpan,

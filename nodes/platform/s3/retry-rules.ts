@@ -1,16 +1,16 @@
 /**
- * Decides which failed requests to repeat. A server that answers is alive and worth waiting for; one that does not may
- * be down, and clients should hear that soon, so that they try another node.
+ * Decides which failed S3 requests to retry. A server that responds is alive and worth waiting for. One that does not
+ * may be down, so the request fails fast and clients can try another node.
  */
 import type { S3ServiceException } from "@aws-sdk/client-s3";
 import { codeOf } from "../system/system-error.ts";
 
 const ATTEMPTS = 3;
 const PROMPT_MS = 10_000;
-/** Counted from the first failure, because a part may take minutes to send. */
+/** How long a busy server is retried. Counted from the first failure, because a part may take minutes to send. */
 const BUSY_MS_MAX = { short: 3_000, long: 15_000 };
 
-/** Errors that pass although their status may be 400: throttling, and a body that was late, cut or changed. */
+/** Errors that are transient although their status may be 400: throttling, and a late, truncated or corrupted body. */
 const PASSING = /^(?:SlowDown|RequestTimeout|BadDigest|IncompleteBody|OperationAborted)|Throttl|LimitExceeded/;
 /** A server that throttles may close the connection instead of reading the body. */
 const CLOSED: ReadonlySet<string | undefined> = new Set(["ECONNRESET", "EPIPE"]);
@@ -19,7 +19,7 @@ const CLOSED: ReadonlySet<string | undefined> = new Set(["ECONNRESET", "EPIPE"])
 export type Patience = keyof typeof BUSY_MS_MAX;
 export type Failures = { readonly count: number; readonly sinceStartMs: number; readonly sinceFirstMs: number };
 
-/** Also errors of STS and of bodies that are no XML have `$metadata`. */
+/** Wider than `S3ServiceException`: errors from STS and from non-XML responses also have `$metadata`. */
 type SdkError = Error & {
   readonly $metadata?: S3ServiceException["$metadata"] & {
     readonly clockSkewCorrected?: boolean;
@@ -40,7 +40,7 @@ function kindOf(error: SdkError): "busy" | "unclear" | "final" {
   if (error.name === "AbortError") return "final";
   if (PASSING.test(error.name) || CLOSED.has(codeOf(error))) return "busy";
   const { httpStatusCode: status, clockSkewCorrected, credentialsInvalidated } = error.$metadata ?? {};
-  // After the last two, the SDK signs the next attempt differently.
+  // After correcting clock skew or refreshing credentials, the SDK signs the retry differently.
   if (status === undefined || clockSkewCorrected === true || credentialsInvalidated === true) return "unclear";
   if (status === 501) return "final";
   // A copy or a completion sends its 200 before it knows the outcome.

@@ -1,8 +1,8 @@
 /**
  * The blob store on an S3 bucket. Each node has a prefix of its own, laid out like a data directory:
  *
- *   blobs/sha256/ab/ab12…     durable bytes, named by their digest
- *   quarantine/sha256-ab12…   bytes that turned out not to match their name
+ *   blobs/sha256/ab/ab12…     committed blobs, named by digest
+ *   quarantine/sha256-ab12…   blobs that failed digest verification
  *   meridian-store            a marker, written before the first blob
  *
  * A server that is still starting, or is not the one that has the blobs, answers 404 for everything. So a 404 counts
@@ -170,7 +170,7 @@ export class S3BlobStore implements BlobStore {
 
   async #presign(object: ObjectName): Promise<string> {
     return await this.#bucket.request("presign", async (client) => {
-      // A URL ends with the credentials that signed it, whatever it says.
+      // A presigned URL expires with the credentials that signed it, regardless of `expiresIn`.
       const endMs = (await client.config.credentials()).expiration?.getTime() ?? Number.POSITIVE_INFINITY;
       const minutes = Math.max(1, Math.min(URL_MINUTES_MAX, Math.floor((endMs - Date.now()) / 60_000)));
       return await getSignedUrl(client, new GetObjectCommand(object), { expiresIn: minutes * 60 });

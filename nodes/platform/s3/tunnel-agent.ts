@@ -1,4 +1,4 @@
-/** Takes the SDK's HTTPS requests through `HTTPS_PROXY`: those to the bucket, and those to STS, which share its agent. */
+/** Routes the SDK's HTTPS requests through `HTTPS_PROXY`: those to the bucket, and those to STS. */
 import { Agent, type AgentOptions, type RequestOptions } from "node:https";
 import type { Duplex } from "node:stream";
 import { formatHostPort, hostnameOf } from "../../../shared/host-port.ts";
@@ -9,13 +9,13 @@ import { isLinkLocal } from "../outbound/link-local.ts";
 const CREDENTIAL_URLS = ["AWS_CONTAINER_CREDENTIALS_FULL_URI", "AWS_EC2_METADATA_SERVICE_ENDPOINT"];
 
 /**
- * Like `chooseProxy`. A server without TLS is taken to be in-house, and is reached directly. So are the credentials of
- * an instance or container: a proxy would see them, or fetch those of its own machine.
+ * Like `chooseProxy`, but a plain HTTP server is assumed to be internal, and is reached directly. So are instance and
+ * container credential endpoints: a proxy would see the credentials, or fetch those of its own machine.
  */
 export function chooseS3Proxy(url: URL, environment: Environment): ReturnType<typeof chooseProxy> {
   if (url.protocol !== "https:" || servesCredentials(url, environment)) return undefined;
   const proxy = chooseProxy(url, environment);
-  // Node's agent would silently bypass it.
+  // Node's agent would silently bypass a SOCKS proxy.
   return proxy instanceof URL && proxy.protocol.startsWith("socks") ? { invalid: "HTTPS_PROXY" } : proxy;
 }
 
@@ -26,10 +26,10 @@ function servesCredentials(url: URL, environment: Environment): boolean {
 
 type TunnelDeps = { readonly environment: Environment; readonly timeoutMs: number; readonly log: Telemetry["log"] };
 
-/** Chooses for each connection, because Node's own reading of `NO_PROXY` differs from that of the rest of the node. */
+/** Chooses the proxy per connection, because Node.js interprets `NO_PROXY` differently from `chooseProxy`. */
 export class TunnelAgent extends Agent {
   readonly #deps: TunnelDeps;
-  /** By host. They only open connections, which this agent then keeps. */
+  /** Proxy agents by target host. They only open connections; this agent pools them. */
   readonly #tunnels = new Map<string, Agent>();
 
   constructor(options: AgentOptions, deps: TunnelDeps) {
@@ -59,11 +59,11 @@ export class TunnelAgent extends Agent {
     });
     const toProxy = tunnel.createConnection({ ...options, timeout: timeoutMs }, (error, socket) => {
       clearTimeout(deadline);
-      // Node leaves it open when the proxy refuses.
+      // Node leaves the socket open when the proxy refuses.
       if (error !== null) socket.destroy();
       onOpen?.(error, socket);
     });
-    // Node's timeout ends with the proxy's answer, and a request that gives up cannot close a socket that it never got.
+    // Node's timeout covers only the CONNECT, and an aborted request cannot close a socket that it never got.
     const deadline = setTimeout(() => {
       const error = new Error(`the TLS handshake with ${url.host} through the proxy ${proxy.host} timed out`);
       toProxy?.destroy(Object.assign(error, { code: "ETIMEDOUT" }));

@@ -1,5 +1,5 @@
 /**
- * Gets as much of an image scanned as can be. Trivy gives up at the first part that it cannot read, and it finds layers
+ * Scans as much of an image as possible. Trivy fails at the first part that it cannot read, and it finds layers
  * through the config's `diff_ids`, where a pusher can leave some out. In both cases it is run again, on a manifest and
  * a config that list exactly the readable layers.
  */
@@ -22,7 +22,7 @@ export type TrivyOutput = { readonly stdout: Buffer; readonly stderr: Buffer };
 type LayerScan = {
   readonly layout: string;
   readonly run: (flags: readonly string[]) => Promise<TrivyOutput>;
-  /** Throws to put the scan off; otherwise it goes on without Java archives. */
+  /** Throws to postpone the scan. If it returns, the scan continues without Java archives. */
   readonly onNoJavaIndex: () => void;
 };
 

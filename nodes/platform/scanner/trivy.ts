@@ -1,6 +1,6 @@
 /**
  * Runs Trivy as a child process. It reads each image from a temporary OCI layout, so it needs no credentials and no
- * way around the gates.
+ * exemption from pull gates.
  */
 import { execFile } from "node:child_process";
 import { existsSync } from "node:fs";
@@ -36,9 +36,9 @@ const SCAN_FLAGS = [
   "--format=json",
   "--list-all-pkgs",
 ];
-/** The SBOM has the packages. The config is refused to those who may read the report of a blocked image. */
+/** Omitted from reports: packages are in the SBOM, and a blocked image's report must not leak its config. */
 const NOT_REPORTED = ["Packages", "ImageConfig"];
-/** No scan runs during a download, so one that fails slowly must be rare. */
+/** Scans pause during a download, so a failed download of the Java index is retried rarely. */
 const JAVA_RETRY_MS = 60 * 60_000;
 
 export class Trivy implements Scanner {
@@ -47,7 +47,7 @@ export class Trivy implements Scanner {
   readonly #work: string;
   readonly #cache: string;
   readonly #telemetry: Pick<Telemetry, "log">;
-  /** The index is large, and most registries need none. */
+  /** The Java index is large, so it is downloaded only after a scan has needed it ("missed"). */
   #javaIndex: "unused" | "missed" | "used" = "unused";
   #javaRetryAtMs = 0;
 
@@ -152,7 +152,7 @@ export class Trivy implements Scanner {
     await this.#run(["image", flag], folder.path, signal);
   }
 
-  /** A database that does not say when it was built counts from when its file was written. */
+  /** Returns the database's build time, or the file's ctime if the metadata has none. */
   async #localDatabaseTime(): Promise<number | undefined> {
     try {
       const { ctimeMs } = await stat(join(this.#cache, "db", "trivy.db"));
@@ -163,7 +163,7 @@ export class Trivy implements Scanner {
     }
   }
 
-  /** Trivy runs in a folder of its own, where no `trivy.yaml` or `.trivyignore` can hide findings. */
+  /** Trivy runs in a directory of its own, where no `trivy.yaml` or `.trivyignore` can hide findings. */
   async #newFolder(): Promise<AsyncDisposable & { readonly path: string }> {
     await mkdir(this.#work, { recursive: true });
     return await mkdtempDisposable(join(this.#work, "run-"));
@@ -194,7 +194,7 @@ export class Trivy implements Scanner {
     const { dbRepository, javaDbRepository, server } = this.#config;
     return {
       TRIVY_CACHE_DIR: this.#cache,
-      // Some of what it has detected is only in its log.
+      // Trivy reports some detections only in its log.
       TRIVY_QUIET: "false",
       TRIVY_NO_PROGRESS: "true",
       TRIVY_DISABLE_TELEMETRY: "true",

@@ -1,12 +1,10 @@
 /**
- * Sends files to connections with `sendfile`, on a thread of its own, so that their bytes do not pass through this
- * process.
+ * Sends files to sockets with zero-copy `sendfile`, on a worker thread.
  *
- * A descriptor is a number, which belongs to somebody else as soon as it is closed. A thread that still sent to it
- * would put a layer into another client's answer. So the thread never sees the connection's own descriptor. It gets a
- * duplicate, which is made while the connection is open and which only the thread closes. The file is kept open until
- * the thread has answered. This side keeps another duplicate, by which it can end the connection at any time, whoever
- * has closed what.
+ * A file descriptor can be reused as soon as it is closed, and a thread that still wrote to it would put a layer into
+ * another client's response. So the thread never gets the socket's own descriptor, but a duplicate that only the thread
+ * closes. The file stays open until the thread has replied. The main thread keeps a second duplicate, with which it can
+ * shut the connection down at any time.
  */
 
 import { closeSync } from "node:fs";
@@ -20,15 +18,15 @@ import { isSendAnswer, LISTENING, type SendAnswer, type SendOrder } from "./send
 import { SEND_THREAD, SENDFILE } from "./send-thread.ts";
 
 /**
- * Files that the operating system may send at once. Each takes four file descriptors instead of two; beyond this the
- * node sends the bytes itself, and then holds buffers for every client that stops reading.
+ * Maximum concurrent `sendfile` transfers. Each takes four file descriptors instead of two. Beyond this the node copies
+ * the bytes itself, which holds buffers for every stalled client.
  */
 export const SENT_BY_SYSTEM_MAX = 1_024;
 
 const SIGNATURES = {
   dup: { arguments: ["i32"], return: "i32" },
   shutdown: { arguments: ["i32", "i32"], return: "i32" },
-  // Called by the thread, which is only started where this function exists.
+  // Only the thread calls it. It is listed here so that no thread starts if libc does not have it.
   ...SENDFILE,
 } as const;
 const BOTH_WAYS = 2;
@@ -36,7 +34,7 @@ const BOTH_WAYS = 2;
 type Asked = { readonly order: SendOrder; readonly taken: PromiseWithResolvers<boolean | undefined> };
 
 export class FileSender {
-  /** Opened when something is sent for the first time, so that a start does not wait for it. */
+  /** Loaded at the first send, to keep startup fast. */
   #library: { readonly functions: ReturnType<typeof cFunctions<typeof SIGNATURES>> } | undefined;
   readonly #asked = new Map<number, Asked>();
   #thread: Worker | undefined;
@@ -65,7 +63,7 @@ export class FileSender {
     });
   }
 
-  /** Ends a thread that has nothing to send, to give its memory back. */
+  /** Stops the thread if it is idle, to free its memory. */
   rest(): void {
     if (this.#asked.size > 0) return;
     const thread = this.#thread;
@@ -73,14 +71,14 @@ export class FileSender {
     thread?.terminate().catch(() => undefined);
   }
 
-  /** Ends the thread, and all that it is sending. */
+  /** Stops the thread, which aborts its transfers. */
   async stop(): Promise<void> {
     await this.#thread?.terminate();
   }
 
   /**
-   * Ends the connection unless it has taken everything. It is of no use then, and if the thread had not started on it,
-   * it would stay open for ever.
+   * Shuts the connection down on abort or after an incomplete send. It is unusable then, and would stay open forever if
+   * the thread had not started on it.
    */
   async #watched(
     taken: Promise<boolean | undefined>,
@@ -120,7 +118,7 @@ export class FileSender {
     return thread;
   }
 
-  /** Hands over what was asked for while the thread started. */
+  /** Posts the requests that were queued while the thread was starting. */
   #handOver(thread: Worker): void {
     if (thread !== this.#thread) return;
     this.#isListening = true;
@@ -135,7 +133,7 @@ export class FileSender {
     else taken?.reject(failureOf("sending a blob", new ThreadError(failure.code, failure.message)));
   }
 
-  /** Settles what the thread was asked for. Later orders get another thread, which may exist already. */
+  /** Settles the pending requests of a dead thread. Later requests use a new one, which may exist already. */
   #ended(thread: Worker, failure: Error): void {
     if (thread !== this.#thread) return;
     this.#thread = undefined;

@@ -1,24 +1,24 @@
 /** Messages between `FileSender` and the thread that sends for it. */
 import type { ByteSpan } from "../../../shared/oci/byte-range.ts";
 
-/** The thread's first message. Orders wait for it, because a thread that fails to start never closes their sockets. */
+/** The thread's first message. Requests wait for it, since a thread that fails to start never closes their sockets. */
 export const LISTENING = "listening";
 
 export type SendOrder = {
   readonly name: number;
   /** Descriptor of a socket: a duplicate that only the thread closes. */
   readonly connection: number;
-  /** Descriptor of the file, which stays open until the answer. */
+  /** Descriptor of the file, which stays open until the reply. */
   readonly file: number;
   readonly span: ByteSpan;
   readonly idleMs: number;
 };
 
-/** Answers one order, after the thread has closed its connection. */
+/** The reply to one request, sent after the thread has closed its socket descriptor. */
 export type SendAnswer = {
   readonly name: number;
   readonly isTaken: boolean;
-  /** Error from reading the file; not the error itself, which would lose its code on the way. */
+  /** The error from reading the file, as plain data: structured cloning would drop an Error's `code`. */
   readonly failure: { readonly code: string | undefined; readonly message: string } | undefined;
 };
 

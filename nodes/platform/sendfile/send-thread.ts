@@ -1,10 +1,10 @@
 /**
- * A thread that lets the kernel send files. `sendfile` blocks while a file is not in memory, and then this thread waits
- * instead of the node.
+ * The worker thread that calls `sendfile`. The call blocks while a file is not in the page cache, so it must not run on
+ * the main thread.
  *
- * A call that sends nothing does not say why: the connection may be full or gone, the file system may not support it,
- * or the file may have been truncated. So the next few bytes are read and written in the ordinary way, which waits for
- * a full connection and reports the other problems.
+ * `errno` is not available when a call sends nothing: the socket may be full or closed, the file system may not support
+ * the call, or the file may be truncated. So the next few bytes are sent by an ordinary read and write, which waits for
+ * a full socket to drain and reports the other problems.
  */
 import { readSync } from "node:fs";
 import { Socket } from "node:net";
@@ -16,7 +16,7 @@ import { cFunctions } from "../system/c-library.ts";
 import { codeOf } from "../system/system-error.ts";
 import { isSendOrder, LISTENING, type SendAnswer, type SendOrder } from "./send-protocol.ts";
 
-/** What to start; imported for the same reason as `WRITE_THREAD`. */
+/** The thread's entry point. Importing it puts this file into the compile cache, which saves the thread memory. */
 export const SEND_THREAD: URL = threadFile("send-thread");
 
 export const SENDFILE = { sendfile64: { arguments: ["i32", "i32", "pointer", "u64"], return: "i64" } } as const;
@@ -42,7 +42,7 @@ class Sending {
     this.#at = order.span.start;
     this.#socket = new Socket({ fd: order.connection, readable: false, writable: true });
     this.#socket.on("timeout", () => this.#socket.destroy());
-    // The answer reports a broken connection as one that has not taken everything.
+    // The reply reports a broken connection as an incomplete send.
     this.#socket.on("error", () => undefined);
     this.#socket.once("close", () => this.#answer());
   }
@@ -57,7 +57,7 @@ class Sending {
     else this.#goByHand();
   };
 
-  /** The client's idle time is limited only here: while the kernel can send, only the disk can be slow. */
+  /** The idle timeout applies only here: while `sendfile` makes progress, only the disk can be slow. */
   #goByHand(): void {
     const { file, span, idleMs } = this.#order;
     try {

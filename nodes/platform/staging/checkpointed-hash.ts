@@ -1,8 +1,8 @@
 /**
- * A hash that can go back: when a request of an upload breaks off, its bytes are cut away again, and the hash has to
- * follow. Copying the state of a native hash costs a third of a microsecond, so a copy is kept every 64 MiB. Going back
- * reads at most that much again, and a hundred gigabytes leave some thousand small copies. Hashes in WebAssembly, whose
- * state could even be saved to disk, are five times slower on every upload in order to be faster on the broken ones.
+ * A hash that can be rewound: when an upload request is interrupted, the file is truncated, and the hash has to match.
+ * Copying a native hash's state costs a third of a microsecond, so a checkpoint is kept every 64 MiB. A rewind re-reads
+ * at most that much, and 100 GB need about 1,500 small checkpoints. WebAssembly hashes, whose state could even be saved
+ * to disk, would make every upload's hashing five times slower.
  */
 import { createHash, type Hash } from "node:crypto";
 
@@ -23,7 +23,7 @@ export class CheckpointedHash {
     this.#hash = createHash(algorithm);
   }
 
-  /** Number of bytes hashed so far; the next ones follow them. */
+  /** Number of bytes hashed so far. */
   get length(): number {
     return this.#length;
   }
@@ -35,7 +35,7 @@ export class CheckpointedHash {
     this.#checkpoints.push({ length: this.#length, hash: this.#hash.copy() });
   }
 
-  /** Forgets everything beyond `length`, and perhaps some bytes before it: `this.length` tells where to continue. */
+  /** Rewinds to the last checkpoint at or before `length`. The caller resumes hashing at `this.length`. */
   rewind(length: number): void {
     if (length >= this.#length) return;
     while ((this.#checkpoints.at(-1)?.length ?? 0) > length) this.#checkpoints.pop();

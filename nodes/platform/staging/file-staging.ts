@@ -1,11 +1,9 @@
 /**
- * Bytes that are being received, as a file. `received-bytes.ts` writes them; here it is about their name, their
- * durability and their end. They are synced in parts as they come, because a disk that begins to write at the end of an
- * upload has wasted all the time before.
+ * The staging file of an incoming blob: its syncs, commit and removal. `received-bytes.ts` does the writing. The file
+ * is synced periodically, so that the disk works during the upload and not only at its end.
  *
- * A commit has an order that no power cut can turn against us: the bytes are synced, the folder is made and synced, the
- * name is put in place, and the name is synced. It replaces a file that had the name, because the new bytes were hashed
- * and the old ones may be corrupt.
+ * A commit is crash-safe: sync the file, create and sync its target directory, rename the file, and sync the directory.
+ * The rename replaces any existing file, because the new bytes were just verified and the old ones may be corrupt.
  */
 
 import { rename, rm } from "node:fs/promises";
@@ -24,20 +22,17 @@ import { usingDisk } from "../files/disk-failure.ts";
 import { syncFolder } from "../files/folders.ts";
 import { ReceivedBytes, type ReceivedBytesDeps } from "./received-bytes.ts";
 
-/**
- * Bytes after which an upload is synced while the rest is still coming in, so that its end does not wait for a sync of
- * everything.
- */
+/** A background sync starts after this many bytes, which keeps the final sync short. */
 export const UPLOAD_SYNC_BYTES = 8 * 1024 * 1024;
 /**
- * Bytes that may come in during one such sync. Without a limit, each sync on a disk that is slower than the network takes
- * longer than the last. Every other sync waits behind it, until commits stall and the node turns red.
+ * Backpressure limit on the bytes written during one background sync. Without it, each sync on a disk slower than the
+ * network takes longer than the last, and delays all others until commits stall and health checks fail.
  */
 export const UNSYNCED_BYTES_MAX = 64 * 1024 * 1024;
 
 export type FileStagingDeps = ReceivedBytesDeps & { readonly folders: BlobFolders; readonly onEnd: () => void };
 
-/** `broken`: syncing failed, and the staging can only be given up. */
+/** `broken`: a sync has failed, and the file can only be discarded. */
 type State = "open" | "broken" | "ended";
 
 export class FileStaging implements Staging {
@@ -57,7 +52,7 @@ export class FileStaging implements Staging {
   #unsyncedBytes = 0;
   #syncing: Promise<void> | undefined;
   #syncFailure: DurabilityError | undefined;
-  /** Whether the file may be longer than the size, by what a failure or an earlier process has left. */
+  /** Whether a failed write or an earlier process may have left bytes beyond `#size` in the file. */
   #mayBeLonger: boolean;
 
   /** `file` holds `size` bytes already. `onEnd` is called once, when the name is free again. */
@@ -76,7 +71,7 @@ export class FileStaging implements Staging {
   }
 
   async append(bytes: Uint8Array): Promise<void> {
-    // Nearly every chunk of a large blob is only copied, and waiting for a turn would cost more than that.
+    // Fast path: most chunks are only copied into a buffer, which costs less than taking the mutex.
     const isFree = this.#state === "open" && this.#turns.pending === 0 && !this.#isAheadOfDisk;
     if (isFree && this.#received.addAtOnce(bytes)) this.#size = this.#received.size;
     else await this.#onBytes(async () => await this.#addInPace(bytes));
@@ -102,7 +97,7 @@ export class FileStaging implements Staging {
     return await this.#onBytes(async () => await this.#received.digest(algorithm));
   }
 
-  /** Readers that have started go on after the staging has ended; none can start then. */
+  /** Reads in progress continue after a commit, discard or close; new ones throw. */
   async *read(span: ByteSpan): AsyncGenerator<Uint8Array, void> {
     this.#expectOpen();
     invariant(span.end <= this.#size, "what is read has been written");
@@ -127,11 +122,11 @@ export class FileStaging implements Staging {
         await usingDisk("the name of a blob", async () => {
           await this.#folders.prepare(digest);
           await this.#takeName(digest);
-          // Also if the name existed: it may be in the cache alone, from a process that ended before it synced.
+          // Even if the blob existed: a crashed process may have left its directory entry unsynced.
           await syncFolder(this.#folders.folderOf(digest));
         });
       } catch (cause) {
-        // Syncing is never tried again, because a second attempt would succeed and mean nothing.
+        // A failed fsync is never retried: the retry would succeed although the data is lost.
         if (cause instanceof DurabilityError) this.#state = "broken";
         throw cause;
       }
@@ -174,7 +169,7 @@ export class FileStaging implements Staging {
     if (this.#state !== "open") throw new Error(`the staging ${this.name} is ${this.#state}`);
   }
 
-  /** Runs `task` in a turn. The error of a write, perhaps from an earlier turn, becomes one of this port's errors. */
+  /** Runs `task` under the mutex, and classifies disk errors, which may come from an earlier background write. */
   async #onBytes<T>(task: () => Promise<T>): Promise<T> {
     return await this.#turn(async () => {
       try {
@@ -198,7 +193,7 @@ export class FileStaging implements Staging {
   }
 
   #written(bytes: number): void {
-    // A copy in the disk cache ends with the process, so it never has to be durable.
+    // Disk cache files do not survive a restart, so they need no sync.
     if (!isCacheName(this.name)) this.#unsyncedBytes += bytes;
     if (this.#unsyncedBytes < UPLOAD_SYNC_BYTES || this.#syncing !== undefined) return;
     this.#unsyncedBytes = 0;
@@ -207,7 +202,7 @@ export class FileStaging implements Staging {
     });
   }
 
-  /** Never rejects. The first failure is kept: the system reports it once, and a later success means nothing. */
+  /** Never rejects. Keeps the first failure, because the kernel reports a writeback error only once. */
   async #sync(): Promise<void> {
     try {
       await this.#file.handle.datasync();
@@ -215,8 +210,8 @@ export class FileStaging implements Staging {
       this.#syncFailure ??= new DurabilityError(`cannot sync the bytes of ${this.name}: ${messageOf(cause)}`, {
         cause,
       });
-      // The next process must not continue this file: its sync would succeed, and mean nothing. If the file can't be
-      // removed, there is nothing more to report: the disk is known to fail.
+      // Remove the file, so that the next process cannot resume it: its sync would succeed despite the lost data. A
+      // failure to remove it is not reported, because the disk is already known to be failing.
       await rm(this.#folders.stagingPath(this.name), { force: true }).catch(() => undefined);
     }
   }

@@ -1,10 +1,10 @@
 /**
- * The bytes of one file while they are received: they are gathered in slots, then hashed and written by a thread. The
- * first few stay in the node's own memory instead, because most blobs are small, and hashing a few kilobytes takes less
- * time than telling a thread of them.
+ * Buffers the writes to one staging file. Bytes are collected in slots (shared buffers, see `slot-pool.ts`), which a
+ * worker thread hashes and writes. A small file stays in one ordinary buffer, the head, because hashing a few kilobytes
+ * is cheaper than messaging a thread.
  *
- * Bytes that were added may not be written yet. If a write fails, the next call throws its error, and the bytes from
- * there on are gone: `size` tells how many are left.
+ * Writes are asynchronous. If one fails, the next call throws its error, and all bytes from that offset on are dropped:
+ * `size` is the length that remains.
  */
 import { hash } from "node:crypto";
 import type { FileHandle } from "node:fs/promises";
@@ -16,7 +16,7 @@ import { copyOf, RecentSlots } from "./recent-slots.ts";
 import type { Filler, Slot, SlotPool } from "./slot-pool.ts";
 import type { WriteLane, WriteLanes } from "./write-lanes.ts";
 
-/** Size up to which a file is hashed without a thread. Less than one read brings, so large ones are not gathered first. */
+/** Files up to this size are hashed on the main thread. It is below one socket read, so large files skip the head. */
 export const UPLOAD_HEAD_BYTES_MAX = 32 * 1024;
 
 export type ReceivedBytesDeps = { readonly slots: SlotPool; readonly lanes: WriteLanes };
@@ -31,7 +31,7 @@ export class ReceivedBytes implements Filler {
   readonly #deps: ReceivedBytesDeps;
   readonly #listener: ReceivedBytesListener;
   #size: number;
-  /** Copies of all bytes, while they are few; `undefined` when only the file has them. */
+  /** The entire content while the file is small; `undefined` afterwards, and for a resumed file. */
   #head: Buffer | undefined;
   /** Number of bytes of the head that are in the file. */
   #headWritten = 0;
@@ -42,7 +42,7 @@ export class ReceivedBytes implements Filler {
   readonly #underWay = new Set<Promise<void>>();
   readonly #recent: RecentSlots;
   #failure: { readonly cause: unknown; readonly size: number } | undefined;
-  /** Number up to which all bytes are in the file, unless they are in memory. */
+  /** Offset up to which the file is written. Unused while `#head` holds the content. */
   #writtenTo: number;
 
   /** `handle` holds `size` bytes already. */
@@ -62,7 +62,7 @@ export class ReceivedBytes implements Filler {
 
   readonly filledBytes = (): number => this.#size;
 
-  /** Copies `bytes`. Waits while too many are on their way. @throws the error of an earlier write. */
+  /** Copies `bytes`. Waits while too many writes are in flight. @throws the error of an earlier write. */
   async add(bytes: Uint8Array): Promise<void> {
     await this.#expectValid();
     if (this.#head !== undefined && this.#size + bytes.length <= UPLOAD_HEAD_BYTES_MAX) {
@@ -74,7 +74,7 @@ export class ReceivedBytes implements Filler {
     await this.#fill(bytes);
   }
 
-  /** Like `add`, if there is nothing to wait for and no error to report. @returns whether it took the bytes. */
+  /** Synchronous `add`. Returns false, without copying, if it would have to wait or report an error. */
   addAtOnce(bytes: Uint8Array): boolean {
     const fits = this.#filled + bytes.length <= UPLOAD_SLOT_BYTES;
     if (this.#slot === undefined || !fits || this.#failure !== undefined) return false;
@@ -91,9 +91,8 @@ export class ReceivedBytes implements Filler {
   }
 
   /**
-   * Resolves when the first `end` bytes are in the file. Others may be added meanwhile, because a reader that follows
-   * closely must not hold up what it reads. Gathered bytes are sent when nothing else is on its way.
-   * @throws the error of a write.
+   * Resolves when the first `end` bytes are in the file. Does not block `add`, so that a reader cannot slow the writer.
+   * Flushes a partly filled slot if no write is in flight. @throws the error of a write.
    */
   async reach(end: number): Promise<void> {
     await this.#writeHead();
@@ -106,9 +105,8 @@ export class ReceivedBytes implements Filler {
   }
 
   /**
-   * Copies bytes from offset `at` on that are still in memory, at most as many as fit into `target`. It may copy fewer
-   * than there are. Bytes that are not here are in the file, or soon will be.
-   * @returns how many.
+   * Copies bytes from offset `at` that are still in memory into `target`, possibly fewer than are available. All other
+   * bytes are in the file, or soon will be. @returns the number copied.
    */
   copyRecent(target: Buffer, at: number): number {
     this.#recent.follow();
@@ -137,7 +135,7 @@ export class ReceivedBytes implements Filler {
     this.#lane?.rewind(size);
   }
 
-  /** Releases the thread. Waits for what is on its way, and does not report errors. */
+  /** Waits for the writes in flight, ignoring their errors, and releases the worker thread. */
   async close(): Promise<void> {
     this.send();
     await this.#allWritten();
@@ -146,7 +144,7 @@ export class ReceivedBytes implements Filler {
     this.#lane = undefined;
   }
 
-  /** Sends what was gathered to the thread, if there is anything. */
+  /** Passes the current slot, if any, to the worker thread. */
   readonly send = (): void => {
     const [slot, bytes] = [this.#slot, this.#filled];
     if (slot === undefined) return;
@@ -163,9 +161,9 @@ export class ReceivedBytes implements Filler {
     }
   }
 
-  /** Copies as many bytes as fit into the slot that is being filled, and sends it when it is full. @returns how many. */
+  /** Copies as many bytes as fit into the current slot, and flushes it when it is full. @returns the number copied. */
   #copyTo(slot: Slot, bytes: Uint8Array): number {
-    // `set` copies shared memory byte by byte, because another thread might be reading it.
+    // Not `set`, which copies shared memory byte by byte, because another thread might be reading it.
     const copied = bufferOf(bytes).copy(slot.bytes, this.#filled);
     this.#filled += copied;
     this.#size += copied;
@@ -179,7 +177,7 @@ export class ReceivedBytes implements Filler {
     return await this.#deps.slots.take();
   }
 
-  /** The caller has to fill the slot before it waits for anything, because from now on a reader may have it sent. */
+  /** The caller must copy into the slot before its next `await`, because from now on a reader may flush it. */
   #begin(slot: Slot): Slot {
     this.#slot = slot;
     this.#deps.slots.watch(this);
@@ -201,7 +199,7 @@ export class ReceivedBytes implements Filler {
   }
 
   #openLane(): WriteLane {
-    // The writes that were lost with a thread have to be reported before another thread writes behind them.
+    // Writes lost with a dead thread must be reported before a new thread writes past them.
     const isSettled = this.#underWay.size === 0 && this.#failure === undefined;
     if (isSettled && this.#lane?.hasEnded() === true) this.#lane = undefined;
     this.#lane ??= this.#deps.lanes.open(this.#handle.fd);
@@ -211,13 +209,13 @@ export class ReceivedBytes implements Filler {
   async #leaveMemory(): Promise<void> {
     if (this.#head === undefined) return;
     const slot = await this.#takeSlot();
-    // Nothing waits between here and the copy, so a reader finds the bytes in memory until they are on their way.
+    // No `await` between here and the copy, so that a reader always finds the bytes in the head or in a slot.
     this.#begin(slot);
     const head = this.#head;
     this.#head = undefined;
     this.#size = this.#headWritten;
     this.#writtenTo = this.#headWritten;
-    // Bytes that are already in the file are read from there when the digest is asked for.
+    // The thread reads back any bytes that are already in the file when it computes the digest.
     await this.#fill(head.subarray(this.#headWritten));
   }
 
@@ -225,14 +223,14 @@ export class ReceivedBytes implements Filler {
     const head = this.#head;
     if (head === undefined) return;
     while (this.#headWritten < head.length) {
-      // Several readers may wait for the same bytes. Each writes them to their place, and they count once.
+      // Concurrent readers may write the same bytes. That is harmless, because the writes are positional.
       const from = this.#headWritten;
       const { bytesWritten } = await this.#handle.write(head, from, head.length - from, from);
       this.#headWritten = Math.max(this.#headWritten, from + bytesWritten);
     }
   }
 
-  /** @throws the error of a write, once; the bytes from there on are gone then. */
+  /** Throws the error of a failed write, once, and drops all bytes from its offset on. */
   async #expectValid(): Promise<void> {
     if (this.#failure === undefined) return;
     this.#dropSlot();

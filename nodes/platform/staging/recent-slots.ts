@@ -1,11 +1,9 @@
 /**
- * The latest bytes of one file that are still in slots, for readers that follow closely. A blob that is pulled through
- * this node is sent on while it arrives. From here its reader gets the bytes without waiting for the thread that writes
- * them, and without the file system.
+ * Serves the newest bytes of a staging file from its slots (shared write buffers). A blob that is pulled through this
+ * node is forwarded while it arrives, so its reader need not wait for the write or read the file.
  *
- * A slot that is on its way to the thread is here anyway. A few written ones are kept for a reader that is a little
- * behind, but only while somebody reads at all and the pool has plenty: slots are for everybody, and a kept one helps
- * only one file.
+ * Slots that are being written are always available. A few written ones are kept for a reader that lags slightly, but
+ * only if the file has a reader and the pool is mostly free, because all uploads share the pool.
  */
 import { bufferOf } from "../../../shared/encoding/bytes.ts";
 import { invariant } from "../../../shared/invariant.ts";
@@ -20,7 +18,7 @@ type Piece = { readonly slot: Slot; readonly start: number; readonly end: number
 
 export class RecentSlots {
   readonly #pool: SlotPool;
-  /** In the order of their places in the file. */
+  /** Ordered by file offset. */
   #pieces: readonly Piece[] = [];
   #isFollowed = false;
 
@@ -33,7 +31,7 @@ export class RecentSlots {
     this.#pieces = [...this.#pieces, { slot, start, end, isWritten: false }];
   }
 
-  /** The slot was written, and nobody else uses it. */
+  /** The worker thread has finished with the slot, so it is kept for readers or released. */
   written(slot: Slot): void {
     const piece = this.#pieces.find((other) => other.slot === slot);
     invariant(piece !== undefined, "what was written was sent");
@@ -48,12 +46,12 @@ export class RecentSlots {
     this.#giveBack(this.#pieces.filter((other) => other.slot === slot));
   }
 
-  /** Gives back the slots that were kept. Those on their way come back by themselves. */
+  /** Releases the written slots. Those in flight are released when their writes finish. */
   forget(): void {
     this.#giveBack(this.#pieces.filter(({ isWritten }) => isWritten));
   }
 
-  /** Somebody reads while bytes arrive: from now on some slots are kept. */
+  /** Records that the file has a reader, so that some written slots are kept from now on. */
   follow(): void {
     this.#isFollowed = true;
   }

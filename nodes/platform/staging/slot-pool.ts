@@ -1,20 +1,19 @@
 /**
- * Shared memory that the node's own thread fills and a writing thread empties, a mebibyte at a time. So no byte is
- * copied between them, and a message costs next to nothing for what it moves. The number of slots is limited: an upload
- * that finds none waits, and so does its client. Slots are reused, and freed only together with the threads: each that
- * has seen one holds on to it.
+ * A pool of slots: shared buffers of 1 MiB that the main thread fills and a worker thread writes, with no copy between
+ * the threads. The pool is bounded: an upload that finds no free slot waits, which applies backpressure to its client.
+ * Slots are freed only together with the threads, because each thread references those it has seen.
  *
- * A slow client could hold a partly filled slot for as long as it likes. So whoever fills one registers here, and is
- * told to send it on when nothing was added for a moment.
+ * A slow client could hold a partly filled slot indefinitely. So writers register here, and the pool flushes the slot
+ * of one that has been idle for a few milliseconds.
  */
 import { invariant } from "../../../shared/invariant.ts";
 import { UPLOAD_SLOT_BYTES, UPLOAD_SLOTS_MAX } from "../../../shared/limits.ts";
 
 export type Slot = { readonly name: number; readonly memory: SharedArrayBuffer; readonly bytes: Uint8Array };
 
-/** Holder of a slot that is partly filled. */
+/** A writer that holds a partly filled slot. */
 export type Filler = {
-  /** Returns a number that rises with each byte. */
+  /** Returns the total bytes added so far, to detect progress. */
   readonly filledBytes: () => number;
   readonly send: () => void;
 };
@@ -24,7 +23,7 @@ const IDLE_CHECK_MS = 5;
 export class SlotPool {
   readonly #spare: Slot[] = [];
   readonly #waiting: ((slot: Slot) => void)[] = [];
-  /** Fillers, with what each had filled at the last check. */
+  /** Each registered writer, with its byte count at the last idle check. */
   readonly #filling = new Map<Filler, number>();
   #made = 0;
   #inUse = 0;
@@ -34,7 +33,7 @@ export class SlotPool {
     return this.#inUse;
   }
 
-  /** Resolves with a free slot. Callers that have to wait get theirs in turn. */
+  /** Resolves with a free slot. Waiting callers are served in FIFO order. */
   async take(): Promise<Slot> {
     const spare = this.#spare.pop();
     if (spare !== undefined) {
@@ -58,12 +57,12 @@ export class SlotPool {
     this.#spare.push(slot);
   }
 
-  /** Forgets the slots that are not in use. The threads that have seen them must end too. */
+  /** Drops the free slots. Their memory is freed only once the worker threads have stopped too. */
   dropSpares(): void {
     this.#spare.length = 0;
   }
 
-  /** From now on `filler` is told to send what it has when it adds nothing for a moment. */
+  /** Registers a writer, whose slot is flushed when it goes idle. */
   watch(filler: Filler): void {
     this.#filling.set(filler, filler.filledBytes());
     this.#timer ??= setInterval(() => this.#sendIdle(), IDLE_CHECK_MS).unref();

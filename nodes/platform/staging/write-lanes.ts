@@ -1,10 +1,9 @@
 /**
- * The threads that hash and write, as the disk sees them. Each file that is being received is a *lane*: one thread
- * handles it from start to end, so that its bytes are written and hashed in order without a lock. Threads are started
- * when there is work for them, because most nodes are idle most of the time.
+ * The pool of worker threads that hash and write staging files. A *lane* binds one file to one thread, so that its
+ * bytes are written and hashed in order without a lock. Threads start on demand, because most nodes are idle most of
+ * the time.
  *
- * A thread that ends on its own takes its lanes with it: everything that they were asked for fails, and so does
- * everything that they are asked for later. A lane that is opened after that gets a new thread.
+ * If a thread dies, all pending and later requests of its lanes fail. A lane opened afterwards gets a new thread.
  */
 import { availableParallelism } from "node:os";
 import { Worker } from "node:worker_threads";
@@ -22,7 +21,7 @@ type Asked = PromiseWithResolvers<string>;
 class Thread {
   readonly #worker = new Worker(WRITE_THREAD);
   readonly #knownSlots = new Set<number>();
-  /** Requests without an answer, by lane and in order. */
+  /** Requests that await a reply, by lane and in order. */
   readonly #asked = new Map<number, Asked[]>();
   #failure: Error | undefined;
   lanes = 0;
@@ -89,17 +88,17 @@ function failureOf(cause: unknown): Error {
   return new Error("a writing thread failed", { cause });
 }
 
-/** One file, handled by one thread. Orders are carried out in the order in which they are given. */
+/** One file, handled by one thread, which executes its requests in order. */
 export type WriteLane = {
   /** Writes and hashes the first `bytes` of `slot`. @throws {ThreadError} */
   readonly write: (slot: Slot, bytes: number, position: number) => Promise<void>;
-  /** Returns the hex digest of the first `length` bytes. Nothing else may be ordered meanwhile. @throws {ThreadError} */
+  /** Returns the hex digest of the first `length` bytes. No other request may overlap it. @throws {ThreadError} */
   readonly digest: (algorithm: DigestAlgorithm, length: number) => Promise<string>;
-  /** Must be called after a cut, and after a write that failed, before anything else. */
+  /** Must be the first call after a truncation or a failed write. */
   readonly rewind: (length: number) => void;
   /** Reports whether the thread has ended, so that every request fails. */
   readonly hasEnded: () => boolean;
-  /** Nothing may be under way. The file stays open. */
+  /** No request may be in flight. The file stays open. */
   readonly close: () => void;
 };
 
@@ -130,14 +129,14 @@ export class WriteLanes {
     };
   }
 
-  /** Ends the threads to give their memory back, unless a lane is open. @returns whether it did. */
+  /** Stops the threads to free their memory, unless a lane is open. @returns whether they were stopped. */
   rest(): boolean {
     if (this.#threads.some(({ lanes }) => lanes > 0)) return false;
     this.stop().catch(() => undefined);
     return true;
   }
 
-  /** Ends the threads. Nothing may be under way. */
+  /** Stops the threads. No request may be in flight. */
   async stop(): Promise<void> {
     const threads = this.#threads;
     this.#threads = [];

@@ -1,4 +1,4 @@
-/** Messages between a disk and the threads that hash and write for it. Slots are memory that both see. */
+/** Messages of the threads that hash and write staging files. A slot is a shared buffer; a lane is one file. */
 import type { DigestAlgorithm } from "../../../shared/oci/digest.ts";
 
 export type Order =
@@ -12,12 +12,12 @@ export type Order =
       readonly bytes: number;
       readonly position: number;
     }
-  /** Forgets everything beyond `length`, and that a write has failed. */
+  /** Rewinds the hashes to `length`, and clears any write error. */
   | { readonly kind: "rewind"; readonly lane: number; readonly length: number }
   | { readonly kind: "digest"; readonly lane: number; readonly algorithm: DigestAlgorithm; readonly length: number }
   | { readonly kind: "close"; readonly lane: number };
 
-/** Answers each write and each digest, in their order. `code` and `message` describe a failure. */
+/** The reply to a write or digest request, in request order. `code` and `message` describe a failure. */
 export type Answer = {
   readonly lane: number;
   readonly hex?: string;

@@ -1,12 +1,11 @@
 /**
- * A thread that hashes and writes what the node's own thread has received. It carries out its orders one after another,
- * with blocking calls: it has nothing else to do, and a blocking call costs a fraction of an asynchronous one.
+ * The worker thread that hashes and writes staging files. Each open file is a lane, and data arrives in slots (shared
+ * buffers). Requests run sequentially with blocking calls, which cost a fraction of asynchronous ones.
  *
- * What a file held before, and what a rewind took from a hash, is read again in small parts, one with each write and
- * the rest when the digest is asked for. Reading a gibibyte at once would keep everybody else waiting for seconds.
+ * After a resume or a rewind the hash is behind the file. It catches up in small reads, one with each write and the
+ * rest when the digest is requested: reading a gibibyte at once would block the other lanes for seconds.
  *
- * After a write that failed, the lane refuses everything until it is rewound, because bytes behind a hole are
- * worthless.
+ * After a failed write, the lane rejects all requests until it is rewound, because the file would have a hole.
  */
 import { readSync, writeSync } from "node:fs";
 import { parentPort } from "node:worker_threads";
@@ -19,7 +18,7 @@ import { CheckpointedHash } from "./checkpointed-hash.ts";
 import { type Answer, isOrder, type Order } from "./write-protocol.ts";
 
 /**
- * What to start. Importing it puts this file into the compile cache; a thread that does not find it there loads the type
+ * The thread's entry point. Importing it puts this file into the compile cache; without that, the thread loads the type
  * stripper, which takes 20 MiB.
  */
 export const WRITE_THREAD: URL = threadFile("write-thread");
@@ -30,7 +29,7 @@ type Lane = {
   failure: Error | undefined;
 };
 
-/** Bytes that are read again at a time: more than one write brings, so that a hash that is behind catches up. */
+/** Size of a catch-up read. It is larger than one write, so that a lagging hash gains on the file. */
 const READ_BYTES = 2 * 1024 * 1024;
 /**
  * Bytes per system call. Measured on Linux 6.18 with ext4: writing a gibibyte takes 1.0 to 2.0 s in the kernel with a
@@ -43,7 +42,7 @@ class WriteThread {
   readonly #lanes = new Map<number, Lane>();
   readonly #spare = Buffer.allocUnsafeSlow(READ_BYTES);
 
-  /** Returns `undefined` when there is no answer, or not yet: a digest that needs more reading is ordered again. */
+  /** Returns `undefined` if the request has no reply, or is a digest that needs more reading and must be requeued. */
   execute(order: Order): Answer | undefined {
     switch (order.kind) {
       case "slot":

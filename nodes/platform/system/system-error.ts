@@ -4,7 +4,7 @@ export function codeOf(error: unknown): string | undefined {
   return typeof error.code === "string" ? error.code : undefined;
 }
 
-/** Resolves with `undefined` when `action` fails because its file or folder does not exist. */
+/** Resolves with `undefined` when `action` fails because its file or directory does not exist. */
 export async function unlessMissing<Value>(action: Promise<Value>): Promise<Value | undefined> {
   try {
     return await action;
@@ -14,7 +14,7 @@ export async function unlessMissing<Value>(action: Promise<Value>): Promise<Valu
   }
 }
 
-/** An error of the system that a thread has met, put together again: on its way here it would have lost its code. */
+/** A worker thread's system error, rebuilt from plain data, because structured cloning would drop its `code`. */
 export class ThreadError extends Error {
   override readonly name = "ThreadError";
   readonly code: string | undefined;

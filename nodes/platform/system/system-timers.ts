@@ -1,7 +1,7 @@
 /**
- * The timers port on top of one native timeout. Node's own timers break the port's order law: they are kept in one list
- * for each duration, and after a pause a whole list runs before the next, so a timer due at 19 ms can run before one
- * due at 15. They also fire up to a millisecond early, and treat a delay beyond 2^31 - 1 ms as 1 ms.
+ * The timers port on top of one native timeout. Node's own timers do not always fire in order: they are kept in one
+ * list for each duration, and after a pause a whole list runs before the next, so a timer due at 19 ms can run before
+ * one due at 15. They also fire up to a millisecond early, and treat a delay beyond 2^31 - 1 ms as 1 ms.
  *
  * No timer here keeps the process alive: a running node has its listeners for that, and a stopped one must end at once.
  */
@@ -17,13 +17,13 @@ export class SystemTimers implements Timers {
   readonly #timerQueue = new TimerQueue<() => void>();
   /** Cancels the native timer that will run `#wake`. */
   #disarm: () => void = () => undefined;
-  /** From the first call of `yieldIfDue` in this turn of the event loop. All loops share it, and pause together. */
+  /** The time slice that began at this event loop iteration's first `yieldIfDue`. All callers share it. */
   #turn: { readonly dueMs: number; readonly ended: Promise<void> } | undefined;
 
   readonly after = (delayMs: number, callback: () => void): Timer => {
     const entry = this.#timerQueue.add(performance.now() + Math.max(0, delayMs), callback);
     if (this.#timerQueue.first === entry) this.#arm();
-    // The native timer stays armed, because waking once in vain is cheaper than arming it again at every cancel.
+    // The native timer stays armed, because one spurious wake-up is cheaper than arming it again at every cancel.
     return { cancel: () => void this.#timerQueue.remove(entry) };
   };
 

@@ -1,7 +1,7 @@
 /**
  * The log, written by pino: one JSON object per line. What clients send ends up in logs, and logs end up on terminals,
  * so no line contains a character that a terminal or an editor acts on. JSON already escapes the first 32 characters.
- * The rest (delete, the second set of controls with its one-byte escape sequence, line separators, and the marks that
+ * The rest (delete, the C1 controls with their one-byte escape sequence, line separators, and the marks that
  * reorder text) are escaped here, in the same notation, so that the line parses to the same values.
  */
 import { type Logger, pino, stdSerializers } from "pino";
@@ -21,7 +21,7 @@ export type Log = {
   readonly log: Telemetry["log"];
   /** A log whose lines carry `fields` as well. */
   readonly with: (fields: LogFields) => Log;
-  /** Writes out what is buffered before it returns. A process calls it last. */
+  /** Writes buffered lines synchronously. Call it just before the process exits. */
   readonly flush: () => void;
 };
 

@@ -9,7 +9,7 @@ export type Page = { readonly contentType: string; readonly body: string };
 
 type EventLoopDelay = ReturnType<typeof monitorEventLoopDelay>;
 
-/** Each sample wakes the process, which takes 0.3 s of processor time a minute. Rarer samples would miss short pauses. */
+/** Each sample wakes the process, which takes 0.3 s of CPU time a minute. Rarer samples would miss short pauses. */
 const EVENT_LOOP_RESOLUTION_MS = 10;
 const NEVER_MS = 2 ** 31 - 1;
 const NANOSECONDS_PER_MS = 1e6;
@@ -25,7 +25,7 @@ export class Metrics implements Omit<Telemetry, "log"> {
   readonly #counters = new Map<string, Counter>();
   readonly #gauges = new Map<string, Gauge>();
   readonly #histograms = new Map<string, Histogram>();
-  /** Made only to be enabled: Node aborts if it lists its handles just after collecting one that never was. */
+  /** Created lazily: Node aborts if it lists its handles just after collecting a monitor that was never enabled. */
   #eventLoop: EventLoopDelay | undefined;
 
   constructor() {
@@ -53,7 +53,7 @@ export class Metrics implements Omit<Telemetry, "log"> {
 
   /** Returns the page that Prometheus reads, in its text format. */
   async render(): Promise<Page> {
-    // These start observers that cannot be stopped, so a node that nobody scrapes goes without.
+    // Process metrics start observers that cannot be stopped, so they are added only at the first scrape.
     this.#eventLoop ??= this.#addProcessMetrics();
     this.#setEventLoopGauges(this.#eventLoop);
     const body = (await this.#registry.metrics()).replaceAll(MISNAMED_GAUGES, "$1 untyped");

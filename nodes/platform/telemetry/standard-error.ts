@@ -1,10 +1,10 @@
 /**
- * Writes lines to standard error, which may be a file on a full disk, or a pipe that nobody reads. Neither may block
- * the node or end it, so lines wait for a while, and beyond a limit they are dropped. Pino's own destination throws the
- * errors of the system, and its flush tries again for ever.
+ * Writes lines to standard error, which may be a file on a full disk, or an unread pipe. Neither may block or crash the
+ * node, so lines are buffered up to a limit, and dropped beyond it. Pino's own destination throws system errors, and
+ * its flush retries forever.
  *
- * Writes go through libuv's thread pool, which a disk that hangs takes whole, just when the log matters. So an error is
- * handed to the pool only once that has answered. Until then, threads of their own write the lines.
+ * Writes go through libuv's thread pool, which a hung disk can exhaust just when the log matters. So an error line
+ * first probes the pool. While the probe is pending, short-lived worker threads write the lines instead.
  */
 import { fstat, write, writeSync } from "node:fs";
 import { Worker } from "node:worker_threads";
@@ -16,7 +16,7 @@ const RETRY_MS = 100;
 const WAITING_LENGTH_MAX = 16 * 1024 * 1024;
 /** Maximum duration of the last flush, because the process has to end. */
 const FLUSH_MS_MAX = 200;
-/** Bytes that a pipe takes whole or not at all (PIPE_BUF), so that no line is cut in half when a process ends. */
+/** Pipe writes up to this size are atomic (PIPE_BUF), so no line is truncated when the process exits. */
 const PIECE_BYTES = 4096;
 const ERROR_LINE = '{"level":"error"';
 const POOL_WAIT_MS = 1_000;
@@ -24,11 +24,11 @@ const WRITE_LINES = `process.getBuiltinModule("fs").writeFileSync(${STANDARD_ERR
 
 export class StandardError {
   #lines = "";
-  /** Lines that are being written. The system has been given the first `#writing` bytes. */
+  /** Bytes taken from `#lines` and not yet written. The first `#inFlightBytes` of them are being written. */
   #rest = Buffer.alloc(0);
   #writing = 0;
   #retry: NodeJS.Timeout | undefined;
-  /** Runs while the pool has not answered. */
+  /** Runs while the probe of the thread pool is pending. */
   #bypassing: NodeJS.Timeout | undefined;
   #hasThread = false;
 
@@ -36,11 +36,11 @@ export class StandardError {
     if (this.#lines.length >= WAITING_LENGTH_MAX) return;
     this.#lines += line;
     if (line.startsWith(ERROR_LINE) && this.#bypassing === undefined) this.#askPool();
-    // Lines that are logged in one turn are written together, and can still be flushed.
+    // Deferred, so that the lines of one event loop iteration share a write, and `flush` can still take them.
     if (this.#writing === 0) setImmediate(() => this.#go());
   }
 
-  /** Writes out everything before it returns, unless the system refuses it for too long. */
+  /** Writes all buffered lines synchronously, retrying EAGAIN for up to `FLUSH_MS_MAX`. */
   flush(): void {
     let left = Buffer.concat([this.#rest.subarray(this.#writing), Buffer.from(this.#lines)]);
     this.#lines = "";
@@ -84,7 +84,7 @@ export class StandardError {
       this.#lines = "";
     }
     if (this.#rest.length === 0) return;
-    // Whole lines if possible, so that those of a thread do not land inside one.
+    // End at a newline if possible, so that a worker thread's output does not land inside a line.
     const wholeLines = this.#rest.lastIndexOf("\n", PIECE_BYTES - 1) + 1;
     this.#writing = wholeLines > 0 ? wholeLines : Math.min(this.#rest.length, PIECE_BYTES);
     write(STANDARD_ERROR, this.#rest, 0, this.#writing, null, (error, written) => {

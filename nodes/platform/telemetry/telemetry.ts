@@ -3,8 +3,8 @@ import type { Log } from "./log.ts";
 import type { Metrics } from "./metrics.ts";
 
 /**
- * Makes the telemetry port of a log and metrics. The port promises not to fail, but metrics can, when a label is
- * unknown or a value is not a number. That is a mistake of ours, and no reason to fail a push, so it is logged.
+ * Combines a log and metrics into the telemetry port, which must never throw. Metrics do throw on an unknown label or a
+ * non-numeric value. Such a bug is no reason to fail a push, so it is only logged.
  */
 export function telemetryOf(log: Log, metrics: Metrics): Telemetry {
   const told = (metric: string, tell: () => void): void => {

@@ -30,7 +30,7 @@ export async function createAuthority(days: number): Promise<Issued> {
   const keys = await subtle.generateKey(ALGORITHM, true, ["sign", "verify"]);
   const identifier = await SubjectKeyIdentifierExtension.create(keys.publicKey);
   const certificate = await X509CertificateGenerator.createSelfSigned({
-    // Unique, so that an old and a new authority can be told apart in one file.
+    // Unique, so that an old and a new CA can be told apart in one file.
     name: [{ CN: [`Meridian CA ${identifier.keyId.slice(0, 8)}`] }],
     ...validity(days),
     keys,
@@ -44,7 +44,7 @@ export async function createAuthority(days: number): Promise<Issued> {
   return issued(certificate, KeyObject.from(keys.privateKey));
 }
 
-/** Issues one certificate for both listeners of a node. @throws when `authority` cannot sign. */
+/** Issues one certificate for both listeners of a node. @throws when `ca` cannot sign. */
 export async function issueNodeCertificate(
   authority: TlsMaterial,
   { node, hosts, days }: NodeSubject,
@@ -77,21 +77,21 @@ export async function issueNodeCertificate(
   return issued(certificate, KeyObject.from(keys.privateKey));
 }
 
-/** Returns the DNS names and IP addresses of a certificate, each in one spelling. @throws when it is none. */
+/** Returns the leaf's DNS and IP subject alternative names, in lower case. @throws when `pem` is no certificate. */
 export function hostsOf(pem: string): readonly string[] {
   const [leaf] = leafFirst(certificatesIn(pem, "it"));
   const names = new X509Certificate(leaf.toString()).getExtension(SubjectAlternativeNameExtension)?.names.items ?? [];
   return names.filter(({ type }) => type === "dns" || type === "ip").map(({ value }) => value.toLowerCase());
 }
 
-/** An operator's own authority may have an RSA key, or another curve. */
+/** An operator's own CA may have an RSA key, or another curve. */
 function signingAlgorithmOf(key: KeyObject) {
   const { kty, crv = "" } = key.export({ format: "jwk" });
   if (kty === "RSA") return { name: "RSASSA-PKCS1-v1_5", hash: ALGORITHM.hash };
   return kty === "EC" ? { ...ALGORITHM, namedCurve: crv } : { name: crv };
 }
 
-/** Begins a day ago, for machines whose clocks are behind. */
+/** Backdates the certificate by a day, to tolerate clock skew. */
 function validity(days: number, latestMs = Infinity): { readonly notBefore: Date; readonly notAfter: Date } {
   return {
     notBefore: new Date(Date.now() - DAY_MS),

@@ -1,7 +1,7 @@
 /**
- * A certificate that follows its files. They are polled and compared by content: a file watcher misses the swapped
- * symbolic links of Kubernetes and certbot. Files that do not fit together, as in the middle of a renewal, leave the
- * last good certificate in use. So does a certificate that is not valid now, for as long as the one in use is.
+ * Reloads a certificate when its files change. They are polled and compared by content: a file watcher misses the
+ * symlink swaps of Kubernetes and certbot. If key and certificate do not match, as during a renewal, the last good
+ * certificate stays in use. An expired or not yet valid certificate never replaces a valid one.
  */
 import { isDeepStrictEqual } from "node:util";
 import type { CertificateJson } from "../../../shared/api/cluster.ts";
@@ -27,7 +27,7 @@ export class CertificateFiles implements TlsSource {
   readonly #deps: CertificateFilesDeps;
   readonly #listeners: ((options: TlsOptions) => void)[] = [];
   readonly #timer: NodeJS.Timeout;
-  /** The files as they were read for `#loaded`. */
+  /** The raw file contents from which `#loaded` was parsed. */
   #read: TlsMaterial;
   #loaded: CheckedMaterial;
   #lastProblem: string | undefined;
@@ -106,7 +106,7 @@ export class CertificateFiles implements TlsSource {
   }
 }
 
-/** Returns when all certificates are valid that every handshake needs. */
+/** Returns the period in which the leaf and all required CAs are valid. */
 function validityOf(dates: readonly CertificateDates[]): Pick<CertificateDates, "startMs" | "expiryMs"> {
   const needed = dates.filter(({ role }) => role !== "optional-ca");
   return {

@@ -1,4 +1,4 @@
-/** A folder of `NAME.crt` and `NAME.key` files, where NAME is `ca` or a node. */
+/** A directory of `NAME.crt` and `NAME.key` files, where NAME is `ca` or a node. */
 import { mkdir, rename, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 

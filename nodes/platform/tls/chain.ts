@@ -21,7 +21,7 @@ export function certificatesIn(pem: string, file: string): Chain {
   }
 }
 
-/** The leaf is the certificate of `key`, or else the first that is no CA's. A chain that it does not begin is reversed. */
+/** Puts the leaf first: the certificate of `key`, or else the first non-CA. If it has to move, the rest is reversed. */
 export function leafFirst(all: Chain, key?: KeyObject): Chain {
   const leaf = all.find((one) => (key === undefined ? !one.ca : one.checkPrivateKey(key))) ?? all[0];
   return leaf === all[0] ? all : [leaf, ...all.filter((one) => one !== leaf).toReversed()];
@@ -40,7 +40,7 @@ export function registryDates(chain: Chain): readonly CertificateDates[] {
   return [datesOf(leaf, "registry", "leaf"), ...cas];
 }
 
-/** Returns the dates that matter to peers that trust `anchors`; `undefined` if none of those vouches for the leaf. */
+/** Returns the validity dates along the longest-lived path from the leaf to a trust anchor; `undefined` if none. */
 export function peerDates(chain: Chain, anchors: Chain): readonly CertificateDates[] | undefined {
   const [leaf, ...issuers] = pathIn(chain);
   const ways = [leaf, ...issuers].flatMap((link, index) => {
@@ -67,7 +67,7 @@ function isSelfSigned(certificate: X509Certificate): boolean {
   return certificate.verify(certificate.publicKey);
 }
 
-/** Such an intermediate needs no warning of its own, because the leaf's renewal brings a new chain. */
+/** An intermediate that outlives the leaf needs no expiry warning, because renewing the leaf brings a new chain. */
 function outlives(ca: X509Certificate, leaf: X509Certificate): boolean {
   return expiryMsOf(ca) > expiryMsOf(leaf) && ca.validFromDate.getTime() <= Date.now();
 }

@@ -14,12 +14,12 @@ export type TlsFiles = { readonly certFile: string; readonly keyFile: string; re
 export const SERVER_AND_CLIENT_AUTH = ["1.3.6.1.5.5.7.3.1", "1.3.6.1.5.5.7.3.2"] as const;
 
 export type CheckedMaterial = {
-  /** With the leaf first, which OpenSSL requires. */
+  /** The chain is reordered to begin with the leaf, which OpenSSL requires. */
   readonly material: TlsMaterial;
   readonly dates: readonly CertificateDates[];
 };
 
-/** `node` is given for mutual TLS. @throws with a message that names the file. */
+/** For mutual TLS, `node` is the name that the certificate must have. @throws with a message that names the file. */
 export function checkMaterial(given: TlsMaterial, files: TlsFiles, node?: string): CheckedMaterial {
   const all = certificatesIn(given.cert, files.certFile);
   const key = privateKeyIn(given.key, files.keyFile);

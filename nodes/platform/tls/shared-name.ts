@@ -2,7 +2,7 @@ import { isIP } from "node:net";
 import type { NodeConfig } from "../../../shared/config/config.ts";
 import { certificatesIn, leafFirst } from "./chain.ts";
 
-/** Says what to do if clients would refuse the certificate `pem` under `advertise.shared`. */
+/** Returns a warning if the certificate `pem` is not valid for the host of `advertise.shared`. */
 export function sharedNameWarning({ node, advertise, tls }: NodeConfig, pem: string): string | undefined {
   if (advertise.shared === undefined || tls === undefined) return undefined;
   const host = new URL(advertise.shared).hostname.replaceAll(/[[\]]/g, "");

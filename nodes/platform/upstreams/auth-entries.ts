@@ -13,7 +13,7 @@ export function closestEntry(keys: readonly string[], host: string, remote: stri
     if (keyOf(name) !== keyOf(host)) return [];
     const path = isUrl && /^v[12]$/.test(parts[0] ?? "") ? parts.slice(1) : parts;
     if (path.length === 0 || `${remote}/`.startsWith(`${path.join("/")}/`)) return [{ key, depth: path.length }];
-    // Docker takes any URL for its whole host.
+    // Docker ignores the path of a key that is a URL, so such a key matches the host with the lowest priority.
     return isUrl ? [{ key, depth: -1 }] : [];
   });
   const deepest = Math.max(...entries.map(({ depth }) => depth));

@@ -23,14 +23,14 @@ const RELOAD_MS = 2_000;
 const HELPER_MS_MAX = 15_000;
 const ANSWERS_MAX = 256;
 const ANSWER_AGE_MS_MAX = 10 * 60_000;
-/** Every mistyped name draws a 401, and must not start a process. */
+/** Minimum time between runs of a helper. Every mistyped image name gets a 401, which must not spawn a process. */
 const ANSWER_AGE_MS_MIN = 5_000;
 
 type Deps = { readonly environment: Environment; readonly clock: Clock };
 type Answer = {
   readonly askedMs: number;
   readonly credentials: Promise<Credentials | undefined>;
-  /** Whether the helper has said that it has nothing for the host. */
+  /** Whether the helper has no credentials for the host. */
   isEmpty: boolean;
   failure?: UpstreamError;
 };
@@ -38,7 +38,7 @@ type Answer = {
 export class AuthFile {
   readonly #path: string;
   readonly #deps: Deps;
-  /** By helper and host. */
+  /** Cached results of credential helpers, by helper and host. */
   readonly #answers = new LRUCache<string, Answer>({ max: ANSWERS_MAX, ttl: ANSWER_AGE_MS_MAX });
   #config: JsonObject = {};
 
@@ -69,7 +69,7 @@ export class AuthFile {
     return await this.#find(host, remote, ANSWER_AGE_MS_MAX);
   }
 
-  /** Like `find`, after the host has refused a request. */
+  /** Like `find`, but refreshes the credentials. Call it after the host has rejected them. */
   async findAgain(host: string, remote: string): Promise<Credentials | undefined> {
     // The worker reports a broken file.
     await this.reload().catch(() => undefined);

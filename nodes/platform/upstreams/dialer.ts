@@ -1,7 +1,7 @@
 /**
- * The connections to upstreams, their token services and their redirects. None goes to a link-local address, where clouds
- * hand out a machine's credentials. A name is checked in the socket's own lookup: after a separate one, it could resolve
- * differently. A proxy resolves names itself, so behind one only addresses in URLs can be checked.
+ * Opens connections to upstreams, their token services and their redirects. Link-local addresses are blocked, since
+ * cloud metadata services hand out credentials there. Names are checked in the socket's own lookup, to prevent DNS
+ * rebinding. A proxy resolves names itself, so behind one only literal addresses can be checked.
  */
 import { lookup } from "node:dns";
 import type { LookupFunction } from "node:net";
@@ -12,12 +12,12 @@ import { hostnameOf } from "../../../shared/host-port.ts";
 import { Agents, defaultAuthorities } from "../outbound/agents.ts";
 import { isLinkLocal } from "../outbound/link-local.ts";
 
-/** Longest time without a byte. */
+/** Connect and idle timeout. */
 export const IDLE_MS_MAX = 20_000;
 
 export type Network = {
   readonly lookup: LookupFunction;
-  /** Returns what opens sockets, and resolves names for them by `resolve`. */
+  /** Returns an undici connector that uses `resolve` for DNS lookups. */
   readonly connector: (resolve: LookupFunction) => buildConnector.connector;
 };
 
@@ -26,7 +26,7 @@ const SYSTEM_NETWORK: Network = {
   connector: (resolve) => {
     const options = { allowH2: false, timeout: IDLE_MS_MAX, lookup: resolve };
     const plain = buildConnector(options);
-    // Parsing the authorities takes far longer than a handshake, so it is done once, and only for TLS.
+    // Parsing the CAs takes far longer than a handshake, so it is done once, and only for TLS.
     let secure: buildConnector.connector | undefined;
     return (target, callback) => {
       if (target.protocol !== "https:") return plain(target, callback);
@@ -51,7 +51,7 @@ export class Dialer extends Agents {
   }
 }
 
-/** Leaves out link-local addresses. A machine on the local network may have one beside those that work. */
+/** Filters out link-local addresses instead of failing, because a host on the LAN may also have usable ones. */
 function checked(resolve: LookupFunction): LookupFunction {
   return (hostname, options, callback) =>
     resolve(hostname, { ...options, all: true }, (error, found) => {

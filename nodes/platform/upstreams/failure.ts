@@ -6,7 +6,7 @@ import { RemoteError } from "../registry-client/remote-error.ts";
 
 const MESSAGE_LENGTH_MAX = 300;
 
-/** By the `reason` in the detail of a Meridian's refusal. */
+/** Why an upstream Meridian's pull gate blocks an image, by the `reason` in its error detail. */
 const GATE_REASONS = new Map<unknown, string>([
   ["vulnerable", "the image has vulnerabilities"],
   ["unscanned", "the image has not been scanned"],
@@ -15,8 +15,8 @@ const GATE_REASONS = new Map<unknown, string>([
 ]);
 
 /**
- * Turns a failure of the registry client into the port's, and returns any other as it is. Of a refusal only the status
- * is kept, and never the cause: servers quote credentials and signed links in their answers.
+ * Converts a `RemoteError` to an `UpstreamError`, and returns other errors unchanged. Only the status of an error
+ * response is kept, because servers echo credentials and presigned URLs in their bodies.
  */
 export function upstreamFailure(cause: unknown, server: string): unknown {
   if (!(cause instanceof RemoteError)) return cause;

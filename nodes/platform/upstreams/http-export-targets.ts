@@ -1,4 +1,4 @@
-/** The `ExportTargets` port on the registry client, with the logins and the checked connections of the upstreams. */
+/** The `ExportTargets` port on the registry client, with the same credentials and link-local blocking as upstreams. */
 import { LRUCache } from "lru-cache";
 import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import { OneAtATime } from "../../../shared/collections/one-at-a-time.ts";
@@ -19,9 +19,9 @@ import { Session, type SessionOptions } from "./session.ts";
 const IDLE_MS = 5 * 60_000;
 const SESSIONS_MAX = 256;
 const LOCATIONS_MAX = 10_000;
-/** A limit may be raised, and chunks are slower. */
+/** A learned request size limit expires, because the limit may be raised and chunked uploads are slower. */
 const BODY_LIMIT_TTL_MS = 60 * 60_000;
-/** Nothing else of an answer is repeated, because servers quote credentials. ECR sends the first two. */
+/** Shown instead of the response text, which may echo credentials. ECR sends the first two codes. */
 const MEANINGS: Readonly<Record<string, string>> = {
   NAME_UNKNOWN: "the repository does not exist there; create it",
   TAG_INVALID: "the tag may be immutable there",
@@ -40,7 +40,7 @@ export class HttpExportTargets implements ExportTargets {
   readonly #anonymous: LRUCache<string, Session>;
   /** By registry and blob, a repository from which it can be mounted. */
   readonly #locations = new LRUCache<string, RepositoryName>({ max: LOCATIONS_MAX });
-  /** The list under a fallback tag is read, changed and written. */
+  /** Serialises the read-modify-write of referrers fallback tags, per repository. */
   readonly #listEdits = new LRUCache<string, OneAtATime>({ max: LOCATIONS_MAX, memoMethod: () => new OneAtATime() });
   readonly #bodyLimits = new LRUCache<string, BodyLimit>({
     max: SESSIONS_MAX,
@@ -71,7 +71,7 @@ export class HttpExportTargets implements ExportTargets {
   async putBlob(target: ExportTarget, { digest, size, open }: ExportedBlob, signal: AbortSignal): Promise<void> {
     const key = `${target.url} ${digest}`;
     const from = this.#locations.get(key);
-    // If the mount is what fails, the next attempt goes without.
+    // Forget the mount source until this succeeds, so that a retry does not repeat a failing mount.
     this.#locations.delete(key);
     const offer = { descriptor: { digest, size }, open };
     await this.#ask(target, async (client) => await client.putBlob(target.remote, offer, from, signal));

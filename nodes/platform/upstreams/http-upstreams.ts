@@ -55,7 +55,7 @@ export class HttpUpstreams implements Upstreams {
       answerOf(source, this.#client(source).find(source.remote, reference, signal, purpose)),
     );
     if (!(found instanceof UpstreamError)) return found?.digest;
-    // Only the body of a GET tells a gate from a lack of permissions, and a Meridian does not meter it.
+    // Only a GET's body distinguishes a pull gate from missing permissions, and a Meridian does not rate-limit GETs.
     if (found.kind !== "denied" || purpose !== "pull" || !this.isMeridian(source.url)) throw found;
     return (await this.manifest(source, reference, signal))?.digest;
   }
@@ -113,7 +113,7 @@ export class HttpUpstreams implements Upstreams {
     return await answerOf(source, list());
   }
 
-  /** An empty list proves nothing: a proxy may answer the API from its own store, and pass only the tag on. */
+  /** Tries the fallback tag after an empty list too: a proxy may answer the API itself, and forward only the tag. */
   async referrers(source: UpstreamSource, subject: Digest, signal: AbortSignal): Promise<readonly JsonObject[]> {
     if (source.isFollowing === true) return (await this.#listedReferrers(source, subject, signal)) ?? [];
     const listed = await orFailure(this.#listedReferrers(source, subject, signal));
@@ -121,13 +121,13 @@ export class HttpUpstreams implements Upstreams {
     if (hasList && listed.length > 0) return listed;
     const tagged = await orFailure(this.#taggedReferrers(source, subject, signal));
     if (!(tagged instanceof UpstreamError) && tagged.length > 0) return bounded(tagged);
-    // After a failure, an empty list would make a signed image pass for unsigned.
+    // After a failure, an empty list would make a signed image appear unsigned.
     if (listed instanceof UpstreamError) throw listed;
     if (tagged instanceof UpstreamError && !hasList) throw tagged;
     return [];
   }
 
-  /** Returns `undefined` if the upstream lacks the API. */
+  /** Returns `undefined` if the upstream has no referrers API. */
   async #listedReferrers(
     source: UpstreamSource,
     subject: Digest,
@@ -143,7 +143,7 @@ export class HttpUpstreams implements Upstreams {
 
   async #taggedReferrers(source: UpstreamSource, subject: Digest, signal: AbortSignal): Promise<readonly JsonObject[]> {
     const tag = byTag(referrersTag(subject));
-    // The tag is mostly absent, and only a HEAD finds that out without using up the allowance.
+    // The tag is usually absent, and a HEAD finds that out without counting against the rate limit.
     const digest = await this.resolve(source, tag, signal);
     if (digest === undefined || digest === subject) return [];
     return entriesOf(await this.manifest(source, tag, signal), subject) ?? [];

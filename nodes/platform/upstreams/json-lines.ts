@@ -1,6 +1,6 @@
 /** Finds lines in a JSON text, for messages that must not quote it. Lines count from 1. */
 
-/** `JSON.parse` tells no position for some mistakes, so this finds the first line after which the text cannot go on. */
+/** `JSON.parse` gives no position for some errors, so this bisects for the first line that makes the prefix invalid. */
 export function lineOfMistake(text: string): number {
   const lines = text.trimEnd().split("\n");
   let [first, last] = [1, lines.length];

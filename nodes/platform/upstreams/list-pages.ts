@@ -6,8 +6,8 @@ const PAGES_MAX = 1_000;
 const LIST_BYTES_MAX = 16 * 1024 * 1024;
 
 /**
- * Bounds the pages of one list, and asks for each where it asked for the first. Only the query of a `Link` is used, so it
- * leads to no other host or repository, and still works where a registry behind a proxy names itself wrongly.
+ * Limits the pages and bytes of one listing, and keeps all pages on the first one's host and path. Only the query of a
+ * `Link` is used, which also works where a registry behind a proxy reports a wrong host name.
  */
 export function forOneList(sender: Sender, onProgress?: () => void): Sender {
   let first: URL | undefined;
@@ -33,7 +33,7 @@ export function forOneList(sender: Sender, onProgress?: () => void): Sender {
   };
 }
 
-/** Returns the name without the project, unless it is that of another project's repository. */
+/** Strips the project prefix from a repository name; `undefined` for a repository outside the project. */
 export function nameBelow(project: string, name: string): RepositoryName | undefined {
   const start = project === "" ? "" : `${project}/`;
   const rest = name.slice(start.length);

@@ -1,4 +1,4 @@
-/** What a follower reads from the management API of an upstream that is a Meridian. The right to pull is enough. */
+/** Client for the management API of an upstream Meridian, used to follow it. Pull permission is enough. */
 
 import { createParser } from "eventsource-parser";
 import { parseEdgeReceipt } from "../../../shared/api/edge-records.ts";
@@ -25,12 +25,12 @@ import { readLists } from "../registry-client/http/read-lists.ts";
 import { failureOf } from "../registry-client/http/response-failure.ts";
 import { nameBelow } from "./list-pages.ts";
 
-/** Older releases do not send them. */
+/** Response fields that older releases do not send. */
 const ADDED_LISTS = new Set(["manifests"]);
 const PAGES_MAX = 200;
 const EVENT_LENGTH_MAX = 1024 * 1024;
 const EVENT_VALUES_MAX = 10_000;
-/** A scan may open the gate for an image that the upstream has refused so far. */
+/** Includes scans, because one may unblock an image that the upstream's pull gate has refused so far. */
 const EVENT_TYPES = "image.pushed,image.deleted,tag.moved,scan.finished";
 
 export class MeridianApi {
@@ -126,7 +126,7 @@ export class MeridianApi {
     throw new UpstreamError("invalid", "its answer to the report cannot be read");
   }
 
-  /** For release 0.2.0, which lacks `digests`. */
+  /** The fallback for release 0.2.0, which has no `digests` endpoint. */
   async #pagedTags(remote: RepositoryName, signal: AbortSignal): Promise<UpstreamDigests | undefined> {
     const tags: UpstreamDigests["tags"][number][] = [];
     for (let after = "", pages = 0; pages < PAGES_MAX && tags.length <= PAGES_MAX * PAGE_ENTRIES_MAX; pages += 1) {
@@ -141,8 +141,8 @@ export class MeridianApi {
   }
 
   /**
-   * Gives the objects in the answer's `lists` to their readers, and returns its other fields; `undefined` also if a proxy
-   * passes only /v2 on. It names no scope, so that one token serves all repositories.
+   * Streams the response's array entries to the readers in `lists`, and returns its other fields; `undefined` on 404,
+   * or if a proxy forwards only /v2. Requests no scope, so that one token serves all repositories.
    */
   async #read(
     path: string,

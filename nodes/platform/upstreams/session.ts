@@ -1,4 +1,4 @@
-/** The requests to one upstream: their login, and what the answers say about the rate limit. */
+/** Sends the requests to one upstream: chooses their credentials, and tracks the upstream's rate limit. */
 import { isDeepStrictEqual } from "node:util";
 import { LRUCache } from "lru-cache";
 import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
@@ -31,9 +31,9 @@ export class Session {
   isMeridian = false;
   readonly #dialer: Dialer;
   readonly #options: SessionOptions;
-  /** By their credentials. */
+  /** One client per set of credentials. */
   readonly #clients = new LRUCache<string, HttpClient>({ max: LOGINS_MAX });
-  /** Repositories whose last manifest came without a rate limit, as for a paid login or a sponsored publisher. */
+  /** Repositories whose last manifest came without a rate limit, as for a paid account or a sponsored publisher. */
   readonly #unmetered = new LRUCache<string, true>({ max: UNMETERED_MAX });
   #rateLimit: RateLimit | undefined;
 
@@ -55,7 +55,7 @@ export class Session {
     return this.#options.authFile?.entryUsedFor(this.base.host, remote);
   }
 
-  /** Resolves with any status. Repeats a refused request once, if there are other credentials by now. */
+  /** Resolves with any status. Retries once after a 401 or 403, if the credentials have changed. */
   async #send(remote: string, request: HttpRequest, signal: AbortSignal): Promise<HttpResponse> {
     invariant(request.url.origin === this.base.origin, "a request starts at the upstream");
     const { authFile } = this.#options;
@@ -76,7 +76,7 @@ export class Session {
     return outcome;
   }
 
-  /** Returns the error of a failed login. */
+  /** Returns the error of a failed login instead of throwing it. */
   async #attempt(
     credentials: Credentials | undefined,
     request: HttpRequest,
@@ -91,7 +91,7 @@ export class Session {
       if (!(cause instanceof RemoteError) || cause.status === undefined) throw cause;
       const failure = upstreamFailure(cause, service);
       invariant(failure instanceof UpstreamError, "every RemoteError is translated");
-      // Its 404 says nothing about the image.
+      // A 404 from the token service does not mean that the image is missing.
       return failure.kind === "missing" ? new UpstreamError("invalid", failure.message) : failure;
     }
   }
@@ -119,7 +119,7 @@ function isRefusal(outcome: HttpResponse | UpstreamError): boolean {
   return outcome instanceof UpstreamError ? outcome.kind === "denied" : [401, 403].includes(outcome.status);
 }
 
-/** Frees the connection of a refusal. Only a Meridian's body is kept, which tells a gate from a lack of permissions. */
+/** Frees the connection of a 401 or 403. Keeps only a Meridian's body, which says whether a pull gate was the cause. */
 async function released(response: HttpResponse): Promise<HttpResponse> {
   const none = new Uint8Array();
   const body = isFromMeridian(response) ? await response.bytes(REFUSAL_BYTES_MAX).catch(() => none) : none;

@@ -14,7 +14,7 @@ export async function* readStoredRange(
   signal: AbortSignal,
 ): AsyncGenerator<Uint8Array> {
   const { digest, size, span } = read;
-  // undici notices the abort of a queued request only when its turn comes.
+  // undici notices the abort of a queued request only when it is dequeued.
   const response = await unlessAborted(client.blobRange(repo, read, signal), signal);
   if (response.status !== 206 || response.header("content-range") !== formatContentRange(span, size)) {
     response.discard();
@@ -24,7 +24,7 @@ export async function* readStoredRange(
     response.discard();
     throw new UpstreamError("missing", `the node at ${client.host} does not store ${digest}`);
   }
-  // A node that is stopping says this. With a new connection for each range, one request for the rest is faster.
+  // A node that is shutting down closes each connection. One request for the rest then beats reconnecting per range.
   if (response.header("connection") === "close") {
     response.discard();
     throw new UpstreamError("missing", `the node at ${client.host} takes no further ranges`);
@@ -39,7 +39,7 @@ export async function* readStoredRange(
   if (bytesLeft !== 0) throw new UpstreamError("invalid", `a range of ${digest} has the wrong length`);
 }
 
-/** An answer without the header is from the node's bucket, to which it redirects only for what is there. */
+/** A response without the header comes from the node's bucket, to which it redirects only for blobs that it stores. */
 function isStored({ header }: HttpResponse): boolean {
   return (header("meridian-source") ?? "local") === "local";
 }

@@ -1,8 +1,8 @@
 /**
- * Answers Basic and Bearer challenges, and remembers them, so that later requests carry their authorization at once.
+ * Answers Basic and Bearer challenges, and caches them, so that later requests are authenticated up front.
  *
- * A user with credentials does not wait to be challenged: a registry may give anonymous users a shorter list instead of
- * a 401. So `/v2/` is asked first how to log in, as Docker does.
+ * With credentials, the client does not wait for a challenge: a registry may give anonymous users a shorter list
+ * instead of a 401. So it first requests `/v2/` to discover the scheme, as Docker does.
  */
 import { LRUCache } from "lru-cache";
 import { unlessAborted } from "../../../cluster/runtime/deadline.ts";
@@ -21,7 +21,7 @@ import { type Challenge, parseChallenge } from "./challenge.ts";
 import type { Credentials } from "./credentials.ts";
 import { fetchToken, type Token, type TokenRequest } from "./token.ts";
 
-/** A node uses one client for as long as it runs, and its users name any number of repositories. */
+/** Bounds the token cache: a node's client is long-lived, and may access any number of repositories. */
 const TOKENS = { max: 1_000, ttl: 3_600_000 };
 
 export type FindCredentials = (host: string) => Promise<Credentials | undefined>;
@@ -38,7 +38,7 @@ type Cache<Value> = Map<string, Promise<Value>> | LRUCache<string, Promise<Value
 type Login = {
   readonly credentials: Credentials | undefined;
   challenge: Challenge | undefined;
-  /** By the scopes of the requests that use them. */
+  /** Keyed by the requested scopes. */
   readonly tokens: Cache<Token>;
 };
 
@@ -85,7 +85,7 @@ export class Authenticator {
     if (credentials === undefined) return { credentials, challenge: undefined, tokens: new LRUCache(TOKENS) };
     const ping = { method: "GET", url: new URL("/v2/", url) } as const;
     let response = await this.#deps.send({ ...ping, attemptsMax: 1 }, signal);
-    // A failure does not mean that no login is needed. A node in trouble is asked all the same, and explains itself.
+    // A failed ping does not mean anonymous access. A failing Meridian gets the real request, for its better error.
     if (isRepeatable && isFailing(response) && !isFromMeridian(response)) {
       response.discard();
       response = await this.#deps.send({ ...ping, isRepeatable }, signal);
@@ -110,7 +110,7 @@ export class Authenticator {
     const token = cached === undefined ? undefined : await unlessAborted(cached, signal);
     const isStale =
       token !== undefined && (token.authorization === rejection?.authorization || performance.now() >= token.renewAtMs);
-    // Another request may have replaced it in the meantime.
+    // Another request may have replaced the token in the meantime.
     if (isStale && tokens.get(key) === cached) tokens.delete(key);
 
     const allScopes = [...new Set([...(rejection?.scopes ?? []), ...scopes])];
@@ -119,7 +119,7 @@ export class Authenticator {
     return (await this.#shared(tokens, key, fetch, signal)).authorization;
   }
 
-  /** Shares one computation between all callers, and forgets it when it fails. */
+  /** Caches one computation for all callers (single flight), and evicts it when it fails. */
   async #shared<Value>(
     cache: Cache<Value>,
     key: string,

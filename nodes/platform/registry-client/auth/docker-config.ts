@@ -1,4 +1,4 @@
-/** Credentials where Docker keeps them, so that one login serves both: in `config.json`, or in a helper that it names. */
+/** Reads credentials from Docker's `config.json` or a credential helper that it names, so `docker login` works too. */
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { isJsonObject, type JsonObject } from "../../../../shared/encoding/json.ts";

@@ -64,7 +64,7 @@ export async function fetchToken(send: Send, wanted: TokenRequest, signal: Abort
 
 function requestFor({ registry, challenge: { realm, service, scopes }, credentials }: TokenRequest): HttpRequest {
   const url = resolveLink({ url: registry }, realm);
-  // Docker Hub and GitLab have their token services on other hosts. Without TLS anybody on the path could name one.
+  // Docker Hub and GitLab have their token services on other hosts. Without TLS a man in the middle could name one.
   if (credentials !== undefined && registry.protocol === "http:" && url.hostname !== registry.hostname) {
     throw new RemoteError({
       kind: "denied",

@@ -1,9 +1,9 @@
 /** Requests and responses, as the registry client sees them. */
 import { RemoteError } from "../remote-error.ts";
 
-/** The server has not carried out the request. */
+/** The server has not executed the request. */
 export const BUSY_STATUSES: readonly number[] = [429, 503];
-/** The server may or may not have carried out the request. */
+/** The server may or may not have executed the request. */
 export const FAULT_STATUSES: readonly number[] = [500, 502, 504];
 
 export type Body =
@@ -20,9 +20,9 @@ export type HttpRequest = {
   readonly hasSecretBody?: boolean;
   /** What a Bearer token must allow, such as `repository:shop/api:pull`. */
   readonly scopes?: readonly string[];
-  /** Carrying it out twice does no harm, so it is also retried after one of `FAULT_STATUSES`. */
+  /** The request is idempotent, so it is also retried after one of `FAULT_STATUSES`. */
   readonly isRepeatable?: boolean;
-  /** A second attempt would do something else, so only a node's own refusal is retried, and no broken connection. */
+  /** Not idempotent: retried only if a Meridian has rejected it, never after a broken connection. */
   readonly isAtMostOnce?: boolean;
   /** Maximum number of attempts; five when it is left out. */
   readonly attemptsMax?: number;
@@ -35,7 +35,7 @@ export type HttpResponse = {
   /** After redirects. */
   readonly url: URL;
   readonly status: number;
-  /** The connection broke at an earlier attempt, which the server may have carried out. */
+  /** The connection broke at an earlier attempt, which the server may have executed. */
   readonly isResent?: boolean;
   readonly header: (name: string) => string | undefined;
   readonly body: AsyncIterable<Uint8Array>;
@@ -46,7 +46,7 @@ export type HttpResponse = {
 
 export type Send = (request: HttpRequest, signal: AbortSignal) => Promise<HttpResponse>;
 
-/** Sends a request with the rights that it needs. @throws {RemoteError} unless the status is one of `statuses`. */
+/** Sends a request with the scopes it needs. @throws {RemoteError} unless the status is one of `statuses`. */
 export type Expect = (request: HttpRequest, statuses: readonly number[]) => Promise<HttpResponse>;
 
 /** Resolves a link in a response. @throws {RemoteError} when it does not lead to an HTTP URL, or away from HTTPS. */
@@ -66,7 +66,7 @@ export function isWebPage({ header }: HttpResponse): boolean {
   return /^text\/html/i.test(header("content-type") ?? "");
 }
 
-/** A signed link to storage that has expired gets 403 from S3, and 400 from some other stores. */
+/** An expired presigned URL gets 403 from S3, and 400 from some other object stores. */
 export function isRefusedByStorage(request: HttpRequest, response: HttpResponse): boolean {
   return (
     response.url.origin !== request.url.origin && [400, 403].includes(response.status) && !isFromMeridian(response)

@@ -7,7 +7,7 @@ import { codeOf } from "../../system/system-error.ts";
 import { RemoteError } from "../remote-error.ts";
 import { displayUrl, type HttpRequest } from "./message.ts";
 
-/** The connection failed or broke. Not used for a server that answers 503: it has been asked often enough by then. */
+/** The connection failed or broke. Not used for a 503, which the client has already retried. */
 export class UnreachableError extends RemoteError {}
 
 export type Connection = { readonly idleMs: number; readonly proxy: URL | undefined };
@@ -16,7 +16,7 @@ export function isConnectionReset(cause: unknown): boolean {
   return /^(?:ECONNRESET|EPIPE|UND_ERR_SOCKET|UND_ERR_RES_CONTENT_LENGTH_MISMATCH)$/.test(codeOf(cause) ?? "");
 }
 
-/** Returns an error that is not the network's, such as one of the source of a body, as it is. */
+/** Returns other errors unchanged, such as one from reading the request's body. */
 export function networkFailure(cause: unknown, { method, url }: HttpRequest, { idleMs, proxy }: Connection): unknown {
   if (codeOf(cause) === undefined && !(cause instanceof errors.HTTPParserError)) return cause;
   const server = proxy === undefined ? url.host : `${url.host}, through the proxy ${proxy.host},`;

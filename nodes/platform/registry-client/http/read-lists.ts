@@ -7,8 +7,8 @@ import { type HttpResponse, protocolFailure } from "./message.ts";
 const BYTES_MAX = 64 * 1024 * 1024;
 
 /**
- * Gives the entries of a JSON answer's lists to `readers` while they arrive. Returns the answer with empty lists, or
- * `undefined` if it is no JSON object; the entries so far then count for nothing.
+ * Streams the array entries of a JSON response to `readers`. Returns the object with those arrays empty, or `undefined`
+ * if the body is not a JSON object; the caller must then discard the entries.
  */
 export async function readLists({ url, body }: HttpResponse, readers: EntryReaders): Promise<JsonObject | undefined> {
   const outline = new JsonOutline(readers);

@@ -1,4 +1,4 @@
-/** Turns a server's refusal into an error that the user can act on. */
+/** Turns an HTTP error response into an error that the user can act on. */
 
 import { API_PREFIX, PATHS } from "../../../../shared/api/endpoint.ts";
 import { isPersonName } from "../../../../shared/auth/person-name.ts";
@@ -22,7 +22,7 @@ const ERROR_BYTES_MAX = 256 * 1024;
 
 type Refusal = { readonly code: string | undefined; readonly message: string; readonly detail: unknown };
 
-/** Reads the body of `response`, which is a refusal. */
+/** Consumes the body of the error response. */
 export async function failureOf(
   request: HttpRequest,
   response: HttpResponse,
@@ -42,7 +42,7 @@ export async function failureOf(
   return new RateLimitError(failure, retryAfterMs(response) ?? spentWindowMs(response));
 }
 
-/** Covers the answers of other registries that the status alone would explain wrongly. */
+/** Returns a hint for those responses of third-party registries whose status alone would mislead. */
 function hintForOthers(request: HttpRequest, response: HttpResponse): string | undefined {
   const [{ url, method }, { status }] = [request, response];
   if (isFromMeridian(response) || !/^\/v2\/.+\/(?:manifests|blobs|tags|referrers)\//.test(url.pathname)) {
@@ -67,16 +67,16 @@ function hintForOthers(request: HttpRequest, response: HttpResponse): string | u
   if (method === "DELETE" && status === 403) {
     return `ask whoever runs ${url.host} for access; Docker Hub also refuses while a tag or an index names the image`;
   }
-  // Quay and Docker Hub answer so for a repository that does not exist, and Harbor for a project.
+  // Quay and Docker Hub answer 401 for a repository that does not exist, and Harbor for a project.
   return status === 401 ? `check the name, or ${loginHint(url)}` : undefined;
 }
 
-/** A node says what to try where the status alone would mislead. */
+/** A Meridian sends its own hint where the status alone would mislead. */
 function hintIn(detail: unknown): string | undefined {
   return isJsonObject(detail) && typeof detail["hint"] === "string" ? detail["hint"] : undefined;
 }
 
-/** A HEAD gets 404 also for what is known but out of reach; only a `Warning` header tells the two apart. */
+/** A HEAD also gets 404 for content whose holders are all unreachable; only the `Warning` header shows that. */
 function isKnown({ status, header }: HttpResponse): boolean {
   return status === 404 && header("warning")?.includes("known here") === true;
 }

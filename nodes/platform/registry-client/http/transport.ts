@@ -1,6 +1,5 @@
 /**
- * Sends one request through undici. Time is bounded by progress, not in total: a layer may take an hour, but not a
- * minute without a byte.
+ * Sends one request through undici. There is an idle timeout but no total one, because a large layer may take an hour.
  */
 import { unescape } from "node:querystring";
 import { Readable } from "node:stream";
@@ -14,15 +13,15 @@ import { isConnectionReset, networkFailure } from "./network-failure.ts";
 import { proxyFor } from "./proxy.ts";
 
 export type TransportOptions = Pick<AgentOptions, "onCertificate"> & {
-  /** Longest time without a byte. */
+  /** Connect and idle timeout. */
   readonly idleMs: number;
   /** Certificates in PEM form to trust besides the usual ones. */
   readonly ca?: string | undefined;
   /** Where the proxy variables are read. */
   readonly environment?: Environment;
-  /** Each request looks the name up and connects anew, and is never sent twice. */
+  /** Disables keep-alive: each request does its own DNS lookup and connection, and is never resent. */
   readonly closesConnections?: boolean;
-  /** Without it, the transport makes its own, which trust Node's authorities, the system's and `ca`. */
+  /** By default the transport creates its own agents, which trust Node's CAs, the system's and `ca`. */
   readonly agents?: Agents;
 };
 
@@ -78,8 +77,8 @@ function headersOf({ url: { username, password }, headers, body }: HttpRequest):
 }
 
 /**
- * Waits for the first chunk of a stream. The request's head is sent with it, so a server that was connected earlier
- * could time out while the source is still looking for the bytes.
+ * Waits for the first chunk of a stream before connecting. The headers are sent only with that chunk, so the server
+ * could otherwise time out while a slow source is starting.
  */
 async function openBody(body: Body | undefined): Promise<Readable | Uint8Array | null> {
   if (body?.kind !== "stream") return body?.bytes ?? null;
