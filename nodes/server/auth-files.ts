@@ -8,7 +8,7 @@ import { messageOf } from "../../shared/oci/errors.ts";
 import { parseDuration } from "../../shared/units.ts";
 import type { Accounts } from "../cluster/accounts.ts";
 import type { SsoSettings } from "../http/sso/settings.ts";
-import { decodeSecret, NOT_TEXT, oddityOf, readSecretFile } from "../platform/files/secret-file.ts";
+import { decodeSecret, describeHiddenCharacters, NOT_TEXT, readSecretFile } from "../platform/files/secret-file.ts";
 import type { HttpFetch } from "../ports/http-fetch.ts";
 import type { Telemetry } from "../ports/telemetry.ts";
 import { StartError } from "./start-error.ts";
@@ -87,7 +87,7 @@ async function readSecret(key: string, file: string): Promise<string> {
 
 async function readAdminPassword(file: string, log: Telemetry["log"]): Promise<string> {
   const password = await readSecret("adminPasswordFile", file);
-  const problem = oddityOf(password);
+  const problem = describeHiddenCharacters(password);
   if (problem !== undefined) log("warn", "the password of admin may hold more than was meant", { file, problem });
   return password;
 }

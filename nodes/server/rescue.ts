@@ -6,7 +6,7 @@
 import { resolve } from "node:path";
 import { RegistryError } from "../../shared/oci/errors.ts";
 import type { Node, RunConfig } from "../node.ts";
-import { namesIn } from "../platform/files/folders.ts";
+import { listIfExists } from "../platform/files/directories.ts";
 import type { Ports } from "../ports/ports.ts";
 import { StartError } from "./start-error.ts";
 
@@ -20,7 +20,7 @@ export const NO_PEERS: Ports["peers"] = () => ({
 
 /** Makes a live node's configuration safe to use beside that node. @throws {StartError} without a data directory. */
 export async function rescueConfig({ scanner: _unused, ...config }: RunConfig): Promise<RunConfig> {
-  if ((await namesIn(config.data))?.includes("journal") !== true) {
+  if ((await listIfExists(config.data))?.includes("journal") !== true) {
     throw new StartError({
       kind: "notFound",
       what: "there is no data directory to rescue from",

@@ -4,7 +4,7 @@ import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
 import { SimDisk } from "../../cluster-sim/ports/sim-disk.ts";
 import { Prng } from "../../cluster-sim/prng.ts";
 import { World } from "../../cluster-sim/world.ts";
-import { BlobFolders } from "../../nodes/platform/blobs/blob-folders.ts";
+import { BlobDirectories } from "../../nodes/platform/blobs/blob-directories.ts";
 import { BufferPool } from "../../nodes/platform/blobs/buffer-pool.ts";
 import { SharedFile } from "../../nodes/platform/blobs/shared-file.ts";
 import { FileDisk } from "../../nodes/platform/data-directory/file-disk.ts";
@@ -23,7 +23,7 @@ import { collect, contentOf, type DiskUnderTest, diskContract, patterned, staged
 
 const HELLO = Buffer.from("hello, world");
 const HELLO_DIGEST = digestOf(HELLO);
-/** On every Linux, a file system other than that of temporary folders. */
+/** On every Linux, a file system other than that of temporary directories. */
 const IN_MEMORY = "/dev/shm";
 
 async function openFiles(): Promise<DiskUnderTest & BlobStoreUnderTest> {
@@ -55,7 +55,7 @@ async function unsyncable(
 ): Promise<{ readonly staging: FileStaging; readonly lanes: WriteLanes }> {
   const device = new SharedFile(await openFile("/dev/null", "r+"), new BufferPool(), new FileSender());
   const lanes = new WriteLanes();
-  const deps = { folders: await BlobFolders.open(root), slots: new SlotPool(), lanes, onEnd: () => undefined };
+  const deps = { directories: await BlobDirectories.open(root), slots: new SlotPool(), lanes, onEnd: () => undefined };
   return { staging: new FileStaging(name, device, deps, 0), lanes };
 }
 
@@ -82,12 +82,12 @@ describe("the folder of a file disk", () => {
     await (await staged(disk, "left-behind", HELLO)).close();
 
     const blob = await stat(pathOf(root, hexOf(HELLO_DIGEST)));
-    const folders = await Promise.all(
+    const directories = await Promise.all(
       ["blobs", "blobs/sha256", "staging"].map(async (name) => await stat(join(root, name))),
     );
 
     expect(blob.mode & 0o777).toBe(0o600);
-    expect(folders.map(({ mode }) => mode & 0o777)).toEqual([0o700, 0o700, 0o700]);
+    expect(directories.map(({ mode }) => mode & 0o777)).toEqual([0o700, 0o700, 0o700]);
     expect(await readdir(join(root, "staging"))).toEqual(["left-behind"]);
   });
 
@@ -106,15 +106,15 @@ describe("the folder of a file disk", () => {
   });
 
   test("does not acknowledge a blob whose file can't be closed", async () => {
-    const folders = await BlobFolders.open(root);
-    const handle = await openFile(folders.stagingPath("a"), "w+");
+    const directories = await BlobDirectories.open(root);
+    const handle = await openFile(directories.stagingPath("a"), "w+");
     const close = handle.close.bind(handle);
     handle.close = async () => {
       await close();
       throw Object.assign(new Error("EIO: close"), { code: "EIO" });
     };
     const file = new SharedFile(handle, new BufferPool(), new FileSender());
-    const deps = { folders, slots: new SlotPool(), lanes: new WriteLanes(), onEnd: () => undefined };
+    const deps = { directories, slots: new SlotPool(), lanes: new WriteLanes(), onEnd: () => undefined };
     const staging = new FileStaging("a", file, deps, 0);
     await staging.append(HELLO);
 

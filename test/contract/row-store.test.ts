@@ -6,7 +6,7 @@ import { afterEach, describe, expect, test } from "vitest";
 
 import { SimRowStore } from "../../cluster-sim/ports/sim-row-store.ts";
 import { levelStoreAt, StoreInUseError } from "../../nodes/platform/level/level-store.ts";
-import { noteDamaged } from "../../nodes/platform/level/level-tables.ts";
+import { markDamaged } from "../../nodes/platform/level/level-tables.ts";
 import type { KvWrite } from "../../nodes/ports/kv.ts";
 import type { RowStore, RowStorePlace } from "../../nodes/ports/row-store.ts";
 import { DiskFullError } from "../../shared/disk-errors.ts";
@@ -220,7 +220,7 @@ test("a LevelDB store with a table that was recorded as corrupt counts as damage
   await (await openedAt(place)).close();
 
   // The store has no table of that number, as when a compaction has moved its rows into another.
-  await noteDamaged(path, ["000001.ldb"]);
+  await markDamaged(path, ["000001.ldb"]);
 
   expect(await place.open()).toBeUndefined();
 });

@@ -1,7 +1,7 @@
 import { randomUUID } from "node:crypto";
 import { beforeAll, describe, expect, test } from "vitest";
 import { SimDisk } from "../../cluster-sim/ports/sim-disk.ts";
-import { relativeBlobPath } from "../../nodes/platform/blobs/blob-folders.ts";
+import { relativeBlobPath } from "../../nodes/platform/blobs/blob-directories.ts";
 import { MigratingBlobStore } from "../../nodes/platform/s3/migrating-blob-store.ts";
 import { partsOf } from "../../nodes/platform/s3/object-writer.ts";
 import { S3BlobStore, type S3BlobStoreOptions } from "../../nodes/platform/s3/s3-blob-store.ts";

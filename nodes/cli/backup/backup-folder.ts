@@ -12,8 +12,13 @@ import { type Static, Type } from "typebox";
 import { Check } from "typebox/schema";
 import { BackupSchema } from "../../../shared/api/backups.ts";
 import { algorithmOf, type Digest, digestFromHex, digestOf, hexOf, isDigest } from "../../../shared/oci/digest.ts";
-import { relativeBlobPath } from "../../platform/blobs/blob-folders.ts";
-import { makeDurableFolder, namesIn, syncFolder, writeWhole } from "../../platform/files/folders.ts";
+import { relativeBlobPath } from "../../platform/blobs/blob-directories.ts";
+import {
+  listIfExists,
+  makeDurableDirectory,
+  syncDirectory,
+  writeAtomically,
+} from "../../platform/files/directories.ts";
 import { readJson, writeJson } from "../../platform/files/json-files.ts";
 import { codeOf, unlessMissing } from "../../platform/system/system-error.ts";
 import type { KvEntry } from "../../ports/kv.ts";
@@ -62,18 +67,18 @@ export class BackupFolder {
 
   /** @throws {CliError} when the directory holds something else. */
   async create(): Promise<void> {
-    const names = (await namesIn(this.root)) ?? [];
+    const names = (await listIfExists(this.root)) ?? [];
     const other = names.find((name) => name !== "lost+found" && !name.startsWith("."));
     if (other !== undefined && !names.includes("snapshots")) {
       const what = `the folder is neither empty nor a backup: it holds ${other}`;
       throw new CliError({ exitCode: EXIT.conflict, what, where: this.root, hint: "choose a new or empty folder" });
     }
-    await makeDurableFolder(this.#snapshots);
+    await makeDurableDirectory(this.#snapshots);
   }
 
   /** Lists the snapshots, the oldest first. */
   async names(): Promise<readonly string[]> {
-    const files = (await namesIn(this.#snapshots)) ?? [];
+    const files = (await listIfExists(this.#snapshots)) ?? [];
     return files
       .filter((file) => DESCRIPTION.test(file))
       .map((file) => basename(file, ".json"))
@@ -137,14 +142,14 @@ export class BackupFolder {
   }
 
   async writeMetadata(name: string, dump: AsyncIterable<Uint8Array>): Promise<Digest> {
-    await writeWhole(this.#snapshots, `${name}.metadata`, dump);
+    await writeAtomically(this.#snapshots, `${name}.metadata`, dump);
     return digestFromHex("sha256", await hashFile(this.#metadataPath(name), "sha256"));
   }
 
   async writeBlob(digest: Digest, bytes: AsyncIterable<Uint8Array>): Promise<void> {
     const folder = dirname(this.blobPath(digest));
-    await makeDurableFolder(folder);
-    await writeWhole(folder, hexOf(digest), bytes);
+    await makeDurableDirectory(folder);
+    await writeAtomically(folder, hexOf(digest), bytes);
   }
 
   async commit(name: string, snapshot: Snapshot): Promise<void> {
@@ -159,7 +164,7 @@ export class BackupFolder {
       const [name = ""] = file.split(".");
       if (DESCRIPTION.test(`${name}.json`) && !kept.includes(name)) await rm(join(this.#snapshots, file));
     }
-    await syncFolder(this.#snapshots);
+    await syncDirectory(this.#snapshots);
   }
 
   async removeUnusedBlobs(): Promise<void> {
@@ -168,7 +173,7 @@ export class BackupFolder {
       for (const digest of (await this.open(name)).files) needed.add(hexOf(digest));
     }
     const blobs = join(this.root, "blobs");
-    await makeDurableFolder(blobs);
+    await makeDurableDirectory(blobs);
     for (const file of await readdir(blobs, { recursive: true })) {
       if (/\/[0-9a-f]{64,}(\.new)?$/.test(file) && !needed.has(basename(file))) await rm(join(blobs, file));
     }

@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { algorithmOf, type Digest } from "../../../shared/oci/digest.ts";
 import { openDataDirectory, RESTORE_MARKER } from "../../platform/data-directory/data-directory.ts";
 import { type BlobStoreConfig, openBlobStore } from "../../platform/data-directory/open-blob-store.ts";
-import { makeDurableFolder, namesIn, syncFolder } from "../../platform/files/folders.ts";
+import { listIfExists, makeDurableDirectory, syncDirectory } from "../../platform/files/directories.ts";
 import type { BlobStore } from "../../ports/blob-store.ts";
 import type { StagingArea } from "../../ports/staging.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
@@ -55,7 +55,7 @@ export async function restoreBackup(run: RestoreRun, chosen: string | undefined)
   const name = await findSnapshot(folder, chosen);
   const snapshot = await folder.open(name);
 
-  const hadBlobsFolder = (await namesIn(join(data, "blobs"))) !== undefined;
+  const hadBlobsFolder = (await listIfExists(join(data, "blobs"))) !== undefined;
   await markTarget(data);
   const sizes = await fill(run, name, snapshot).catch(async (cause: unknown) => {
     const made = [...(await contentsOf(data)), ...(hadBlobsFolder ? [] : ["blobs"])];
@@ -66,7 +66,7 @@ export async function restoreBackup(run: RestoreRun, chosen: string | undefined)
     throw cause;
   });
   await rm(join(data, RESTORE_MARKER));
-  await syncFolder(data);
+  await syncDirectory(data);
   const bytes = sizes.values().reduce((sum, size) => sum + size, 0);
   const { source, images, files, region, missing, behind = [], forgotten = [] } = snapshot;
   return {
@@ -101,15 +101,15 @@ async function markTarget(data: string): Promise<void> {
     const what = `the data directory is not empty: it holds ${entry}`;
     throw new CliError({ exitCode: EXIT.conflict, what, where: data, hint: "restore into a new or empty folder" });
   }
-  await makeDurableFolder(data);
+  await makeDurableDirectory(data);
   await writeFile(join(data, RESTORE_MARKER), "", { flag: "wx" });
-  await syncFolder(data);
+  await syncDirectory(data);
 }
 
 /** The directory and its `blobs/` may each be a newly mounted volume, which counts as empty. */
 async function contentsOf(data: string): Promise<readonly string[]> {
   const entries = async (folder: string): Promise<readonly string[]> =>
-    ((await namesIn(join(data, folder))) ?? [])
+    ((await listIfExists(join(data, folder))) ?? [])
       .filter((name) => name !== "lost+found")
       .map((name) => join(folder, name));
   return [...(await entries(".")), ...(await entries("blobs"))].filter((entry) => entry !== "blobs");

@@ -4,7 +4,7 @@ import { messageOf } from "../../../shared/oci/errors.ts";
 import { alertSentence } from "../../../shared/status/alert.ts";
 import { certificateAlerts, certificateAt, type HeldCertificate } from "../../../shared/status/certificates.ts";
 import { readPemFile } from "../../platform/files/secret-file.ts";
-import { certificatesIn, leafFirst } from "../../platform/tls/chain.ts";
+import { leafFirst, parseCertificates } from "../../platform/tls/chain.ts";
 import { checkChain, type TlsFiles } from "../../platform/tls/check-material.ts";
 import { sharedNameWarning } from "../../platform/tls/shared-name.ts";
 
@@ -17,7 +17,7 @@ export async function certificateWarnings(config: NodeConfig): Promise<readonly 
     try {
       const pem = await readPemFile(certFile);
       const ca = caFile === undefined ? undefined : await readPemFile(caFile);
-      const dates = checkChain(leafFirst(certificatesIn(pem, certFile)), files, ca);
+      const dates = checkChain(leafFirst(parseCertificates(pem, certFile)), files, ca);
       held.push(...dates.map((one) => ({ ...certificateAt(one, Date.now()), holder: certFile })));
       const missingName = files === config.tls ? sharedNameWarning(config, pem) : undefined;
       if (missingName !== undefined) warnings.add(missingName);

@@ -7,8 +7,8 @@ import { existsSync, readFileSync } from "node:fs";
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import type { HttpClientOptions } from "../../platform/registry-client/client.ts";
+import { CA_NAME, certificatePaths, saveCertificate, tlsConfigOf } from "../../platform/tls/certificate-directory.ts";
 import { readMaterial } from "../../platform/tls/certificate-files.ts";
-import { AUTHORITY_NAME, filesOf, saveCertificate, tlsConfigOf } from "../../platform/tls/certificate-folder.ts";
 
 const AUTHORITY_DAYS = 3650;
 const NODE_DAYS = 365;
@@ -20,7 +20,7 @@ export class LabAccess {
 
   constructor(dataDirectory: string) {
     this.#certificates = join(dataDirectory, "certs");
-    this.caFile = filesOf(this.#certificates, AUTHORITY_NAME).certFile;
+    this.caFile = certificatePaths(this.#certificates, CA_NAME).certFile;
     this.passwordFile = join(dataDirectory, "admin-password");
   }
 
@@ -42,11 +42,11 @@ export class LabAccess {
 
   /** Issues the node's certificate, and returns its configuration for TLS, mutual TLS and accounts. */
   async secure(node: string): Promise<object> {
-    const { createAuthority, issueNodeCertificate } = await import("../../platform/tls/authority.ts");
+    const { createCa, issueNodeCertificate } = await import("../../platform/tls/ca.ts");
     const folder = this.#certificates;
-    if (!existsSync(this.caFile)) await saveCertificate(folder, AUTHORITY_NAME, await createAuthority(AUTHORITY_DAYS));
+    if (!existsSync(this.caFile)) await saveCertificate(folder, CA_NAME, await createCa(AUTHORITY_DAYS));
     if (!this.isSecure) await writeFile(this.passwordFile, `${randomBytes(12).toString("hex")}\n`, { mode: 0o600 });
-    const authority = await readMaterial(filesOf(folder, AUTHORITY_NAME));
+    const authority = await readMaterial(certificatePaths(folder, CA_NAME));
     await saveCertificate(
       folder,
       node,

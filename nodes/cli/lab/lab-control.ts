@@ -5,7 +5,7 @@ import type { LabStatus } from "../../../cluster-sim/lab/control.ts";
 import type { RequestPage } from "../../../cluster-sim/lab/request-log.ts";
 import { isAlive, type LabState, readLabState } from "../../../cluster-sim/lab/state-file.ts";
 import { isJsonArray, isJsonObject } from "../../../shared/encoding/json.ts";
-import { HttpClient } from "../../platform/registry-client/client.ts";
+import { RegistryHttpClient } from "../../platform/registry-client/client.ts";
 import type { HttpRequest } from "../../platform/registry-client/http/message.ts";
 import { CliError, EXIT } from "../terminal/cli-error.ts";
 import type { Session } from "../terminal/session.ts";
@@ -27,7 +27,7 @@ export async function findLab(session: Session): Promise<LabControl | undefined>
 export class LabControl {
   readonly #state: LabState;
   readonly #session: Session;
-  readonly #http = new HttpClient({ idleMs: ANSWER_MS_MAX });
+  readonly #http = new RegistryHttpClient({ idleMs: ANSWER_MS_MAX });
 
   constructor(state: LabState, session: Session) {
     this.#state = state;

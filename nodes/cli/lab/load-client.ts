@@ -7,7 +7,7 @@ import { parseRepositoryName, parseTag } from "../../../shared/oci/reference.ts"
 import { DEFAULT_POLICY, POLICY_SCHEMA, parsePolicy } from "../../../shared/policy/policy.ts";
 import { readYaml } from "../../../shared/yaml/read-yaml.ts";
 import { Agents } from "../../platform/outbound/agents.ts";
-import { HttpClient, type HttpClientOptions } from "../../platform/registry-client/client.ts";
+import { type HttpClientOptions, RegistryHttpClient } from "../../platform/registry-client/client.ts";
 import type { HttpRequest, HttpResponse } from "../../platform/registry-client/http/message.ts";
 import { byTag, RegistryClient } from "../../platform/registry-client/registry-client.ts";
 import type { ImageReader, ImageWriter } from "../images/image.ts";
@@ -32,7 +32,7 @@ const DISCARDING_WRITER: ImageWriter = {
 };
 
 /** Never retries, because that would hide failed requests from a drill. */
-class SingleAttemptClient extends HttpClient {
+class SingleAttemptClient extends RegistryHttpClient {
   override readonly mayResume = false;
   /** The name of the node that answered last. */
   answeredBy: string | undefined;
@@ -92,7 +92,7 @@ function connect(urlOf: (registry: string) => URL, options: HttpClientOptions): 
 
 /** Trusts only the lab's CA. Loading the system's CAs per connection would stall the proxies in this process. */
 function agentsOf({ idleMs, ca }: HttpClientOptions): Agents {
-  return new Agents({ idleMs, authorities: ca === undefined ? undefined : () => [ca] });
+  return new Agents({ idleMs, trustedCas: ca === undefined ? undefined : () => [ca] });
 }
 
 function imageTransfers(clientOf: (registry: string) => RegistryClient): Pick<LoadClient, "push" | "pull"> {

@@ -2,7 +2,7 @@
 import { TAGS_API } from "../../../shared/api/tags.ts";
 import { counted } from "../../../shared/format.ts";
 import { addressOf } from "../../platform/registry-client/address.ts";
-import type { Sender } from "../../platform/registry-client/client.ts";
+import type { HttpSender } from "../../platform/registry-client/client.ts";
 import type { HttpRequest } from "../../platform/registry-client/http/message.ts";
 import { failureOf } from "../../platform/registry-client/http/response-failure.ts";
 import { ManagementClient } from "../remote/management-client.ts";
@@ -12,7 +12,7 @@ import type { ProbeImage } from "./probe-image.ts";
 /** Something that could not be removed. `command` removes it, and is absent if it expires automatically. */
 export type Leftover = { readonly what: string; readonly cause: Explained; readonly command?: string };
 
-export async function cleanUp(image: ProbeImage, http: Sender, signal: AbortSignal): Promise<readonly Leftover[]> {
+export async function cleanUp(image: ProbeImage, http: HttpSender, signal: AbortSignal): Promise<readonly Leftover[]> {
   const stored = image.isManifestSent ? await removeImage(image, http, signal) : await removeBlobs(image, http, signal);
   const refusals = await Promise.all(
     [...image.openUploads].map(async (session) => await refusalOf(image.cancelUpload(http, session, signal))),
@@ -23,7 +23,7 @@ export async function cleanUp(image: ProbeImage, http: Sender, signal: AbortSign
 }
 
 /** The blobs are left to garbage collection: a node that was away may bring the manifest back, which then needs them. */
-async function removeImage(image: ProbeImage, http: Sender, signal: AbortSignal): Promise<readonly Leftover[]> {
+async function removeImage(image: ProbeImage, http: HttpSender, signal: AbortSignal): Promise<readonly Leftover[]> {
   const { place, tag, manifest } = image;
   const name = `${addressOf(place.base)}/${place.repo}`;
   const exact = `${name}@${manifest.digest}`;
@@ -41,7 +41,7 @@ async function removeImage(image: ProbeImage, http: Sender, signal: AbortSignal)
   return isThere ? [{ what: `${exact}, without the probe's tag`, cause, command: `meridian rm ${exact}` }] : [];
 }
 
-async function removeBlobs(image: ProbeImage, http: Sender, signal: AbortSignal): Promise<readonly Leftover[]> {
+async function removeBlobs(image: ProbeImage, http: HttpSender, signal: AbortSignal): Promise<readonly Leftover[]> {
   for (const digest of image.storedBlobs) {
     const cause = await refusalOf(remove(image, http, { path: `blobs/${digest}` }, signal));
     if (cause !== undefined) {
@@ -56,7 +56,7 @@ async function removeBlobs(image: ProbeImage, http: Sender, signal: AbortSignal)
 /** Also succeeds if the resource is absent, or no longer matches `ifMatch`. */
 async function remove(
   image: ProbeImage,
-  http: Sender,
+  http: HttpSender,
   { path, ifMatch }: { readonly path: string; readonly ifMatch?: string },
   signal: AbortSignal,
 ): Promise<void> {

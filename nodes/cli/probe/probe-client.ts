@@ -4,7 +4,7 @@
  */
 import { Authenticator } from "../../platform/registry-client/auth/authenticator.ts";
 import type { Credentials } from "../../platform/registry-client/auth/credentials.ts";
-import type { Sender } from "../../platform/registry-client/client.ts";
+import type { HttpSender } from "../../platform/registry-client/client.ts";
 import type { HttpRequest, HttpResponse } from "../../platform/registry-client/http/message.ts";
 import { expectFromNode, expectSoundChallenge } from "./diagnose.ts";
 
@@ -15,11 +15,11 @@ export type Responder = { readonly node: string; readonly region: string };
 
 export type Access = {
   /** Must not handle authentication challenges or reuse connections. */
-  readonly http: Sender;
+  readonly http: HttpSender;
   readonly credentials: Credentials | undefined;
 };
 
-export class ProbeClient implements Sender {
+export class ProbeClient implements HttpSender {
   readonly mayResume = false;
   readonly #access: Access;
   readonly #onAnswer: (responder: Responder) => void;

@@ -10,7 +10,7 @@ import type { SupportedDescriptor } from "../../../shared/oci/descriptor.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { OCTET_STREAM } from "../../../shared/oci/media-types.ts";
 import { parseTag, type RepositoryName, type Tag } from "../../../shared/oci/reference.ts";
-import type { Sender } from "../../platform/registry-client/client.ts";
+import type { HttpSender } from "../../platform/registry-client/client.ts";
 import type { ManifestContent } from "../../platform/registry-client/content.ts";
 import { displayUrl, type HttpRequest } from "../../platform/registry-client/http/message.ts";
 import { failureOf } from "../../platform/registry-client/http/response-failure.ts";
@@ -64,12 +64,12 @@ export class ProbeImage {
     return this.#manifestPushes > 0;
   }
 
-  async uploadWhole(http: Sender, blob: SupportedDescriptor, signal: AbortSignal): Promise<void> {
+  async uploadWhole(http: HttpSender, blob: SupportedDescriptor, signal: AbortSignal): Promise<void> {
     await this.finishUpload(http, { session: await this.startUpload(http, signal), blob }, signal);
   }
 
   /** Sends two chunks, and finishes the upload without a body. A node's session URL never changes. */
-  async uploadInChunks(http: Sender, blob: SupportedDescriptor, signal: AbortSignal): Promise<void> {
+  async uploadInChunks(http: HttpSender, blob: SupportedDescriptor, signal: AbortSignal): Promise<void> {
     const all = await buffer(this.#sample.blob(blob, signal));
     const half = Math.ceil(all.length / 2);
     const session = await this.startUpload(http, signal);
@@ -84,7 +84,7 @@ export class ProbeImage {
     await this.finishUpload(http, { session, blob, isSent: true }, signal);
   }
 
-  async startUpload(http: Sender, signal: AbortSignal): Promise<URL> {
+  async startUpload(http: HttpSender, signal: AbortSignal): Promise<URL> {
     const request = { method: "POST", url: this.urlOf("blobs/uploads/") } as const;
     const response = await this.#expect(http, request, [202], signal);
     response.discard();
@@ -97,7 +97,7 @@ export class ProbeImage {
     return session;
   }
 
-  async finishUpload(http: Sender, { session, blob, isSent = false }: Finish, signal: AbortSignal): Promise<void> {
+  async finishUpload(http: HttpSender, { session, blob, isSent = false }: Finish, signal: AbortSignal): Promise<void> {
     const url = new URL(session);
     url.searchParams.append("digest", blob.digest);
     const request = { method: "PUT", url, headers: { "content-type": OCTET_STREAM } } as const;
@@ -107,12 +107,12 @@ export class ProbeImage {
     this.storedBlobs.add(blob.digest);
   }
 
-  async cancelUpload(http: Sender, session: URL, signal: AbortSignal): Promise<void> {
+  async cancelUpload(http: HttpSender, session: URL, signal: AbortSignal): Promise<void> {
     (await this.#expect(http, { method: "DELETE", url: session }, [204, 404], signal)).discard();
     this.openUploads.delete(session);
   }
 
-  async pushManifest(http: Sender, signal: AbortSignal): Promise<void> {
+  async pushManifest(http: HttpSender, signal: AbortSignal): Promise<void> {
     const { base, repo } = this.place;
     this.#manifestPushes += 1;
     try {
@@ -124,7 +124,7 @@ export class ProbeImage {
     }
   }
 
-  async readRange(http: Sender, signal: AbortSignal): Promise<void> {
+  async readRange(http: HttpSender, signal: AbortSignal): Promise<void> {
     const { smallLayer } = this.parts;
     const url = this.urlOf(`blobs/${smallLayer.digest}`);
     const headers = { range: `bytes=${RANGE.first}-${RANGE.last}` };
@@ -139,7 +139,7 @@ export class ProbeImage {
   }
 
   /** Pulls the manifest by its tag, and then `blobs`. Checks every digest. */
-  async pull(http: Sender, blobs: readonly SupportedDescriptor[], signal: AbortSignal): Promise<void> {
+  async pull(http: HttpSender, blobs: readonly SupportedDescriptor[], signal: AbortSignal): Promise<void> {
     const { base, repo } = this.place;
     const client = new RegistryClient(base, http, { explainsMisses: false });
     const { digest } = await client.manifest(repo, byTag(this.tag), signal, "pull");
@@ -161,7 +161,7 @@ export class ProbeImage {
     return new URL(`/v2/${this.place.repo}/${rest}`, this.place.base);
   }
 
-  async #expect(http: Sender, request: HttpRequest, statuses: readonly number[], signal: AbortSignal) {
+  async #expect(http: HttpSender, request: HttpRequest, statuses: readonly number[], signal: AbortSignal) {
     const response = await http.send({ ...request, scopes: [`repository:${this.place.repo}:pull,push`] }, signal);
     if (statuses.includes(response.status)) return response;
     throw await failureOf(request, response);

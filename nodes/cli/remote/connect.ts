@@ -6,7 +6,7 @@ import { hostnameOf, isLoopbackHost } from "../../../shared/host-port.ts";
 import { decodePem } from "../../platform/files/secret-file.ts";
 import type { Credentials } from "../../platform/registry-client/auth/credentials.ts";
 import { findCredentials } from "../../platform/registry-client/auth/docker-config.ts";
-import { HttpClient, type HttpClientOptions } from "../../platform/registry-client/client.ts";
+import { type HttpClientOptions, RegistryHttpClient } from "../../platform/registry-client/client.ts";
 import { codeOf } from "../../platform/system/system-error.ts";
 import type { WireOptions } from "../options.ts";
 import { CliError, EXIT } from "../terminal/cli-error.ts";
@@ -20,9 +20,13 @@ export type WireSetting = WireOptions &
   Pick<HttpClientOptions, "onCertificate"> & { readonly quiet?: true; readonly closesConnections?: true };
 
 /** Creates a client that logs in with the user's stored credentials, or with `credentials` if they are given. */
-export function httpClientFor(wire: WireSetting, session: Session, credentials?: Credentials | "none"): HttpClient {
+export function httpClientFor(
+  wire: WireSetting,
+  session: Session,
+  credentials?: Credentials | "none",
+): RegistryHttpClient {
   const caFile = caFileOf(wire, session);
-  return new HttpClient({
+  return new RegistryHttpClient({
     idleMs: wire.timeout,
     closesConnections: wire.closesConnections === true,
     ca: caFile === undefined ? undefined : readCertificates(caFile),

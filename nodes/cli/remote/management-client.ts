@@ -19,7 +19,7 @@ import {
 } from "../../../shared/api/endpoint.ts";
 import { PROGRESS_TYPE } from "../../../shared/api/progress.ts";
 import { jsonIn } from "../../../shared/encoding/json-in.ts";
-import type { Sender } from "../../platform/registry-client/client.ts";
+import type { HttpSender } from "../../platform/registry-client/client.ts";
 import { displayUrl, type HttpRequest, type HttpResponse } from "../../platform/registry-client/http/message.ts";
 import { failureOf } from "../../platform/registry-client/http/response-failure.ts";
 import { CliError, EXIT } from "../terminal/cli-error.ts";
@@ -44,12 +44,12 @@ type CallOptions = Pick<HttpRequest, "isAtMostOnce"> & {
 
 export class ManagementClient {
   readonly #base: URL;
-  readonly #http: Sender;
+  readonly #http: HttpSender;
   /** The member that must answer; by default, whichever `base` leads to. */
   readonly node: string | undefined;
 
   /** `base` is scheme, host and port. */
-  constructor(base: URL, http: Sender, node?: string) {
+  constructor(base: URL, http: HttpSender, node?: string) {
     this.#base = base;
     this.#http = http;
     this.node = node;

@@ -2,7 +2,7 @@
 import { REPOSITORIES_API } from "../../../shared/api/repositories.ts";
 import { type Digest, hexOf, isDigest } from "../../../shared/oci/digest.ts";
 import { isTag, type RepositoryName, type Tag } from "../../../shared/oci/reference.ts";
-import type { HttpClient } from "../../platform/registry-client/client.ts";
+import type { RegistryHttpClient } from "../../platform/registry-client/client.ts";
 import { byTag, RegistryClient } from "../../platform/registry-client/registry-client.ts";
 import { forEachAbortable } from "../concurrently.ts";
 import { CliError, EXIT, unlessFailing } from "../terminal/cli-error.ts";
@@ -10,7 +10,7 @@ import { ManagementClient } from "./management-client.ts";
 
 type Scope = {
   readonly base: URL;
-  readonly http: HttpClient;
+  readonly http: RegistryHttpClient;
   readonly repo: RepositoryName;
   readonly tag: Tag | undefined;
 };

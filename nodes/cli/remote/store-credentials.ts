@@ -5,12 +5,12 @@ import type { JsonObject } from "../../../shared/encoding/json.ts";
 import type { Credentials } from "../../platform/registry-client/auth/credentials.ts";
 import {
   configPath,
+  dockerConfigError,
   entryFor,
   helperFor,
   keyOf,
   objectOf,
   readConfig,
-  unusable,
 } from "../../platform/registry-client/auth/docker-config.ts";
 import { replaceFile, withFileLock } from "../shared-file.ts";
 import { fileFailure } from "../terminal/file-failure.ts";
@@ -39,7 +39,7 @@ export async function eraseCredentials(host: string, session: Session): Promise<
 /** Rewrites the file, keeping all that is not about `host`, and returns its path. */
 async function replaceEntry(host: string, entry: JsonObject | undefined, session: Session): Promise<string> {
   const path = configPath(session);
-  if (path === undefined) throw unusable("HOME", "is not set");
+  if (path === undefined) throw dockerConfigError("HOME", "is not set");
   try {
     await mkdir(dirname(path), { recursive: true, mode: 0o700 });
     // A file that is a symbolic link stays one.

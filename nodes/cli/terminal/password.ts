@@ -1,6 +1,6 @@
 /** Reads a password: all of standard input with `--password-stdin`, else from the terminal without echo. */
 import { buffer } from "node:stream/consumers";
-import { decodeSecret, NOT_TEXT, oddityOf } from "../../platform/files/secret-file.ts";
+import { decodeSecret, describeHiddenCharacters, NOT_TEXT } from "../../platform/files/secret-file.ts";
 import { type CliError, EXIT, type Explained, hasExitCode, usageError } from "./cli-error.ts";
 import { warn } from "./output.ts";
 import { askLine, isInteractive } from "./prompt.ts";
@@ -11,7 +11,7 @@ export async function readNewPassword(session: Session, isFromStdin: boolean | u
   const password = decodeSecret(await readInput(session, isFromStdin));
   if (password === undefined) throw usageError(`the password ${NOT_TEXT}`, "save it as UTF-8");
   if (password === "") throw noPassword();
-  const oddity = oddityOf(password);
+  const oddity = describeHiddenCharacters(password);
   if (oddity !== undefined) warn(session, `the password ${oddity}; all of it counts`);
   return password;
 }
@@ -40,7 +40,7 @@ export async function readAcceptedPassword(
     }
   }
   if (denial === undefined || decoded === "") throw noPassword();
-  const oddity = decoded === undefined ? NOT_TEXT : oddityOf(decoded);
+  const oddity = decoded === undefined ? NOT_TEXT : describeHiddenCharacters(decoded);
   if (oddity !== undefined) warn(session, `the password ${oddity}`);
   throw denial;
 }

@@ -21,27 +21,27 @@ export const LARGE_BUFFERS_MAX = 16;
 export class BufferPool {
   readonly #spare: Buffer[] = [];
   readonly #spareLarge: Buffer[] = [];
-  #outBytes = 0;
-  #outLarge = 0;
+  #bytesInUse = 0;
+  #largeInUse = 0;
 
   /** Returns a buffer with arbitrary contents, from `READ_BUFFER_BYTES_MIN` to `BLOB_READ_CHUNK_BYTES` long. */
-  take(): Buffer {
-    const size = this.#sizeNow();
-    this.#outBytes += size;
+  acquire(): Buffer {
+    const size = this.#nextSize();
+    this.#bytesInUse += size;
     const spare = size === BLOB_READ_CHUNK_BYTES ? this.#spare.pop() : undefined;
     return spare ?? Buffer.allocUnsafeSlow(size);
   }
 
   /** Returns a buffer to the pool. The caller must not use it afterwards. */
-  give(buffer: Buffer): void {
+  release(buffer: Buffer): void {
     if (buffer.length === LARGE_BUFFER_BYTES) {
-      this.#outLarge -= 1;
+      this.#largeInUse -= 1;
       this.#spareLarge.push(buffer);
       return;
     }
-    this.#outBytes -= buffer.length;
-    const isWhole = buffer.length === BLOB_READ_CHUNK_BYTES;
-    if (isWhole && this.#spare.length < SPARE_BUFFERS_MAX) this.#spare.push(buffer);
+    this.#bytesInUse -= buffer.length;
+    const isFullSize = buffer.length === BLOB_READ_CHUNK_BYTES;
+    if (isFullSize && this.#spare.length < SPARE_BUFFERS_MAX) this.#spare.push(buffer);
   }
 
   /** Leaves all buffers that are kept for reuse to the garbage collector. */
@@ -51,20 +51,20 @@ export class BufferPool {
   }
 
   /** Swaps `buffer` for a larger one if that is available and worthwhile. No read or write may still be using it. */
-  renewed(buffer: Buffer, leftBytes = 0): Buffer {
+  grow(buffer: Buffer, leftBytes = 0): Buffer {
     if (buffer.length === LARGE_BUFFER_BYTES) return buffer;
-    if (leftBytes > LARGE_BUFFER_BYTES && this.#outLarge < LARGE_BUFFERS_MAX) {
-      this.give(buffer);
-      this.#outLarge += 1;
+    if (leftBytes > LARGE_BUFFER_BYTES && this.#largeInUse < LARGE_BUFFERS_MAX) {
+      this.release(buffer);
+      this.#largeInUse += 1;
       return this.#spareLarge.pop() ?? Buffer.allocUnsafeSlow(LARGE_BUFFER_BYTES);
     }
-    if (buffer.length === BLOB_READ_CHUNK_BYTES || this.#sizeNow() <= buffer.length) return buffer;
-    this.give(buffer);
-    return this.take();
+    if (buffer.length === BLOB_READ_CHUNK_BYTES || this.#nextSize() <= buffer.length) return buffer;
+    this.release(buffer);
+    return this.acquire();
   }
 
-  #sizeNow(): number {
-    const share = Math.max(0, READ_BUFFERS_BYTES_MAX - this.#outBytes) * SHARE;
+  #nextSize(): number {
+    const share = Math.max(0, READ_BUFFERS_BYTES_MAX - this.#bytesInUse) * SHARE;
     if (share >= BLOB_READ_CHUNK_BYTES) return BLOB_READ_CHUNK_BYTES;
     return Math.max(READ_BUFFER_BYTES_MIN, 2 ** Math.floor(Math.log2(Math.max(1, share))));
   }

@@ -10,17 +10,17 @@ import { join } from "node:path";
 
 import { FREE_FILES_MIN, RESERVE_BYTES, RESERVE_PARTS } from "../../../shared/limits.ts";
 import type { Reserve } from "../../ports/reserve.ts";
-import { usingDisk } from "../files/disk-failure.ts";
-import { makeFolder, PRIVATE_FILE, syncFolder } from "../files/folders.ts";
+import { makeDirectory, PRIVATE_FILE, syncDirectory } from "../files/directories.ts";
+import { withDiskErrors } from "../files/disk-failure.ts";
 
 const PART_BYTES = RESERVE_BYTES / RESERVE_PARTS;
 const WRITE_BYTES = 1024 * 1024;
-const FOLDER = "reserve";
-const DRAFT = "new";
+const DIRECTORY = "reserve";
+const TEMPORARY_NAME = "new";
 
 export class ReserveFiles implements Reserve {
   readonly #root: string;
-  readonly #folder: string;
+  readonly #directory: string;
   readonly #held: Set<string>;
   /** Files that a crash has left unfinished. They are removed with the others, or when their names are needed. */
   readonly #unfinished: Set<string>;
@@ -29,7 +29,7 @@ export class ReserveFiles implements Reserve {
 
   private constructor(root: string, held: Set<string>, unfinished: Set<string>) {
     this.#root = root;
-    this.#folder = join(root, FOLDER);
+    this.#directory = join(root, DIRECTORY);
     this.#held = held;
     this.#unfinished = unfinished;
   }
@@ -39,13 +39,13 @@ export class ReserveFiles implements Reserve {
    * process may be using it.
    */
   static async open(root: string): Promise<ReserveFiles> {
-    const folder = join(root, FOLDER);
+    const directory = join(root, DIRECTORY);
     const held = new Set<string>();
     const unfinished = new Set<string>();
     try {
-      await makeFolder(folder);
-      for (const name of await readdir(folder)) {
-        const isPart = name !== DRAFT && (await stat(join(folder, name))).size === PART_BYTES;
+      await makeDirectory(directory);
+      for (const name of await readdir(directory)) {
+        const isPart = name !== TEMPORARY_NAME && (await stat(join(directory, name))).size === PART_BYTES;
         (isPart ? held : unfinished).add(name);
       }
     } catch {
@@ -76,7 +76,7 @@ export class ReserveFiles implements Reserve {
     for (const name of names) this.#held.delete(name);
     this.#unfinished.clear();
     for (const name of names) {
-      await usingDisk("releasing the reserve", async () => await rm(join(this.#folder, name), { force: true }));
+      await withDiskErrors("releasing the reserve", async () => await rm(join(this.#directory, name), { force: true }));
     }
     await this.measure();
   };
@@ -84,25 +84,25 @@ export class ReserveFiles implements Reserve {
   readonly take = async (): Promise<void> => {
     const name = Array.from({ length: RESERVE_PARTS }, (_, index) => `${index}`).find((one) => !this.#held.has(one));
     if (name === undefined) return;
-    const draft = join(this.#folder, DRAFT);
+    const temporary = join(this.#directory, TEMPORARY_NAME);
     // From here on these names belong to this process.
-    this.#unfinished.delete(DRAFT);
+    this.#unfinished.delete(TEMPORARY_NAME);
     this.#unfinished.delete(name);
     try {
-      await usingDisk("the reserve", async () => {
+      await withDiskErrors("the reserve", async () => {
         const flags = constants.O_WRONLY | constants.O_CREAT | constants.O_TRUNC | constants.O_NOFOLLOW;
-        const handle = await open(draft, flags, PRIVATE_FILE);
+        const handle = await open(temporary, flags, PRIVATE_FILE);
         try {
           await fill(handle);
         } finally {
           await handle.close();
         }
-        await rename(draft, join(this.#folder, name));
-        await syncFolder(this.#folder);
+        await rename(temporary, join(this.#directory, name));
+        await syncDirectory(this.#directory);
       });
       this.#held.add(name);
     } catch (cause) {
-      await rm(draft, { force: true }).catch(() => undefined);
+      await rm(temporary, { force: true }).catch(() => undefined);
       throw cause;
     }
   };

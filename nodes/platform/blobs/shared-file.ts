@@ -12,7 +12,7 @@ import { invariant } from "../../../shared/invariant.ts";
 import { BLOB_READ_CHUNK_BYTES } from "../../../shared/limits.ts";
 import type { ByteSpan } from "../../../shared/oci/byte-range.ts";
 import type { Outlet } from "../../ports/sendable.ts";
-import { failureOf } from "../files/disk-failure.ts";
+import { classifyDiskError } from "../files/disk-failure.ts";
 import type { FileSender } from "../sendfile/file-sender.ts";
 import type { BufferPool } from "./buffer-pool.ts";
 
@@ -21,14 +21,14 @@ export type Incoming = {
   /** Copies the bytes from offset `at` that are still in memory, as many as fit. @returns the number copied. */
   readonly copyRecent: (target: Buffer, at: number) => number;
   /** Resolves when the first `end` bytes are in the file. */
-  readonly reach: (end: number) => Promise<void>;
+  readonly waitUntilWritten: (end: number) => Promise<void>;
 };
 
 export class SharedFile {
   readonly handle: FileHandle;
   readonly #pool: BufferPool;
   readonly #sender: FileSender;
-  #users = 1;
+  #references = 1;
 
   /** The caller, which has opened `handle`, is the first user. */
   constructor(handle: FileHandle, pool: BufferPool, sender: FileSender) {
@@ -39,9 +39,9 @@ export class SharedFile {
 
   /** Must be called once by each user. */
   async release(): Promise<void> {
-    invariant(this.#users > 0, "a file is let go once by each of its users");
-    this.#users -= 1;
-    if (this.#users === 0) await this.handle.close();
+    invariant(this.#references > 0, "a file is let go once by each of its users");
+    this.#references -= 1;
+    if (this.#references === 0) await this.handle.close();
   }
 
   /**
@@ -50,17 +50,17 @@ export class SharedFile {
    * @throws when the file ends before the span.
    */
   async *read({ start, end }: ByteSpan, incoming?: Incoming): AsyncGenerator<Uint8Array, void> {
-    if (this.#users === 0) throw new Error("the file is closed");
-    this.#users += 1;
-    let buffer = this.#pool.take();
-    let spare = this.#pool.take();
+    if (this.#references === 0) throw new Error("the file is closed");
+    this.#references += 1;
+    let buffer = this.#pool.acquire();
+    let spare = this.#pool.acquire();
     let ahead = this.#fill(buffer, { start, end }, incoming);
     try {
       for (let at = start; at < end; ) {
         const chunk = await ahead;
         at += chunk.length;
         // The chunk is in `spare` now. What was there before has been consumed.
-        [buffer, spare] = [this.#pool.renewed(spare, end - at), buffer];
+        [buffer, spare] = [this.#pool.grow(spare, end - at), buffer];
         ahead = this.#fill(buffer, { start: at, end }, incoming);
         // A failed read-ahead throws when it is awaited; until then it must not be an unhandled rejection.
         ahead.catch(() => undefined);
@@ -72,21 +72,21 @@ export class SharedFile {
     } finally {
       // The pending read-ahead must finish before its buffer returns to the pool.
       await Promise.allSettled([ahead]);
-      this.#pool.give(buffer);
-      this.#pool.give(spare);
+      this.#pool.release(buffer);
+      this.#pool.release(spare);
       await this.release();
     }
   }
 
   /** See `Sendable.sendTo`. Holds a reference to the file until sendfile has finished. */
   sendTo(span: ByteSpan, outlet: Outlet): Promise<boolean | undefined> | undefined {
-    if (this.#users === 0) throw new Error("the file is closed");
+    if (this.#references === 0) throw new Error("the file is closed");
     const sending = this.#sender.send(this.handle.fd, span, outlet);
-    return sending === undefined ? undefined : this.#openDuring(sending);
+    return sending === undefined ? undefined : this.#keepOpenDuring(sending);
   }
 
-  async #openDuring<Result>(work: Promise<Result>): Promise<Result> {
-    this.#users += 1;
+  async #keepOpenDuring<Result>(work: Promise<Result>): Promise<Result> {
+    this.#references += 1;
     try {
       return await work;
     } finally {
@@ -99,7 +99,7 @@ export class SharedFile {
     const target = buffer.subarray(0, Math.min(buffer.length, end - start));
     const copied = target.length === 0 ? 0 : (incoming?.copyRecent(target, start) ?? 0);
     if (copied > 0) return target.subarray(0, copied);
-    await incoming?.reach(start + target.length);
+    await incoming?.waitUntilWritten(start + target.length);
     for (let done = 0; done < target.length; ) {
       const bytesRead = await readInto(this.handle.fd, target, done, start + done);
       if (bytesRead === 0) throw new Error(`the file ends at ${start + done}, before what was asked for`);
@@ -114,7 +114,7 @@ async function readInto(fd: number, target: Buffer, offset: number, position: nu
   const { promise, resolve, reject } = Promise.withResolvers<number>();
   read(fd, target, offset, target.length - offset, position, (error, bytesRead) => {
     if (error === null) resolve(bytesRead);
-    else reject(failureOf("reading a blob", error));
+    else reject(classifyDiskError("reading a blob", error));
   });
   return await promise;
 }

@@ -24,26 +24,26 @@ import type { Telemetry } from "../../ports/telemetry.ts";
 import { JournaledKv, type JournaledKvDeps } from "../../storage/kv/journaled-kv.ts";
 import { ReserveFiles } from "../blobs/reserve-files.ts";
 import { DataDirectoryError } from "../files/data-directory-error.ts";
-import { usingDisk } from "../files/disk-failure.ts";
+import { makeDurableDirectory } from "../files/directories.ts";
+import { withDiskErrors } from "../files/disk-failure.ts";
 import { stampAt } from "../files/file-stamp.ts";
-import { makeDurableFolder } from "../files/folders.ts";
 import { readJson, writeJson } from "../files/json-files.ts";
 import { FileJournal } from "../journal/file-journal.ts";
 import { levelStoreAt, StoreInUseError } from "../level/level-store.ts";
-import { noteStart, noteStarted } from "../level/level-tables.ts";
+import { markStarted, markStarting } from "../level/level-tables.ts";
 import type { WatchTablesDeps } from "../level/watch-tables.ts";
 import { codeOf } from "../system/system-error.ts";
 import { systemRandom } from "../system/system-random.ts";
 import { FileDisk } from "./file-disk.ts";
-import { formatOf, upgrade } from "./format.ts";
-import { absorbJournalLinks, LEGACY_SPARES, legacySpares, removeLegacyCopy } from "./legacy-copies.ts";
+import { readFormat, upgrade } from "./format.ts";
+import { LEGACY_SPARES, legacySpares, migrateJournalLinks, removeLegacyCopy } from "./legacy-copies.ts";
 import { restrictMetadata } from "./restrict-metadata.ts";
 
 export type DataDirectory = {
   readonly disk: FileDisk;
   readonly kv: JournaledKv;
   /** Tables of the metadata store, for `watchTables`. */
-  readonly tables: Pick<WatchTablesDeps, "place" | "unreadable">;
+  readonly tables: Pick<WatchTablesDeps, "directory" | "unreadable">;
   /** Must be called when the node has started. Otherwise the next start checks every table. */
   readonly started: () => Promise<void>;
   /** Releases the lock, so it has to be called last. */
@@ -55,7 +55,7 @@ const STORE = "meta";
 export const RESTORE_MARKER = "restore.incomplete";
 const HOLDER = "holder.json";
 const FORBIDDEN: ReadonlySet<string> = new Set(["EACCES", "EPERM"]);
-const OTHER_OWNER = "if another user restored it, make the node's user own all of it with chown -R";
+const CHOWN_HINT = "if another user restored it, make the node's user own all of it with chown -R";
 
 type StoreDeps = Required<Pick<JournaledKvDeps, "reserve" | "telemetry" | "isUsed">> & {
   readonly unreadable: Notifier;
@@ -75,15 +75,15 @@ export async function openDataDirectory(
         `a restore into ${root} has not finished; wait for it, or empty the folder and restore again`,
       );
     }
-    return await openMade(root, telemetry);
+    return await lockAndOpen(root, telemetry);
   } catch (cause) {
     if (!(cause instanceof Error) || !FORBIDDEN.has(codeOf(cause) ?? "")) throw cause;
-    throw new DataDirectoryError(`cannot use the data directory ${root}: ${cause.message}; ${OTHER_OWNER}`, { cause });
+    throw new DataDirectoryError(`cannot use the data directory ${root}: ${cause.message}; ${CHOWN_HINT}`, { cause });
   }
 }
 
-async function openMade(root: string, telemetry: Telemetry): Promise<DataDirectory> {
-  const format = await formatOf(root);
+async function lockAndOpen(root: string, telemetry: Telemetry): Promise<DataDirectory> {
+  const format = await readFormat(root);
   const hasSpares = (await stampAt(join(root, LEGACY_SPARES))) !== undefined;
   const isUsed = format !== undefined || hasSpares;
   const reserve = await ReserveFiles.open(root);
@@ -101,17 +101,17 @@ async function openMade(root: string, telemetry: Telemetry): Promise<DataDirecto
     await reserve.measure();
     if (reserve.freeBytes() < COMMIT_SPACE_BYTES) await reserve.release();
     const holder = { pid: process.pid, since: new Date().toISOString() };
-    await usingDisk("a marker file", async () => await writeJson(root, HOLDER, holder));
-    const place = join(root, STORE);
-    await usingDisk("a marker file", async () => await noteStart(place));
+    await withDiskErrors("a marker file", async () => await writeJson(root, HOLDER, holder));
+    const directory = join(root, STORE);
+    await withDiskErrors("a marker file", async () => await markStarting(directory));
     await upgrade(root, format, kv, telemetry);
     if (hasSpares) await removeLegacyCopy(root, LEGACY_SPARES);
     const disk = await FileDisk.open(root, reserve);
     return {
       kv,
       disk,
-      started: async () => await noteStarted(place),
-      tables: { place, unreadable },
+      started: async () => await markStarted(directory),
+      tables: { directory, unreadable },
       close: async () => void (await Promise.all([disk.close(), kv.close()])),
     };
   } catch (cause) {
@@ -121,18 +121,18 @@ async function openMade(root: string, telemetry: Telemetry): Promise<DataDirecto
 }
 
 async function makeRoot(root: string): Promise<void> {
-  let isThere = false;
+  let exists = false;
   try {
-    isThere = !(await makeDurableFolder(root));
+    exists = !(await makeDurableDirectory(root));
     // Check now, for a clearer error than the first write would give.
-    if (isThere) await access(root, constants.W_OK);
+    if (exists) await access(root, constants.W_OK);
   } catch (cause) {
     if (codeOf(cause) === "EROFS") {
       const why = "is on a read-only file system; check the kernel's log, and remount it read-write";
       throw new DataDirectoryError(`the data directory ${root} ${why}`, { cause });
     }
     const why = codeOf(cause) ?? String(cause);
-    const hint = isThere && FORBIDDEN.has(why) ? `; ${OTHER_OWNER}` : "";
+    const hint = exists && FORBIDDEN.has(why) ? `; ${CHOWN_HINT}` : "";
     throw new DataDirectoryError(`cannot write the data directory ${root}: ${why}${hint}`, { cause });
   }
 }
@@ -142,40 +142,40 @@ async function openStore(root: string, { unreadable, ...deps }: StoreDeps): Prom
   try {
     const journal: JournalFiles = await FileJournal.open(join(root, "journal"));
     // The migration needs the lock, which is held by the time the journal is first listed.
-    let absorbing: Promise<void> | undefined;
+    let migrating: Promise<void> | undefined;
     const list: JournalFiles["list"] = async () => {
-      absorbing ??= absorbJournalLinks(root, telemetry);
-      await absorbing;
+      migrating ??= migrateJournalLinks(root, telemetry);
+      await migrating;
       return await journal.list();
     };
     const files = { ...journal, list };
     const today = (): string => new Date().toISOString().slice(0, 10);
     const onDamaged = (): void => unreadable.notify();
-    const place = levelStoreAt(join(root, STORE), today, onDamaged, (logs) => tellTorn(logs, telemetry));
+    const place = levelStoreAt(join(root, STORE), today, onDamaged, (logs) => logTornFiles(logs, telemetry));
     const startedMs = performance.now();
     const spares = legacySpares(root);
     const kv = await JournaledKv.open({ files, place, spares, random: systemRandom, onDamaged, ...deps });
-    tellRecovery(root, kv, telemetry);
+    logRecovery(root, kv, telemetry);
     const tookMs = Math.round(performance.now() - startedMs);
     telemetry.log("info", "the metadata store is open and up to date with its journal", { tookMs });
     return kv;
   } catch (cause) {
     if (!(cause instanceof StoreInUseError)) throw cause;
     throw new DataDirectoryError(
-      `the data directory ${root} is in use by ${await holderOf(root)}; ` +
+      `the data directory ${root} is in use by ${await describeLockHolder(root)}; ` +
         "stop it, or give this node its own directory",
       { cause },
     );
   }
 }
 
-function tellTorn(files: readonly string[], telemetry: Telemetry): void {
+function logTornFiles(files: readonly string[], telemetry: Telemetry): void {
   const event = "a log of the metadata store was torn by a crash, or damaged; the journal is used instead";
   telemetry.log("warn", event, { files });
 }
 
 /** Logs any replay, rebuild or data loss found while opening the store. */
-function tellRecovery(root: string, { report }: JournaledKv, telemetry: Telemetry): void {
+function logRecovery(root: string, { report }: JournaledKv, telemetry: Telemetry): void {
   const { replayed, rebuilt, lost, journalDamage } = report;
   if (replayed > 0) {
     telemetry.log("info", "the last batches of the journal were replayed into the metadata store", { replayed });
@@ -200,7 +200,7 @@ function tellRecovery(root: string, { report }: JournaledKv, telemetry: Telemetr
   }
 }
 
-async function holderOf(root: string): Promise<string> {
+async function describeLockHolder(root: string): Promise<string> {
   const holder = await readJson(root, HOLDER);
   const pid = typeof holder === "object" ? holder["pid"] : undefined;
   return typeof pid === "number" ? `another process (${pid})` : "another process";

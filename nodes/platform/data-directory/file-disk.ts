@@ -8,13 +8,13 @@ import type { StoredBlob } from "../../ports/blob-store.ts";
 import type { Disk } from "../../ports/disk.ts";
 import type { Reserve } from "../../ports/reserve.ts";
 import type { StagedEntry, Staging, StagingName } from "../../ports/staging.ts";
-import { BlobFolders, isStagingName } from "../blobs/blob-folders.ts";
+import { BlobDirectories, isStagingName } from "../blobs/blob-directories.ts";
 import { BufferPool } from "../blobs/buffer-pool.ts";
 import { ReserveFiles } from "../blobs/reserve-files.ts";
 import { SharedFile } from "../blobs/shared-file.ts";
-import { failureOf, usingDisk } from "../files/disk-failure.ts";
+import { PRIVATE_FILE, syncDirectory } from "../files/directories.ts";
+import { classifyDiskError, withDiskErrors } from "../files/disk-failure.ts";
 import { stampAt, stampOf } from "../files/file-stamp.ts";
-import { PRIVATE_FILE, syncFolder } from "../files/folders.ts";
 import { FileSender } from "../sendfile/file-sender.ts";
 import { FileStaging } from "../staging/file-staging.ts";
 import { SlotPool } from "../staging/slot-pool.ts";
@@ -24,7 +24,7 @@ import { codeOf, unlessMissing } from "../system/system-error.ts";
 export class FileDisk implements Disk {
   readonly isRemote = false;
   readonly reserve: Reserve;
-  readonly #folders: BlobFolders;
+  readonly #directories: BlobDirectories;
   readonly #pool = new BufferPool();
   readonly #slots = new SlotPool();
   readonly #lanes = new WriteLanes();
@@ -32,27 +32,27 @@ export class FileDisk implements Disk {
   /** Open staging files. Each has one writer, because a writer tracks the file's size in memory. */
   readonly #openNames = new Set<StagingName>();
 
-  private constructor(folders: BlobFolders, reserve: Reserve) {
-    this.#folders = folders;
+  private constructor(directories: BlobDirectories, reserve: Reserve) {
+    this.#directories = directories;
     this.reserve = reserve;
   }
 
   /** Creates what is missing below `root`. The caller holds the lock of the data directory. */
   static async open(root: string, reserve?: Reserve): Promise<FileDisk> {
-    return new FileDisk(await BlobFolders.open(root), reserve ?? (await ReserveFiles.open(root)));
+    return new FileDisk(await BlobDirectories.open(root), reserve ?? (await ReserveFiles.open(root)));
   }
 
   readonly stage = async (name: StagingName): Promise<Staging> => {
-    const path = this.#folders.stagingPath(name);
+    const path = this.#directories.stagingPath(name);
     const flags = constants.O_RDWR | constants.O_CREAT | constants.O_EXCL | constants.O_NOFOLLOW;
-    const handle = await usingDisk("a new upload", async () => await open(path, flags, PRIVATE_FILE));
+    const handle = await withDiskErrors("a new upload", async () => await open(path, flags, PRIVATE_FILE));
     return this.#stagingOf(name, handle, 0);
   };
 
   readonly resume = async (name: StagingName): Promise<Staging | undefined> => {
     invariant(!this.#openNames.has(name), "what is being staged has one writer");
-    const path = this.#folders.stagingPath(name);
-    const handle = await usingDisk("an upload", async () => await openExisting(path, constants.O_RDWR));
+    const path = this.#directories.stagingPath(name);
+    const handle = await withDiskErrors("an upload", async () => await openExisting(path, constants.O_RDWR));
     if (handle === undefined) return undefined;
     const { size } = await statOrClose(handle);
     return this.#stagingOf(name, handle, Number(size));
@@ -60,15 +60,15 @@ export class FileDisk implements Disk {
 
   readonly rename = async (from: StagingName, to: StagingName): Promise<void> => {
     invariant(!this.#openNames.has(from) && !this.#openNames.has(to), "only closed bytes are renamed");
-    const paths = [this.#folders.stagingPath(from), this.#folders.stagingPath(to)] as const;
-    await usingDisk("renaming staged bytes", async () => await rename(...paths));
+    const paths = [this.#directories.stagingPath(from), this.#directories.stagingPath(to)] as const;
+    await withDiskErrors("renaming staged bytes", async () => await rename(...paths));
   };
 
   readonly staged = async (): Promise<readonly StagedEntry[]> => {
     const entries: StagedEntry[] = [];
-    const names = await usingDisk("listing uploads", async () => await readdir(this.#folders.staging));
+    const names = await withDiskErrors("listing uploads", async () => await readdir(this.#directories.staging));
     for (const name of names.toSorted()) {
-      const found = isStagingName(name) ? await statExisting(join(this.#folders.staging, name)) : undefined;
+      const found = isStagingName(name) ? await statExisting(join(this.#directories.staging, name)) : undefined;
       if (found?.isFile() === true) entries.push({ name, size: found.size });
     }
     return entries;
@@ -77,56 +77,57 @@ export class FileDisk implements Disk {
   readonly put = async (digest: Digest, staging: Staging): Promise<void> => await staging.commit(digest);
 
   readonly open = async (digest: Digest): Promise<StoredBlob | undefined> =>
-    await this.#openFile(this.#folders.blobPath(digest));
+    await this.#openFile(this.#directories.blobPath(digest));
 
   /** Opens a staging file for reading like a blob. Its pending writes must have finished. */
   readonly openStaged = async (name: StagingName): Promise<StoredBlob | undefined> =>
-    await this.#openFile(this.#folders.stagingPath(name));
+    await this.#openFile(this.#directories.stagingPath(name));
 
   readonly removeStaged = async (name: StagingName): Promise<void> =>
-    await rm(this.#folders.stagingPath(name), { force: true });
+    await rm(this.#directories.stagingPath(name), { force: true });
 
-  readonly stamp = async (digest: Digest): Promise<string | undefined> => await stampAt(this.#folders.blobPath(digest));
+  readonly stamp = async (digest: Digest): Promise<string | undefined> =>
+    await stampAt(this.#directories.blobPath(digest));
 
-  readonly blobs = (): AsyncIterable<Digest> => this.#folders.blobs();
+  readonly blobs = (): AsyncIterable<Digest> => this.#directories.blobs();
 
   readonly quarantine = async (digest: Digest): Promise<void> => {
-    const [from, to] = [this.#folders.blobPath(digest), this.#folders.quarantinePath(digest)];
+    const [from, to] = [this.#directories.blobPath(digest), this.#directories.quarantinePath(digest)];
     try {
-      await usingDisk("quarantining a blob", async () => await rename(from, to));
+      await withDiskErrors("quarantining a blob", async () => await rename(from, to));
     } catch (error) {
       if (codeOf(error) === "ENOENT") return;
       throw error;
     }
-    await syncFolder(this.#folders.quarantine);
-    await syncFolder(this.#folders.folderOf(digest));
+    await syncDirectory(this.#directories.quarantine);
+    await syncDirectory(this.#directories.directoryOf(digest));
   };
 
   readonly release = async (digest: Digest): Promise<void> => {
-    const path = this.#folders.quarantinePath(digest);
-    await usingDisk("removing a quarantined blob", async () => await rm(path, { force: true }));
+    const path = this.#directories.quarantinePath(digest);
+    await withDiskErrors("removing a quarantined blob", async () => await rm(path, { force: true }));
   };
 
   readonly stat = async (digest: Digest): Promise<number | undefined> => {
-    const found = await statExisting(this.#folders.blobPath(digest));
+    const found = await statExisting(this.#directories.blobPath(digest));
     if (found === undefined) return undefined;
-    await this.#folders.prepare(digest);
-    await syncFolder(this.#folders.folderOf(digest));
+    await this.#directories.prepare(digest);
+    await syncDirectory(this.#directories.directoryOf(digest));
     return found.size;
   };
 
   readonly remove = async (digest: Digest): Promise<void> => {
-    await usingDisk("removing a blob", async () => {
-      await rm(this.#folders.blobPath(digest), { force: true });
-      await unlessMissing(syncFolder(this.#folders.folderOf(digest)));
+    await withDiskErrors("removing a blob", async () => {
+      await rm(this.#directories.blobPath(digest), { force: true });
+      await unlessMissing(syncDirectory(this.#directories.directoryOf(digest)));
     });
   };
 
   /** Frees pooled buffers and idle worker threads. Called when the node has been idle for a while. */
   dropSpareBuffers(): void {
     this.#pool.dropSpares();
-    this.#sender.rest();
-    if (this.#lanes.rest()) this.#slots.dropSpares();
+    this.#sender.stopIfIdle();
+    if (this.#lanes.stopIfIdle()) this.#slots.dropSpares();
   }
 
   /** Stops the worker threads. All staging files must be closed. */
@@ -135,7 +136,10 @@ export class FileDisk implements Disk {
   }
 
   readonly freeBytes = async (): Promise<number> => {
-    const { bavail, frsize } = await usingDisk("asking for room", async () => await statfs(this.#folders.staging));
+    const { bavail, frsize } = await withDiskErrors(
+      "asking for room",
+      async () => await statfs(this.#directories.staging),
+    );
     return bavail * frsize;
   };
 
@@ -162,13 +166,16 @@ export class FileDisk implements Disk {
   #stagingOf(name: StagingName, handle: FileHandle, size: number): Staging {
     this.#openNames.add(name);
     const onEnd = (): void => void this.#openNames.delete(name);
-    const deps = { folders: this.#folders, slots: this.#slots, lanes: this.#lanes, onEnd };
+    const deps = { directories: this.#directories, slots: this.#slots, lanes: this.#lanes, onEnd };
     return new FileStaging(name, new SharedFile(handle, this.#pool, this.#sender), deps, size);
   }
 }
 
 async function openExisting(path: string, access: number): Promise<FileHandle | undefined> {
-  return await usingDisk("opening a blob", async () => await unlessMissing(open(path, access | constants.O_NOFOLLOW)));
+  return await withDiskErrors(
+    "opening a blob",
+    async () => await unlessMissing(open(path, access | constants.O_NOFOLLOW)),
+  );
 }
 
 /** Closes the handle if `stat` fails: Node crashes when it garbage-collects an open handle. */
@@ -177,10 +184,10 @@ async function statOrClose(handle: FileHandle): Promise<BigIntStats> {
     return await handle.stat({ bigint: true });
   } catch (cause) {
     await handle.close();
-    throw failureOf("opening a blob", cause);
+    throw classifyDiskError("opening a blob", cause);
   }
 }
 
 async function statExisting(path: string): Promise<Stats | undefined> {
-  return await usingDisk("looking for a blob", async () => await unlessMissing(lstat(path)));
+  return await withDiskErrors("looking for a blob", async () => await unlessMissing(lstat(path)));
 }

@@ -16,8 +16,8 @@ import type { Telemetry } from "../../ports/telemetry.ts";
 import { commitInGroups } from "../../storage/kv/commit-in-groups.ts";
 import { DATA_FORMAT, UPGRADES } from "../../storage/repair/upgrades.ts";
 import { DataDirectoryError } from "../files/data-directory-error.ts";
-import { usingDisk } from "../files/disk-failure.ts";
-import { makeFolder, syncFolder, writeWhole } from "../files/folders.ts";
+import { makeDirectory, syncDirectory, writeAtomically } from "../files/directories.ts";
+import { withDiskErrors } from "../files/disk-failure.ts";
 import { readJson, writeJson } from "../files/json-files.ts";
 
 const FILE = "format.json";
@@ -30,7 +30,7 @@ export type Format = { readonly number: number; readonly isBackedUp: boolean };
  * Returns the format of the directory; `undefined` if it has no `format.json` yet.
  * @throws {DataDirectoryError} when this version can't read it.
  */
-export async function formatOf(root: string): Promise<Format | undefined> {
+export async function readFormat(root: string): Promise<Format | undefined> {
   const found = await readJson(root, FILE);
   if (found === undefined) return undefined;
   if (found === "damaged") {
@@ -61,7 +61,7 @@ export async function upgrade(root: string, from: Format | undefined, kv: Kv, te
   const number = from?.number ?? 1;
   const backup = join(root, `format-${number}.backup`);
   if (from?.isBackedUp === false) {
-    await usingDisk("a backup", async () => await backUp(root, backup));
+    await withDiskErrors("a backup", async () => await backUp(root, backup));
     await writeJson(root, FILE, { format: DATA_FORMAT, upgradingFrom: number });
   }
   for (const step of UPGRADES.slice(number - 1)) await commitInGroups(kv, step(kv));
@@ -72,26 +72,26 @@ export async function upgrade(root: string, from: Format | undefined, kv: Kv, te
 
 /** Replaces any backup left over from an earlier upgrade that was rolled back. */
 async function backUp(root: string, backup: string): Promise<void> {
-  const draft = `${backup}.new`;
-  await rm(draft, { recursive: true, force: true });
+  const temporary = `${backup}.new`;
+  await rm(temporary, { recursive: true, force: true });
   try {
-    await copyDurably(root, draft);
+    await copyDurably(root, temporary);
     await rm(backup, { recursive: true, force: true });
-    await rename(draft, backup);
+    await rename(temporary, backup);
   } finally {
     // A partial copy may have filled the disk, which would stop the earlier version from running too.
-    await rm(draft, { recursive: true, force: true });
+    await rm(temporary, { recursive: true, force: true });
   }
-  await syncFolder(root);
+  await syncDirectory(root);
 }
 
 async function copyDurably(root: string, target: string): Promise<void> {
-  const copy = async (folder: string, name: string): Promise<void> => {
-    await using source = await open(join(root, folder, name));
-    await writeWhole(join(target, folder), name, source.createReadStream());
+  const copy = async (directory: string, name: string): Promise<void> => {
+    await using source = await open(join(root, directory, name));
+    await writeAtomically(join(target, directory), name, source.createReadStream());
   };
-  await makeFolder(target);
-  await makeFolder(join(target, JOURNAL));
+  await makeDirectory(target);
+  await makeDirectory(join(target, JOURNAL));
   for (const name of await readdir(join(root, JOURNAL))) await copy(JOURNAL, name);
   // Copied last, because syncing `target` also makes the new journal directory durable.
   await copy(".", FILE);

@@ -12,15 +12,15 @@ import type { Remains } from "../../ports/row-store.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import { decodeBatch } from "../../storage/kv/journal-record.ts";
 import { isSealed } from "../../storage/schema/envelope.ts";
-import { namesIn, syncFolder, writeWhole } from "../files/folders.ts";
+import { listIfExists, syncDirectory, writeAtomically } from "../files/directories.ts";
 
 export const LEGACY_SPARES = join("blobs", "spares");
 const LEGACY_JOURNAL = join("blobs", "journal");
 const SPARE_NAME = /^[0-9a-f]{64}$/;
 
 /** Copies back the journal's files that are left only as hard links, and removes the links. */
-export async function absorbJournalLinks(root: string, telemetry: Telemetry): Promise<void> {
-  const links = await namesIn(join(root, LEGACY_JOURNAL));
+export async function migrateJournalLinks(root: string, telemetry: Telemetry): Promise<void> {
+  const links = await listIfExists(join(root, LEGACY_JOURNAL));
   if (links === undefined) return;
   const journal = join(root, "journal");
   const present = await readdir(journal);
@@ -30,7 +30,7 @@ export async function absorbJournalLinks(root: string, telemetry: Telemetry): Pr
     const { ino, nlink } = await link.stat();
     // A rename was interrupted: the journal has this file under its new name.
     if (nlink > 1 && inodes.includes(ino)) continue;
-    await writeWhole(journal, name, link.createReadStream());
+    await writeAtomically(journal, name, link.createReadStream());
     telemetry.log("error", "a file missing from the journal was restored from blobs/journal", { file: name });
   }
   await removeLegacyCopy(root, LEGACY_JOURNAL);
@@ -38,7 +38,7 @@ export async function absorbJournalLinks(root: string, telemetry: Telemetry): Pr
 
 /** Yields each file in `blobs/spares/` as a small store to salvage from. */
 export async function* legacySpares(root: string): AsyncGenerator<Remains, void> {
-  for (const name of (await namesIn(join(root, LEGACY_SPARES))) ?? []) {
+  for (const name of (await listIfExists(join(root, LEGACY_SPARES))) ?? []) {
     if (!SPARE_NAME.test(name)) continue;
     const rows = rowsOf(await readFile(join(root, LEGACY_SPARES, name)));
     yield {
@@ -52,9 +52,9 @@ export async function* legacySpares(root: string): AsyncGenerator<Remains, void>
   }
 }
 
-export async function removeLegacyCopy(root: string, folder: string): Promise<void> {
-  await rm(join(root, folder), { recursive: true });
-  await syncFolder(join(root, "blobs"));
+export async function removeLegacyCopy(root: string, directory: string): Promise<void> {
+  await rm(join(root, directory), { recursive: true });
+  await syncDirectory(join(root, "blobs"));
 }
 
 /** Returns no rows of a damaged file, because the intact ones could refer to missing ones. */

@@ -13,7 +13,7 @@ import type { Ports } from "../../ports/ports.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import { readOnlyBlobStore } from "../blobs/read-only-blob-store.ts";
 import { DataDirectoryError } from "../files/data-directory-error.ts";
-import { usingDisk } from "../files/disk-failure.ts";
+import { withDiskErrors } from "../files/disk-failure.ts";
 import { readJson, writeJson } from "../files/json-files.ts";
 import type { CacheFiles } from "../s3/cached-copy.ts";
 import { FileCache, removeCacheFiles } from "../s3/file-cache.ts";
@@ -52,7 +52,7 @@ export async function openBlobStore(
   // With `isMarked`, the store only checks its marker object in the bucket, and never writes it.
   const isMarked = (await isRecorded(config.data, location)) || isReadOnly;
   const onMarked = async (): Promise<void> =>
-    await usingDisk(FILE, async () => await writeJson(config.data, FILE, { location }));
+    await withDiskErrors(FILE, async () => await writeJson(config.data, FILE, { location }));
   // The SDK takes long to load.
   const driver = await import("../s3/s3-blob-store.ts");
   const bucket = new driver.S3BlobStore({ config: s3, prefix, telemetry, isMarked, onMarked });

@@ -8,19 +8,19 @@ import { join } from "node:path";
 import { messageOf } from "../../../shared/oci/errors.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 
-const METADATA_FOLDER = /^(?:meta|meta\.damaged-.+|journal|format-\d+\.backup)$/;
+const METADATA_DIRECTORY = /^(?:meta|meta\.damaged-.+|journal|format-\d+\.backup)$/;
 const GROUP_AND_OTHERS = 0o077;
 
 /** A failure is only a warning: some volumes have a fixed owner or no file modes, and the node still works on them. */
 export async function restrictMetadata(root: string, telemetry: Telemetry): Promise<void> {
-  for (const name of (await readdir(root)).filter((found) => METADATA_FOLDER.test(found))) {
-    const folder = join(root, name);
+  for (const name of (await readdir(root)).filter((found) => METADATA_DIRECTORY.test(found))) {
+    const directory = join(root, name);
     try {
-      const { mode } = await stat(folder);
-      if ((mode & GROUP_AND_OTHERS) !== 0) await chmod(folder, mode & 0o7777 & ~GROUP_AND_OTHERS);
+      const { mode } = await stat(directory);
+      if ((mode & GROUP_AND_OTHERS) !== 0) await chmod(directory, mode & 0o7777 & ~GROUP_AND_OTHERS);
     } catch (cause) {
       const event = "cannot keep other users from reading the metadata; make the node's user own the folder";
-      telemetry.log("warn", event, { folder, problem: messageOf(cause) });
+      telemetry.log("warn", event, { folder: directory, problem: messageOf(cause) });
     }
   }
 }

@@ -15,24 +15,24 @@ const FAILING: ReadonlySet<string> = new Set(["EIO", "EROFS"]);
  * Runs a file system call and classifies its error. `operation` describes the call in the message.
  * @throws {DiskFullError}, {TooManyFilesError} or {DurabilityError}; any other error passes through.
  */
-export async function usingDisk<T>(doing: string, call: () => Promise<T>): Promise<T> {
+export async function withDiskErrors<T>(operation: string, call: () => Promise<T>): Promise<T> {
   try {
     return await call();
   } catch (cause) {
-    throw failureOf(doing, cause);
+    throw classifyDiskError(operation, cause);
   }
 }
 
 /** Like `withDiskErrors`, for an error that was caught elsewhere. */
-export function failureOf(doing: string, cause: unknown): unknown {
+export function classifyDiskError(operation: string, cause: unknown): unknown {
   const code = codeOf(cause) ?? "";
-  if (FULL.has(code)) return new DiskFullError(`no space left for ${doing}`, { cause });
-  if (FAILING.has(code)) return new DurabilityError(`disk error on ${doing} (${code})`, { cause });
-  return withoutDescriptor(cause);
+  if (FULL.has(code)) return new DiskFullError(`no space left for ${operation}`, { cause });
+  if (FAILING.has(code)) return new DurabilityError(`disk error on ${operation} (${code})`, { cause });
+  return classifyOpenError(cause);
 }
 
 /** Turns EMFILE and ENFILE into a {@link TooManyFilesError}, and returns other errors unchanged. */
-export function withoutDescriptor(cause: unknown): unknown {
+export function classifyOpenError(cause: unknown): unknown {
   if (!NO_DESCRIPTOR.has(codeOf(cause) ?? "")) return cause;
   return new TooManyFilesError("too many files are open", { cause });
 }

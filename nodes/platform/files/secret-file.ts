@@ -17,12 +17,12 @@ const READ_FAILURES: ReadonlyMap<string | undefined, string> = new Map([
   ["EACCES", "permission denied"],
 ]);
 
-const ENCODINGS_BY_MARK: ReadonlyMap<string, string> = new Map([
+const ENCODINGS_BY_BOM: ReadonlyMap<string, string> = new Map([
   ["fffe", "utf-16le"],
   ["feff", "utf-16be"],
 ]);
 
-const ODDITIES: readonly (readonly [RegExp, string])[] = [
+const HIDDEN_CHARACTERS: readonly (readonly [RegExp, string])[] = [
   [/\0/, "has zero bytes, like UTF-16 without a byte order mark"],
   [/[\r\n]/, "has more than one line"],
   [/^\s|\s$/, "begins or ends with white space"],
@@ -44,7 +44,7 @@ export function whyUnreadable(cause: unknown): string {
 
 /** Drops a byte order mark and the line ends after the secret. Returns `undefined` for bytes that are no text. */
 export function decodeSecret(bytes: Uint8Array): string | undefined {
-  const encoding = ENCODINGS_BY_MARK.get(bytes.subarray(0, 2).toHex());
+  const encoding = ENCODINGS_BY_BOM.get(bytes.subarray(0, 2).toHex());
   try {
     return new TextDecoder(encoding, { fatal: true }).decode(bytes).replace(/(?<![\r\n])[\r\n]+$/, "");
   } catch {
@@ -53,8 +53,8 @@ export function decodeSecret(bytes: Uint8Array): string | undefined {
 }
 
 /** Describes invisible content in a secret, such as a trailing space, that a user would omit when typing it. */
-export function oddityOf(secret: string): string | undefined {
-  return ODDITIES.find(([pattern]) => pattern.test(secret))?.[1];
+export function describeHiddenCharacters(secret: string): string | undefined {
+  return HIDDEN_CHARACTERS.find(([pattern]) => pattern.test(secret))?.[1];
 }
 
 /**

@@ -11,8 +11,8 @@ import { join } from "node:path";
 import { DiskFullError, DurabilityError } from "../../../shared/disk-errors.ts";
 import { messageOf } from "../../../shared/oci/errors.ts";
 import type { JournalFile, JournalFileEntry, JournalFiles } from "../../ports/journal-files.ts";
-import { usingDisk, withoutDescriptor } from "../files/disk-failure.ts";
-import { makeFolder, PRIVATE_FILE, syncFolder } from "../files/folders.ts";
+import { makeDirectory, PRIVATE_FILE, syncDirectory } from "../files/directories.ts";
+import { classifyOpenError, withDiskErrors } from "../files/disk-failure.ts";
 import { codeOf } from "../system/system-error.ts";
 
 const READ_BYTES = 1024 * 1024;
@@ -20,34 +20,34 @@ const READ_BYTES = 1024 * 1024;
 const PAGE_BYTES = 4096;
 
 export class FileJournal implements JournalFiles {
-  readonly #folder: string;
+  readonly #directory: string;
   readonly #gaps = new Set<string>();
 
-  private constructor(folder: string) {
-    this.#folder = folder;
+  private constructor(directory: string) {
+    this.#directory = directory;
   }
 
   /** Creates the directory if necessary. Its parent exists. */
-  static async open(folder: string): Promise<FileJournal> {
-    await makeFolder(folder);
-    await syncFolder(join(folder, ".."));
-    return new FileJournal(folder);
+  static async open(directory: string): Promise<FileJournal> {
+    await makeDirectory(directory);
+    await syncDirectory(join(directory, ".."));
+    return new FileJournal(directory);
   }
 
   readonly list = async (): Promise<readonly JournalFileEntry[]> => {
-    const names = (await readdir(this.#folder)).toSorted();
+    const names = (await readdir(this.#directory)).toSorted();
     return await Promise.all(names.map(async (name) => ({ name, size: (await stat(this.#path(name))).size })));
   };
 
   readonly open = async (name: string): Promise<JournalFile> => {
     const flags = constants.O_RDWR | constants.O_CREAT | constants.O_NOFOLLOW;
-    const handle = await usingDisk("the journal", async () => await open(this.#path(name), flags, PRIVATE_FILE));
+    const handle = await withDiskErrors("the journal", async () => await open(this.#path(name), flags, PRIVATE_FILE));
     try {
-      await syncFolder(this.#folder);
-      return new AppendedFile(handle, (await handle.stat()).size);
+      await syncDirectory(this.#directory);
+      return new AppendOnlyFile(handle, (await handle.stat()).size);
     } catch (cause) {
       await handle.close();
-      throw withoutDescriptor(cause);
+      throw classifyOpenError(cause);
     }
   };
 
@@ -67,16 +67,16 @@ export class FileJournal implements JournalFiles {
 
   readonly rename = async (from: string, to: string): Promise<void> => {
     await rename(this.#path(from), this.#path(to));
-    await syncFolder(this.#folder);
+    await syncDirectory(this.#directory);
   };
 
   readonly remove = async (name: string): Promise<void> => {
     await rm(this.#path(name), { force: true });
-    await syncFolder(this.#folder);
+    await syncDirectory(this.#directory);
   };
 
   #path(name: string): string {
-    return join(this.#folder, name);
+    return join(this.#directory, name);
   }
 }
 
@@ -112,7 +112,7 @@ async function readAt(handle: FileHandle, at: number, length: number, onGap: () 
   }
 }
 
-class AppendedFile implements JournalFile {
+class AppendOnlyFile implements JournalFile {
   readonly #handle: FileHandle;
   #size: number;
 

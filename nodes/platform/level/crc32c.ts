@@ -5,21 +5,21 @@
 const POLYNOMIAL = 0x82f63b78;
 const SLICES = 8;
 const BYTE_VALUES = 256;
-const TABLE = slices();
+const TABLE = buildTables();
 const MASK_DELTA = 0xa282ead8;
 
 /** Computes all tables, one after the other. */
-function slices(): Int32Array {
-  const made = new Int32Array(SLICES * BYTE_VALUES);
+function buildTables(): Int32Array {
+  const tables = new Int32Array(SLICES * BYTE_VALUES);
   for (let value = 0; value < BYTE_VALUES; value += 1) {
     let crc = value;
     for (let slice = 0; slice < SLICES; slice += 1) {
       // Each further table moves the value past one more zero byte.
       for (let bit = 0; bit < 8; bit += 1) crc = (crc >>> 1) ^ ((crc & 1) === 1 ? POLYNOMIAL : 0);
-      made[slice * BYTE_VALUES + value] = crc;
+      tables[slice * BYTE_VALUES + value] = crc;
     }
   }
-  return made;
+  return tables;
 }
 
 /** Returns an unsigned number. */
@@ -46,6 +46,6 @@ export function crc32c(bytes: Uint8Array): number {
 }
 
 /** Masks a checksum as LevelDB stores it, because a CRC over bytes that contain CRCs is weak. */
-export function masked(crc: number): number {
+export function maskCrc(crc: number): number {
   return (((crc >>> 15) | (crc << 17)) + MASK_DELTA) >>> 0;
 }

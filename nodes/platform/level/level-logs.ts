@@ -15,14 +15,14 @@ import { readdir, readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { ByteWriter } from "../../../shared/encoding/bytes.ts";
 import { codeOf } from "../system/system-error.ts";
-import { crc32c, masked } from "./crc32c.ts";
+import { crc32c, maskCrc } from "./crc32c.ts";
 import { listedTables } from "./level-manifest.ts";
-import { Numbers } from "./level-tables.ts";
+import { VarintReader } from "./level-tables.ts";
 
 const BLOCK_BYTES = 32 * 1024;
 const HEADER_BYTES = 7;
 /** Fragment types of a record. */
-const [ONLY, FIRST, MIDDLE, LAST] = [1, 2, 3, 4];
+const [FULL, FIRST, MIDDLE, LAST] = [1, 2, 3, 4];
 /** Tag of the field that names a log. A record that has it begins with it. */
 const LOG_NUMBER = 2;
 export const LOG = /^\d+\.log$/;
@@ -32,80 +32,80 @@ export type LogsChecked = {
   /** Names of the files that hold anything but valid records. */
   readonly torn: readonly string[];
   /** Whether `MANIFEST` has lost a synced record. */
-  readonly isListBehind: boolean;
+  readonly isManifestTruncated: boolean;
   /** Names of the tables in `MANIFEST`. LevelDB removes the others unread, such as a half-written one. */
   readonly tables: ReadonlySet<string>;
 };
 
 /** Checks the store in `directory`. The result is meaningless while the store is open. */
-export async function checkLogs(place: string): Promise<LogsChecked> {
-  const names = await readdir(place);
+export async function checkLogs(directory: string): Promise<LogsChecked> {
+  const names = await readdir(directory);
   const logs = names.filter((name) => LOG.test(name));
-  const current = (await bytesAt(join(place, "CURRENT")))?.toString();
-  const list = names.find((name) => `${name}\n` === current);
-  if (list === undefined) return { torn: [], isListBehind: true, tables: new Set() };
+  const current = (await tryRead(join(directory, "CURRENT")))?.toString();
+  const manifest = names.find((name) => `${name}\n` === current);
+  if (manifest === undefined) return { torn: [], isManifestTruncated: true, tables: new Set() };
 
-  const { records, leading, isWhole } = await validRecords(join(place, list));
-  const torn = isWhole ? [] : [list];
-  for (const name of logs) if (!(await validRecords(join(place, name))).isWhole) torn.push(name);
+  const { records, validPrefix, isIntact } = await validRecords(join(directory, manifest));
+  const torn = isIntact ? [] : [manifest];
+  for (const name of logs) if (!(await validRecords(join(directory, name))).isIntact) torn.push(name);
 
-  const edits = records.slice(0, leading);
+  const edits = records.slice(0, validPrefix);
   const last = edits.findLast(([tag]) => tag === LOG_NUMBER);
-  const needed = last === undefined ? undefined : new Numbers(last.subarray(1)).next();
-  const isListBehind = !logs.some((name) => Number.parseInt(name, 10) === needed);
-  return { torn, isListBehind, tables: listedTables(edits) };
+  const needed = last === undefined ? undefined : new VarintReader(last.subarray(1)).next();
+  const isManifestTruncated = !logs.some((name) => Number.parseInt(name, 10) === needed);
+  return { torn, isManifestTruncated, tables: listedTables(edits) };
 }
 
 type Log = {
   readonly records: readonly Buffer[];
   /** Number of records before the first corrupt one. */
-  readonly leading: number;
-  readonly isWhole: boolean;
+  readonly validPrefix: number;
+  readonly isIntact: boolean;
 };
 
 /** Returns the records whose fragments are all valid. After corruption, parsing resumes at the next block. */
 export async function validRecords(path: string): Promise<Log> {
-  const bytes = await bytesAt(path);
-  if (bytes === undefined) return { records: [], leading: 0, isWhole: false };
+  const bytes = await tryRead(path);
+  if (bytes === undefined) return { records: [], validPrefix: 0, isIntact: false };
   const records: Buffer[] = [];
-  let leading: number | undefined;
-  let pieces: Buffer[] | undefined;
+  let validPrefix: number | undefined;
+  let fragments: Buffer[] | undefined;
   let at = 0;
   while (at + HEADER_BYTES <= bytes.length) {
     const end = at + HEADER_BYTES + bytes.readUInt16LE(at + 4);
     const typed = bytes.subarray(at + HEADER_BYTES - 1, end);
-    if (end > bytes.length || bytes.readUInt32LE(at) !== masked(crc32c(typed))) {
-      leading ??= records.length;
-      pieces = undefined;
+    if (end > bytes.length || bytes.readUInt32LE(at) !== maskCrc(crc32c(typed))) {
+      validPrefix ??= records.length;
+      fragments = undefined;
       at += BLOCK_BYTES - (at % BLOCK_BYTES);
       continue;
     }
     const type = typed.readUInt8(0);
-    if (type === ONLY || type === FIRST) pieces = [];
-    pieces?.push(typed.subarray(1));
-    if (pieces !== undefined && (type === ONLY || type === LAST)) {
-      records.push(Buffer.concat(pieces));
-      pieces = undefined;
+    if (type === FULL || type === FIRST) fragments = [];
+    fragments?.push(typed.subarray(1));
+    if (fragments !== undefined && (type === FULL || type === LAST)) {
+      records.push(Buffer.concat(fragments));
+      fragments = undefined;
     }
     const restBytes = BLOCK_BYTES - (end % BLOCK_BYTES);
     at = restBytes < HEADER_BYTES ? end + restBytes : end;
   }
-  const isWhole = leading === undefined && at >= bytes.length && pieces === undefined;
-  return { records, leading: leading ?? records.length, isWhole };
+  const isIntact = validPrefix === undefined && at >= bytes.length && fragments === undefined;
+  return { records, validPrefix: validPrefix ?? records.length, isIntact };
 }
 
-export function logOf(records: readonly Uint8Array[]): Uint8Array {
+export function encodeLog(records: readonly Uint8Array[]): Uint8Array {
   const log = new ByteWriter();
   for (const record of records) {
     for (let at = 0, isFirst = true; at < record.length; isFirst = false) {
       const restBytes = BLOCK_BYTES - (log.length % BLOCK_BYTES);
       if (restBytes < HEADER_BYTES) log.append(new Uint8Array(restBytes));
       const end = Math.min(record.length, at + BLOCK_BYTES - (log.length % BLOCK_BYTES) - HEADER_BYTES);
-      const piece = Buffer.concat([Buffer.alloc(HEADER_BYTES), record.subarray(at, end)]);
-      piece.writeUInt16LE(end - at, 4);
-      piece.writeUInt8(typeOf(isFirst, end === record.length), HEADER_BYTES - 1);
-      piece.writeUInt32LE(masked(crc32c(piece.subarray(HEADER_BYTES - 1))));
-      log.append(piece);
+      const fragment = Buffer.concat([Buffer.alloc(HEADER_BYTES), record.subarray(at, end)]);
+      fragment.writeUInt16LE(end - at, 4);
+      fragment.writeUInt8(typeOf(isFirst, end === record.length), HEADER_BYTES - 1);
+      fragment.writeUInt32LE(maskCrc(crc32c(fragment.subarray(HEADER_BYTES - 1))));
+      log.append(fragment);
       at = end;
     }
   }
@@ -113,11 +113,11 @@ export function logOf(records: readonly Uint8Array[]): Uint8Array {
 }
 
 function typeOf(isFirst: boolean, isLast: boolean): number {
-  if (isFirst) return isLast ? ONLY : FIRST;
+  if (isFirst) return isLast ? FULL : FIRST;
   return isLast ? LAST : MIDDLE;
 }
 
-async function bytesAt(path: string): Promise<Buffer | undefined> {
+async function tryRead(path: string): Promise<Buffer | undefined> {
   try {
     return await readFile(path);
   } catch (cause) {

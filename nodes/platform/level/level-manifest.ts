@@ -2,7 +2,7 @@
  * Reads which tables a store uses from the records of its `MANIFEST`. Each is a sequence of tagged fields, made of
  * varints and of strings that follow their length. Source: LevelDB, db/version_edit.cc.
  */
-import { Numbers } from "./level-tables.ts";
+import { VarintReader } from "./level-tables.ts";
 
 const DELETED_TABLE = 6;
 const NEW_TABLE = 7;
@@ -22,7 +22,7 @@ const FIELDS: ReadonlyMap<number, { readonly numbers: number; readonly strings: 
 export function listedTables(records: readonly Uint8Array[]): ReadonlySet<string> {
   const tables = new Set<string>();
   for (const record of records) {
-    const reader = new Numbers(record);
+    const reader = new VarintReader(record);
     while (!reader.isAtEnd) {
       const tag = reader.next();
       const field = FIELDS.get(tag);

@@ -28,13 +28,13 @@ import { JOURNAL_BULK_FACTOR, JOURNAL_SEGMENT_BYTES } from "../../../shared/limi
 import type { KvEntries, KvEntry, KvRange, KvWrite } from "../../ports/kv.ts";
 import type { Remains, RowStore, RowStorePlace } from "../../ports/row-store.ts";
 import { DamagedRowError } from "../../storage/schema/envelope.ts";
-import { usingDisk } from "../files/disk-failure.ts";
-import { makeFolder, PRIVATE_FILE, syncFolder } from "../files/folders.ts";
+import { makeDirectory, PRIVATE_FILE, syncDirectory } from "../files/directories.ts";
+import { withDiskErrors } from "../files/disk-failure.ts";
 import { codeOf, unlessMissing } from "../system/system-error.ts";
 import { GatheredReads } from "./gathered-reads.ts";
 import { checkLogs } from "./level-logs.ts";
-import { copyIntact } from "./level-remains.ts";
-import { damagedTables, hasStarted, notedDamaged } from "./level-tables.ts";
+import { copyIntact } from "./level-salvage.ts";
+import { damagedTables, hasStarted, readMarkedTables } from "./level-tables.ts";
 
 /** Bytes of tables, newest first, whose checksums are verified at startup. It takes 0.3 s. */
 export const TABLES_CHECKED_BYTES_MAX = 128 * 1024 * 1024;
@@ -74,28 +74,28 @@ const ROWS_MAX = 256;
 const READ_BYTES_MAX = 256 * 1024;
 const NEW_SUFFIX = ".new";
 /** Marker file in a damaged store whose rows have not been salvaged yet. LevelDB ignores it. */
-const WANTED = "WANTED";
+const SALVAGE_MARKER = "WANTED";
 /** Sorts before every row. */
-const NO_KEY = Uint8Array.of(0);
-/** Sorts even before `NO_KEY`, whose deletion is in every table that follows a flush. */
-const NOWHERE = new Uint8Array();
+const SENTINEL_KEY = Uint8Array.of(0);
+/** Sorts even before `SENTINEL_KEY`, whose deletion is in every table that follows a flush. */
+const EMPTY_KEY = new Uint8Array();
 /** Codes of LevelDB's errors when it can't read or write its files. */
 const UNREADABLE: ReadonlySet<string> = new Set(["LEVEL_CORRUPTION", "LEVEL_IO_ERROR"]);
 
 /** What LevelDB's errors say when the disk is full. */
 const OUT_OF_SPACE = /No space left on device|Disk quota exceeded/;
-const WANT_OF_FILES = "Too many open files";
+const OUT_OF_DESCRIPTORS = "Too many open files";
 
 type OnUnreadable = () => void;
 type OnTorn = (logs: readonly string[]) => void;
-const NOBODY: OnUnreadable = () => undefined;
+const IGNORE: OnUnreadable = () => undefined;
 
 /** Opens and replaces the store at `path`. A damaged store is renamed to `PATH.damaged-DATE`. */
-export function levelStoreAt(path: string, today: () => string, onUnreadable = NOBODY, onTorn?: OnTorn): RowStorePlace {
+export function levelStoreAt(path: string, today: () => string, onUnreadable = IGNORE, onTorn?: OnTorn): RowStorePlace {
   let current: LevelStore | undefined;
   return {
     open: async () => {
-      current = await LevelStore.openIfWhole(path, onUnreadable, onTorn);
+      current = await LevelStore.openIfIntact(path, onUnreadable, onTorn);
       return current;
     },
     replace: async () => {
@@ -104,10 +104,10 @@ export function levelStoreAt(path: string, today: () => string, onUnreadable = N
       try {
         await current?.close();
         // Another process may have just replaced the store, and be using it.
-        if (current === undefined) await (await LevelStore.openIfWhole(path))?.close();
-        if ((await wantedAside(path)) === undefined) {
-          await markWanted(path);
-          await putAside(path, `${path}.damaged-${today()}`);
+        if (current === undefined) await (await LevelStore.openIfIntact(path))?.close();
+        if ((await findUnsalvaged(path)) === undefined) {
+          await markForSalvage(path);
+          await moveAside(path, `${path}.damaged-${today()}`);
           // An earlier damaged store still awaits salvage. The current one is only an interrupted rebuild from the
           // journal, so it holds nothing worth keeping.
         } else await discard(path);
@@ -119,37 +119,44 @@ export function levelStoreAt(path: string, today: () => string, onUnreadable = N
       }
     },
     remains: async () => {
-      const aside = await wantedAside(path);
-      return aside === undefined ? undefined : await openRemains(aside, draftOf(path));
+      const damaged = await findUnsalvaged(path);
+      return damaged === undefined ? undefined : await openRepairedCopy(damaged, temporaryPath(path));
     },
     forget: async () => {
-      const aside = await wantedAside(path);
-      if (aside === undefined) return;
-      await rm(join(aside, WANTED), { force: true });
-      await syncFolder(aside);
+      const damaged = await findUnsalvaged(path);
+      if (damaged === undefined) return;
+      await rm(join(damaged, SALVAGE_MARKER), { force: true });
+      await syncDirectory(damaged);
     },
   };
 }
 
-async function markWanted(place: string): Promise<void> {
-  await usingDisk("a marker file", async () => await writeFile(join(place, WANTED), "", { mode: PRIVATE_FILE }));
-  await syncFolder(place);
+async function markForSalvage(directory: string): Promise<void> {
+  await withDiskErrors(
+    "a marker file",
+    async () => await writeFile(join(directory, SALVAGE_MARKER), "", { mode: PRIVATE_FILE }),
+  );
+  await syncDirectory(directory);
 }
 
 /** Returns the directory of the damaged store that still awaits salvage. */
-async function wantedAside(path: string): Promise<string | undefined> {
+async function findUnsalvaged(path: string): Promise<string | undefined> {
   for (const name of await readdir(dirname(path))) {
-    const place = join(dirname(path), name);
-    if (name.startsWith(`${basename(path)}.damaged-`) && (await exists(join(place, WANTED)))) return place;
+    const directory = join(dirname(path), name);
+    if (name.startsWith(`${basename(path)}.damaged-`) && (await exists(join(directory, SALVAGE_MARKER))))
+      return directory;
   }
   return undefined;
 }
 
 /** Opens a repaired copy of the intact parts, so that the damaged store itself stays unchanged. */
-async function openRemains(aside: string, copy: string): Promise<Remains | undefined> {
+async function openRepairedCopy(damaged: string, copy: string): Promise<Remains | undefined> {
   try {
-    await makeFolder(copy);
-    const damagedFiles = await usingDisk("a copy of the damaged store", async () => await copyIntact(aside, copy));
+    await makeDirectory(copy);
+    const damagedFiles = await withDiskErrors(
+      "a copy of the damaged store",
+      async () => await copyIntact(damaged, copy),
+    );
     await ClassicLevel.repair(copy);
     const store = await LevelStore.open(copy);
     const close = async (): Promise<void> => {
@@ -166,8 +173,8 @@ async function openRemains(aside: string, copy: string): Promise<Remains | undef
 }
 
 /** Returns a temporary path, which the next start removes if a crash leaves it behind. */
-function draftOf(place: string): string {
-  return `${place}.${randomBytes(8).toString("hex")}${NEW_SUFFIX}`;
+function temporaryPath(directory: string): string {
+  return `${directory}.${randomBytes(8).toString("hex")}${NEW_SUFFIX}`;
 }
 
 /** The store is locked by another process, or is already open in this one. */
@@ -196,29 +203,33 @@ export class LevelStore implements RowStore {
    * @throws {StoreInUseError} when another process has it open.
    * @throws {StoreDamagedError} when it cannot be opened as it is.
    */
-  static async open(place: string, onUnreadable = NOBODY): Promise<LevelStore> {
-    if (!(await exists(place))) await create(place);
-    const opened = new LevelStore(await openStore(place, { createIfMissing: false }), onUnreadable);
+  static async open(directory: string, onUnreadable = IGNORE): Promise<LevelStore> {
+    if (!(await exists(directory))) await create(directory);
+    const opened = new LevelStore(await openStore(directory, { createIfMissing: false }), onUnreadable);
     // Opening has just written a new `MANIFEST`.
-    await syncFolder(place);
+    await syncDirectory(directory);
     // This process holds the lock, so any temporary store is abandoned, or its rename is about to fail.
-    await sweepUnfinished(place);
+    await removeTemporaries(directory);
     return opened;
   }
 
   /** Returns `undefined` if the store is damaged, as far as a limited check shows. @throws {StoreInUseError} */
-  static async openIfWhole(place: string, onUnreadable = NOBODY, onTorn?: OnTorn): Promise<LevelStore | undefined> {
+  static async openIfIntact(
+    directory: string,
+    onUnreadable = IGNORE,
+    onTorn?: OnTorn,
+  ): Promise<LevelStore | undefined> {
     try {
-      if (!(await exists(place))) return await LevelStore.open(place, onUnreadable);
-      const { torn, isListBehind, tables } = await checkLogs(place);
+      if (!(await exists(directory))) return await LevelStore.open(directory, onUnreadable);
+      const { torn, isManifestTruncated, tables } = await checkLogs(directory);
       // Opening would delete the tables that `MANIFEST` no longer lists, and hide the loss.
-      if (isListBehind) return await expectUnused(place);
+      if (isManifestTruncated) return await expectUnlocked(directory);
       // A table marked as damaged counts even if it is gone: a compaction has copied its corrupt rows.
-      const noted = await notedDamaged(place);
-      const damaged = await damagedTablesAt(place);
+      const marked = await readMarkedTables(directory);
+      const damaged = await damagedTablesAt(directory);
       // Opening may start a compaction, which gives corrupt rows valid checksums, or aborts the process.
-      if (noted.length > 0 || damaged.some((name) => tables.has(name))) return await expectUnused(place);
-      const opened = await LevelStore.open(place, onUnreadable);
+      if (marked.length > 0 || damaged.some((name) => tables.has(name))) return await expectUnlocked(directory);
+      const opened = await LevelStore.open(directory, onUnreadable);
       if (torn.length > 0) onTorn?.(torn);
       return opened;
     } catch (cause) {
@@ -228,30 +239,30 @@ export class LevelStore implements RowStore {
   }
 
   readonly get = async (key: Uint8Array): Promise<Uint8Array | undefined> =>
-    await this.#reading(key, async () => await this.#reads.get(key));
+    await this.#withReadErrors(key, async () => await this.#reads.get(key));
 
   readonly getMany = async (keys: readonly Uint8Array[]): Promise<readonly (Uint8Array | undefined)[]> =>
-    await this.#reading(keys[0], async () => await this.#store.getMany([...keys]));
+    await this.#withReadErrors(keys[0], async () => await this.#store.getMany([...keys]));
 
   // Creates the iterator eagerly, because that fixes the snapshot.
   readonly entries = ({ from, to, reverse = false, limit = -1, hasTextKeys = false }: KvRange): KvEntries => {
     const reading = { keyEncoding: hasTextKeys ? AS_TEXT : OPTIONS.keyEncoding, highWaterMarkBytes: READ_BYTES_MAX };
     const iterator = this.#store.iterator<Uint8Array, Uint8Array>({ gte: from, lt: to, reverse, limit, ...reading });
     const nextv: RowIterator["nextv"] = async (size) =>
-      await this.#reading(from, async () => await iterator.nextv(size));
+      await this.#withReadErrors(from, async () => await iterator.nextv(size));
     const seek: RowIterator["seek"] = (key) => iterator.seek(key);
     return entriesOf({ nextv, seek, close: async () => await iterator.close() }, limit < 0 ? FIRST_ROWS : limit);
   };
 
   /** @throws {DamagedRowError} when the files can't be read at `key`, or near it; {TooManyFilesError}. */
-  async #reading<T>(key: Uint8Array | undefined, read: () => Promise<T>): Promise<T> {
+  async #withReadErrors<T>(key: Uint8Array | undefined, read: () => Promise<T>): Promise<T> {
     try {
       return await read();
     } catch (cause) {
-      if (String(cause).includes(WANT_OF_FILES)) throw new TooManyFilesError("too many files are open", { cause });
+      if (String(cause).includes(OUT_OF_DESCRIPTORS)) throw new TooManyFilesError("too many files are open", { cause });
       if (!UNREADABLE.has(codeOf(cause) ?? "")) throw cause;
       this.#onUnreadable();
-      throw new DamagedRowError(key ?? NO_KEY, String(cause));
+      throw new DamagedRowError(key ?? SENTINEL_KEY, String(cause));
     }
   }
 
@@ -259,7 +270,7 @@ export class LevelStore implements RowStore {
    * LevelDB reports the failure of a background compaction to the next writer.
    * @throws {DiskFullError}
    */
-  async #changing(change: () => Promise<void>): Promise<void> {
+  async #withWriteErrors(change: () => Promise<void>): Promise<void> {
     try {
       await change();
     } catch (cause) {
@@ -284,14 +295,16 @@ export class LevelStore implements RowStore {
       await batch.close();
       throw cause;
     }
-    await this.#changing(async () => await batch.write({ sync: false }));
+    await this.#withWriteErrors(async () => await batch.write({ sync: false }));
   };
 
   readonly flush = async (): Promise<void> => {
     // Compacting an empty range flushes the memtable, and waits for that.
-    await compactNothing(this.#store);
+    await flushMemtable(this.#store);
     // A failed compaction shows only in the next write. Syncing that write also detects a failing disk.
-    await this.#changing(async () => await this.#store.batch([{ type: "del", key: NO_KEY }], { sync: true }));
+    await this.#withWriteErrors(
+      async () => await this.#store.batch([{ type: "del", key: SENTINEL_KEY }], { sync: true }),
+    );
   };
 
   readonly close = async (): Promise<void> => {
@@ -300,9 +313,9 @@ export class LevelStore implements RowStore {
   };
 }
 
-async function compactNothing(store: Store): Promise<void> {
+async function flushMemtable(store: Store): Promise<void> {
   invariant(store instanceof ClassicLevel, "on Node, level is classic-level");
-  await store.compactRange(NOWHERE, NOWHERE);
+  await store.compactRange(EMPTY_KEY, EMPTY_KEY);
 }
 
 /**
@@ -343,11 +356,11 @@ async function release(iterator: RowIterator, last: readonly KvEntry[]): Promise
   }
 }
 
-async function create(place: string): Promise<void> {
-  const draft = draftOf(place);
+async function create(directory: string): Promise<void> {
+  const temporary = temporaryPath(directory);
   // LevelDB would make the directory, like its files, readable by everybody.
-  await usingDisk("the metadata store", async () => await makeFolder(draft));
-  const store = await openStore(draft, { createIfMissing: true });
+  await withDiskErrors("the metadata store", async () => await makeDirectory(temporary));
+  const store = await openStore(temporary, { createIfMissing: true });
   const key = Buffer.from("a first synced write");
   await store.batch(
     [
@@ -357,81 +370,81 @@ async function create(place: string): Promise<void> {
     { sync: true },
   );
   await store.close();
-  await syncFolder(draft);
+  await syncDirectory(temporary);
   try {
-    await rename(draft, place);
+    await rename(temporary, directory);
   } catch (cause) {
     if (codeOf(cause) === "ENOTEMPTY" || codeOf(cause) === "EEXIST" || codeOf(cause) === "ENOENT") {
-      throw new StoreInUseError(`another process has just created ${place}`, { cause });
+      throw new StoreInUseError(`another process has just created ${directory}`, { cause });
     }
     throw cause;
   }
-  await syncFolder(dirname(place));
+  await syncDirectory(dirname(directory));
 }
 
 /** Opens an empty store that serves only as a lock. Recreates it if a power failure has left it incomplete. */
-async function openGuard(place: string): Promise<Store> {
+async function openGuard(directory: string): Promise<Store> {
   try {
-    return await openStore(place, { createIfMissing: true });
+    return await openStore(directory, { createIfMissing: true });
   } catch (cause) {
     if (!(cause instanceof StoreDamagedError)) throw cause;
-    await rm(place, { recursive: true, force: true });
-    return await openStore(place, { createIfMissing: true });
+    await rm(directory, { recursive: true, force: true });
+    return await openStore(directory, { createIfMissing: true });
   }
 }
 
 /** Tests only the lock: LevelDB locks before it checks `errorIfExists`. @throws {StoreInUseError} */
-async function expectUnused(place: string): Promise<undefined> {
+async function expectUnlocked(directory: string): Promise<undefined> {
   try {
-    await openStore(place, { createIfMissing: false, errorIfExists: true });
+    await openStore(directory, { createIfMissing: false, errorIfExists: true });
   } catch (cause) {
     if (!(cause instanceof StoreDamagedError)) throw cause;
   }
 }
 
 async function openStore(
-  place: string,
+  directory: string,
   opening: { readonly createIfMissing: boolean; readonly errorIfExists?: true },
 ): Promise<Store> {
-  const store: Store = new Level(place, { ...OPTIONS, ...opening });
+  const store: Store = new Level(directory, { ...OPTIONS, ...opening });
   try {
     await store.open();
   } catch (error) {
     const isLocked = error instanceof Error && codeOf(error.cause) === "LEVEL_LOCKED";
-    if (isLocked) throw new StoreInUseError(`${place} is in use by another process`, { cause: error });
+    if (isLocked) throw new StoreInUseError(`${directory} is in use by another process`, { cause: error });
     const isFull = error instanceof Error && OUT_OF_SPACE.test(String(error.cause));
     if (isFull) throw new DiskFullError("no space left for the metadata store", { cause: error });
-    throw new StoreDamagedError(`cannot open the metadata store at ${place}`, { cause: error });
+    throw new StoreDamagedError(`cannot open the metadata store at ${directory}`, { cause: error });
   }
   return store;
 }
 
 /** Returns none when the store does not exist, or is in use and changes while it is read. */
-async function damagedTablesAt(place: string): Promise<readonly string[]> {
-  const bytesMax = (await hasStarted(place)) ? TABLES_CHECKED_BYTES_MAX : Number.POSITIVE_INFINITY;
-  return (await unlessMissing(damagedTables(place, bytesMax))) ?? [];
+async function damagedTablesAt(directory: string): Promise<readonly string[]> {
+  const bytesMax = (await hasStarted(directory)) ? TABLES_CHECKED_BYTES_MAX : Number.POSITIVE_INFINITY;
+  return (await unlessMissing(damagedTables(directory, bytesMax))) ?? [];
 }
 
 /** Renames the store, with a numeric suffix if needed, so that no earlier damaged store is overwritten. */
-async function putAside(path: string, wanted: string): Promise<void> {
-  let name = wanted;
-  for (let count = 2; await exists(name); count += 1) name = `${wanted}-${count}`;
+async function moveAside(path: string, target: string): Promise<void> {
+  let name = target;
+  for (let count = 2; await exists(name); count += 1) name = `${target}-${count}`;
   await rename(path, name);
-  await syncFolder(dirname(path));
+  await syncDirectory(dirname(path));
 }
 
 /** Removes the store. It first gets a temporary name, so that the next start cleans up after a crash. */
 async function discard(path: string): Promise<void> {
-  const draft = draftOf(path);
-  await rename(path, draft);
-  await syncFolder(dirname(path));
-  await rm(draft, { recursive: true, force: true });
+  const temporary = temporaryPath(path);
+  await rename(path, temporary);
+  await syncDirectory(dirname(path));
+  await rm(temporary, { recursive: true, force: true });
 }
 
-async function sweepUnfinished(place: string): Promise<void> {
-  const parent = dirname(place);
+async function removeTemporaries(directory: string): Promise<void> {
+  const parent = dirname(directory);
   for (const name of await readdir(parent)) {
-    if (!name.startsWith(`${basename(place)}.`) || !name.endsWith(NEW_SUFFIX)) continue;
+    if (!name.startsWith(`${basename(directory)}.`) || !name.endsWith(NEW_SUFFIX)) continue;
     await rm(join(parent, name), { recursive: true, force: true });
   }
 }

@@ -13,9 +13,9 @@
 import { open, readdir, rm, stat, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { PRIVATE_FILE, readIfThere } from "../files/folders.ts";
+import { PRIVATE_FILE, readIfExists } from "../files/directories.ts";
 import { codeOf, unlessMissing } from "../system/system-error.ts";
-import { crc32c, masked } from "./crc32c.ts";
+import { crc32c, maskCrc } from "./crc32c.ts";
 import { decompressSnappy } from "./snappy.ts";
 
 const FOOTER_BYTES = 48;
@@ -26,8 +26,8 @@ const UNCOMPRESSED = 0;
 const BLOCKS_PER_YIELD = 128;
 export const TABLE = /^\d+\.(?:ldb|sst)$/;
 /** Marker file that lists damaged tables. It is in the store's directory, where LevelDB ignores it. */
-const NOTE = "DAMAGED";
-const STARTING = "STARTING";
+const DAMAGED_MARKER = "DAMAGED";
+const STARTING_MARKER = "STARTING";
 
 /**
  * Lists the corrupt tables in `directory`. Reads the newest tables first, until
@@ -35,59 +35,59 @@ const STARTING = "STARTING";
  * power failure, which LevelDB removes when it opens, and, while the store is open, one that is being written.
  */
 export async function damagedTables(
-  place: string,
+  directory: string,
   bytesMax: number,
   pause: () => Promise<void> = async () => await Promise.resolve(),
 ): Promise<readonly string[]> {
-  const names = (await readdir(place)).filter((name) => TABLE.test(name));
+  const names = (await readdir(directory)).filter((name) => TABLE.test(name));
   const damaged: string[] = [];
   let left = bytesMax;
   for (const name of names.toSorted((one, other) => numberOf(other) - numberOf(one))) {
-    const bytes = await readTable(join(place, name), left);
+    const bytes = await readTable(join(directory, name), left);
     if (bytes === "too long") break;
     if (bytes === "gone") continue;
     left -= bytes?.length ?? 0;
-    if (bytes === undefined || bytes.length < FOOTER_BYTES || !(await isTable(bytes))) damaged.push(name);
+    if (bytes === undefined || bytes.length < FOOTER_BYTES || !(await isIntactTable(bytes))) damaged.push(name);
     await pause();
   }
   return damaged;
 }
 
-export type Entry = { readonly key: Buffer; readonly value: Uint8Array };
+export type TableEntry = { readonly key: Buffer; readonly value: Uint8Array };
 
 /** Returns "all" for an intact table, else the entries of its valid blocks: none if its index is damaged. */
-export async function validEntries(path: string): Promise<readonly Entry[] | "all"> {
+export async function validEntries(path: string): Promise<readonly TableEntry[] | "all"> {
   const bytes = await readTable(path, Number.POSITIVE_INFINITY);
   if (!Buffer.isBuffer(bytes) || bytes.length < FOOTER_BYTES) return [];
-  if (await isTable(bytes)) return "all";
-  const footer = new Numbers(bytes.subarray(bytes.length - FOOTER_BYTES));
+  if (await isIntactTable(bytes)) return "all";
+  const footer = new VarintReader(bytes.subarray(bytes.length - FOOTER_BYTES));
   const [, index] = [handleOf(footer), handleOf(footer)];
   return (handlesAt(bytes, index) ?? []).flatMap((block) => entriesAt(bytes, block) ?? []);
 }
 
 /** Records the damaged tables for the next start, whose own check may not cover them. */
-export async function noteDamaged(place: string, names: readonly string[]): Promise<void> {
-  await writeFile(join(place, NOTE), names.join("\n"), { mode: PRIVATE_FILE });
+export async function markDamaged(directory: string, names: readonly string[]): Promise<void> {
+  await writeFile(join(directory, DAMAGED_MARKER), names.join("\n"), { mode: PRIVATE_FILE });
 }
 
 /** Marks a start as in progress. If `markStarted` never follows, the next start checks every table. */
-export async function noteStart(place: string): Promise<void> {
-  await writeFile(join(place, STARTING), "", { mode: PRIVATE_FILE });
+export async function markStarting(directory: string): Promise<void> {
+  await writeFile(join(directory, STARTING_MARKER), "", { mode: PRIVATE_FILE });
 }
 
-export async function noteStarted(place: string): Promise<void> {
-  await rm(join(place, STARTING), { force: true });
+export async function markStarted(directory: string): Promise<void> {
+  await rm(join(directory, STARTING_MARKER), { force: true });
 }
 
 /** Reports whether the previous start completed. */
-export async function hasStarted(place: string): Promise<boolean> {
-  return (await unlessMissing(stat(join(place, STARTING)))) === undefined;
+export async function hasStarted(directory: string): Promise<boolean> {
+  return (await unlessMissing(stat(join(directory, STARTING_MARKER)))) === undefined;
 }
 
 /** Returns the tables that `markDamaged` has recorded. */
-export async function notedDamaged(place: string): Promise<readonly string[]> {
-  const note = await readIfThere(join(place, NOTE));
-  return (note?.toString().split("\n") ?? []).filter((name) => TABLE.test(name));
+export async function readMarkedTables(directory: string): Promise<readonly string[]> {
+  const marker = await readIfExists(join(directory, DAMAGED_MARKER));
+  return (marker?.toString().split("\n") ?? []).filter((name) => TABLE.test(name));
 }
 
 function numberOf(name: string): number {
@@ -119,17 +119,17 @@ async function readTable(path: string, bytesMax: number): Promise<Buffer | "too 
   }
 }
 
-type Handle = { readonly offset: number; readonly size: number };
+type BlockHandle = { readonly offset: number; readonly size: number };
 
-async function isTable(bytes: Buffer): Promise<boolean> {
+async function isIntactTable(bytes: Buffer): Promise<boolean> {
   const footer = bytes.subarray(bytes.length - FOOTER_BYTES);
   if (footer.subarray(FOOTER_BYTES - 8).toString("hex") !== MAGIC) return false;
-  const numbers = new Numbers(footer);
-  const tops = [handleOf(numbers), handleOf(numbers)];
-  if (!numbers.rest.subarray(0, -8).every((byte) => byte === 0)) return false;
-  const [meta, data] = tops.map((top) => handlesAt(bytes, top));
+  const reader = new VarintReader(footer);
+  const indexes = [handleOf(reader), handleOf(reader)];
+  if (!reader.rest.subarray(0, -8).every((byte) => byte === 0)) return false;
+  const [meta, data] = indexes.map((top) => handlesAt(bytes, top));
   if (meta === undefined || data === undefined) return false;
-  const blocks = [...meta, ...data, ...tops];
+  const blocks = [...meta, ...data, ...indexes];
   for (const [index, block] of blocks.entries()) {
     if (!isValid(bytes, block)) return false;
     if (index % BLOCKS_PER_YIELD === BLOCKS_PER_YIELD - 1) await nextTurn();
@@ -138,7 +138,7 @@ async function isTable(bytes: Buffer): Promise<boolean> {
 }
 
 /** Reports whether the blocks follow one another up to `end`, so that a checksum covers every byte of the table. */
-function isGapless(blocks: readonly Handle[], end: number): boolean {
+function isGapless(blocks: readonly BlockHandle[], end: number): boolean {
   let next = 0;
   for (const { offset, size } of blocks.toSorted((left, right) => left.offset - right.offset)) {
     if (offset !== next) return false;
@@ -147,14 +147,14 @@ function isGapless(blocks: readonly Handle[], end: number): boolean {
   return next === end;
 }
 
-function isValid(bytes: Buffer, { offset, size }: Handle): boolean {
+function isValid(bytes: Buffer, { offset, size }: BlockHandle): boolean {
   const end = offset + size + 1;
   if (end + 4 > bytes.length) return false;
-  return bytes.readUInt32LE(end) === masked(crc32c(bytes.subarray(offset, end)));
+  return bytes.readUInt32LE(end) === maskCrc(crc32c(bytes.subarray(offset, end)));
 }
 
 /** Returns `undefined` for a damaged block, which may have been malformed before it got its checksum. */
-function entriesAt(bytes: Buffer, block: Handle): readonly Entry[] | undefined {
+function entriesAt(bytes: Buffer, block: BlockHandle): readonly TableEntry[] | undefined {
   if (!isValid(bytes, block)) return undefined;
   const content = bytes.subarray(block.offset, block.offset + block.size);
   try {
@@ -165,28 +165,28 @@ function entriesAt(bytes: Buffer, block: Handle): readonly Entry[] | undefined {
 }
 
 /** A block holds entries, each key without the bytes that it shares with the last, then the offsets of restart points. */
-function entriesIn(block: Buffer): readonly Entry[] {
+function entriesIn(block: Buffer): readonly TableEntry[] {
   const restarts = block.readUInt32LE(block.length - 4);
-  const numbers = new Numbers(block.subarray(0, block.length - 4 * (restarts + 1)));
-  const entries: Entry[] = [];
-  for (let key = Buffer.alloc(0); !numbers.isAtEnd; ) {
-    const [sharedBytes, keyBytes, valueBytes] = [numbers.next(), numbers.next(), numbers.next()];
-    key = Buffer.concat([key.subarray(0, sharedBytes), numbers.take(keyBytes)]);
-    entries.push({ key, value: numbers.take(valueBytes) });
+  const reader = new VarintReader(block.subarray(0, block.length - 4 * (restarts + 1)));
+  const entries: TableEntry[] = [];
+  for (let key = Buffer.alloc(0); !reader.isAtEnd; ) {
+    const [sharedBytes, keyBytes, valueBytes] = [reader.next(), reader.next(), reader.next()];
+    key = Buffer.concat([key.subarray(0, sharedBytes), reader.take(keyBytes)]);
+    entries.push({ key, value: reader.take(valueBytes) });
   }
   return entries;
 }
 
-function handlesAt(bytes: Buffer, index: Handle): readonly Handle[] | undefined {
-  return entriesAt(bytes, index)?.map(({ value }) => handleOf(new Numbers(value)));
+function handlesAt(bytes: Buffer, index: BlockHandle): readonly BlockHandle[] | undefined {
+  return entriesAt(bytes, index)?.map(({ value }) => handleOf(new VarintReader(value)));
 }
 
-function handleOf(numbers: Numbers): Handle {
-  return { offset: numbers.next(), size: numbers.next() };
+function handleOf(reader: VarintReader): BlockHandle {
+  return { offset: reader.next(), size: reader.next() };
 }
 
 /** Reads unsigned LEB128 varints. */
-export class Numbers {
+export class VarintReader {
   readonly #bytes: Uint8Array;
   #at = 0;
 

@@ -30,12 +30,12 @@ export function watchMetadata({ kv, workers, timers, telemetry }: WatchMetadataD
       // Rows first: reading repairs them from the journal, which must not be rewritten from an incomplete store.
       const wrong = await wrongCounters(new StoredView(kv), pause);
       if (wrong.length === 0) await kv.checkJournal(pause);
-      else tellWrong(wrong, telemetry);
+      else reportWrongCounters(wrong, telemetry);
     },
   });
 }
 
-function tellWrong(wrong: readonly string[], telemetry: Telemetry): void {
+function reportWrongCounters(wrong: readonly string[], telemetry: Telemetry): void {
   telemetry.count("meridian_storage_errors_total", { operation: "count-rows" });
   const hint = "if the node is started without meta/, it takes from the journal what that still has";
   telemetry.log("error", "the metadata store has other rows than it has counted", { wrong, hint });

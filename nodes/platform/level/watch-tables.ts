@@ -9,15 +9,15 @@ import { TABLES_WATCH_MS, TABLES_WATCH_START_MS } from "../../../shared/limits.t
 import type { Notifier } from "../../cluster/runtime/notifier.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import type { Timers } from "../../ports/timers.ts";
-import { damagedTables, noteDamaged } from "./level-tables.ts";
+import { damagedTables, markDamaged } from "./level-tables.ts";
 
 /** Pause between the checks of two tables, most of which have about two megabytes each. */
 const TABLES_WATCH_PAUSE_MS = 100;
 /** A table that is still being written looks damaged; it is checked again after this. */
-export const TABLES_WATCH_AGAIN_MS = 10 * 1000;
+export const TABLES_RECHECK_MS = 10 * 1000;
 
 export type WatchTablesDeps = {
-  readonly place: string;
+  readonly directory: string;
   /** Notified when a row is unreadable or fails its checksum, or when a compaction fails. */
   readonly unreadable: Notifier;
   readonly timers: Timers;
@@ -26,22 +26,22 @@ export type WatchTablesDeps = {
 
 /** Resolves once a corrupt table has been found, logged and marked. @throws the signal's reason. */
 export async function watchTables(
-  { place, unreadable, timers, telemetry }: WatchTablesDeps,
+  { directory, unreadable, timers, telemetry }: WatchTablesDeps,
   signal: AbortSignal,
 ): Promise<void> {
   const pause = async (): Promise<void> => await timers.sleep(TABLES_WATCH_PAUSE_MS, signal);
-  const look = async (): Promise<readonly string[]> => await damagedTables(place, Number.POSITIVE_INFINITY, pause);
+  const check = async (): Promise<readonly string[]> => await damagedTables(directory, Number.POSITIVE_INFINITY, pause);
   await unreadable.nextWithin(timers, TABLES_WATCH_START_MS, signal);
   for (;;) {
     signal.throwIfAborted();
-    const suspects = await look();
+    const suspects = await check();
     if (suspects.length > 0) {
-      await timers.sleep(TABLES_WATCH_AGAIN_MS, signal);
-      const damaged = (await look()).filter((name) => suspects.includes(name));
+      await timers.sleep(TABLES_RECHECK_MS, signal);
+      const damaged = (await check()).filter((name) => suspects.includes(name));
       if (damaged.length > 0) {
         telemetry.count("meridian_storage_errors_total", { operation: "read-table" });
         telemetry.log("error", "tables of the metadata store are corrupt: it has to be rebuilt", { damaged });
-        await noteDamaged(place, damaged);
+        await markDamaged(directory, damaged);
         return;
       }
     }

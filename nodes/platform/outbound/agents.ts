@@ -16,7 +16,7 @@ export type AgentOptions = {
   /** Off by default: layers on one HTTP/2 connection would share its flow-control window. */
   readonly allowH2?: boolean;
   /** Returns the CAs to trust instead of `defaultCas`. */
-  readonly authorities?: (() => string[]) | undefined;
+  readonly trustedCas?: (() => string[]) | undefined;
   /** Opens direct (unproxied) connections, with its own TLS settings. */
   readonly connector?: buildConnector.connector;
   /** Called with the verified certificate of each full handshake, including those with a proxy. */
@@ -29,10 +29,10 @@ type TlsSettings = Pick<ConnectionOptions, "secureContext" | "checkServerIdentit
  * Without pipelining (RFC 9112, 9.3.2) a connection would stand idle for a round trip after each response. A node
  * accepts two requests at a time however busy it is. Unused connections close even if the server would keep them.
  */
-const NUMBERED: Pool.Options = { connections: 1, pipelining: 2, keepAliveMaxTimeout: POOL_IDLE_MS };
+const PIPELINED: Pool.Options = { connections: 1, pipelining: 2, keepAliveMaxTimeout: POOL_IDLE_MS };
 
 /** Node's CAs, including `NODE_EXTRA_CA_CERTS`, and the system's, which `SSL_CERT_FILE` and `SSL_CERT_DIR` select. */
-export function defaultAuthorities(): string[] {
+export function defaultCas(): string[] {
   return getCACertificates().concat(getCACertificates("system"));
 }
 
@@ -58,8 +58,8 @@ export class Agents {
     const route = proxy === undefined ? "direct" : `${url.protocol} ${proxy.href}`;
     return this.#agents.getOrInsertComputed(`${route} ${connection ?? "any"}`, () => {
       if (this.#isClosed) throw new errors.ClientDestroyedError();
-      const options = { ...this.#timeouts, ...(connection === undefined ? {} : NUMBERED) };
-      return proxy === undefined ? this.#direct(options) : this.#through(proxy, url, options);
+      const options = { ...this.#timeouts, ...(connection === undefined ? {} : PIPELINED) };
+      return proxy === undefined ? this.#directAgent(options) : this.#proxyAgent(proxy, url, options);
     });
   }
 
@@ -68,14 +68,14 @@ export class Agents {
     await Promise.all(this.#agents.values().map(async (agent) => await agent.destroy()));
   }
 
-  #direct(options: Pool.Options): Dispatcher {
+  #directAgent(options: Pool.Options): Dispatcher {
     const { connector } = this.#options;
     return new Agent({
       factory: (origin) => new Pool(origin, { ...options, connect: connector ?? this.#tlsFor(new URL(origin)) }),
     });
   }
 
-  #through(proxy: URL, url: URL, options: Pool.Options): Dispatcher {
+  #proxyAgent(proxy: URL, url: URL, options: Pool.Options): Dispatcher {
     const tls = { requestTls: this.#tlsFor(url), proxyTls: this.#tlsFor(proxy) };
     // For plain HTTP, undici does not pass the options on to its pool.
     const factory = (origin: string | URL, given: object): Pool => new Pool(origin, { ...options, ...given });
@@ -83,10 +83,10 @@ export class Agents {
   }
 
   #tlsFor({ protocol }: URL): TlsSettings {
-    const { allowH2 = false, authorities = defaultAuthorities, onCertificate } = this.#options;
+    const { allowH2 = false, trustedCas = defaultCas, onCertificate } = this.#options;
     if (protocol !== "https:") return { allowH2 };
     // One context for all connections: parsing the CAs takes far longer than a handshake.
-    this.#secureContext ??= createSecureContext({ ca: authorities() });
+    this.#secureContext ??= createSecureContext({ ca: trustedCas() });
     const settings = { allowH2, secureContext: this.#secureContext };
     if (onCertificate === undefined) return settings;
     const observe: typeof checkServerIdentity = (host, certificate) => {

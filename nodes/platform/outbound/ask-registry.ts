@@ -22,7 +22,7 @@ export const askRegistry: AskRegistry = async (registry, signal) => {
     const get = protocol === "https:" ? httpsGet : httpGet;
     const { promise, resolve } = Promise.withResolvers<RegistryAnswer | undefined>();
     const request = get(`${origin}${REACH_CHECK_PATH}`, options, (response) => {
-      resolve(answerIn(response));
+      resolve(parseResponse(response));
       request.destroy();
     });
     for (const event of ["error", "close"]) request.on(event, () => resolve(undefined));
@@ -32,9 +32,9 @@ export const askRegistry: AskRegistry = async (registry, signal) => {
   }
 };
 
-function answerIn({ statusCode, headers }: IncomingMessage): RegistryAnswer | undefined {
+function parseResponse({ statusCode, headers }: IncomingMessage): RegistryAnswer | undefined {
   const header = (name: string): string => headers[name.toLowerCase()]?.toString() ?? "";
-  const [node, region, said] = [header("Meridian-Node"), header("Meridian-Region"), header(REACHES_MEMBER_HEADER)];
-  if (statusCode !== 200 || !isNodeId(node) || !isRegion(region) || said === "") return undefined;
-  return { node, region, reachesMember: said === "true" };
+  const [node, region, reaches] = [header("Meridian-Node"), header("Meridian-Region"), header(REACHES_MEMBER_HEADER)];
+  if (statusCode !== 200 || !isNodeId(node) || !isRegion(region) || reaches === "") return undefined;
+  return { node, region, reachesMember: reaches === "true" };
 }

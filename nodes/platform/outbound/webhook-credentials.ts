@@ -4,7 +4,7 @@ import { Webhook } from "standardwebhooks";
 import { decodeText } from "../../../shared/encoding/text.ts";
 import { messageOf } from "../../../shared/oci/errors.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
-import { decodeSecret, oddityOf, readSecretFile } from "../files/secret-file.ts";
+import { decodeSecret, describeHiddenCharacters, readSecretFile } from "../files/secret-file.ts";
 
 const AUTHORIZATION_PROBLEMS: readonly (readonly [RegExp, string])[] = [
   [/^$/, "is empty"],
@@ -37,7 +37,7 @@ export async function readSigners(file: string, log: Telemetry["log"]): Promise<
     const signers = [...new Set([decoded ?? literal, literal])].flatMap((key) => signerOf(key) ?? []);
     if (signers.length === 0) throw new Error(`${file} has no valid base64 after whsec_`);
 
-    const problem = decoded === literal ? oddityOf(literal) : "is not UTF-8";
+    const problem = decoded === literal ? describeHiddenCharacters(literal) : "is not UTF-8";
     if (problem !== undefined) log("warn", "the receiver may read a webhook secret differently", { file, problem });
     return signers;
   } catch (cause) {

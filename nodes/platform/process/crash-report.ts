@@ -1,6 +1,6 @@
 import { constants, openSync, writeFileSync } from "node:fs";
 
-import { PRIVATE_FILE } from "../files/folders.ts";
+import { PRIVATE_FILE } from "../files/directories.ts";
 
 /**
  * Writes Node's diagnostic report: the stacks, heaps and open handles of all threads, and the limits of the process. It

@@ -8,7 +8,7 @@ import type { NodeConfig } from "../../../shared/config/config.ts";
 import { OPS_CONNECTIONS_MAX, PEER_CONNECTIONS_MAX, POOL_CONNECTIONS_DEFAULT } from "../../../shared/limits.ts";
 
 /** Descriptors reserved for the runtime, its threads, the journal and the store. */
-const OWN_FILES = 128;
+const RESERVED_FILES = 128;
 /** The socket, a blob, an open upload, and one set aside for peer, monitoring and rejected connections. */
 const FILES_PER_CONNECTION = 4;
 const CONNECTIONS_MIN = 8;
@@ -48,5 +48,5 @@ export function poolConnections(filesMax: number, wanted = POOL_CONNECTIONS_DEFA
 }
 
 function connectionsFor(filesMax: number): number {
-  return Math.max(CONNECTIONS_MIN, Math.floor((filesMax - OWN_FILES) / FILES_PER_CONNECTION));
+  return Math.max(CONNECTIONS_MIN, Math.floor((filesMax - RESERVED_FILES) / FILES_PER_CONNECTION));
 }

@@ -1,5 +1,5 @@
 /** The `workerData` of the watchdog thread. */
-export type Watched = {
+export type WatchdogData = {
   /** A shared heartbeat counter, which the main event loop increments. */
   readonly beats: Int32Array;
   readonly tickMs: number;
@@ -8,6 +8,6 @@ export type Watched = {
   readonly blockedMsMax: number;
 };
 
-export function isWatched(value: unknown): value is Watched {
+export function isWatchdogData(value: unknown): value is WatchdogData {
   return typeof value === "object" && value !== null && "beats" in value && value.beats instanceof Int32Array;
 }

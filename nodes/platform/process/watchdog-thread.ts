@@ -6,10 +6,10 @@ import { workerData } from "node:worker_threads";
 import { invariant } from "../../../shared/invariant.ts";
 import { cFunctions } from "../system/c-library.ts";
 import { STANDARD_ERROR } from "../telemetry/standard-error.ts";
-import { isWatched } from "./watchdog-protocol.ts";
+import { isWatchdogData } from "./watchdog-protocol.ts";
 
 /** Timeout for the last log line, which a full disk or an unread pipe may block. */
-const WORDS_MS_MAX = 100;
+const LOG_TIMEOUT_MS = 100;
 
 /** What a shell reports for a process that SIGKILL has ended. */
 const KILLED_EXIT_CODE = 137;
@@ -21,23 +21,23 @@ function endProcess(): void {
   cFunctions({ _exit: { arguments: ["i32"], return: "void" } })?._exit(KILLED_EXIT_CODE);
 }
 
-function watch(watched: unknown): void {
-  invariant(isWatched(watched), "the watchdog is told what to watch");
-  const { beats, tickMs, ticksMax, blockedMsMax } = watched;
+function watch(data: unknown): void {
+  invariant(isWatchdogData(data), "the watchdog is told what to watch");
+  const { beats, tickMs, ticksMax, blockedMsMax } = data;
   let last = Atomics.load(beats, 0);
   let ticks = 0;
 
-  const looking = setInterval(() => {
+  const timer = setInterval(() => {
     const beat = Atomics.load(beats, 0);
     ticks = beat === last ? ticks + 1 : 0;
     last = beat;
     if (ticks < ticksMax) return;
     const event = `the event loop was blocked for ${blockedMsMax / 1000} s: the process exits, to be restarted`;
-    clearInterval(looking);
+    clearInterval(timer);
     // Written directly, because the logger runs on the blocked event loop.
     const line = `${JSON.stringify({ level: "fatal", time: new Date().toISOString(), event })}\n`;
     write(STANDARD_ERROR, line, () => undefined);
-    setTimeout(endProcess, WORDS_MS_MAX);
+    setTimeout(endProcess, LOG_TIMEOUT_MS);
   }, tickMs);
 }
 

@@ -10,7 +10,7 @@
 import { Worker } from "node:worker_threads";
 import { threadFile } from "../../../shared/package-files.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
-import type { Watched } from "./watchdog-protocol.ts";
+import type { WatchdogData } from "./watchdog-protocol.ts";
 
 export type Watchdog = { readonly stop: () => Promise<void> };
 
@@ -26,16 +26,16 @@ const STEPS = 8;
 export function startWatchdog({ blockedMsMax, log }: WatchdogOptions): Watchdog {
   const beats = new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT));
   const tickMs = blockedMsMax / STEPS;
-  const watched: Watched = { beats, tickMs, ticksMax: STEPS, blockedMsMax };
-  const worker = new Worker(threadFile("watchdog-thread"), { workerData: watched, execArgv: [] });
+  const data: WatchdogData = { beats, tickMs, ticksMax: STEPS, blockedMsMax };
+  const worker = new Worker(threadFile("watchdog-thread"), { workerData: data, execArgv: [] });
   worker.unref();
   // For example when descriptors have run out. The node itself is still healthy.
   worker.on("error", (cause) => log("error", "the node runs without its watchdog", { problem: String(cause) }));
-  const beating = setInterval(() => Atomics.add(beats, 0, 1), tickMs / 2);
-  beating.unref();
+  const heartbeat = setInterval(() => Atomics.add(beats, 0, 1), tickMs / 2);
+  heartbeat.unref();
   return {
     stop: async () => {
-      clearInterval(beating);
+      clearInterval(heartbeat);
       await worker.terminate();
     },
   };

@@ -18,7 +18,7 @@ import {
   protocolFailure,
   resolveLink,
 } from "./http/message.ts";
-import { spentWindowMs } from "./http/rate-limit.ts";
+import { exhaustedWindowMs } from "./http/rate-limit.ts";
 import { Transport, type TransportOptions } from "./http/transport.ts";
 
 export type HttpClientOptions = TransportOptions & {
@@ -34,7 +34,7 @@ export type HttpClientOptions = TransportOptions & {
   readonly onWarning?: (text: string) => void;
 };
 
-export type Sender = Pick<HttpClient, "send" | "mayResume">;
+export type HttpSender = Pick<RegistryHttpClient, "send" | "mayResume">;
 
 const ATTEMPTS_MAX = 5;
 const REDIRECTS_MAX = 5;
@@ -42,7 +42,7 @@ const RETRY = { firstMs: 500 };
 /** If `Retry-After` exceeds both this and `idleMs`, the response is returned without a retry. */
 const WAIT_MS_MAX = 5 * 60_000;
 
-export class HttpClient {
+export class RegistryHttpClient {
   /** Whether an interrupted download is resumed. */
   readonly mayResume: boolean = true;
   readonly #options: HttpClientOptions;
@@ -71,9 +71,9 @@ export class HttpClient {
   async #retry(request: HttpRequest, signal: AbortSignal): Promise<HttpResponse> {
     const { attemptsMax = this.#options.attemptsMax ?? ATTEMPTS_MAX } = request;
     for (let attempt = 1; ; attempt += 1) {
-      const response = await this.#follow(request, signal);
+      const response = await this.#followRedirects(request, signal);
       if (!isWorthRetrying(request, response, attempt) || attempt >= attemptsMax) return response;
-      const waitMs = retryAfterMs(response) ?? spentWindowMs(response) ?? backoffMs(RETRY, attempt);
+      const waitMs = retryAfterMs(response) ?? exhaustedWindowMs(response) ?? backoffMs(RETRY, attempt);
       if (waitMs > Math.max(WAIT_MS_MAX, this.#options.idleMs)) return response;
       response.discard();
 
@@ -86,14 +86,14 @@ export class HttpClient {
     }
   }
 
-  async #follow(first: HttpRequest, signal: AbortSignal): Promise<HttpResponse> {
+  async #followRedirects(first: HttpRequest, signal: AbortSignal): Promise<HttpResponse> {
     let request = first;
     for (let redirects = 0; redirects <= REDIRECTS_MAX; redirects += 1) {
       const response = await this.#transport.send(request, signal);
       const location = response.header("location");
       if (location === undefined || !isRedirect(request, response)) return response;
       response.discard();
-      request = redirected(request, resolveLink(response, location));
+      request = redirectRequest(request, resolveLink(response, location));
     }
     throw protocolFailure(first.url, `more than ${REDIRECTS_MAX} redirects`);
   }
@@ -113,7 +113,7 @@ function isRedirect({ method }: HttpRequest, { status }: HttpResponse): boolean 
   return status === 307 || status === 308 || (isRead && status >= 301 && status <= 303);
 }
 
-function redirected(request: HttpRequest, url: URL): HttpRequest {
+function redirectRequest(request: HttpRequest, url: URL): HttpRequest {
   // A redirect from a tag to its digest is harmless for a read, but a DELETE would remove other tags too.
   if (request.method === "DELETE" && url.pathname.split("/").at(-1) !== request.url.pathname.split("/").at(-1)) {
     throw protocolFailure(

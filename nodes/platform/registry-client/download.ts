@@ -40,7 +40,7 @@ export async function* download(
     try {
       const { response, start } = first ?? (await reopen(get, offset));
       first = undefined;
-      for await (const chunk of skipping(offset - start, response.body)) {
+      for await (const chunk of skipBytes(offset - start, response.body)) {
         offset += chunk.length;
         failures = 0;
         yield chunk;
@@ -74,7 +74,7 @@ async function reopen(get: Download["get"], offset: number): Promise<Opened> {
   return { response: await get({}, [200]), start: 0 };
 }
 
-async function* skipping(count: number, chunks: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
+async function* skipBytes(count: number, chunks: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
   let left = count;
   for await (const chunk of chunks) {
     if (left < chunk.length) yield chunk.subarray(left);

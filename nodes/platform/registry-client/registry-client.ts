@@ -17,12 +17,12 @@ import type { Reference, RepositoryName, Tag } from "../../../shared/oci/referen
 import { addressOf } from "./address.ts";
 import { ScopeError } from "./auth/token.ts";
 import { BodyLimit } from "./chunks.ts";
-import type { Sender } from "./client.ts";
+import type { HttpSender } from "./client.ts";
 import type { BlobArrival, BlobOffer, ManifestContent } from "./content.ts";
 import { type DownloadOptions, download } from "./download.ts";
 import {
+  type CheckedSend,
   displayUrl,
-  type Expect,
   type HttpRequest,
   type HttpResponse,
   isFromMeridian,
@@ -64,7 +64,7 @@ export type Removal = "removed" | "absent";
 
 export class RegistryClient {
   readonly base: URL;
-  readonly http: Sender;
+  readonly http: HttpSender;
   readonly #pushTargets = new Set<RepositoryName>();
   readonly #withReferrersApi = new Set<RepositoryName>();
   readonly #referrersRefusals = new Map<RepositoryName, string>();
@@ -74,7 +74,7 @@ export class RegistryClient {
   #isMetered = false;
 
   /** `base` is scheme, host and port. `explainsMisses` spends a request on a better hint when a manifest is not there. */
-  constructor(base: URL, http: Sender, { explainsMisses = true, bodyLimit = new BodyLimit() } = {}) {
+  constructor(base: URL, http: HttpSender, { explainsMisses = true, bodyLimit = new BodyLimit() } = {}) {
     this.#bodyLimit = bodyLimit;
     this.#explainsMisses = explainsMisses;
     this.base = base;
@@ -102,13 +102,13 @@ export class RegistryClient {
 
   /** @throws {RemoteError} unless this is a registry, and accepts the user's credentials. */
   async ping(signal: AbortSignal): Promise<void> {
-    (await this.#expect(undefined, { method: "GET", url: new URL("/v2/", this.base) }, [200], signal)).discard();
+    (await this.#request(undefined, { method: "GET", url: new URL("/v2/", this.base) }, [200], signal)).discard();
   }
 
   /** Like `isMeridian`, but probes the server. @throws {RemoteError} when the response is inconclusive. */
   async checkIsMeridian(repo: RepositoryName, signal: AbortSignal): Promise<boolean> {
     const request = { method: "GET", url: new URL("/v2/", this.base) } as const;
-    if (!this.#isMeridian) (await this.#expect(undefined, request, [200, 401, 403, 404], signal)).discard();
+    if (!this.#isMeridian) (await this.#request(undefined, request, [200, 401, 403, 404], signal)).discard();
     // A proxy may answer /v2/ itself.
     if (!this.#isMeridian) await this.#hasRepository(repo, signal);
     return this.#isMeridian;
@@ -141,7 +141,7 @@ export class RegistryClient {
     const beforePush = typeof why === "string" ? {} : { "meridian-before-push": why.beforePush };
     const headers = { accept: ACCEPT, ...PURPOSE_HEADERS[purpose], ...beforePush };
     const request = { method: "HEAD", url: this.#manifestUrl(repo, reference), headers } as const;
-    const response = await unlessRemoteFails(["notFound"], this.#expect(repo, request, [200, 400], signal));
+    const response = await unlessRemoteFails(["notFound"], this.#request(repo, request, [200, 400], signal));
     if (response === undefined) return undefined;
     response.discard();
     if (response.status === 400) {
@@ -213,7 +213,7 @@ export class RegistryClient {
     const [headers, body] = [{ "content-type": mediaType, ...condition }, { kind: "bytes", bytes } as const];
     // A condition would no longer hold if the first attempt had been executed.
     const isRepeatable = condition === undefined;
-    const response = await this.#expect(repo, { method: "PUT", url, headers, body, isRepeatable }, [201], signal);
+    const response = await this.#request(repo, { method: "PUT", url, headers, body, isRepeatable }, [201], signal);
     response.discard();
     const stored = response.header("docker-content-digest") ?? digest;
     if (stored !== digest) throw protocolFailure(url, `the registry stored ${digest} as ${stored}`);
@@ -231,7 +231,7 @@ export class RegistryClient {
 
   async hasBlob(repo: RepositoryName, digest: Digest, signal: AbortSignal): Promise<boolean> {
     const url = this.#url(repo, `blobs/${digest}`);
-    const response = await this.#expect(repo, { method: "HEAD", url }, [200, 404], signal);
+    const response = await this.#request(repo, { method: "HEAD", url }, [200, 404], signal);
     response.discard();
     return response.status === 200;
   }
@@ -239,7 +239,7 @@ export class RegistryClient {
   /** @throws {RemoteError} `notFound` for a blob that is not there. */
   async blobSize(repo: RepositoryName, digest: Digest, signal: AbortSignal): Promise<number> {
     const url = this.#url(repo, `blobs/${digest}`);
-    const response = await this.#expect(repo, { method: "HEAD", url }, [200], signal);
+    const response = await this.#request(repo, { method: "HEAD", url }, [200], signal);
     response.discard();
     if (isWebPage(response)) throw protocolFailure(url, "the answer is a web page, not a blob");
     const size = Number(response.header("content-length"));
@@ -256,7 +256,7 @@ export class RegistryClient {
   ): AsyncGenerator<Uint8Array> {
     const url = this.#url(repo, `blobs/${digest}`);
     const get = async (headers: Readonly<Record<string, string>>, statuses: readonly number[]) =>
-      await this.#expect(repo, { method: "GET", url, headers }, statuses, signal);
+      await this.#request(repo, { method: "GET", url, headers }, statuses, signal);
     yield* this.http.mayResume ? download({ size, get, ...options }, signal) : (await get({}, [200])).body;
   }
 
@@ -268,7 +268,7 @@ export class RegistryClient {
   ): Promise<HttpResponse> {
     const url = this.#url(repo, `blobs/${digest}`);
     const headers = { range: `bytes=${span.start}-${span.end - 1}` };
-    return await this.#expect(repo, { method: "GET", url, headers, connection }, [200, 206], signal);
+    return await this.#request(repo, { method: "GET", url, headers, connection }, [200, 206], signal);
   }
 
   /** Puts a blob: skips it if it is there, mounts it if the same registry has it in `from`, else sends it. */
@@ -279,7 +279,7 @@ export class RegistryClient {
     signal: AbortSignal,
   ): Promise<BlobArrival> {
     this.intendPush(repo);
-    const expect: Expect = async (request, statuses) => await this.#expect(repo, request, statuses, signal);
+    const expect: CheckedSend = async (request, statuses) => await this.#request(repo, request, statuses, signal);
     return await uploadBlob(
       { ...offer, blobs: this.#url(repo, "blobs/"), from, expect, limit: this.#bodyLimit },
       signal,
@@ -292,13 +292,18 @@ export class RegistryClient {
     yield* listNames(
       this.#url(repo, "tags/list"),
       "tags",
-      async (url, statuses) => await this.#expect(repo, { method: "GET", url, headers }, statuses, signal),
+      async (url, statuses) => await this.#request(repo, { method: "GET", url, headers }, statuses, signal),
     );
   }
 
   /** Reports whether the registry answers `NAME_UNKNOWN`. Any other 404 may come from a reverse proxy. */
   async isUnknownRepository(repo: RepositoryName, signal: AbortSignal): Promise<boolean> {
-    const response = await this.#expect(repo, { method: "GET", url: this.#url(repo, "tags/list") }, [200, 404], signal);
+    const response = await this.#request(
+      repo,
+      { method: "GET", url: this.#url(repo, "tags/list") },
+      [200, 404],
+      signal,
+    );
     const body = jsonIn(await response.bytes(MANIFEST_BYTES_MAX), MANIFEST_JSON_VALUES_MAX);
     const errors = isJsonObject(body) ? body["errors"] : undefined;
     return isJsonArray(errors) && errors.some((error) => isJsonObject(error) && error["code"] === "NAME_UNKNOWN");
@@ -310,7 +315,7 @@ export class RegistryClient {
       listNames(
         new URL("/v2/_catalog", this.base),
         "repositories",
-        async (url, statuses) => await this.#expect(undefined, { method: "GET", url, scopes }, statuses, signal),
+        async (url, statuses) => await this.#request(undefined, { method: "GET", url, scopes }, statuses, signal),
       );
     try {
       yield* list(["registry:catalog:*"]);
@@ -336,7 +341,7 @@ export class RegistryClient {
     // An API that has answered before is not missing. Quay's answers 400 or 404 when it does not know the subject.
     const isKnown = this.#isMeridian || this.#withReferrersApi.has(repo);
     const missing = isKnown ? [400, 404] : [...UNKNOWN_ROUTE_STATUSES, REFUSED_ROUTE_STATUS];
-    const first = await this.#expect(repo, { method: "GET", url }, [200, ...missing], signal);
+    const first = await this.#request(repo, { method: "GET", url }, [200, ...missing], signal);
     if (first.status !== 200 || isWebPage(first)) {
       first.discard();
       if (isKnown && isWebPage(first)) throw protocolFailure(url, "the answer is a web page, not a list of referrers");
@@ -358,7 +363,7 @@ export class RegistryClient {
       if (visited.has(page.next.href)) throw protocolFailure(url, "the pages of the list lead in a circle");
       visited.add(page.next.href);
       page = await readPage(
-        await this.#expect(repo, { method: "GET", url: page.next }, [200], signal),
+        await this.#request(repo, { method: "GET", url: page.next }, [200], signal),
         "manifests",
         keep,
       );
@@ -370,7 +375,7 @@ export class RegistryClient {
   async remove(repo: RepositoryName, reference: Reference, signal: AbortSignal): Promise<Removal> {
     const url = this.#manifestUrl(repo, reference);
     const send = async (actions: string) =>
-      await this.#expect(
+      await this.#request(
         undefined,
         { method: "DELETE", url, scopes: [`repository:${repo}:${actions}`] },
         [200, 202, 204, 404],
@@ -399,7 +404,7 @@ export class RegistryClient {
     signal: AbortSignal,
   ): Promise<{ readonly response: HttpResponse; readonly bytes: Uint8Array }> {
     for (let attempt = 1; ; attempt += 1) {
-      const response = await this.#expect(repo, request, [200, 404], signal);
+      const response = await this.#request(repo, request, [200, 404], signal);
       if (response.status === 404) {
         throw await failureOf(request, response, !this.#explainsMisses || (await this.#hasRepository(repo, signal)));
       }
@@ -416,13 +421,13 @@ export class RegistryClient {
   async #hasRepository(repo: RepositoryName, signal: AbortSignal): Promise<boolean> {
     const url = this.#url(repo, "tags/list?n=1");
     const request = { method: "GET", url, headers: PURPOSE_HEADERS.inspect, attemptsMax: 1 } as const;
-    const response = await unlessRemoteFails(FAILURE_KINDS, this.#expect(repo, request, [200, 404], signal));
+    const response = await unlessRemoteFails(FAILURE_KINDS, this.#request(repo, request, [200, 404], signal));
     response?.discard();
     return response?.status !== 404;
   }
 
   /** @throws {RemoteError} unless the status is one of `statuses`. */
-  async #expect(
+  async #request(
     repo: RepositoryName | undefined,
     request: HttpRequest,
     statuses: readonly number[],

@@ -9,7 +9,7 @@ import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import { type BodyLimit, chunkBytesFor, inChunks } from "./chunks.ts";
 import type { BlobArrival, BlobOffer } from "./content.ts";
 import {
-  type Expect,
+  type CheckedSend,
   FAULT_STATUSES,
   type HttpRequest,
   type HttpResponse,
@@ -36,7 +36,7 @@ type Upload = BlobOffer & {
   /** The repository's `blobs/`. */
   readonly blobs: URL;
   readonly from: RepositoryName | undefined;
-  readonly expect: Expect;
+  readonly expect: CheckedSend;
   readonly limit: BodyLimit;
 };
 
@@ -45,7 +45,7 @@ type Outcome = "sent" | "fault" | TooLarge;
 type TooLarge = { readonly refusedBytes: number; readonly failure: RemoteError };
 
 export async function uploadBlob(upload: Upload, signal: AbortSignal): Promise<BlobArrival> {
-  if (await isThere(upload)) return "already there";
+  if (await blobExists(upload)) return "already there";
   try {
     return await send(upload, signal);
   } catch (cause) {
@@ -73,7 +73,7 @@ async function send(upload: Upload, signal: AbortSignal): Promise<BlobArrival> {
       const chunkBytes = descriptor.size < refusedBytes ? undefined : chunkBytesFor(started, refusedBytes);
       if (chunkBytes === undefined && tooLarge !== undefined) throw tooLarge.failure;
       const outcome = await (chunkBytes === undefined
-        ? sendWhole(upload, started, isLast)
+        ? sendMonolithic(upload, started, isLast)
         : sendChunks(upload, started, chunkBytes, isLast));
       if (outcome === "sent") {
         limit.refusedBytes = Math.min(limit.refusedBytes, refusedBytes);
@@ -86,7 +86,7 @@ async function send(upload: Upload, signal: AbortSignal): Promise<BlobArrival> {
       }
       await sleep(backoffMs(RETRY, attempt), undefined, { signal });
       // A gateway may have timed out while the registry was still storing a large layer.
-      if (await isThere(upload)) return "sent";
+      if (await blobExists(upload)) return "sent";
     } catch (cause) {
       if (!(cause instanceof UnreachableError) || isLast || signal.aborted) throw cause;
     }
@@ -94,7 +94,7 @@ async function send(upload: Upload, signal: AbortSignal): Promise<BlobArrival> {
 }
 
 /** Returns false when in doubt, because uploading a blob again is harmless. */
-async function isThere({ blobs, descriptor, expect }: Upload): Promise<boolean> {
+async function blobExists({ blobs, descriptor, expect }: Upload): Promise<boolean> {
   const request = { method: "HEAD", url: new URL(`./${descriptor.digest}`, blobs) } as const;
   const response = await expect(request, [200, 403, 404]);
   if (response.status === 403 && !isRefusedByStorage(request, response)) throw await failureOf(request, response);
@@ -119,10 +119,10 @@ async function start({ blobs, descriptor, from, expect }: Upload): Promise<HttpR
   return started;
 }
 
-async function sendWhole(upload: Upload, started: HttpResponse, isLast: boolean): Promise<Outcome> {
+async function sendMonolithic(upload: Upload, started: HttpResponse, isLast: boolean): Promise<Outcome> {
   const { descriptor, open, expect } = upload;
   const body = { kind: "stream", length: descriptor.size, open } as const;
-  const request = { ...closing(upload, started), body };
+  const request = { ...finalRequest(upload, started), body };
   const response = await expect(request, [201, 204, TOO_LARGE, ...(isLast ? [] : FAULT_STATUSES)]);
   return await outcomeOf(request, response, descriptor.size);
 }
@@ -146,7 +146,7 @@ async function sendChunks(
     if (outcome !== "sent") return outcome;
     offset += bytes.length;
   }
-  const request = closing(upload, last);
+  const request = finalRequest(upload, last);
   return await outcomeOf(request, await expect(request, [201, 204, ...tolerated]), 0);
 }
 
@@ -161,7 +161,7 @@ async function outcomeOf(request: HttpRequest, response: HttpResponse, bodyBytes
   return { refusedBytes: bodyBytes, failure };
 }
 
-function closing({ descriptor }: Upload, last: HttpResponse): HttpRequest {
+function finalRequest({ descriptor }: Upload, last: HttpResponse): HttpRequest {
   const url = sessionUrl(last);
   url.searchParams.append("digest", descriptor.digest);
   return { method: "PUT", url, headers: { "content-type": OCTET_STREAM } };

@@ -9,7 +9,7 @@ import { BlobStoreUnavailableError } from "../../../shared/disk-errors.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import { codeOf } from "../system/system-error.ts";
 import { LargeReadAgent } from "./large-read-agent.ts";
-import { mayRepeat, type Patience } from "./retry-rules.ts";
+import { type RetryBudget, shouldRetry } from "./retry-rules.ts";
 import { TunnelAgent } from "./tunnel-agent.ts";
 
 const CONNECT_TIMEOUT_MS = 3_000;
@@ -58,7 +58,7 @@ export class Bucket {
   async request<Result>(
     operation: Operation,
     send: (client: S3) => Promise<Result>,
-    patience: Patience = "short",
+    budget: RetryBudget = "short",
   ): Promise<Result> {
     const { signal } = this.#closing;
     const startMs = performance.now();
@@ -73,7 +73,7 @@ export class Bucket {
         const nowMs = performance.now();
         firstFailureMs ??= nowMs;
         if (
-          !mayRepeat(cause, patience, { count, sinceStartMs: nowMs - startMs, sinceFirstMs: nowMs - firstFailureMs })
+          !shouldRetry(cause, budget, { count, sinceStartMs: nowMs - startMs, sinceFirstMs: nowMs - firstFailureMs })
         ) {
           throw this.unavailable(`S3 ${operation} failed (${reasonOf(cause)})`, cause);
         }

@@ -46,7 +46,7 @@ export class CachedCopy {
    * from the file, so only readers that joined during the download trust this stamp.
    */
   #filledStamp: string | undefined;
-  #isWrong = false;
+  #isCorrupt = false;
   #writtenBytes = 0;
   #readers = 0;
 
@@ -85,33 +85,33 @@ export class CachedCopy {
       const check = isHashedFirst ? await verified.check(this.digest, file) : "valid";
       if (check !== "valid") throw new Error(`its file is ${check}`);
       const watched = watchReads(file, (cause) => {
-        this.#giveUp(cause).catch(this.#deps.onFailed);
+        this.#evictAfterFailure(cause).catch(this.#deps.onFailed);
         throw this.#unavailable("the cached copy of the blob cannot be read");
       });
-      const opened = { ...watched, close: closing(reader.move()) };
+      const opened = { ...watched, close: closerOf(reader.move()) };
       if (isTrusted || isHashedFirst) return opened;
       return verified.checkWhileRead(this.digest, opened, async (result) => {
-        await this.#giveUp(new Error(`its file is ${result}`));
+        await this.#evictAfterFailure(new Error(`its file is ${result}`));
         throw brokenRead(this.digest, result);
       });
     } catch (cause) {
-      await this.#giveUp(cause);
+      await this.#evictAfterFailure(cause);
       return undefined;
     }
   }
 
   /** Opens the blob during its download, which the first call starts. `clientSignal` aborts this reader. */
-  async follow(left?: AbortSignal): Promise<StoredBlob | undefined> {
+  async follow(clientSignal?: AbortSignal): Promise<StoredBlob | undefined> {
     await using reader = this.#addReader();
     const closed = new AbortController();
     reader.defer(() => closed.abort());
-    const signal = left === undefined ? closed.signal : AbortSignal.any([left, closed.signal]);
+    const signal = clientSignal === undefined ? closed.signal : AbortSignal.any([clientSignal, closed.signal]);
     this.#starting ??= this.#start();
     const fill = await unlessAborted(this.#starting, signal);
     if (fill === undefined) return undefined;
     if (fill === "no file") return await this.#source.bypass({ start: 0, end: this.size });
     const read: StoredBlob["read"] = (span) => this.#read(fill, span, signal);
-    return { size: this.size, stamp: fill.stamp, read, close: closing(reader.move()) };
+    return { size: this.size, stamp: fill.stamp, read, close: closerOf(reader.move()) };
   }
 
   /** Removes the file, without waiting for the bucket: a download ends at its next chunk. */
@@ -144,7 +144,7 @@ export class CachedCopy {
     });
     this.#download(object, staging, growing).catch(async (cause: unknown) => {
       // Evict before failing the readers, so that a retry does not find the failed copy.
-      await (cause instanceof BlobStoreUnavailableError ? this.#deps.drop() : this.#giveUp(cause));
+      await (cause instanceof BlobStoreUnavailableError ? this.#deps.drop() : this.#evictAfterFailure(cause));
       growing.fail(cause);
     });
     return { growing, stamp: object.stamp };
@@ -160,9 +160,9 @@ export class CachedCopy {
       await object.close();
     }
     await staging.settle();
-    this.#isWrong = (await staging.digest(algorithmOf(this.digest))) !== this.digest;
-    await this.#source.onHashed(!this.#isWrong, object.stamp);
-    if (this.#isWrong) throw this.#unavailable("the stored blob is corrupt");
+    this.#isCorrupt = (await staging.digest(algorithmOf(this.digest))) !== this.digest;
+    await this.#source.onHashed(!this.#isCorrupt, object.stamp);
+    if (this.#isCorrupt) throw this.#unavailable("the stored blob is corrupt");
 
     const file = await this.#deps.files.openStaged(staging.name);
     await file?.close();
@@ -174,28 +174,28 @@ export class CachedCopy {
   }
 
   async *#read({ growing, stamp }: Fill, span: ByteSpan, signal: AbortSignal): AsyncGenerator<Uint8Array, void> {
-    let givenBytes = 0;
+    let sentBytes = 0;
     try {
       for await (const chunk of growing.read(span, this.size, signal)) {
-        givenBytes += chunk.length;
+        sentBytes += chunk.length;
         yield chunk;
       }
     } catch (cause) {
       if (cause instanceof BlobStoreUnavailableError || cause instanceof InvariantError || signal.aborted) throw cause;
       // The bytes already sent may be corrupt, and completing the response would hide that.
-      if (this.#isWrong && givenBytes > 0) throw cause;
-      yield* this.#readFromBucket(span, givenBytes, stamp);
+      if (this.#isCorrupt && sentBytes > 0) throw cause;
+      yield* this.#readFromBucket(span, sentBytes, stamp);
     }
   }
 
   /** Reads the span from its start, so that all of it is hashed, and skips the bytes already sent. */
-  async *#readFromBucket(span: ByteSpan, givenBytes: number, stamp: string): AsyncGenerator<Uint8Array, void> {
+  async *#readFromBucket(span: ByteSpan, sentBytes: number, stamp: string): AsyncGenerator<Uint8Array, void> {
     const object = await this.#source.bypass(span);
     try {
       if (object?.stamp !== stamp) throw this.#unavailable("the blob was removed while it was read");
       let at = 0;
       for await (const chunk of object.read(span)) {
-        const rest = chunk.subarray(Math.max(0, givenBytes - at));
+        const rest = chunk.subarray(Math.max(0, sentBytes - at));
         at += chunk.length;
         if (rest.length > 0) yield rest;
       }
@@ -204,9 +204,9 @@ export class CachedCopy {
     }
   }
 
-  async #giveUp(cause: unknown): Promise<void> {
+  async #evictAfterFailure(cause: unknown): Promise<void> {
     if (this.#state === "discarded") return;
-    this.#isWrong ||= this.isComplete;
+    this.#isCorrupt ||= this.isComplete;
     this.#deps.onFailed(cause);
     await this.#deps.drop();
   }
@@ -216,6 +216,6 @@ export class CachedCopy {
   }
 }
 
-function closing(reader: AsyncDisposableStack): () => Promise<void> {
+function closerOf(reader: AsyncDisposableStack): () => Promise<void> {
   return async () => await reader.disposeAsync();
 }

@@ -7,7 +7,7 @@ import type { ByteSpan } from "../../../shared/oci/byte-range.ts";
 import type { StoredBlob } from "../../ports/blob-store.ts";
 import { type Bucket, ifNoSuchRange, type ObjectName } from "./bucket.ts";
 
-const PASSED_ON_BYTES_MIN = BLOB_READ_CHUNK_BYTES / 2;
+const ZERO_COPY_BYTES_MIN = BLOB_READ_CHUNK_BYTES / 2;
 
 export type ObjectHead = Pick<StoredBlob, "size" | "stamp">;
 
@@ -60,14 +60,14 @@ export class Download {
   async next(end: number): Promise<Uint8Array> {
     if (this.#pieceAt === this.#piece.length) await this.#nextPiece();
     const bytes = Math.min(this.#piece.length - this.#pieceAt, end - this.#at, BLOB_READ_CHUNK_BYTES);
-    if (bytes < PASSED_ON_BYTES_MIN) return await this.#gather(end);
+    if (bytes < ZERO_COPY_BYTES_MIN) return await this.#coalesce(end);
     this.#pieceAt += bytes;
     this.#at += bytes;
     return this.#piece.subarray(this.#pieceAt - bytes, this.#pieceAt);
   }
 
   /** Stops at a multiple of the chunk size, so that chunk boundaries do not depend on network timing. */
-  async #gather(end: number): Promise<Uint8Array> {
+  async #coalesce(end: number): Promise<Uint8Array> {
     this.#chunk ??= Buffer.allocUnsafeSlow(Math.min(BLOB_READ_CHUNK_BYTES, this.#end - this.#at));
     const chunk = this.#chunk.subarray(
       0,

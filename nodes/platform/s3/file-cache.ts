@@ -40,7 +40,7 @@ export class FileCache implements DiskCache {
   readonly #copies = new Map<Digest, CachedCopy>();
   /** Evicted copies whose files are not removed yet. */
   readonly #dropped = new Set<CachedCopy>();
-  readonly #turns = new OneAtATime();
+  readonly #mutex = new OneAtATime();
   #bytesMax: number;
 
   constructor(deps: FileCacheDeps) {
@@ -66,7 +66,7 @@ export class FileCache implements DiskCache {
     source: CacheSource,
     signal?: AbortSignal,
   ): Promise<StoredBlob | undefined> => {
-    const copy = await this.#turns.run(async () => {
+    const copy = await this.#mutex.run(async () => {
       const known = this.#copies.get(digest);
       if (known !== undefined) this.#count("joined");
       return known ?? (await this.#admit(digest, source));
@@ -84,7 +84,7 @@ export class FileCache implements DiskCache {
 
   readonly trim = async (): Promise<void> => {
     if (this.#copies.size + this.#dropped.size === 0) return;
-    await this.#turns.run(async () => {
+    await this.#mutex.run(async () => {
       for (const copy of new Set(this.#dropped)) await this.#drop(copy);
       const budget = await this.#budget();
       // A file that is being read keeps its space until it is closed, so those go last.
@@ -94,25 +94,25 @@ export class FileCache implements DiskCache {
   };
 
   async close(): Promise<void> {
-    await this.#turns.run(async () => {
+    await this.#mutex.run(async () => {
       this.#bytesMax = 0;
     });
     await this.trim();
   }
 
   async #admit(digest: Digest, source: CacheSource): Promise<CachedCopy | undefined> {
-    const room = (await this.#budget()) - source.size;
+    const bytesLeft = (await this.#budget()) - source.size;
     const { idle, busy } = this.#byUse();
-    const fits = totalSize(busy) <= room && busy.filter((copy) => !copy.isComplete).length < FILLS_MAX;
+    const fits = totalSize(busy) <= bytesLeft && busy.filter((copy) => !copy.isComplete).length < FILLS_MAX;
     this.#count(fits ? "filled" : "bypassed");
     if (!fits) return undefined;
 
-    await this.#shrink(idle, room, COPIES_MAX - 1);
+    await this.#shrink(idle, bytesLeft, COPIES_MAX - 1);
     const copy: CachedCopy = new CachedCopy(digest, source, {
       files: this.#deps.files,
       verified: this.#verified,
       drop: async () => await this.#drop(copy),
-      onFailed: (cause) => this.#noteFailure(digest, cause),
+      onFailed: (cause) => this.#reportFailure(digest, cause),
     });
     this.#copies.set(digest, copy);
     this.#report();
@@ -149,11 +149,11 @@ export class FileCache implements DiskCache {
       await copy.discard();
       this.#dropped.delete(copy);
     } catch (cause) {
-      if (!isRetry) this.#noteFailure(copy.digest, cause);
+      if (!isRetry) this.#reportFailure(copy.digest, cause);
     }
   }
 
-  #noteFailure(digest: Digest, cause: unknown): void {
+  #reportFailure(digest: Digest, cause: unknown): void {
     const { count, log } = this.#deps.telemetry;
     count("meridian_s3_cache_errors_total", NO_LABELS);
     log("warn", "a copy in the disk cache was given up", { digest, problem: String(cause) });

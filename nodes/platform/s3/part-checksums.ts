@@ -18,26 +18,26 @@ export type ObjectSource = Pick<StoredBlob, "size" | "read">;
 export class PartChecksums {
   readonly #source: ObjectSource;
   readonly #digest: Digest;
-  readonly #whole: Hash;
-  readonly #turns = new OneAtATime();
+  readonly #blobHash: Hash;
+  readonly #mutex = new OneAtATime();
 
   constructor(source: ObjectSource, digest: Digest) {
     this.#source = source;
     this.#digest = digest;
-    this.#whole = createHash(algorithmOf(digest));
+    this.#blobHash = createHash(algorithmOf(digest));
   }
 
   /** Must be called once for each part, in order. @throws {RegistryError} `UNAVAILABLE` if the source has changed. */
   async next(span: ByteSpan): Promise<string> {
-    return await this.#turns.run(async () => {
+    return await this.#mutex.run(async () => {
       const part = createHash("md5");
       for await (const chunk of this.#source.read(span)) {
         part.update(chunk);
-        this.#whole.update(chunk);
+        this.#blobHash.update(chunk);
         // Chunks that come from memory would follow each other without a pause.
         await nextTurn();
       }
-      if (span.end === this.#source.size && this.#whole.digest("hex") !== hexOf(this.#digest)) {
+      if (span.end === this.#source.size && this.#blobHash.digest("hex") !== hexOf(this.#digest)) {
         const message = "the blob changed on the node's disk after it was verified";
         throw new RegistryError("UNAVAILABLE", { digest: this.#digest }, { message });
       }

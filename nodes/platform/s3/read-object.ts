@@ -14,7 +14,7 @@ export function readObject(bucket: Bucket, object: ObjectName, opened?: Download
     if (download?.continuesWith(span) === true) {
       unused = undefined;
       try {
-        ({ at } = yield* untilBroken(download, span));
+        ({ at } = yield* readUntilError(download, span));
       } finally {
         if (at === span.end && !isClosed) unused = download;
         else download.close();
@@ -37,7 +37,7 @@ async function* requestSpan(bucket: Bucket, object: ObjectName, span: ByteSpan):
     const download = await Download.start(bucket, object, rest);
     if (download === undefined) throw bucket.unavailable("S3 did not send the bytes that were asked for", object.Key);
     try {
-      const { at, cause } = yield* untilBroken(download, rest);
+      const { at, cause } = yield* readUntilError(download, rest);
       if (at === rest.start) throw bucket.unavailable("a download from S3 broke off", cause);
       rest = { start: at, end: rest.end };
     } finally {
@@ -47,7 +47,7 @@ async function* requestSpan(bucket: Bucket, object: ObjectName, span: ByteSpan):
 }
 
 /** Returns the offset reached, and the error if the download broke off. */
-async function* untilBroken(
+async function* readUntilError(
   download: Download,
   { start, end }: ByteSpan,
 ): AsyncGenerator<Uint8Array, { readonly at: number; readonly cause?: unknown }> {

@@ -6,17 +6,17 @@ import type { S3ServiceException } from "@aws-sdk/client-s3";
 import { codeOf } from "../system/system-error.ts";
 
 const ATTEMPTS = 3;
-const PROMPT_MS = 10_000;
+const DEADLINE_MS = 10_000;
 /** How long a busy server is retried. Counted from the first failure, because a part may take minutes to send. */
 const BUSY_MS_MAX = { short: 3_000, long: 15_000 };
 
 /** Errors that are transient although their status may be 400: throttling, and a late, truncated or corrupted body. */
-const PASSING = /^(?:SlowDown|RequestTimeout|BadDigest|IncompleteBody|OperationAborted)|Throttl|LimitExceeded/;
+const TRANSIENT = /^(?:SlowDown|RequestTimeout|BadDigest|IncompleteBody|OperationAborted)|Throttl|LimitExceeded/;
 /** A server that throttles may close the connection instead of reading the body. */
 const CLOSED: ReadonlySet<string | undefined> = new Set(["ECONNRESET", "EPIPE"]);
 
 /** `long` is for uploads, whose failure makes a client send the whole layer again. */
-export type Patience = keyof typeof BUSY_MS_MAX;
+export type RetryBudget = keyof typeof BUSY_MS_MAX;
 export type Failures = { readonly count: number; readonly sinceStartMs: number; readonly sinceFirstMs: number };
 
 /** Wider than `S3ServiceException`: errors from STS and from non-XML responses also have `$metadata`. */
@@ -27,18 +27,18 @@ type SdkError = Error & {
   };
 };
 
-export function mayRepeat(cause: unknown, patience: Patience, failures: Failures): boolean {
+export function shouldRetry(cause: unknown, budget: RetryBudget, failures: Failures): boolean {
   const kind = cause instanceof Error ? kindOf(cause) : "final";
   if (kind === "final") return false;
   const hasAttempts = failures.count < ATTEMPTS;
-  const isPrompt = failures.sinceStartMs < PROMPT_MS;
-  if (kind === "unclear") return hasAttempts && isPrompt;
-  return (hasAttempts || failures.sinceFirstMs < BUSY_MS_MAX[patience]) && (isPrompt || patience === "long");
+  const isBeforeDeadline = failures.sinceStartMs < DEADLINE_MS;
+  if (kind === "unclear") return hasAttempts && isBeforeDeadline;
+  return (hasAttempts || failures.sinceFirstMs < BUSY_MS_MAX[budget]) && (isBeforeDeadline || budget === "long");
 }
 
 function kindOf(error: SdkError): "busy" | "unclear" | "final" {
   if (error.name === "AbortError") return "final";
-  if (PASSING.test(error.name) || CLOSED.has(codeOf(error))) return "busy";
+  if (TRANSIENT.test(error.name) || CLOSED.has(codeOf(error))) return "busy";
   const { httpStatusCode: status, clockSkewCorrected, credentialsInvalidated } = error.$metadata ?? {};
   // After correcting clock skew or refreshing credentials, the SDK signs the retry differently.
   if (status === undefined || clockSkewCorrected === true || credentialsInvalidated === true) return "unclear";

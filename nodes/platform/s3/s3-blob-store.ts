@@ -16,7 +16,7 @@ import type { BlobStore, FirstRead, StoredBlob } from "../../ports/blob-store.ts
 import type { Staging } from "../../ports/staging.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import { inMemory } from "../../storage/blobs/blob-cache.ts";
-import { relativeBlobPath } from "../blobs/blob-folders.ts";
+import { relativeBlobPath } from "../blobs/blob-directories.ts";
 import { Bucket, ifNotFound, type ObjectName } from "./bucket.ts";
 import { Download, headOf, type ObjectHead } from "./download.ts";
 import { ObjectWriter } from "./object-writer.ts";

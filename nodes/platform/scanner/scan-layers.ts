@@ -7,7 +7,7 @@ import type { ScanGap } from "../../../shared/api/scans.ts";
 import { messageOf } from "../../../shared/oci/errors.ts";
 import { parseReport, type TrivyReport } from "../../../shared/security/trivy-formats.ts";
 import type { ScannedImage } from "../../ports/scanner.ts";
-import { listedId, listOnly, writeLayout } from "./write-layout.ts";
+import { listedId, rewriteWithLayers, writeLayout } from "./write-layout.ts";
 
 /** Trivy ignores the case of these extensions, but not that of a pattern. */
 const SKIP_JAVA = "--skip-files=**/*.[jJwWeEpP][aA][rR]";
@@ -38,7 +38,7 @@ export async function scanLayers(
   for (;;) {
     const layers = image.layers.filter(({ digest }) => !unread.has(digest));
     const digests = new Map<string | undefined, string>(layers.map(({ digest }) => [listedId(digest), digest]));
-    if (isRelisted) await listOnly(layout, layers);
+    if (isRelisted) await rewriteWithLayers(layout, layers);
     try {
       const { stdout, stderr } = await run(skipsJava ? [SKIP_JAVA] : []);
       const report = parseReport(stdout);

@@ -81,17 +81,21 @@ export class Trivy implements Scanner {
   }
 
   async scanImage(image: ScannedImage, signal: AbortSignal): Promise<ImageScan> {
-    await using folder = await this.#newFolder();
+    await using directory = await this.#newWorkDirectory();
     // The report and the SBOM are named after the input.
     const input = `image/${hexOf(image.manifest.digest)}`;
     const { report, log, gaps } = await scanLayers(image, {
-      layout: join(folder.path, input),
+      layout: join(directory.path, input),
       run: async (flags) =>
-        await this.#run(["image", ...SCAN_FLAGS, ...flags, `--input=${input}`], folder.path, signal),
-      onNoJavaIndex: () => this.#askForJavaIndex(),
+        await this.#run(["image", ...SCAN_FLAGS, ...flags, `--input=${input}`], directory.path, signal),
+      onNoJavaIndex: () => this.#requestJavaIndex(),
     });
-    await writeFile(join(folder.path, "packages.json"), encodeWithout(report, "Vulnerabilities"));
-    const { stdout: sbom } = await this.#run(["convert", "--format=cyclonedx", "packages.json"], folder.path, signal);
+    await writeFile(join(directory.path, "packages.json"), encodeWithout(report, "Vulnerabilities"));
+    const { stdout: sbom } = await this.#run(
+      ["convert", "--format=cyclonedx", "packages.json"],
+      directory.path,
+      signal,
+    );
     // An SBOM that Trivy cannot read back only means that rescans need the layers.
     const ofSbom = gaps.length > 0 ? undefined : await this.#reportOf(sbom, signal).catch(() => undefined);
     return {
@@ -108,9 +112,9 @@ export class Trivy implements Scanner {
   }
 
   async #reportOf(sbom: Uint8Array, signal: AbortSignal): Promise<TrivyReport> {
-    await using folder = await this.#newFolder();
-    await writeFile(join(folder.path, "sbom.json"), sbom);
-    return parseReport((await this.#run(["sbom", ...SCAN_FLAGS, "sbom.json"], folder.path, signal)).stdout);
+    await using directory = await this.#newWorkDirectory();
+    await writeFile(join(directory.path, "sbom.json"), sbom);
+    return parseReport((await this.#run(["sbom", ...SCAN_FLAGS, "sbom.json"], directory.path, signal)).stdout);
   }
 
   async #refreshAdvisories(signal: AbortSignal): Promise<number> {
@@ -137,7 +141,7 @@ export class Trivy implements Scanner {
     }
   }
 
-  #askForJavaIndex(): void {
+  #requestJavaIndex(): void {
     if (this.#javaIndex === "used" || !this.#mayDownloadJavaIndex()) return;
     this.#javaIndex = "missed";
     throw new Error("the Java index has to be downloaded first");
@@ -148,8 +152,8 @@ export class Trivy implements Scanner {
   }
 
   async #download(flag: string, signal: AbortSignal): Promise<void> {
-    await using folder = await this.#newFolder();
-    await this.#run(["image", flag], folder.path, signal);
+    await using directory = await this.#newWorkDirectory();
+    await this.#run(["image", flag], directory.path, signal);
   }
 
   /** Returns the database's build time, or the file's ctime if the metadata has none. */
@@ -164,17 +168,17 @@ export class Trivy implements Scanner {
   }
 
   /** Trivy runs in a directory of its own, where no `trivy.yaml` or `.trivyignore` can hide findings. */
-  async #newFolder(): Promise<AsyncDisposable & { readonly path: string }> {
+  async #newWorkDirectory(): Promise<AsyncDisposable & { readonly path: string }> {
     await mkdir(this.#work, { recursive: true });
     return await mkdtempDisposable(join(this.#work, "run-"));
   }
 
-  async #run(args: readonly string[], folder: string, signal: AbortSignal): Promise<TrivyOutput> {
+  async #run(args: readonly string[], directory: string, signal: AbortSignal): Promise<TrivyOutput> {
     const { command = "trivy" } = this.#config;
     signal.throwIfAborted();
     const running = promisify(execFile)(command.includes("/") ? resolve(command) : command, args, {
-      cwd: folder,
-      env: { ...process.env, ...this.#environment(), TMPDIR: folder },
+      cwd: directory,
+      env: { ...process.env, ...this.#environment(), TMPDIR: directory },
       encoding: "buffer",
       maxBuffer: SCAN_OUTPUT_BYTES_MAX,
       signal,

@@ -7,47 +7,51 @@ import { OCI_IMAGE_CONFIG, OCI_IMAGE_MANIFEST, OCI_LAYER_TAR_GZIP } from "../../
 import type { ScannedImage } from "../../ports/scanner.ts";
 
 /** Writes a throwaway OCI layout with one image. Nothing is synced. */
-export async function writeLayout(folder: string, { manifest, blobs, read }: ScannedImage): Promise<void> {
-  for (const blob of blobs) await writeBlob(folder, blob, read(blob));
-  await writeManifest(folder, manifest.mediaType, manifest.bytes);
-  await writeFile(join(folder, "oci-layout"), JSON.stringify({ imageLayoutVersion: "1.0.0" }));
+export async function writeLayout(directory: string, { manifest, blobs, read }: ScannedImage): Promise<void> {
+  for (const blob of blobs) await writeBlob(directory, blob, read(blob));
+  await writeManifest(directory, manifest.mediaType, manifest.bytes);
+  await writeFile(join(directory, "oci-layout"), JSON.stringify({ imageLayoutVersion: "1.0.0" }));
 }
 
 /** Replaces the layout's image by one of these layers. Trivy detects compression itself, and verifies no `diff_ids`. */
-export async function listOnly(folder: string, layers: ScannedImage["layers"]): Promise<void> {
+export async function rewriteWithLayers(directory: string, layers: ScannedImage["layers"]): Promise<void> {
   const rootfs = { type: "layers", diff_ids: layers.map(({ digest }) => listedId(digest)) };
   const config = Buffer.from(JSON.stringify({ rootfs }));
-  await writeBlob(folder, digestOf(config), config);
+  await writeBlob(directory, digestOf(config), config);
   for (const { digest } of layers) {
-    const listed = pathOf(folder, listedId(digest));
-    if (!existsSync(listed)) await rename(pathOf(folder, digest), listed);
+    const listed = pathOf(directory, listedId(digest));
+    if (!existsSync(listed)) await rename(pathOf(directory, digest), listed);
   }
   const manifest = {
     schemaVersion: 2,
     config: { mediaType: OCI_IMAGE_CONFIG, digest: digestOf(config), size: config.length },
     layers: layers.map(({ digest, size }) => ({ mediaType: OCI_LAYER_TAR_GZIP, digest: listedId(digest), size })),
   };
-  await writeManifest(folder, OCI_IMAGE_MANIFEST, Buffer.from(JSON.stringify(manifest)));
+  await writeManifest(directory, OCI_IMAGE_MANIFEST, Buffer.from(JSON.stringify(manifest)));
 }
 
-/** Trivy knows only SHA-256, so `listOnly` gives other layers a name of that form, which no pushed content can have. */
+/** Trivy knows only SHA-256, so other layers are listed under a made-up one, which no pushed content can have. */
 export function listedId(digest: string): string {
   return digest.replace(/^sha512:(.{64}).*/, "sha256:$1");
 }
 
-function pathOf(folder: string, digest: string): string {
-  return join(folder, "blobs", ...digest.split(":"));
+function pathOf(directory: string, digest: string): string {
+  return join(directory, "blobs", ...digest.split(":"));
 }
 
-async function writeManifest(folder: string, mediaType: string, bytes: Uint8Array): Promise<void> {
+async function writeManifest(directory: string, mediaType: string, bytes: Uint8Array): Promise<void> {
   const digest = digestOf(bytes);
-  await writeBlob(folder, digest, bytes);
+  await writeBlob(directory, digest, bytes);
   const index = { schemaVersion: 2, manifests: [{ mediaType, digest, size: bytes.length }] };
-  await writeFile(join(folder, "index.json"), JSON.stringify(index));
+  await writeFile(join(directory, "index.json"), JSON.stringify(index));
 }
 
-async function writeBlob(folder: string, name: Digest, content: Uint8Array | AsyncIterable<Uint8Array>): Promise<void> {
-  const path = pathOf(folder, name);
+async function writeBlob(
+  directory: string,
+  name: Digest,
+  content: Uint8Array | AsyncIterable<Uint8Array>,
+): Promise<void> {
+  const path = pathOf(directory, name);
   await mkdir(dirname(path), { recursive: true });
   await writeFile(path, content);
 }

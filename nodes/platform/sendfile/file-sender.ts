@@ -11,17 +11,17 @@ import { closeSync } from "node:fs";
 import { Worker } from "node:worker_threads";
 import type { ByteSpan } from "../../../shared/oci/byte-range.ts";
 import type { Outlet } from "../../ports/sendable.ts";
-import { failureOf } from "../files/disk-failure.ts";
+import { classifyDiskError } from "../files/disk-failure.ts";
 import { cFunctions } from "../system/c-library.ts";
 import { ThreadError } from "../system/system-error.ts";
-import { isSendAnswer, LISTENING, type SendAnswer, type SendOrder } from "./send-protocol.ts";
+import { isSendReply, LISTENING, type SendReply, type SendRequest } from "./send-protocol.ts";
 import { SEND_THREAD, SENDFILE } from "./send-thread.ts";
 
 /**
  * Maximum concurrent `sendfile` transfers. Each takes four file descriptors instead of two. Beyond this the node copies
  * the bytes itself, which holds buffers for every stalled client.
  */
-export const SENT_BY_SYSTEM_MAX = 1_024;
+export const SENDFILE_TRANSFERS_MAX = 1_024;
 
 const SIGNATURES = {
   dup: { arguments: ["i32"], return: "i32" },
@@ -29,23 +29,23 @@ const SIGNATURES = {
   // Only the thread calls it. It is listed here so that no thread starts if libc does not have it.
   ...SENDFILE,
 } as const;
-const BOTH_WAYS = 2;
+const SHUT_RDWR = 2;
 
-type Asked = { readonly order: SendOrder; readonly taken: PromiseWithResolvers<boolean | undefined> };
+type Pending = { readonly request: SendRequest; readonly outcome: PromiseWithResolvers<boolean | undefined> };
 
 export class FileSender {
   /** Loaded at the first send, to keep startup fast. */
   #library: { readonly functions: ReturnType<typeof cFunctions<typeof SIGNATURES>> } | undefined;
-  readonly #asked = new Map<number, Asked>();
+  readonly #pending = new Map<number, Pending>();
   #thread: Worker | undefined;
   #isListening = false;
-  #lastName = 0;
-  #underWay = 0;
+  #lastId = 0;
+  #inFlight = 0;
 
   /** Like `Sendable.sendTo`. The file must stay open until it resolves. */
   send(file: number, span: ByteSpan, { socket, idleMs, signal }: Outlet): Promise<boolean | undefined> | undefined {
     this.#library ??= { functions: cFunctions(SIGNATURES) };
-    if (this.#library.functions === undefined || this.#underWay >= SENT_BY_SYSTEM_MAX) return undefined;
+    if (this.#library.functions === undefined || this.#inFlight >= SENDFILE_TRANSFERS_MAX) return undefined;
     const { dup, shutdown } = this.#library.functions;
     const [kept, connection] = [dup(socket), dup(socket)];
     if (kept < 0 || connection < 0) {
@@ -53,19 +53,19 @@ export class FileSender {
       for (const descriptor of [kept, connection]) if (descriptor >= 0) closeSync(descriptor);
       return undefined;
     }
-    this.#lastName += 1;
-    const order = { name: this.#lastName, connection, file, span, idleMs };
-    const end = (): void => void shutdown(kept, BOTH_WAYS);
-    this.#underWay += 1;
-    return this.#watched(this.#ask(order), { end, signal }).finally(() => {
-      this.#underWay -= 1;
+    this.#lastId += 1;
+    const request = { id: this.#lastId, connection, file, span, idleMs };
+    const end = (): void => void shutdown(kept, SHUT_RDWR);
+    this.#inFlight += 1;
+    return this.#shutDownOnFailure(this.#submit(request), { end, signal }).finally(() => {
+      this.#inFlight -= 1;
       closeSync(kept);
     });
   }
 
   /** Stops the thread if it is idle, to free its memory. */
-  rest(): void {
-    if (this.#asked.size > 0) return;
+  stopIfIdle(): void {
+    if (this.#pending.size > 0) return;
     const thread = this.#thread;
     this.#thread = undefined;
     thread?.terminate().catch(() => undefined);
@@ -80,28 +80,28 @@ export class FileSender {
    * Shuts the connection down on abort or after an incomplete send. It is unusable then, and would stay open forever if
    * the thread had not started on it.
    */
-  async #watched(
-    taken: Promise<boolean | undefined>,
+  async #shutDownOnFailure(
+    outcome: Promise<boolean | undefined>,
     { end, signal }: { readonly end: () => void; readonly signal: AbortSignal },
   ): Promise<boolean | undefined> {
     signal.addEventListener("abort", end, { once: true });
-    let isTaken: boolean | undefined = false;
+    let isComplete: boolean | undefined = false;
     try {
-      isTaken = await taken;
-      return isTaken;
+      isComplete = await outcome;
+      return isComplete;
     } finally {
       signal.removeEventListener("abort", end);
-      if (isTaken === false) end();
+      if (isComplete === false) end();
     }
   }
 
-  async #ask(order: SendOrder): Promise<boolean | undefined> {
-    const taken = Promise.withResolvers<boolean | undefined>();
-    this.#asked.set(order.name, { order, taken });
+  async #submit(request: SendRequest): Promise<boolean | undefined> {
+    const outcome = Promise.withResolvers<boolean | undefined>();
+    this.#pending.set(request.id, { request, outcome });
     this.#thread ??= this.#start();
     // oxlint-disable-next-line unicorn/require-post-message-target-origin -- Node's message ports know no origin
-    if (this.#isListening) this.#thread.postMessage(order);
-    return await taken.promise;
+    if (this.#isListening) this.#thread.postMessage(request);
+    return await outcome.promise;
   }
 
   #start(): Worker {
@@ -109,42 +109,42 @@ export class FileSender {
     this.#isListening = false;
     // Only the listeners of the node keep the process alive.
     thread.unref();
-    thread.on("message", (answer: unknown) => {
-      if (isSendAnswer(answer)) this.#answered(answer);
-      else if (answer === LISTENING) this.#handOver(thread);
+    thread.on("message", (reply: unknown) => {
+      if (isSendReply(reply)) this.#onReply(reply);
+      else if (reply === LISTENING) this.#postQueued(thread);
     });
-    thread.on("error", (cause) => this.#ended(thread, new Error("the sending thread failed", { cause })));
-    thread.on("exit", () => this.#ended(thread, new Error("the sending thread has ended")));
+    thread.on("error", (cause) => this.#onExit(thread, new Error("the sending thread failed", { cause })));
+    thread.on("exit", () => this.#onExit(thread, new Error("the sending thread has ended")));
     return thread;
   }
 
   /** Posts the requests that were queued while the thread was starting. */
-  #handOver(thread: Worker): void {
+  #postQueued(thread: Worker): void {
     if (thread !== this.#thread) return;
     this.#isListening = true;
     // oxlint-disable-next-line unicorn/require-post-message-target-origin -- Node's message ports know no origin
-    for (const { order } of this.#asked.values()) thread.postMessage(order);
+    for (const { request } of this.#pending.values()) thread.postMessage(request);
   }
 
-  #answered({ name, isTaken, failure }: SendAnswer): void {
-    const taken = this.#asked.get(name)?.taken;
-    this.#asked.delete(name);
-    if (failure === undefined) taken?.resolve(isTaken);
-    else taken?.reject(failureOf("sending a blob", new ThreadError(failure.code, failure.message)));
+  #onReply({ id, isComplete, failure }: SendReply): void {
+    const outcome = this.#pending.get(id)?.outcome;
+    this.#pending.delete(id);
+    if (failure === undefined) outcome?.resolve(isComplete);
+    else outcome?.reject(classifyDiskError("sending a blob", new ThreadError(failure.code, failure.message)));
   }
 
   /** Settles the pending requests of a dead thread. Later requests use a new one, which may exist already. */
-  #ended(thread: Worker, failure: Error): void {
+  #onExit(thread: Worker, failure: Error): void {
     if (thread !== this.#thread) return;
     this.#thread = undefined;
-    for (const { order, taken } of this.#asked.values()) {
+    for (const { request, outcome } of this.#pending.values()) {
       if (this.#isListening) {
-        taken.reject(failure);
+        outcome.reject(failure);
       } else {
-        closeSync(order.connection);
-        taken.resolve(undefined);
+        closeSync(request.connection);
+        outcome.resolve(undefined);
       }
     }
-    this.#asked.clear();
+    this.#pending.clear();
   }
 }

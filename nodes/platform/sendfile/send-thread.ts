@@ -14,7 +14,7 @@ import { messageOf } from "../../../shared/oci/errors.ts";
 import { threadFile } from "../../../shared/package-files.ts";
 import { cFunctions } from "../system/c-library.ts";
 import { codeOf } from "../system/system-error.ts";
-import { isSendOrder, LISTENING, type SendAnswer, type SendOrder } from "./send-protocol.ts";
+import { isSendRequest, LISTENING, type SendReply, type SendRequest } from "./send-protocol.ts";
 
 /** The thread's entry point. Importing it puts this file into the compile cache, which saves the thread memory. */
 export const SEND_THREAD: URL = threadFile("send-thread");
@@ -26,40 +26,40 @@ const SLICE_BYTES = 1024 * 1024;
 const PROBE_BYTES = 4 * 1024;
 
 /** Sends up to `bytes` of the file from offset `at` on. Returns how many, or -1. */
-type SendFile = (order: SendOrder, at: number, bytes: number) => number;
+type SendFile = (request: SendRequest, at: number, bytes: number) => number;
 
-class Sending {
-  readonly #order: SendOrder;
+class Transfer {
+  readonly #request: SendRequest;
   readonly #sendFile: SendFile;
   readonly #socket: Socket;
   readonly #probe = Buffer.allocUnsafeSlow(PROBE_BYTES);
   #at: number;
-  #failure: SendAnswer["failure"];
+  #failure: SendReply["failure"];
 
-  constructor(order: SendOrder, sendFile: SendFile) {
-    this.#order = order;
+  constructor(request: SendRequest, sendFile: SendFile) {
+    this.#request = request;
     this.#sendFile = sendFile;
-    this.#at = order.span.start;
-    this.#socket = new Socket({ fd: order.connection, readable: false, writable: true });
+    this.#at = request.span.start;
+    this.#socket = new Socket({ fd: request.connection, readable: false, writable: true });
     this.#socket.on("timeout", () => this.#socket.destroy());
     // The reply reports a broken connection as an incomplete send.
     this.#socket.on("error", () => undefined);
-    this.#socket.once("close", () => this.#answer());
+    this.#socket.once("close", () => this.#reply());
   }
 
-  readonly go = (): void => {
-    const { span } = this.#order;
+  readonly sendNext = (): void => {
+    const { span } = this.#request;
     if (this.#socket.destroyed) return;
-    const moved = this.#sendFile(this.#order, this.#at, Math.min(SLICE_BYTES, span.end - this.#at));
+    const moved = this.#sendFile(this.#request, this.#at, Math.min(SLICE_BYTES, span.end - this.#at));
     this.#at += Math.max(0, moved);
     if (this.#at === span.end) this.#socket.destroy();
-    else if (moved > 0) setImmediate(this.go);
-    else this.#goByHand();
+    else if (moved > 0) setImmediate(this.sendNext);
+    else this.#sendByCopy();
   };
 
   /** The idle timeout applies only here: while `sendfile` makes progress, only the disk can be slow. */
-  #goByHand(): void {
-    const { file, span, idleMs } = this.#order;
+  #sendByCopy(): void {
+    const { file, span, idleMs } = this.#request;
     try {
       const bytes = readSync(file, this.#probe, 0, Math.min(PROBE_BYTES, span.end - this.#at), this.#at);
       if (bytes === 0) throw new Error(`the file ends at ${this.#at}, before what was asked for`);
@@ -69,7 +69,7 @@ class Sending {
         this.#socket.setTimeout(0);
         this.#at += bytes;
         if (this.#at === span.end) this.#socket.destroy();
-        else this.go();
+        else this.sendNext();
       });
     } catch (cause) {
       this.#failure = { code: codeOf(cause), message: messageOf(cause) };
@@ -77,15 +77,15 @@ class Sending {
     }
   }
 
-  #answer(): void {
-    const { name, span } = this.#order;
-    const answer: SendAnswer = { name, isTaken: this.#at === span.end, failure: this.#failure };
+  #reply(): void {
+    const { id, span } = this.#request;
+    const reply: SendReply = { id, isComplete: this.#at === span.end, failure: this.#failure };
     // oxlint-disable-next-line unicorn/require-post-message-target-origin -- Node's message ports know no origin
-    parentPort?.postMessage(answer);
+    parentPort?.postMessage(reply);
   }
 }
 
-function takeOrders(): void {
+function serveRequests(): void {
   const functions = cFunctions(SENDFILE);
   invariant(functions !== undefined, "a thread that sends is started where that can be done");
   const position = new BigInt64Array(1);
@@ -93,11 +93,11 @@ function takeOrders(): void {
     position[0] = BigInt(at);
     return Number(functions.sendfile64(connection, file, position, BigInt(bytes)));
   };
-  parentPort?.on("message", (order: unknown) => {
-    if (isSendOrder(order)) new Sending(order, sendFile).go();
+  parentPort?.on("message", (request: unknown) => {
+    if (isSendRequest(request)) new Transfer(request, sendFile).sendNext();
   });
   // oxlint-disable-next-line unicorn/require-post-message-target-origin -- Node's message ports know no origin
   parentPort?.postMessage(LISTENING);
 }
 
-if (import.meta.main) takeOrders();
+if (import.meta.main) serveRequests();

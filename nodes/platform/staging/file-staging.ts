@@ -16,10 +16,10 @@ import { messageOf } from "../../../shared/oci/errors.ts";
 import type { Sendable } from "../../ports/sendable.ts";
 import type { Staging, StagingName } from "../../ports/staging.ts";
 import { isCacheName } from "../../storage/blobs/staging-names.ts";
-import type { BlobFolders } from "../blobs/blob-folders.ts";
+import type { BlobDirectories } from "../blobs/blob-directories.ts";
 import type { Incoming, SharedFile } from "../blobs/shared-file.ts";
-import { usingDisk } from "../files/disk-failure.ts";
-import { syncFolder } from "../files/folders.ts";
+import { syncDirectory } from "../files/directories.ts";
+import { withDiskErrors } from "../files/disk-failure.ts";
 import { ReceivedBytes, type ReceivedBytesDeps } from "./received-bytes.ts";
 
 /** A background sync starts after this many bytes, which keeps the final sync short. */
@@ -30,21 +30,22 @@ export const UPLOAD_SYNC_BYTES = 8 * 1024 * 1024;
  */
 export const UNSYNCED_BYTES_MAX = 64 * 1024 * 1024;
 
-export type FileStagingDeps = ReceivedBytesDeps & { readonly folders: BlobFolders; readonly onEnd: () => void };
+export type FileStagingDeps = ReceivedBytesDeps & { readonly directories: BlobDirectories; readonly onEnd: () => void };
 
 /** `broken`: a sync has failed, and the file can only be discarded. */
 type State = "open" | "broken" | "ended";
 
 export class FileStaging implements Staging {
   readonly name: StagingName;
-  readonly #folders: BlobFolders;
+  readonly #directories: BlobDirectories;
   readonly #file: SharedFile;
   readonly #onEnd: () => void;
-  readonly #turns = new OneAtATime();
+  readonly #mutex = new OneAtATime();
   readonly #received: ReceivedBytes;
   readonly #incoming: Incoming = {
     copyRecent: (target, at) => this.#received.copyRecent(target, at),
-    reach: async (end) => await usingDisk("a blob", async () => await this.#received.reach(end)),
+    waitUntilWritten: async (end) =>
+      await withDiskErrors("a blob", async () => await this.#received.waitUntilWritten(end)),
   };
   #size: number;
   #state: State = "open";
@@ -59,11 +60,11 @@ export class FileStaging implements Staging {
   constructor(name: StagingName, file: SharedFile, deps: FileStagingDeps, size: number) {
     this.name = name;
     this.#file = file;
-    this.#folders = deps.folders;
+    this.#directories = deps.directories;
     this.#onEnd = deps.onEnd;
     this.#size = size;
     this.#mayBeLonger = size > 0;
-    this.#received = new ReceivedBytes(file.handle, size, deps, { onWritten: (bytes) => this.#written(bytes) });
+    this.#received = new ReceivedBytes(file.handle, size, deps, { onWritten: (bytes) => this.#onWritten(bytes) });
   }
 
   size(): number {
@@ -72,29 +73,29 @@ export class FileStaging implements Staging {
 
   async append(bytes: Uint8Array): Promise<void> {
     // Fast path: most chunks are only copied into a buffer, which costs less than taking the mutex.
-    const isFree = this.#state === "open" && this.#turns.pending === 0 && !this.#isAheadOfDisk;
-    if (isFree && this.#received.addAtOnce(bytes)) this.#size = this.#received.size;
-    else await this.#onBytes(async () => await this.#addInPace(bytes));
+    const isFree = this.#state === "open" && this.#mutex.pending === 0 && !this.#isAheadOfDisk;
+    if (isFree && this.#received.tryAdd(bytes)) this.#size = this.#received.size;
+    else await this.#withWriteErrors(async () => await this.#addWithBackpressure(bytes));
   }
 
   async settle(): Promise<void> {
-    await this.#onBytes(async () => {
+    await this.#withWriteErrors(async () => {
       await this.#received.settle();
       if (this.#syncFailure !== undefined) throw this.#syncFailure;
     });
   }
 
   async truncate(size: number): Promise<void> {
-    await this.#turn(async () => {
+    await this.#withLock(async () => {
       invariant(size >= 0 && size <= this.#size, "bytes are cut back to what there is");
-      await this.#received.cut(size);
+      await this.#received.truncate(size);
       this.#size = size;
-      await usingDisk("truncating an upload", async () => await this.#file.handle.truncate(size));
+      await withDiskErrors("truncating an upload", async () => await this.#file.handle.truncate(size));
     });
   }
 
   async digest(algorithm: DigestAlgorithm): Promise<Digest> {
-    return await this.#onBytes(async () => await this.#received.digest(algorithm));
+    return await this.#withWriteErrors(async () => await this.#received.digest(algorithm));
   }
 
   /** Reads in progress continue after a commit, discard or close; new ones throw. */
@@ -106,7 +107,7 @@ export class FileStaging implements Staging {
 
   async fileUpTo(end: number): Promise<Sendable | undefined> {
     try {
-      if (this.#state === "open") await this.#received.reach(end);
+      if (this.#state === "open") await this.#received.waitUntilWritten(end);
     } catch {
       // The writer learns of a failed write by its next call.
       return undefined;
@@ -115,15 +116,15 @@ export class FileStaging implements Staging {
   }
 
   async commit(digest: Digest): Promise<void> {
-    await this.#turn(async () => {
+    await this.#withLock(async () => {
       try {
-        await usingDisk("a blob", async () => await this.#received.settle());
+        await withDiskErrors("a blob", async () => await this.#received.settle());
         await this.#syncBytes();
-        await usingDisk("the name of a blob", async () => {
-          await this.#folders.prepare(digest);
-          await this.#takeName(digest);
+        await withDiskErrors("the name of a blob", async () => {
+          await this.#directories.prepare(digest);
+          await this.#renameToBlob(digest);
           // Even if the blob existed: a crashed process may have left its directory entry unsynced.
-          await syncFolder(this.#folders.folderOf(digest));
+          await syncDirectory(this.#directories.directoryOf(digest));
         });
       } catch (cause) {
         // A failed fsync is never retried: the retry would succeed although the data is lost.
@@ -135,12 +136,12 @@ export class FileStaging implements Staging {
   }
 
   async discard(): Promise<void> {
-    await this.#turns.run(async () => {
+    await this.#mutex.run(async () => {
       if (this.#state === "ended") return;
       await this.#received.close();
-      const path = this.#folders.stagingPath(this.name);
+      const path = this.#directories.stagingPath(this.name);
       try {
-        await usingDisk("discarding an upload", async () => await rm(path, { force: true }));
+        await withDiskErrors("discarding an upload", async () => await rm(path, { force: true }));
       } finally {
         await this.#end();
       }
@@ -148,7 +149,7 @@ export class FileStaging implements Staging {
   }
 
   async close(): Promise<void> {
-    await this.#turns.run(async () => {
+    await this.#mutex.run(async () => {
       if (this.#state === "ended") return;
       try {
         if (this.#state === "open") await this.#received.settle();
@@ -158,8 +159,8 @@ export class FileStaging implements Staging {
     });
   }
 
-  async #turn<T>(task: () => Promise<T>): Promise<T> {
-    return await this.#turns.run(async () => {
+  async #withLock<T>(task: () => Promise<T>): Promise<T> {
+    return await this.#mutex.run(async () => {
       this.#expectOpen();
       return await task();
     });
@@ -170,10 +171,10 @@ export class FileStaging implements Staging {
   }
 
   /** Runs `task` under the mutex, and classifies disk errors, which may come from an earlier background write. */
-  async #onBytes<T>(task: () => Promise<T>): Promise<T> {
-    return await this.#turn(async () => {
+  async #withWriteErrors<T>(task: () => Promise<T>): Promise<T> {
+    return await this.#withLock(async () => {
       try {
-        return await usingDisk("a blob", task);
+        return await withDiskErrors("a blob", task);
       } catch (cause) {
         this.#mayBeLonger = true;
         throw cause;
@@ -187,12 +188,12 @@ export class FileStaging implements Staging {
     return this.#unsyncedBytes >= UNSYNCED_BYTES_MAX;
   }
 
-  async #addInPace(bytes: Uint8Array): Promise<void> {
+  async #addWithBackpressure(bytes: Uint8Array): Promise<void> {
     if (this.#isAheadOfDisk) await this.#syncing;
     await this.#received.add(bytes);
   }
 
-  #written(bytes: number): void {
+  #onWritten(bytes: number): void {
     // Disk cache files do not survive a restart, so they need no sync.
     if (!isCacheName(this.name)) this.#unsyncedBytes += bytes;
     if (this.#unsyncedBytes < UPLOAD_SYNC_BYTES || this.#syncing !== undefined) return;
@@ -212,7 +213,7 @@ export class FileStaging implements Staging {
       });
       // Remove the file, so that the next process cannot resume it: its sync would succeed despite the lost data. A
       // failure to remove it is not reported, because the disk is already known to be failing.
-      await rm(this.#folders.stagingPath(this.name), { force: true }).catch(() => undefined);
+      await rm(this.#directories.stagingPath(this.name), { force: true }).catch(() => undefined);
     }
   }
 
@@ -222,15 +223,15 @@ export class FileStaging implements Staging {
       const { size } = await this.#file.handle.stat();
       invariant(size >= this.#size, "a file holds what was written to it");
       if (size > this.#size) {
-        await usingDisk("the length of a blob", async () => await this.#file.handle.truncate(this.#size));
+        await withDiskErrors("the length of a blob", async () => await this.#file.handle.truncate(this.#size));
       }
     }
     await this.#sync();
     if (this.#syncFailure !== undefined) throw this.#syncFailure;
   }
 
-  async #takeName(digest: Digest): Promise<void> {
-    await rename(this.#folders.stagingPath(this.name), this.#folders.blobPath(digest));
+  async #renameToBlob(digest: Digest): Promise<void> {
+    await rename(this.#directories.stagingPath(this.name), this.#directories.blobPath(digest));
   }
 
   async #end(): Promise<void> {
@@ -239,6 +240,6 @@ export class FileStaging implements Staging {
     this.#state = "ended";
     this.#onEnd();
     // Some file systems report a failed write only here.
-    await usingDisk("closing a blob", async () => await this.#file.release());
+    await withDiskErrors("closing a blob", async () => await this.#file.release());
   }
 }

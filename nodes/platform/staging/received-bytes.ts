@@ -13,7 +13,7 @@ import { bufferOf } from "../../../shared/encoding/bytes.ts";
 import { UPLOAD_SLOT_BYTES, UPLOAD_SLOTS_EACH_MAX } from "../../../shared/limits.ts";
 import { type Digest, type DigestAlgorithm, digestFromHex } from "../../../shared/oci/digest.ts";
 import { copyOf, RecentSlots } from "./recent-slots.ts";
-import type { Filler, Slot, SlotPool } from "./slot-pool.ts";
+import type { Slot, SlotPool, SlotWriter } from "./slot-pool.ts";
 import type { WriteLane, WriteLanes } from "./write-lanes.ts";
 
 /** Files up to this size are hashed on the main thread. It is below one socket read, so large files skip the head. */
@@ -26,7 +26,7 @@ export type ReceivedBytesListener = {
   readonly onWritten: (bytes: number) => void;
 };
 
-export class ReceivedBytes implements Filler {
+export class ReceivedBytes implements SlotWriter {
   readonly #handle: FileHandle;
   readonly #deps: ReceivedBytesDeps;
   readonly #listener: ReceivedBytesListener;
@@ -39,7 +39,7 @@ export class ReceivedBytes implements Filler {
   #slot: Slot | undefined;
   /** Number of bytes in the slot that is being filled. */
   #filled = 0;
-  readonly #underWay = new Set<Promise<void>>();
+  readonly #inFlight = new Set<Promise<void>>();
   readonly #recent: RecentSlots;
   #failure: { readonly cause: unknown; readonly size: number } | undefined;
   /** Offset up to which the file is written. Unused while `#head` holds the content. */
@@ -64,18 +64,18 @@ export class ReceivedBytes implements Filler {
 
   /** Copies `bytes`. Waits while too many writes are in flight. @throws the error of an earlier write. */
   async add(bytes: Uint8Array): Promise<void> {
-    await this.#expectValid();
+    await this.#throwIfFailed();
     if (this.#head !== undefined && this.#size + bytes.length <= UPLOAD_HEAD_BYTES_MAX) {
       this.#head = Buffer.concat([this.#head, bytes]);
       this.#size += bytes.length;
       return;
     }
-    await this.#leaveMemory();
+    await this.#moveHeadToSlot();
     await this.#fill(bytes);
   }
 
   /** Synchronous `add`. Returns false, without copying, if it would have to wait or report an error. */
-  addAtOnce(bytes: Uint8Array): boolean {
+  tryAdd(bytes: Uint8Array): boolean {
     const fits = this.#filled + bytes.length <= UPLOAD_SLOT_BYTES;
     if (this.#slot === undefined || !fits || this.#failure !== undefined) return false;
     this.#copyTo(this.#slot, bytes);
@@ -85,22 +85,22 @@ export class ReceivedBytes implements Filler {
   /** Resolves when all bytes are in the file. @throws the error of a write. */
   async settle(): Promise<void> {
     await this.#writeHead();
-    this.send();
-    await this.#allWritten();
-    await this.#expectValid();
+    this.flush();
+    await this.#drain();
+    await this.#throwIfFailed();
   }
 
   /**
    * Resolves when the first `end` bytes are in the file. Does not block `add`, so that a reader cannot slow the writer.
    * Flushes a partly filled slot if no write is in flight. @throws the error of a write.
    */
-  async reach(end: number): Promise<void> {
+  async waitUntilWritten(end: number): Promise<void> {
     await this.#writeHead();
     while (this.#head === undefined && this.#writtenTo < end) {
       if (this.#failure !== undefined) throw this.#failure.cause;
-      if (this.#underWay.size === 0) this.send();
-      if (this.#underWay.size === 0) throw new Error("the bytes that were waited for are gone");
-      await Promise.race(this.#underWay);
+      if (this.#inFlight.size === 0) this.flush();
+      if (this.#inFlight.size === 0) throw new Error("the bytes that were waited for are gone");
+      await Promise.race(this.#inFlight);
     }
   }
 
@@ -123,9 +123,9 @@ export class ReceivedBytes implements Filler {
   }
 
   /** Forgets everything beyond `size`, and any failure. The caller truncates the file. */
-  async cut(size: number): Promise<void> {
-    this.send();
-    await this.#allWritten();
+  async truncate(size: number): Promise<void> {
+    this.flush();
+    await this.#drain();
     this.#recent.forget();
     this.#failure = undefined;
     this.#size = size;
@@ -137,27 +137,27 @@ export class ReceivedBytes implements Filler {
 
   /** Waits for the writes in flight, ignoring their errors, and releases the worker thread. */
   async close(): Promise<void> {
-    this.send();
-    await this.#allWritten();
+    this.flush();
+    await this.#drain();
     this.#recent.forget();
     this.#lane?.close();
     this.#lane = undefined;
   }
 
   /** Passes the current slot, if any, to the worker thread. */
-  readonly send = (): void => {
+  readonly flush = (): void => {
     const [slot, bytes] = [this.#slot, this.#filled];
     if (slot === undefined) return;
     this.#deps.slots.unwatch(this);
     this.#slot = undefined;
     this.#filled = 0;
-    const writing = this.#write(slot, bytes, this.#size - bytes).finally(() => this.#underWay.delete(writing));
-    this.#underWay.add(writing);
+    const writing = this.#write(slot, bytes, this.#size - bytes).finally(() => this.#inFlight.delete(writing));
+    this.#inFlight.add(writing);
   };
 
   async #fill(bytes: Uint8Array): Promise<void> {
     for (let done = 0; done < bytes.length; ) {
-      done += this.#copyTo(this.#slot ?? this.#begin(await this.#takeSlot()), bytes.subarray(done));
+      done += this.#copyTo(this.#slot ?? this.#useSlot(await this.#takeSlot()), bytes.subarray(done));
     }
   }
 
@@ -167,18 +167,18 @@ export class ReceivedBytes implements Filler {
     const copied = bufferOf(bytes).copy(slot.bytes, this.#filled);
     this.#filled += copied;
     this.#size += copied;
-    if (this.#filled === UPLOAD_SLOT_BYTES) this.send();
+    if (this.#filled === UPLOAD_SLOT_BYTES) this.flush();
     return copied;
   }
 
   async #takeSlot(): Promise<Slot> {
-    while (this.#underWay.size >= UPLOAD_SLOTS_EACH_MAX) await Promise.race(this.#underWay);
-    await this.#expectValid();
+    while (this.#inFlight.size >= UPLOAD_SLOTS_EACH_MAX) await Promise.race(this.#inFlight);
+    await this.#throwIfFailed();
     return await this.#deps.slots.take();
   }
 
   /** The caller must copy into the slot before its next `await`, because from now on a reader may flush it. */
-  #begin(slot: Slot): Slot {
+  #useSlot(slot: Slot): Slot {
     this.#slot = slot;
     this.#deps.slots.watch(this);
     return slot;
@@ -200,17 +200,17 @@ export class ReceivedBytes implements Filler {
 
   #openLane(): WriteLane {
     // Writes lost with a dead thread must be reported before a new thread writes past them.
-    const isSettled = this.#underWay.size === 0 && this.#failure === undefined;
+    const isSettled = this.#inFlight.size === 0 && this.#failure === undefined;
     if (isSettled && this.#lane?.hasEnded() === true) this.#lane = undefined;
     this.#lane ??= this.#deps.lanes.open(this.#handle.fd);
     return this.#lane;
   }
 
-  async #leaveMemory(): Promise<void> {
+  async #moveHeadToSlot(): Promise<void> {
     if (this.#head === undefined) return;
     const slot = await this.#takeSlot();
     // No `await` between here and the copy, so that a reader always finds the bytes in the head or in a slot.
-    this.#begin(slot);
+    this.#useSlot(slot);
     const head = this.#head;
     this.#head = undefined;
     this.#size = this.#headWritten;
@@ -231,10 +231,10 @@ export class ReceivedBytes implements Filler {
   }
 
   /** Throws the error of a failed write, once, and drops all bytes from its offset on. */
-  async #expectValid(): Promise<void> {
+  async #throwIfFailed(): Promise<void> {
     if (this.#failure === undefined) return;
     this.#dropSlot();
-    await this.#allWritten();
+    await this.#drain();
     const { cause, size } = this.#failure;
     this.#recent.forget();
     this.#failure = undefined;
@@ -243,8 +243,8 @@ export class ReceivedBytes implements Filler {
     throw cause;
   }
 
-  async #allWritten(): Promise<void> {
-    while (this.#underWay.size > 0) await Promise.all(this.#underWay);
+  async #drain(): Promise<void> {
+    while (this.#inFlight.size > 0) await Promise.all(this.#inFlight);
   }
 
   #dropSlot(): void {

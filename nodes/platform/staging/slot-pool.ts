@@ -9,13 +9,13 @@
 import { invariant } from "../../../shared/invariant.ts";
 import { UPLOAD_SLOT_BYTES, UPLOAD_SLOTS_MAX } from "../../../shared/limits.ts";
 
-export type Slot = { readonly name: number; readonly memory: SharedArrayBuffer; readonly bytes: Uint8Array };
+export type Slot = { readonly id: number; readonly memory: SharedArrayBuffer; readonly bytes: Uint8Array };
 
 /** A writer that holds a partly filled slot. */
-export type Filler = {
+export type SlotWriter = {
   /** Returns the total bytes added so far, to detect progress. */
   readonly filledBytes: () => number;
-  readonly send: () => void;
+  readonly flush: () => void;
 };
 
 const IDLE_CHECK_MS = 5;
@@ -24,8 +24,8 @@ export class SlotPool {
   readonly #spare: Slot[] = [];
   readonly #waiting: ((slot: Slot) => void)[] = [];
   /** Each registered writer, with its byte count at the last idle check. */
-  readonly #filling = new Map<Filler, number>();
-  #made = 0;
+  readonly #writers = new Map<SlotWriter, number>();
+  #lastId = 0;
   #inUse = 0;
   #timer: NodeJS.Timeout | undefined;
 
@@ -42,7 +42,7 @@ export class SlotPool {
     }
     if (this.#inUse < UPLOAD_SLOTS_MAX) {
       this.#inUse += 1;
-      return this.#make();
+      return this.#allocate();
     }
     const { promise, resolve } = Promise.withResolvers<Slot>();
     this.#waiting.push(resolve);
@@ -63,29 +63,29 @@ export class SlotPool {
   }
 
   /** Registers a writer, whose slot is flushed when it goes idle. */
-  watch(filler: Filler): void {
-    this.#filling.set(filler, filler.filledBytes());
-    this.#timer ??= setInterval(() => this.#sendIdle(), IDLE_CHECK_MS).unref();
+  watch(writer: SlotWriter): void {
+    this.#writers.set(writer, writer.filledBytes());
+    this.#timer ??= setInterval(() => this.#flushIdle(), IDLE_CHECK_MS).unref();
   }
 
-  unwatch(filler: Filler): void {
-    this.#filling.delete(filler);
-    if (this.#filling.size > 0) return;
+  unwatch(writer: SlotWriter): void {
+    this.#writers.delete(writer);
+    if (this.#writers.size > 0) return;
     clearInterval(this.#timer);
     this.#timer = undefined;
   }
 
-  #sendIdle(): void {
-    for (const [filler, before] of this.#filling) {
-      const filled = filler.filledBytes();
-      if (filled === before) filler.send();
-      else this.#filling.set(filler, filled);
+  #flushIdle(): void {
+    for (const [writer, before] of this.#writers) {
+      const filled = writer.filledBytes();
+      if (filled === before) writer.flush();
+      else this.#writers.set(writer, filled);
     }
   }
 
-  #make(): Slot {
+  #allocate(): Slot {
     const memory = new SharedArrayBuffer(UPLOAD_SLOT_BYTES);
-    this.#made += 1;
-    return { name: this.#made, memory, bytes: new Uint8Array(memory) };
+    this.#lastId += 1;
+    return { id: this.#lastId, memory, bytes: new Uint8Array(memory) };
   }
 }

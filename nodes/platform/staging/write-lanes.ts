@@ -11,26 +11,26 @@ import { TooManyFilesError } from "../../../shared/disk-errors.ts";
 import type { DigestAlgorithm } from "../../../shared/oci/digest.ts";
 import { ThreadError } from "../system/system-error.ts";
 import type { Slot } from "./slot-pool.ts";
-import { type Answer, isAnswer, type Order } from "./write-protocol.ts";
+import { isLaneReply, type LaneReply, type LaneRequest } from "./write-protocol.ts";
 import { WRITE_THREAD } from "./write-thread.ts";
 
 const THREADS_MAX = 4;
 
-type Asked = PromiseWithResolvers<string>;
+type Pending = PromiseWithResolvers<string>;
 
 class Thread {
   readonly #worker = new Worker(WRITE_THREAD);
   readonly #knownSlots = new Set<number>();
   /** Requests that await a reply, by lane and in order. */
-  readonly #asked = new Map<number, Asked[]>();
+  readonly #pending = new Map<number, Pending[]>();
   #failure: Error | undefined;
   lanes = 0;
 
   constructor() {
     // Only the listeners of the node keep the process alive, not a thread that waits for work.
     this.#worker.unref();
-    this.#worker.on("message", (answer: unknown) => {
-      if (isAnswer(answer)) this.#answered(answer);
+    this.#worker.on("message", (reply: unknown) => {
+      if (isLaneReply(reply)) this.#onReply(reply);
     });
     this.#worker.on("error", (cause) => this.#end(failureOf(cause)));
     this.#worker.on("exit", () => this.#end(new Error("a writing thread has ended")));
@@ -40,51 +40,51 @@ class Thread {
     return this.#failure !== undefined;
   }
 
-  order(order: Order): void {
+  post(request: LaneRequest): void {
     // oxlint-disable-next-line unicorn/require-post-message-target-origin -- Node's message ports know no origin
-    this.#worker.postMessage(order);
+    this.#worker.postMessage(request);
   }
 
-  async ask(order: Order & { readonly kind: "write" | "digest" }): Promise<string> {
+  async call(request: LaneRequest & { readonly kind: "write" | "digest" }): Promise<string> {
     if (this.#failure !== undefined) throw this.#failure;
-    const asked = Promise.withResolvers<string>();
-    const before = this.#asked.get(order.lane);
-    if (before === undefined) this.#asked.set(order.lane, [asked]);
-    else before.push(asked);
-    this.order(order);
-    return await asked.promise;
+    const pending = Promise.withResolvers<string>();
+    const before = this.#pending.get(request.lane);
+    if (before === undefined) this.#pending.set(request.lane, [pending]);
+    else before.push(pending);
+    this.post(request);
+    return await pending.promise;
   }
 
-  tellOf({ name, memory }: Slot): void {
-    if (this.#knownSlots.has(name)) return;
-    this.#knownSlots.add(name);
-    this.order({ kind: "slot", slot: name, memory });
+  registerSlot({ id, memory }: Slot): void {
+    if (this.#knownSlots.has(id)) return;
+    this.#knownSlots.add(id);
+    this.post({ kind: "slot", slot: id, memory });
   }
 
   forget(lane: number): void {
-    this.#asked.delete(lane);
+    this.#pending.delete(lane);
   }
 
   async stop(): Promise<void> {
     await this.#worker.terminate();
   }
 
-  #answered({ lane, hex = "", code, message = "" }: Answer): void {
-    const asked = this.#asked.get(lane)?.shift();
-    if (code === undefined) asked?.resolve(hex);
-    else asked?.reject(new ThreadError(code, message));
+  #onReply({ lane, hex = "", code, message = "" }: LaneReply): void {
+    const pending = this.#pending.get(lane)?.shift();
+    if (code === undefined) pending?.resolve(hex);
+    else pending?.reject(new ThreadError(code, message));
   }
 
   #end(failure: Error): void {
     this.#failure ??= failure;
-    for (const asked of this.#asked.values()) for (const { reject } of asked.splice(0)) reject(this.#failure);
+    for (const pending of this.#pending.values()) for (const { reject } of pending.splice(0)) reject(this.#failure);
   }
 }
 
 /** If too many files are open to start a thread, Node says so only in the message of its error, not by a code. */
 function failureOf(cause: unknown): Error {
-  const isStarved = /\bE[MN]FILE\b|too many open files/.test(String(cause));
-  if (isStarved) return new TooManyFilesError("too many files are open to start a writing thread", { cause });
+  const isOutOfDescriptors = /\bE[MN]FILE\b|too many open files/.test(String(cause));
+  if (isOutOfDescriptors) return new TooManyFilesError("too many files are open to start a writing thread", { cause });
   return new Error("a writing thread failed", { cause });
 }
 
@@ -112,25 +112,25 @@ export class WriteLanes {
     this.#lastLane += 1;
     const lane = this.#lastLane;
     thread.lanes += 1;
-    thread.order({ kind: "open", lane, fd });
+    thread.post({ kind: "open", lane, fd });
     return {
       write: async (slot, bytes, position) => {
-        thread.tellOf(slot);
-        await thread.ask({ kind: "write", lane, slot: slot.name, bytes, position });
+        thread.registerSlot(slot);
+        await thread.call({ kind: "write", lane, slot: slot.id, bytes, position });
       },
-      digest: async (algorithm, length) => await thread.ask({ kind: "digest", lane, algorithm, length }),
-      rewind: (length) => thread.order({ kind: "rewind", lane, length }),
+      digest: async (algorithm, length) => await thread.call({ kind: "digest", lane, algorithm, length }),
+      rewind: (length) => thread.post({ kind: "rewind", lane, length }),
       hasEnded: () => thread.hasEnded,
       close: () => {
         thread.lanes -= 1;
         thread.forget(lane);
-        thread.order({ kind: "close", lane });
+        thread.post({ kind: "close", lane });
       },
     };
   }
 
   /** Stops the threads to free their memory, unless a lane is open. @returns whether they were stopped. */
-  rest(): boolean {
+  stopIfIdle(): boolean {
     if (this.#threads.some(({ lanes }) => lanes > 0)) return false;
     this.stop().catch(() => undefined);
     return true;

@@ -1,7 +1,7 @@
 /** Messages of the threads that hash and write staging files. A slot is a shared buffer; a lane is one file. */
 import type { DigestAlgorithm } from "../../../shared/oci/digest.ts";
 
-export type Order =
+export type LaneRequest =
   | { readonly kind: "slot"; readonly slot: number; readonly memory: SharedArrayBuffer }
   /** Opens a file, which may hold bytes already. `lane` names it from here on. */
   | { readonly kind: "open"; readonly lane: number; readonly fd: number }
@@ -18,17 +18,17 @@ export type Order =
   | { readonly kind: "close"; readonly lane: number };
 
 /** The reply to a write or digest request, in request order. `code` and `message` describe a failure. */
-export type Answer = {
+export type LaneReply = {
   readonly lane: number;
   readonly hex?: string;
   readonly code?: string;
   readonly message?: string;
 };
 
-export function isAnswer(value: unknown): value is Answer {
+export function isLaneReply(value: unknown): value is LaneReply {
   return typeof value === "object" && value !== null && "lane" in value && typeof value.lane === "number";
 }
 
-export function isOrder(value: unknown): value is Order {
+export function isLaneRequest(value: unknown): value is LaneRequest {
   return typeof value === "object" && value !== null && "kind" in value && typeof value.kind === "string";
 }

@@ -15,7 +15,7 @@ import { hexOf } from "../../../shared/oci/digest.ts";
 import { threadFile } from "../../../shared/package-files.ts";
 import { codeOf } from "../system/system-error.ts";
 import { CheckpointedHash } from "./checkpointed-hash.ts";
-import { type Answer, isOrder, type Order } from "./write-protocol.ts";
+import { isLaneRequest, type LaneReply, type LaneRequest } from "./write-protocol.ts";
 
 /**
  * The thread's entry point. Importing it puts this file into the compile cache; without that, the thread loads the type
@@ -40,39 +40,39 @@ const WRITE_BYTES = 64 * 1024;
 class WriteThread {
   readonly #slots = new Map<number, Uint8Array>();
   readonly #lanes = new Map<number, Lane>();
-  readonly #spare = Buffer.allocUnsafeSlow(READ_BYTES);
+  readonly #readBuffer = Buffer.allocUnsafeSlow(READ_BYTES);
 
   /** Returns `undefined` if the request has no reply, or is a digest that needs more reading and must be requeued. */
-  execute(order: Order): Answer | undefined {
-    switch (order.kind) {
+  execute(request: LaneRequest): LaneReply | undefined {
+    switch (request.kind) {
       case "slot":
-        this.#slots.set(order.slot, new Uint8Array(order.memory));
+        this.#slots.set(request.slot, new Uint8Array(request.memory));
         return undefined;
       case "open": {
         const hashes = new Map<DigestAlgorithm, CheckpointedHash>();
-        this.#lanes.set(order.lane, { fd: order.fd, hashes, failure: undefined });
+        this.#lanes.set(request.lane, { fd: request.fd, hashes, failure: undefined });
         return undefined;
       }
       case "write":
-        return answering(order.lane, () => this.#write(order));
+        return catchAsReply(request.lane, () => this.#write(request));
       case "rewind": {
-        const lane = this.#laneOf(order.lane);
+        const lane = this.#laneOf(request.lane);
         lane.failure = undefined;
-        for (const hash of lane.hashes.values()) hash.rewind(order.length);
+        for (const hash of lane.hashes.values()) hash.rewind(request.length);
         return undefined;
       }
       case "digest":
-        return answering(order.lane, () => this.#digest(order));
+        return catchAsReply(request.lane, () => this.#digest(request));
       case "close":
-        this.#lanes.delete(order.lane);
+        this.#lanes.delete(request.lane);
         return undefined;
       default:
-        return unreachable(order);
+        return unreachable(request);
     }
   }
 
-  #write({ lane: name, slot, bytes, position }: Order & { readonly kind: "write" }): Answer {
-    const lane = this.#laneOf(name);
+  #write({ lane: id, slot, bytes, position }: LaneRequest & { readonly kind: "write" }): LaneReply {
+    const lane = this.#laneOf(id);
     if (lane.failure !== undefined) throw lane.failure;
     const memory = this.#slots.get(slot);
     invariant(memory !== undefined, "a slot is told of before it is used");
@@ -84,31 +84,31 @@ class WriteThread {
       // The hash is behind after a resume, or after a rewind to between two checkpoints.
       this.#catchUp(lane, sha256, position);
       if (sha256.length === position) sha256.update(memory.subarray(0, bytes));
-      return { lane: name };
+      return { lane: id };
     } catch (cause) {
       lane.failure = cause instanceof Error ? cause : new Error(String(cause));
       throw lane.failure;
     }
   }
 
-  #digest({ lane: name, algorithm, length }: Order & { readonly kind: "digest" }): Answer | undefined {
-    const lane = this.#laneOf(name);
+  #digest({ lane: id, algorithm, length }: LaneRequest & { readonly kind: "digest" }): LaneReply | undefined {
+    const lane = this.#laneOf(id);
     if (lane.failure !== undefined) throw lane.failure;
     const hash = hashOf(lane, algorithm);
     this.#catchUp(lane, hash, length);
-    return hash.length < length ? undefined : { lane: name, hex: hexOf(hash.digest()) };
+    return hash.length < length ? undefined : { lane: id, hex: hexOf(hash.digest()) };
   }
 
   /** Hashes the next bytes of the file that the hash has not seen, up to `length`. */
   #catchUp({ fd }: Lane, hash: CheckpointedHash, length: number): void {
     if (hash.length >= length) return;
-    const read = readSync(fd, this.#spare, 0, Math.min(READ_BYTES, length - hash.length), hash.length);
+    const read = readSync(fd, this.#readBuffer, 0, Math.min(READ_BYTES, length - hash.length), hash.length);
     invariant(read > 0, "a file holds what was written to it");
-    hash.update(this.#spare.subarray(0, read));
+    hash.update(this.#readBuffer.subarray(0, read));
   }
 
-  #laneOf(name: number): Lane {
-    const lane = this.#lanes.get(name);
+  #laneOf(id: number): Lane {
+    const lane = this.#lanes.get(id);
     invariant(lane !== undefined, "a lane is opened before it is used");
     return lane;
   }
@@ -122,7 +122,7 @@ function hashOf({ hashes }: Lane, algorithm: DigestAlgorithm): CheckpointedHash 
   return fresh;
 }
 
-function answering(lane: number, work: () => Answer | undefined): Answer | undefined {
+function catchAsReply(lane: number, work: () => LaneReply | undefined): LaneReply | undefined {
   try {
     return work();
   } catch (cause) {
@@ -131,16 +131,16 @@ function answering(lane: number, work: () => Answer | undefined): Answer | undef
   }
 }
 
-function takeOrders(): void {
+function serveRequests(): void {
   const thread = new WriteThread();
-  const take = (order: unknown): void => {
-    if (!isOrder(order)) return;
-    const answer = thread.execute(order);
+  const handle = (request: unknown): void => {
+    if (!isLaneRequest(request)) return;
+    const reply = thread.execute(request);
     // oxlint-disable-next-line unicorn/require-post-message-target-origin -- Node's message ports know no origin
-    if (answer !== undefined) parentPort?.postMessage(answer);
-    else if (order.kind === "digest") setImmediate(take, order);
+    if (reply !== undefined) parentPort?.postMessage(reply);
+    else if (request.kind === "digest") setImmediate(handle, request);
   };
-  parentPort?.on("message", take);
+  parentPort?.on("message", handle);
 }
 
-if (import.meta.main) takeOrders();
+if (import.meta.main) serveRequests();

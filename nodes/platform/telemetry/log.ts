@@ -40,15 +40,15 @@ export function createLog({ level, bound = {}, write }: LogOptions): Log {
     },
     { write: (line: string) => output.write(withoutControls(line)) },
   );
-  return logBy(logger, () => output.flush());
+  return wrapLogger(logger, () => output.flush());
 }
 
-function logBy(logger: Logger, flush: () => void): Log {
+function wrapLogger(logger: Logger, flush: () => void): Log {
   return {
     log: (level, event, fields = {}) => {
       if (logger.isLevelEnabled(level)) logger[level](typeof fields === "function" ? fields() : fields, event);
     },
-    with: (fields) => logBy(logger.child(fields), flush),
+    with: (fields) => wrapLogger(logger.child(fields), flush),
     flush,
   };
 }

@@ -38,17 +38,17 @@ export class Metrics implements Omit<Telemetry, "log"> {
   }
 
   readonly count = (metric: CounterName, labels: Labels, amount = 1): void => {
-    known(this.#counters.get(metric), metric).inc(labels, amount);
+    expectDeclared(this.#counters.get(metric), metric).inc(labels, amount);
   };
 
   readonly set = (metric: GaugeName, labels: Labels, value: number | undefined): void => {
-    const gauge = known(this.#gauges.get(metric), metric);
+    const gauge = expectDeclared(this.#gauges.get(metric), metric);
     if (value === undefined) gauge.remove(labels);
     else gauge.set(labels, value);
   };
 
   readonly observe = (metric: HistogramName, labels: Labels, value: number): void => {
-    known(this.#histograms.get(metric), metric).observe(labels, value);
+    expectDeclared(this.#histograms.get(metric), metric).observe(labels, value);
   };
 
   /** Returns the page that Prometheus reads, in its text format. */
@@ -93,7 +93,7 @@ export class Metrics implements Omit<Telemetry, "log"> {
   }
 }
 
-function known<T>(metric: T | undefined, name: string): T {
+function expectDeclared<T>(metric: T | undefined, name: string): T {
   invariant(metric !== undefined, `${name} is in the table of metrics`);
   return metric;
 }

@@ -13,7 +13,7 @@ import { codeOf } from "../system/system-error.ts";
 
 export const STANDARD_ERROR = 2;
 const RETRY_MS = 100;
-const WAITING_LENGTH_MAX = 16 * 1024 * 1024;
+const BUFFERED_LENGTH_MAX = 16 * 1024 * 1024;
 /** Maximum duration of the last flush, because the process has to end. */
 const FLUSH_MS_MAX = 200;
 /** Pipe writes up to this size are atomic (PIPE_BUF), so no line is truncated when the process exits. */
@@ -25,26 +25,26 @@ const WRITE_LINES = `process.getBuiltinModule("fs").writeFileSync(${STANDARD_ERR
 export class StandardError {
   #lines = "";
   /** Bytes taken from `#lines` and not yet written. The first `#inFlightBytes` of them are being written. */
-  #rest = Buffer.alloc(0);
-  #writing = 0;
+  #unwritten = Buffer.alloc(0);
+  #inFlightBytes = 0;
   #retry: NodeJS.Timeout | undefined;
   /** Runs while the probe of the thread pool is pending. */
-  #bypassing: NodeJS.Timeout | undefined;
+  #bypassTimer: NodeJS.Timeout | undefined;
   #hasThread = false;
 
   write(line: string): void {
-    if (this.#lines.length >= WAITING_LENGTH_MAX) return;
+    if (this.#lines.length >= BUFFERED_LENGTH_MAX) return;
     this.#lines += line;
-    if (line.startsWith(ERROR_LINE) && this.#bypassing === undefined) this.#askPool();
+    if (line.startsWith(ERROR_LINE) && this.#bypassTimer === undefined) this.#probePool();
     // Deferred, so that the lines of one event loop iteration share a write, and `flush` can still take them.
-    if (this.#writing === 0) setImmediate(() => this.#go());
+    if (this.#inFlightBytes === 0) setImmediate(() => this.#writeNext());
   }
 
   /** Writes all buffered lines synchronously, retrying EAGAIN for up to `FLUSH_MS_MAX`. */
   flush(): void {
-    let left = Buffer.concat([this.#rest.subarray(this.#writing), Buffer.from(this.#lines)]);
+    let left = Buffer.concat([this.#unwritten.subarray(this.#inFlightBytes), Buffer.from(this.#lines)]);
     this.#lines = "";
-    this.#rest = this.#rest.subarray(0, this.#writing);
+    this.#unwritten = this.#unwritten.subarray(0, this.#inFlightBytes);
     const endMs = performance.now() + FLUSH_MS_MAX;
     while (left.length > 0 && performance.now() < endMs) {
       try {
@@ -55,12 +55,12 @@ export class StandardError {
     }
   }
 
-  #askPool(): void {
-    this.#bypassing = setInterval(() => this.#bypassPool(), POOL_WAIT_MS).unref();
+  #probePool(): void {
+    this.#bypassTimer = setInterval(() => this.#bypassPool(), POOL_WAIT_MS).unref();
     fstat(STANDARD_ERROR, () => {
-      clearInterval(this.#bypassing);
-      this.#bypassing = undefined;
-      this.#go();
+      clearInterval(this.#bypassTimer);
+      this.#bypassTimer = undefined;
+      this.#writeNext();
     });
   }
 
@@ -77,22 +77,22 @@ export class StandardError {
     });
   }
 
-  #go(): void {
-    if (this.#writing > 0) return;
-    if (this.#rest.length === 0 && this.#bypassing === undefined) {
-      this.#rest = Buffer.from(this.#lines);
+  #writeNext(): void {
+    if (this.#inFlightBytes > 0) return;
+    if (this.#unwritten.length === 0 && this.#bypassTimer === undefined) {
+      this.#unwritten = Buffer.from(this.#lines);
       this.#lines = "";
     }
-    if (this.#rest.length === 0) return;
+    if (this.#unwritten.length === 0) return;
     // End at a newline if possible, so that a worker thread's output does not land inside a line.
-    const wholeLines = this.#rest.lastIndexOf("\n", PIECE_BYTES - 1) + 1;
-    this.#writing = wholeLines > 0 ? wholeLines : Math.min(this.#rest.length, PIECE_BYTES);
-    write(STANDARD_ERROR, this.#rest, 0, this.#writing, null, (error, written) => {
-      this.#writing = 0;
-      this.#rest = this.#rest.subarray(error === null ? written : 0);
+    const wholeLines = this.#unwritten.lastIndexOf("\n", PIECE_BYTES - 1) + 1;
+    this.#inFlightBytes = wholeLines > 0 ? wholeLines : Math.min(this.#unwritten.length, PIECE_BYTES);
+    write(STANDARD_ERROR, this.#unwritten, 0, this.#inFlightBytes, null, (error, written) => {
+      this.#inFlightBytes = 0;
+      this.#unwritten = this.#unwritten.subarray(error === null ? written : 0);
       clearTimeout(this.#retry);
-      if (error === null) this.#go();
-      else this.#retry = setTimeout(() => this.#go(), RETRY_MS).unref();
+      if (error === null) this.#writeNext();
+      else this.#retry = setTimeout(() => this.#writeNext(), RETRY_MS).unref();
     });
   }
 }

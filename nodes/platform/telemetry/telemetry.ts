@@ -7,17 +7,17 @@ import type { Metrics } from "./metrics.ts";
  * non-numeric value. Such a bug is no reason to fail a push, so it is only logged.
  */
 export function telemetryOf(log: Log, metrics: Metrics): Telemetry {
-  const told = (metric: string, tell: () => void): void => {
+  const recordSafely = (metric: string, record: () => void): void => {
     try {
-      tell();
+      record();
     } catch (error) {
       log.log("error", "a metric was recorded with a wrong value or wrong labels", { metric, error });
     }
   };
   return {
     log: log.log,
-    count: (metric, labels, amount) => told(metric, () => metrics.count(metric, labels, amount)),
-    set: (metric, labels, value) => told(metric, () => metrics.set(metric, labels, value)),
-    observe: (metric, labels, value) => told(metric, () => metrics.observe(metric, labels, value)),
+    count: (metric, labels, amount) => recordSafely(metric, () => metrics.count(metric, labels, amount)),
+    set: (metric, labels, value) => recordSafely(metric, () => metrics.set(metric, labels, value)),
+    observe: (metric, labels, value) => recordSafely(metric, () => metrics.observe(metric, labels, value)),
   };
 }

@@ -28,7 +28,7 @@ export class CertificateFiles implements TlsSource {
   readonly #listeners: ((options: TlsOptions) => void)[] = [];
   readonly #timer: NodeJS.Timeout;
   /** The raw file contents from which `#loaded` was parsed. */
-  #read: TlsMaterial;
+  #raw: TlsMaterial;
   #loaded: CheckedMaterial;
   #lastProblem: string | undefined;
 
@@ -39,9 +39,9 @@ export class CertificateFiles implements TlsSource {
 
   private constructor(deps: CertificateFilesDeps, material: TlsMaterial) {
     this.#deps = deps;
-    this.#read = material;
+    this.#raw = material;
     this.#loaded = checkMaterial(material, deps.files, deps.node);
-    this.#announce();
+    this.#reportLoaded();
     this.#timer = setTimeout(() => void this.#reload(), POLL_MS).unref();
   }
 
@@ -67,7 +67,7 @@ export class CertificateFiles implements TlsSource {
     const { files, listener, telemetry } = this.#deps;
     try {
       const material = await readMaterial(files);
-      if (!isDeepStrictEqual(material, this.#read)) this.#replace(material);
+      if (!isDeepStrictEqual(material, this.#raw)) this.#replace(material);
       this.#lastProblem = undefined;
     } catch (cause) {
       const problem = messageOf(cause);
@@ -86,13 +86,13 @@ export class CertificateFiles implements TlsSource {
     if (problem !== undefined && this.whyInvalid() === undefined) {
       throw new Error(`${files.certFile} or its authority ${problem}`);
     }
-    this.#read = material;
+    this.#raw = material;
     this.#loaded = checked;
-    this.#announce();
+    this.#reportLoaded();
     for (const notify of this.#listeners) notify(this.current());
   }
 
-  #announce(): void {
+  #reportLoaded(): void {
     const { files, listener, telemetry } = this.#deps;
     const { dates } = this.#loaded;
     const { expiryMs } = validityOf(dates);

@@ -12,7 +12,7 @@ import type { CertificateDates } from "../../../shared/status/certificates.ts";
 export type Chain = readonly [X509Certificate, ...X509Certificate[]];
 
 /** @throws with a message that names `file`. */
-export function certificatesIn(pem: string, file: string): Chain {
+export function parseCertificates(pem: string, file: string): Chain {
   const [first = "", ...rest] = pem.match(/-----BEGIN CERTIFICATE-----[^-]*(?:-----END CERTIFICATE-----)?/g) ?? [];
   try {
     return [new X509Certificate(first), ...rest.map((block) => new X509Certificate(block))];
@@ -32,7 +32,7 @@ export function leafFirst(all: Chain, key?: KeyObject): Chain {
  * intermediate that signed it are certainly needed.
  */
 export function registryDates(chain: Chain): readonly CertificateDates[] {
-  const [leaf, ...issuers] = pathIn(chain);
+  const [leaf, ...issuers] = buildPath(chain);
   const cas = issuers.flatMap((ca, index) => {
     const isRoot = isSelfSigned(ca);
     return isRoot || !outlives(ca, leaf) ? datesOf(ca, "registry", index === 0 && !isRoot ? "ca" : "optional-ca") : [];
@@ -42,24 +42,27 @@ export function registryDates(chain: Chain): readonly CertificateDates[] {
 
 /** Returns the validity dates along the longest-lived path from the leaf to a trust anchor; `undefined` if none. */
 export function peerDates(chain: Chain, anchors: Chain): readonly CertificateDates[] | undefined {
-  const [leaf, ...issuers] = pathIn(chain);
-  const ways = [leaf, ...issuers].flatMap((link, index) => {
-    const anchor = latestIssuer(link, anchors);
+  const [leaf, ...issuers] = buildPath(chain);
+  const paths = [leaf, ...issuers].flatMap((certificate, index) => {
+    const anchor = latestIssuer(certificate, anchors);
     return anchor === undefined ? [] : [[...issuers.slice(0, index).filter((ca) => !outlives(ca, leaf)), anchor]];
   });
   const endMs = (cas: readonly X509Certificate[]): number => Math.min(...cas.map(expiryMsOf));
-  const [best] = ways.toSorted((left, right) => endMs(right) - endMs(left));
+  const [best] = paths.toSorted((left, right) => endMs(right) - endMs(left));
   return best && [datesOf(leaf, "peer", "leaf"), ...best.map((ca) => datesOf(ca, "peer", "ca"))];
 }
 
 /** Follows the signatures from the leaf upwards. */
-function pathIn([leaf, ...others]: Chain): Chain {
+function buildPath([leaf, ...others]: Chain): Chain {
   const issuer = isSelfSigned(leaf) ? undefined : latestIssuer(leaf, others);
-  return issuer === undefined ? [leaf] : [leaf, ...pathIn([issuer, ...others.filter((one) => one !== issuer)])];
+  return issuer === undefined ? [leaf] : [leaf, ...buildPath([issuer, ...others.filter((one) => one !== issuer)])];
 }
 
-function latestIssuer(link: X509Certificate, candidates: readonly X509Certificate[]): X509Certificate | undefined {
-  const issuers = candidates.filter(({ publicKey }) => link.verify(publicKey));
+function latestIssuer(
+  certificate: X509Certificate,
+  candidates: readonly X509Certificate[],
+): X509Certificate | undefined {
+  const issuers = candidates.filter(({ publicKey }) => certificate.verify(publicKey));
   return issuers.toSorted((left, right) => expiryMsOf(right) - expiryMsOf(left))[0];
 }
 

@@ -6,7 +6,7 @@ import { certifiedNode } from "../../../shared/cluster/certified-node.ts";
 import { messageOf } from "../../../shared/oci/errors.ts";
 import type { CertificateDates } from "../../../shared/status/certificates.ts";
 import type { TlsMaterial } from "../../ports/tls.ts";
-import { type Chain, certificatesIn, leafFirst, peerDates, registryDates } from "./chain.ts";
+import { type Chain, leafFirst, parseCertificates, peerDates, registryDates } from "./chain.ts";
 
 export type TlsFiles = { readonly certFile: string; readonly keyFile: string; readonly caFile?: string };
 
@@ -21,8 +21,8 @@ export type CheckedMaterial = {
 
 /** For mutual TLS, `node` is the name that the certificate must have. @throws with a message that names the file. */
 export function checkMaterial(given: TlsMaterial, files: TlsFiles, node?: string): CheckedMaterial {
-  const all = certificatesIn(given.cert, files.certFile);
-  const key = privateKeyIn(given.key, files.keyFile);
+  const all = parseCertificates(given.cert, files.certFile);
+  const key = parsePrivateKey(given.key, files.keyFile);
   const chain = leafFirst(all, key);
   const [leaf] = chain;
   if (!leaf.checkPrivateKey(key)) throw new Error(`${files.keyFile} is not the key of ${files.certFile}`);
@@ -39,7 +39,7 @@ export function checkMaterial(given: TlsMaterial, files: TlsFiles, node?: string
 /** Returns the dates on which handshakes depend. `ca` is the content of `caFile`. @throws as `checkMaterial` does. */
 export function checkChain(chain: Chain, { certFile, caFile }: TlsFiles, ca = ""): readonly CertificateDates[] {
   if (caFile === undefined) return registryDates(chain);
-  const dates = peerDates(chain, certificatesIn(ca, caFile));
+  const dates = peerDates(chain, parseCertificates(ca, caFile));
   if (dates === undefined) throw new Error(`${certFile} is not signed by an authority in ${caFile}`);
   return dates;
 }
@@ -53,7 +53,7 @@ function checkNodeCertificate(certificate: X509Certificate, file: string, node: 
   }
 }
 
-function privateKeyIn(pem: string, file: string): KeyObject {
+function parsePrivateKey(pem: string, file: string): KeyObject {
   try {
     return createPrivateKey(pem);
   } catch (cause) {

@@ -1,15 +1,15 @@
 import { isIP } from "node:net";
 import type { NodeConfig } from "../../../shared/config/config.ts";
-import { certificatesIn, leafFirst } from "./chain.ts";
+import { leafFirst, parseCertificates } from "./chain.ts";
 
 /** Returns a warning if the certificate `pem` is not valid for the host of `advertise.shared`. */
 export function sharedNameWarning({ node, advertise, tls }: NodeConfig, pem: string): string | undefined {
   if (advertise.shared === undefined || tls === undefined) return undefined;
   const host = new URL(advertise.shared).hostname.replaceAll(/[[\]]/g, "");
-  const [certificate] = leafFirst(certificatesIn(pem, tls.certFile));
+  const [certificate] = leafFirst(parseCertificates(pem, tls.certFile));
   // Clients written in Go ignore the common name, and take a wildcard only for a whole label.
-  const asClients = { subject: "never", partialWildcards: false } as const;
-  if ((isIP(host) === 0 ? certificate.checkHost(host, asClients) : certificate.checkIP(host)) !== undefined) {
+  const goRules = { subject: "never", partialWildcards: false } as const;
+  if ((isIP(host) === 0 ? certificate.checkHost(host, goRules) : certificate.checkIP(host)) !== undefined) {
     return undefined;
   }
   return `${tls.certFile} is not valid for ${host} of advertise.shared, so clients fail there unless a proxy ends TLS; have it issued for that name too, as by: meridian cert create-node ${node} --force --add-host ${host}`;

@@ -17,18 +17,18 @@ import { CredentialHelper } from "../registry-client/auth/credential-helper.ts";
 import type { Credentials } from "../registry-client/auth/credentials.ts";
 import { credentialsIn, keyOf, objectOf } from "../registry-client/auth/docker-config.ts";
 import { closestEntry } from "./auth-entries.ts";
-import { lineOfKey, lineOfMistake } from "./json-lines.ts";
+import { lineOfKey, lineOfSyntaxError } from "./json-line-numbers.ts";
 
 const RELOAD_MS = 2_000;
 const HELPER_MS_MAX = 15_000;
-const ANSWERS_MAX = 256;
-const ANSWER_AGE_MS_MAX = 10 * 60_000;
+const RESULTS_MAX = 256;
+const RESULT_AGE_MS_MAX = 10 * 60_000;
 /** Minimum time between runs of a helper. Every mistyped image name gets a 401, which must not spawn a process. */
-const ANSWER_AGE_MS_MIN = 5_000;
+const RESULT_AGE_MS_MIN = 5_000;
 
 type Deps = { readonly environment: Environment; readonly clock: Clock };
-type Answer = {
-  readonly askedMs: number;
+type HelperResult = {
+  readonly startedMs: number;
   readonly credentials: Promise<Credentials | undefined>;
   /** Whether the helper has no credentials for the host. */
   isEmpty: boolean;
@@ -39,7 +39,7 @@ export class AuthFile {
   readonly #path: string;
   readonly #deps: Deps;
   /** Cached results of credential helpers, by helper and host. */
-  readonly #answers = new LRUCache<string, Answer>({ max: ANSWERS_MAX, ttl: ANSWER_AGE_MS_MAX });
+  readonly #results = new LRUCache<string, HelperResult>({ max: RESULTS_MAX, ttl: RESULT_AGE_MS_MAX });
   #config: JsonObject = {};
 
   constructor(path: string, deps: Deps) {
@@ -52,72 +52,72 @@ export class AuthFile {
     const config = await readChecked(this.#path);
     if (isDeepStrictEqual(config, this.#config)) return;
     this.#config = config;
-    this.#answers.clear();
+    this.#results.clear();
   }
 
   /** Adds the worker that reloads the file. It fails while the file is broken, or a helper's last run has failed. */
   watch(workers: Pick<Workers, "every">): void {
     const work = async (): Promise<void> => {
       await this.reload();
-      for (const { failure } of this.#answers.values()) if (failure !== undefined) throw failure;
+      for (const { failure } of this.#results.values()) if (failure !== undefined) throw failure;
     };
     workers.every(RELOAD_MS, { name: "upstream-auth", work, retryMs: () => RELOAD_MS });
   }
 
   /** `remote` is the repository at `host`. @throws {UpstreamError} when its helper fails. */
   async find(host: string, remote: string): Promise<Credentials | undefined> {
-    return await this.#find(host, remote, ANSWER_AGE_MS_MAX);
+    return await this.#find(host, remote, RESULT_AGE_MS_MAX);
   }
 
   /** Like `find`, but refreshes the credentials. Call it after the host has rejected them. */
   async findAgain(host: string, remote: string): Promise<Credentials | undefined> {
     // The worker reports a broken file.
     await this.reload().catch(() => undefined);
-    return await this.#find(host, remote, ANSWER_AGE_MS_MIN);
+    return await this.#find(host, remote, RESULT_AGE_MS_MIN);
   }
 
   /** Names the key in `auths`, or the helper, from which `find` has last taken the credentials. */
   entryUsedFor(host: string, remote: string): string | undefined {
     const { key, helper } = this.#sourcesFor(host, remote);
-    const isFromHelper = helper !== undefined && this.#answers.peek(`${helper} ${host}`)?.isEmpty === false;
+    const isFromHelper = helper !== undefined && this.#results.peek(`${helper} ${host}`)?.isEmpty === false;
     return isFromHelper ? `docker-credential-${helper}` : key;
   }
 
   async #find(host: string, remote: string, ageMsMax: number): Promise<Credentials | undefined> {
     const { key, helper } = this.#sourcesFor(host, remote);
-    const written = key === undefined ? undefined : credentialsIn(objectOf(objectOf(this.#config["auths"])[key]));
-    return (helper === undefined ? undefined : await this.#answerOf(helper, host, ageMsMax)) ?? written;
+    const inline = key === undefined ? undefined : credentialsIn(objectOf(objectOf(this.#config["auths"])[key]));
+    return (helper === undefined ? undefined : await this.#cachedHelperResult(helper, host, ageMsMax)) ?? inline;
   }
 
   /** A helper comes first, unless the key in `auths` has a longer path. */
   #sourcesFor(host: string, remote: string): { readonly key: string | undefined; readonly helper: string | undefined } {
     const [auths, helpers] = [objectOf(this.#config["auths"]), objectOf(this.#config["credHelpers"])];
     const filled = Object.keys(auths).filter((key) => credentialsIn(objectOf(auths[key])) !== undefined);
-    const [written, named] = [closestEntry(filled, host, remote), closestEntry(Object.keys(helpers), host, remote)];
+    const [inline, named] = [closestEntry(filled, host, remote), closestEntry(Object.keys(helpers), host, remote)];
     const helper = named === undefined ? this.#config["credsStore"] : helpers[named.key];
-    const isFirst = (written?.depth ?? 0) <= Math.max(0, named?.depth ?? 0);
-    return { key: written?.key, helper: isFirst && typeof helper === "string" && helper !== "" ? helper : undefined };
+    const isFirst = (inline?.depth ?? 0) <= Math.max(0, named?.depth ?? 0);
+    return { key: inline?.key, helper: isFirst && typeof helper === "string" && helper !== "" ? helper : undefined };
   }
 
-  async #answerOf(helper: string, host: string, ageMsMax: number): Promise<Credentials | undefined> {
+  async #cachedHelperResult(helper: string, host: string, ageMsMax: number): Promise<Credentials | undefined> {
     const [key, nowMs] = [`${helper} ${host}`, this.#deps.clock.monotonicMs()];
-    let answer = this.#answers.get(key);
-    const keptMs = answer?.failure === undefined ? ageMsMax : ANSWER_AGE_MS_MIN;
-    if (answer === undefined || nowMs - answer.askedMs >= keptMs) {
-      answer = { askedMs: nowMs, credentials: this.#ask(helper, host), isEmpty: answer?.isEmpty ?? false };
-      this.#answers.set(key, answer);
+    let result = this.#results.get(key);
+    const keptMs = result?.failure === undefined ? ageMsMax : RESULT_AGE_MS_MIN;
+    if (result === undefined || nowMs - result.startedMs >= keptMs) {
+      result = { startedMs: nowMs, credentials: this.#runHelper(helper, host), isEmpty: result?.isEmpty ?? false };
+      this.#results.set(key, result);
     }
     try {
-      const credentials = await answer.credentials;
-      answer.isEmpty = credentials === undefined;
+      const credentials = await result.credentials;
+      result.isEmpty = credentials === undefined;
       return credentials;
     } catch (cause) {
-      if (cause instanceof UpstreamError) answer.failure = cause;
+      if (cause instanceof UpstreamError) result.failure = cause;
       throw cause;
     }
   }
 
-  async #ask(name: string, host: string): Promise<Credentials | undefined> {
+  async #runHelper(name: string, host: string): Promise<Credentials | undefined> {
     const context = { environment: this.#deps.environment, signal: AbortSignal.timeout(HELPER_MS_MAX) };
     const helper = new CredentialHelper(name, context);
     return await helper.get(keyOf(host)).catch((cause: unknown) => {
@@ -135,7 +135,7 @@ async function readChecked(path: string): Promise<JsonObject> {
   const broken = (what: string, line: number): Error =>
     new Error(`cannot use upstreamAuthFile: ${path} ${what} (line ${line})`);
   const config = jsonIn(Buffer.from(text.trim()));
-  if (!isJsonObject(config)) throw broken("is not a JSON object", config === undefined ? lineOfMistake(text) : 1);
+  if (!isJsonObject(config)) throw broken("is not a JSON object", config === undefined ? lineOfSyntaxError(text) : 1);
   const problem = problemOf(config);
   if (problem !== undefined) throw broken(problem.what, lineOfKey(text, problem.keys));
   return config;

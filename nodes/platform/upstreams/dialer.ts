@@ -9,7 +9,7 @@ import { createSecureContext } from "node:tls";
 import { buildConnector, type Dispatcher } from "undici";
 import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import { hostnameOf } from "../../../shared/host-port.ts";
-import { Agents, defaultAuthorities } from "../outbound/agents.ts";
+import { Agents, defaultCas } from "../outbound/agents.ts";
 import { isLinkLocal } from "../outbound/link-local.ts";
 
 /** Connect and idle timeout. */
@@ -30,7 +30,7 @@ const SYSTEM_NETWORK: Network = {
     let secure: buildConnector.connector | undefined;
     return (target, callback) => {
       if (target.protocol !== "https:") return plain(target, callback);
-      secure ??= buildConnector({ ...options, secureContext: createSecureContext({ ca: defaultAuthorities() }) });
+      secure ??= buildConnector({ ...options, secureContext: createSecureContext({ ca: defaultCas() }) });
       return secure(target, callback);
     };
   },
@@ -40,28 +40,28 @@ export class Dialer extends Agents {
   readonly idleMs: number;
 
   constructor(network = SYSTEM_NETWORK, idleMs = IDLE_MS_MAX) {
-    super({ idleMs, connector: network.connector(checked(network.lookup)) });
+    super({ idleMs, connector: network.connector(withoutLinkLocal(network.lookup)) });
     this.idleMs = idleMs;
   }
 
   /** @throws {UpstreamError} */
   override dispatcherFor(url: URL, proxy: URL | undefined, connection?: number): Dispatcher {
-    if (isLinkLocal(hostnameOf(url))) throw refusal(url.hostname);
+    if (isLinkLocal(hostnameOf(url))) throw linkLocalError(url.hostname);
     return super.dispatcherFor(url, proxy, connection);
   }
 }
 
 /** Filters out link-local addresses instead of failing, because a host on the LAN may also have usable ones. */
-function checked(resolve: LookupFunction): LookupFunction {
+function withoutLinkLocal(resolve: LookupFunction): LookupFunction {
   return (hostname, options, callback) =>
     resolve(hostname, { ...options, all: true }, (error, found) => {
       const allowed = Array.isArray(found) ? found.filter(({ address }) => !isLinkLocal(address)) : [];
       const [first] = allowed;
-      if (first === undefined) callback(error ?? refusal(hostname), []);
+      if (first === undefined) callback(error ?? linkLocalError(hostname), []);
       else callback(null, options.all === true ? allowed : first.address, first.family);
     });
 }
 
-function refusal(hostname: string): UpstreamError {
+function linkLocalError(hostname: string): UpstreamError {
   return new UpstreamError("invalid", `${hostname} is a link-local address, which is never dialled`);
 }

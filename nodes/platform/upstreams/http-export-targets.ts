@@ -7,13 +7,13 @@ import type { Reference, RepositoryName } from "../../../shared/oci/reference.ts
 import type { ExportedBlob, ExportTarget, ExportTargets } from "../../ports/export-targets.ts";
 import type { UpstreamManifest } from "../../ports/upstreams.ts";
 import { BodyLimit } from "../registry-client/chunks.ts";
-import type { Sender } from "../registry-client/client.ts";
+import type { HttpSender } from "../registry-client/client.ts";
 import { listAsReferrer } from "../registry-client/referrers.ts";
 import { byDigest, RegistryClient } from "../registry-client/registry-client.ts";
 import { RemoteError } from "../registry-client/remote-error.ts";
 import { Dialer } from "./dialer.ts";
 import { upstreamFailure } from "./failure.ts";
-import { Session, type SessionOptions } from "./session.ts";
+import { type SessionOptions, UpstreamSession } from "./session.ts";
 
 /** A registry may be silent for minutes while it moves a large layer into its storage. */
 const IDLE_MS = 5 * 60_000;
@@ -35,9 +35,9 @@ const MEANINGS: Readonly<Record<string, string>> = {
 
 export class HttpExportTargets implements ExportTargets {
   readonly #dialer = new Dialer(undefined, IDLE_MS);
-  readonly #sessions: LRUCache<string, Session>;
+  readonly #sessions: LRUCache<string, UpstreamSession>;
   /** For the other hosts to which a registry sends an upload. They get no credentials. */
-  readonly #anonymous: LRUCache<string, Session>;
+  readonly #anonymous: LRUCache<string, UpstreamSession>;
   /** By registry and blob, a repository from which it can be mounted. */
   readonly #locations = new LRUCache<string, RepositoryName>({ max: LOCATIONS_MAX });
   /** Serialises the read-modify-write of referrers fallback tags, per repository. */
@@ -49,8 +49,11 @@ export class HttpExportTargets implements ExportTargets {
   });
 
   constructor({ environment, authFile }: SessionOptions) {
-    const sessions = (options: SessionOptions): LRUCache<string, Session> =>
-      new LRUCache({ max: SESSIONS_MAX, memoMethod: (url) => new Session(new URL(url), this.#dialer, options) });
+    const sessions = (options: SessionOptions): LRUCache<string, UpstreamSession> =>
+      new LRUCache({
+        max: SESSIONS_MAX,
+        memoMethod: (url) => new UpstreamSession(new URL(url), this.#dialer, options),
+      });
     this.#sessions = sessions({ environment, authFile });
     this.#anonymous = sessions({ environment });
   }
@@ -61,11 +64,17 @@ export class HttpExportTargets implements ExportTargets {
     signal: AbortSignal,
   ): ReturnType<ExportTargets["resolve"]> {
     const why = beforePush === undefined ? undefined : { beforePush };
-    return await this.#ask(target, async (client) => await client.findAtTarget(target.remote, reference, signal, why));
+    return await this.#withClient(
+      target,
+      async (client) => await client.findAtTarget(target.remote, reference, signal, why),
+    );
   }
 
   async manifest(target: ExportTarget, digest: Digest, signal: AbortSignal): Promise<UpstreamManifest> {
-    return await this.#ask(target, async (client) => await client.manifest(target.remote, byDigest(digest), signal));
+    return await this.#withClient(
+      target,
+      async (client) => await client.manifest(target.remote, byDigest(digest), signal),
+    );
   }
 
   async putBlob(target: ExportTarget, { digest, size, open }: ExportedBlob, signal: AbortSignal): Promise<void> {
@@ -74,7 +83,7 @@ export class HttpExportTargets implements ExportTargets {
     // Forget the mount source until this succeeds, so that a retry does not repeat a failing mount.
     this.#locations.delete(key);
     const offer = { descriptor: { digest, size }, open };
-    await this.#ask(target, async (client) => await client.putBlob(target.remote, offer, from, signal));
+    await this.#withClient(target, async (client) => await client.putBlob(target.remote, offer, from, signal));
     this.#locations.set(key, target.remote);
   }
 
@@ -84,27 +93,30 @@ export class HttpExportTargets implements ExportTargets {
     manifest: UpstreamManifest,
     signal: AbortSignal,
   ): Promise<void> {
-    await this.#ask(target, async (client) => await client.putManifest(target.remote, reference, manifest, signal));
+    await this.#withClient(
+      target,
+      async (client) => await client.putManifest(target.remote, reference, manifest, signal),
+    );
   }
 
   async listAsReferrer(target: ExportTarget, manifest: UpstreamManifest, signal: AbortSignal): Promise<void> {
     const list = async (client: RegistryClient) =>
       await listAsReferrer({ client, repo: target.remote }, manifest, signal);
-    await this.#listEdits.memo(`${target.url}/${target.remote}`).run(async () => await this.#ask(target, list));
+    await this.#listEdits.memo(`${target.url}/${target.remote}`).run(async () => await this.#withClient(target, list));
   }
 
   async close(): Promise<void> {
     await this.#dialer.close();
   }
 
-  async #ask<Answer>(
+  async #withClient<Answer>(
     { url, remote }: ExportTarget,
     call: (client: RegistryClient) => Promise<Answer>,
   ): Promise<Answer> {
     const session = this.#sessions.memo(url);
-    const send: Sender["send"] = async (request, signal) => {
-      const asked = request.url.origin === session.base.origin ? session : this.#anonymous.memo(request.url.origin);
-      if (asked.base.origin === request.url.origin) return await asked.senderFor(remote).send(request, signal);
+    const send: HttpSender["send"] = async (request, signal) => {
+      const chosen = request.url.origin === session.base.origin ? session : this.#anonymous.memo(request.url.origin);
+      if (chosen.base.origin === request.url.origin) return await chosen.senderFor(remote).send(request, signal);
       throw new UpstreamError("invalid", `${session.base.host} sends the upload to ${request.url.host}`);
     };
     const options = { explainsMisses: false, bodyLimit: this.#bodyLimits.memo(url) };

@@ -28,9 +28,9 @@ import { byTag, RegistryClient } from "../registry-client/registry-client.ts";
 import { unlessRemoteFails } from "../registry-client/remote-error.ts";
 import { Dialer, type Network } from "./dialer.ts";
 import { upstreamFailure } from "./failure.ts";
-import { forOneList, nameBelow } from "./list-pages.ts";
+import { nameBelow, withListLimits } from "./list-pages.ts";
 import { MeridianApi } from "./meridian-api.ts";
-import { Session, type SessionOptions } from "./session.ts";
+import { type SessionOptions, UpstreamSession } from "./session.ts";
 import { readStoredRange } from "./stored-range.ts";
 
 const SESSIONS_MAX = 256;
@@ -41,18 +41,18 @@ export type HttpUpstreamsOptions = SessionOptions & { readonly network?: Network
 
 export class HttpUpstreams implements Upstreams {
   readonly #dialer: Dialer;
-  readonly #sessions: LRUCache<string, Session>;
+  readonly #sessions: LRUCache<string, UpstreamSession>;
 
   constructor(options: HttpUpstreamsOptions) {
     this.#dialer = new Dialer(options.network);
-    const memoMethod = (url: string): Session => new Session(new URL(url), this.#dialer, options);
+    const memoMethod = (url: string): UpstreamSession => new UpstreamSession(new URL(url), this.#dialer, options);
     this.#sessions = new LRUCache({ max: SESSIONS_MAX, memoMethod });
   }
 
   async resolve(source: UpstreamSource, reference: Reference, signal: AbortSignal): Promise<Digest | undefined> {
     const purpose = source.isFollowing === true ? "inspect" : "pull";
     const found = await orFailure(
-      answerOf(source, this.#client(source).find(source.remote, reference, signal, purpose)),
+      withUpstreamErrors(source, this.#client(source).find(source.remote, reference, signal, purpose)),
     );
     if (!(found instanceof UpstreamError)) return found?.digest;
     // Only a GET's body distinguishes a pull gate from missing permissions, and a Meridian does not rate-limit GETs.
@@ -66,11 +66,11 @@ export class HttpUpstreams implements Upstreams {
     signal: AbortSignal,
   ): Promise<UpstreamManifest | undefined> {
     const purpose = source.isFollowing === true ? "follow" : "pull";
-    return await answerOf(source, this.#client(source).manifest(source.remote, reference, signal, purpose));
+    return await withUpstreamErrors(source, this.#client(source).manifest(source.remote, reference, signal, purpose));
   }
 
   async blobSize(source: UpstreamSource, digest: Digest, signal: AbortSignal): Promise<number | undefined> {
-    return await answerOf(source, this.#client(source).blobSize(source.remote, digest, signal));
+    return await withUpstreamErrors(source, this.#client(source).blobSize(source.remote, digest, signal));
   }
 
   /** Resumes a broken download for as long as each attempt brings bytes. */
@@ -110,7 +110,7 @@ export class HttpUpstreams implements Upstreams {
       }
       return tags;
     };
-    return await answerOf(source, list());
+    return await withUpstreamErrors(source, list());
   }
 
   /** Tries the fallback tag after an empty list too: a proxy may answer the API itself, and forward only the tag. */
@@ -120,7 +120,7 @@ export class HttpUpstreams implements Upstreams {
     const hasList = listed !== undefined && !(listed instanceof UpstreamError);
     if (hasList && listed.length > 0) return listed;
     const tagged = await orFailure(this.#taggedReferrers(source, subject, signal));
-    if (!(tagged instanceof UpstreamError) && tagged.length > 0) return bounded(tagged);
+    if (!(tagged instanceof UpstreamError) && tagged.length > 0) return checkReferrerCount(tagged);
     // After a failure, an empty list would make a signed image appear unsigned.
     if (listed instanceof UpstreamError) throw listed;
     if (tagged instanceof UpstreamError && !hasList) throw tagged;
@@ -136,7 +136,7 @@ export class HttpUpstreams implements Upstreams {
     const list = async () => ({
       entries: await this.#listClient(source).referrers(source.remote, subject, signal, REFERRERS_MAX),
     });
-    const found = await answerOf(source, list());
+    const found = await withUpstreamErrors(source, list());
     if (found === undefined) throw new UpstreamError("invalid", "the list of referrers breaks off");
     return found.entries;
   }
@@ -151,8 +151,8 @@ export class HttpUpstreams implements Upstreams {
 
   async catalog({ url, project }: UpstreamRoot, signal: AbortSignal): Promise<readonly RepositoryName[] | undefined> {
     const session = this.#sessions.memo(url);
-    const client = new RegistryClient(session.base, forOneList(session.senderFor(project)));
-    const names = await answerOf(
+    const client = new RegistryClient(session.base, withListLimits(session.senderFor(project)));
+    const names = await withUpstreamErrors(
       { url },
       Array.fromAsync(client.catalog(signal), (name) => nameBelow(project, name)),
     );
@@ -164,19 +164,24 @@ export class HttpUpstreams implements Upstreams {
   }
 
   async digests(source: UpstreamSource, signal: AbortSignal): Promise<UpstreamDigests | undefined> {
-    return await answerOf(source, this.#api(source.url, source.remote).digests(source.remote, signal));
+    return await withUpstreamErrors(source, this.#api(source.url, source.remote).digests(source.remote, signal));
   }
 
   async tombstone(source: UpstreamSource, name: Tag | Digest, signal: AbortSignal): Promise<ListedVersion | undefined> {
-    return await answerOf(source, this.#api(source.url, source.remote).tombstone(source.remote, name, signal));
+    return await withUpstreamErrors(
+      source,
+      this.#api(source.url, source.remote).tombstone(source.remote, name, signal),
+    );
   }
 
   async history(source: UpstreamSource, tag: Tag, signal: AbortSignal): Promise<readonly UpstreamMove[]> {
-    return (await answerOf(source, this.#api(source.url, source.remote).history(source.remote, tag, signal))) ?? [];
+    return (
+      (await withUpstreamErrors(source, this.#api(source.url, source.remote).history(source.remote, tag, signal))) ?? []
+    );
   }
 
   async upstreamsOf(root: UpstreamRoot, signal: AbortSignal): Promise<readonly HubUpstream[] | undefined> {
-    return await answerOf(root, this.#api(root.url, root.project).upstreams(signal));
+    return await withUpstreamErrors(root, this.#api(root.url, root.project).upstreams(signal));
   }
 
   async *changes(root: UpstreamRoot, agoMs: number, signal: AbortSignal): AsyncGenerator<UpstreamEvent> {
@@ -188,7 +193,7 @@ export class HttpUpstreams implements Upstreams {
   }
 
   async report(root: UpstreamRoot, report: EdgeReport, signal: AbortSignal): Promise<EdgeReceipt | undefined> {
-    return await answerOf(root, this.#api(root.url, root.project).report(report, signal));
+    return await withUpstreamErrors(root, this.#api(root.url, root.project).report(report, signal));
   }
 
   rateLimit(url: string, remote?: RepositoryName): RateLimit | undefined {
@@ -215,11 +220,11 @@ export class HttpUpstreams implements Upstreams {
 
   #listClient({ url, remote }: UpstreamSource, onProgress?: () => void): RegistryClient {
     const session = this.#sessions.memo(url);
-    return new RegistryClient(session.base, forOneList(session.senderFor(remote), onProgress));
+    return new RegistryClient(session.base, withListLimits(session.senderFor(remote), onProgress));
   }
 }
 
-async function answerOf<Answer>(
+async function withUpstreamErrors<Answer>(
   { url }: Pick<UpstreamSource, "url">,
   call: Promise<Answer>,
 ): Promise<Answer | undefined> {
@@ -239,7 +244,7 @@ async function orFailure<Answer>(call: Promise<Answer>): Promise<Answer | Upstre
   }
 }
 
-function bounded(referrers: readonly JsonObject[]): readonly JsonObject[] {
+function checkReferrerCount(referrers: readonly JsonObject[]): readonly JsonObject[] {
   if (referrers.length <= REFERRERS_MAX) return referrers;
   throw new UpstreamError("invalid", `the list has more than ${REFERRERS_MAX} referrers`);
 }

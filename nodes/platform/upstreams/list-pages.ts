@@ -1,6 +1,6 @@
 import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import { isRepositoryName, type RepositoryName } from "../../../shared/oci/reference.ts";
-import type { Sender } from "../registry-client/client.ts";
+import type { HttpSender } from "../registry-client/client.ts";
 
 const PAGES_MAX = 1_000;
 const LIST_BYTES_MAX = 16 * 1024 * 1024;
@@ -9,10 +9,10 @@ const LIST_BYTES_MAX = 16 * 1024 * 1024;
  * Limits the pages and bytes of one listing, and keeps all pages on the first one's host and path. Only the query of a
  * `Link` is used, which also works where a registry behind a proxy reports a wrong host name.
  */
-export function forOneList(sender: Sender, onProgress?: () => void): Sender {
+export function withListLimits(sender: HttpSender, onProgress?: () => void): HttpSender {
   let first: URL | undefined;
   let [pagesLeft, bytesLeft] = [PAGES_MAX, LIST_BYTES_MAX];
-  const counted = async function* (body: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
+  const limitBytes = async function* (body: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
     for await (const chunk of body) {
       bytesLeft -= chunk.length;
       if (bytesLeft < 0) throw new UpstreamError("invalid", `the list is larger than ${LIST_BYTES_MAX} bytes`);
@@ -28,7 +28,7 @@ export function forOneList(sender: Sender, onProgress?: () => void): Sender {
       first ??= request.url;
       const url = new URL(`${first.pathname}${request.url.search}`, first);
       const response = await sender.send({ ...request, url }, signal);
-      return { ...response, body: counted(response.body) };
+      return { ...response, body: limitBytes(response.body) };
     },
   };
 }

@@ -19,7 +19,7 @@ import type {
   UpstreamEvent,
   UpstreamMove,
 } from "../../ports/upstreams.ts";
-import type { Sender } from "../registry-client/client.ts";
+import type { HttpSender } from "../registry-client/client.ts";
 import { isFromMeridian } from "../registry-client/http/message.ts";
 import { readLists } from "../registry-client/http/read-lists.ts";
 import { failureOf } from "../registry-client/http/response-failure.ts";
@@ -35,9 +35,9 @@ const EVENT_TYPES = "image.pushed,image.deleted,tag.moved,scan.finished";
 
 export class MeridianApi {
   readonly #base: URL;
-  readonly #sender: Sender;
+  readonly #sender: HttpSender;
 
-  constructor(base: URL, sender: Sender) {
+  constructor(base: URL, sender: HttpSender) {
     this.#base = base;
     this.#sender = sender;
   }
@@ -46,19 +46,19 @@ export class MeridianApi {
     const tags: UpstreamDigests["tags"][number][] = [];
     const referrers: { readonly subject: Digest; readonly digest: Digest }[] = [];
     const manifests: ListedManifest[] = [];
-    const whole = await this.#read(`/repositories/${remote}/digests?versions=true`, signal, {
+    const body = await this.#read(`/repositories/${remote}/digests?versions=true`, signal, {
       manifests: ({ digest, version, untagged }) => {
         if (isDigestText(digest) && isListedVersion(version)) {
           manifests.push({ digest, version, untagged: untagged === true });
         }
       },
-      tags: (entry) => tags.push(...tagIn(entry)),
+      tags: (entry) => tags.push(...parseTagEntry(entry)),
       referrers: ({ subject, digest }) => {
         if (isDigestText(subject) && isDigestText(digest)) referrers.push({ subject, digest });
       },
     });
-    if (whole === undefined) return await this.#pagedTags(remote, signal);
-    return { tags, referrers, manifests: isJsonArray(whole["manifests"]) ? manifests : undefined };
+    if (body === undefined) return await this.#pagedTags(remote, signal);
+    return { tags, referrers, manifests: isJsonArray(body["manifests"]) ? manifests : undefined };
   }
 
   async tombstone(remote: RepositoryName, name: Tag | Digest, signal: AbortSignal): Promise<ListedVersion | undefined> {
@@ -69,21 +69,21 @@ export class MeridianApi {
   async history(remote: RepositoryName, tag: Tag, signal: AbortSignal): Promise<readonly UpstreamMove[]> {
     const moves: UpstreamMove[] = [];
     await this.#read(`/repositories/${remote}/tags/${tag}/history`, signal, {
-      moves: (move) => moves.push(moveIn(move)),
+      moves: (move) => moves.push(parseMove(move)),
     });
     return moves;
   }
 
   async upstreams(signal: AbortSignal): Promise<readonly HubUpstream[] | undefined> {
     const upstreams: HubUpstream[] = [];
-    const whole = await this.#read("/upstreams", signal, {
+    const body = await this.#read("/upstreams", signal, {
       upstreams: ({ prefix, url }) => {
         // An edge lists its own hub, with an empty prefix.
         if (typeof prefix !== "string" || !isRepositoryName(prefix)) return;
         if (typeof url === "string") upstreams.push({ prefix, url });
       },
     });
-    return whole && upstreams;
+    return body && upstreams;
   }
 
   async *changes(project: string, agoMs: number, signal: AbortSignal): AsyncGenerator<UpstreamEvent> {
@@ -104,7 +104,7 @@ export class MeridianApi {
     const decoder = new TextDecoder();
     for await (const chunk of response.body) {
       parser.feed(decoder.decode(chunk, { stream: true }));
-      for (const text of texts.splice(0)) yield changeIn(jsonIn(Buffer.from(text), EVENT_VALUES_MAX), project);
+      for (const text of texts.splice(0)) yield parseChange(jsonIn(Buffer.from(text), EVENT_VALUES_MAX), project);
     }
   }
 
@@ -131,7 +131,7 @@ export class MeridianApi {
     const tags: UpstreamDigests["tags"][number][] = [];
     for (let after = "", pages = 0; pages < PAGES_MAX && tags.length <= PAGES_MAX * PAGE_ENTRIES_MAX; pages += 1) {
       const page = await this.#read(`/repositories/${remote}/tags?n=${PAGE_ENTRIES_MAX}${after}`, signal, {
-        tags: (entry) => tags.push(...tagIn(entry)),
+        tags: (entry) => tags.push(...parseTagEntry(entry)),
       });
       if (page === undefined) return undefined;
       if (typeof page["next"] !== "string") return { tags, referrers: undefined };
@@ -167,12 +167,12 @@ export class MeridianApi {
   }
 }
 
-function tagIn({ tag, digest, version }: JsonObject): UpstreamDigests["tags"] {
+function parseTagEntry({ tag, digest, version }: JsonObject): UpstreamDigests["tags"] {
   if (typeof tag !== "string" || !isTag(tag) || !isDigestText(digest)) return [];
   return [isListedVersion(version) ? { tag, digest, version } : { tag, digest }];
 }
 
-function moveIn({ to, at, outcome }: JsonObject): UpstreamMove {
+function parseMove({ to, at, outcome }: JsonObject): UpstreamMove {
   const atMs = typeof at === "string" ? Date.parse(at) : Number.NaN;
   if (Number.isNaN(atMs) || (to !== undefined && typeof to !== "string")) {
     throw new UpstreamError("invalid", "the history of the tag cannot be read");
@@ -184,7 +184,7 @@ function isDigestText(value: unknown): value is Digest {
   return typeof value === "string" && isDigest(value);
 }
 
-function changeIn(event: unknown, project: string): UpstreamChange | undefined {
+function parseChange(event: unknown, project: string): UpstreamChange | undefined {
   if (!isJsonObject(event) || !isJsonObject(event["data"])) return undefined;
   const { repository, digest } = event["data"];
   const remote = typeof repository === "string" ? nameBelow(project, repository) : undefined;

@@ -8,7 +8,7 @@ import { unlessAborted } from "../../cluster/runtime/deadline.ts";
 import type { RateLimit } from "../../ports/upstreams.ts";
 import type { Environment } from "../outbound/choose-proxy.ts";
 import type { Credentials } from "../registry-client/auth/credentials.ts";
-import { HttpClient, type Sender } from "../registry-client/client.ts";
+import { type HttpSender, RegistryHttpClient } from "../registry-client/client.ts";
 import { type HttpRequest, type HttpResponse, isFromMeridian } from "../registry-client/http/message.ts";
 import { RemoteError } from "../registry-client/remote-error.ts";
 import type { AuthFile } from "./auth-file.ts";
@@ -16,7 +16,7 @@ import { type Dialer, IDLE_MS_MAX } from "./dialer.ts";
 import { upstreamFailure } from "./failure.ts";
 
 const REFUSAL_BYTES_MAX = 16 * 1024;
-const LOGINS_MAX = 64;
+const CLIENTS_MAX = 64;
 const UNMETERED_MAX = 1_000;
 const MANIFEST_PATH = /\/manifests\/[^/]+$/;
 
@@ -26,13 +26,13 @@ export type SessionOptions = {
   readonly authFile?: AuthFile | undefined;
 };
 
-export class Session {
+export class UpstreamSession {
   readonly base: URL;
   isMeridian = false;
   readonly #dialer: Dialer;
   readonly #options: SessionOptions;
   /** One client per set of credentials. */
-  readonly #clients = new LRUCache<string, HttpClient>({ max: LOGINS_MAX });
+  readonly #clients = new LRUCache<string, RegistryHttpClient>({ max: CLIENTS_MAX });
   /** Repositories whose last manifest came without a rate limit, as for a paid account or a sponsored publisher. */
   readonly #unmetered = new LRUCache<string, true>({ max: UNMETERED_MAX });
   #rateLimit: RateLimit | undefined;
@@ -43,7 +43,7 @@ export class Session {
     this.#options = options;
   }
 
-  senderFor(remote: string): Sender {
+  senderFor(remote: string): HttpSender {
     return { mayResume: true, send: async (request, signal) => await this.#send(remote, request, signal) };
   }
 
@@ -62,16 +62,16 @@ export class Session {
     const { host } = this.base;
     const credentials = authFile && (await unlessAborted(authFile.find(host, remote), signal));
     let outcome = await this.#attempt(credentials, request, signal);
-    if (authFile !== undefined && isRefusal(outcome)) {
-      if (!(outcome instanceof UpstreamError)) outcome = await released(outcome);
+    if (authFile !== undefined && isDenied(outcome)) {
+      if (!(outcome instanceof UpstreamError)) outcome = await releaseConnection(outcome);
       const latest = await unlessAborted(authFile.findAgain(host, remote), signal);
       if (!isDeepStrictEqual(latest, credentials)) outcome = await this.#attempt(latest, request, signal);
     }
     if (outcome instanceof UpstreamError) throw outcome;
     this.isMeridian ||= isFromMeridian(outcome);
-    const told = rateLimitIn(outcome);
-    this.#rateLimit = told ?? this.#rateLimit;
-    if (told !== undefined) this.#unmetered.delete(remote);
+    const reported = rateLimitIn(outcome);
+    this.#rateLimit = reported ?? this.#rateLimit;
+    if (reported !== undefined) this.#unmetered.delete(remote);
     else if (outcome.status === 200 && MANIFEST_PATH.test(request.url.pathname)) this.#unmetered.set(remote, true);
     return outcome;
   }
@@ -97,11 +97,11 @@ export class Session {
   }
 
   /** Other credentials get another client, which has none of the old tokens. */
-  #clientFor(credentials: Credentials | undefined): HttpClient {
+  #clientFor(credentials: Credentials | undefined): RegistryHttpClient {
     const key = JSON.stringify([credentials?.username, credentials?.secret]);
     const known = this.#clients.get(key);
     if (known !== undefined) return known;
-    const http = new HttpClient({
+    const http = new RegistryHttpClient({
       credentials: async () => credentials,
       environment: this.#options.environment,
       agents: this.#dialer,
@@ -115,12 +115,12 @@ export class Session {
 }
 
 /** ECR answers 403 when its password has expired. */
-function isRefusal(outcome: HttpResponse | UpstreamError): boolean {
+function isDenied(outcome: HttpResponse | UpstreamError): boolean {
   return outcome instanceof UpstreamError ? outcome.kind === "denied" : [401, 403].includes(outcome.status);
 }
 
 /** Frees the connection of a 401 or 403. Keeps only a Meridian's body, which says whether a pull gate was the cause. */
-async function released(response: HttpResponse): Promise<HttpResponse> {
+async function releaseConnection(response: HttpResponse): Promise<HttpResponse> {
   const none = new Uint8Array();
   const body = isFromMeridian(response) ? await response.bytes(REFUSAL_BYTES_MAX).catch(() => none) : none;
   response.discard();

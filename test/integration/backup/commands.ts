@@ -3,7 +3,7 @@ import { readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { afterAll, expect } from "vitest";
 import type { BackupResult } from "../../../nodes/cli/backup/take-backup.ts";
-import { relativeBlobPath } from "../../../nodes/platform/blobs/blob-folders.ts";
+import { relativeBlobPath } from "../../../nodes/platform/blobs/blob-directories.ts";
 import { parseDigest } from "../../../shared/oci/digest.ts";
 import { type Typed, type } from "../../support/clients/cli-session.ts";
 import type { ConfiguredNode } from "../../support/servers/configured-node.ts";

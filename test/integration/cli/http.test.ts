@@ -5,7 +5,7 @@ import { type AddressInfo, connect } from "node:net";
 import { afterEach, describe, expect, test } from "vitest";
 import { ManagementClient } from "../../../nodes/cli/remote/management-client.ts";
 import { exitCodeOf, isExplained } from "../../../nodes/cli/terminal/cli-error.ts";
-import { HttpClient } from "../../../nodes/platform/registry-client/client.ts";
+import { RegistryHttpClient } from "../../../nodes/platform/registry-client/client.ts";
 import { type Body, resolveLink } from "../../../nodes/platform/registry-client/http/message.ts";
 import { RegistryClient } from "../../../nodes/platform/registry-client/registry-client.ts";
 import type { SupportedDescriptor } from "../../../shared/oci/descriptor.ts";
@@ -43,8 +43,8 @@ function addressOf(address: string | AddressInfo | null): AddressInfo {
   return address;
 }
 
-function http(idleMs = 5_000, waits: string[] = []): HttpClient {
-  return new HttpClient({ idleMs, onNotice: (line) => waits.push(line) });
+function http(idleMs = 5_000, waits: string[] = []): RegistryHttpClient {
+  return new RegistryHttpClient({ idleMs, onNotice: (line) => waits.push(line) });
 }
 
 async function failureOf(action: Promise<unknown>): Promise<{ readonly exitCode: number; readonly text: string }> {

@@ -2,7 +2,7 @@
 import { getCACertificates, setDefaultCACertificates } from "node:tls";
 import { afterEach, describe, expect, test } from "vitest";
 import { isExplained } from "../../../nodes/cli/terminal/cli-error.ts";
-import { HttpClient } from "../../../nodes/platform/registry-client/client.ts";
+import { RegistryHttpClient } from "../../../nodes/platform/registry-client/client.ts";
 import { CERTIFICATE, serveTls } from "../../support/fixtures/tls-server.ts";
 import { rejectionOf } from "../../support/thrown-by.ts";
 
@@ -12,7 +12,7 @@ const TRUSTED = getCACertificates("default");
 afterEach(() => setDefaultCACertificates(TRUSTED));
 
 async function statusAt(url: URL): Promise<number> {
-  const http = new HttpClient({ idleMs: 20_000, onNotice: () => undefined });
+  const http = new RegistryHttpClient({ idleMs: 20_000, onNotice: () => undefined });
   const answer = await http.send({ method: "GET", url }, NEVER);
   answer.discard();
   return answer.status;

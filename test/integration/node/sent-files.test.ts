@@ -7,7 +7,7 @@ import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vit
 
 import { descriptorOf } from "../../../nodes/http/server/body-writer.ts";
 import { FileDisk } from "../../../nodes/platform/data-directory/file-disk.ts";
-import { SENT_BY_SYSTEM_MAX } from "../../../nodes/platform/sendfile/file-sender.ts";
+import { SENDFILE_TRANSFERS_MAX } from "../../../nodes/platform/sendfile/file-sender.ts";
 import type { StoredBlob } from "../../../nodes/ports/blob-store.ts";
 import type { Outlet } from "../../../nodes/ports/sendable.ts";
 import { invariant } from "../../../shared/invariant.ts";
@@ -136,7 +136,10 @@ describe("a file that is sent by the operating system", needs("linux"), () => {
     const { ours, client } = await connected();
     const whole = { start: 0, end: blob.size };
 
-    const sending = Array.from({ length: SENT_BY_SYSTEM_MAX }, async () => await blob.sendTo?.(whole, outletOf(ours)));
+    const sending = Array.from(
+      { length: SENDFILE_TRANSFERS_MAX },
+      async () => await blob.sendTo?.(whole, outletOf(ours)),
+    );
     expect(blob.sendTo?.(whole, outletOf(ours))).toBeUndefined();
 
     client.destroy();

@@ -2,7 +2,7 @@
 import { rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { test as base, expect } from "vitest";
-import { relativeBlobPath } from "../../../nodes/platform/blobs/blob-folders.ts";
+import { relativeBlobPath } from "../../../nodes/platform/blobs/blob-directories.ts";
 import { parseDigest } from "../../../shared/oci/digest.ts";
 import { type } from "../../support/clients/cli-session.ts";
 import { refusalOf } from "../../support/clients/registry-client.ts";

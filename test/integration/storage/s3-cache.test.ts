@@ -4,7 +4,7 @@ import { readdir, rm, stat, truncate, writeFile } from "node:fs/promises";
 import { createServer, request } from "node:http";
 import { join } from "node:path";
 import { beforeAll, describe, expect, onTestFinished, test } from "vitest";
-import { relativeBlobPath } from "../../../nodes/platform/blobs/blob-folders.ts";
+import { relativeBlobPath } from "../../../nodes/platform/blobs/blob-directories.ts";
 import { openDataDirectory } from "../../../nodes/platform/data-directory/data-directory.ts";
 import { CACHE_FREE_BYTES_MIN, FileCache } from "../../../nodes/platform/s3/file-cache.ts";
 import { S3BlobStore } from "../../../nodes/platform/s3/s3-blob-store.ts";

@@ -3,7 +3,7 @@ import { existsSync } from "node:fs";
 import { readdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { relativeBlobPath } from "../../../nodes/platform/blobs/blob-folders.ts";
+import { relativeBlobPath } from "../../../nodes/platform/blobs/blob-directories.ts";
 import { parseDigest } from "../../../shared/oci/digest.ts";
 import { type } from "../../support/clients/cli-session.ts";
 import { expectStatus, locationOf } from "../../support/clients/registry-client.ts";

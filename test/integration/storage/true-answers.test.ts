@@ -7,7 +7,7 @@ import { rm, truncate } from "node:fs/promises";
 import { join } from "node:path";
 import * as fc from "fast-check";
 import { afterAll, describe, expect, test } from "vitest";
-import { relativeBlobPath } from "../../../nodes/platform/blobs/blob-folders.ts";
+import { relativeBlobPath } from "../../../nodes/platform/blobs/blob-directories.ts";
 import { SMALL_BLOB_BYTES_MAX } from "../../../shared/limits.ts";
 import { parseDigest } from "../../../shared/oci/digest.ts";
 import { type } from "../../support/clients/cli-session.ts";

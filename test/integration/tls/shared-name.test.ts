@@ -2,7 +2,7 @@ import { mkdtempDisposable, readFile, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, expect, onTestFinished, test } from "vitest";
-import { hostsOf } from "../../../nodes/platform/tls/authority.ts";
+import { hostsOf } from "../../../nodes/platform/tls/ca.ts";
 import { type } from "../../support/clients/cli-session.ts";
 import { eventually } from "../../support/eventually.ts";
 import { startConfiguredNode } from "../../support/servers/configured-node.ts";

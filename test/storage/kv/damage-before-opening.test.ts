@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { checkLogs } from "../../../nodes/platform/level/level-logs.ts";
 import { LevelStore, StoreInUseError } from "../../../nodes/platform/level/level-store.ts";
-import { noteDamaged } from "../../../nodes/platform/level/level-tables.ts";
+import { markDamaged } from "../../../nodes/platform/level/level-tables.ts";
 import { temporaryFolder } from "../../support/temporary-folder.ts";
 
 async function newPlace(): Promise<string> {
@@ -42,13 +42,13 @@ async function corruptOneKey(place: string): Promise<void> {
 
 test.each([
   { what: "a corrupt table", damage: corruptOneKey },
-  { what: "a table that was noted as corrupt", damage: async (at: string) => await noteDamaged(at, ["000005.ldb"]) },
+  { what: "a table that was noted as corrupt", damage: async (at: string) => await markDamaged(at, ["000005.ldb"]) },
 ])("a store with $what is refused before LevelDB changes its tables", async ({ damage }) => {
   const place = await storeThatCompactsOnOpening();
   await damage(place);
   const before = await tablesAt(place);
 
-  const store = await LevelStore.openIfWhole(place);
+  const store = await LevelStore.openIfIntact(place);
   await store?.close();
 
   expect({ isOpened: store !== undefined, tables: await tablesAt(place) }).toEqual({ isOpened: false, tables: before });
@@ -61,7 +61,7 @@ test("a store with a corrupt table is not taken from the process that has it ope
   await store.flush();
   await corruptOneKey(place);
 
-  await expect(LevelStore.openIfWhole(place)).rejects.toThrow(StoreInUseError);
+  await expect(LevelStore.openIfIntact(place)).rejects.toThrow(StoreInUseError);
   await store.close();
 });
 

@@ -11,7 +11,7 @@ import { Prng } from "../../../cluster-sim/prng.ts";
 import { FileJournal } from "../../../nodes/platform/journal/file-journal.ts";
 import { checkLogs } from "../../../nodes/platform/level/level-logs.ts";
 import { LevelStore, levelStoreAt, TABLES_CHECKED_BYTES_MAX } from "../../../nodes/platform/level/level-store.ts";
-import { damagedTables, noteStart } from "../../../nodes/platform/level/level-tables.ts";
+import { damagedTables, markStarting } from "../../../nodes/platform/level/level-tables.ts";
 import { systemRandom } from "../../../nodes/platform/system/system-random.ts";
 import { JournaledKv } from "../../../nodes/storage/kv/journaled-kv.ts";
 import { DamagedRowError, unseal } from "../../../nodes/storage/schema/envelope.ts";
@@ -260,7 +260,7 @@ test("a table that one start does not check is checked by the next, if the first
   await writeFile(oldest, (await readFile(oldest)).fill(0));
 
   expect(await damagedTables(place, TABLES_CHECKED_BYTES_MAX)).toEqual([]);
-  await noteStart(place);
-  expect(await LevelStore.openIfWhole(place)).toBeUndefined();
+  await markStarting(place);
+  expect(await LevelStore.openIfIntact(place)).toBeUndefined();
   await remove();
 });

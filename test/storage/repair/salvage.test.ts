@@ -6,7 +6,7 @@ import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { plentyOfSpace } from "../../../cluster-sim/ports/sim-reserve.ts";
 import { FileJournal } from "../../../nodes/platform/journal/file-journal.ts";
 import { levelStoreAt } from "../../../nodes/platform/level/level-store.ts";
-import { Numbers } from "../../../nodes/platform/level/level-tables.ts";
+import { VarintReader } from "../../../nodes/platform/level/level-tables.ts";
 import { systemRandom } from "../../../nodes/platform/system/system-random.ts";
 import type { RowStorePlace } from "../../../nodes/ports/row-store.ts";
 import type { Telemetry } from "../../../nodes/ports/telemetry.ts";
@@ -193,7 +193,7 @@ describe("a store with corrupt files, with a journal that lacks a batch", () => 
   test("names a lost tag of which other rows are left", async () => {
     // Rows are sorted, so the index of the tags is in the first half of the blocks, and the tags are in the second.
     await spoil(await filled(".ldb"), (bytes) => {
-      const footer = new Numbers(bytes.subarray(-48));
+      const footer = new VarintReader(bytes.subarray(-48));
       const end = footer.next();
       return Array.from({ length: end / 200 }, (_, at) => end - 1 - 100 * at);
     });

@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 
 import { type DataDirectory, openDataDirectory } from "../../../nodes/platform/data-directory/data-directory.ts";
-import { formatOf, upgrade } from "../../../nodes/platform/data-directory/format.ts";
+import { readFormat, upgrade } from "../../../nodes/platform/data-directory/format.ts";
 import { seal, unseal } from "../../../nodes/storage/schema/envelope.ts";
 import { bytesOf, contentRow, referrerRow } from "../../../nodes/storage/schema/keys.ts";
 import { imageNamed, openMetadata, push, REPO, SILENT } from "../../support/fixtures/metadata-fixture.ts";
@@ -99,7 +99,7 @@ describe("a data directory of format 1", () => {
       commit: async () => await Promise.reject(new Error("cut short")),
     };
 
-    await expect(upgrade(root, await formatOf(root), broken, SILENT)).rejects.toThrow("cut short");
+    await expect(upgrade(root, await readFormat(root), broken, SILENT)).rejects.toThrow("cut short");
     await close();
 
     expect(JSON.parse(await readFile(join(root, "format.json"), "utf8"))).toEqual({ format: 4, upgradingFrom: 1 });

@@ -1,6 +1,6 @@
 import { ACCOUNTS_API, type SessionJson } from "../../../../shared/api/accounts.ts";
 import { isJwt } from "../../../../shared/auth/jwt.ts";
-import type { HttpClient } from "../../../platform/registry-client/client.ts";
+import type { RegistryHttpClient } from "../../../platform/registry-client/client.ts";
 import { isFromMeridian } from "../../../platform/registry-client/http/message.ts";
 import { ManagementClient } from "../../remote/management-client.ts";
 import { EXIT, exitCodeOf, isExplained } from "../../terminal/cli-error.ts";
@@ -11,7 +11,7 @@ import type { Session } from "../../terminal/session.ts";
 export async function exchangeToken(
   token: string,
   base: URL,
-  http: HttpClient,
+  http: RegistryHttpClient,
   session: Session,
 ): Promise<SessionJson | undefined> {
   if (!isJwt(token)) return undefined;

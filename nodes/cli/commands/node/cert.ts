@@ -7,14 +7,19 @@ import { isNodeId } from "../../../../shared/cluster/identity.ts";
 import { messageOf } from "../../../../shared/oci/errors.ts";
 import { readPemFile } from "../../../platform/files/secret-file.ts";
 import {
-  createAuthority,
+  createCa,
   hostsOf,
-  type Issued,
+  type IssuedCertificate,
   issueNodeCertificate,
   type NodeSubject,
-} from "../../../platform/tls/authority.ts";
+} from "../../../platform/tls/ca.ts";
+import {
+  CA_NAME,
+  certificatePaths,
+  saveCertificate,
+  tlsConfigOf,
+} from "../../../platform/tls/certificate-directory.ts";
 import { readMaterial } from "../../../platform/tls/certificate-files.ts";
-import { AUTHORITY_NAME, filesOf, saveCertificate, tlsConfigOf } from "../../../platform/tls/certificate-folder.ts";
 import { checkMaterial } from "../../../platform/tls/check-material.ts";
 import { examples, type OutputOptions, withOutputOptions } from "../../options.ts";
 import { CliError, EXIT } from "../../terminal/cli-error.ts";
@@ -50,8 +55,8 @@ export function define(program: Command, session: Session): void {
     .description("Create a certificate authority: ca.crt and ca.key. An existing one is never replaced.")
     .addHelpText("after", examples([CA_EXAMPLE]))
     .action(async (options: CertOptions) => {
-      expectNew(options.dir, AUTHORITY_NAME, "keep using this authority, or choose another --dir");
-      await save(AUTHORITY_NAME, await createAuthority(options.days), options, session);
+      expectNew(options.dir, CA_NAME, "keep using this authority, or choose another --dir");
+      await save(CA_NAME, await createCa(options.days), options, session);
       note(session, options.quiet, "Keep ca.key off the nodes: whoever has it can join the cluster.");
     });
 
@@ -67,7 +72,7 @@ export function define(program: Command, session: Session): void {
 async function createNode(node: string, options: NodeOptions, session: Session): Promise<void> {
   const { dir, days } = options;
   if (options.force !== true) expectNew(dir, node, "add --force to renew it");
-  const earlier = await earlierHosts(filesOf(dir, node).certFile, session);
+  const earlier = await earlierHosts(certificatePaths(dir, node).certFile, session);
   const hosts = [...new Set([...(options.host ?? earlier ?? LOOPBACK_HOSTS), ...(options.addHost ?? [])])];
   const issued = await issue(dir, { node, hosts, days });
   await save(node, issued, options, session);
@@ -96,14 +101,14 @@ function withCertOptions(command: Command, days: number): Command {
 }
 
 function expectNew(folder: string, name: string, hint: string): void {
-  const where = Object.values(filesOf(folder, name)).find((file) => existsSync(file));
+  const where = Object.values(certificatePaths(folder, name)).find((file) => existsSync(file));
   if (where !== undefined) {
     throw new CliError({ exitCode: EXIT.conflict, what: "the file already exists", where, hint });
   }
 }
 
-async function issue(folder: string, subject: NodeSubject): Promise<Issued> {
-  const files = filesOf(folder, AUTHORITY_NAME);
+async function issue(folder: string, subject: NodeSubject): Promise<IssuedCertificate> {
+  const files = certificatePaths(folder, CA_NAME);
   if (!existsSync(files.certFile)) {
     const hint = `meridian cert create-ca --dir ${folder}`;
     throw new CliError({
@@ -123,7 +128,12 @@ async function issue(folder: string, subject: NodeSubject): Promise<Issued> {
   }
 }
 
-async function save(name: string, issued: Issued, { dir, format }: CertOptions, session: Session): Promise<void> {
+async function save(
+  name: string,
+  issued: IssuedCertificate,
+  { dir, format }: CertOptions,
+  session: Session,
+): Promise<void> {
   const files = await saveCertificate(dir, name, issued).catch((cause: unknown) => {
     throw fileFailure(cause, dir);
   });
@@ -133,7 +143,7 @@ async function save(name: string, issued: Issued, { dir, format }: CertOptions, 
 }
 
 function parseNode(text: string): string {
-  if (text === AUTHORITY_NAME) throw new InvalidArgumentError("The authority's files have that name.");
+  if (text === CA_NAME) throw new InvalidArgumentError("The authority's files have that name.");
   if (!isNodeId(text)) throw new InvalidArgumentError("Use lower-case letters, digits and inner hyphens.");
   return text;
 }

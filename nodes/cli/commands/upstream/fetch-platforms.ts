@@ -2,7 +2,7 @@
 import { INDEX_DEPTH_MAX } from "../../../../shared/limits.ts";
 import type { Digest } from "../../../../shared/oci/digest.ts";
 import type { ImageName } from "../../../../shared/oci/image-name.ts";
-import type { Sender } from "../../../platform/registry-client/client.ts";
+import type { HttpSender } from "../../../platform/registry-client/client.ts";
 import { RegistryClient } from "../../../platform/registry-client/registry-client.ts";
 import type { ImageReader } from "../../images/image.ts";
 import { forPlatform } from "../../images/platform.ts";
@@ -17,7 +17,7 @@ const STALE_WARNING = /served from the cache[^"]*/;
 
 export type FetchOptions = {
   readonly base: URL;
-  readonly http: Sender;
+  readonly http: HttpSender;
   readonly platforms: readonly string[];
   readonly isRefresh: boolean;
 };
@@ -38,7 +38,7 @@ export async function fetchPlatforms(
   signal: AbortSignal,
 ): Promise<Fetched> {
   let staleWarning: string | undefined;
-  const send: Sender["send"] = async (request, limit) => {
+  const send: HttpSender["send"] = async (request, limit) => {
     const headers = { ...request.headers, ...(isRefresh ? { "cache-control": "no-cache" } : {}) };
     const response = await http.send({ ...request, headers }, limit);
     staleWarning ??= STALE_WARNING.exec(response.header("warning") ?? "")?.[0];

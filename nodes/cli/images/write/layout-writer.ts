@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { isJsonArray, isJsonObject, type JsonObject } from "../../../../shared/encoding/json.ts";
 import { DIGEST_ALGORITHMS } from "../../../../shared/oci/digest.ts";
 import { OCI_IMAGE_INDEX } from "../../../../shared/oci/media-types.ts";
-import { makeFolders } from "../../../platform/files/folders.ts";
+import { makeDirectories } from "../../../platform/files/directories.ts";
 import type { BlobArrival, BlobOffer, ManifestContent } from "../../../platform/registry-client/content.ts";
 import { replaceFile, withFileLock } from "../../shared-file.ts";
 import { CliError, EXIT } from "../../terminal/cli-error.ts";
@@ -34,7 +34,7 @@ export async function createOciLayout(folder: string, reference: string | undefi
   const putManifest = async ({ digest, bytes }: ManifestContent): Promise<void> =>
     await withFileFailure(folder, replaceFile(join(folder, blobName(digest)), bytes));
 
-  await withFileFailure(folder, makeFolders(folder));
+  await withFileFailure(folder, makeDirectories(folder));
   await locked(async () => await prepare(folder));
   return {
     putBlob: async (offer) => await withFileFailure(folder, storeBlob(folder, offer)),
@@ -56,7 +56,7 @@ async function prepare(folder: string): Promise<void> {
     throw new CliError({ exitCode: EXIT.conflict, what, where: folder, hint: "choose an empty or a new folder" });
   }
   await expectLayout(folderFiles(folder));
-  for (const algorithm of DIGEST_ALGORITHMS) await makeFolders(join(folder, "blobs", algorithm));
+  for (const algorithm of DIGEST_ALGORITHMS) await makeDirectories(join(folder, "blobs", algorithm));
 }
 
 async function storeBlob(folder: string, { descriptor, open }: BlobOffer): Promise<BlobArrival> {

@@ -35,7 +35,7 @@ type Deps = {
 
 type Cache<Value> = Map<string, Promise<Value>> | LRUCache<string, Promise<Value>>;
 
-type Login = {
+type AuthState = {
   readonly credentials: Credentials | undefined;
   challenge: Challenge | undefined;
   /** Keyed by the requested scopes. */
@@ -47,35 +47,40 @@ type Rejection = { readonly authorization: string | undefined; readonly scopes: 
 export class Authenticator {
   readonly #deps: Deps;
   /** By origin. */
-  readonly #logins = new Map<string, Promise<Login>>();
+  readonly #states = new Map<string, Promise<AuthState>>();
 
   constructor(deps: Deps) {
     this.#deps = deps;
   }
 
   async send(request: HttpRequest, signal: AbortSignal): Promise<HttpResponse> {
-    const login = await this.#shared(this.#logins, request.url.origin, this.#start.bind(this, request), signal);
-    const authorization = await this.#authorization(login, request, undefined, signal);
-    const response = await this.#deps.send(authorized(request, authorization), signal);
+    const state = await this.#memoize(
+      this.#states,
+      request.url.origin,
+      this.#discoverScheme.bind(this, request),
+      signal,
+    );
+    const authorization = await this.#authorization(state, request, undefined, signal);
+    const response = await this.#deps.send(withAuthorization(request, authorization), signal);
     const challenge = challengeIn(response, request.url);
     if (challenge === undefined) return response;
     if (
       challenge.scheme === "basic" &&
-      (login.credentials === undefined || (login.challenge?.scheme === "basic" && authorization !== undefined))
+      (state.credentials === undefined || (state.challenge?.scheme === "basic" && authorization !== undefined))
     ) {
       return response;
     }
 
     response.discard();
-    login.challenge = challenge;
+    state.challenge = challenge;
     const rejection = { authorization, scopes: challenge.scheme === "bearer" ? challenge.scopes : [] };
     return await this.#deps.send(
-      authorized(request, await this.#authorization(login, request, rejection, signal)),
+      withAuthorization(request, await this.#authorization(state, request, rejection, signal)),
       signal,
     );
   }
 
-  async #start({ url, isRepeatable = false }: HttpRequest, signal: AbortSignal): Promise<Login> {
+  async #discoverScheme({ url, isRepeatable = false }: HttpRequest, signal: AbortSignal): Promise<AuthState> {
     const credentials = await this.#deps.credentials(url.host).catch((cause: unknown) => {
       // A locked keychain must not stop the use of a registry that needs no login.
       if (!(cause instanceof RemoteError)) throw cause;
@@ -96,7 +101,7 @@ export class Authenticator {
   }
 
   async #authorization(
-    { challenge, credentials, tokens }: Login,
+    { challenge, credentials, tokens }: AuthState,
     { url, scopes = [] }: HttpRequest,
     rejection: Rejection | undefined,
     signal: AbortSignal,
@@ -116,11 +121,11 @@ export class Authenticator {
     const allScopes = [...new Set([...(rejection?.scopes ?? []), ...scopes])];
     const wanted: TokenRequest = { registry: url, challenge: { ...challenge, scopes: allScopes }, credentials };
     const fetch = async (shared: AbortSignal): Promise<Token> => await fetchToken(this.#deps.send, wanted, shared);
-    return (await this.#shared(tokens, key, fetch, signal)).authorization;
+    return (await this.#memoize(tokens, key, fetch, signal)).authorization;
   }
 
   /** Caches one computation for all callers (single flight), and evicts it when it fails. */
-  async #shared<Value>(
+  async #memoize<Value>(
     cache: Cache<Value>,
     key: string,
     compute: (signal: AbortSignal) => Promise<Value>,
@@ -146,6 +151,6 @@ function challengeIn({ status, url, header }: HttpResponse, requested: URL): Cha
   return status === 401 && url.origin === requested.origin ? parseChallenge(header("www-authenticate")) : undefined;
 }
 
-function authorized(request: HttpRequest, authorization: string | undefined): HttpRequest {
+function withAuthorization(request: HttpRequest, authorization: string | undefined): HttpRequest {
   return authorization === undefined ? request : { ...request, headers: { ...request.headers, authorization } };
 }

@@ -21,20 +21,20 @@ export async function findCredentials(host: string, context: HelperContext): Pro
 }
 
 export function configPath({ environment }: HelperContext): string | undefined {
-  const { DOCKER_CONFIG: folder, HOME: home } = environment;
-  if (isFilled(folder)) return join(folder, "config.json");
-  return isFilled(home) ? join(home, ".docker", "config.json") : undefined;
+  const { DOCKER_CONFIG: directory, HOME: home } = environment;
+  if (isNonEmpty(directory)) return join(directory, "config.json");
+  return isNonEmpty(home) ? join(home, ".docker", "config.json") : undefined;
 }
 
 export async function readConfig(path: string | undefined): Promise<JsonObject> {
   if (path === undefined) return {};
   const text = await readFile(path).then(decodeText, (cause: unknown) => {
     if (codeOf(cause) === "ENOENT") return "";
-    throw unusable(path, `cannot be read (${whyUnreadable(cause)})`);
+    throw dockerConfigError(path, `cannot be read (${whyUnreadable(cause)})`);
   });
   const config = text.trim() === "" ? {} : jsonIn(Buffer.from(text.trim()));
   if (isJsonObject(config)) return config;
-  throw unusable(path, "is not a JSON object");
+  throw dockerConfigError(path, "is not a JSON object");
 }
 
 /** Older versions of Docker wrote URLs as keys, and all versions do so for Docker Hub. */
@@ -53,25 +53,25 @@ export function entryFor(host: string, section: unknown): unknown {
 
 export function helperFor(host: string, config: JsonObject, context: HelperContext): CredentialHelper | undefined {
   const name = entryFor(host, config["credHelpers"]) ?? config["credsStore"];
-  return isFilled(name) ? new CredentialHelper(name, context) : undefined;
+  return isNonEmpty(name) ? new CredentialHelper(name, context) : undefined;
 }
 
 export function credentialsIn({ identitytoken, auth, username, password }: JsonObject): Credentials | undefined {
-  if (isFilled(identitytoken)) return { username: IDENTITY_TOKEN_USER, secret: identitytoken };
-  const decoded = isFilled(auth) ? Buffer.from(auth, "base64").toString() : "";
+  if (isNonEmpty(identitytoken)) return { username: IDENTITY_TOKEN_USER, secret: identitytoken };
+  const decoded = isNonEmpty(auth) ? Buffer.from(auth, "base64").toString() : "";
   const [, name = username, secret = password] = /^([^:]*):(.*)$/s.exec(decoded) ?? [];
-  return typeof name === "string" && isFilled(secret) ? { username: name, secret } : undefined;
+  return typeof name === "string" && isNonEmpty(secret) ? { username: name, secret } : undefined;
 }
 
 export function objectOf(value: unknown): JsonObject {
   return isJsonObject(value) ? value : {};
 }
 
-function isFilled(value: unknown): value is string {
+function isNonEmpty(value: unknown): value is string {
   return typeof value === "string" && value !== "";
 }
 
-export function unusable(subject: string, problem: string): RemoteError {
+export function dockerConfigError(subject: string, problem: string): RemoteError {
   const hint = "correct that, or set DOCKER_CONFIG to another folder";
   return new RemoteError({ kind: "failed", what: `${subject} ${problem}`, where: undefined, hint });
 }

@@ -47,7 +47,7 @@ export type HttpResponse = {
 export type Send = (request: HttpRequest, signal: AbortSignal) => Promise<HttpResponse>;
 
 /** Sends a request with the scopes it needs. @throws {RemoteError} unless the status is one of `statuses`. */
-export type Expect = (request: HttpRequest, statuses: readonly number[]) => Promise<HttpResponse>;
+export type CheckedSend = (request: HttpRequest, statuses: readonly number[]) => Promise<HttpResponse>;
 
 /** Resolves a link in a response. @throws {RemoteError} when it does not lead to an HTTP URL, or away from HTTPS. */
 export function resolveLink({ url }: Pick<HttpResponse, "url">, link: string): URL {

@@ -18,7 +18,7 @@ export function isMetered({ header }: HttpResponse): boolean {
 }
 
 /** Returns the window of an exhausted rate limit, as in `RateLimit-Remaining: 0;w=21600`. */
-export function spentWindowMs({ status, header }: HttpResponse): number | undefined {
+export function exhaustedWindowMs({ status, header }: HttpResponse): number | undefined {
   const [, seconds] = /^0\s*;\s*w=([0-9]+)/.exec(header("ratelimit-remaining") ?? "") ?? [];
   return status === 429 && seconds !== undefined ? Number(seconds) * 1000 : undefined;
 }

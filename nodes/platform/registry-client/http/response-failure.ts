@@ -16,11 +16,11 @@ import {
   isFromMeridian,
   isRefusedByStorage,
 } from "./message.ts";
-import { RateLimitError, spentWindowMs } from "./rate-limit.ts";
+import { exhaustedWindowMs, RateLimitError } from "./rate-limit.ts";
 
 const ERROR_BYTES_MAX = 256 * 1024;
 
-type Refusal = { readonly code: string | undefined; readonly message: string; readonly detail: unknown };
+type OciError = { readonly code: string | undefined; readonly message: string; readonly detail: unknown };
 
 /** Consumes the body of the error response. */
 export async function failureOf(
@@ -28,22 +28,22 @@ export async function failureOf(
   response: HttpResponse,
   hasRepository = true,
 ): Promise<RemoteError> {
-  const refusal = await readRefusal(response);
-  const { kind, hint } = meaningOf(response, request, refusal, hasRepository);
+  const error = await readOciError(response);
+  const { kind, hint } = classify(response, request, error, hasRepository);
   const failure = {
     kind,
-    what: safeText(refusal.code === undefined ? refusal.message : `${refusal.message} (${refusal.code})`),
+    what: safeText(error.code === undefined ? error.message : `${error.message} (${error.code})`),
     where: `${request.method} ${displayUrl(request.url)}`,
-    hint: hintIn(refusal.detail) ?? hintForOthers(request, response) ?? hint,
+    hint: hintIn(error.detail) ?? hintForThirdParty(request, response) ?? hint,
     status: response.status,
-    detail: refusal.detail,
+    detail: error.detail,
   };
   if (response.status !== 429) return new RemoteError(failure);
-  return new RateLimitError(failure, retryAfterMs(response) ?? spentWindowMs(response));
+  return new RateLimitError(failure, retryAfterMs(response) ?? exhaustedWindowMs(response));
 }
 
 /** Returns a hint for those responses of third-party registries whose status alone would mislead. */
-function hintForOthers(request: HttpRequest, response: HttpResponse): string | undefined {
+function hintForThirdParty(request: HttpRequest, response: HttpResponse): string | undefined {
   const [{ url, method }, { status }] = [request, response];
   if (isFromMeridian(response) || !/^\/v2\/.+\/(?:manifests|blobs|tags|referrers)\//.test(url.pathname)) {
     return undefined;
@@ -52,7 +52,7 @@ function hintForOthers(request: HttpRequest, response: HttpResponse): string | u
     return `${url.host} redirects to ${response.url.host}, which refuses the link; check that no proxy blocks that host`;
   }
   if (status === 413) return `raise the limit on the size of requests at ${url.host}, or at the proxy in front of it`;
-  const windowMs = spentWindowMs(response);
+  const windowMs = exhaustedWindowMs(response);
   if (windowMs !== undefined && retryAfterMs(response) === undefined) {
     return `your allowance at ${url.host} is used up; try again in ${formatDuration(windowMs)}, when all of it is back`;
   }
@@ -77,16 +77,16 @@ function hintIn(detail: unknown): string | undefined {
 }
 
 /** A HEAD also gets 404 for content whose holders are all unreachable; only the `Warning` header shows that. */
-function isKnown({ status, header }: HttpResponse): boolean {
+function isKnownButUnreachable({ status, header }: HttpResponse): boolean {
   return status === 404 && header("warning")?.includes("known here") === true;
 }
 
-async function readRefusal(response: HttpResponse): Promise<Refusal> {
+async function readOciError(response: HttpResponse): Promise<OciError> {
   const fallback = { code: undefined, message: messageFor(response), detail: undefined };
   try {
     const document = parseJson(await response.bytes(ERROR_BYTES_MAX), MANIFEST_JSON_DEPTH_MAX);
     const first = isJsonObject(document) && isJsonArray(document["errors"]) ? document["errors"][0] : undefined;
-    return isJsonObject(first) ? refusalIn(first, fallback.message) : fallback;
+    return isJsonObject(first) ? parseOciError(first, fallback.message) : fallback;
   } catch {
     // A HEAD has no body and a proxy answers in HTML: the status alone has to do.
     return fallback;
@@ -95,11 +95,11 @@ async function readRefusal(response: HttpResponse): Promise<Refusal> {
 
 function messageFor(response: HttpResponse): string {
   const { host } = response.url;
-  if (isKnown(response)) return `${host} knows it, but cannot reach a node that has it`;
+  if (isKnownButUnreachable(response)) return `${host} knows it, but cannot reach a node that has it`;
   return response.status === 404 ? `${host} does not know it` : `${host} answered ${response.status}`;
 }
 
-function refusalIn(error: JsonObject, fallback: string): Refusal {
+function parseOciError(error: JsonObject, fallback: string): OciError {
   const { code, message, detail } = error;
   return {
     code: typeof code === "string" ? code : undefined,
@@ -108,15 +108,15 @@ function refusalIn(error: JsonObject, fallback: string): Refusal {
   };
 }
 
-function meaningOf(
+function classify(
   response: HttpResponse,
   request: HttpRequest,
-  { message, detail }: Refusal,
+  { message, detail }: OciError,
   hasRepository: boolean,
 ): { readonly kind: FailureKind; readonly hint: string } {
   const { host } = request.url;
   const waitMs = retryAfterMs(response) ?? 0;
-  switch (isKnown(response) ? 503 : response.status) {
+  switch (isKnownButUnreachable(response) ? 503 : response.status) {
     case 401:
       return { kind: "denied", hint: loginHint(request.url) };
     case 403:
@@ -176,10 +176,10 @@ function hintFor503(detail: unknown): string {
   const holders = isJsonObject(detail) && isJsonArray(detail["holders"]) ? detail["holders"] : undefined;
   if (holders === undefined) return "try again when the node is ready; meridian status shows it";
   if (holders.length === 0) return "push it again";
-  const away = holders.filter((holder) => !isJsonObject(holder) || holder["reachable"] !== true);
+  const unreachable = holders.filter((holder) => !isJsonObject(holder) || holder["reachable"] !== true);
   return safeText(
-    away.length > 0
-      ? `held by ${namesOf(away)}, which cannot be reached now; meridian lag shows the links`
+    unreachable.length > 0
+      ? `held by ${namesOf(unreachable)}, which cannot be reached now; meridian lag shows the links`
       : `${namesOf(holders)} can be reached: ask there, and push it again if that fails as well`,
   );
 }

@@ -6,7 +6,7 @@ import { Readable } from "node:stream";
 import { LRUCache } from "lru-cache";
 import type { Dispatcher } from "undici";
 import { VERSION } from "../../../../shared/version.ts";
-import { type AgentOptions, Agents, defaultAuthorities } from "../../outbound/agents.ts";
+import { type AgentOptions, Agents, defaultCas } from "../../outbound/agents.ts";
 import type { Environment } from "../../outbound/choose-proxy.ts";
 import { type Body, basicAuthorization, type HttpRequest, type HttpResponse, protocolFailure } from "./message.ts";
 import { isConnectionReset, networkFailure } from "./network-failure.ts";
@@ -35,9 +35,9 @@ export class Transport {
 
   constructor(options: TransportOptions) {
     const { agents, idleMs, onCertificate, ca = [] } = options;
-    const authorities = (): string[] => defaultAuthorities().concat(ca);
+    const trustedCas = (): string[] => defaultCas().concat(ca);
     this.#options = options;
-    this.#agents = agents ?? new Agents({ idleMs, authorities, onCertificate });
+    this.#agents = agents ?? new Agents({ idleMs, trustedCas, onCertificate });
   }
 
   /** @throws {RemoteError} when the server cannot be reached or stops responding. */

@@ -3,7 +3,7 @@ import { once } from "node:events";
 import { mkdtemp, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { beforeAll, describe, expect, test } from "vitest";
-import { createAuthority, issueNodeCertificate } from "../../../../nodes/platform/tls/authority.ts";
+import { createCa, issueNodeCertificate } from "../../../../nodes/platform/tls/ca.ts";
 import type { TlsMaterial } from "../../../../nodes/ports/tls.ts";
 import { type TypedIn, type } from "../../../support/clients/cli-session.ts";
 import { expectStatus, isRecord, jsonOf } from "../../../support/clients/registry-client.ts";
@@ -33,7 +33,7 @@ beforeAll(async () => {
   auth = (await node.robot("ci", "pull,push,delete team/**", "pull,push kept")).authorization.replace("Basic ", "");
   const text = JSON.stringify({ immutable: [{ match: "team/frozen" }] });
   expectStatus(await node.admin.api("PUT", "policies", { text }), 200);
-  authority = await createAuthority(30);
+  authority = await createCa(30);
   certificate = await issueNodeCertificate(authority, { node: "front", hosts: ["127.0.0.1"], days: 1 });
   await writeFile(join(folder, "ca.crt"), authority.cert);
   return async () => {
@@ -241,7 +241,7 @@ describe("the probe names", () => {
     ["a missing name", { isStranger: false, hosts: ["eu.example.com"], days: 1 }, "lacks the name 127.0.0.1"],
     ["an expired certificate", { isStranger: false, hosts: ["127.0.0.1"], days: -0.5 }, "certificate that has expired"],
   ])("%s, and sends nothing", async (_, { isStranger, ...subject }, cause) => {
-    const issued = await issueNodeCertificate(isStranger ? await createAuthority(1) : authority, {
+    const issued = await issueNodeCertificate(isStranger ? await createCa(1) : authority, {
       node: "front",
       ...subject,
     });

@@ -4,7 +4,7 @@ import { BLOB_READ_CHUNK_BYTES, READ_BUFFER_BYTES_MIN, READ_BUFFERS_BYTES_MAX } 
 
 /** Takes two buffers for each reader. */
 function taken(pool: BufferPool, readers: number): readonly Buffer[] {
-  return Array.from({ length: 2 * readers }, () => pool.take());
+  return Array.from({ length: 2 * readers }, () => pool.acquire());
 }
 
 function bytesOf(buffers: readonly Buffer[]): number {
@@ -14,10 +14,10 @@ function bytesOf(buffers: readonly Buffer[]): number {
 describe("read buffers", () => {
   test("have full size for a few readers, and are reused", () => {
     const pool = new BufferPool();
-    const first = pool.take();
-    pool.give(first);
+    const first = pool.acquire();
+    pool.release(first);
 
-    expect(pool.take()).toBe(first);
+    expect(pool.acquire()).toBe(first);
     expect(taken(pool, 16).every(({ length }) => length === BLOB_READ_CHUNK_BYTES)).toBe(true);
   });
 
@@ -27,8 +27,8 @@ describe("read buffers", () => {
 
     expect(bytesOf(crowd)).toBeLessThanOrEqual(READ_BUFFERS_BYTES_MAX + crowd.length * READ_BUFFER_BYTES_MIN);
     expect(crowd.at(-1)).toHaveLength(READ_BUFFER_BYTES_MIN);
-    for (const buffer of crowd) pool.give(buffer);
-    expect(pool.take()).toHaveLength(BLOB_READ_CHUNK_BYTES);
+    for (const buffer of crowd) pool.release(buffer);
+    expect(pool.acquire()).toHaveLength(BLOB_READ_CHUNK_BYTES);
   });
 
   test("grow for a reader that remains after the others have left", () => {
@@ -37,33 +37,33 @@ describe("read buffers", () => {
     const [small] = taken(pool, 1);
     if (small === undefined) throw new Error("a buffer was taken");
 
-    expect(pool.renewed(small)).toBe(small);
-    for (const buffer of crowd) pool.give(buffer);
-    expect(pool.renewed(small)).toHaveLength(BLOB_READ_CHUNK_BYTES);
+    expect(pool.grow(small)).toBe(small);
+    for (const buffer of crowd) pool.release(buffer);
+    expect(pool.grow(small)).toHaveLength(BLOB_READ_CHUNK_BYTES);
   });
 
   test("are large for only a few of thousands of long reads, and pass to others when those end", () => {
     const pool = new BufferPool();
-    const crowd = taken(pool, 2_000).map((buffer) => pool.renewed(buffer, 2 * LARGE_BUFFER_BYTES));
+    const crowd = taken(pool, 2_000).map((buffer) => pool.grow(buffer, 2 * LARGE_BUFFER_BYTES));
     const large = crowd.filter(({ length }) => length === LARGE_BUFFER_BYTES);
 
     expect(large.length).toBe(LARGE_BUFFERS_MAX);
     expect(bytesOf(crowd) - bytesOf(large)).toBeLessThanOrEqual(
       READ_BUFFERS_BYTES_MAX + crowd.length * READ_BUFFER_BYTES_MIN,
     );
-    for (const buffer of large) pool.give(buffer);
-    expect(large.includes(pool.renewed(pool.take(), 2 * LARGE_BUFFER_BYTES))).toBe(true);
+    for (const buffer of large) pool.release(buffer);
+    expect(large.includes(pool.grow(pool.acquire(), 2 * LARGE_BUFFER_BYTES))).toBe(true);
   });
 
   test("are kept for the next reader until they are dropped", () => {
     const pool = new BufferPool();
-    const first = pool.take();
-    pool.give(first);
-    expect(pool.take()).toBe(first);
-    pool.give(first);
+    const first = pool.acquire();
+    pool.release(first);
+    expect(pool.acquire()).toBe(first);
+    pool.release(first);
 
     pool.dropSpares();
 
-    expect(pool.take()).not.toBe(first);
+    expect(pool.acquire()).not.toBe(first);
   });
 });

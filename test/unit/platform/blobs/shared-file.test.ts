@@ -23,8 +23,8 @@ describe("a reader of a file", () => {
     remove = folder.remove;
     await writeFile(join(folder.path, "blob"), LONG);
     pool = new BufferPool();
-    buffers = [pool.take(), pool.take()];
-    for (const buffer of buffers) pool.give(buffer.fill(0));
+    buffers = [pool.acquire(), pool.acquire()];
+    for (const buffer of buffers) pool.release(buffer.fill(0));
     file = new SharedFile(await open(join(folder.path, "blob")), pool, new FileSender());
   });
   afterEach(async () => {
@@ -61,6 +61,6 @@ describe("a reader of a file", () => {
     await chunks.next();
     await chunks.return();
 
-    expect([pool.take(), pool.take()].map((buffer) => buffers.includes(buffer))).toEqual([true, true]);
+    expect([pool.acquire(), pool.acquire()].map((buffer) => buffers.includes(buffer))).toEqual([true, true]);
   });
 });

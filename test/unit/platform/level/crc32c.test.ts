@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 
-import { crc32c, masked } from "../../../../nodes/platform/level/crc32c.ts";
+import { crc32c, maskCrc } from "../../../../nodes/platform/level/crc32c.ts";
 
 /** Source: RFC 3720, appendix B.4. */
 test.each([
@@ -15,6 +15,6 @@ test.each([
 
 /** Source: LevelDB, util/crc32c.h. */
 test("a checksum is stored rotated by 15 bits, with a constant added", () => {
-  expect(masked(0)).toBe(0xa282ead8);
-  expect(masked(0x8000)).toBe(0xa282ead9);
+  expect(maskCrc(0)).toBe(0xa282ead8);
+  expect(maskCrc(0x8000)).toBe(0xa282ead9);
 });

@@ -2,7 +2,7 @@
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { crc32c, masked } from "../../../../nodes/platform/level/crc32c.ts";
+import { crc32c, maskCrc } from "../../../../nodes/platform/level/crc32c.ts";
 import { damagedTables, validEntries } from "../../../../nodes/platform/level/level-tables.ts";
 import { decompressSnappy } from "../../../../nodes/platform/level/snappy.ts";
 import { temporaryFolder } from "../../../support/temporary-folder.ts";
@@ -12,7 +12,7 @@ const NO_RESTARTS = [0, 0, 0, 0];
 
 function block(content: readonly number[], compression: number): Buffer {
   const bytes = Buffer.from([...content, compression, 0, 0, 0, 0]);
-  bytes.writeUInt32LE(masked(crc32c(bytes.subarray(0, -4))), bytes.length - 4);
+  bytes.writeUInt32LE(maskCrc(crc32c(bytes.subarray(0, -4))), bytes.length - 4);
   return bytes;
 }
 

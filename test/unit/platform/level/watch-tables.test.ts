@@ -8,21 +8,21 @@ import { SimTimers } from "../../../../cluster-sim/ports/sim-timers.ts";
 import { World } from "../../../../cluster-sim/world.ts";
 import { Notifier } from "../../../../nodes/cluster/runtime/notifier.ts";
 import { LevelStore } from "../../../../nodes/platform/level/level-store.ts";
-import { notedDamaged } from "../../../../nodes/platform/level/level-tables.ts";
-import { TABLES_WATCH_AGAIN_MS, watchTables } from "../../../../nodes/platform/level/watch-tables.ts";
+import { readMarkedTables } from "../../../../nodes/platform/level/level-tables.ts";
+import { TABLES_RECHECK_MS, watchTables } from "../../../../nodes/platform/level/watch-tables.ts";
 import { TABLES_WATCH_MS, TABLES_WATCH_START_MS } from "../../../../shared/limits.ts";
 import { temporaryFolder } from "../../../support/temporary-folder.ts";
 
 /** More simulated time than it takes to check a few tables. */
 const LOOK_MS = 2_000;
 
-let place: string;
+let directory: string;
 let remove: () => Promise<void>;
 beforeEach(async () => {
   const folder = await temporaryFolder();
   remove = folder.remove;
-  place = join(folder.path, "meta");
-  const store = await LevelStore.open(place);
+  directory = join(folder.path, "meta");
+  const store = await LevelStore.open(directory);
   await store.write([{ kind: "put", key: Buffer.from("key"), value: Buffer.alloc(10_000, "value") }]);
   await store.flush();
   await store.close();
@@ -30,11 +30,11 @@ beforeEach(async () => {
 afterEach(async () => await remove());
 
 async function corruptTables(): Promise<readonly string[]> {
-  const names = (await readdir(place)).filter((name) => name.endsWith(".ldb"));
+  const names = (await readdir(directory)).filter((name) => name.endsWith(".ldb"));
   for (const name of names) {
-    const bytes = await readFile(join(place, name));
+    const bytes = await readFile(join(directory, name));
     bytes[10] = 0x10 ^ (bytes[10] ?? 0);
-    await writeFile(join(place, name), bytes);
+    await writeFile(join(directory, name), bytes);
   }
   return names.toSorted();
 }
@@ -44,7 +44,7 @@ test("corrupt tables are detected within a day, and at once when a row could not
     const world = new World();
     const unreadable = new Notifier();
     const stopping = new AbortController();
-    const deps = { place, unreadable, timers: new SimTimers(world), telemetry: new SimTelemetry() };
+    const deps = { directory, unreadable, timers: new SimTimers(world), telemetry: new SimTelemetry() };
     let isOver = false;
     const watching = watchTables(deps, stopping.signal).then(() => {
       isOver = true;
@@ -59,14 +59,14 @@ test("corrupt tables are detected within a day, and at once when a row could not
     };
     await pass(TABLES_WATCH_START_MS + LOOK_MS);
     const names = await corruptTables();
-    await pass(TABLES_WATCH_AGAIN_MS + 2 * LOOK_MS);
+    await pass(TABLES_RECHECK_MS + 2 * LOOK_MS);
     expect(isOver).toBe(false);
 
     if (isRead) unreadable.notify();
     else await world.runFor(TABLES_WATCH_MS);
-    await pass(TABLES_WATCH_AGAIN_MS + 2 * LOOK_MS);
+    await pass(TABLES_RECHECK_MS + 2 * LOOK_MS);
 
-    expect([isOver, (await notedDamaged(place)).toSorted()]).toEqual([true, names]);
+    expect([isOver, (await readMarkedTables(directory)).toSorted()]).toEqual([true, names]);
     await watching;
     // Repairs the tables for the next round.
     await corruptTables();

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { mayRepeat, type Patience } from "../../../../nodes/platform/s3/retry-rules.ts";
+import { type RetryBudget, shouldRetry } from "../../../../nodes/platform/s3/retry-rules.ts";
 
 function answer(httpStatusCode: number, name: string, flags = {}): Error {
   return Object.assign(new Error(name), { name, $metadata: { httpStatusCode, ...flags } });
@@ -9,10 +9,10 @@ function noAnswer(name: string, code?: string): Error {
   return Object.assign(new Error(name), { name, code });
 }
 
-function attempts(cause: Error, patience: Patience, eachMs: number): number {
+function attempts(cause: Error, patience: RetryBudget, eachMs: number): number {
   for (let count = 1; ; count += 1) {
     const failures = { count, sinceStartMs: count * eachMs, sinceFirstMs: (count - 1) * eachMs };
-    if (!mayRepeat(cause, patience, failures)) return count;
+    if (!shouldRetry(cause, patience, failures)) return count;
   }
 }
 

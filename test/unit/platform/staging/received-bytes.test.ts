@@ -56,7 +56,7 @@ describe("received bytes", () => {
     const bytes = Buffer.from(Array.from({ length: 40_000 }, (_, at) => at % 251));
     for (let from = 0; from < bytes.length; from += 8_000) {
       await received.add(bytes.subarray(from, from + 8_000));
-      await Promise.all([1, 2, 3].map(async () => await received.reach(from + 8_000)));
+      await Promise.all([1, 2, 3].map(async () => await received.waitUntilWritten(from + 8_000)));
     }
 
     expect(bytes.equals(await readFile(join(folder.path, "file")))).toBe(true);
@@ -108,7 +108,7 @@ describe("received bytes", () => {
     await expect(received.settle()).rejects.toMatchObject({ code: "ENOSPC" });
 
     expect([received.size, slots.inUse]).toEqual([0, 0]);
-    await received.cut(0);
+    await received.truncate(0);
     await received.settle();
     await expect(received.digest("sha256")).resolves.toBe(digestOf(Buffer.alloc(0)));
     await received.close();
@@ -212,7 +212,7 @@ describe("a reader that follows an upload in progress", () => {
       const copied = received.copyRecent(target, at);
       fromMemory += copied;
       if (copied === 0) {
-        await received.reach(at + target.length);
+        await received.waitUntilWritten(at + target.length);
         await handle.read(target, 0, target.length, at);
       }
       at += copied === 0 ? target.length : copied;
@@ -267,7 +267,7 @@ describe("a reader that follows an upload in progress", () => {
 
       for (const slot of taken) slots.give(slot);
       for (let turn = 0; turn < turns; turn += 1) await Promise.resolve();
-      received.send();
+      received.flush();
       await adding;
 
       found.add(await received.digest("sha256"));
@@ -320,7 +320,7 @@ describe("a reader that follows an upload in progress", () => {
     await received.add(Buffer.alloc(2 * MIB, "a"));
     await received.settle();
 
-    await received.cut(0);
+    await received.truncate(0);
     const before = received.copyRecent(Buffer.alloc(10), 0);
     await received.add(Buffer.alloc(2 * MIB, "b"));
 

@@ -9,7 +9,7 @@ test("a buffer is reused once it was allocated, however many were in use at once
   for (let burst = 0; burst < 3; burst += 1) {
     const slots = await Promise.all(Array.from({ length: UPLOAD_SLOTS_MAX }, async () => await pool.take()));
     for (const slot of slots) {
-      names.add(slot.name);
+      names.add(slot.id);
       pool.give(slot);
     }
   }

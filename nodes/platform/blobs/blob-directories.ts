@@ -14,38 +14,38 @@ import { invariant } from "../../../shared/invariant.ts";
 import { algorithmOf, DIGEST_ALGORITHMS, type Digest, hexOf, isDigest } from "../../../shared/oci/digest.ts";
 import type { StagingName } from "../../ports/staging.ts";
 import { DataDirectoryError } from "../files/data-directory-error.ts";
-import { makeFolder, makeFolders, syncFolder } from "../files/folders.ts";
+import { makeDirectories, makeDirectory, syncDirectory } from "../files/directories.ts";
 import { codeOf } from "../system/system-error.ts";
 
 const STAGING_NAME = /^[a-z0-9-]{1,64}$/;
 /** Name of a shard directory: the first byte of a digest. */
-const FOLDER = /^[0-9a-f]{2}$/;
+const SHARD_NAME = /^[0-9a-f]{2}$/;
 
-export class BlobFolders {
+export class BlobDirectories {
   readonly staging: string;
   readonly #blobs: string;
   readonly #quarantine: string;
   /** Shards whose directory entry this process has synced. A crashed process may have left others unsynced. */
-  readonly #durable = new Set<string>();
+  readonly #syncedShards = new Set<string>();
 
-  private constructor(blobs: string, beside: string) {
+  private constructor(blobs: string, workRoot: string) {
     this.#blobs = blobs;
-    this.staging = join(beside, "staging");
-    this.#quarantine = join(beside, "quarantine");
+    this.staging = join(workRoot, "staging");
+    this.#quarantine = join(workRoot, "quarantine");
   }
 
   /** Makes the directories below `root`, durably. @throws {DataDirectoryError} when they are not on one mount. */
-  static async open(root: string): Promise<BlobFolders> {
+  static async open(root: string): Promise<BlobDirectories> {
     const blobs = join(root, "blobs");
-    await makeFolders(blobs, 0o700);
-    const folders = new BlobFolders(blobs, (await canRename(root, blobs)) ? root : blobs);
-    await makeFolder(folders.staging);
-    await makeFolder(folders.#quarantine);
-    await syncFolder(root);
-    for (const algorithm of DIGEST_ALGORITHMS) await makeFolder(join(folders.#blobs, algorithm));
-    await syncFolder(folders.#blobs);
-    await folders.#expectOneFileSystem();
-    return folders;
+    await makeDirectories(blobs, 0o700);
+    const directories = new BlobDirectories(blobs, (await canRename(root, blobs)) ? root : blobs);
+    await makeDirectory(directories.staging);
+    await makeDirectory(directories.#quarantine);
+    await syncDirectory(root);
+    for (const algorithm of DIGEST_ALGORITHMS) await makeDirectory(join(directories.#blobs, algorithm));
+    await syncDirectory(directories.#blobs);
+    await directories.#expectOneFileSystem();
+    return directories;
   }
 
   stagingPath(name: StagingName): string {
@@ -54,7 +54,7 @@ export class BlobFolders {
   }
 
   blobPath(digest: Digest): string {
-    return join(this.folderOf(digest), hexOf(digest));
+    return join(this.directoryOf(digest), hexOf(digest));
   }
 
   get quarantine(): string {
@@ -69,27 +69,27 @@ export class BlobFolders {
   async *blobs(): AsyncGenerator<Digest, void> {
     for (const algorithm of [...DIGEST_ALGORITHMS].toSorted()) {
       // Unrelated files, such as `.DS_Store` or `lost+found`, are ignored.
-      const folders = (await readdir(join(this.#blobs, algorithm))).filter((name) => FOLDER.test(name));
-      for (const folder of folders.toSorted()) {
-        for (const name of (await readdir(join(this.#blobs, algorithm, folder))).toSorted()) {
+      const directories = (await readdir(join(this.#blobs, algorithm))).filter((name) => SHARD_NAME.test(name));
+      for (const directory of directories.toSorted()) {
+        for (const name of (await readdir(join(this.#blobs, algorithm, directory))).toSorted()) {
           const digest = `${algorithm}:${name}`;
-          if (isDigest(digest) && name.startsWith(folder)) yield digest;
+          if (isDigest(digest) && name.startsWith(directory)) yield digest;
         }
       }
     }
   }
 
-  folderOf(digest: Digest): string {
+  directoryOf(digest: Digest): string {
     return join(this.#blobs, algorithmOf(digest), hexOf(digest).slice(0, 2));
   }
 
   /** Creates the shard directory of `digest`, and syncs its parent. */
   async prepare(digest: Digest): Promise<void> {
-    const folder = this.folderOf(digest);
-    if (this.#durable.has(folder)) return;
-    await makeFolder(folder);
-    await syncFolder(join(this.#blobs, algorithmOf(digest)));
-    this.#durable.add(folder);
+    const directory = this.directoryOf(digest);
+    if (this.#syncedShards.has(directory)) return;
+    await makeDirectory(directory);
+    await syncDirectory(join(this.#blobs, algorithmOf(digest)));
+    this.#syncedShards.add(directory);
   }
 
   async #expectOneFileSystem(): Promise<void> {

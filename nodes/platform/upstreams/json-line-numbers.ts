@@ -1,18 +1,18 @@
 /** Finds lines in a JSON text, for messages that must not quote it. Lines count from 1. */
 
 /** `JSON.parse` gives no position for some errors, so this bisects for the first line that makes the prefix invalid. */
-export function lineOfMistake(text: string): number {
+export function lineOfSyntaxError(text: string): number {
   const lines = text.trimEnd().split("\n");
   let [first, last] = [1, lines.length];
   while (first < last) {
     const middle = Math.floor((first + last) / 2);
-    if (mayContinue(`${lines.slice(0, middle).join("\n")}\n`)) first = middle + 1;
+    if (isValidPrefix(`${lines.slice(0, middle).join("\n")}\n`)) first = middle + 1;
     else last = middle;
   }
   return first;
 }
 
-function mayContinue(start: string): boolean {
+function isValidPrefix(start: string): boolean {
   try {
     JSON.parse(start);
     return true;

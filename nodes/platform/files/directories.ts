@@ -5,9 +5,9 @@ import { dirname, join } from "node:path";
 import { DurabilityError } from "../../../shared/disk-errors.ts";
 import { messageOf } from "../../../shared/oci/errors.ts";
 import { codeOf, unlessMissing } from "../system/system-error.ts";
-import { withoutDescriptor } from "./disk-failure.ts";
+import { classifyOpenError } from "./disk-failure.ts";
 
-const PRIVATE_FOLDER = 0o700;
+const PRIVATE_DIRECTORY = 0o700;
 export const PRIVATE_FILE = 0o600;
 
 /**
@@ -15,26 +15,26 @@ export const PRIVATE_FILE = 0o600;
  *
  * @throws {DurabilityError} when the sync fails; {TooManyFilesError} when the directory cannot be opened.
  */
-export async function syncFolder(path: PathLike): Promise<void> {
-  await syncOpened(path, constants.O_RDONLY | constants.O_DIRECTORY);
+export async function syncDirectory(path: PathLike): Promise<void> {
+  await openAndSync(path, constants.O_RDONLY | constants.O_DIRECTORY);
 }
 
 /** Writes a file atomically and durably. @throws as `syncDirectory` does, and file system errors. */
-export async function writeWhole(
-  folder: string,
+export async function writeAtomically(
+  directory: string,
   name: string,
   bytes: Uint8Array | AsyncIterable<Uint8Array>,
 ): Promise<void> {
-  const draft = join(folder, `${name}.new`);
+  const temporary = join(directory, `${name}.new`);
   const flags = constants.O_WRONLY | constants.O_CREAT | constants.O_TRUNC | constants.O_NOFOLLOW;
-  await syncOpened(draft, flags, async (file) => await writeFile(file, bytes));
-  await rename(draft, join(folder, name));
-  await syncFolder(folder);
+  await openAndSync(temporary, flags, async (file) => await writeFile(file, bytes));
+  await rename(temporary, join(directory, name));
+  await syncDirectory(directory);
 }
 
-async function syncOpened(path: PathLike, flags: number, change?: (file: FileHandle) => Promise<void>): Promise<void> {
+async function openAndSync(path: PathLike, flags: number, change?: (file: FileHandle) => Promise<void>): Promise<void> {
   const file = await open(path, flags, PRIVATE_FILE).catch((cause: unknown) => {
-    throw withoutDescriptor(cause);
+    throw classifyOpenError(cause);
   });
   try {
     await change?.(file);
@@ -46,21 +46,22 @@ async function syncOpened(path: PathLike, flags: number, change?: (file: FileHan
   }
 }
 
-export async function readIfThere(path: string): Promise<Buffer | undefined> {
+export async function readIfExists(path: string): Promise<Buffer | undefined> {
   return await unlessMissing(readFile(path));
 }
 
 /** Lists a directory; `undefined` when there is none. */
-export async function namesIn(folder: string): Promise<readonly string[] | undefined> {
-  return await unlessMissing(readdir(folder));
+export async function listIfExists(directory: string): Promise<readonly string[] | undefined> {
+  return await unlessMissing(readdir(directory));
 }
 
 /** Creates `path` and its missing parents, durably and with mode 0700. @returns whether `path` is new. */
-export async function makeDurableFolder(path: string): Promise<boolean> {
-  const made = await makeFolders(path, PRIVATE_FOLDER);
+export async function makeDurableDirectory(path: string): Promise<boolean> {
+  const made = await makeDirectories(path, PRIVATE_DIRECTORY);
   if (made === undefined) return false;
   // Sync the parent of each new directory.
-  for (let folder = path; folder !== dirname(made); folder = dirname(folder)) await syncFolder(dirname(folder));
+  for (let directory = path; directory !== dirname(made); directory = dirname(directory))
+    await syncDirectory(dirname(directory));
   return true;
 }
 
@@ -68,9 +69,9 @@ export async function makeDurableFolder(path: string): Promise<boolean> {
  * Creates `path`, whose parent exists, readable by its owner alone. It is not durable before the parent is synced.
  * @returns whether it is new.
  */
-export async function makeFolder(path: PathLike): Promise<boolean> {
+export async function makeDirectory(path: PathLike): Promise<boolean> {
   try {
-    await mkdir(path, { mode: PRIVATE_FOLDER });
+    await mkdir(path, { mode: PRIVATE_DIRECTORY });
     return true;
   } catch (error) {
     if (codeOf(error) === "EEXIST") return false;
@@ -83,19 +84,19 @@ export async function makeFolder(path: PathLike): Promise<boolean> {
  * `mkdir` with ENOENT, as /proc does.
  * @returns the highest directory that was created; `undefined` when `path` existed.
  */
-export async function makeFolders(path: string, mode?: number): Promise<string | undefined> {
+export async function makeDirectories(path: string, mode?: number): Promise<string | undefined> {
   try {
-    return await makeOne(path, mode);
+    return await makeIfMissing(path, mode);
   } catch (cause) {
     if (codeOf(cause) !== "ENOENT" || dirname(path) === path) throw cause;
   }
-  const highest = await makeFolders(dirname(path), mode);
-  const made = await makeOne(path, mode);
+  const highest = await makeDirectories(dirname(path), mode);
+  const made = await makeIfMissing(path, mode);
   return highest ?? made;
 }
 
 /** @returns `path`; `undefined` when the directory existed. */
-async function makeOne(path: string, mode?: number): Promise<string | undefined> {
+async function makeIfMissing(path: string, mode?: number): Promise<string | undefined> {
   try {
     await mkdir(path, { mode });
     return path;

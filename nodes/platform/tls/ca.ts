@@ -17,16 +17,16 @@ import {
 } from "@peculiar/x509";
 
 import type { TlsMaterial } from "../../ports/tls.ts";
-import { certificatesIn, leafFirst } from "./chain.ts";
+import { leafFirst, parseCertificates } from "./chain.ts";
 import { SERVER_AND_CLIENT_AUTH } from "./check-material.ts";
 
 const ALGORITHM = { name: "ECDSA", namedCurve: "P-256", hash: "SHA-256" } as const;
 const DAY_MS = 86_400_000;
 
-export type Issued = TlsMaterial & { readonly expires: Date };
+export type IssuedCertificate = TlsMaterial & { readonly expires: Date };
 export type NodeSubject = { readonly node: string; readonly hosts: readonly string[]; readonly days: number };
 
-export async function createAuthority(days: number): Promise<Issued> {
+export async function createCa(days: number): Promise<IssuedCertificate> {
   const keys = await subtle.generateKey(ALGORITHM, true, ["sign", "verify"]);
   const identifier = await SubjectKeyIdentifierExtension.create(keys.publicKey);
   const certificate = await X509CertificateGenerator.createSelfSigned({
@@ -41,19 +41,19 @@ export async function createAuthority(days: number): Promise<Issued> {
       identifier,
     ],
   });
-  return issued(certificate, KeyObject.from(keys.privateKey));
+  return exportPem(certificate, KeyObject.from(keys.privateKey));
 }
 
 /** Issues one certificate for both listeners of a node. @throws when `ca` cannot sign. */
 export async function issueNodeCertificate(
-  authority: TlsMaterial,
+  ca: TlsMaterial,
   { node, hosts, days }: NodeSubject,
-): Promise<Issued> {
-  const issuer = new X509Certificate(authority.cert);
+): Promise<IssuedCertificate> {
+  const issuer = new X509Certificate(ca.cert);
   if (issuer.getExtension(BasicConstraintsExtension)?.ca !== true) throw new Error("it is not a certificate authority");
   if (issuer.notAfter.getTime() < Date.now()) throw new Error("it has expired");
   const issuerKeyId = issuer.getExtension(SubjectKeyIdentifierExtension)?.keyId;
-  const issuerKey = createPrivateKey(authority.key);
+  const issuerKey = createPrivateKey(ca.key);
   const signingAlgorithm = signingAlgorithmOf(issuerKey);
 
   const keys = await subtle.generateKey(ALGORITHM, true, ["sign", "verify"]);
@@ -74,12 +74,12 @@ export async function issueNodeCertificate(
       ...(issuerKeyId === undefined ? [] : [new AuthorityKeyIdentifierExtension(issuerKeyId)]),
     ],
   });
-  return issued(certificate, KeyObject.from(keys.privateKey));
+  return exportPem(certificate, KeyObject.from(keys.privateKey));
 }
 
 /** Returns the leaf's DNS and IP subject alternative names, in lower case. @throws when `pem` is no certificate. */
 export function hostsOf(pem: string): readonly string[] {
-  const [leaf] = leafFirst(certificatesIn(pem, "it"));
+  const [leaf] = leafFirst(parseCertificates(pem, "it"));
   const names = new X509Certificate(leaf.toString()).getExtension(SubjectAlternativeNameExtension)?.names.items ?? [];
   return names.filter(({ type }) => type === "dns" || type === "ip").map(({ value }) => value.toLowerCase());
 }
@@ -99,7 +99,7 @@ function validity(days: number, latestMs = Infinity): { readonly notBefore: Date
   };
 }
 
-function issued(certificate: X509Certificate, key: KeyObject): Issued {
+function exportPem(certificate: X509Certificate, key: KeyObject): IssuedCertificate {
   return {
     cert: `${certificate.toString("pem")}\n`,
     key: key.export({ type: "pkcs8", format: "pem" }),

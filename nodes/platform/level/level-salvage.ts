@@ -11,9 +11,9 @@
 import { copyFile, link, readdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { ByteWriter } from "../../../shared/encoding/bytes.ts";
-import { PRIVATE_FILE } from "../files/folders.ts";
-import { LOG, logOf, validRecords } from "./level-logs.ts";
-import { type Entry, TABLE, validEntries } from "./level-tables.ts";
+import { PRIVATE_FILE } from "../files/directories.ts";
+import { encodeLog, LOG, validRecords } from "./level-logs.ts";
+import { TABLE, type TableEntry, validEntries } from "./level-tables.ts";
 
 /** Follows each key in a table: the type in one byte, and the sequence number in seven. */
 const SUFFIX_BYTES = 8;
@@ -23,13 +23,13 @@ const DELETION = 0;
 export async function copyIntact(source: string, target: string): Promise<readonly string[]> {
   const damaged: string[] = [];
   const writeLog = async (name: string, records: readonly Uint8Array[]): Promise<void> =>
-    await writeFile(join(target, name.replace(/\.\w+$/, ".log")), logOf(records), { mode: PRIVATE_FILE });
+    await writeFile(join(target, name.replace(/\.\w+$/, ".log")), encodeLog(records), { mode: PRIVATE_FILE });
 
   for (const name of (await readdir(source)).toSorted()) {
     const path = join(source, name);
     if (LOG.test(name)) {
-      const { records, isWhole } = await validRecords(path);
-      if (!isWhole) damaged.push(name);
+      const { records, isIntact } = await validRecords(path);
+      if (!isIntact) damaged.push(name);
       await writeLog(name, records);
     } else if (TABLE.test(name)) {
       const entries = await validEntries(path);
@@ -43,7 +43,7 @@ export async function copyIntact(source: string, target: string): Promise<readon
   return damaged;
 }
 
-function batchOf({ key, value }: Entry): Uint8Array {
+function batchOf({ key, value }: TableEntry): Uint8Array {
   const suffix = key.subarray(-SUFFIX_BYTES);
   const head = Buffer.alloc(13);
   suffix.copy(head, 0, 1);
