@@ -4,7 +4,7 @@ import { AwaitedEdgeSchema } from "./edges.ts";
 import { CLOSED, count, ImageQuerySchema } from "./fields.ts";
 
 /** How long one request may wait for an image to be replicated. */
-const WAIT_MS_MAX = 60 * 60 * 1000;
+export const WAIT_MS_MAX = 60 * 60 * 1000;
 
 /** How much of an image a region has, from nothing to everything; each level includes those before it. */
 export const REPLICATION_LEVELS = ["unknown", "known", "pullable", "resident"] as const;

@@ -7,6 +7,7 @@ import { decodeKey, decodeRegister } from "../../../shared/crdt/change.ts";
 import { isFromUpstream, isRetentionDelete, targetOf, winnerOf } from "../../../shared/crdt/register.ts";
 import { WANTED_IMAGES } from "../../../shared/crdt/wanted-images.ts";
 import { type Digest, isDigest } from "../../../shared/oci/digest.ts";
+import { isImageMediaType } from "../../../shared/oci/media-types.ts";
 import { isRepositoryName, type RepositoryName } from "../../../shared/oci/reference.ts";
 import { fingerprintOf } from "../../../shared/policy/fingerprint.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
@@ -95,8 +96,13 @@ export class Follow implements SyncWork {
     const digest = wanted?.digest ?? reference;
     if (repository?.images === undefined || wanted?.isHeld === false || !isDigest(digest)) return undefined;
     const image = { digest, platforms: repository.from.rule.follow[0]?.platforms };
-    if ((await manifestsIfWhole(this.#deps, repository.from, image, "files")) !== undefined) return digest;
-    if (wanted !== undefined) repository.noteDeleted(digest);
+    const manifests = await manifestsIfWhole(this.#deps, repository.from, image, "files");
+    if (manifests === undefined && wanted !== undefined) repository.noteDeleted(digest);
+    // An index with none of the rule's platforms has nothing left to copy, but no client can pull it from this disk.
+    for (const manifest of manifests ?? []) {
+      const link = await this.#deps.metadata.reader.manifestLink(repo, manifest);
+      if (image.platforms === undefined || isImageMediaType(link?.mediaType ?? "")) return digest;
+    }
     return undefined;
   }
 

@@ -48,7 +48,8 @@ export class ProblemLog {
     this.#deps.telemetry.log(level, "following failed", { rule, repo, reference, problem: why });
     // A blob whose download is paused fails without saying why again.
     const isVague = cause instanceof RegistryError && cause.code === "UNAVAILABLE" && cause.cause === undefined;
-    if (isVague && before !== undefined && kind !== "disk" && before.kind !== "disk") return before;
+    const isRepeated = isVague && cause.detail !== undefined;
+    if (isRepeated && before !== undefined && kind !== "disk" && before.kind !== "disk") return before;
     const sinceMs = before?.sinceMs ?? this.#deps.clock.wallMs();
     return {
       ...subject,

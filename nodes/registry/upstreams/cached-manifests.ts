@@ -148,9 +148,11 @@ export class CachedManifests {
   }
 
   /** A read of the content makes the cluster fetch the image. Reports whether later reads need not be noted. */
-  async noteRead({ repo }: UpstreamRepository, digest: Digest, isHead: boolean): Promise<boolean> {
+  async noteRead(from: UpstreamRepository, digest: Digest, isHead: boolean): Promise<boolean> {
     const { metadata } = this.#deps;
-    return isHead ? !(await isDeferred(metadata.reader, repo, digest)) : await endDeferral(metadata, { repo, digest });
+    // A rollback can cancel the follower's download but not placement's, so there only a layer read ends the deferral.
+    if (isHead || isInFollowedRepository(from)) return !(await isDeferred(metadata.reader, from.repo, digest));
+    return await endDeferral(metadata, { repo: from.repo, digest });
   }
 
   #moving(from: UpstreamRepository, tag: Tag, { value }: Version): Freshness | undefined {

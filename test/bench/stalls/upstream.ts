@@ -20,7 +20,11 @@ export const SUBJECT = digestOf("subject");
 export const UPSTREAMS: Readonly<Record<string, () => Upstream>> = {
   "hub-digests": () => {
     const tags = numbered(600_000, (tag) => ({ tag, digest: digestOf(tag) }));
+    // A rule that matches no tag fails.
+    const release = index([]);
+    tags.push({ tag: "v1", digest: digestOf(release.bytes) });
     const answers = new Map([
+      [`/v2/app/manifests/${release.digest}`, { headers: { "Content-Type": release.mediaType }, bytes: release.bytes }],
       ["/v2/app/tags/list", json({ tags: [] })],
       ["/api/v1/repositories/app/digests", json({ name: "app", tags, referrers: [] })],
     ]);

@@ -164,6 +164,9 @@ test.for([
   await world.runFor(5_000);
 
   expect(stored()).toEqual(["r1", "r2"]);
+  expect(await edge.run(async ({ workers }) => workers.status().flatMap(({ lastError }) => lastError ?? []))).toEqual(
+    [],
+  );
 });
 
 test("an untagged image that was pushed before the node became an edge stays", async () => {

@@ -2,6 +2,7 @@ import { expect, test } from "vitest";
 import { blockedAt, UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import { UPLOAD_FREE_BYTES_MIN } from "../../../shared/limits.ts";
 import { parseDigest } from "../../../shared/oci/digest.ts";
+import { RegistryError } from "../../../shared/oci/errors.ts";
 import { parseReference, parseRepositoryName } from "../../../shared/oci/reference.ts";
 import { artifact, config, descriptorOf, EMPTY, image, index, layer } from "../../support/fixtures/oci-fixtures.ts";
 import { Signer, signatureTag } from "../../support/security/signer.ts";
@@ -99,6 +100,58 @@ test("a rollback ends the download of the withdrawn image, also across a restart
   await edge.start();
   await pass(15);
   expect([await tags(), await holds(large("bad"))]).toEqual([{ stable: old }, false]);
+});
+
+test("a rollback also ends the download of an image whose manifest a client has read", async () => {
+  const { eu, edge, pass, holds } = await withRelease();
+  const bad = await push(eu, "shop/app:stable", large("bad"));
+  await pass(1);
+  await edge.run(async ({ pullManifest }) => await pullManifest.run(APP, parseReference(bad)));
+
+  await push(eu, "shop/app:stable", built("old"));
+  await pass(60);
+
+  expect(await holds(large("bad"))).toBe(false);
+});
+
+test.for([
+  ["amd64", true],
+  ["arm64", false],
+] as const)("an edge for amd64 confirms an index that has only %s: %s", async ([architecture, isConfirmed]) => {
+  const hub = await BlobCluster.start(["eu-1"]);
+  await push(hub.at("eu-1"), "shop/app", built("only"));
+  const entry = { ...descriptorOf(built("only")[0]), platform: { os: "linux", architecture } };
+  await push(hub.at("eu-1"), "shop/app:v1", [index([entry]), []]);
+  const { pass } = await start(hub, { platforms: ["linux/amd64"] });
+  await pass(10);
+
+  const request = {
+    repo: APP,
+    reference: parseReference("v1"),
+    regions: "all",
+    level: "resident",
+    edges: "all",
+    timeoutMs: 20_000,
+  } as const;
+  const outcome = await hub.at("eu-1").run(async ({ waitForEdges }) => await waitForEdges.run(request, SIGNAL));
+
+  expect(outcome.edges).toMatchObject([{ reached: isConfirmed }]);
+});
+
+test("an image that a gate had blocked is a failure once its copy fails for another reason", async () => {
+  const { eu, edge, link, pass } = await withRelease();
+  link.onRequest = ({ call }) => {
+    if (call === "manifest") throw blockedAt("the hub", "the image has not been scanned");
+  };
+  await push(eu, "shop/app:stable", built("next"));
+  await pass(1);
+
+  link.onRequest = ({ call }) => {
+    if (call === "manifest") throw new RegistryError("UNAVAILABLE");
+  };
+  await pass(20);
+
+  expect(await statusAt(edge)).toMatchObject({ state: "failing" });
 });
 
 test("a tag waits for the signature that was pushed during its download", async () => {

@@ -3,6 +3,7 @@ import {
   REPLICATION_API,
   REPLICATION_LEVELS,
   WAIT_LEVELS,
+  WAIT_MS_MAX,
   type WaitOutcomeJson,
   type WaitRequestJson,
 } from "../../../../shared/api/replication.ts";
@@ -22,13 +23,7 @@ import type { ManagementClient } from "../../remote/management-client.ts";
 import { CliError, EXIT, usageError } from "../../terminal/cli-error.ts";
 import { note, printResult, warn } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
-import {
-  askEdgesNow,
-  askEdgesUntil,
-  awaitedEdgesText,
-  EDGE_REQUEST_MS_MAX,
-  notAtEdges,
-} from "../edges/wait-for-edges.ts";
+import { askEdgesNow, askEdgesUntil, awaitedEdgesText, notAtEdges } from "../edges/wait-for-edges.ts";
 import { replicationText } from "./replication.ts";
 
 type Level = WaitRequestJson["level"];
@@ -75,10 +70,7 @@ async function wait(text: string, options: WaitOptions, session: Session): Promi
   if (edges !== undefined && options.timeout === 0) {
     throw usageError("--edges needs time, because each edge answers with its next report", "give a longer --timeout");
   }
-  const timeout = Math.min(
-    IDLE_MS_DEFAULT + (edges === undefined ? 0 : EDGE_REQUEST_MS_MAX),
-    options.timeout + ANSWER_MS_MAX,
-  );
+  const timeout = Math.min(IDLE_MS_DEFAULT + (edges === undefined ? 0 : WAIT_MS_MAX), options.timeout + ANSWER_MS_MAX);
   const { client, image } = await findManagedImage(text, { ...options, timeout }, session);
   const asked = {
     image: formatForApi(image.name),

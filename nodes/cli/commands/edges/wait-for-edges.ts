@@ -4,7 +4,12 @@
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import type { AwaitedEdgeJson } from "../../../../shared/api/edges.ts";
-import { REPLICATION_API, type WaitOutcomeJson, type WaitRequestJson } from "../../../../shared/api/replication.ts";
+import {
+  REPLICATION_API,
+  WAIT_MS_MAX,
+  type WaitOutcomeJson,
+  type WaitRequestJson,
+} from "../../../../shared/api/replication.ts";
 import { counted, formatDuration } from "../../../../shared/format.ts";
 import { namesOfEdges } from "../../../../shared/status/edges.ts";
 import { RemoteError } from "../../../platform/registry-client/remote-error.ts";
@@ -17,8 +22,6 @@ import { tableOf } from "../accounts/api-command.ts";
 
 type Asked = Omit<WaitRequestJson, "timeoutMs">;
 
-/** The longest wait that a node accepts. */
-export const EDGE_REQUEST_MS_MAX = 60 * 60_000;
 const RETRY_MS = 1_000;
 
 /** Sends one request with a zero timeout, so that a usage error is reported immediately. */
@@ -38,8 +41,6 @@ export async function askEdgesUntil(
   const isOver = (): boolean => endMs - performance.now() <= RETRY_MS;
   while (true) {
     const leftMs = Math.max(1, endMs - performance.now());
-    // Split the wait into equal requests, because a short last one would report edges that had no time to respond.
-    const partMs = Math.round(leftMs / Math.ceil(leftMs / EDGE_REQUEST_MS_MAX));
     try {
       const outcome = await ask(client, { ...asked, timeoutMs: partMs }, signal);
       if (outcome.reached || isOver()) return outcome;
