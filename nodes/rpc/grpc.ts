@@ -5,6 +5,7 @@ import type { NodeInfo, Peers } from "../ports/peers.ts";
 import type { Telemetry } from "../ports/telemetry.ts";
 import { createGrpcPeers } from "./client/peers.ts";
 import { createGrpcServer, type GrpcServer, type GrpcServerDeps } from "./server/grpc-server.ts";
+import { checkGrpcCredentials } from "./tls/grpc-credentials.ts";
 import type { PeerTls } from "./tls/peer-tls.ts";
 
 export type Grpc = {
@@ -15,6 +16,7 @@ export type Grpc = {
 };
 
 export function createGrpc(telemetry: Telemetry, tls?: PeerTls): Grpc {
+  if (tls !== undefined) checkGrpcCredentials();
   const proto = loadProto();
   return {
     tls,

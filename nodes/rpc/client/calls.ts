@@ -5,6 +5,7 @@ import type { Telemetry } from "../../ports/telemetry.ts";
 import { passThrough, received, send } from "../call/messages.ts";
 import { type Connection, readyUnlessAborted } from "./connection.ts";
 import type { GrpcTransport } from "./grpc-transport.ts";
+import { withoutStacks } from "./omit-stacks.ts";
 import { Outcomes } from "./outcomes.ts";
 
 export type CallsDeps = {
@@ -74,10 +75,12 @@ export class Calls {
   async #answerOf(client: Client, path: string, request: Buffer, signal: AbortSignal): Promise<Buffer> {
     const answer = Promise.withResolvers<Buffer>();
     const metadata = this.#deps.metadata();
-    const call = client.makeUnaryRequest(path, passThrough, passThrough, request, metadata, (error, response) => {
-      if (response === undefined) answer.reject(error ?? new Error("the call ended without an answer"));
-      else answer.resolve(response);
-    });
+    const call = withoutStacks(() =>
+      client.makeUnaryRequest(path, passThrough, passThrough, request, metadata, (error, response) => {
+        if (response === undefined) answer.reject(error ?? new Error("the call ended without an answer"));
+        else answer.resolve(response);
+      }),
+    );
     const release = this.#cancelOn(signal, call);
     try {
       return await answer.promise;
@@ -94,7 +97,7 @@ export class Calls {
   ): AsyncGenerator<Answer, void> {
     const { client } = await readyUnlessAborted(this.#deps.connection, signal);
     const metadata = this.#deps.metadata();
-    const call = client.makeServerStreamRequest(path, passThrough, passThrough, request, metadata);
+    const call = withoutStacks(() => client.makeServerStreamRequest(path, passThrough, passThrough, request, metadata));
     yield* this.#received(call, read, signal);
   }
 
@@ -105,7 +108,9 @@ export class Calls {
     signal: AbortSignal,
   ): AsyncGenerator<Answer, void> {
     const { client } = await readyUnlessAborted(this.#deps.connection, signal);
-    const call = client.makeBidiStreamRequest(path, passThrough, passThrough, this.#deps.metadata());
+    const call = withoutStacks(() =>
+      client.makeBidiStreamRequest(path, passThrough, passThrough, this.#deps.metadata()),
+    );
     const over = new AbortController();
     const failures: PeerError[] = [];
     send(requests, call, over.signal).then(

@@ -8,6 +8,7 @@
  * not grow, because the callers have pauses of their own.
  */
 import { PeerError } from "../../../shared/cluster/peer-error.ts";
+import { unlessAborted } from "../../cluster/runtime/deadline.ts";
 import type { PeerAddress } from "../../ports/peers.ts";
 
 /**
@@ -106,23 +107,11 @@ export class Connection<Carried extends Transport> {
   }
 }
 
-/**
- * @throws {PeerError} `unreachable`, or `cancelled` when `signal` aborts first; then the connection is opened all the
- * same.
- */
+/** @throws {PeerError} `unreachable`; or the signal's reason, in which case the connection is opened anyway. */
 export async function readyUnlessAborted<Carried extends Transport>(
   connection: Connection<Carried>,
   signal: AbortSignal,
 ): Promise<Carried> {
   signal.throwIfAborted();
-  const aborted = Promise.withResolvers<undefined>();
-  const abort = (): void => aborted.resolve(undefined);
-  signal.addEventListener("abort", abort, { once: true });
-  try {
-    const transport = await Promise.race([connection.ready(), aborted.promise]);
-    if (transport === undefined) throw new PeerError("cancelled", "the call was cancelled", { cause: signal.reason });
-    return transport;
-  } finally {
-    signal.removeEventListener("abort", abort);
-  }
+  return await unlessAborted(connection.ready(), signal);
 }

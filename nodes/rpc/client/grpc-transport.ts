@@ -10,6 +10,7 @@ import type { PeerAddress } from "../../ports/peers.ts";
 import { GrpcCredentials } from "../tls/grpc-credentials.ts";
 import type { StartTls } from "../tls/link-tls.ts";
 import { OPEN_TIMEOUT_MS, type Transport } from "./connection.ts";
+import { omitStatusStacks } from "./omit-stacks.ts";
 
 /**
  * Finds out which connection has caused each new socket. There must be only one for the process, because it listens to
@@ -51,7 +52,7 @@ export type GrpcTransportDeps = {
 export function openGrpcTransport({ address, owners, options, startTls }: GrpcTransportDeps): GrpcTransport {
   const sockets = new Set<Socket>();
   const security = startTls === undefined ? credentials.createInsecure() : new GrpcCredentials(startTls);
-  const client = new Client(address, security, options);
+  const client = new Client(address, security, { ...options, interceptors: [omitStatusStacks] });
   return {
     client,
     opened: owners.attribute(sockets, async () => await connected(client)),

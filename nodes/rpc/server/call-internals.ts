@@ -16,6 +16,10 @@ export function isCompressed(call: object): boolean {
   return "incomingEncoding" in base && base.incomingEncoding !== "identity";
 }
 
+export function hasKnownInternals(call: object): boolean {
+  return streamBelow(call) !== undefined && "incomingEncoding" in baseOf(call);
+}
+
 /** A handler's call wraps that of the last interceptor, and each of those wraps the one before. */
 function baseOf(call: object): object {
   if ("call" in call && call.call instanceof Object) return baseOf(call.call);

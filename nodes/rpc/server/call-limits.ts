@@ -12,7 +12,7 @@ import { constants, type ServerHttp2Stream } from "node:http2";
 import { ServerInterceptingCall, type ServerInterceptor, status } from "@grpc/grpc-js";
 import { RPC_REQUESTS_BYTES_MAX } from "../../../shared/limits.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
-import { isCompressed, streamBelow } from "./call-internals.ts";
+import { hasKnownInternals, isCompressed, streamBelow } from "./call-internals.ts";
 
 /** What a piece of a message costs besides its bytes: a caller may send them one by one. */
 const PIECE_BYTES = 256;
@@ -23,16 +23,24 @@ const SMALL_BYTES = 8 * 1024;
 type Kept = { bytes: number; last: ArrayBufferLike | undefined; isWhole: boolean };
 
 export class CallLimits {
-  readonly #telemetry: Pick<Telemetry, "count">;
+  readonly #telemetry: Pick<Telemetry, "count" | "log">;
   /** The oldest first. */
   readonly #kept = new Map<ServerHttp2Stream, Kept>();
   #bytes = 0;
+  #isFirstCall = true;
 
-  constructor(telemetry: Pick<Telemetry, "count">) {
+  constructor(telemetry: Pick<Telemetry, "count" | "log">) {
     this.#telemetry = telemetry;
   }
 
   readonly intercept: ServerInterceptor = ({ requestStream }, call) => {
+    if (this.#isFirstCall && !hasKnownInternals(call)) {
+      this.#telemetry.log(
+        "error",
+        "this version of grpc-js is not supported: the total memory of peer requests is not limited",
+      );
+    }
+    this.#isFirstCall = false;
     const stream = streamBelow(call);
     if (isCompressed(call)) {
       this.#telemetry.count("meridian_peer_calls_refused_total", { reason: "compressed" });

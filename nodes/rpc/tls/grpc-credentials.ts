@@ -3,6 +3,13 @@ import { CallCredentials, ChannelCredentials, type experimental } from "@grpc/gr
 
 import type { StartTls } from "./link-tls.ts";
 
+/** @throws unless the built-in credentials of grpc-js still have the private methods that `GrpcCredentials` overrides. */
+export function checkGrpcCredentials(builtIn: object = ChannelCredentials.createInsecure()): void {
+  const missing = Object.getOwnPropertyNames(GrpcCredentials.prototype).filter((name) => !(name in builtIn));
+  if (missing.length === 0) return;
+  throw new Error(`peers.tls cannot work with this version of @grpc/grpc-js, which has no ${missing.join(", ")}`);
+}
+
 /** Lets grpc-js use the same handshake as all other peer connections. Its own would not say why one failed. */
 export class GrpcCredentials extends ChannelCredentials {
   readonly #startTls: StartTls;

@@ -1,37 +1,27 @@
-import { AsyncLocalStorage } from "node:async_hooks";
-import { expect, onTestFinished, test } from "vitest";
-import { SimTelemetry } from "../../../cluster-sim/ports/sim-telemetry.ts";
-import { omitGrpcStacks } from "../../../nodes/rpc/client/grpc-stacks.ts";
-import { createGrpc } from "../../../nodes/rpc/grpc.ts";
-import { startPeerServer } from "../../../nodes/rpc/server/server.ts";
+import { expect, test } from "vitest";
+import type { PeerLink } from "../../../nodes/ports/peers.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
-import { calls, NEVER, nodeInfo } from "../../support/fixtures/rpc-fixture.ts";
+import { calls, collect, failureOf, held, NEVER, Rpc } from "../../support/fixtures/rpc-fixture.ts";
 
-test("a failed call formats no stack, and other errors keep theirs", async () => {
-  const ownWork = new AsyncLocalStorage({ defaultValue: false });
-  ownWork.enterWith(true);
-  const telemetry = new SimTelemetry();
-  const grpc = createGrpc(telemetry, undefined);
-  const service = () => calls({ report: async () => await Promise.reject(new RegistryError("DENIED")) });
-  const server = await startPeerServer({ listen: "127.0.0.1:0", grpc, self: nodeInfo("eu-1"), service, telemetry });
-  onTestFinished(async () => await server.stop(0));
-  const link = grpc.peers(() => nodeInfo("eu-0")).dial(server.address);
-  onTestFinished(link.close);
-  const original = Error.prepareStackTrace.bind(Error);
-  onTestFinished(() => {
-    Error.prepareStackTrace = original;
-  });
-  const formatted: string[] = [];
-  Error.prepareStackTrace = (error) => {
-    // Files share a process, in which the work of an earlier one may still fail.
-    if (ownWork.getStore() === true) formatted.push(error.message);
-    return "formatted";
-  };
-  omitGrpcStacks();
+const FRAME = /^\s+at /m;
 
-  const failure = await link.report(NEVER).catch((cause: unknown) => cause);
-  const { stack } = new Error("a bug");
+function deny(): never {
+  throw new RegistryError("DENIED");
+}
 
-  expect([failure, stack]).toMatchObject([{ kind: "refused" }, "formatted"]);
-  expect(formatted).toEqual(["a bug"]);
+async function* noFrames(): AsyncGenerator<never, void> {}
+
+test.each([
+  ["unary", async (link: PeerLink) => await link.report(NEVER)],
+  ["streaming", async (link: PeerLink) => await collect(link.pull(held(), NEVER))],
+  ["duplex", async (link: PeerLink) => await collect(link.replicate(noFrames(), NEVER))],
+])("grpc-js formats no stack frame for a failed %s call, and other errors keep theirs", async (_, call) => {
+  await using rpc = new Rpc();
+  const { address } = await rpc.serve(calls({ report: deny, pull: deny, replicate: deny }));
+
+  const { stack, cause } = await failureOf(call(rpc.dial(address)));
+
+  expect(stack).toMatch(FRAME);
+  expect(cause).toHaveProperty("stack", expect.stringContaining("PERMISSION_DENIED"));
+  expect(cause).toHaveProperty("stack", expect.not.stringMatching(FRAME));
 });

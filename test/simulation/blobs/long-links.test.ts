@@ -28,7 +28,11 @@ async function start(names: readonly string[], policy = LAZY, wan: Partial<LineQ
  * chunk of each range waits for `hashed`.
  */
 function watch(cluster: BlobCluster, { node }: Member, changes: ReadOptions = {}, hashed?: Promise<unknown>) {
-  const seen = { reads: new Array<ReadOptions>(), connections: cluster.network.watchBlobConnections(node.self.advertise.peer), bytes: 0 };
+  const seen = {
+    reads: new Array<ReadOptions>(),
+    connections: cluster.network.watchBlobConnections(node.self.advertise.peer),
+    bytes: 0,
+  };
   cluster.network.listen(node.self, (caller) => ({
     ...node.peerService(caller),
     async *readBlob(digest, offset, signal, options = {}) {

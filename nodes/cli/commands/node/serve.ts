@@ -5,7 +5,6 @@ import { type Command, InvalidArgumentError, Option } from "commander";
 import { registryScheme } from "../../../../shared/config/config.ts";
 import { writeCrashReport } from "../../../platform/process/crash-report.ts";
 import { createLog, type Log } from "../../../platform/telemetry/log.ts";
-import { omitGrpcStacks } from "../../../rpc/client/grpc-stacks.ts";
 import { rescueConfig } from "../../../server/rescue.ts";
 import { type RunningNode, runNode } from "../../../server/run-node.ts";
 import { StartError } from "../../../server/start-error.ts";
@@ -63,7 +62,6 @@ async function serve(options: ServeOptions, session: Session): Promise<void> {
   if (path !== undefined) expectNoDataBeside(path, config.data);
   const log = createLog({ level: config.log.level, bound: { node: config.node, region: config.region } });
   dieOnBugs(log, join(config.data, "crash.json"));
-  omitGrpcStacks();
   try {
     for (const warning of warnings) log.log("warn", "configuration warning", { warning });
     const stopAsked = stopOf(options, session);
