@@ -1,4 +1,4 @@
-/** Messages of the Metadata service that compare the state of two nodes. */
+/** Anti-entropy messages: 128-bit checksums of the registers, by lane (hash bucket) and by group of lanes. */
 import type {
   AuditAnswer__Output,
   AuditAnswer as AuditAnswerMessage,

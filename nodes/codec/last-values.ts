@@ -1,4 +1,4 @@
-/** Messages of the Metadata service about what deletes have replaced. */
+/** Messages of the Metadata service about the values that tags and manifests had before a delete. */
 import type { LastValuesAnswer, LastValuesAnswer__Output } from "../../proto/gen/meridian/v1/LastValuesAnswer.ts";
 import type { LastValuesRequest, LastValuesRequest__Output } from "../../proto/gen/meridian/v1/LastValuesRequest.ts";
 import { hlcOf } from "../../shared/crdt/hlc.ts";

@@ -1,7 +1,4 @@
-/**
- * Converts between messages and values for the calls by which nodes watch each other. Everything that arrives is
- * parsed.
- */
+/** Messages of the SWIM membership protocol. `news` are membership updates. */
 import type { CompareAnswer, CompareAnswer__Output } from "../../proto/gen/meridian/v1/CompareAnswer.ts";
 import type { CompareRequest, CompareRequest__Output } from "../../proto/gen/meridian/v1/CompareRequest.ts";
 import type { MembersTold, MembersTold__Output } from "../../proto/gen/meridian/v1/MembersTold.ts";
@@ -18,9 +15,7 @@ import { MEMBER_ADDRESS_LENGTH_MAX } from "../../shared/limits.ts";
 import type { MembersCompared, Probe, ProbeAnswer, ProbeFor } from "../ports/peers.ts";
 import { bytes, MalformedMessageError, milliseconds } from "./fields.ts";
 
-/**
- * Maximum duration of a probe on behalf of another node: nine probe periods, when that node doubts its own view most.
- */
+/** Maximum timeout of an indirect probe: nine probe periods, which a caller with the worst local health uses. */
 const PROBE_FOR_MS_MAX = 18_000;
 
 const DIGEST_BYTES = 16;

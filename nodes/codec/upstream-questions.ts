@@ -1,4 +1,4 @@
-/** Messages of the Blobs service by which a peer asks an upstream for a node. */
+/** Messages of the Blobs service that relay a request to an upstream registry through a peer. */
 import type { UpstreamReply, UpstreamReply__Output } from "../../proto/gen/meridian/v1/UpstreamReply.ts";
 import type { UpstreamRequest, UpstreamRequest__Output } from "../../proto/gen/meridian/v1/UpstreamRequest.ts";
 import { UPSTREAM_FAILURES, UpstreamError } from "../../shared/cluster/upstream-error.ts";

@@ -1,7 +1,7 @@
 /**
  * Durable bytes by their digest: files, or objects in a bucket.
  *
- * Order law: `put` resolves only when the whole blob is durable under its digest; only then may metadata name it.
+ * Ordering: `put` resolves only when the whole blob is durable under its digest; only then may metadata name it.
  */
 import type { ByteSpan } from "../../shared/oci/byte-range.ts";
 import type { Digest } from "../../shared/oci/digest.ts";
@@ -12,7 +12,7 @@ export type StoredBlob = Sendable & {
   readonly size: number;
   /**
    * Changes when the bytes are written to, or replaced, through the file system. Bytes that were hashed need not be
-   * hashed again while their stamp is the same. It does not reveal bytes that rot on the disk.
+   * hashed again while their stamp is the same. It does not reveal bit rot.
    */
   readonly stamp: string;
   /** Reads `span`, in chunks as `Staging.read` gives them. */
@@ -40,8 +40,8 @@ export type BlobStore = {
   /** Opens a blob. In a local store it stays readable until closed, even when it is removed or replaced. */
   readonly open: (digest: Digest, first?: FirstRead) => Promise<StoredBlob | undefined>;
   /**
-   * Returns the size in bytes. An earlier process may have died before the blob's name was durable; it is when this
-   * resolves.
+   * Returns the size in bytes. An earlier process may have died before the blob's name was durable; the name is durable
+   * when this resolves.
    */
   readonly stat: (digest: Digest) => Promise<number | undefined>;
   /** Returns the stamp that `open` would give. */
@@ -49,8 +49,7 @@ export type BlobStore = {
   /** Lists every blob once, in the order of their digests. */
   readonly blobs: () => AsyncIterable<Digest>;
   /**
-   * Durably removes the blob, but keeps its bytes for a person to look at, in place of any that were kept for it
-   * before.
+   * Durably removes the blob, but keeps its bytes for manual inspection, in place of any that were kept for it before.
    */
   readonly quarantine: (digest: Digest) => Promise<void>;
   /** Frees the bytes that `quarantine` has kept. */

@@ -18,8 +18,8 @@ export type ExportedBlob = {
  */
 export type ExportTargets = {
   /**
-   * By HEAD. `beforePush` is what the caller would put there; without it, the question has no effect. A tag is `withheld` if
-   * the target blocks its image, and so does not tell the digest.
+   * Resolves a reference by HEAD. `beforePush` is the digest that the caller would push; without it, the request has no
+   * side effect. A tag is `withheld` if the target blocks its image, and so does not reveal the digest.
    */
   readonly resolve: (
     target: ExportTarget,
@@ -27,7 +27,7 @@ export type ExportTargets = {
     signal: AbortSignal,
   ) => Promise<Digest | "withheld" | undefined>;
   readonly manifest: (target: ExportTarget, digest: Digest, signal: AbortSignal) => Promise<UpstreamManifest>;
-  /** Opens the blob only if the target lacks it. */
+  /** Uploads the blob unless the target has it. Only then is it opened. */
   readonly putBlob: (target: ExportTarget, blob: ExportedBlob, signal: AbortSignal) => Promise<void>;
   readonly putManifest: (
     target: ExportTarget,

@@ -6,7 +6,7 @@ type FetchOptions = {
   readonly signal: AbortSignal;
 };
 
-/** Like `HttpGet`, with any method. @throws when there is no whole answer. */
+/** Like `HttpGet`, with any method. @throws when no complete response arrives. */
 export type HttpFetch = (
   url: string,
   options: FetchOptions,

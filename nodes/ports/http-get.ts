@@ -4,7 +4,7 @@ type GetOptions = {
   readonly signal: AbortSignal;
 };
 
-/** Reads a small document from a server outside the cluster. @throws when there is no whole answer. */
+/** Reads a small document from a server outside the cluster. @throws when no complete response arrives. */
 export type HttpGet = (
   url: string,
   options: GetOptions,

@@ -32,13 +32,13 @@ export type Kv = {
   readonly entries: (range: KvRange) => KvEntries;
   /**
    * Performs all of `writes` or none, in order; they are durable (synced to the disk) when it resolves. After a
-   * rejection it is unknown which of the two happened, and the caller must not go on writing.
-   * @throws {DiskFullError} when there was no room: then none of `writes` happened, and a later try may succeed.
+   * rejection it is unknown which of the two happened, and the caller must not write again.
+   * @throws {DiskFullError} when there was no space: then none of `writes` happened, and a later try may succeed.
    */
   readonly commit: (writes: readonly KvWrite[]) => Promise<void>;
   /**
-   * Calls `listener` if a read, or what the store does on its own, fails or has failed. It takes no more writes then,
-   * and the caller need not wait for the next commit to learn that.
+   * Calls `listener` if a read, or background work of the store, fails or has failed. The store accepts no more writes
+   * then, and the caller need not wait for the next commit to learn that.
    */
   readonly onFailed: (listener: (cause: unknown) => void) => void;
   readonly close: () => Promise<void>;

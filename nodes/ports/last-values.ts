@@ -1,4 +1,6 @@
-/** What deletes have replaced. A node that joined or caught up after a delete has only the tombstone, and asks peers. */
+/**
+ * The values before a delete. A node that joined or caught up after a delete has only the tombstone, and asks peers.
+ */
 import type { Hlc } from "../../shared/crdt/hlc.ts";
 import type { Digest } from "../../shared/oci/digest.ts";
 import type { RepositoryName, Tag } from "../../shared/oci/reference.ts";
@@ -25,5 +27,5 @@ export type LastTarget = {
   readonly removed: Hlc;
 };
 
-/** Leaves out what the callee does not know. */
+/** Omits names that the callee does not know. */
 export type LastValues = { readonly links: readonly LastLink[]; readonly targets: readonly LastTarget[] };

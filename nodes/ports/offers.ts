@@ -1,9 +1,9 @@
-/** What a node tells others about a push that has no manifest yet. Since protocol 3. */
+/** Announces the blobs of a push to peers before its manifest arrives, so they can copy early. Since protocol 3. */
 import type { NodeId } from "../../shared/cluster/identity.ts";
 import type { Digest } from "../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../shared/oci/reference.ts";
 
-/** Counts the offered uploads of one process. The session's identifier is not used, because it lets its holder write. */
+/** Sequence number of an offered upload. The session's ID is not sent, because it grants write access. */
 export type UploadNumber = number;
 
 /** A large upload that is still arriving, which the callee may follow with `readUpload`. */
@@ -15,7 +15,7 @@ export type BlobOffer = {
   readonly repo: RepositoryName;
   readonly digest: Digest;
   readonly size: number;
-  /** All of a very small blob, not verified. */
+  /** The content of a very small blob, inline and not verified. */
   readonly bytes?: Uint8Array | undefined;
   /** The upload that became the blob, if a node of the callee's region has followed it. */
   readonly followed?: { readonly upload: UploadNumber; readonly by: NodeId } | undefined;

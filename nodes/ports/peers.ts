@@ -31,7 +31,7 @@ import type { RelayedQuestion, UpstreamAnswer } from "./upstream-questions.ts";
 /** `host:port` of a peer listener. */
 export type PeerAddress = string;
 
-/** What both ends of every connection say about themselves. */
+/** The identity that both ends of a connection exchange in the handshake. */
 export type NodeInfo = NodeIdentity & {
   /** Lowest and highest protocol version spoken. */
   readonly protocol: { readonly min: number; readonly max: number };
@@ -95,7 +95,6 @@ export type PublisherFrame =
       /** When the frame was sent, by the publisher's monotonic clock; `undefined` from an older version. */
       readonly sentMs: number | undefined;
     }
-  /** A heartbeat. */
   | {
       readonly kind: "heartbeat";
       /** `vectorHash` of everything that is durable at the publisher; sent to a few followers at a time. */
@@ -109,8 +108,8 @@ export type PublisherFrame =
       readonly sentMs: number | undefined;
     }
   /**
-   * The publisher's log does not reach back to what the subscriber lacks of a wanted origin, so the subscriber has to
-   * pull.
+   * The publisher's log does not reach back to the subscriber's missing ops of a wanted origin, so the subscriber has
+   * to pull.
    */
   | { readonly kind: "lost"; readonly origin: Origin };
 
@@ -154,7 +153,7 @@ export type HoldRequest = {
   readonly isUrgent: boolean;
 };
 
-/** Asks a node to look at its blobs after `after`, in the order of their digests; with `isDeep`, to hash them. */
+/** Asks a node to check its blobs after `after`, in the order of their digests; with `isDeep`, to hash them. */
 export type StoreCheckRequest = { readonly after: Digest | undefined; readonly isDeep: boolean };
 
 export type StoreCheckPage = {
@@ -173,15 +172,17 @@ export type PlacementReport = {
   readonly blobChanges: number;
   /** Blobs found missing or corrupt. */
   readonly blobLosses: number;
-  /** The node has yet to find out which files vanished while it was down, so it may claim blobs that it lacks. */
+  /**
+   * The node has yet to find out which files vanished while it was down, so it may claim blobs that it no longer has.
+   */
   readonly isComparing: boolean;
   /** `NONCE.BLOB_LOSSES` of the last process, if that stopped cleanly and this one began with all its blobs. */
   readonly resumedVersion: string | undefined;
-  /** Why the node holds back copies that the policy asks for. */
+  /** Why the node has paused the copies that the policy requires. */
   readonly pauseReason: string | undefined;
 };
 
-/** How a read travels. The callee is not told. */
+/** Selects the connection for a read. Not sent to the callee. */
 export type PooledRead = {
   /** Number of a connection for blobs, which is opened if necessary. All but 0, the default, close when idle. */
   readonly connection: number;
@@ -193,7 +194,7 @@ export type PooledRead = {
 export type ReadOptions = Partial<PooledRead> & {
   /** The caller reads the blob in pieces and hashes all of it, so the callee need not check its copy. */
   readonly isPiece?: boolean;
-  /** Keeps the read from waiting behind layers. The callee is not told. */
+  /** Uses a separate connection, so that the read does not queue behind layers. Not sent to the callee. */
   readonly isUrgent?: boolean;
   /** The repository for which a blob is read. */
   readonly repo?: RepositoryName | undefined;
@@ -201,11 +202,11 @@ export type ReadOptions = Partial<PooledRead> & {
   readonly length?: number | undefined;
   /** No client waits: the callee sends within the bandwidth limit, and after other reads. */
   readonly isBackground?: boolean;
-  /** Asks a node of the caller's region to fetch the blob if it lacks it. */
+  /** Asks a node of the caller's region to fetch the blob if it does not have it. */
   readonly isRelayed?: boolean;
   /**
-   * Asks the callee to fetch the blob from the upstream of `repo` if no node holds it. Since protocol 3. Since protocol 4
-   * the callee sends no bytes that are unproven in `repo`, and with `isRelayed` it may go through another fetcher.
+   * Asks the callee to fetch the blob from the upstream of `repo` if no node holds it. Since protocol 3. Since protocol
+   * 4 the callee sends no bytes that are unverified in `repo`, and with `isRelayed` it may go through another fetcher.
    */
   readonly isFromUpstream?: boolean;
 };
@@ -216,7 +217,7 @@ export type BatchItem = { readonly digest: Digest; readonly size: number; readon
 export type BatchRequest = {
   /** At most `BATCH_BLOBS_MAX`, of at most `BATCHED_BLOB_BYTES_MAX` each. */
   readonly blobs: readonly BatchItem[];
-  /** Asks a node of the caller's region to fetch the blobs that it lacks. */
+  /** Asks a node of the caller's region to fetch the blobs that it does not have. */
   readonly isRelayed: boolean;
   /** Whether those fetches are part of a backlog. */
   readonly isBackfill: boolean;
@@ -224,13 +225,13 @@ export type BatchRequest = {
 
 /** How much of an image one node holds. */
 export type ImageState = {
-  /** For a tag: what it was last set to, even while it does not show that yet. */
+  /** For a tag: its latest target, even if that is not yet visible to clients. */
   readonly digest: Digest | undefined;
   /** For a tag: its writes that the node has seen. */
   readonly seen?: VersionVector;
   /** Why the node's security gate refuses the image, if it does. */
   readonly blocked?: string;
-  /** Why clients can pull the image in no region, such as a wrong size. */
+  /** Why the image cannot be pulled in any region, such as a wrong size. */
   readonly defect?: string;
   readonly isKnown: boolean;
   /** Number of blobs and manifests that the image consists of, and how many of them are durable here. */
@@ -242,7 +243,7 @@ export type ImageState = {
   readonly missing: readonly { readonly digest: Digest; readonly size: number }[];
 };
 
-/** What a node keeps for `WAIT_LEASE_MS`: the image from retention, and with `blobs` also its copies from eviction. */
+/** Protects an image from retention for `WAIT_LEASE_MS`; `blobs` also protects its copies from eviction. */
 export type Lease = "manifests" | "blobs";
 
 /** Unix times by the clock of the node that answers. */
@@ -270,8 +271,8 @@ export type NodeReport = {
   readonly nodeInfo: NodeInfo;
   readonly held: VersionVector;
   /**
-   * For each origin, the ops up to the last that is kept aside: parked, or in a batch that has failed. Their numbers are
-   * taken, like those of `held`.
+   * For each origin, the ops up to the last that is stored but not applied: quarantined, or in a batch that has failed.
+   * Their numbers are taken, like those of `held`.
    */
   readonly parked: VersionVector;
   /** Whether the node is leaving the cluster, or has left: nobody may rely on what it holds. */
@@ -284,7 +285,7 @@ export type NodeReport = {
   readonly isCatchingUp: boolean;
   /** Unix time since which the node has served clients without ever having caught up. Absent before protocol 4. */
   readonly soloSinceMs?: number;
-  /** Whether the node fails some clients, so that others must not send it theirs. Absent before protocol 4. */
+  /** Whether some client requests fail at the node, so that peers must not forward to it. Absent before protocol 4. */
   readonly isImpaired?: true;
   /** Only in a brief report: whether the node can reach the caller. */
   readonly reachesCaller?: true;
@@ -292,35 +293,37 @@ export type NodeReport = {
   readonly uploadingTo: readonly string[];
   /** Why the node refuses pushes. Absent in protocol version 1. */
   readonly writeRefusal?: string | undefined;
-  /** Absent if all work, and before protocol version 5. */
+  /** Absent if no operation is failing, and before protocol version 5. */
   readonly failing?: readonly FailingOperationJson[];
   readonly uptimeMs: number;
   readonly repositories: number;
   readonly tags: number;
   /** Hash of the state, in hex; equal on two nodes exactly when they hold the same registers. */
   readonly stateHash: string;
-  /** What this node still lacks, by the node that wrote it. */
+  /** The node's replication lag behind each other node. */
   readonly lag: readonly LagFrom[];
   /** Absent in protocol version 1. */
   readonly placement?: PlacementReport | undefined;
   readonly disk?: DiskSpace | undefined;
-  /** Absent if it has none, and before protocol version 3. */
+  /** Absent if the node has no webhooks, and before protocol version 3. */
   readonly webhooks?: readonly WebhookStatusJson[];
   /** Absent if none are late, and before protocol version 4. */
   readonly lateEvents?: readonly LateEventsJson[];
   /** Absent without TLS, in a brief report, and before protocol version 5. */
   readonly certificates?: readonly CertificateJson[];
-  /** Absent if it has used none, and before protocol version 3. */
+  /** Absent if the node has used no upstream, and before protocol version 3. */
   readonly upstreams?: readonly UpstreamReport[];
-  /** The follow and export rules that it works on. Absent if there are none, and before protocol version 4. */
+  /** The follow and export rules that the node works on. Absent if there are none, and before protocol version 4. */
   readonly sync?: readonly SyncReport[];
-  /** Nodes that keep calling it, but that it cannot dial. Absent if there are none, and before protocol version 4. */
+  /**
+   * Nodes that keep calling this one, but that it cannot dial. Absent if there are none, and before protocol version 4.
+   */
   readonly undialable?: readonly string[];
-  /** Members that are missing from the file of a front that talks to it. Absent if there are none, or if brief. */
+  /** Members missing from the configuration of a load balancer that polls the node. Absent if none, or if brief. */
   readonly unlisted?: readonly UnlistedJson[];
-  /** Nodes that have called it and wait for admission. Absent if there are none, and before protocol version 4. */
+  /** Nodes that are waiting here for admission. Absent if there are none, and before protocol version 4. */
   readonly unadmitted?: readonly UnadmittedJson[];
-  /** Only for a stranger that inspects this node. */
+  /** Only for an untrusted node that inspects this node. */
   readonly domainReport?: DomainReport;
 };
 
@@ -339,7 +342,9 @@ export type LagFrom = {
   readonly throughputBytesPerSecond?: number | undefined;
 };
 
-/** Asks for sums over the registers, by which two nodes compare what they hold: see `nodes/storage/repair/audit-lanes.ts`. */
+/**
+ * Requests anti-entropy checksums of the registers, by lane (hash bucket): see `nodes/storage/repair/audit-lanes.ts`.
+ */
 export type AuditQuestion =
   /** The sums of all groups of lanes, unless the callee's total is `root`. With `isRoutine`, those from before a restart will do. */
   | { readonly kind: "groups"; readonly root: bigint; readonly isRoutine?: true }
@@ -380,9 +385,9 @@ export type ProbeAnswer = {
 export type ProbeFor = { readonly target: NodeId; readonly address: PeerAddress; readonly withinMs: number };
 
 export type MembersCompared = {
-  /** Digest, of 16 bytes, of everything that the caller knows about the members. */
+  /** A 16-byte hash of the caller's member list. */
   readonly digest: Uint8Array;
-  /** What the caller says about itself. */
+  /** The caller's own entry. */
   readonly news: readonly MemberNews[];
 };
 
@@ -396,7 +401,7 @@ export type PeerCalls = {
   /** Asks the callee to probe a third node; resolves with whether it was reached. */
   readonly probeFor: (request: ProbeFor, signal: AbortSignal) => Promise<boolean>;
   readonly tellMembers: (news: readonly MemberNews[], signal: AbortSignal) => Promise<void>;
-  /** Returns everything that the callee knows about the members, or `undefined` when the caller knows the same. */
+  /** Returns the callee's member list, or `undefined` when the caller's is the same. */
   readonly compareMembers: (
     compared: MembersCompared,
     signal: AbortSignal,
@@ -433,12 +438,12 @@ export type PeerCalls = {
   readonly edgeRecords: (request: EdgeRecordsRequest, signal: AbortSignal) => Promise<EdgeRecordsPage>;
   /** Resolves with `undefined` when the callee has left or rejoined, which may take minutes. Since protocol 3. */
   readonly depart: (request: DepartureRequest, signal: AbortSignal) => Promise<DepartureRefusal | undefined>;
-  /** A brief report lacks `lag` and `stateHash`, whose cost grows with the cluster. Before protocol 4 none is brief. */
+  /** A brief report omits `lag` and `stateHash`, whose cost grows with the cluster. Before protocol 4 none is brief. */
   readonly report: (signal: AbortSignal, detail?: "brief") => Promise<NodeReport>;
   readonly audit: (question: AuditQuestion, signal: AbortSignal) => Promise<AuditAnswer>;
   /**
    * Returns the differences in one lane. The callee reads its whole state for this, so call it only when the sums of
-   * the lane differ although both nodes hold the same ops. Registers that `known` has no room for come back too.
+   * the lane differ although both nodes hold the same ops. Registers that did not fit into `known` are returned too.
    */
   readonly auditLane: (lane: number, known: readonly bigint[], signal: AbortSignal) => AsyncIterable<LaneFrame>;
   /** Returns which of `digests` are durable at the callee, those of manifests included, and pins them for `pinMs`. */
@@ -449,29 +454,29 @@ export type PeerCalls = {
     pinMs?: number,
   ) => Promise<readonly BlobFound[]>;
   /**
-   * Asks the callee to keep and pin these blobs, because the caller gives up its own. The callee begins to hash those
-   * that it has, and to fetch those that it lacks. Returns the blobs that it has found valid; a later call shows how far
-   * it has come. Refused with `UNAVAILABLE` by a node that is leaving or fenced.
+   * Asks the callee to keep and pin these blobs, because the caller is about to drop its copies. The callee begins to
+   * hash those that it has, and to fetch the others. Returns the blobs that it has found valid; a later call shows its
+   * progress. Refused with `UNAVAILABLE` by a node that is leaving or fenced.
    */
   readonly keep: (digests: readonly Digest[], signal: AbortSignal, pinMs?: number) => Promise<readonly BlobFound[]>;
   /**
    * Returns the callee's version vector once the writes that it has begun are durable. Refused with `UNAVAILABLE` when
-   * garbage must not be collected on its word, or it knows a member that is not among `members`.
+   * garbage collection must not rely on this node, or it knows a member that is not among `members`.
    */
   readonly settle: (members: readonly NodeId[], signal: AbortSignal) => Promise<VersionVector>;
-  /** Resolves at once; the callee copies what it agrees with. Since protocol 3. */
+  /** Resolves at once; the callee copies the blobs that its policy places there. Since protocol 3. */
   readonly offer: (offers: readonly Offer[], signal: AbortSignal) => Promise<void>;
   /** Like `readBlob`, for an upload that was offered to the caller. Ends soon after its commit, perhaps incomplete. */
   readonly readUpload: (upload: UploadNumber, signal: AbortSignal, via?: PooledRead) => AsyncIterable<Uint8Array>;
   readonly collect: (action: GcAction, signal: AbortSignal) => Promise<GcReport>;
   readonly purge: (step: PurgeStep, signal: AbortSignal) => Promise<PurgeAnswer>;
   /**
-   * Makes the callee fetch what it lacks of the request. Resolves with true once all of it is durable there, and with
-   * false after about a second while the transfers go on. Refused when the callee may not or cannot store it.
+   * Makes the callee fetch the missing parts of the request. Resolves with true once all of it is durable there, and
+   * with false after about a second while the transfers continue. Refused when the callee may not or cannot store it.
    */
   readonly hold: (request: HoldRequest, signal: AbortSignal) => Promise<boolean>;
   /**
-   * Reads a blob or manifest from `offset` to its end, each chunk valid until the next is asked for. The bytes are not
+   * Reads a blob or manifest from `offset` to its end, each chunk valid until the next is requested. The bytes are not
    * verified: the caller must hash them.
    */
   readonly readBlob: (
@@ -486,7 +491,7 @@ export type PeerCalls = {
   readonly checkStore: (request: StoreCheckRequest, signal: AbortSignal) => Promise<StoreCheckPage>;
   /** Returns the node that is to fetch a blob from its upstream: the first that was proposed. Since protocol 3. */
   readonly chooseFetcher: (digest: Digest, proposed: NodeId, signal: AbortSignal) => Promise<NodeId>;
-  /** Asks an upstream that the caller cannot reach, and no further node. Since protocol 4. */
+  /** Relays a request to an upstream that the caller cannot reach. The callee never relays it on. Since protocol 4. */
   readonly askUpstream: (question: RelayedQuestion, signal: AbortSignal) => Promise<UpstreamAnswer>;
   /** Reserves the next slot of the bandwidth from the callee's region to `target`. Returns the ms until it begins. */
   readonly reserveBandwidth: (target: Region, signal: AbortSignal) => Promise<number>;

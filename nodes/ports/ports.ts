@@ -28,14 +28,14 @@ export type Ports = {
   readonly diskCache?: DiskCache | undefined;
   /** Lists the certificates in use; needed only with TLS. */
   readonly certificates?: (() => readonly CertificateJson[]) | undefined;
-  /** Calls `listener` if what a remote `blobStore` does on its own, such as connecting, fails or has failed. */
+  /** Calls `listener` if background work of a remote `blobStore`, such as connecting, fails or has failed. */
   readonly onBlobStoreFailed?: ((listener: () => void) => void) | undefined;
-  /** Says why clients refuse the registry's certificate at this time; `undefined` while they do not. */
+  /** Returns why clients reject the registry's certificate at this time; `undefined` while they do not. */
   readonly certificateProblem?: (() => string | undefined) | undefined;
   readonly kv: Kv;
-  /** Called once the node knows who it is; every call carries `ownInfo()`, of which only the origin may change. */
+  /** Called once the node knows its identity; every call carries `ownInfo()`, of which only the origin may change. */
   readonly peers: (ownInfo: () => NodeInfo) => Peers;
-  /** Without it, an isolated node stays green. */
+  /** Without this port, an isolated node keeps reporting itself as healthy. */
   readonly askRegistry?: AskRegistry | undefined;
   /** Needed only if webhooks are configured. */
   readonly sendWebhook?: SendWebhook | undefined;

@@ -1,10 +1,10 @@
 /**
- * Disk space that is allocated in advance, so that a node can finish what it has begun when others have filled the
- * disk.
+ * Disk space that is allocated in advance, so that a node can finish what it has begun when other programs have filled
+ * the disk.
  */
 export type Reserve = {
   /**
-   * Asks the file system for its space. The two functions below answer from memory, as of the last such call at least:
+   * Queries the file system's size and free space. The two functions below return cached values, at least this recent:
    * a synchronous call to a disk that hangs would stop the whole process. The disk monitor calls this every second.
    */
   readonly measure: () => Promise<void>;
@@ -13,13 +13,13 @@ export type Reserve = {
   /** Size of the file system; 0 if it has none to report. */
   readonly totalBytes: () => number;
   readonly heldBytes: () => number;
-  /** Whether all of it is held. */
+  /** Whether the entire reserve is allocated. */
   readonly isWhole: () => boolean;
   /** Frees the reserve, except for `partsKept`. The space can be written to when this resolves. */
   readonly release: (partsKept?: number) => Promise<void>;
   /**
    * Allocates the next missing part, of a few MiB, so that the disk is not busy with it for long.
-   * @throws {DiskFullError} when there is no room for it after all; {DurabilityError} when the disk fails.
+   * @throws {DiskFullError} when there is no space for it after all; {DurabilityError} when the disk fails.
    */
   readonly take: () => Promise<void>;
 };

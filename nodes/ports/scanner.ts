@@ -2,7 +2,7 @@ import type { ScanGap } from "../../shared/api/scans.ts";
 import type { Descriptor } from "../../shared/oci/descriptor.ts";
 import type { Digest } from "../../shared/oci/digest.ts";
 
-/** An image for one platform. It has no name, because repositories share what a scan writes. */
+/** An image for one platform. It has no name, because repositories share scan results. */
 export type ScannedImage = {
   readonly manifest: { readonly mediaType: string; readonly digest: Digest; readonly bytes: Uint8Array };
   readonly layers: readonly Pick<Descriptor, "digest" | "size">[];
@@ -10,7 +10,7 @@ export type ScannedImage = {
   readonly absentLayers: readonly string[];
   /** The config and the other layers. */
   readonly blobs: readonly Digest[];
-  /** Each chunk is valid until the next is asked for. */
+  /** Each chunk is valid until the next is requested. */
   readonly read: (blob: Digest) => AsyncIterable<Uint8Array>;
 };
 
@@ -28,7 +28,7 @@ export type ImageScan = SbomScan & {
 export type Scanner = {
   /** Updates the vulnerability database if that is due, and returns when it was built, in ms. */
   readonly refreshDatabase: (signal: AbortSignal) => Promise<number>;
-  /** Whether a scan was rejected for want of something that `refreshDatabase` will download. */
+  /** Whether a scan failed because it needs data that `refreshDatabase` will download. */
   readonly needsRefresh: () => boolean;
   readonly scanImage: (image: ScannedImage, signal: AbortSignal) => Promise<ImageScan>;
   readonly scanSbom: (sbom: Uint8Array, signal: AbortSignal) => Promise<SbomScan>;

@@ -12,7 +12,7 @@ export type StagingName = string;
  */
 export type Staging = {
   readonly name: StagingName;
-  /** Number of bytes appended so far, all of which `read` can give. */
+  /** Number of bytes appended so far, all of which `read` can return. */
   readonly size: () => number;
   /**
    * Appends `bytes`; calls resolve in order. The caller may then reuse `bytes`, although they may not be written yet:
@@ -28,7 +28,7 @@ export type Staging = {
   readonly digest: (algorithm: DigestAlgorithm) => Promise<Digest>;
   /**
    * Reads `span`, all of which must have been written, in chunks of at most `BLOB_READ_CHUNK_BYTES`. A chunk is only
-   * valid until the next is asked for.
+   * valid until the next is requested.
    */
   readonly read: (span: ByteSpan) => AsyncIterable<Uint8Array>;
   /**
@@ -39,8 +39,8 @@ export type Staging = {
   /** Moves the bytes into the blob store of the same disk, and ends the staging. It is that store's `put`. */
   readonly commit: (digest: Digest) => Promise<void>;
   /**
-   * Ends the staging and frees its space. If it rejects, the staging has ended all the same, and its bytes may be left
-   * for a later `resume`. Does nothing after `commit` or `discard`.
+   * Ends the staging and frees its space. If it rejects, the staging has ended anyway, and its bytes may be left for a
+   * later `resume`. Does nothing after `commit` or `discard`.
    */
   readonly discard: () => Promise<void>;
   /** Closes the staging but keeps the bytes, for a later `resume`. */
@@ -57,7 +57,7 @@ export type StagingArea = {
    * name.
    */
   readonly resume: (name: StagingName) => Promise<Staging | undefined>;
-  /** Gives closed bytes another name, and replaces closed ones that have it. Not synced. */
+  /** Renames a closed staging, replacing any closed one called `to`. Not synced. */
   readonly rename: (from: StagingName, to: StagingName) => Promise<void>;
   /** Lists what was staged and neither committed nor discarded, in name order. */
   readonly staged: () => Promise<readonly StagedEntry[]>;

@@ -7,12 +7,12 @@ export type LogFields = { readonly [name: string]: unknown };
 
 export type Labels = { readonly [label: string]: string };
 
-/** What a node tells about itself. Nothing here can fail or wait. */
+/** Logs and metrics. No call can fail or block. */
 export type Telemetry = {
-  /** `event` is a fixed sentence; what varies goes into `fields`, which are asked for only when the line is written. */
+  /** `event` is a fixed sentence; what varies goes into `fields`, which are evaluated only when the line is written. */
   readonly log: (level: LogLevel, event: string, fields?: LogFields | (() => LogFields)) => void;
   readonly count: (metric: CounterName, labels: Labels, amount?: number) => void;
-  /** `undefined` when there is nothing to tell any more of what the labels name. */
+  /** `undefined` removes the series with these labels. */
   readonly set: (metric: GaugeName, labels: Labels, value: number | undefined) => void;
   readonly observe: (metric: HistogramName, labels: Labels, value: number) => void;
 };

@@ -13,8 +13,8 @@ export type Timers = {
    */
   readonly sleep: (delayMs: number, signal?: AbortSignal) => Promise<void>;
   /**
-   * For each step of a loop whose length somebody else decides: an `await` alone does not yield to the event loop while
-   * all that the loop needs is in memory. Returns a promise of the next turn once the present one has taken long.
+   * Call in each step of a loop of unbounded length: an `await` alone does not yield to the event loop while all data
+   * is in memory. Returns a promise for the next event-loop turn once the current one has run for too long.
    */
   readonly yieldIfDue: () => Promise<void> | undefined;
 };

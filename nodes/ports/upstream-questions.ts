@@ -1,4 +1,4 @@
-/** What a node asks an upstream besides the bytes of blobs, in a form that a peer can ask in its place. */
+/** Requests to an upstream registry, other than blob reads, in a form that a peer can make on this node's behalf. */
 import type { UpstreamError } from "../../shared/cluster/upstream-error.ts";
 import type { JsonObject } from "../../shared/encoding/json.ts";
 import type { Digest } from "../../shared/oci/digest.ts";
@@ -12,10 +12,10 @@ export type UpstreamQuestion =
   | { readonly method: "catalog" }
   | { readonly method: "referrers"; readonly subject: Digest; readonly isFollowing?: boolean };
 
-/** `repo` has its prefix, and for `catalog` stands only for that. The callee only compares `url` with that of its own policy. */
+/** `repo` includes the upstream's prefix; `catalog` uses only that. The callee only compares `url` with its policy. */
 export type RelayedQuestion = UpstreamQuestion & { readonly repo: RepositoryName; readonly url: string };
 
-/** Has the field of the method, or `failure`, or none if the upstream has no such thing. */
+/** Has the field for the request's method, or `failure`, or no field if the upstream answered "not found". */
 export type UpstreamAnswer = {
   readonly digest?: Digest | undefined;
   readonly manifest?: UpstreamManifest | undefined;

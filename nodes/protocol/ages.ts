@@ -1,22 +1,23 @@
 /**
- * Decides whether something has reached an age, for everything that deletes or gives up by age.
+ * Decides whether a timestamp has reached an age, for everything that deletes or expires by age.
  *
- * Things are stamped by wall clocks, and a wall clock that jumps ahead makes all of them look old. A *jump* is any time
- * that the wall clock has gained on the node's running time. So downtime is one too: a node that starts cannot tell a
- * week without power from a clock that is a week wrong, and neither can a cluster whose clocks share one source.
+ * A wall clock that jumps ahead makes every timestamp look old. A *jump* is any time that the wall clock has gained on
+ * the node's running time. That includes downtime: a starting node cannot distinguish a week without power from a clock
+ * that is a week wrong, and neither can a cluster whose clocks share one source.
  *
- * A jump does not count towards an age while it is *doubted*. Putting the clock back undoes it. The doubt ends when the
- * node has run on for a seventh of the jump, since a larger jump is less likely to be right and does more harm: a week
- * takes a day, a year takes 52 days. For a shorter age it ends once the node has run for that age, because all that was
- * stamped before the jump really is that old by then. So what is stamped after a jump goes on time.
+ * A new jump is on *probation*, and does not count towards any age. Setting the clock back undoes it. Probation lasts a
+ * seventh of the jump in running time, since a larger jump is less likely to be right and does more harm: a week takes
+ * a day, a year 52 days. For a shorter age it ends once the node has run for that age, because every timestamp from
+ * before the jump really is that old by then. So timestamps from after a jump expire on time.
  *
- * Running time alone would need no doubt, but stamps travel between nodes, and their running times have nothing in common.
+ * Running time alone would need no probation, but timestamps are replicated, and the running times of different nodes
+ * are unrelated.
  */
 
 const HOUR_MS = 60 * 60 * 1000;
 const JUMP_PER_DOUBT = 7;
 const DOUBT_MS_MIN = HOUR_MS;
-/** A new data directory has no earlier reading, so it doubts all of its clock. */
+/** A new data directory has no earlier clock reading, so its whole first reading counts as a jump. */
 const FIRST_DOUBT_MS = 24 * HOUR_MS;
 const JUMPS_MAX = 32;
 /** Smaller jumps are everyday restarts. */
@@ -32,7 +33,7 @@ export type Jump = {
 
 export type Reading = { readonly wallMs: number; readonly runningMs: number };
 
-/** Returns the jumps that are doubted after the wall clock has gained `byMs`, or lost as much. Oldest first. */
+/** Returns the jumps on probation, oldest first, after the wall clock has gained `byMs`, which may be negative. */
 export function jumpsAfter(before: readonly Jump[], byMs: number, { wallMs, runningMs }: Reading): readonly Jump[] {
   // The running time starts over if its row is damaged.
   const jumps = before
@@ -56,7 +57,7 @@ function doubtMs({ fromMs, byMs }: Jump): number {
 /** Ages at one moment. All times are Unix times. */
 export class Ages {
   readonly nowMs: number;
-  /** The doubted jumps, with the time since each. */
+  /** The jumps on probation, with the running time since each. */
   readonly #jumps: readonly (Jump & { readonly agoMs: number })[];
 
   constructor({ wallMs, runningMs }: Reading, jumps: readonly Jump[]) {
@@ -66,7 +67,7 @@ export class Ages {
       .filter((jump) => jump.agoMs < doubtMs(jump));
   }
 
-  /** Returns the latest stamp that has the age. It may be negative. */
+  /** Returns the latest timestamp that is at least `ageMs` old. It may be negative. */
   cutoffMs(ageMs: number): number {
     return this.#jumps.reduce((atMs, { byMs, agoMs }) => (agoMs < ageMs ? atMs - byMs : atMs), this.nowMs - ageMs);
   }
@@ -75,7 +76,7 @@ export class Ages {
     return stampMs <= this.cutoffMs(ageMs);
   }
 
-  /** Returns when the stamp has the age if the node goes on running; not after now if it has. */
+  /** Returns when the timestamp will be `ageMs` old if the node keeps running; at most now if it already is. */
   dueMs(stampMs: number, ageMs: number): number {
     const doubts = this.#jumps.flatMap((jump) =>
       jump.agoMs < ageMs ? { byMs: jump.byMs, endMs: this.nowMs + Math.min(ageMs, doubtMs(jump)) - jump.agoMs } : [],
@@ -89,13 +90,13 @@ export class Ages {
     return dueMs;
   }
 
-  /** Moves one of this node's stamps past its later jumps, for a node that does not know of them. 0 stays 0. */
+  /** Adds this node's later jumps to one of its timestamps, for a peer that does not know of them. 0 stays 0. */
   forPeerMs(stampMs: number): number {
     const byMs = this.#notable().reduce((sum, jump) => (stampMs <= jump.fromMs ? sum + jump.byMs : sum), 0);
     return stampMs === 0 || byMs === 0 ? stampMs : Math.max(stampMs, Math.min(this.nowMs, stampMs + byMs));
   }
 
-  /** The sum of the jumps that an operator should hear of, and when the last doubt ends. */
+  /** The sum of the jumps that are large enough to report to an operator, and when the last probation ends. */
   get doubted(): { readonly byMs: number; readonly untilMs: number } | undefined {
     const jumps = this.#notable();
     if (jumps.length === 0) return undefined;

@@ -1,18 +1,18 @@
 /**
- * Decides when two nodes hold different registers without a reason.
+ * Anti-entropy: detects registers that differ between two nodes although replication lag cannot explain it. Registers
+ * are hashed into *lanes* (buckets), and nodes compare one checksum per lane.
  *
  * A node's registers follow from the ops that its version vector covers, so two nodes with equal vectors must hold the
- * same registers. But vectors are hardly ever equal while people push, because something is always on its way, and
- * waiting for a quiet moment would leave a busy cluster unaudited. So a difference is looked at twice. Say the sums of
- * a lane differ between A and B. Later both sums are unchanged, A holds everything that B held the first time, and B
- * everything that A held. Whatever one of them lacked then has arrived since and has changed no register of the lane,
- * so it did not cause the difference. What remains is a bug or damage: the registers are exchanged to repair it, and an
- * alarm is raised.
+ * same registers. But vectors are hardly ever equal while clients push, and waiting for a quiet moment would leave a
+ * busy cluster unchecked. So a difference is observed twice. Say the sums of a lane differ between A and B. Later both
+ * sums are unchanged, A holds everything that B held the first time, and B everything that A held. Every op that was in
+ * flight has arrived since and has changed no register of the lane, so it did not cause the difference. What remains is
+ * a bug or damage: the registers are exchanged to repair it, and an alarm is raised.
  *
  * To rule out false alarms, the same difference must be seen `AUDIT_OBSERVATIONS` times.
  *
- * A repair merges what the other node has, which can lose nothing. The other node fetches what it lacks in its own
- * audit.
+ * A repair merges what the other node has, which can lose nothing. The other node fetches what it is missing in its own
+ * round.
  *
  * Source: anti-entropy of Demers et al., "Epidemic Algorithms for Replicated Database Maintenance" (1987).
  */
@@ -22,11 +22,11 @@ import { unreachable } from "../../shared/invariant.ts";
 import { AUDIT_PERIOD_MS } from "../../shared/limits.ts";
 import type { Machine } from "./machine.ts";
 
-/** How soon a difference is looked at again: the missing op may be on its way. */
+/** Delay before a difference is checked again: the missing op may be in flight. */
 export const AUDIT_RECHECK_MS = 5_000;
 /** Comparisons in a row that must find the same difference before it is repaired. */
 const AUDIT_OBSERVATIONS = 3;
-/** Comparisons with one peer while the differences keep changing; after that they are left to the next audit. */
+/** Comparisons with one peer while the differences keep changing; after that they are left to the next round. */
 export const AUDIT_RECHECKS_MAX = 12;
 
 export type PeerKey = string;
@@ -40,7 +40,7 @@ export type Observation = {
 
 export type LaneSums = { readonly own: bigint; readonly peer: bigint };
 
-/** Returns the lanes of `before` whose difference is not explained by ops that were on their way at that time. */
+/** Returns the lanes of `before` whose difference is not explained by ops that were in flight at that time. */
 export function unexplained(before: Observation, now: Observation): readonly number[] {
   return hasArrived(before, now) ? unchanged(before, now) : [];
 }
@@ -57,7 +57,7 @@ function unchanged(before: Observation, now: Observation): readonly number[] {
   });
 }
 
-/** `nowMs` is of one monotonic clock. */
+/** `nowMs` is from one monotonic clock. */
 export type AuditInput = { readonly nowMs: number } & (
   | {
       readonly kind: "woke";
@@ -76,12 +76,12 @@ export type AuditEffect =
   | { readonly kind: "compare"; readonly peer: PeerKey }
   /** Merge what the peer has in these lanes, and raise the alarm. */
   | { readonly kind: "repair"; readonly peer: PeerKey; readonly lanes: readonly number[] }
-  /** Give `woke` at that time. Replaces an earlier `wake`. */
+  /** Feed `woke` to the machine at that time. Replaces an earlier `wake`. */
   | { readonly kind: "wake"; readonly atMs: number };
 
 type Suspicion = {
   readonly peer: PeerKey;
-  /** First look at the difference, reduced to the lanes that have differed in the same way ever since. */
+  /** First observation of the difference, reduced to the lanes that have differed in the same way ever since. */
   readonly first: Observation;
   readonly observations: number;
   readonly looks: number;
@@ -93,7 +93,7 @@ export class Audit implements Machine<AuditInput, AuditEffect> {
   #asked: PeerKey | undefined;
   #suspicion: Suspicion | undefined;
 
-  /** Audits a peer every `periodMs`. A difference is looked at again sooner, after `AUDIT_RECHECK_MS`. */
+  /** Compares with one peer every `periodMs`. A difference is checked again sooner, after `AUDIT_RECHECK_MS`. */
   constructor(periodMs = AUDIT_PERIOD_MS) {
     this.#periodMs = periodMs;
     this.#recheckMs = Math.min(AUDIT_RECHECK_MS, periodMs);
@@ -144,7 +144,7 @@ export class Audit implements Machine<AuditInput, AuditEffect> {
     return [{ kind: "wake", atMs: nowMs + this.#recheckMs }];
   }
 
-  /** Waits for the next audit, with a peer drawn at random. */
+  /** Schedules the next round, which picks a peer at random. */
   #rest(nowMs: number): readonly AuditEffect[] {
     this.#suspicion = undefined;
     return [{ kind: "wake", atMs: nowMs + this.#periodMs }];

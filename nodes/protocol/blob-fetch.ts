@@ -1,25 +1,25 @@
 /**
- * Decides from which nodes to read a blob that is not here, and what to do with the bytes that arrive.
+ * Decides from which nodes to read a blob that is missing locally, and what to do with the bytes that arrive.
  *
- * The bytes of a digest are the same on every node, so a copy may be put together from several holders: when one breaks
- * off, the next goes on at the same offset. The price is that a wrong copy may not show who sent the wrong bytes,
- * because only the whole blob has a digest. If a wrong copy came from one sender, that sender is proven bad and is
- * excluded. If it came from several, nobody is excluded, but from then on a copy must come whole from one holder, so
- * that the next wrong one names its culprit. Either way every byte of a wrong copy is dropped.
+ * The bytes of a digest are the same on every node, so a copy may be assembled from several holders: when one fails,
+ * the next resumes at the same offset. The price is that a wrong copy may not show who sent the wrong bytes, because
+ * only the whole blob has a digest. If a wrong copy came from one sender, that sender is proven bad and is excluded. If
+ * it came from several, nobody is excluded, but from then on a copy must come entirely from one holder, so that the
+ * next wrong one identifies its sender. Either way every byte of a wrong copy is dropped.
  *
- * A holder checks its own copy only when it sends it whole. So a wrong copy that came in pieces is read once more, in
- * one stream, before its sender is excluded: a holder that learns of its corrupt copy replaces it.
+ * A holder checks its own copy only when it sends all of it. So a wrong copy that came in parallel ranges is read once
+ * more, in one stream, before its sender is excluded: a holder that learns of its corrupt copy replaces it.
  *
  * The rejected alternative, trusting the majority of holders byte by byte, reads everything three times.
  *
- * Why it ends: holders are tried in rounds. A round begins by asking who holds the blob, and tries each holder once.
- * The number of rounds is limited, and starts anew only when the copy has grown longer than any earlier one. Exclusions
- * are permanent, and copies from several senders are allowed only until the first wrong one. A read that this node
- * interrupts itself blames nobody and counts as no round; that happens when priorities change, and a few times for a
- * faster holder.
+ * Termination: holders are tried in rounds. A round begins by asking who holds the blob, and tries each holder once.
+ * The number of rounds is limited, and starts again only when the copy has grown longer than any earlier one.
+ * Exclusions are permanent, and copies from several senders are allowed only until the first wrong one. A read that
+ * this node interrupts itself blames nobody and counts as no round; that happens when priorities change, and a few
+ * times for a faster holder.
  *
- * When no holder is left to try, the driver may have *fallbacks*: ways to an upstream. It gives one at a time, which is
- * judged like a holder but forgotten when it breaks off. The driver limits their number.
+ * When no holder is left to try, the driver may have *fallbacks*: routes to an upstream registry. It supplies one at a
+ * time, which is treated like a holder but forgotten when it fails. The driver limits their number.
  */
 
 import { backoffMs } from "../../shared/backoff.ts";
@@ -33,12 +33,12 @@ import {
 import { fasterHolder } from "./faster-holder.ts";
 import type { Machine } from "./machine.ts";
 
-/** How long a holder may take to send a chunk before it is left for another. */
+/** How long a holder may take to send a chunk before the transfer switches to another. */
 export const BLOB_FETCH_STALL_MS = 10_000;
-/** New bytes that count as progress: a holder that breaks off after each byte must not keep a reader for ever. */
+/** New bytes that count as progress: a holder that disconnects after each byte must not be retried for ever. */
 export const BLOB_FETCH_PROGRESS_BYTES = 1024 * 1024;
 
-/** Changes to a faster holder in one transfer. Each drops the bytes that are in flight. */
+/** Maximum number of switches to a faster holder in one transfer. Each drops the bytes that are in flight. */
 const SWITCHES_MAX = 4;
 
 /** The name of a node, or the one that the driver has given to a fallback. */
@@ -47,7 +47,7 @@ type HolderName = string;
 /** A node that says it holds the blob. */
 export type Holder = {
   readonly node: HolderName;
-  /** Whether it is in this node's own region, from which bytes cost nothing. */
+  /** Whether the holder is in this node's region, so that reading from it causes no WAN traffic. */
   readonly isNear: boolean;
   /** Size of the blob in bytes, as this holder announces it. */
   readonly size: number;
@@ -57,7 +57,7 @@ export type Holder = {
 };
 
 /**
- * `nowMs` is of one monotonic clock. `read` is the number in the effect `read`; inputs about an earlier read are
+ * `nowMs` is from one monotonic clock. `read` is the number in the effect `read`; inputs about an earlier read are
  * ignored.
  */
 export type BlobFetchInput = { readonly nowMs: number } & (
@@ -69,7 +69,7 @@ export type BlobFetchInput = { readonly nowMs: number } & (
    */
   | { readonly kind: "searched"; readonly peersLeft: number; readonly mayFallBack?: boolean }
   | { readonly kind: "fallback"; readonly holder: Holder | undefined }
-  /** The holder has been asked for more bytes, and owes them after `graceMs`, or at once. */
+  /** The driver is waiting for more bytes. The stall timeout starts after `graceMs`, or at once. */
   | { readonly kind: "asked"; readonly read: number; readonly graceMs?: number; readonly isSplit?: boolean }
   /** The current speed of each holder that could take over, and of the one that is read from. */
   | {
@@ -77,7 +77,7 @@ export type BlobFetchInput = { readonly nowMs: number } & (
       readonly read: number;
       readonly bytesPerMs: ReadonlyMap<HolderName, number | undefined>;
     }
-  /** An earlier transfer left the first `bytes`. Given before anything is received. */
+  /** An earlier transfer left the first `bytes`. Comes before anything is received. */
   | { readonly kind: "resumed"; readonly bytes: number }
   | { readonly kind: "received"; readonly read: number; readonly bytes: number }
   /** The holder says that it has sent everything. */
@@ -108,11 +108,13 @@ export type BlobFetchEffect =
     }
   /** Append what was just received. */
   | { readonly kind: "keep" }
-  /** End the read that is under way. */
+  /** Cancel the current read. */
   | { readonly kind: "leave" }
   /** Drop every byte that was kept. A reader that was given any of them must end with an error. */
   | { readonly kind: "restart" }
-  /** `isSplit`: some of the wrong copy came in pieces, so the blob is to be read in one stream until the next verdict. */
+  /**
+   * Report the senders. `isSplit`: the copy was partly read in parallel ranges, so the next one must use one stream.
+   */
   | { readonly kind: "blame"; readonly nodes: readonly HolderName[]; readonly fault: Fault; readonly isSplit?: true }
   /** All bytes are kept: compare the digest, and store them if they are right; `finished` follows. */
   | { readonly kind: "finish" }
@@ -120,7 +122,7 @@ export type BlobFetchEffect =
   | { readonly kind: "done" }
   /** The last effect. `absent`: no peer that answered holds the blob. `wrong`: every holder sent wrong bytes. */
   | { readonly kind: "give-up"; readonly reason: "absent" | "unreachable" | "wrong" }
-  /** Give `woke` at that time or later. Replaces an earlier `wake`. */
+  /** Feed `woke` to the machine at that time or later. Replaces an earlier `wake`. */
   | { readonly kind: "wake"; readonly atMs: number };
 
 type Phase =
@@ -131,9 +133,9 @@ type Phase =
       readonly kind: "reading";
       readonly read: number;
       readonly node: HolderName;
-      /** Time since which the holder owes bytes; `undefined` while this node is busy with the last ones. */
+      /** Since when this node has been waiting for bytes; `undefined` while it processes the previous ones. */
       readonly owesSinceMs: number | undefined;
-      /** Bytes sent since the last full `RPC_BLOB_CHUNK_BYTES`, and the total time for which the holder owed them. */
+      /** Bytes sent since the last full `RPC_BLOB_CHUNK_BYTES`, and the total time spent waiting for them. */
       readonly sentBytes: number;
       readonly owedMs: number;
     }
@@ -154,7 +156,7 @@ export class BlobFetch implements Machine<BlobFetchInput, BlobFetchEffect> {
   #wakesAtMs: number | undefined;
 
   readonly #holders = new Map<HolderName, Holder>();
-  /** Holders that broke off or stalled since the last progress. One that is found again is removed. */
+  /** Holders that failed or stalled since the last progress. One that is found again is removed. */
   readonly #tried = new Set<HolderName>();
   readonly #excluded = new Set<HolderName>();
   /** Holders that took part in a wrong copy from several senders. */
@@ -169,7 +171,7 @@ export class BlobFetch implements Machine<BlobFetchInput, BlobFetchEffect> {
   #isMixingAllowed = true;
   /** The copy begins with bytes of unknown origin, so nobody is blamed if it is wrong. */
   #isResumed = false;
-  /** Whether some of the copy came in pieces. */
+  /** Whether part of the copy was read in parallel ranges. */
   #isSplit = false;
   #switchesLeft = SWITCHES_MAX;
 
@@ -333,11 +335,11 @@ export class BlobFetch implements Machine<BlobFetchInput, BlobFetchEffect> {
     const patienceMs = this.#hasOther(phase.node) ? BLOB_FETCH_STALL_MS - phase.owedMs : BLOB_FETCH_LAST_STALL_MS;
     const stalledAtMs = phase.owesSinceMs + patienceMs;
     if (nowMs >= stalledAtMs) return [{ kind: "leave" }, ...this.#reject(nowMs)];
-    // Looks again before the time is up, because another holder may be found meanwhile.
+    // Checks again before the timeout, because another holder may be found meanwhile.
     return this.#wakeBy(Math.min(stalledAtMs, nowMs + BLOB_FETCH_STALL_MS));
   }
 
-  /** Reports whether another holder could go on where `node` stopped. */
+  /** Reports whether another holder could resume where `node` stopped. */
   #hasOther(node: HolderName): boolean {
     return this.#untried().some((holder) => holder.node !== node && this.#fits(holder));
   }
@@ -346,7 +348,7 @@ export class BlobFetch implements Machine<BlobFetchInput, BlobFetchEffect> {
     return this.#phase.kind === "reading" && this.#phase.read === read;
   }
 
-  /** Leaves a holder that broke off or stalled, and keeps what it sent. */
+  /** Moves on from a holder that failed or stalled, and keeps the bytes that it sent. */
   #reject(nowMs: number): readonly BlobFetchEffect[] {
     if (this.#phase.kind === "reading") this.#tried.add(this.#phase.node);
     if (this.#fallback !== undefined && this.#tried.delete(this.#fallback)) this.#holders.delete(this.#fallback);
@@ -368,7 +370,7 @@ export class BlobFetch implements Machine<BlobFetchInput, BlobFetchEffect> {
     return [{ kind: "restart" }];
   }
 
-  /** Goes on with another holder, waits for the search to end, starts over, begins a new round, or gives up. */
+  /** Continues with another holder, waits for the search to end, starts over, begins a new round, or gives up. */
   #proceed(nowMs: number): readonly BlobFetchEffect[] {
     this.#phase = { kind: "seeking" };
     const untried = this.#untried();
@@ -440,5 +442,5 @@ export class BlobFetch implements Machine<BlobFetchInput, BlobFetchEffect> {
   }
 }
 
-/** Assumed round trip to a holder when it is unknown; longer than any honest one on this planet. */
+/** Assumed round trip to a holder when it is unknown; longer than any real one. */
 const ROUND_TRIP_MS_UNKNOWN = 1_000;

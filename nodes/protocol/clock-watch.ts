@@ -1,22 +1,22 @@
 /**
- * Decides whether this node's wall clock is right enough to stamp writes.
+ * Decides whether this node's wall clock is accurate enough to timestamp writes.
  *
  * A timestamp only ranks writes that did not see each other, so a wrong clock hides no write for ever. But a node whose
- * clock is ahead wins every conflict, and if it is far ahead the others park its changes. Each probe carries four
+ * clock is ahead wins every conflict, and if it is far ahead the others quarantine its changes. Each probe carries four
  * timestamps, as in NTP, and shows how far the peer's clock is from this one, give or take half the round trip. The
  * median over all nodes, with 0 for this one, counts as the right time: a minority of wrong clocks does not move it.
  * Two nodes have no median, and neither knows which of them is wrong.
  *
  * A sample is kept as the peer's wall clock minus this node's *monotonic* clock. So when this node's wall clock jumps
- * or is set right, the next round shows it without asking anybody. A sample also stays good for long, because monotonic
+ * or is corrected, the next round shows it without asking anybody. A sample also stays good for long, because monotonic
  * clocks drift by parts in a million. Of the last few samples, the one with the shortest round trip counts, unless a
- * later one contradicts it by more than both can be wrong: then the peer's clock was set, and only the samples since
+ * later one contradicts it by more than both error bounds: then the peer's clock was set, and only the samples since
  * then count.
  *
  * Refusing writes and accepting them again both take several rounds in a row. Otherwise a clock at the limit would
- * switch back and forth, and clients would retry in vain. A node that can compare with too few others keeps its last
- * decision. But if it refuses writes, it also uses the last two samples of nodes that are away. Otherwise it would go on
- * refusing until they are back, although its clock was set right meanwhile.
+ * flap, and clients would retry in vain. A node that can compare with too few others keeps its last decision. But if it
+ * refuses writes, it also uses the last two samples of nodes that are unreachable. Otherwise it would keep refusing
+ * until they are back, although its clock was corrected meanwhile.
  *
  * Sources: RFC 5905, section 10 (clock filter); CockroachDB, which stops a node at 80 % of the bound.
  */
@@ -40,10 +40,10 @@ export type ClockWatchInput =
       readonly wallMs: number;
       readonly nowMs: number;
     }
-  /** Given every second. */
+  /** The driver sends this every second. */
   | { readonly kind: "round"; readonly wallMs: number; readonly nowMs: number };
 
-/** `refuse` and `take` each hold until the other follows. `aheadMs` is how far this clock is ahead of the median. */
+/** Writes are refused from `refuse` until `take`. `aheadMs` is how far this clock is ahead of the median. */
 export type ClockWatchEffect =
   | { readonly kind: "warn"; readonly aheadMs: number }
   | { readonly kind: "refuse"; readonly why: "offset"; readonly aheadMs: number }
@@ -63,7 +63,7 @@ type Sample = {
   readonly atMs: number;
 };
 
-/** How far this clock is ahead of one that was asked at `atMs`. */
+/** How far this clock is ahead of a peer's that was sampled at `atMs`. */
 type Comparison = { readonly aheadMs: number; readonly atMs: number };
 
 export class ClockWatch implements Machine<ClockWatchInput, ClockWatchEffect> {
@@ -71,7 +71,7 @@ export class ClockWatch implements Machine<ClockWatchInput, ClockWatchEffect> {
   #isDead = false;
   #isRefusing = false;
   #isWarned = false;
-  /** Rounds in a row that contradict the decision in force. */
+  /** Consecutive rounds that contradict the current decision. */
   #rounds = 0;
 
   step(input: ClockWatchInput): readonly ClockWatchEffect[] {
@@ -102,7 +102,7 @@ export class ClockWatch implements Machine<ClockWatchInput, ClockWatchEffect> {
       this.#isDead = true;
       return isNews ? [{ kind: "refuse", why: "epoch" }] : [];
     }
-    // The clock was set. Whether it was set right is judged as for any other clock.
+    // The clock has now been set. The next rounds check its offset as usual.
     if (this.#isDead) {
       this.#isDead = false;
       this.#isRefusing = false;

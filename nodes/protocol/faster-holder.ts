@@ -1,10 +1,10 @@
-/** Decides when a transfer leaves a holder that sends, but slowly. */
+/** Decides when a blob transfer switches from a slow holder (a node that has the blob) to a faster one. */
 
-/** Assumed of a holder without a recent measurement, which would otherwise never get one. */
+/** Assumed speed of a holder without a recent measurement. Without it, that holder would never be tried. */
 const UNMEASURED_BYTES_PER_MS = 20_000;
-/** A holder of the own region is left for another region only below this speed: that costs a second copy over the WAN. */
+/** A transfer switches from the local region to another only below this speed: it costs a second copy over the WAN. */
 const NEAR_BYTES_PER_MS_MIN = 1_000;
-/** What a change costs, in handshakes, slow start and dropped bytes. */
+/** The cost of a switch: handshakes, slow start and dropped bytes. */
 const SWITCH = { ms: 1_000, roundTrips: 10 };
 const SPEEDUP_MIN = 2;
 

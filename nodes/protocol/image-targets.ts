@@ -1,4 +1,4 @@
-/** Where the policy wants an image. Each of its tags meets one rule, and the image gets the most that any of them asks. */
+/** Where the policy places an image. Each of its tags matches one rule, and the image gets the maximum of them. */
 import type { NodeId, Region } from "../../shared/cluster/identity.ts";
 import type { Digest } from "../../shared/oci/digest.ts";
 import type { RepositoryName, Tag } from "../../shared/oci/reference.ts";
@@ -18,7 +18,7 @@ export type ImageTargets = {
   readonly eager: readonly Region[];
   /** Regions that must have a copy. Dead ones count towards what is possible, so an outage does not lower it. */
   readonly minRegions: number;
-  /** For each allowed region, the nodes that keep each blob if it keeps the image. At most as many as it has. */
+  /** For each allowed region, the number of replicas of each blob if it stores the image. At most its node count. */
   readonly copies: ReadonlyMap<Region, number>;
   /** Live regions that keep the image: the eager ones, those where it was pushed, then the ring's up to `minRegions`. */
   readonly regions: readonly Region[];
@@ -36,7 +36,7 @@ export function targetsOf(policy: Policy, ring: Ring, image: PlacedImage): Image
   return targetsByRules(policy, ring, image, rulesOf(policy, image));
 }
 
-/** Returns the targets that an image will have whichever tag it gets, or none. */
+/** Returns the targets that an image will have with any tag, or without one. */
 export function certainTargetsOf(policy: Policy, ring: Ring, image: UntaggedImage): BlobTargets {
   const each = possibleRules(policy, image.repo).map((rule) => targetsByRules(policy, ring, image, [rule]));
   const regions = ring.regions.filter((region) => each.every((targets) => targets.regions.includes(region)));
@@ -63,7 +63,7 @@ export function targetsByRules(
   return { allowed, eager, minRegions, copies: copiesByRegion(ring, image.repo, rules, allowed), regions };
 }
 
-/** The regions take turns at the copies that are missing for `minRegions`. Dead nodes count, so an outage moves none. */
+/** If regions are fewer than `minRegions`, adds the missing copies round-robin. Dead nodes count, so none moves. */
 function copiesByRegion(
   ring: Ring,
   repo: RepositoryName,

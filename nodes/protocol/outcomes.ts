@@ -3,15 +3,16 @@
  *
  * An attempt that fails or is overdue proves nothing: its client may have left, or one blob may be damaged. It only
  * starts a *self-test*, in which the node performs the same operation for itself. The operation is failing from when a
- * self-test fails or stalls until one succeeds. So a node without trouble tests nothing, and one that has sent its
- * clients away still finds out when it works again.
+ * self-test fails or stalls until one succeeds. So a node without failures tests nothing, and one that has redirected
+ * its clients still finds out when it works again.
  *
  * Time is counted in ticks, not read from a clock. A blocked event loop or a suspended process misses its ticks, so
- * neither looks like a stall. Nor does a long queue that moves: a self-test makes progress whenever a call of the method
- * that it waits for succeeds, or an overdue one of the same disk or bucket. Calls that succeed at once do not count,
- * because they show that the test waits in no queue.
+ * neither looks like a stall. Nor does a long queue that moves: a self-test makes progress whenever a call of the
+ * method that it waits for succeeds, or an overdue one of the same disk or bucket. Calls that succeed at once do not
+ * count, because they show that the test waits in no queue.
  *
- * `begin` and `end` run for each call of a storage port, so they are methods without effects, not inputs of a `Machine`.
+ * `begin` and `end` run for each call of a storage port, so they are methods without effects, not inputs of a
+ * `Machine`.
  */
 import { CHECKED_OPERATIONS, type CheckedOperation } from "../../shared/cluster/checked-operations.ts";
 
@@ -20,19 +21,19 @@ export const TICK_MS = 1_000;
 const OVERDUE_TICKS = 2;
 /** A self-test has stalled after this long without progress. Together with the above, well below 10 s. */
 const STALLED_TICKS = 5;
-/** From the start of a self-test that succeeds to the next, which bounds what doubts can cost. */
+/** Minimum time from the start of a successful self-test to the next, which bounds their cost. */
 const PAUSE_TICKS = 2;
 
 export type Call = {
   readonly operation: CheckedOperation;
   readonly method: string;
-  /** Whether it goes to a bucket. */
+  /** Whether the call goes to an object store. */
   readonly isRemote: boolean;
 };
 
 export type SelfTest = {
   readonly operation: CheckedOperation;
-  /** Its own calls that have not ended, the oldest first. */
+  /** The storage calls of the self-test that are still pending, oldest first. */
   readonly calls: Attempt[];
   progressTick: number;
 };

@@ -28,7 +28,7 @@ export class Ring {
   /** Equal for two rings that give the same answers. */
   readonly fingerprint: string;
   /**
-   * False while a member of an older release would choose other replicas. Each node fetches only what it takes for its
+   * False while a member of an older release would choose other replicas. Each node fetches only what it considers its
    * own share, so two that disagree could each leave a copy to the other.
    */
   readonly isSpreading: boolean;
@@ -86,7 +86,7 @@ export class Ring {
 
   /**
    * Returns the live nodes of the region, in the order in which they keep copies of the blob: the first of each zone on
-   * the ring, then the others. So zones move only a copy that would share one.
+   * the ring, then the others. So zone labels move a copy only if it would share a zone with another.
    */
   nodesFor(region: Region, digest: Digest): readonly NodeId[] {
     const ring = this.#nodeRings.getOrInsertComputed(region, () => ringOf(weightsOf(this.#members.get(region) ?? [])));
@@ -108,7 +108,7 @@ export type OwnerKey =
   /** The first replica in a region, which has the bytes or needs them anyway. */
   | { readonly kind: "digest"; readonly ring: Ring; readonly region: Region; readonly digest: Digest }
   | { readonly kind: "repository"; readonly ring: Ring; readonly repo: RepositoryName }
-  /** By rendezvous hashing, with those ahead whose region took the push and so has the layers. */
+  /** By rendezvous hashing, preferring nodes whose region received the push and so has the layers. */
   | { readonly kind: "scan"; readonly digest: Digest; readonly pushedIn: string }
   /** The first by name. */
   | { readonly kind: "singleton" };

@@ -1,18 +1,18 @@
 /**
  * Decides how many connections a pool uses.
  *
- * A thin link and a wide one with packet loss look alike to one connection, so only a trial can tell whether more of them
- * help: the pool changes its size, and goes back unless the throughput justifies the change. Doubling would take longer
- * than most pulls, so on a link with a large bandwidth-delay product a trial goes to the maximum at once.
+ * A slow link and a fast one with packet loss look alike to one connection, so only a trial can tell whether more of
+ * them help: the pool changes its size, and goes back unless the throughput justifies the change. Doubling would take
+ * longer than most pulls, so on a link with a large bandwidth-delay product a trial goes to the maximum at once.
  */
 import { backoffMs } from "../../shared/backoff.ts";
 import { upperMedianOf } from "../../shared/collections/median.ts";
 
-/** With two, a piece that lags has somewhere else to go. */
+/** With two connections, a range that is slow on one can be retried on the other. */
 export const CONNECTIONS_MIN = 2;
-/** Their median counts, because a retransmission makes one sample too low and the next too high. */
+/** The median of these samples is used, because a retransmission makes one too low and the next too high. */
 const SAMPLES_KEPT = 5;
-/** Samples after the first few, which go to handshakes and slow start. A large congestion window takes longer to grow. */
+/** Length of a trial, not counting handshakes and slow start. A large congestion window takes longer to grow. */
 const TRIAL_SAMPLES = { ordinary: 4, longFat: 16 };
 /** A trial of fewer connections costs throughput if it fails, so only long transfers make one. */
 const SAMPLES_BEFORE_SHRINKING = 75;
@@ -20,20 +20,20 @@ const SAMPLES_BEFORE_SHRINKING = 75;
 const GAIN_MIN = 1.15;
 /** A throughput that is outside these multiples of the last trial's means that the link has changed. */
 const UNCHANGED = { min: 0.8, max: 1.6 };
-/** After a fall by this factor the pool starts over: its connections would only crowd the link, and trials take long. */
+/** If throughput falls by this factor, the pool resets: its connections would congest the link, and trials are slow. */
 const COLLAPSE_FACTOR = 12;
 const LONG_FAT = { bytesPerMs: 2_000, bytesPerRoundTrip: 256 * 1024 };
 const TRIAL_BACKOFF = { firstMs: 15_000, maxMs: 300_000 };
 
-/** About two round trips in which the pool had more to fetch than it had asked for. */
+/** Throughput over about two round trips during which the pool was saturated. */
 export type PoolSample = {
   readonly nowMs: number;
   readonly roundTripMs: number;
-  /** By the number of the connection. */
+  /** Indexed by connection number. */
   readonly bytesPerMs: readonly number[];
 };
 
-/** `size` and `bytesPerMs` are from before the trial. It goes on over several transfers if they are short. */
+/** `size` and `bytesPerMs` are from before the trial. A trial spans several transfers if they are short. */
 type Trial = {
   readonly size: number;
   bytesPerMs: number;
@@ -93,7 +93,7 @@ export class PoolSize {
 
   #judge(trial: Trial, { nowMs, bytesPerMs }: PoolSample, median: number): void {
     const hasGrown = this.#size > trial.size;
-    // The old connections may have been in slow start. What they gain is no merit of the new ones.
+    // The old connections may have been in slow start. Their gain must not be credited to the new ones.
     const ofOld = sum(bytesPerMs.slice(0, trial.size));
     // A single sample may be the burst after a retransmission.
     if (hasGrown) trial.bytesPerMs = Math.max(trial.bytesPerMs, Math.min(ofOld, trial.lastOfOld));
@@ -111,7 +111,7 @@ export class PoolSize {
     if (hasGrown) this.#failedTrials = isKept ? 0 : this.#failedTrials + 1;
     this.#growsAtMs = hasGrown && isKept ? nowMs : nowMs + backoffMs(TRIAL_BACKOFF, Math.max(1, this.#failedTrials));
     if (!isKept) this.#resize(trial.size);
-    // Against the first throughput, or small losses would add up.
+    // Compares with the throughput before the first shrink, or small losses would add up.
     else if (!hasGrown) this.#shrink(trial.bytesPerMs);
   }
 

@@ -1,7 +1,8 @@
 /**
- * Decides what retention deletes from one repository. Tags go by the keep rules. A manifest stays while a tag reaches
- * it, directly or through its *parents*: the indexes that list it, and the image that it signs or describes. Otherwise
- * it goes once it and all its parents have been untagged for long enough, by the longest rule of the tags that they had.
+ * Decides what retention deletes from one repository. Tags expire by the keep rules. A manifest stays while a tag
+ * reaches it, directly or through its *parents*: the indexes that list it, and the image that it signs or describes.
+ * Otherwise it is deleted once it and all its parents have been untagged for long enough, by the longest rule of the
+ * tags that they had.
  */
 
 import type { Hlc } from "../../shared/crdt/hlc.ts";
@@ -19,7 +20,7 @@ import type { Ages } from "./ages.ts";
 
 export type TagFacts = {
   readonly tag: Tag;
-  /** The version that the tag shows. */
+  /** Identifies the write that is the tag's current value. */
   readonly dot: Dot;
   readonly hlc: Hlc;
   readonly digest: Digest;
@@ -42,21 +43,21 @@ export type ManifestFacts = {
 
 export type RepositoryFacts = {
   readonly repo: RepositoryName;
-  /** Without tags in conflict, and without those that attach a signature to its image. */
+  /** Excludes tags in conflict, and tags that attach a signature to its image. */
   readonly tags: readonly TagFacts[];
   readonly manifests: ReadonlyMap<Digest, ManifestFacts>;
-  /** Tags whose histories may lack moves, and until when. */
+  /** Tags whose histories may be incomplete, and until when. */
   readonly gaps: { readonly tags: readonly Tag[]; readonly untilMs: number };
 };
 
 export type PullFacts = {
   /** Unix times of the last pulls. */
   readonly pulledMs: ReadonlyMap<Tag | Digest, number>;
-  /** Unix times at which a client that may have been pushing found it by HEAD, and so sent nothing. */
+  /** Unix times at which a client that may have been pushing found the image by HEAD, and so sent nothing. */
   readonly pushedMs: ReadonlyMap<Tag | Digest, number>;
   /** Unix times at which `meridian wait` last asked for a digest. That keeps it and its tags for `WAIT_LEASE_MS`. */
   readonly waitedMs: ReadonlyMap<Tag | Digest, number>;
-  /** Anything may have been pulled until then. */
+  /** Pull records before this time may be lost, so anything may have been pulled until then. */
   readonly completeSinceMs: number;
 };
 
@@ -67,7 +68,7 @@ export const NO_PULLS: PullFacts = {
   completeSinceMs: 0,
 };
 
-/** Of several rules: the one with the longest `untagged`, and the longest `keepPulledFor`, or 0. */
+/** Combines several rules: the one with the longest `untagged`, and the longest `keepPulledFor`, or 0. */
 type Terms = { readonly rule: RetentionRule; readonly pulledForMs: number };
 
 export type Expired = {
@@ -78,7 +79,7 @@ export type Expired = {
   | (TagFacts & { readonly kind: "tag" })
   | (Pick<ManifestFacts, "hlc" | "parents" | "formerTags"> & {
       readonly kind: "manifest";
-      /** It goes a round after its tags, so that a client that has just pulled one of them still gets the layers. */
+      /** Deleted one round after its tags, so that a client that has just pulled one still gets the layers. */
       readonly followsTags?: boolean;
     })
 );
@@ -103,7 +104,7 @@ export function decideRetention(
       ((pulls.completeSinceMs > 0 && !ages.hasAge(pulls.completeSinceMs, forMs)) ||
         usedWithin.getOrInsertComputed(forMs, () => usedSince(facts, pulls, ages.cutoffMs(forMs))).has(name)));
 
-  // A noted push keeps its own tag and displaces no other: a tool that only looks up old tags must not expire new ones.
+  // A push inferred from a HEAD keeps its own tag and displaces no other: looking up old tags must not expire new ones.
   const renewed = withNotedPushes(facts, pulls);
   const stillExpired = renewed === facts ? undefined : new Set(expiredTags(policy, renewed, ages).map(nameOf));
   const expired = expiredTags(policy, facts, ages).filter(
@@ -151,10 +152,10 @@ export function nextExpiryMs(
   ].reduce((first, atMs) => (atMs > ages.nowMs ? Math.min(first, atMs) : first), Number.POSITIVE_INFINITY);
 }
 
-/** Returns the facts as they would be if the clients had sent those pushes. */
+/** Returns the facts as if clients had sent the pushes that they skipped after a HEAD. */
 function withNotedPushes(facts: RepositoryFacts, { pushedMs }: PullFacts): RepositoryFacts {
   if (pushedMs.size === 0) return facts;
-  // A note counts as later than the writes of its millisecond.
+  // A skipped push counts as later than the writes of the same millisecond.
   const tags = facts.tags.map((one) => ({ ...one, hlc: nextHlc(one.hlc, (pushedMs.get(one.tag) ?? 0) + 1) }));
   const manifests = facts.manifests.entries().map(([digest, one]) => {
     const untaggedSinceMs = Math.max(one.untaggedSinceMs, pushedMs.get(digest) ?? 0);
@@ -163,19 +164,20 @@ function withNotedPushes(facts: RepositoryFacts, { pushedMs }: PullFacts): Repos
   return { ...facts, tags, manifests: new Map(manifests) };
 }
 
-/** Returns the name under which it was pushed. */
+/** Returns the tag or digest under which the item was pushed. */
 export function nameOf(expired: Expired): Tag | Digest {
   return expired.kind === "tag" ? expired.tag : expired.digest;
 }
 
-/** Returns the names by which a client can pull it. */
+/** Returns the names by which a client can pull the item. */
 export function namesOf(expired: Expired): readonly (Tag | Digest)[] {
   return expired.kind === "tag" ? [expired.tag, expired.digest] : [expired.digest];
 }
 
 /**
- * A manifest that is pulled by its own digest puts its indexes in use, for they carry its tag and its signature. If one of
- * them was pulled as well, that explains the pull, and older builds that share the manifest are not kept by it.
+ * Returns the names in use. A pull of a manifest by digest also counts for its indexes, because they carry its tag and
+ * its signature. If one of them was pulled as well, that explains the pull, and older builds that share the manifest
+ * are not kept by it.
  */
 export function usedSince(
   { manifests }: { readonly manifests: ReadonlyMap<Digest, Pick<ManifestFacts, "children">> },
@@ -204,7 +206,7 @@ export function leasedManifests(
   return waitedMs.size === 0 ? new Set() : usedSince(facts, { pulledMs: waitedMs }, ages.cutoffMs(WAIT_LEASE_MS));
 }
 
-/** The terms of each tag that a manifest had or may have had. `undefined` is for ever. */
+/** Returns the retention terms of each tag that a manifest had or may have had. `undefined` means keep for ever. */
 function ownTerms(
   { retention }: Policy,
   { repo, gaps }: RepositoryFacts,
@@ -241,7 +243,7 @@ function expiredTags(policy: Policy, { repo, tags, manifests }: RepositoryFacts,
         (keep.forMs !== undefined && !ages.hasAge(wallMsOf(facts.hlc), keep.forMs)) ||
         keep.tags.some((glob) => glob.matches(facts.tag)) ||
         firstMatch(policy.immutable, repo, facts.tag) !== undefined ||
-        // The next round would bring it back.
+        // A followed tag would be copied from the upstream again.
         followRuleOf(from, facts.tag) !== undefined;
       if (!isKept) expired.push({ kind: "tag", rule, pulledForMs: rule.pulledForMs ?? 0, ...facts });
     }
@@ -250,8 +252,8 @@ function expiredTags(policy: Policy, { repo, tags, manifests }: RepositoryFacts,
 }
 
 /**
- * Includes what they list. Many builds tag each platform too, before or after they push the index, so such a tag counts for
- * the newest tagged index above it.
+ * Returns the newest `count` images, with their child manifests. Many builds tag each platform too, before or after
+ * they push the index, so such a tag counts for the newest tagged index above it.
  */
 function newestImages(
   newestFirst: readonly TagFacts[],
@@ -283,7 +285,9 @@ export function remainingTags(tags: readonly TagFacts[], expired: readonly Expir
   return new Map(remaining.map(({ digest, tag }) => [digest, tag]));
 }
 
-/** Visits parents before their children. What is kept is never visited, and so nothing below it is, nor a cycle. */
+/**
+ * Returns since when no tag has reached each manifest, parents first. Skips cycles, and everything below a kept one.
+ */
 function unreachableSince(
   { tags, manifests }: RepositoryFacts,
   expiring: ReadonlySet<Tag>,

@@ -1,13 +1,13 @@
 /**
- * A token bucket: limits how much of something may happen, to `perSecond` in the long run and `burst` at once. Spending
- * may go beyond that, and time pays off the debt. So a caller that first checks whether there is room exceeds the limit
- * by one turn at most, and work that cannot be stopped half way can be counted afterwards.
+ * A token bucket that allows `perSecond` on average and `burst` at once. The balance may go negative, and refills over
+ * time. So a caller that checks `readyInMs` first exceeds the limit by at most one spend, and work that cannot be
+ * interrupted can be charged afterwards.
  */
 import { invariant } from "../../shared/invariant.ts";
 
 export type Rate = { readonly perSecond: number; readonly burst: number };
 
-/** Times are of one monotonic clock. */
+/** Times are from one monotonic clock. */
 export class TokenBucket {
   readonly #rate: Rate;
   #tokens: number;

@@ -1,6 +1,7 @@
 /**
  * Decides what an upstream's `unusedFor` deletes from one repository. A manifest is in use if it was fetched or pulled
- * within that time, by any name. It then keeps its tags and everything below it. All else goes, tagged or not.
+ * within that time, by any name. It then keeps its tags and everything below it. Everything else is deleted, tagged or
+ * not.
  */
 import type { Hlc } from "../../shared/crdt/hlc.ts";
 import { WAIT_LEASE_MS } from "../../shared/limits.ts";
@@ -14,13 +15,13 @@ import type { Ages } from "./ages.ts";
 import { type Expired, leasedManifests, type PullFacts, type TagFacts, usedSince } from "./retention.ts";
 
 export type CachedManifest = {
-  /** Timestamp of its link. */
+  /** Timestamp of the manifest's link to the repository. */
   readonly hlc: Hlc;
   /** Unix time at which it or one of its tags last came from the upstream; 0 if never. */
   readonly fetchedMs: number;
   /** Pushed by a client, or the target of a tag that is immutable or in conflict. */
   readonly isPinned: boolean;
-  /** Without those that attach it to another. */
+  /** Excludes tags that attach the manifest to another one. */
   readonly tags: readonly TagFacts[];
   readonly children: readonly Digest[];
   readonly attachments: readonly Digest[];
@@ -28,7 +29,7 @@ export type CachedManifest = {
 
 export type CacheFacts = { readonly manifests: ReadonlyMap<Digest, CachedManifest> };
 
-/** What is followed does not expire. */
+/** Pins the manifests whose tags match a follow rule, so that they do not expire. */
 export function withFollowedPinned({ manifests }: CacheFacts, from: UpstreamRepository | undefined): CacheFacts {
   const pinned = manifests.entries().map(([digest, one]) => {
     const isFollowed = one.tags.some(({ tag }) => followRuleOf(from, tag) !== undefined);

@@ -1,7 +1,7 @@
 /**
- * Spreads news of members: at once to three other nodes, then to three more every 200 ms, until it was told
- * `transmissionsOf` times. News also travels along with probes and their answers. An accused node is told first, so
- * that it can refute the accusation.
+ * Spreads membership updates ("news"): at once to three other nodes, then to three more every 200 ms, until each was
+ * sent `transmissionsOf` times. News also is piggybacked on probes and their answers. A suspect is notified first, so
+ * that it can refute the suspicion.
  */
 import type { NodeId } from "../../../shared/cluster/identity.ts";
 import { isEvicted, type MemberNews } from "../../../shared/cluster/member.ts";
@@ -26,7 +26,7 @@ export class Gossip {
     this.#chance = chance;
   }
 
-  /** When the next round is due; infinite when there is nothing to tell. */
+  /** When the next round is due; infinite when there is nothing to send. */
   get nextMs(): number {
     return this.#nextMs;
   }
@@ -35,7 +35,7 @@ export class Gossip {
     this.#rumours.tell(node, transmissionsOf(this.#table.members));
   }
 
-  /** Spreads at once what was just learned, and tells each accused node of its accusation. */
+  /** Gossips new updates at once, and notifies each new suspect directly. */
   pushed(learned: ReadonlySet<NodeId>, nowMs: number): readonly SwimEffect[] {
     for (const node of learned) this.spread(node);
     const accused = [...learned].filter((node) => this.#table.get(node)?.standing === "suspect");
@@ -43,7 +43,7 @@ export class Gossip {
     return [...told, ...this.round(nowMs)];
   }
 
-  /** Tells the current news to three other nodes, each of which tells three more. */
+  /** Sends the queued updates to three random nodes, each of which forwards them to three more. */
   round(nowMs: number): readonly SwimEffect[] {
     const hearing = this.#hearing(nowMs);
     const effects: SwimEffect[] = [];
@@ -51,21 +51,21 @@ export class Gossip {
       const news = this.newsFor(node);
       if (news.length > 0) effects.push({ kind: "tell", target: node, news });
     }
-    // With nobody to tell, the next round comes when another node is met.
+    // Without recipients, the next round waits until another node is discovered.
     const isOver = this.#rumours.isEmpty || hearing.length === 0;
     this.#nextMs = isOver ? Number.POSITIVE_INFINITY : nowMs + GOSSIP_PERIOD_MS;
     return effects;
   }
 
-  /** Tells only this news to three other nodes. */
+  /** Sends only `news` to three random nodes. */
   told(news: readonly MemberNews[], nowMs: number): readonly SwimEffect[] {
     const hearing = this.#chance.draw(this.#hearing(nowMs), GOSSIP_PEERS);
     return hearing.map(({ node }) => ({ kind: "tell", target: node, news }));
   }
 
   /**
-   * Returns the news that goes along with a message to `target`: first any accusation of the target, so that it can
-   * refute it, then news of others.
+   * Returns the updates to piggyback on a message to `target`: first any suspicion of the target, so that it can refute
+   * it, then updates about others.
    */
   newsFor(target: NodeId): readonly MemberNews[] {
     const subject = this.#table.get(target);
@@ -78,7 +78,7 @@ export class Gossip {
     return news;
   }
 
-  /** Returns the news of a node, described only while it is alive: the receiver probably knows a dead one. */
+  /** Returns a node's update. Only a live node's includes its description: the receiver probably knows a dead one. */
   #rumourOf(node: NodeId): MemberNews | undefined {
     if (node === this.#own.node) return this.#own.news();
     const subject = this.#table.get(node);
@@ -90,7 +90,7 @@ export class Gossip {
   }
 }
 
-/** Reports whether a node is told news. A dead one still is for a while, because it may only be cut off. */
+/** Reports whether a node receives gossip. A dead one does for a while, because it may only be partitioned. */
 function hears(subject: Subject, nowMs: number): boolean {
   if (subject.standing === "dead") return !isEvicted(subject) && nowMs - subject.sinceMs < GOSSIP_TO_THE_DEAD_MS;
   return isTalkedTo(subject);

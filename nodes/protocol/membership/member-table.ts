@@ -1,11 +1,10 @@
 /**
- * The table of all other nodes, with the latest news of each. Of two pieces of news about one node, the higher
- * incarnation holds, and within one incarnation the graver standing. Only the node itself raises its incarnation, so
- * two nodes that have heard the same news hold the same table, in whatever order they heard it.
+ * The table of all other nodes, with the latest membership update ("news") of each. Of two updates about one node, the
+ * higher incarnation wins, and within one incarnation the worse standing. Only the node itself raises its incarnation,
+ * so two nodes that have received the same updates hold the same table, in whatever order they arrived.
  *
  * In a cluster of three regions or more, a node is declared dead only when accusers from two regions agree. So nodes in
- * a region that is cut off cannot declare the rest of the cluster dead: it stays suspect to them, and they replace
- * nobody.
+ * a partitioned region cannot declare the rest of the cluster dead: it stays suspect to them, and they replace nobody.
  */
 import type { NodeId, Region } from "../../../shared/cluster/identity.ts";
 import {
@@ -21,14 +20,13 @@ import { CONFIRMATIONS, STALL_MS, suspicionMs, TCP_PROBE_PERIOD_MS } from "./sus
 
 const REGIONS_THAT_ACCUSE = 2;
 /**
- * Statuses of nodes that may be forgotten to make room for a living one, in this order. Within a status, the one that
- * has had it for longest goes first, because an old rumour of it is the least likely. A node that left or died says so
- * itself when it is back. One that was evicted while it was away may never have heard of it, and would be let in again,
- * so it is forgotten last.
+ * Statuses of nodes that may be dropped from a full table for a live one, in this order. Within a status the oldest
+ * goes first, because stale gossip about it is the least likely. A node that left or died announces itself when it
+ * returns. One that was evicted while offline may not know, and would be readmitted, so it is dropped last.
  */
 const FORGOTTEN = ["left", "dead", "evicted"] as const satisfies readonly MemberStatus[];
 
-/** Another node, as it is known here. Changed by the table only. */
+/** The local record of another node. Only `MemberTable` changes it. */
 export type Subject = {
   readonly node: NodeId;
   description: MemberDescription;
@@ -94,7 +92,7 @@ export class MemberTable {
     return this.size + 1 < MEMBERS_MAX && (!isMember(news) || this.#members <= PEERS_MAX);
   }
 
-  /** Returns the node to forget when there is no room for a living one; `undefined` when all others live as well. */
+  /** Returns the node to drop from a full table for a live one; `undefined` when all others are live too. */
   nextForgotten(): Subject | undefined {
     // When there are too many members, only the dead can go: nodes that left or were evicted are not counted.
     const statuses = this.#members > PEERS_MAX ? (["dead"] as const) : FORGOTTEN;
@@ -106,7 +104,7 @@ export class MemberTable {
 
   forget(subject: Subject): void {
     this.#subjects.delete(subject.node);
-    // Who was evicted may still be suspect.
+    // An evicted node may still be among the suspects.
     this.#suspects.delete(subject);
     this.#recount();
   }
@@ -130,7 +128,7 @@ export class MemberTable {
     return subject;
   }
 
-  /** Records that a node is alive, as it says itself. */
+  /** Records a node's own announcement that it is alive. */
   revive(subject: Subject, incarnation: number, description: MemberDescription, nowMs: number): void {
     const isCounted = isMember(subject) && subject.description.region === description.region;
     subject.incarnation = incarnation;
@@ -206,7 +204,7 @@ export class MemberTable {
     return false;
   }
 
-  /** Extends every suspicion by a pause of this node, during which it could hear no refutation. */
+  /** Extends every suspicion by a pause of this node, during which it could receive no refutation. */
   extendSuspicions(byMs: number): void {
     for (const subject of this.#suspects) subject.suspectedAtMs += byMs;
   }

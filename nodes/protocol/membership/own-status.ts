@@ -1,5 +1,5 @@
 /**
- * What this node says of itself, which overrules all other news of it. It answers an accusation, or old news from
+ * This node's own membership state, which overrides all gossip about it. It refutes a suspicion, or a stale update from
  * before a restart, with a higher incarnation.
  *
  * An incarnation must never be used twice, or old accusations would apply again after a restart. So numbers are
@@ -24,7 +24,7 @@ export type SwimSelf = {
 
 export const INCARNATIONS_RESERVED = 64;
 
-/** Effects of a change to this node's own news. If `changed` is among them, the others have to hear of it. */
+/** Effects of a change to this node's own state. If `changed` is among them, the state must be gossiped. */
 type OwnEffects = readonly SwimEffect[];
 
 export class OwnStatus {
@@ -82,13 +82,12 @@ export class OwnStatus {
     return this.#rise(this.#incarnation + 1);
   }
 
-  /** Changes what this node says of itself. */
   rename(description: MemberDescription): OwnEffects {
     this.#description = description;
     return this.#hasLeft ? [] : this.#rise(this.#incarnation + 1);
   }
 
-  /** Takes in what others say of this node, and refutes it if it is wrong. */
+  /** Processes gossip about this node, and refutes it if it is wrong. */
   hear({ incarnation, standing, evictions, description }: MemberNews, nowMs: number): OwnEffects {
     const effects = this.#hearOfDecision(evictions);
     if (this.#hasLeft || incarnation < this.#incarnation) return effects;

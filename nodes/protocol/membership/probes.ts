@@ -1,8 +1,8 @@
 /**
- * Probes under way. A probe first calls its target. When that fails or takes too long, three other nodes make the same
- * call. The result comes as soon as all of them have answered, and at the end of the period at the latest. A helper
- * that does not even report a failure says more about this node than about the target, so each missing report counts
- * against this node's own health (Lifeguard's nack).
+ * SWIM probes in progress. A probe first calls its target. When that fails or takes too long, three other nodes
+ * (helpers) probe it indirectly. The result comes as soon as all of them have answered, and at the end of the period at
+ * the latest. A helper that does not even report a failure says more about this node than about the target, so each
+ * missing report counts against this node's own health (Lifeguard's nack).
  */
 import type { NodeId, Region } from "../../../shared/cluster/identity.ts";
 import type { MemberNews } from "../../../shared/cluster/member.ts";
@@ -50,7 +50,7 @@ export class Probes {
     this.#region = region;
   }
 
-  /** When something is due; infinite when no probe is under way. */
+  /** The next timeout; infinite when no probe is in progress. */
   get nextMs(): number {
     let nextMs = Number.POSITIVE_INFINITY;
     for (const { directUntilMs, endMs, helpersAsked } of this.#underWay.values()) {
@@ -64,7 +64,7 @@ export class Probes {
   }
 
   /**
-   * Begins a probe. It replaces an earlier one of the same target, whose outcome would describe the line as it was
+   * Begins a probe. It replaces an earlier one of the same target, whose outcome would describe the link as it was
    * before.
    */
   begin({ node, description }: Subject, news: readonly MemberNews[], nowMs: number): SwimEffect {
@@ -106,7 +106,7 @@ export class Probes {
     return { effects: [], silent: isReached ? [] : this.#silentWhenAllSpoke(probe) };
   }
 
-  /** Returns what follows from probes whose time is up. */
+  /** Handles the probes whose timeouts have expired. */
   due(nowMs: number): ProbeResult {
     const effects: SwimEffect[] = [];
     const silent: NodeId[] = [];
@@ -157,8 +157,8 @@ export class Probes {
   }
 
   /**
-   * Draws three helpers, of different regions if possible. Those of the own region come last, because they share its
-   * lines.
+   * Draws three helpers, of different regions if possible. Those of the local region come last, because they share this
+   * node's network paths.
    */
   #drawHelpers(target: NodeId): readonly NodeId[] {
     const able = this.#table.all().filter((one) => isTalkedTo(one) && one.standing === "alive" && one.node !== target);

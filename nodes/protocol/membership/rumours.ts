@@ -3,24 +3,24 @@ import type { NodeId } from "../../../shared/cluster/identity.ts";
 type Rumour = { readonly node: NodeId; timesLeft: number };
 
 /**
- * Nodes whose news still travels along with other messages, and how often. One entry a node: only its latest news
- * matters.
+ * The gossip queue: nodes whose membership updates are still piggybacked on other messages, and how many more times.
+ * One entry per node, because only its latest update matters.
  */
 export class Rumours {
-  /** Of two that were told equally often, the older comes first. */
+  /** Of two entries that were sent equally often, the older comes first. */
   #rumours: Rumour[] = [];
 
   get isEmpty(): boolean {
     return this.#rumours.length === 0;
   }
 
-  /** Lets the next `times` messages carry news of the node. */
+  /** Queues the node's update for the next `times` messages. */
   tell(node: NodeId, times: number): void {
     this.#rumours = this.#rumours.filter((rumour) => rumour.node !== node);
     this.#rumours.push({ node, timesLeft: times });
   }
 
-  /** Returns the nodes whose news goes with the next message: all, or the `count` that were told least. */
+  /** Returns the nodes whose updates go with the next message: all, or the `count` that were sent least often. */
   take(count: number): readonly NodeId[] {
     const chosen = this.#rumours.length <= count ? this.#rumours : this.#rumours.toSorted(byTimesLeft).slice(0, count);
     for (const rumour of chosen) rumour.timesLeft -= 1;

@@ -1,20 +1,20 @@
 /**
- * Numbers of the failure detector: how long a suspect may take to refute, how often a rumour is told, and how much a
- * node that is slow itself doubts what it sees.
+ * Parameters of the failure detector: how long a suspect may take to refute, how often an update is retransmitted, and
+ * how much a slow node extends its own timeouts.
  *
- * A suspicion begins with a long timeout, and each further accuser shortens it: one accuser may be deaf, but not three.
- * The shortest timeout is `4 · log10(n)` probe periods, in which a rumour reaches the suspect and its refutation comes
- * back with much to spare; the longest is six times that. A node that misses answers, has to refute, or wakes late
- * counts that against itself and waits longer before it accuses (Lifeguard's local health). Unlike hashicorp's
- * memberlist, which stretches the period alone, this stretches the timeout with it, as the paper does: a slow node is
- * slow to read answers.
+ * A suspicion begins with a long timeout, and each further accuser shortens it: one accuser may have a bad link, but
+ * not three. The shortest timeout is `4 · log10(n)` probe periods, in which a rumour reaches the suspect and its
+ * refutation comes back with much to spare; the longest is six times that. A node that misses answers, has to refute,
+ * or wakes late counts that against itself and waits longer before it accuses (Lifeguard's local health). Unlike
+ * hashicorp's memberlist, which stretches the period alone, this stretches the timeout with it, as the paper does: a
+ * slow node is slow to read answers.
  *
  * A timeout can tell a paused process from a dead one only when it is longer than any pause. The host can tell them
  * apart sooner: the kernel of a stopped, starved or garbage-collecting process still accepts connections, that of a
- * dead process refuses them, and a host without power says nothing. So a node opens a TCP connection to the host of a suspect. If it
- * accepts the connection, the suspect has `STALL_MS`, whatever the size of the cluster. A host that was itself stopped
- * is silent and gets no more than the usual time. A proxy that accepts for everybody delays the news of a death, but
- * never prevents it.
+ * dead process refuses them, and a host without power does not respond. So a node opens a TCP connection to the host of
+ * a suspect. If it accepts the connection, the suspect has `STALL_MS`, whatever the size of the cluster. A host that
+ * was itself stopped is silent and gets no more than the usual time. A proxy that accepts for everybody delays the news
+ * of a death, but never prevents it.
  *
  * The alternative, phi accrual, adapts to jitter, but it judges alone, without a second opinion, and has no history
  * after one long pause. Sources: Das, Gupta, Motivala, "SWIM" (DSN 2002); Dadgar, Phillips, Currey, "Lifeguard" (2017).
@@ -30,9 +30,7 @@ const PROBE_TIMEOUT_MS_MIN = 200;
 const PROBE_TIMEOUT_MS_MAX = 1_200;
 const SUSPICION_PERIODS = 4;
 const SUSPICION_STRETCH = 6;
-/**
- * Time for a suspect whose host is up: it may pause for 16 s, and must then hear the accusation and be heard by all.
- */
+/** Timeout for a suspect whose host is up: it may pause for 16 s, and its refutation must then reach every node. */
 export const STALL_MS = 24_000;
 /**
  * Time between two TCP probes. Most suspicions are refuted before the first; some may get lost, but one answer is enough.
@@ -41,7 +39,7 @@ export const TCP_PROBE_PERIOD_MS = 1_000;
 /** Number of accusers besides the first at which the timeout is shortest. */
 export const CONFIRMATIONS = SUSPICION_PERIODS - 2;
 const TRANSMISSIONS = 4;
-/** Number of members beyond which each node compares more rarely. */
+/** Cluster size above which nodes compare their member lists less often. */
 const COMPARE_MEMBERS = 32;
 export const HEALTH_MAX = 8;
 
@@ -74,7 +72,7 @@ export function comparePeriodMs(members: number): number {
   return COMPARE_PERIOD_MS * (Math.ceil(Math.log2(members) - Math.log2(COMPARE_MEMBERS)) + 1);
 }
 
-/** How much a node doubts itself, from 0 to 8 (Lifeguard's local health). At 8 it is nine times as patient. */
+/** Lifeguard's local health score, from 0 (healthy) to 8. At 8, this node's timeouts are nine times as long. */
 export class LocalHealth {
   #score = 0;
 

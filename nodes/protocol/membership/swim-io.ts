@@ -2,7 +2,7 @@
 import type { NodeId, Origin } from "../../../shared/cluster/identity.ts";
 import type { MemberDescription, MemberNews, MemberStatus } from "../../../shared/cluster/member.ts";
 
-/** Times are of one monotonic clock. */
+/** Times are from one monotonic clock. */
 export type SwimInput =
   | { readonly kind: "woke"; readonly nowMs: number }
   /** The target of a probe has answered this node directly. */
@@ -27,7 +27,7 @@ export type SwimInput =
       readonly nowMs: number;
     }
   | { readonly kind: "told"; readonly by: NodeId; readonly news: readonly MemberNews[]; readonly nowMs: number }
-  /** Everything that another node knows; `undefined` when this node knows the same. */
+  /** The peer's full member list; `undefined` when it equals the local one. */
   | {
       readonly kind: "compared";
       readonly by: NodeId;
@@ -36,7 +36,7 @@ export type SwimInput =
     }
   /** The host of a suspect accepted a connection. */
   | { readonly kind: "opened"; readonly node: NodeId; readonly nowMs: number }
-  /** A link works, and this is the node that answered. */
+  /** A handshake with this node succeeded. */
   | {
       readonly kind: "met";
       readonly node: NodeId;
@@ -48,9 +48,9 @@ export type SwimInput =
   | { readonly kind: "lost"; readonly node: NodeId; readonly nowMs: number }
   /** Incarnations up to `upto` are durably reserved for this node. */
   | { readonly kind: "reserved"; readonly upto: number; readonly nowMs: number }
-  /** An operator's decision. One that is already in force changes nothing. */
+  /** An operator evicted or readmitted a node. Repeating the current state changes nothing. */
   | { readonly kind: "decided"; readonly node: NodeId; readonly isEvicted: boolean; readonly nowMs: number }
-  /** This node describes itself differently from now on. */
+  /** This node's own description has changed. */
   | { readonly kind: "renamed"; readonly description: MemberDescription; readonly nowMs: number }
   | { readonly kind: "leave"; readonly nowMs: number }
   /** This node had left, and returns. */
@@ -66,7 +66,7 @@ export type SwimEffect =
       readonly timeoutMs: number;
       readonly news: readonly MemberNews[];
     }
-  /** Let the helper call the target for up to `withinMs`; `helped` follows when it answers. */
+  /** Ask the helper to probe the target for up to `withinMs`; `helped` follows when it answers. */
   | {
       readonly kind: "help";
       readonly probeNumber: number;
@@ -79,23 +79,20 @@ export type SwimEffect =
    */
   | { readonly kind: "tcpProbe"; readonly target: NodeId }
   | { readonly kind: "reply"; readonly callNumber: number; readonly news: readonly MemberNews[] }
-  /** Tell news. No input follows. */
+  /** Send membership updates. No input follows. */
   | { readonly kind: "tell"; readonly target: NodeId; readonly news: readonly MemberNews[] }
-  /** Ask whether the other knows the same; `compared` follows when it answers. */
+  /** Compare member lists with the target; `compared` follows when it answers. */
   | {
       readonly kind: "compare";
       readonly target: NodeId;
       readonly digest: Uint8Array;
       readonly news: readonly MemberNews[];
     }
-  /** Durably reserve incarnations up to `upto`, then give `reserved`. */
+  /** Durably reserve incarnations up to `upto`, then feed `reserved`. */
   | { readonly kind: "reserve"; readonly upto: number }
-  /** Give `woke` at `atMs`. Replaces an earlier `wake`. */
+  /** Feed `woke` to the machine at `atMs`. Replaces an earlier `wake`. */
   | { readonly kind: "wake"; readonly atMs: number }
-  /**
-   * What is known of the node has changed, or was forgotten because a living node needs its place. `from` is its former
-   * status.
-   */
+  /** The node's entry has changed, or was dropped from a full table. `from` is its former status. */
   | { readonly kind: "changed"; readonly node: NodeId; readonly from: MemberStatus | undefined }
   /** Others know this node's name under another origin: its disk was replaced, or a second node has that name. */
   | { readonly kind: "rivalled" }

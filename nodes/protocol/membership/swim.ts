@@ -1,25 +1,25 @@
 /**
- * Decides who belongs to the cluster, and which of them are alive: SWIM with Lifeguard, in a profile for nodes that lie
- * oceans apart (`suspicion.ts` holds its numbers).
+ * Decides who belongs to the cluster, and which of them are alive: SWIM with Lifeguard, tuned for a WAN (`suspicion.ts`
+ * has the parameters).
  *
- * Every two seconds a node probes one other, in an order shuffled anew each round. One that does not answer is probed
- * through three others, each of another region, because the fault may be in the line between the two. If it does not
- * answer them either, it is suspect: everybody is told, the suspect first of all, and it has time to refute with a
- * higher incarnation before it is declared dead. News goes to three other nodes at once and to three more every 200 ms,
- * a dozen in all, and along with probes and their answers. Every half minute two nodes compare a digest of all they
- * know, so that no news is missed for good.
+ * Every two seconds a node probes one other, in an order shuffled again each round. One that does not answer is probed
+ * through three others, each of another region, because the fault may be in the link between the two. If it does not
+ * answer them either, it is suspect: all nodes are notified, the suspect first, and it has time to refute with a higher
+ * incarnation before it is declared dead. A membership update ("news") goes to three other nodes at once and to three
+ * more every 200 ms, a dozen in all, and is piggybacked on probes and their answers. Every half minute two nodes
+ * compare a digest of their member lists, so that no update is lost.
  *
- * `own-status.ts` holds what this node says of itself, `member-table.ts` what it knows of the others, and `probes.ts`
- * the probes under way.
+ * `own-status.ts` holds this node's own state, `member-table.ts` that of the others, and `probes.ts` the probes in
+ * progress.
  *
  * A node that was paused wakes to find that all its deadlines have passed, and has not yet read any of the answers. So
  * it extends every deadline by as much as it woke late.
  *
- * What it does not decide: which link is used (`reachability.ts`), and which nodes are given up. Those are `evicted`,
- * which only an operator says. Operators' decisions are counted, and the count outweighs all that nodes say of each
- * other. A node that is gone is remembered until a living one needs its place (`member-table.ts`).
+ * What it does not decide: which link is used (`reachability.ts`), and which nodes are removed. Only an operator evicts
+ * a node. Evictions and readmissions are counted, and the higher count overrides all gossip. A node that is gone is
+ * remembered until a live one needs its slot (`member-table.ts`).
  *
- * Rejected: agreement on the list by Raft or Rapid, which needs a majority across oceans to say that a node is gone;
+ * Rejected: agreement on the list by Raft or Rapid, which needs a majority across regions to say that a node is gone;
  * partial views, which pay only beyond a thousand nodes. Sources: as in `suspicion.ts`; hashicorp's memberlist, for the
  * nack, for the rule that a death learned by comparing is only a suspicion, and for what not to do over a WAN.
  */
@@ -42,8 +42,8 @@ const LATE_MS = 100;
 /** Maximum time between two wakes while a node is suspect, so that pauses of this process are noticed. */
 const HEARTBEAT_MS = 500;
 /**
- * Maximum number of members in a message whose news is passed on. A longer one comes from a healed cut or a new node,
- * and everybody gets that news by comparing.
+ * Maximum number of updates in a message for them to be gossiped on. A longer list comes from a healed partition or a
+ * new node, and the others get it by comparing member lists.
  */
 const RUMOURS_AT_ONCE_MAX = NEWS_PER_MESSAGE_MAX;
 
@@ -60,11 +60,11 @@ export class Swim implements Machine<SwimInput, SwimEffect> {
   #nextCompareMs: number;
   #wakeAtMs: number | undefined;
   #digest: Uint8Array | undefined;
-  /** Nodes of which the current step has learned something. */
+  /** Nodes whose entries the current step has changed. */
   #learned: NodeId[] = [];
   #effects: SwimEffect[] = [];
 
-  /** `retained` is what this node knew when it last stopped; `seed` is 32 random bits. */
+  /** `retained` is the member list from when it last stopped; `seed` is 32 random bits. */
   constructor(self: SwimSelf, retained: readonly MemberNews[], seed: number, nowMs: number) {
     const { region } = self.description;
     this.#own = new OwnStatus(self, this.#health, nowMs);
@@ -88,7 +88,7 @@ export class Swim implements Machine<SwimInput, SwimEffect> {
     return subject === undefined ? undefined : viewOf(subject);
   }
 
-  /** Everything that is known, for another node to compare or for the store to keep. */
+  /** The full member list, to send to a peer or to store. */
   everything(): readonly MemberNews[] {
     return [this.#own.news(), ...this.#table.all().map((subject) => newsOf(subject, true))];
   }
@@ -100,15 +100,15 @@ export class Swim implements Machine<SwimInput, SwimEffect> {
   }
 
   /**
-   * Returns 16 bytes that are equal on two nodes that know the same. Nodes that have left don't count, because only one
-   * of the two may remember them.
+   * Returns a 16-byte hash of the member list. Nodes that have left don't count, because only one of the two may
+   * remember them.
    */
   digest(): Uint8Array {
     this.#digest ??= digestOfMembers(this.everything().filter((news) => statusOf(news) !== "left"));
     return this.#digest;
   }
 
-  /** How much this node doubts itself, from 0 to 8. */
+  /** Lifeguard's local health score, from 0 (healthy) to 8. */
   get doubt(): number {
     return this.#health.score;
   }
@@ -177,7 +177,7 @@ export class Swim implements Machine<SwimInput, SwimEffect> {
     this.#wakeAtMs = undefined;
     this.#health.note(1);
     this.#probes.extend(lateMs);
-    // By more than the pause itself: what came meanwhile has still to be read, and may be a refutation.
+    // Adds more than the pause itself: messages that arrived meanwhile are still unread, and may be refutations.
     this.#table.extendSuspicions(lateMs + Math.min(lateMs, PROBE_PERIOD_MS));
   }
 
@@ -213,7 +213,7 @@ export class Swim implements Machine<SwimInput, SwimEffect> {
     this.#emit(this.#probes.begin(subject, this.#gossip.newsFor(subject.node), nowMs));
   }
 
-  /** Emits what follows from a probe, and accuses every node that it did not reach. */
+  /** Emits the effects of a probe, and accuses every node that it did not reach. */
   #conclude({ effects, silent }: ReturnType<Probes["due"]>, nowMs: number): void {
     this.#emit(...effects);
     for (const node of silent) {
@@ -241,7 +241,7 @@ export class Swim implements Machine<SwimInput, SwimEffect> {
 
   /**
    * Checks once more before a suspect's time is over, because a rumour misses one node in a hundred thousand: probes
-   * the suspect itself, and repeats the accusation to three others, which object if they know better.
+   * the suspect itself, and repeats the accusation to three others, which reply if they have a refutation.
    */
   #askWhenNearlyDue(suspect: Subject, nowMs: number): void {
     if (suspect.isAskedLast || nowMs < this.#table.deadlineOf(suspect) - PROBE_PERIOD_MS) return;
@@ -272,7 +272,7 @@ export class Swim implements Machine<SwimInput, SwimEffect> {
     this.#learned = [...this.#learned.slice(0, learnedBefore), ...own];
   }
 
-  /** Tells a node of each refutation that it has missed: it still accuses somebody who has refuted. */
+  /** Sends `by` each refutation that it has missed, as its stale accusations show. */
   #correct(by: NodeId, heard: readonly MemberNews[]): void {
     const refuted: MemberNews[] = [];
     for (const { node, incarnation, standing } of heard) {
@@ -313,7 +313,7 @@ export class Swim implements Machine<SwimInput, SwimEffect> {
         return this.#declareDead(subject, incarnation, accusers, nowMs);
       case "left":
         if (incarnation === subject.incarnation && subject.standing === "left") return;
-        // It may have moved since it left, and has to be found when it is admitted.
+        // The node may have moved since it left, and has to be found when it is readmitted.
         this.#table.leave(subject, incarnation, nowMs, description);
         return this.#changed(subject, from);
       default:
@@ -321,7 +321,7 @@ export class Swim implements Machine<SwimInput, SwimEffect> {
     }
   }
 
-  /** Adds an unknown node. Returns `undefined` when the news does not describe it, or there is no room. */
+  /** Adds an unknown node. Returns `undefined` when the news does not describe it, or there is no space. */
   #introduce(news: MemberNews, nowMs: number): Subject | undefined {
     if (news.description === undefined) return undefined;
     if (!this.#makeSpaceFor(news)) {
@@ -329,13 +329,13 @@ export class Swim implements Machine<SwimInput, SwimEffect> {
       return undefined;
     }
     const subject = this.#table.add(news.node, news.description, news, nowMs);
-    // At a random place in the current round, or the newest node would always be probed first.
+    // Inserts at a random position in the current round, or the newest node would always be probed first.
     this.#order.splice(this.#chance.below(this.#order.length + 1), 0, news.node);
     this.#changed(subject, undefined);
     return subject;
   }
 
-  /** Reports whether there is room. For a living node, nodes that are gone are forgotten if necessary. */
+  /** Reports whether the table has a free slot. For a live node, drops nodes that are gone if necessary. */
   #makeSpaceFor(news: MemberNews): boolean {
     while (!this.#table.hasSpaceFor(news)) {
       const forgotten = isTalkedTo(news) ? this.#table.nextForgotten() : undefined;
@@ -355,7 +355,7 @@ export class Swim implements Machine<SwimInput, SwimEffect> {
     if (news.standing === "left") this.#table.leave(subject, news.incarnation, nowMs);
   }
 
-  /** Emits effects of this node's own news, and spreads that news if it has changed. */
+  /** Emits the effects of `OwnStatus`, and gossips this node's state if it has changed. */
   #say(effects: readonly SwimEffect[]): void {
     this.#emit(...effects);
     if (!effects.some(({ kind }) => kind === "changed")) return;
@@ -372,9 +372,7 @@ export class Swim implements Machine<SwimInput, SwimEffect> {
     this.#tellDecision(subject);
   }
 
-  /**
-   * Tells a node of the decision about it. Gossip would not: it leaves out evicted nodes, and news of its own receiver.
-   */
+  /** Notifies a node of its eviction or readmission. Gossip skips evicted nodes, and updates about the receiver. */
   #tellDecision(subject: Subject): void {
     if (!this.#own.hasLeft) this.#emit({ kind: "tell", target: subject.node, news: [newsOf(subject, false)] });
   }
@@ -390,9 +388,8 @@ export class Swim implements Machine<SwimInput, SwimEffect> {
   }
 
   /**
-   * Probes a node at once when its link is back. A node whose lines were all cut doubts itself most of all and probes
-   * slowly, so its suspicions, and its samples of the others' clocks, would stay wrong for minutes after the lines are
-   * whole.
+   * Probes a node at once when its link is back. An isolated node has the worst local health and probes slowly, so its
+   * suspicions and clock samples would otherwise stay wrong for minutes after the partition heals.
    */
   #probeReturned(subject: Subject, nowMs: number): void {
     const isPatient = subject.standing === "suspect" || this.#health.score > 0;
@@ -421,7 +418,7 @@ export class Swim implements Machine<SwimInput, SwimEffect> {
     this.#emit({ kind: "compare", target, digest: this.digest(), news: [this.#own.news()] });
   }
 
-  /** Tells the other node what its list lacks or has in an older version. */
+  /** Sends `target` the entries that are missing or outdated in its list. */
   #tellWhatLacks(target: NodeId, theirs: readonly MemberNews[]): void {
     const known = new Map(theirs.map((news) => [news.node, news]));
     const lacks = this.everything().filter((news) => {
@@ -441,14 +438,14 @@ export class Swim implements Machine<SwimInput, SwimEffect> {
     let atMs = Math.min(this.#nextProbeMs, this.#nextCompareMs, this.#gossip.nextMs, this.#probes.nextMs);
     for (const suspect of this.#table.suspects()) {
       // While there is a suspect, the wakes stay close together: a pause between two distant ones would go unnoticed.
-      // Every input puts that wake off, so the next TCP probe needs one of its own.
+      // Every input postpones that wake, so the next TCP probe needs one of its own.
       atMs = Math.min(atMs, nowMs + HEARTBEAT_MS, tcpProbeDueMs(suspect, nowMs));
       // A suspect with too few accusers waits for another one, not for its deadline.
       if (!this.#table.areEnough(suspect.accusers)) continue;
       const deadlineMs = this.#table.deadlineOf(suspect);
       atMs = Math.min(atMs, suspect.isAskedLast ? deadlineMs : deadlineMs - PROBE_PERIOD_MS);
     }
-    // What is overdue is due at once. With its old time, the wake would seem to come late.
+    // An overdue wake is scheduled for now. With its old time, it would look like a pause of this process.
     atMs = Math.max(atMs, nowMs);
     if (atMs === this.#wakeAtMs) return;
     this.#wakeAtMs = atMs;
@@ -461,13 +458,13 @@ export class Swim implements Machine<SwimInput, SwimEffect> {
 }
 
 /**
- * Returns when to probe the suspect's host next; infinite when never. After `STALL_MS` an open port gives no more
- * time. A region that is cut off suspects all others until the cut heals, and would probe all the while.
+ * Returns when to probe the suspect's host next; infinite when never. After `STALL_MS` an open port gives no more time.
+ * A partitioned region suspects all others until it heals, and would otherwise probe all that time.
  */
 function tcpProbeDueMs(suspect: Subject, nowMs: number): number {
   const isUseless = suspect.isHostUp || isEvicted(suspect) || nowMs >= suspect.suspectedAtMs + STALL_MS;
   return isUseless ? Number.POSITIVE_INFINITY : suspect.nextTcpProbeMs;
 }
 
-/** News from another node. `isList`: it is everything that the node knows, however old. */
+/** Updates from another node. `isList`: they are its full member list, which may be stale. */
 type Told = { readonly by: NodeId; readonly news: readonly MemberNews[]; readonly isList?: boolean };

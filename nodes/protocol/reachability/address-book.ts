@@ -2,8 +2,8 @@ import type { Member } from "./address-state.ts";
 import type { Address, Introduction } from "./reachability-io.ts";
 
 /**
- * The addresses that are greeted, in the order in which they were added. They are also indexed by the name of the node
- * that answered there last, because every call from a peer and every heartbeat looks one up.
+ * The addresses to which this node sends handshakes, in the order in which they were added. They are also indexed by
+ * the name of the node that answered there last, because every call from a peer and every heartbeat looks one up.
  */
 export class AddressBook<Said extends Introduction> {
   readonly #byAddress = new Map<Address, Member<Said>>();
@@ -26,7 +26,7 @@ export class AddressBook<Said extends Introduction> {
     return this.#byName.get(node) ?? [];
   }
 
-  /** Adds an address at which nobody has answered yet. */
+  /** Adds an address at which no node has answered yet. */
   add(member: Member<Said>): void {
     this.#byAddress.set(member.address, member);
   }
@@ -36,7 +36,7 @@ export class AddressBook<Said extends Introduction> {
     this.#unindex(member);
   }
 
-  /** Records who has answered at an address. */
+  /** Records which node has answered at an address. */
   identify(member: Member<Said>, said: Said): void {
     const isRenamed = member.said?.node !== said.node;
     if (isRenamed) this.#unindex(member);

@@ -1,6 +1,6 @@
 /**
- * The state of one address: when it is greeted next, how long that may take, when its connections are opened anew, and
- * which trouble was reported. `reachability.ts` decides whether the node that answers there belongs to the cluster.
+ * The state of one address: its next handshake and the timeout for it, when to reconnect, and the last reported
+ * problem. `reachability.ts` decides whether the node that answers there belongs to the cluster.
  */
 
 import { backoffMs } from "../../../shared/backoff.ts";
@@ -16,7 +16,7 @@ import type {
 export const GREET_PERIOD_MS = 1_000;
 export const RETRY_MS_MIN = 250;
 export const RETRY_MS_MAX = 500;
-/** A greeting includes opening a connection: three round trips with TLS. */
+/** A handshake includes opening a connection: three round trips with TLS. */
 export const GREET_TIMEOUT_MS_MIN = 500;
 export const GREET_TIMEOUT_MS_MAX = 2_000;
 /**
@@ -33,13 +33,13 @@ export type Member<Said extends Introduction> = {
   readonly isSeed: boolean;
   reachability: LinkState;
   sinceMs: number;
-  /** Changed by the address book only. */
+  /** The last handshake response. Only `AddressBook` changes it. */
   said: Said | undefined;
   roundTrips: number[];
   shortestMs: number | undefined;
   smoothedMs: number | undefined;
   handshakeNumber: number;
-  /** Highest number of a greeting that was answered. Failures of greetings up to this number are ignored. */
+  /** Highest number of a handshake that was answered. Failures of handshakes up to this number are ignored. */
   answeredNumber: number;
   inFlight: number;
   failures: number;
@@ -47,7 +47,7 @@ export type Member<Said extends Introduction> = {
   nextHandshakeMs: number;
   redialedAtMs: number;
   jitter: number;
-  /** The trouble reported last, so that a mistake in a configuration is reported once and not every second. */
+  /** The last reported problem, so that a configuration error is logged once and not every second. */
   reported: string;
 };
 
@@ -81,7 +81,7 @@ export function greet<Said extends Introduction>(
   member.jitter = jitter;
   member.greetedAtMs = nowMs;
   member.nextHandshakeMs = nowMs + rarity * (RETRY_MS_MIN + jitter * (RETRY_MS_MAX - RETRY_MS_MIN));
-  // A reachable peer is greeted again only after the last greeting was answered or has failed.
+  // A reachable peer has at most one handshake in flight.
   const isWaitedFor = member.reachability === "reachable" && member.inFlight > 0;
   if (isWaitedFor) return [];
   member.handshakeNumber += 1;
@@ -91,7 +91,7 @@ export function greet<Said extends Introduction>(
 }
 
 /**
- * Returns the timeout of a greeting. It doubles with each failure, so that a link that has become slow is not given up.
+ * Returns the timeout of a handshake. It doubles with each failure, so that a link that has become slow stays usable.
  */
 function timeoutOf<Said extends Introduction>({ smoothedMs, failures }: Member<Said>): number {
   if (smoothedMs === undefined) return GREET_TIMEOUT_MS_MAX;

@@ -4,7 +4,6 @@ import type { NodeIdentity } from "../../../shared/cluster/identity.ts";
 /** `host:port` of a peer listener. */
 export type Address = string;
 
-/** The part of a node's greeting that this machine needs. */
 export type Introduction = NodeIdentity & {
   readonly protocol: { readonly min: number; readonly max: number };
   readonly advertise: { readonly peer: Address };
@@ -18,7 +17,7 @@ export type AddressView<Said extends Introduction> = {
   readonly reachability: LinkState;
   /** When the reachability last changed, on the driver's monotonic clock. */
   readonly sinceMs: number;
-  /** Introduction of the node that answered last; kept while it is unreachable. */
+  /** The last handshake response; kept while the node is unreachable. */
   readonly said: Said | undefined;
   /** Distance to the node: the shortest of the last `ROUND_TRIPS_KEPT` round trips. */
   readonly roundTripMs: number | undefined;
@@ -26,7 +25,7 @@ export type AddressView<Said extends Introduction> = {
   readonly smoothedRoundTripMs: number | undefined;
 };
 
-/** Times are of one monotonic clock; `jitter` is uniform in [0, 1). */
+/** Times are from one monotonic clock; `jitter` is uniform in [0, 1). */
 export type ReachabilityInput<Said extends Introduction> =
   | { readonly kind: "woke"; readonly nowMs: number; readonly jitter: number }
   | {
@@ -40,7 +39,7 @@ export type ReachabilityInput<Said extends Introduction> =
   | { readonly kind: "failed"; readonly address: Address; readonly handshakeNumber: number; readonly nowMs: number }
   /** A stream with the peer ended with an error, or fell silent. */
   | { readonly kind: "broken"; readonly address: Address; readonly nowMs: number }
-  /** This node goes on under another origin. */
+  /** This node has switched to a new origin. */
   | { readonly kind: "renamed"; readonly self: Introduction; readonly nowMs: number }
   /** Advertised addresses of the members, and of nodes found behind seeds. This node's own may be among them. */
   | { readonly kind: "known"; readonly addresses: readonly Address[]; readonly nowMs: number }
@@ -63,14 +62,14 @@ export type ReachabilityProblem =
   | "own-origin-elsewhere";
 
 export type ReachabilityEffect =
-  /** Answered by `answered` or `failed` with the same number, after `timeoutMs` at the latest. */
+  /** Send a handshake. `answered` or `failed` follows with the same number, within `timeoutMs`. */
   | {
       readonly kind: "greet";
       readonly address: Address;
       readonly handshakeNumber: number;
       readonly timeoutMs: number;
     }
-  /** Give `woke` at `atMs`. Replaces an earlier `wake`. */
+  /** Feed `woke` to the machine at `atMs`. Replaces an earlier `wake`. */
   | { readonly kind: "wake"; readonly atMs: number }
   /** Tell listeners that the reachability of this address, or the node that answers there, has changed. */
   | { readonly kind: "changed"; readonly address: Address }
@@ -83,9 +82,9 @@ export type ReachabilityEffect =
   | { readonly kind: "dial"; readonly address: Address }
   /** Forget the address: it is this node's own, or that of no member. */
   | { readonly kind: "drop"; readonly address: Address }
-  /** Greet once, on a link of its own, where a copy or a twin of this node may run. `found` follows if anybody answers. */
+  /** Send one handshake on a new link, to find a duplicate of this node. `found` follows if any node answers. */
   | { readonly kind: "seek"; readonly address: Address; readonly timeoutMs: number }
-  /** End this node's right to write. */
+  /** Stop this node from writing. */
   | { readonly kind: "fence"; readonly trouble: ReachabilityProblem; readonly said: Introduction }
   /** Log a problem for the operator. Nothing else follows from it. */
   | {

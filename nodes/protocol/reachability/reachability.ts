@@ -2,15 +2,15 @@
  * Decides which addresses can be reached, which nodes answer there, and how far away they are.
  *
  * The problem is to notice a broken link soon, a healed one sooner, and neither too often. Two kinds of evidence come
- * in. A stream that breaks proves that the link was broken: the peer counts as unreachable from that moment, and is
- * greeted at once to learn whether the link still is. A greeting that is not answered in time may merely be late, so
- * only the second in a row counts. An unreachable peer is greeted again at least every `RETRY_MS_MAX`, without waiting
- * for the earlier greeting to time out, because one that was sent before the link healed may never be answered. That
- * one rule makes a healed link usable within a second.
+ * in. A stream that breaks proves that the link was broken: the peer counts as unreachable from that moment, and gets a
+ * handshake at once to learn whether the link still is. A handshake that is not answered in time may merely be late, so
+ * only the second in a row counts. An unreachable peer is retried at least every `RETRY_MS_MAX`, without waiting for
+ * the earlier handshake to time out, because one that was sent before the link healed may never be answered. That one
+ * rule makes a healed link usable within a second.
  *
  * The operator names some addresses, the seeds; the others are learned from the nodes that answer there. A learned
- * address is greeted like a seed, and forgotten when its node is no longer a member or has moved. The more addresses
- * there are, the more rarely each is greeted, so that a node's greetings do not grow with the cluster.
+ * address is checked like a seed, and forgotten when its node is no longer a member or has moved. The more addresses
+ * there are, the more rarely each is checked, so that a node's handshakes do not grow with the cluster.
  *
  * A seed may lead to several nodes, so it serves only to find them: once a node has answered at the address that it
  * advertises, no work goes through the seed. Until then it does, because a first node may advertise only loopback.
@@ -19,17 +19,18 @@
  * nothing about who is alive; nobody is ever declared dead here.
  *
  * A node may find itself in its list, because operators give every node the same one. If an answer shows this node's
- * own origin and start, the address is left to `seed-discovery.ts`. If it shows another start of the own origin, the data
- * directory was copied. Both copies would give different ops the same numbers, which nothing later can repair, so this
- * node must stop writing. Two copies whose addresses are no seeds would never greet each other, so a peer that refuses
- * one says where it knows the other. That may be the address from before a move, so only an answer from there counts.
+ * own origin and start, the address is left to `seed-discovery.ts`. If it shows another start of the own origin, the
+ * data directory was copied. Both copies would give different ops the same numbers, which nothing later can repair, so
+ * this node must stop writing. Two copies whose addresses are no seeds would never contact each other, so a peer that
+ * refuses one reports the other's address. That may be the address from before a move, so only an answer from there
+ * counts.
  *
- * If two nodes had one name, the others would follow only one of them, and nobody would hear of what is pushed to the
- * other. A name belongs to the node that answered to it first, also after its restarts. A second node gets it only when
- * the first has been away for long. A node that has moved looks like a second one until its old address falls silent.
- * So does a copy of its data directory, but then the old address goes on answering. A *twin* has the same name and
- * advertises the same address, as after a configuration was copied. To the others it looks like a node that has lost its
- * disk, so the one at which that address does not arrive has to find out by itself.
+ * If two nodes had one name, the others would follow only one of them, and pushes to the other would not replicate. A
+ * name belongs to the node that answered to it first, also after its restarts. A second node gets it only when the
+ * first has been away for long. A node that has moved looks like a second one until its old address falls silent. So
+ * does a copy of its data directory, but then the old address goes on answering. A *twin* has the same name and
+ * advertises the same address, as after a configuration was copied. To the others it looks like a node that has lost
+ * its disk, so the twin that the address does not lead to must detect this itself.
  *
  * Source: SWIM (Das et al., 2002) for the second chance; consul's serf for the conflict of names.
  */
@@ -56,33 +57,33 @@ import type {
   ReachabilityProblem,
 } from "./reachability-io.ts";
 
-/** Minimum time between greetings, or a link that is cut in one direction would cause them without end. */
+/** Minimum time between handshakes, or a one-way partition would cause them without end. */
 const HEARD_PAUSE_MS = 100;
 const FAILURES_UNTIL_UNREACHABLE = 2;
-/** Time until a node that does not belong here is greeted again: its cluster and version rarely change. */
+/** Retry delay for a node that was refused: its cluster and version rarely change. */
 const REFUSED_PERIOD_MS = 5_000;
-/** Number of addresses beyond which each is greeted more rarely. */
+/** Number of addresses above which the handshake period grows. */
 const GREETED_OFTEN = 12;
 const ROUND_TRIPS_KEPT = 20;
 /** Weight of a new sample. Source: RFC 6298, alpha. */
 const SMOOTHING = 1 / 8;
 /** How long a name is kept for a node that is out of reach when a second node comes with the same name. */
 export const NAME_KEPT_MS = 5 * 60_000;
-/** Maximum time for which a message from this node's previous start can be on its way. */
+/** Maximum time for which a message from this node's previous start can be in flight. */
 const ECHO_MS_MAX = 5_000;
 
 /** The claim of a second node, at another address, to the name of one that was reachable. */
 type Contest<Said> = {
   readonly holder: Said;
-  /** Address at which the holder is greeted. */
+  /** The address of the name's current holder. */
   readonly address: Address;
-  /** Number of the last greeting that was sent there when the second node came. */
+  /** Number of the last handshake that was sent there when the second node appeared. */
   readonly handshakeNumber: number;
   /**
-   * Whether the holder has answered a later greeting. Then it has not moved, and the second is another node or a copy.
+   * Whether the holder has answered a later handshake. Then it has not moved, and the second is another node or a copy.
    */
   readonly areTwo: boolean;
-  /** When the second node last came while the holder was reachable. */
+  /** When the second node last appeared while the holder was reachable. */
   readonly seenMs: number;
 };
 
@@ -91,7 +92,7 @@ export class Reachability<Said extends Introduction> implements Machine<Reachabi
   readonly #members = new AddressBook<Said>();
   /** Addresses at which this node has found itself. */
   readonly #own: Set<Address>;
-  /** By the name and the address of the second node: that it is a copy says nothing about a third, which may have moved. */
+  /** Keyed by the second node's name and address: if it is a copy, a third claimant may still be a move. */
   readonly #contested = new Map<string, Contest<Said>>();
   /** Addresses of the cluster's members. */
   #known: ReadonlySet<Address> = new Set();
@@ -136,8 +137,9 @@ export class Reachability<Said extends Introduction> implements Machine<Reachabi
   }
 
   /**
-   * Returns the other node that owns the name in `said`; `undefined` when the name is free for it. `where` is the address at
-   * which it has just answered: no other node lives there, because a stable name or a proxy leads to one that has moved.
+   * Returns the other node that owns the name in `info`; `undefined` when the name is free for it. `where` is the
+   * address at which it has just answered: no other node lives there, because a stable name or a proxy leads to one
+   * that has moved.
    */
   holderOfName(said: Said, nowMs: number, where?: Address): Said | undefined {
     const { node } = said;
@@ -161,7 +163,7 @@ export class Reachability<Said extends Introduction> implements Machine<Reachabi
     return holder;
   }
 
-  /** Reports whether this node's address leads to a twin, so that nobody would hear of what is pushed here. */
+  /** Reports whether this node's address leads to a twin, so that pushes to this node would not replicate. */
   hasTwin(nowMs: number): boolean {
     return nowMs - this.#twinSeenMs < NAME_KEPT_MS;
   }
@@ -320,7 +322,7 @@ export class Reachability<Said extends Introduction> implements Machine<Reachabi
       .some((other) => reachedMs(other) > member.sinceMs && !this.#isSuperseded(other));
   }
 
-  /** Returns the factor by which each address is greeted more rarely than in a small cluster. */
+  /** Returns the factor by which the handshake period is longer than in a small cluster. */
   #rarity(): number {
     return Math.max(1, this.#members.size / GREETED_OFTEN);
   }
@@ -336,8 +338,8 @@ export class Reachability<Said extends Introduction> implements Machine<Reachabi
   }
 
   /**
-   * Judges a call under this node's own origin. It may come late from this node's previous start, but if such calls go
-   * on, or the caller answers at its address, they come from a copy.
+   * Handles a call under this node's own origin. It may come late from this node's previous start, but if such calls
+   * continue, or the caller answers at its address, they come from a copy.
    */
   #heardOwnOrigin(said: Said, nowMs: number): readonly ReachabilityEffect[] {
     if (isSameLife(said, this.#self)) return [];
@@ -360,13 +362,13 @@ export class Reachability<Said extends Introduction> implements Machine<Reachabi
     return [{ kind: "seek", address, timeoutMs: GREET_TIMEOUT_MS_MAX }];
   }
 
-  /** Notes who has answered at this node's own address. A twin that is met elsewhere is the one that is not heard. */
+  /** Records which node answered at this node's own address. A twin at another address must detect that itself. */
   #noteTwin({ address, said, nowMs }: ReachabilityInput<Said> & { readonly kind: "answered" | "found" }): void {
     if (address !== this.#self.advertise.peer || said.node !== this.#self.node) return;
     this.#twinSeenMs = said.nonce === this.#self.nonce ? Number.NEGATIVE_INFINITY : nowMs;
   }
 
-  /** Judges a node that is known to run now. */
+  /** Fences this node if `info` comes from a running copy of its data directory. */
   #found(said: Said): readonly ReachabilityEffect[] {
     const isCopy = said.origin === this.#self.origin && !isSameLife(said, this.#self);
     return isCopy ? [{ kind: "fence", trouble: "own-origin-elsewhere", said }] : [];

@@ -4,13 +4,13 @@
  * because one stream that is slow to apply would take the window of the whole connection.
  *
  * The grant is a running total, so only the newest one matters: the bytes applied, plus a window. The window halves
- * when ops had to wait longer than `QUEUE_MS_MAX` for the disk, and doubles when they did not.
+ * when ops waited longer than `QUEUE_MS_MAX` for the disk, and doubles when they did not.
  */
 import { invariant } from "../../../shared/invariant.ts";
 import { OP_BATCH_BYTES_MAX, OP_CREDIT_BYTES } from "../../../shared/limits.ts";
 
 export const QUEUE_MS_MAX = 200;
-/** Minimum window: one full batch, or nothing would ever come. */
+/** Minimum window: one full batch, or the publisher could never send. */
 export const CREDIT_BYTES_MIN = OP_BATCH_BYTES_MAX;
 const BATCH_OVERHEAD_BYTES = 64;
 
@@ -35,7 +35,7 @@ export class Credit {
   }
 
   /**
-   * Counts bytes that became durable after `queuedMs`. @returns the new total, if it is worth telling the publisher.
+   * Counts bytes that became durable after `queuedMs`. @returns the new total, if it is worth sending to the publisher.
    */
   apply(bytes: number, queuedMs: number): number | undefined {
     this.#applied += bytes;

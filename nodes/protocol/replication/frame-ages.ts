@@ -1,9 +1,9 @@
 /**
- * Tells how long ago the frames of one stream were sent. Each carries the time of its sender's monotonic clock, which
- * means nothing here until the offset between the two clocks is known. The frame that has waited least shows it, as in
- * NTP's clock filter (RFC 5905, section 10).
+ * Estimates how long ago the frames of one stream were sent. Each carries the time of its sender's monotonic clock,
+ * which means nothing here until the offset between the two clocks is known. The frame that has waited least shows it,
+ * as in NTP's clock filter (RFC 5905, section 10).
  *
- * At the beginning there is nothing to compare with: a stall may have held up all frames so far. They count as being as
+ * At the beginning there is nothing to compare with: a stall may have delayed all frames so far. They count as being as
  * old as they can be, until one comes that was sent after the first had arrived.
  */
 
@@ -16,12 +16,12 @@ export class FrameAges {
   /** This node's clock minus the sender's: the minimum seen since `sinceMs`, and that of the period before. */
   #offset = { sinceMs: 0, ms: Number.POSITIVE_INFINITY, beforeMs: Number.POSITIVE_INFINITY };
 
-  /** `openedMs` is when this node asked for the stream. */
+  /** `openedMs` is when this node opened the stream. */
   constructor(openedMs: number) {
     this.#openedMs = openedMs;
   }
 
-  /** Returns the age in ms of a frame that arrives now. `wayMs` is what the way takes when nothing waits. */
+  /** Returns the age in ms of a frame that arrives now. `latencyMs` is the one-way latency without queueing. */
   arrived(sentMs: number, wayMs: number, nowMs: number): number {
     const { sinceMs, ms, beforeMs } = this.#offset;
     const offsetMs = nowMs - sentMs - wayMs;

@@ -1,10 +1,10 @@
 /**
- * Limits how fast this node takes each origin's ops from streams. A node refuses its own clients that write too much
- * (`WriteRate`). If one does not, because it is broken or somebody's own build, it must not keep every disk of the
- * cluster busy. Nothing is dropped, because every node would have to fetch it later at the same cost. Instead the
- * stream is not read while the origin is ahead of its rate, and credit and window hold the sender back.
+ * Limits how fast this node accepts each origin's ops from streams. A node refuses its own clients that write too much
+ * (`WriteRate`). If one does not, because it is broken or a modified build, it must not keep every disk of the cluster
+ * busy. Nothing is dropped, because every node would have to fetch it later at the same cost. Instead the stream is not
+ * read while the origin is ahead of its rate, and flow control holds the sender back.
  *
- * Where relays pass on the ops of many origins, the relay itself takes the fast one at this rate. So what it sends on
+ * Where relays pass on the ops of many origins, the relay itself accepts the fast one at this rate. So what it forwards
  * has the right pace already, and the other origins on the same stream do not wait.
  */
 import type { Origin } from "../../../shared/cluster/identity.ts";
@@ -19,7 +19,9 @@ export class OriginRates {
     this.#rate = rate;
   }
 
-  /** Counts new ops of `origin`. @returns until when no more may be taken; `undefined` when it is within its rate. */
+  /**
+   * Counts new ops of `origin`. @returns until when no more may be accepted; `undefined` when it is within its rate.
+   */
   take(origin: Origin, ops: number, nowMs: number): number | undefined {
     const bucket = this.#buckets.get(origin) ?? new TokenBucket(this.#rate, nowMs);
     this.#buckets.set(origin, bucket);

@@ -12,27 +12,27 @@ export type Peer = {
   isReachable: boolean;
   isFollowed: boolean;
   followAtMs: number;
-  /** Origins whose ops it is asked for. It is followed only if there are any. */
+  /** Origins whose ops are requested from this peer. This node subscribes to it only if there are any. */
   wanted: readonly Origin[];
-  /** Those of them that the stream will not bring. */
+  /** The wanted origins that the stream cannot deliver, because the peer's log does not reach back far enough. */
   readonly lost: Set<Origin>;
   streamFailures: number;
   refusals: number;
-  /** What the peer says it holds. */
+  /** The version vector that the peer has reported. */
   known: VersionVector;
-  /** Origins of which `known` includes ops that are not here. Never this node's own: see `#contradictIfBehind`. */
+  /** Origins for which `known` has ops that are missing locally. Never this node's own origin. */
   readonly missing: Set<Origin>;
-  /** Ops that must be here before its first promise for an origin counts: see `#promised`. */
+  /** Ops that must be durable locally before the peer's first closed timestamp for an origin counts. */
   readonly beforePromise: Map<Origin, readonly VectorEntry[]>;
-  /** What the pull under way will bring; `undefined` when there is none. */
+  /** The ops that the running pull should deliver; `undefined` when there is none. */
   promised: ReadonlyMap<Origin, VectorEntry> | undefined;
-  /** When the pull under way no longer keeps others from being asked for the same; may be infinite. */
+  /** When the running pull may be hedged by one from another peer; may be infinite. */
   overdueAtMs: number;
   pullAtMs: number;
   pullFailures: number;
-  /** The last origins under which it was known here before. */
+  /** The peer's most recent retired origins. */
   readonly sealed: readonly Origin[];
-  /** Where its lag counts from until `origin` has vouched: when it was first heard of, or a sealed one last did. */
+  /** Start of the lag until `origin` has a closed timestamp: first contact, or the last one of a retired origin. */
   readonly sinceMs: number;
 };
 
@@ -62,7 +62,7 @@ export function canBeFollowed({ isReachable, isFollowed }: Peer): boolean {
   return isReachable && !isFollowed;
 }
 
-/** Ends the stream and the pull with the peer. The time at which it is followed next stays the same. */
+/** Ends the subscription and the pull with the peer. `followAtMs` stays the same. */
 export function leave(peer: Peer): readonly ReplicationEffect[] {
   const effects: ReplicationEffect[] = [...unfollow(peer)];
   if (peer.promised !== undefined) effects.push({ kind: "cancel", peer: peer.key });

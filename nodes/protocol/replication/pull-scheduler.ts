@@ -1,14 +1,14 @@
 /**
  * Decides when missing ops are pulled in a catch-up session, and from which peer.
  *
- * How soon to pull depends on whether a stream will bring the ops. An op that a third node already shows may still be
- * on its way down a stream, and pulling at once would send everything twice. So an origin that some peer is asked for
- * is given three quarters of a round trip. Ops of an origin that no peer is asked for are pulled as soon as they are
- * seen to be missing. So are those that a stream can't bring because the publisher's log does not reach back so far,
- * which it says.
+ * The delay depends on whether a stream will deliver the ops. An op that a third node already reports may still be in
+ * flight, and pulling at once would send everything twice. So an origin with a subscription gets three quarters of a
+ * round trip. Missing ops of other origins are pulled at once. So are ops that the publisher reports as no longer in
+ * its log.
  *
- * One lost packet holds up a pull for 200 ms, and two for 600 ms. So when a pull that stands in for a late stream is
- * overdue itself, the next holder is asked as well. That is done only for a few ops, which are cheap to get twice.
+ * One lost packet delays a pull for 200 ms, and two for 600 ms. So when a pull that stands in for a late stream is
+ * overdue itself, it is hedged by a pull from the next holder. That is done only for a few ops, which are cheap to get
+ * twice.
  */
 import type { Origin } from "../../../shared/cluster/identity.ts";
 import type { VersionVector } from "../../../shared/crdt/version-vector.ts";
@@ -18,9 +18,9 @@ import type { ReplicationEffect } from "./replication-io.ts";
 import type { PeerKey } from "./spread.ts";
 
 export const PULLS_MAX = 3;
-/** Minimum time that a followed stream has to bring ops that other peers already show. */
+/** Minimum time that a stream gets to deliver ops that other peers already report. */
 export const STREAM_PATIENCE_MS_MIN = 150;
-/** The same in round trips: an op that others show already is at most half of one away, plus some jitter. */
+/** The same in round trips: an op that others report is at most half a round trip away, plus jitter. */
 const STREAM_PATIENCE_ROUND_TRIPS = 0.75;
 /** Time without progress after which ops that a stream should bring are pulled from the same peer. */
 export const STREAM_STALLED_MS = 2_000;
@@ -28,7 +28,7 @@ export const STREAM_STALLED_MS = 2_000;
 export const PULL_PATIENCE_MS = 100;
 export const HEDGED_OPS_MAX = 32;
 
-/** The reachable peers that hold missing ops, by the origin of those. */
+/** The reachable peers that hold missing ops, by origin. */
 type Holders = ReadonlyMap<Origin, readonly Peer[]>;
 
 type Gap = { readonly upto: number; readonly sinceMs: number };
@@ -36,7 +36,7 @@ type Gap = { readonly upto: number; readonly sinceMs: number };
 /** A live view of the replication machine's state. */
 type ReplicationState = {
   readonly peers: ReadonlyMap<PeerKey, Peer>;
-  /** Peers that are asked for some origin. */
+  /** Peers from which this node wants the ops of some origin. */
   readonly sources: ReadonlySet<Peer>;
   /** Peers that hold ops which are missing here. */
   readonly ahead: ReadonlySet<Peer>;
@@ -100,7 +100,7 @@ export class PullScheduler {
     return gap;
   }
 
-  /** Returns how long a pull from `peer` is relied on alone: for ever, unless it is for a few ops of late streams. */
+  /** Returns the delay before a pull from `peer` is hedged: infinite, unless it is for a few ops of late streams. */
   #pullPatienceMs({ missing, known, roundTripMs }: Peer): number {
     const ops = missing
       .values()
@@ -109,7 +109,7 @@ export class PullScheduler {
     return isHedged ? roundTripMs + PULL_PATIENCE_MS : Number.POSITIVE_INFINITY;
   }
 
-  /** Returns until when pulls under way are relied on for ops of `origin`; minus infinity when there are none. */
+  /** Returns until when pulls in progress are relied on for ops of `origin`; minus infinity when there are none. */
   #promisedUntilMs(origin: Origin): number {
     let untilMs = Number.NEGATIVE_INFINITY;
     for (const { promised, overdueAtMs } of this.#state.ahead) {
@@ -138,7 +138,7 @@ export class PullScheduler {
     if (peer.refusals > 0 && isStreamed) return Number.POSITIVE_INFINITY;
     const source = this.#sourceOf(origin);
     if (source === undefined) return Math.max(peer.pullAtMs, gap.sinceMs);
-    // Ops of an origin that is slowed down are not late, and pulling them would go around the limit.
+    // Ops of a throttled origin are not late, and pulling them would bypass the rate limit.
     const slowedUntilMs = this.#state.rates.slowedUntilMs(origin) + STREAM_STALLED_MS;
     const patienceMs =
       source === peer

@@ -13,9 +13,9 @@ export type Batch = {
   readonly base: Uint8Array;
 };
 
-/** Times are of one monotonic clock. */
+/** Times are from one monotonic clock. */
 export type ReplicationInput =
-  /** The peer can be reached. Given again when it was restarted or its distance has changed. */
+  /** The peer is reachable. Repeated when it restarts or its round-trip time changes. */
   | {
       readonly kind: "appeared";
       readonly peer: PeerKey;
@@ -32,8 +32,8 @@ export type ReplicationInput =
   /** Which peer to ask for which origins. Before the first plan, every peer is asked for its own ops. */
   | { readonly kind: "planned"; readonly plan: SpreadPlan; readonly nowMs: number }
   /**
-   * From the peer's stream: what it holds beyond what it told before. `held` covers every op that it wrote itself more
-   * than `closedAgoMs` ago.
+   * From the peer's stream: the changes to its version vector since the last `heads`. `held` covers every op that it
+   * wrote itself more than `closedAgoMs` ago.
    */
   | {
       readonly kind: "heads";
@@ -49,34 +49,34 @@ export type ReplicationInput =
       /** Whether the peer holds exactly what is durable here; `undefined` when it did not say. */
       readonly isSame: boolean | undefined;
       /**
-       * Every op that the wanted origins wrote longer ago was sent before this heartbeat; `undefined` when the peer can't
-       * say so.
+       * Every op that the wanted origins wrote longer ago was sent before this heartbeat; `undefined` when the peer
+       * cannot guarantee that.
        */
       readonly closedAgoMs: number | undefined;
       readonly nowMs: number;
     }
-  /** From the peer's stream: it cannot send what is missing of this origin. */
+  /** From the peer's stream: the missing ops of this origin are no longer in its log. */
   | { readonly kind: "lost"; readonly peer: PeerKey; readonly origin: Origin; readonly nowMs: number }
   /** `held` is durable here, in addition to what was before. */
   | { readonly kind: "committed"; readonly held: VersionVector; readonly nowMs: number }
-  /** The peer's stream brought something that had to be refused. */
+  /** The peer's stream delivered ops that the store rejected. */
   | { readonly kind: "refused"; readonly peer: PeerKey; readonly origin: Origin; readonly nowMs: number }
   /** The stream ended, for any reason but `unfollow`. */
   | { readonly kind: "ended"; readonly peer: PeerKey; readonly nowMs: number }
-  /** The pull ended, for any reason but `cancel`. What it brought was given as `committed` before. */
+  /** The pull ended, for any reason but `cancel`. Its ops were reported by `committed` before. */
   | {
       readonly kind: "pulled";
       readonly peer: PeerKey;
       readonly outcome: "complete" | "broken" | "refused";
       readonly nowMs: number;
     }
-  /** This node goes on under the origin `self`, and treats its former one like any other. */
+  /** This node continues under the origin `self`, and treats its former one like any other. */
   | { readonly kind: "origin-rotated"; readonly self: Origin; readonly nowMs: number }
-  /** All origins that are parked: their ops are kept aside here, and missing ones are not waited for. */
+  /** All quarantined origins: their ops are stored but not applied, and missing ones are not waited for. */
   | {
       readonly kind: "parked";
       readonly origins: readonly Origin[];
-      /** Those of them that will be released by themselves, in time. */
+      /** The quarantined origins that will be released automatically as time passes. */
       readonly early: readonly Origin[];
       readonly nowMs: number;
     }
@@ -87,25 +87,25 @@ export type ReplicationInput =
  * are applied in the order of their numbers; the driver begins each before it begins the next.
  */
 export type ReplicationEffect =
-  /** Open the peer's stream and ask for `wantedFrom(peer)`; its first frames tell what is durable here. */
+  /** Open the peer's stream and ask for `wantedFrom(peer)`; its first frames report what is durable here. */
   | { readonly kind: "follow"; readonly peer: PeerKey }
   /** Ask for `wantedFrom(peer)` instead. */
   | { readonly kind: "want"; readonly peer: PeerKey }
-  /** Ask for the peer's heads. */
+  /** Request the peer's version vector. */
   | { readonly kind: "ask"; readonly peer: PeerKey }
-  /** End the stream, and give no more inputs from it. */
+  /** End the stream, and feed no more inputs from it. */
   | { readonly kind: "unfollow"; readonly peer: PeerKey }
   /** Commit the batch. It continues what is durable or being applied, and its first ops may repeat some of that. */
   | { readonly kind: "apply"; readonly peer: PeerKey; readonly batch: Batch }
   /** Read no more of the peer's stream before `untilMs`: an origin is ahead of its rate. */
   | { readonly kind: "slow"; readonly peer: PeerKey; readonly origin: Origin; readonly untilMs: number }
-  /** Tell the peer what is durable here. */
+  /** Acknowledge the ops that are durable locally. */
   | { readonly kind: "ack"; readonly peer: PeerKey }
   /** Ask the peer for everything that is missing here. */
   | { readonly kind: "pull"; readonly peer: PeerKey }
-  /** End the pull, and give no more inputs from it. */
+  /** End the pull, and feed no more inputs from it. */
   | { readonly kind: "cancel"; readonly peer: PeerKey }
-  /** Give `woke` at `atMs`. Replaces an earlier `wake`. */
+  /** Feed `woke` to the machine at `atMs`. Replaces an earlier `wake`. */
   | { readonly kind: "wake"; readonly atMs: number }
   /** A peer holds ops of this node's own origin that are not here: this node's next op would reuse a number. */
   | { readonly kind: "contradict"; readonly peer: PeerKey; readonly origin: Origin; readonly seq: number };
@@ -117,8 +117,8 @@ export type Lag = {
   readonly isReachable: boolean;
   readonly pendingOps: number;
   /**
-   * Age in ms: everything that the peer wrote longer ago is here. 0 when nothing is known to be missing, unless nobody
-   * has vouched for that for `LAG_DOUBT_MS`.
+   * Age in ms: everything that the peer wrote longer ago is here. 0 when nothing is known to be missing, unless no
+   * closed timestamp has confirmed that for `LAG_DOUBT_MS`.
    */
   readonly lagMs: number;
 };

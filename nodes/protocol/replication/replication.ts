@@ -1,15 +1,15 @@
 /**
- * Decides how this node comes to hold every op of every other: which peers' streams it follows, what it takes from
- * them, and what it pulls from whom when the streams are not enough.
+ * Decides how this node obtains every op of every other: which peers' streams it follows, what it takes from them, and
+ * what it pulls from whom when the streams are not enough.
  *
  * A node follows the peers that its plan names (`planSpread`), and asks each for the ops of some origins: in a small
- * cluster each peer for its own, in a large one relays for those of others. It says once what it holds and receives
- * what comes after. The publisher keeps one number for each origin and follower, and no queue, so a slow or absent
- * follower costs it nothing. Ops that are missing here and not on a stream are found by *heads*: a publisher tells a
- * few of its followers at a time the hash of what it holds, and a follower that holds something else asks what it is. A
- * gap that no stream is about to fill is pulled from the nearest holder. A pull is a catch-up session, the same whether
- * one op is missing or all (docs/internals/architecture.md, rules R1 to R4). `pull-scheduler.ts` decides when, and from
- * whom.
+ * cluster each peer for its own, in a large one relays for those of others. It sends its version vector once and
+ * receives what comes after. The publisher keeps one number for each origin and follower, and no queue, so a slow or
+ * absent follower costs it nothing. Ops that are missing here and not on a stream are found by *heads*: a publisher
+ * sends a few followers at a time the hash of its version vector, and a follower whose own differs requests the vector.
+ * A gap that no stream is about to fill is pulled from the nearest holder. A pull is a catch-up session, the same
+ * whether one op is missing or all (docs/internals/architecture.md, rules R1 to R4). `pull-scheduler.ts` decides when,
+ * and from whom.
  *
  * The alternative was hinted handoff (queues kept for absent nodes). It ends when the sender's disk is full, and then
  * needs exactly this as its fallback.
@@ -31,13 +31,13 @@ import { PullScheduler } from "./pull-scheduler.ts";
 import type { Lag, ReplicationEffect, ReplicationInput } from "./replication-io.ts";
 import type { PeerKey, SpreadPlan } from "./spread.ts";
 
-/** Time after which a peer that nobody vouches for counts as lagging; no healthy link is silent for so long. */
+/** A peer whose closed timestamp is older than this counts as lagging; no healthy link is silent for so long. */
 export const LAG_DOUBT_MS = 10_000;
 export const FOLLOW_RETRY_MS_MIN = 100;
 export const FOLLOW_RETRY_MS_MAX = 500;
 export const PULL_RETRY_MS_MIN = 250;
 export const PULL_RETRY_MS_MAX = 30_000;
-/** Pauses before a peer whose ops were refused is followed again, in case it was repaired. */
+/** Backoff before subscribing again to a peer whose ops were rejected, in case it was repaired. */
 export const REFUSED_RETRY_MS_MIN = 1_000;
 export const REFUSED_RETRY_MS_MAX = 30_000;
 /** Maximum number of former origins of a peer whose ops count for its lag. */
@@ -47,7 +47,7 @@ const RECEIVED_RATE: Rate = { perSecond: RECEIVED_CHANGES_PER_SECOND, burst: REC
 export class Replication implements Machine<ReplicationInput, ReplicationEffect> {
   #self: Origin;
   readonly #peers = new Map<PeerKey, Peer>();
-  /** Peers that are asked for some origin. In a large cluster most are not, and a step does not look at those. */
+  /** Peers from which some origin is wanted. In a large cluster they are a minority, and a step skips the rest. */
   readonly #sources = new Set<Peer>();
   /** Peers that hold ops which are missing here; usually none. */
   readonly #ahead = new Set<Peer>();
@@ -111,7 +111,7 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
 
   lag(nowMs: number): readonly Lag[] {
     const peers = [...this.#peers.values()];
-    // Of all other origins, nobody can hold more than is durable here.
+    // For every other origin, no peer has reported more than is durable here.
     const behind = new Set([
       ...this.#applying.keys(),
       ...this.#parked,
@@ -127,8 +127,8 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
   }
 
   /**
-   * Returns for how long ops of an origin, which is known of since `sinceMs`, may have been missing; 0 while none is
-   * pending and the origin has vouched for that recently.
+   * Returns for how long ops of an origin, which has been known since `sinceMs`, may have been missing; 0 while none is
+   * pending and its closed timestamp is recent.
    */
   lagMs(
     { origin, pendingOps, sinceMs }: Pick<Lag, "origin" | "pendingOps"> & { readonly sinceMs: number },
@@ -200,7 +200,7 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
     return effects;
   }
 
-  /** Returns what a peer takes along to its `next` origin, so that its lag does not seem to end there. */
+  /** Returns the state that carries over to a peer's `next` origin, so that a new origin does not reset its lag. */
   #pastOf({ origin, sealed, sinceMs }: Peer, next: Origin, nowMs: number): Pick<Peer, "sealed" | "sinceMs"> {
     const closedAgoMs = this.closedAgoMs(origin, nowMs);
     return {
@@ -222,7 +222,7 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
     return peer === undefined ? [] : this.#retire(peer);
   }
 
-  /** Ends all dealings with a peer that is forgotten or replaced. */
+  /** Ends the subscription and the pull with a peer that is forgotten or replaced. */
   #retire(peer: Peer): readonly ReplicationEffect[] {
     this.#sources.delete(peer);
     this.#ahead.delete(peer);
@@ -241,8 +241,8 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
       peer.wanted = wanted;
       peer.lost.clear();
       if (!peer.isFollowed) continue;
-      // A heartbeat on its way was sent before the new origins were wanted, but would seem to vouch for them. So the stream
-      // is opened anew.
+      // A heartbeat in flight was sent before the new origins were wanted, but would seem to cover them. So the stream
+      // is opened again.
       if (isMore || wanted.length === 0) effects.push(...unfollow(peer));
       else effects.push({ kind: "want", peer: peer.key });
     }
@@ -302,8 +302,8 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
   }
 
   /**
-   * A promise is taken for all that a node has written, but speaks only of its present origin. Nobody says which ones it
-   * has sealed, so the first promise of an origin counts only when all else that the peer held then is here.
+   * Records closed timestamps. Readers apply one to all of a node's writes, but it covers only its current origin.
+   * Retired origins are not announced, so the first one counts only once all else that the peer held then is here.
    */
   #promised(peer: Peer, origins: readonly Origin[], sent: VersionVector, atMs: number): void {
     const fresh = origins.filter((origin) => !this.#closed.hasPromised(origin) && !peer.beforePromise.has(origin));
@@ -319,7 +319,7 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
     }
   }
 
-  /** Reports whether ops of `entry` are not durable here, and will be without anybody's help. */
+  /** Reports whether ops of `entry` are not yet durable here, but will be without an operator's help. */
   #isToCome(entry: VectorEntry): boolean {
     return !this.#held.coversEntry(entry) && (!this.#parked.has(entry.origin) || this.#early.includes(entry.origin));
   }
@@ -373,8 +373,7 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
     if (peer?.promised === undefined) return [];
     const { promised } = peer;
     peer.promised = undefined;
-    // A session that is complete but did not bring what it was begun for counts as failed, or it would be repeated for
-    // ever.
+    // A complete session that did not deliver the expected ops counts as failed, or it would repeat for ever.
     const isDone =
       outcome === "complete" &&
       promised.values().every((entry) => this.#have.coversEntry(entry) || this.#parked.has(entry.origin));
@@ -383,19 +382,18 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
     peer.pullAtMs = isDone
       ? nowMs
       : nowMs + backoffMs({ firstMs: retryMs, maxMs: PULL_RETRY_MS_MAX }, peer.pullFailures);
-    // A stream does not vouch for an origin that it has lost, so it is opened anew once the ops have come another way.
-    // Clearing the mark would not be enough: a heartbeat under way may have been sent before later ops of that origin.
+    // A stream sends no closed timestamps for an origin that it has lost, so it is opened again once the ops have come
+    // another way. Clearing the mark would not be enough: a heartbeat in flight may have been sent before later ops of
+    // that origin.
     return [...this.#sources].flatMap((other) => (this.#hasMadeUp(other) ? retryFollowing(other, nowMs, 0) : []));
   }
 
-  /** Reports whether ops that the peer's stream had lost have come another way. */
+  /** Reports whether ops that the peer's stream could not deliver have arrived another way. */
   #hasMadeUp({ isFollowed, lost, known }: Peer): boolean {
     return isFollowed && lost.values().some((origin) => this.#have.coversEntry(known.entry(origin)));
   }
 
-  /**
-   * Begins all streams and sessions anew: those under way leave out the former origin's ops, which are missing here.
-   */
+  /** Restarts all streams and sessions: the running ones omit the former origin's ops, which are missing here. */
   #originRotated({ self, nowMs }: InputOf<"origin-rotated">): readonly ReplicationEffect[] {
     this.#self = self;
     this.#contradictedSeq = 0;
@@ -409,8 +407,8 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
   }
 
   /**
-   * Replaces the list of parked origins. Ops of theirs that were being applied are on the disk, but do not count as
-   * held. When an origin is released, the missing rest is pulled.
+   * Replaces the list of quarantined origins. Ops of theirs that were being applied are on the disk, but do not count
+   * as held. When an origin is released, the missing rest is pulled.
    */
   #parkedNow({ origins, early, nowMs }: InputOf<"parked">): readonly ReplicationEffect[] {
     const released = [...this.#parked].filter((origin) => !origins.includes(origin));
@@ -419,7 +417,7 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
     for (const origin of origins) for (const peer of this.#ahead) this.#stopMissing(peer, origin);
     if (released.length === 0) return [];
     for (const origin of released) this.#applying.delete(origin);
-    // Sessions that failed because of a parked origin may succeed after its release.
+    // Sessions that failed because of a quarantined origin may succeed after its release.
     for (const peer of this.#peers.values()) {
       peer.pullFailures = 0;
       peer.pullAtMs = Math.min(peer.pullAtMs, nowMs);
@@ -442,8 +440,8 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
 
   /**
    * Reports a contradiction when a peer holds more of this node's own ops than were committed here, once for each
-   * number. Unless their commit is about to end, the data directory was put back to an earlier state, and the next op
-   * would reuse a number.
+   * number. Unless their commit is about to end, the data directory was rolled back to an earlier state, and the next
+   * op would reuse a number.
    */
   #contradictIfBehind({ key }: Peer, seq: number): readonly ReplicationEffect[] {
     if (seq <= Math.max(this.#contradictedSeq, this.#held.upto(this.#self))) return [];

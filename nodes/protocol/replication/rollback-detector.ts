@@ -1,18 +1,18 @@
 /**
  * Decides whether this node's data directory is the latest that the cluster remembers.
  *
- * A directory that was put back to an earlier state looks like any other. But the next op written there would get a
+ * A directory that was rolled back to an earlier state looks like any other. But the next op written there would get a
  * number that the others already know for another op, and nothing can repair that afterwards. So before a node writes
  * under an origin that is older than the process, it asks the others how many ops of that origin they know. If one
- * knows more than are here, the origin is *sealed*: its ops come back by replication, as any other node's would, and
- * the node goes on under a new origin.
+ * knows more than are here, the origin is *retired*: its ops come back by replication, as any other node's would, and
+ * the node continues under a new origin.
  *
  * Only a *witness* can tell: a member that may have received ops since the directory was last written. The origin is
- * kept only if every witness has answered. A write waits for that until `PATIENCE_MS` after the start. Then the origin is
- * sealed on suspicion, even without any answer, because an absent witness may be the only holder of lost ops. While
- * nothing is to be written the node keeps asking, so a restart during an outage costs no origin by itself.
+ * kept only if every witness has answered. A write waits for that until `CONFIRM_TIMEOUT_MS` after the start. Then the
+ * origin is retired as a precaution, even without any answer, because an absent witness may be the only holder of lost
+ * ops. While nothing is to be written the node keeps asking, so a restart during an outage costs no origin by itself.
  *
- * A new origin at every start would need no questions, but each one that writes stays in vectors and contexts for ever.
+ * A new origin at every start would need no check, but each one that writes stays in vectors and contexts for ever.
  * Comparing with a number kept outside of the directory only moves the problem: that place is restored, wiped or copied
  * as well.
  */
@@ -26,11 +26,11 @@ export type ConfirmingPeer = string;
 export type ConfirmingMember = {
   readonly peer: ConfirmingPeer;
   readonly reachability: LinkState;
-  /** Whether it has left or was evicted. It is asked when it can be reached, but need answer only as a witness. */
+  /** Whether the member has left or was evicted. It is queried if reachable, but waited for only as a witness. */
   readonly isGone: boolean;
 };
 
-/** Times are of one monotonic clock. */
+/** Times are from one monotonic clock. */
 export type RollbackInput =
   /** All other nodes that are configured, with their current reachability. */
   | {
@@ -44,9 +44,9 @@ export type RollbackInput =
       readonly kind: "told";
       readonly peer: ConfirmingPeer;
       readonly node: string;
-      /** The highest number of this node's own ops that it knows; 0 when it knows none. */
+      /** The highest number of this node's own ops that the peer knows; 0 when it knows none. */
       readonly head: number;
-      /** The witnesses that it knows: a backup may be older than some of them. */
+      /** The witnesses that the peer knows: a backup may be older than some of them. */
       readonly witnesses: readonly string[];
       readonly nowMs: number;
     }
@@ -58,16 +58,16 @@ export type RollbackInput =
 
 /** Why an origin must not write again. */
 export type Doubt =
-  /** A peer remembers so many of its ops, and fewer or other ones are here. */
+  /** A peer has `retained` ops of the origin, and this node has fewer or different ones. */
   | { readonly kind: "contradicted"; readonly retained: number }
   | { readonly kind: "unconfirmed"; readonly unheard: readonly string[] };
 
 export type RollbackEffect =
   /** Answered by `told` or `failed`. */
   | { readonly kind: "ask"; readonly peer: ConfirmingPeer }
-  /** The last effect. The origin is sealed if there is a doubt. */
+  /** The last effect. The origin is retired if `doubt` is set. */
   | { readonly kind: "settle"; readonly doubt: Doubt | undefined }
-  /** Give `woke` at `atMs`. Replaces an earlier `wake`. */
+  /** Feed `woke` to the machine at `atMs`. Replaces an earlier `wake`. */
   | { readonly kind: "wake"; readonly atMs: number };
 
 /** How long to wait for answers from everybody. */
@@ -132,7 +132,7 @@ export class RollbackDetector implements Machine<RollbackInput, RollbackEffect> 
     return [{ kind: "settle", doubt }];
   }
 
-  /** Returns whose answers are missing; `undefined` until the members are known. */
+  /** Returns the peers that have not answered; `undefined` until the members are known. */
   #unheard(isLate: boolean): readonly string[] | undefined {
     if (this.#members === undefined) return undefined;
     const witnesses = [...this.#witnesses.difference(this.#heard)];
@@ -152,7 +152,7 @@ export class RollbackDetector implements Machine<RollbackInput, RollbackEffect> 
     });
   }
 
-  /** Asks to be woken when a peer is to be asked again, or when `PATIENCE_MS` is over. */
+  /** Schedules a wake for the next retry, or for the end of `CONFIRM_TIMEOUT_MS`. */
   #wake(nowMs: number): readonly RollbackEffect[] {
     const times = this.#reachable()
       .map((name) => this.#peer(name, nowMs))

@@ -1,10 +1,10 @@
 /**
  * Decides by which route each origin's ops reach this node. Ops are pulled: a node that wants them follows a peer, and
- * names the origins whose ops that peer shall pass on. So the question is, for each origin, which peer to ask.
+ * names the origins whose ops that peer should forward. So the question is, for each origin, which peer to ask.
  *
  * Up to `MESH_NODES_MAX` nodes, each asks the origin itself, and an op is known everywhere after one hop. In a larger
  * cluster that would cost each origin a stream to every node, and send the same bytes to a region as often as it has
- * nodes. There an op crosses the sea only twice for each region: two *relays* of every other region ask the origin, and
+ * nodes. There an op crosses the WAN only twice for each region: two *relays* of every other region ask the origin, and
  * the other nodes there ask a relay. In a region of more than `FLAT_REGION_NODES_MAX` nodes, a few *branches* ask the
  * relays (or the origin, in its own region), and the others ask a branch: two levels of about the same width.
  *
@@ -34,7 +34,7 @@ export type SpreadPeer = SpreadNode & {
   readonly isReachable: boolean;
 };
 
-/** For each peer to follow, the origins whose ops it shall pass on. */
+/** For each peer to follow, the origins whose ops it should forward. */
 export type SpreadPlan = ReadonlyMap<PeerKey, readonly Origin[]>;
 
 export const MESH_NODES_MAX = 12;

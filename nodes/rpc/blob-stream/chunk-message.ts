@@ -6,7 +6,7 @@
 import { RPC_BLOB_CHUNK_BYTES } from "../../../shared/limits.ts";
 import { MalformedMessageError } from "../../codec/fields.ts";
 
-/** Maximum size of a chunk's message without the data: its head, and fields that later versions add. */
+/** Maximum size of a chunk's message without the data: its header, and fields that later versions add. */
 const OTHER_BYTES_MAX = 256;
 export const CHUNK_MESSAGE_BYTES_MAX = RPC_BLOB_CHUNK_BYTES + OTHER_BYTES_MAX;
 

@@ -1,5 +1,5 @@
 /**
- * Puts messages together from the pieces in which HTTP/2 delivers a stream. A message is preceded by a flag and four
+ * Reassembles gRPC messages from the pieces in which HTTP/2 delivers a stream. A message is preceded by a flag and four
  * bytes of length (gRPC over HTTP2, "Length-Prefixed-Message"). Each piece is copied once, into the contiguous memory
  * of its message, and that memory is used again for later messages: allocating a quarter of a MiB for each costs more
  * than everything that is done with it.
@@ -54,7 +54,7 @@ export class MessageAssembler {
     }
   }
 
-  /** The next message, valid until the one after it is asked for. */
+  /** The next message, valid until the one after it is requested. */
   next(): Buffer | undefined {
     this.#reuse(this.#taken);
     this.#taken = this.#complete.shift();
@@ -88,7 +88,7 @@ export class MessageAssembler {
   }
 }
 
-/** Returns what precedes an uncompressed message of `length` bytes. */
+/** Returns the gRPC prefix for an uncompressed message of `length` bytes. */
 export function messagePrefix(length: number): Buffer {
   const prefix = Buffer.alloc(PREFIX_BYTES);
   prefix.writeUInt32BE(length, 1);

@@ -1,4 +1,4 @@
-/** Checks who calls, by the greeting that goes with every call. */
+/** Identifies the caller by the `NodeInfo` header that every call carries. */
 import { type Metadata, status } from "@grpc/grpc-js";
 import type { NodeInfo__Output } from "../../../proto/gen/meridian/v1/NodeInfo.ts";
 import { noCommonProtocol } from "../../../shared/cluster/no-common-protocol.ts";
@@ -13,7 +13,7 @@ export const NODE_INFO_HEADER = "meridian-greeting-bin";
 export const CALLEE_HEADER = "meridian-callee";
 
 /**
- * @throws {StatusError} UNAUTHENTICATED without a greeting, FAILED_PRECONDITION when the caller belongs to another
+ * @throws {StatusError} UNAUTHENTICATED without the header, FAILED_PRECONDITION when the caller belongs to another
  * cluster or has no protocol version in common with this node, UNAVAILABLE when the call is meant for another node.
  * @throws {MalformedMessageError}
  */

@@ -9,7 +9,7 @@ export type MessageSource<Message> = Pick<Readable, "iterator"> & { readonly rea
 export type MessageSink<Message> = {
   readonly write: (message: Message, taken: () => void) => boolean;
   /**
-   * Set when the sink uses the message's memory until it calls `taken`. Otherwise the memory may be used again once
+   * Set when the sink uses the message's memory until it calls `onWritten`. Otherwise the memory may be used again once
    * `write` has returned.
    */
   readonly isHolding?: true;
@@ -32,7 +32,7 @@ export function received<Message>(stream: MessageSource<Message>): AsyncIterable
  * Writes what `messages` yields, in order, until it ends or `stop` aborts, and then closes the iterator. The caller
  * ends the sink.
  *
- * While one message is being sent, only the next is asked for. By then the first has been serialised, so that a
+ * While one message is being sent, only the next is requested. By then the first has been serialised, so that a
  * producer may reuse its buffer. If the sink uses the message's memory (`isHolding`), the next is asked for only when
  * the first was taken.
  *
@@ -48,10 +48,10 @@ export async function send<Message>(
   const close = (): void => {
     if (closing !== undefined) return;
     closing = Promise.resolve(iterator.return?.());
-    // It may fail before it is awaited below, where the failure is reported.
+    // Closing may fail before it is awaited below, where the failure is reported.
     closing.catch(() => undefined);
   };
-  // A producer that is waiting for something of its own must be closed at once, not when that something comes.
+  // A blocked producer must be closed at once, not when it next yields.
   stop.addEventListener("abort", close, { once: true });
 
   let sent = Promise.resolve();

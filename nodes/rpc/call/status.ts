@@ -1,4 +1,4 @@
-/** Converts errors to gRPC statuses on the side that answers, and statuses to errors on the side that asked. */
+/** Converts errors to gRPC statuses on the server, and statuses to errors on the client. */
 import { Metadata, status } from "@grpc/grpc-js";
 import { OriginInUseError, PeerError, type PeerErrorKind } from "../../../shared/cluster/peer-error.ts";
 import { MalformedBytesError } from "../../../shared/encoding/bytes.ts";

@@ -29,7 +29,7 @@ export class BlobConnections {
     number: number,
     open: (calls: Http2Calls) => AsyncIterable<Uint8Array>,
   ): AsyncGenerator<Uint8Array, void> {
-    // The first connection fails the call, and opens no socket.
+    // After `close`, the first connection fails the call without opening a socket.
     if (this.#isClosed) {
       yield* open(this.first);
       return;

@@ -1,4 +1,4 @@
-/** Calls over one connection: each ends with an answer or with a `PeerError`, and is counted. */
+/** Calls over one connection: each ends with a response or with a `PeerError`, and is counted. */
 import type { Client, ClientReadableStream, Metadata } from "@grpc/grpc-js";
 import { PeerError } from "../../../shared/cluster/peer-error.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
@@ -27,7 +27,7 @@ export class Calls {
     this.#outcomes = new Outcomes(deps.connection.address, deps.telemetry);
   }
 
-  /** One request, one answer. `read` parses the answer; an error that it throws counts as the peer's failure. */
+  /** `decode` parses the response; an error that it throws counts as the peer's failure. */
   async ask<Answer>(
     path: string,
     request: Buffer,
@@ -40,10 +40,7 @@ export class Calls {
     });
   }
 
-  /**
-   * One request, many answers. Nothing is sent before the first answer is asked for; leaving the iteration cancels the
-   * call.
-   */
+  /** A server-streaming call. It starts when iteration starts, and leaving the iteration cancels it. */
   stream<Answer>(
     path: string,
     request: Buffer,
@@ -53,10 +50,7 @@ export class Calls {
     return this.#outcomes.many(path, signal, this.#streamed(path, request, read, signal));
   }
 
-  /**
-   * Many requests, many answers. `requests` is closed when the call ends, whoever ended it; when `requests` fails, so
-   * does the call.
-   */
+  /** A bidirectional call. `requests` is closed when either side ends the call; if it throws, the call fails. */
   exchange<Answer>(
     path: string,
     requests: AsyncIterable<Buffer>,
@@ -154,7 +148,7 @@ export class Calls {
     const cancel = (): void => call.cancel();
     this.#running.add(call);
     signal.addEventListener("abort", cancel, { once: true });
-    // It may have aborted since the connection was ready.
+    // The signal may have aborted since the connection was ready.
     if (signal.aborted) cancel();
     return () => {
       this.#running.delete(call);

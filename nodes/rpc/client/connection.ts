@@ -1,20 +1,17 @@
 /**
- * One HTTP/2 connection to a peer, opened when a call needs it and opened again after it was lost. It is carried by
- * grpc-js, or by Node's own HTTP/2 where grpc-js is too slow.
+ * One HTTP/2 connection to a peer, opened when a call needs it and opened again after it was lost. It uses grpc-js, or
+ * by Node's own HTTP/2 where grpc-js is too slow.
  *
  * grpc-js also reconnects by itself, but not in the way that a wide-area network needs. Calls wait for as long as an
- * attempt lasts, which is two minutes when its packets vanish. After a failure it refuses calls for a growing pause,
- * however soon the link heals. So an attempt here has a deadline, and the pause after a failed one is short and does
- * not grow, because the callers have pauses of their own.
+ * attempt lasts, which is two minutes when its packets vanish. After a failure it refuses calls during an exponential
+ * backoff, however soon the link heals. So an attempt here has a deadline, and the pause after a failed one is short
+ * and does not grow, because the callers have their own backoff.
  */
 import { PeerError } from "../../../shared/cluster/peer-error.ts";
 import { unlessAborted } from "../../cluster/runtime/deadline.ts";
 import type { PeerAddress } from "../../ports/peers.ts";
 
-/**
- * Maximum duration of an attempt to connect, which takes two round trips. Longer than the slowest honest link needs,
- * shorter than a caller's patience.
- */
+/** Connect timeout. Connecting takes two round trips: this suits the slowest link, and is below callers' timeouts. */
 export const OPEN_TIMEOUT_MS = 3_000;
 /** Time after a failed attempt in which calls fail at once, with the same error, instead of trying again. */
 const RETRY_PAUSE_MS = 200;
@@ -25,7 +22,7 @@ export type Transport = {
   readonly opened: Promise<void>;
   /** Whether the connection is open, as far as this side can know, and takes calls. */
   readonly isReady: () => boolean;
-  /** Stops taking calls. Those that run may finish. */
+  /** Stops accepting calls. Running ones may finish. */
   readonly retire: () => void;
   /** Closes every socket at once, even one that is still connecting. */
   readonly abandon: () => void;

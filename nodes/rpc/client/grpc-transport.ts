@@ -1,6 +1,6 @@
 /**
- * A connection that grpc-js carries. When a channel is closed, grpc-js does not close a socket that is still
- * connecting. So each connection keeps track of the sockets that it has caused, and destroys them when it is given up.
+ * A connection over grpc-js. When a channel is closed, grpc-js does not close a socket that is still connecting. So
+ * each connection keeps track of the sockets that it has opened, and destroys them when it is destroyed.
  */
 import { AsyncLocalStorage } from "node:async_hooks";
 import { subscribe } from "node:diagnostics_channel";
@@ -13,8 +13,8 @@ import { OPEN_TIMEOUT_MS, type Transport } from "./connection.ts";
 import { omitStatusStacks } from "./omit-stacks.ts";
 
 /**
- * Finds out which connection has caused each new socket. There must be only one for the process, because it listens to
- * the creation of sockets for ever.
+ * Tracks which connection opened each new socket. There must be only one for the process, because it listens to the
+ * creation of sockets for ever.
  */
 export class SocketOwners {
   readonly #owner = new AsyncLocalStorage<Set<Socket>>();
@@ -29,7 +29,7 @@ export class SocketOwners {
     });
   }
 
-  /** Runs `act`, and keeps every socket that it causes, at once or later, in `sockets` until the socket closes. */
+  /** Runs `act`, and keeps every socket that it opens, at once or later, in `sockets` until the socket closes. */
   attribute<Result>(sockets: Set<Socket>, act: () => Result): Result {
     return this.#owner.run(sockets, act);
   }
@@ -69,7 +69,7 @@ function stateOf(client: Client): connectivityState {
   return client.getChannel().getConnectivityState(false);
 }
 
-/** Resolves when the first attempt of `client` succeeded, rejects when it failed, was given up, or took too long. */
+/** Resolves when the first attempt of `client` succeeded, rejects when it failed, was cancelled, or took too long. */
 async function connected(client: Client): Promise<void> {
   const deadlineMs = Date.now() + OPEN_TIMEOUT_MS;
   let state = client.getChannel().getConnectivityState(true);

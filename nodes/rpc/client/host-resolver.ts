@@ -1,9 +1,10 @@
 /**
  * Resolves the host names of peers through the system, so that /etc/hosts and search domains apply.
  *
- * A system lookup cannot be cancelled, and libuv runs only a few at a time. With one lookup for each attempt to connect,
- * a name that is slow to fail would fill that queue and delay every other name. So attempts share one lookup per name,
- * names that were slow last time take turns, and a known answer is used when a fresh one is late.
+ * A system lookup cannot be cancelled, and libuv runs only a few at a time. With one lookup for each attempt to
+ * connect, a name that is slow to fail would fill that queue and delay every other name. So attempts share one lookup
+ * per name, names that were slow last time are looked up one at a time, and a cached result is used when a fresh one is
+ * late.
  */
 import type { LookupAddress } from "node:dns";
 import { lookup } from "node:dns/promises";
@@ -17,7 +18,7 @@ import { PEERS_MAX } from "../../../shared/limits.ts";
 import type { PeerAddress } from "../../ports/peers.ts";
 import { OPEN_TIMEOUT_MS } from "./connection.ts";
 
-/** A lookup that takes longer is slow, and nobody waits for it. */
+/** A lookup that takes longer counts as slow, and callers stop waiting for it. */
 const SLOW_LOOKUP_MS = 1_000;
 /** How long to wait for a fresh answer when an earlier one is known. */
 const REFRESH_WAIT_MS = 100;
@@ -80,7 +81,7 @@ export class HostResolver {
     try {
       entry.addresses = await this.#lookup(host);
     } catch (cause) {
-      // Only "no such name" is an answer. Peers stay reachable while the DNS server is down.
+      // Only "no such name" clears the cache, so peers stay reachable while the DNS server is down.
       if (cause instanceof Error && "code" in cause && cause.code === "ENOTFOUND") entry.addresses = [];
     }
     entry.isSlow = performance.now() - startedMs > SLOW_LOOKUP_MS;

@@ -3,10 +3,10 @@
  * grpc-js.
  *
  * grpc-js joins the pieces of each message in new memory, and stops the stream after each message until the next is
- * asked for. Measured on one stream over loopback against a grpc-js server, it reaches 350 MiB/s and takes 1.0 s of
+ * requested. Measured on one stream over loopback against a grpc-js server, it reaches 350 MiB/s and takes 1.0 s of
  * processor time for each GiB; the code here reaches 1,000 MiB/s and takes 0.55 s. The wire format stays the same (gRPC
  * over HTTP2, PROTOCOL-HTTP2.md), so either side can be replaced alone. The alternative, plain HTTP beside gRPC, needs
- * a second listener with its own greeting, limits and shutdown.
+ * a second listener with its own handshake, limits and shutdown.
  */
 import { type ClientHttp2Stream, constants, type IncomingHttpHeaders } from "node:http2";
 import { Metadata, status } from "@grpc/grpc-js";
@@ -54,7 +54,7 @@ export class Http2Calls {
     this.#deps.connection.ready().catch(() => undefined);
   }
 
-  /** One request, one answer. An error that `read` throws counts as the peer's failure. */
+  /** An error that `decode` throws counts as the peer's failure. */
   async ask<Answer>(
     path: string,
     message: Buffer,
@@ -70,8 +70,8 @@ export class Http2Calls {
   }
 
   /**
-   * One request, many answers. Each answer, and what `read` makes of it, is valid until the next is asked for. Nothing
-   * is sent before the first is asked for; leaving the iteration cancels the call.
+   * A server-streaming call. Each response, and what `decode` returns for it, is valid until the next is requested. The
+   * call starts when iteration starts, and leaving the iteration cancels it.
    */
   stream<Answer>(request: Http2Request, read: (message: Buffer) => Answer, signal: AbortSignal): AsyncIterable<Answer> {
     return this.#outcomes.many(request.path, signal, this.#read(request, read, signal));
@@ -118,13 +118,13 @@ export class Http2Calls {
       yield* reception.messages();
     } finally {
       signal.removeEventListener("abort", cancel);
-      // A stream that the peer has ended would stay for as long as something of it is unread.
+      // A stream that the peer has ended would leak while it has unread data.
       if (stream.closed) stream.destroy();
       else cancel();
     }
   }
 
-  /** Frees memory that `reader` is done with, unless another stream may have unread pieces in it. */
+  /** Frees a read buffer that `reader` is done with, unless another stream may have unread data in it. */
   #free(memory: ArrayBufferLike, reader: ClientHttp2Stream): void {
     for (const stream of this.#running) if (stream !== reader && stream.readableLength > 0) return;
     freeMemory(memory);
@@ -140,8 +140,8 @@ class MessageReception {
   #wake: () => void = () => undefined;
 
   /**
-   * Pieces are views of the memory into which the connection was read. `onPassed` is called with each such memory when a
-   * piece of a later one has come: neither this stream nor Node's parser needs it any more.
+   * Each `data` chunk is a view into one of Node's socket read buffers. `onConsumed` is called with a buffer once a
+   * chunk from a later one arrives: neither this stream nor Node's parser needs it any more.
    */
   constructor(stream: ClientHttp2Stream, bytesMax: number, onPassed: (memory: ArrayBufferLike) => void) {
     this.#stream = stream;

@@ -1,6 +1,6 @@
 /**
- * A connection that Node's own HTTP/2 carries. Its flow-control window is wide enough for long distances, and pings
- * find out when the connection is dead.
+ * A connection over `node:http2`. Its flow-control window is wide enough for long distances, and pings find out when
+ * the connection is dead.
  */
 import { type ClientHttp2Session, connect as connectHttp2 } from "node:http2";
 import { connect, type Socket } from "node:net";
@@ -13,7 +13,7 @@ import { OPEN_TIMEOUT_MS, type Transport } from "./connection.ts";
 const PING_PERIOD_MS = 10_000;
 const PING_TIMEOUT_MS = 5_000;
 const FAR_ROUND_TRIP_MS = 100;
-/** One slow answer may only mean that either process was busy. */
+/** Slow pings in a row that mark a peer as far. A single one may only mean that either process was busy. */
 const FAR_PINGS = 3;
 export const FAR_WINDOW_BYTES = 2 * RPC_WINDOW_BYTES;
 
@@ -88,7 +88,7 @@ async function settled(session: ClientHttp2Session): Promise<void> {
   }
 }
 
-/** Any byte counts as an answer: on a slow link the real one waits behind the chunks of all running reads. */
+/** Any received byte counts as a ping reply: on a slow link the real one queues behind blob chunks. */
 function keepAlive(session: ClientHttp2Session, socket: Socket): void {
   const period = setInterval(() => {
     // A session throws when it is used after its end, which may be before the event that reports the end. One that is

@@ -1,4 +1,4 @@
-/** How calls to one peer end: with an answer or with a `PeerError`, and counted once either way. */
+/** Converts every failure of a call to one peer into a `PeerError`, and counts each call once in the metrics. */
 import { status } from "@grpc/grpc-js";
 import type { PeerError } from "../../../shared/cluster/peer-error.ts";
 import type { PeerAddress } from "../../ports/peers.ts";
@@ -28,7 +28,7 @@ export class Outcomes {
     }
   }
 
-  /** Whatever it throws is a {@link PeerError}. */
+  /** @throws {PeerError} */
   async *many<Answer>(path: string, signal: AbortSignal, answers: AsyncIterable<Answer>): AsyncGenerator<Answer, void> {
     // The outcome when the caller leaves the iteration.
     let outcome: status = status.CANCELLED;

@@ -6,9 +6,9 @@
  * is too large for its op, because a tag waits for it, and further ones for blobs as `cluster/transfer/pool/` asks.
  * grpc-js joins channels of equal address and options into one connection unless each has its own subchannel pool.
  *
- * The connections for bulk data announce a flow-control window as large as what is in transit on a long line. The
- * window belongs to the connection as well as to each stream, so a stream that nobody reads takes it from the others: a
- * caller that pulls must keep reading, or cancel.
+ * The connections for bulk data announce a flow-control window as large as the bandwidth-delay product of a long link.
+ * The window belongs to the connection as well as to each stream, so a stream that nobody reads takes it from the
+ * others: a caller that pulls must keep reading, or cancel.
  */
 
 import { type ClientOptions, Metadata } from "@grpc/grpc-js";
@@ -47,8 +47,8 @@ const OPTIONS: ClientOptions = {
 };
 
 /**
- * Options of the connection for metadata. The control connection needs no keepalive pings, because regular greetings do
- * the same.
+ * Options of the connection for metadata. The control connection needs no keepalive pings, because regular handshakes
+ * do the same.
  */
 const BULK_OPTIONS: ClientOptions = {
   ...OPTIONS,
@@ -91,7 +91,7 @@ type DialDeps = GrpcPeersDeps & {
 
 function dial({ telemetry, tls, owners, resolver, metadata }: DialDeps, address: PeerAddress): PeerLink {
   const secure = tls === undefined ? undefined : new LinkTls(tls, address);
-  // The control connection finds out who is there; calls on the others are only for that node.
+  // The handshake on the control connection identifies the peer; calls on the others are addressed to that node.
   let callee: NodeId | undefined;
   const onGreeted = (node: NodeId): void => {
     secure?.expectNode(node);

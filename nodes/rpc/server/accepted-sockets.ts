@@ -1,15 +1,16 @@
 /**
  * The open sockets of the peer listener. Pools of connections for blobs could fill it, and a member whose control
- * connection is refused takes this node for dead. What a new connection is for shows only in its first call, so pools
- * cannot be refused at the door. Instead, a listener that gets crowded closes the newest connection of the largest pool.
+ * connection is refused considers this node dead. What a new connection is for shows only in its first call, so pools
+ * cannot be refused on accept. Instead, a listener that nears its limit closes the newest connection of the largest
+ * pool.
  */
 import type { Socket } from "node:net";
 import type { NodeId } from "../../../shared/cluster/identity.ts";
 import { type ConnectionLimits, clientOf } from "../../../shared/collections/client-connections.ts";
 
-/** The rest of each limit is room for connections that have made no call yet. */
+/** Share of each limit above which pools are shrunk. The rest is headroom for new connections. */
 const CROWDED_SHARE = 3 / 4;
-/** One for blobs and one for large manifests. */
+/** Connections of each peer that are never closed: one for blobs and one for large manifests. */
 const KEPT_PER_PEER = 2;
 
 type Accepted = { readonly socket: Socket; readonly client: string; reader?: NodeId };

@@ -1,6 +1,6 @@
 /**
- * Answers calls. The caller is checked, the request is parsed, the service answers, every failure becomes a status, and
- * each call is counted once. The service never sees gRPC; the caller never sees a stack trace.
+ * Wraps the peer service in gRPC handlers, which authenticate the caller, convert every failure to a status, and count
+ * each call once. The service never sees gRPC; the caller never sees a stack trace.
  */
 import type { EventEmitter } from "node:events";
 import {
@@ -26,10 +26,10 @@ export type AnswersDeps = {
   readonly self: NodeInfo;
   readonly service: PeerService;
   readonly telemetry: Telemetry;
-  /** Whether callers have certificates. Only then does a name prove anything, and is an eviction enforced. */
+  /** Whether callers have certificates. Only then are node names verified and evictions enforced. */
   readonly isAuthenticated: boolean;
   readonly isEvicted?: (node: NodeId) => boolean;
-  /** Learns which connections carry blobs, by the address of their remote end. */
+  /** Called with the remote address of each connection that carries a blob read. */
   readonly onBlobRead?: (address: string, reader: NodeId) => void;
   readonly readNodeInfo: (bytes: Buffer) => NodeInfo__Output;
 };
@@ -39,7 +39,7 @@ type Call = EventEmitter &
 type OutgoingCall<Response> = Call &
   MessageSink<Response> & { readonly sendMetadata: (metadata: Metadata) => void; readonly end: () => unknown };
 
-/** One for all calls: every call ends this way, and to record a stack costs more than to answer a greeting. */
+/** The shared abort reason of every finished call: capturing a stack would cost more than handling a handshake. */
 const CALL_IS_OVER = new StatusError(status.CANCELLED, "the call is over");
 
 export class Answers {
@@ -66,7 +66,7 @@ export class Answers {
     };
   }
 
-  /** `shorter` may return a sink that takes the messages past grpc-js. */
+  /** `directSink` may return a sink that bypasses grpc-js. */
   stream<Request, Response>(
     answer: (calls: PeerCalls, request: Request, signal: AbortSignal) => AsyncIterable<Response>,
     shorter?: (call: object) => MessageSink<Response> | undefined,
@@ -79,7 +79,7 @@ export class Answers {
     };
   }
 
-  /** Answers a call that lasts until somebody ends it, as `endAll` does. */
+  /** Handles a bidirectional call, which lasts until one side ends it or `endAll` is called. */
   exchange<Request, Response>(
     answer: (calls: PeerCalls, requests: AsyncIterable<Request>, signal: AbortSignal) => AsyncIterable<Response>,
   ): handleBidiStreamingCall<Request, Response> {
@@ -132,7 +132,7 @@ export class Answers {
   #callsFor(call: Call): PeerCalls {
     const caller = this.#callerOf(call);
     const calls = this.#deps.service(caller);
-    // A greeting repeats the caller's identity in its body, where no certificate vouches for it.
+    // A handshake repeats the caller's identity in its body, which is not checked against the certificate.
     return this.#deps.isAuthenticated
       ? { ...calls, greet: async (_, signal) => await calls.greet(caller, signal) }
       : calls;
@@ -168,16 +168,14 @@ export class Answers {
   }
 }
 
-/**
- * Returns a controller that aborts when the call is over, whoever ended it: the caller, the connection, or this side.
- */
+/** Returns a controller that aborts when the call is ended by the caller, the connection, or this side. */
 function cancellationOf(call: EventEmitter): AbortController {
   const cancellation = new AbortController();
   call.once("cancelled", () => cancellation.abort(CALL_IS_OVER));
   return cancellation;
 }
 
-/** What the caller sends, until it stops or the call ends. A stream that was cut off just ends: `signal` says why. */
+/** Yields the caller's messages until it stops or the call ends. A broken stream just ends: `signal` says why. */
 async function* untilOver<Request>(call: MessageSource<Request>, signal: AbortSignal): AsyncGenerator<Request, void> {
   try {
     yield* received<Request>(call);

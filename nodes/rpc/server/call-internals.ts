@@ -1,6 +1,6 @@
 /**
- * Reads what grpc-js keeps to itself about a call that it answers. None of this is part of its public interface, so the
- * version is pinned, and tests notice when something can't be found.
+ * Reads private members of grpc-js's server calls. Its version is therefore pinned, and tests fail when a member is
+ * missing.
  */
 import type { ServerHttp2Stream } from "node:http2";
 import { Duplex } from "node:stream";

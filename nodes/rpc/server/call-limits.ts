@@ -1,12 +1,12 @@
 /**
- * Bounds the memory that requests take. grpc-js limits each message, but keeps what it has of one for as long as the
- * caller likes, in every call of every connection, before any handler has seen who calls. It also keeps the last whole
- * message until the next begins or the call ends.
+ * Bounds the memory that requests take. grpc-js limits each message, but buffers a partial one for as long as the
+ * caller likes, in every call of every connection, before any handler has authenticated the caller. It also keeps the
+ * last whole message until the next begins or the call ends.
  *
- * All calls share one budget, and when it is used up, the call with the oldest request is reset. Requests of peers arrive
- * and are answered soon, so they get through beside any number of stalled ones. A deadline would not do: it bounds the
- * time and not the bytes, and a slow link needs a long one. Compressed calls are refused: no peer compresses a request,
- * and a few bytes could stand for a whole message.
+ * All calls share one budget, and when it is used up, the call with the oldest request is reset. Requests of peers
+ * arrive and are answered soon, so they get through beside any number of stalled ones. A deadline would not do: it
+ * bounds the time and not the bytes, and a slow link needs a long one. Compressed calls are refused: no peer compresses
+ * a request, and a few bytes could expand to a whole message.
  */
 import { constants, type ServerHttp2Stream } from "node:http2";
 import { ServerInterceptingCall, type ServerInterceptor, status } from "@grpc/grpc-js";
@@ -14,12 +14,12 @@ import { RPC_REQUESTS_BYTES_MAX } from "../../../shared/limits.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import { hasKnownInternals, isCompressed, streamBelow } from "./call-internals.ts";
 
-/** What a piece of a message costs besides its bytes: a caller may send them one by one. */
+/** Memory overhead of each received piece of a message: a caller may send one byte at a time. */
 const PIECE_BYTES = 256;
-/** A whole message that keeps no more than this alive is not counted, or long transfers would be the first to go. */
+/** A complete message that retains at most this much is not counted, or long transfers would be reset first. */
 const SMALL_BYTES = 8 * 1024;
 
-/** The latest message of a call. `last` is the memory that its latest piece lies in. */
+/** The memory retained by a call's latest message. `last` is the read buffer of its latest piece. */
 type Kept = { bytes: number; last: ArrayBufferLike | undefined; isWhole: boolean };
 
 export class CallLimits {
@@ -49,7 +49,7 @@ export class CallLimits {
     }
     if (stream === undefined) return new ServerInterceptingCall(call);
 
-    // Before grpc-js, which may complete a message with this piece.
+    // Runs before the listener of grpc-js, which may complete a message with this piece.
     stream.prependListener("data", (piece: Buffer) => this.#charge(stream, piece));
     stream.once("close", () => this.#release(stream));
     return new ServerInterceptingCall(call, {
@@ -63,7 +63,7 @@ export class CallLimits {
     });
   };
 
-  /** A piece keeps alive all that was read from the socket together with it. */
+  /** A piece retains the entire buffer that was read from the socket with it. */
   #charge(stream: ServerHttp2Stream, { buffer }: Buffer): void {
     if (stream.closed) return;
     if (this.#kept.get(stream)?.isWhole === true) this.#release(stream);
@@ -78,7 +78,7 @@ export class CallLimits {
     }
   }
 
-  /** A single request stays with its call; of a stream of messages, each replaces the one before. */
+  /** A unary request is retained until its call ends; in a stream, each message replaces the previous one. */
   #arrived(stream: ServerHttp2Stream, isOfStream: boolean): void {
     const kept = this.#kept.get(stream);
     if (kept === undefined) return;
@@ -86,7 +86,7 @@ export class CallLimits {
     if (kept.bytes <= SMALL_BYTES) this.#release(stream);
   }
 
-  /** A status would leave the stream half open, and with it what grpc-js has kept. */
+  /** Resets the stream. Sending a status would leave it half open, with the buffers of grpc-js. */
   #reset(stream: ServerHttp2Stream): void {
     this.#release(stream);
     this.#telemetry.count("meridian_peer_calls_refused_total", { reason: "memory" });

@@ -1,12 +1,12 @@
 /**
- * Sends chunks of blobs past grpc-js.
+ * Sends chunks of blobs directly, bypassing grpc-js.
  *
  * grpc-js would copy each message, a quarter of a MiB, into newly allocated memory. The copy is cheap, but V8 runs the
  * garbage collector for every 32 MiB of such memory, and each run marks the node's whole heap. Measured, that takes 1.6
- * s of processor time for each GiB sent, as much as everything else about sending it. So the bytes are written from
- * where the disk put them straight to the HTTP/2 stream below the call, which grpc-js has opened and will end.
+ * s of processor time for each GiB sent, as much as everything else about sending it. So the bytes are written from the
+ * disk's read buffer straight to the HTTP/2 stream below the call, which grpc-js has opened and will end.
  *
- * When that stream can't be found, chunks go the ordinary way. The rejected alternative, a server of our own beside that
+ * When that stream can't be found, chunks go through grpc-js. The rejected alternative, a server of our own beside that
  * of grpc-js, would have to tell the connections of the two apart before either has read a byte.
  */
 import { chunkHead } from "../blob-stream/chunk-message.ts";
@@ -14,10 +14,7 @@ import { messagePrefix } from "../blob-stream/message-assembler.ts";
 import type { MessageSink } from "../call/messages.ts";
 import { streamBelow } from "./call-internals.ts";
 
-/**
- * Returns a sink for the messages of `call`, which sends them in order, or `undefined` when there is no way past
- * grpc-js.
- */
+/** Returns an ordered sink for the chunks of `call`, or `undefined` when grpc-js cannot be bypassed. */
 export function chunkSink(call: object): MessageSink<Uint8Array> | undefined {
   const stream = streamBelow(call);
   if (stream === undefined) return undefined;

@@ -1,6 +1,6 @@
 /**
  * The standard service `grpc.health.v1`, written by hand: a dependency would cost more than its forty lines. Callers
- * need not say who they are.
+ * need not identify themselves.
  */
 import { type ServerWritableStream, status } from "@grpc/grpc-js";
 import type { HealthHandlers } from "../../../proto/gen/grpc/health/v1/Health.ts";
@@ -47,7 +47,7 @@ export class HealthService {
     };
   }
 
-  /** Reports from then on that this server takes no new work. Tells all watchers and ends their calls. */
+  /** Switches to NOT_SERVING, notifies all watchers and ends their calls. */
   stop(): void {
     this.#isServing = false;
     for (const [watcher, timer] of this.#watchers) {

@@ -28,7 +28,7 @@ export type PeerServerDeps = Omit<GrpcServerDeps, "proto" | "isAuthenticated" | 
 };
 
 export type PeerServer = {
-  /** Where it listens, with the port it got. */
+  /** The bound address, with the actual port. */
   readonly address: PeerAddress;
   /** Resolves when peers have the blobs that they are reading now, perhaps for their own clients. */
   readonly blobsSent: () => Promise<void>;

@@ -10,7 +10,7 @@ export function checkGrpcCredentials(builtIn: object = ChannelCredentials.create
   throw new Error(`peers.tls cannot work with this version of @grpc/grpc-js, which has no ${missing.join(", ")}`);
 }
 
-/** Lets grpc-js use the same handshake as all other peer connections. Its own would not say why one failed. */
+/** Lets grpc-js use the same TLS handshake as all other peer connections. Its own would not say why one failed. */
 export class GrpcCredentials extends ChannelCredentials {
   readonly #startTls: StartTls;
 

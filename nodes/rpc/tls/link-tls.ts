@@ -10,8 +10,9 @@ import type { PeerTls } from "./peer-tls.ts";
 export type StartTls = (socket?: Socket) => TLSSocket;
 
 /**
- * Binds the connections of one link to one node. Who answers at a seed is not known beforehand, so the control
- * connection takes any node of the cluster; its greeting and the other connections must then match that certificate.
+ * Binds the connections of one link to one node. The node behind a seed address is not known beforehand, so the control
+ * connection accepts any node of the cluster; its `NodeInfo` and the other connections must then match that
+ * certificate.
  */
 export class LinkTls {
   readonly #tls: PeerTls;

@@ -32,7 +32,7 @@ const NETWORK_ERROR = /^(?:E[A-Z]+|EAI_\w+|ERR_TLS_HANDSHAKE_TIMEOUT)$/;
 export type Handshake = {
   readonly address: PeerAddress;
   readonly protocol: "h2" | "http/1.1";
-  /** Decides about the node that the other side's certificate names. */
+  /** Whether to accept the node that the peer's certificate names. */
   readonly accepts: (node: NodeId) => boolean;
   /** A connection that is already open. */
   readonly socket?: Socket | undefined;
@@ -77,7 +77,7 @@ export class PeerTls {
     return secured.setNoDelay();
   }
 
-  /** Returns a listener that calls `onSecure` only for callers with a certificate of the cluster's authority. */
+  /** Returns a listener that calls `onSecure` only for callers with a certificate from the cluster's CA. */
   createListener(onSecure: (socket: TLSSocket) => void): Server {
     let used = this.#credentials();
     const listener = createServer(
@@ -96,7 +96,7 @@ export class PeerTls {
       this.#failed(socket.remoteAddress, typeof reason === "string" ? reason : (error.code ?? error.message));
       socket.destroy();
     });
-    // Before Node's own listener, which begins the handshake. A new context also voids the session tickets.
+    // Runs before Node's own listener, which begins the handshake. A new context also invalidates the session tickets.
     listener.prependListener("connection", () => {
       const current = this.#credentials();
       if (current !== used) listener.setSecureContext(current.options);
@@ -115,7 +115,7 @@ export class PeerTls {
   }
 }
 
-/** The function returns the same object until an authority expires or becomes valid. */
+/** The function returns the same object until a CA expires or becomes valid. */
 function credentialsOf(material: TlsOptions): () => Credentials {
   const authoritiesAt = material.ca === undefined ? undefined : withTrustAnchors(material.ca);
   let last: Credentials | undefined;

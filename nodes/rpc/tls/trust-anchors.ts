@@ -1,8 +1,8 @@
 /**
- * OpenSSL ends a chain only at a self-signed certificate, or at one that is marked as trusted. But cert-manager writes an
- * intermediate to `ca.crt` when its issuer does not know the root, and Node's servers ignore `allowPartialTrustChain`.
- * So such an authority is marked, in the form that `openssl x509 -addtrust` writes. OpenSSL does not check the dates of
- * a marked intermediate, so it has the mark only between them.
+ * OpenSSL ends a chain only at a self-signed certificate, or at one that is marked as trusted. But cert-manager writes
+ * an intermediate to `ca.crt` when its issuer does not know the root, and Node's servers ignore
+ * `allowPartialTrustChain`. So such a CA is marked, in the form that `openssl x509 -addtrust` writes. OpenSSL does not
+ * check the dates of a marked intermediate, so it is marked only while it is valid.
  */
 import { X509Certificate } from "node:crypto";
 
