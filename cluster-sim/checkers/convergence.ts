@@ -161,7 +161,7 @@ export class Convergence {
   async #tagsThatDiffer(name: string, node: Node): Promise<readonly string[]> {
     const { oracle } = this.#deps;
     const shown = new Map<string, string>();
-    for (const repo of (await node.operations.listRepositories.run(EVERYTHING)).entries) {
+    for (const repo of (await node.operations.listRepositories(EVERYTHING)).entries) {
       // A delete may empty the repository between the two lists. If the failure lasts, the nodes never agree.
       const tags = await node.operations.listTagStates.run(repo, EVERYTHING).catch(unlessGone);
       if (tags === undefined) return [`${name} lists ${repo}, and does not know it`];
@@ -224,7 +224,7 @@ export class Convergence {
   async #checkHistories(name: string, node: Node): Promise<void> {
     const { oracle, findings } = this.#deps;
     for (const key of oracle.tagKeys()) {
-      const moves = await node.operations.listHistory.run(key.repo, key.tag);
+      const moves = await node.operations.listHistory(key.repo, key.tag);
       const told = new Set(moves.map(({ at }) => at));
       const oldest = moves.length < TAG_HISTORY_MOVES_MAX ? undefined : moves.at(-1)?.at;
       const standing = new Set(oracle.register(key).versions.map(({ dot }) => nameOf(dot)));
@@ -323,7 +323,7 @@ function unlessGone(cause: unknown): undefined {
 
 export async function referrersAt(node: Node, repo: RepositoryName, subject: Digest): Promise<readonly Digest[]> {
   const request = { repo, subject, artifactTypes: [], after: undefined, limit: undefined };
-  return (await node.operations.listReferrers.run(request)).entries.map(({ digest }) => digest);
+  return (await node.operations.listReferrers(request)).entries.map(({ digest }) => digest);
 }
 
 /** Pulls a whole blob as a client does, and copies its bytes. */

@@ -69,7 +69,7 @@ export class Honesty {
 
   async #checkShown(host: NodeHost, node: Node): Promise<void> {
     const { operations } = node;
-    const { entries: repos } = await operations.listRepositories.run(EVERYTHING);
+    const { entries: repos } = await operations.listRepositories(EVERYTHING);
     let tags = 0;
     for (const repo of repos) {
       for (const { tag, digest } of (await operations.listTagStates.run(repo, EVERYTHING)).entries) {

@@ -22,7 +22,7 @@ type TagHistoriesDeps = {
   readonly hasLost: boolean;
 };
 
-type Moves = Awaited<ReturnType<Node["operations"]["listHistory"]["run"]>>;
+type Moves = Awaited<ReturnType<Node["operations"]["listHistory"]>>;
 type Shown = { readonly name: string; readonly lines: readonly string[] };
 
 export async function checkTagHistories(deps: TagHistoriesDeps): Promise<void> {
@@ -40,7 +40,7 @@ async function faultsIn(deps: TagHistoriesDeps): Promise<readonly string[]> {
     let first: Shown | undefined;
     for (const { name, node } of deps.hosts) {
       if (node === undefined) continue;
-      const moves = await node.operations.listHistory.run(key.repo, key.tag);
+      const moves = await node.operations.listHistory(key.repo, key.tag);
       const lines = moves.map(({ at, author, from, to, outcome }) => [at, author.node, from, to, outcome].join(" "));
       first ??= { name, lines };
       const fault = differenceOf(lines, first) ?? faultOf(deps, key, moves);

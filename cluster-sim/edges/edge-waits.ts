@@ -28,7 +28,7 @@ export async function checkWait(
   const request = { ...wait, regions: [host.region], level: "resident", edges: "all" } as const;
 
   const { isReached, digest, edges } = await host.ask(
-    async (node) => await node.operations.waitForEdges.run(request, signal),
+    async (node) => await node.operations.waitForEdges(request, signal),
   );
 
   note(

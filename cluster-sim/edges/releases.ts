@@ -48,11 +48,11 @@ export async function write(node: Node, kind: HubWrite, step: EdgeStep): Promise
     case "sign":
       return await push(node, repo, signature, signatureTag);
     case "rollback":
-      await rollbackTag.run({ repo, tag, to: undefined, actor }, signal);
+      await rollbackTag({ repo, tag, to: undefined, actor }, signal);
       return;
     case "delete-tag":
     case "delete-image":
-      await deleteManifest.run({ repo, reference: parseReference(kind === "delete-tag" ? tag : image.digest), actor });
+      await deleteManifest({ repo, reference: parseReference(kind === "delete-tag" ? tag : image.digest), actor });
   }
 }
 
@@ -79,7 +79,7 @@ export async function pull({ operations }: Node, repo: RepositoryName, name: str
 async function push(node: Node, repo: RepositoryName, image: Image, tag?: Tag): Promise<void> {
   const { pushBlob } = node.operations;
   for (const child of image.children) await push(node, repo, child);
-  for (const blob of image.blobs) await pushBlob.run({ repo, digest: digestOf(blob), body: once(blob), actor }, signal);
+  for (const blob of image.blobs) await pushBlob({ repo, digest: digestOf(blob), body: once(blob), actor }, signal);
   await putManifest(node, repo, image, tag);
 }
 

@@ -65,7 +65,7 @@ export class HubPort implements Upstreams {
 
   async history({ remote }: UpstreamSource, tag: Tag, signal: AbortSignal): Promise<AnswerTo<"history">> {
     const request = { call: "history", remote, name: tag } as const;
-    const moves = await this.#ask(request, signal, async ({ listHistory }) => await listHistory.run(remote, tag));
+    const moves = await this.#ask(request, signal, async ({ listHistory }) => await listHistory(remote, tag));
     return (moves ?? []).map(({ to, at, outcome }) => ({ to, atMs: wallMsOf(at), isCurrent: outcome === "current" }));
   }
 
@@ -101,20 +101,20 @@ export class HubPort implements Upstreams {
   }
 
   async tags({ remote }: UpstreamSource, signal: AbortSignal): Promise<AnswerTo<"tags">> {
-    const list = async ({ listTags }: Operations) => await listTags.run(remote, PAGE);
+    const list = async ({ listTags }: Operations) => await listTags(remote, PAGE);
     return (await this.#ask({ call: "tags", remote }, signal, list))?.entries;
   }
 
   async referrers({ remote }: UpstreamSource, subject: Digest, signal: AbortSignal): Promise<AnswerTo<"referrers">> {
     const list = async ({ listReferrers }: Operations) =>
-      await listReferrers.run({ repo: remote, subject, artifactTypes: [], ...PAGE });
+      await listReferrers({ repo: remote, subject, artifactTypes: [], ...PAGE });
     const page = await this.#ask({ call: "referrers", remote, name: subject }, signal, list);
     const entries = page?.entries.map(({ descriptor }): unknown => JSON.parse(Buffer.from(descriptor).toString()));
     return entries?.filter(isJsonObject) ?? [];
   }
 
   async catalog(_: UpstreamRoot, signal: AbortSignal): Promise<AnswerTo<"catalog">> {
-    const list = async ({ listRepositories }: Operations) => await listRepositories.run(PAGE);
+    const list = async ({ listRepositories }: Operations) => await listRepositories(PAGE);
     return (await this.#ask({ call: "catalog" }, signal, list))?.entries;
   }
 
@@ -126,7 +126,7 @@ export class HubPort implements Upstreams {
 
   async report(_: UpstreamRoot, report: EdgeReport, signal: AbortSignal): Promise<AnswerTo<"report">> {
     const accept = async ({ acceptEdgeReport }: Operations) =>
-      await acceptEdgeReport.run(report, { name: "anonymous", may: () => true });
+      await acceptEdgeReport(report, { name: "anonymous", may: () => true });
     return await this.#ask({ call: "report" }, signal, accept);
   }
 

@@ -36,7 +36,7 @@ export class LayerRequests {
 
   async push({ operations }: Node): Promise<void> {
     for (const blob of [CONFIG, this.bytes]) {
-      await operations.pushBlob.run({ repo: PRIVATE, digest: digestOf(blob), body: once(blob), actor }, signal);
+      await operations.pushBlob({ repo: PRIVATE, digest: digestOf(blob), body: once(blob), actor }, signal);
     }
     const precondition = { oneOf: undefined, noneOf: undefined };
     const content = { bytes: this.manifest, contentType: undefined, tags: [] };
@@ -44,7 +44,7 @@ export class LayerRequests {
   }
 
   async delete({ operations }: Node, repo: RepositoryName): Promise<void> {
-    await operations.deleteManifest.run({ ...this.#nameIn(repo), actor });
+    await operations.deleteManifest({ ...this.#nameIn(repo), actor });
   }
 
   async pullManifest({ operations }: Node, repo: RepositoryName): Promise<void> {
@@ -77,11 +77,11 @@ export class LayerRequests {
       const { source } = headBlob.getCached(DISHONEST, digest) ?? (await headBlob.run(DISHONEST, digest, signal));
       if (!source.startsWith("upstream:")) onOpened();
     } else if (how === "mount") {
-      if ((await mountBlob.run({ repo: MOUNTED, from: DISHONEST, digest, actor }, signal)) !== undefined) onOpened();
+      if ((await mountBlob({ repo: MOUNTED, from: DISHONEST, digest, actor }, signal)) !== undefined) onOpened();
     } else {
       if (how === "undelete") {
         await this.delete(node, DISHONEST);
-        await undelete.run({ ...this.#nameIn(DISHONEST), actor }, signal);
+        await undelete({ ...this.#nameIn(DISHONEST), actor }, signal);
       }
       await this.pull(node, DISHONEST, onOpened, how === "range");
     }

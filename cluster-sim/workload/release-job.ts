@@ -78,7 +78,7 @@ async function push(step: Step, image: Image): Promise<void> {
   const { host, node, signal } = step;
   if (!(await isSkipped(step, byDigest(image), image.digest))) {
     const upload = async (bytes: Uint8Array): Promise<unknown> =>
-      await node.operations.pushBlob.run({ repo, digest: digestOf(bytes), body: once(bytes), actor }, signal);
+      await node.operations.pushBlob({ repo, digest: digestOf(bytes), body: once(bytes), actor }, signal);
     await Promise.all(image.blobs.map(upload));
     await node.operations.pushManifest.run(requestFor(byDigest(image), image.bytes), signal);
   }
@@ -89,7 +89,7 @@ async function push(step: Step, image: Image): Promise<void> {
 async function isSkipped({ node, skipsKnown, signal }: Step, reference: Reference, digest: Digest): Promise<boolean> {
   const head = async (): Promise<Digest> => {
     const found = await node.operations.pullManifest.head(repo, reference);
-    await node.operations.repeatedPush.run(repo, found, "possible", signal);
+    await node.operations.checkRepeatedPush({ repo, found, pusher: "possible" }, signal);
     return found.digest;
   };
   return skipsKnown && (await unlessUnknown(head())) === digest;

@@ -52,17 +52,17 @@ export async function performBuildStep(kind: BuildKind, job: Job): Promise<void>
       return await remove(job, [...manifestsIn(image), signatureOf(image)]);
     case "remove-layer":
       for (const layer of nested.blobs.slice(-1)) {
-        await operations.deleteBlob.run({ repo, digest: digestOf(layer), actor }, signal);
+        await operations.deleteBlob({ repo, digest: digestOf(layer), actor }, signal);
       }
       return;
     case "undelete": {
       const reference = { kind: "digest", digest: image.digest } as const;
-      return await releases.undeleting(host, image, operations.undelete.run({ repo, reference, actor }, signal));
+      return await releases.undeleting(host, image, operations.undelete({ repo, reference, actor }, signal));
     }
     case "purge":
     case "purge-trash": {
       const target = kind === "purge" ? { repo, digest: image.digest } : "trash";
-      return releases.purged(await operations.purge.run({ target, actor }, signal));
+      return releases.purged(await operations.purge({ target, actor }, signal));
     }
     default:
       return unreachable(kind);
@@ -86,7 +86,7 @@ async function promote(job: Job, image: Image): Promise<void> {
 
 async function remove({ host, node, releases }: Job, manifests: readonly Image[]): Promise<void> {
   for (const { digest, subject } of manifests) {
-    const deleting = node.operations.deleteManifest.run({ repo, reference: { kind: "digest", digest }, actor });
+    const deleting = node.operations.deleteManifest({ repo, reference: { kind: "digest", digest }, actor });
     await (subject === undefined ? deleting : releases.revoking(host, subject, deleting));
   }
 }

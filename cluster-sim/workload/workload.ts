@@ -361,7 +361,7 @@ export class Workload {
         ? { kind: "tag", repo, tag: reference.tag }
         : { kind: "manifest", repo, digest: reference.digest };
     const before = key.kind === "tag" ? this.#deps.sessions.before(host.name, key) : [];
-    const token = await node.operations.deleteManifest.run({ repo, reference, actor: "client" });
+    const token = await node.operations.deleteManifest({ repo, reference, actor: "client" });
     this.#told({ client, host, token }, key, { kind: "removed" }, before);
   }
 
@@ -369,7 +369,7 @@ export class Workload {
     const [bytes] = imageOf(number, "small").blobs;
     if (bytes === undefined) return;
     const digest = digestOf(bytes);
-    const token = await node.operations.deleteBlob.run({ repo, digest, actor: "client" }, signal);
+    const token = await node.operations.deleteBlob({ repo, digest, actor: "client" }, signal);
     this.#told({ client, host, token }, { kind: "blob", repo, digest }, { kind: "removed" }, []);
   }
 
@@ -410,7 +410,7 @@ export class Workload {
       return staleness.owed(host, key, maxMs + world.nowMs - beganMs);
     }
     const [before, token] = [sessions.before(client, key), sessions.seenBy(client)];
-    if (token !== undefined) await node.operations.awaitVersion.run({ ...read, token }, signal);
+    if (token !== undefined) await node.operations.awaitVersion({ ...read, token }, signal);
     return before;
   }
 
@@ -479,14 +479,14 @@ function byDigest({ digest }: Image): Reference {
 async function pushBlob({ repo }: Target, bytes: Uint8Array, { node, skipsKnown, signal }: Request): Promise<void> {
   const digest = digestOf(bytes);
   if (skipsKnown && (await hasBlob(node, repo, digest, signal))) return;
-  await node.operations.pushBlob.run({ repo, digest, body: once(bytes), actor: "client" }, signal);
+  await node.operations.pushBlob({ repo, digest, body: once(bytes), actor: "client" }, signal);
 }
 
 /** Sends the last layer of the image backwards. */
 async function pushWrongBytes({ repo, number }: Target, { node, signal }: Request): Promise<void> {
   for (const bytes of imageOf(number, "small").blobs.slice(-1)) {
     const body = once(Uint8Array.from(bytes).toReversed());
-    await node.operations.pushBlob.run({ repo, digest: digestOf(bytes), body, actor: "client" }, signal);
+    await node.operations.pushBlob({ repo, digest: digestOf(bytes), body, actor: "client" }, signal);
   }
 }
 
@@ -513,7 +513,7 @@ async function referrersAfter(
   const wasIll = host.watchStorageFaults();
   try {
     return await host.ask(async (node) => {
-      await node.operations.awaitVersion.run({ tag: undefined, listOf: repo, token }, signal);
+      await node.operations.awaitVersion({ tag: undefined, listOf: repo, token }, signal);
       return await referrersAt(node, repo, subject);
     });
   } catch (cause) {
@@ -526,7 +526,7 @@ async function referrersAfter(
 
 async function tagsOf(node: Node, repo: RepositoryName): Promise<readonly Tag[]> {
   try {
-    return (await node.operations.listTags.run(repo, EVERYTHING)).entries;
+    return (await node.operations.listTags(repo, EVERYTHING)).entries;
   } catch (cause) {
     if (cause instanceof RegistryError && cause.code === "NAME_UNKNOWN") return [];
     throw cause;

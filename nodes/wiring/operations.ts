@@ -1,82 +1,84 @@
 /** Builds the operations from the parts of a node, whose groups the README explains. */
+
+import { bind } from "../../shared/bind.ts";
 import type { RepositoryName } from "../../shared/oci/reference.ts";
 import { DEFAULT_POLICY } from "../../shared/policy/policy.ts";
 import { describeEdges } from "../cluster/edges/describe-edges.ts";
 import { RepositoryPulls } from "../cluster/pulls/repository-pulls.ts";
-import { ChangeRights } from "../registry/accounts/change-rights.ts";
+import { changeRights } from "../registry/accounts/change-rights.ts";
 import { ManageAccounts } from "../registry/accounts/manage-accounts.ts";
 import { ManageGroups } from "../registry/accounts/manage-groups.ts";
 import { ManageTeamRobots } from "../registry/accounts/manage-team-robots.ts";
 import { allowedUploads } from "../registry/blobs/allowed-uploads.ts";
-import { DeleteBlob } from "../registry/blobs/delete-blob.ts";
+import { deleteBlob } from "../registry/blobs/delete-blob.ts";
 import { HeadBlob } from "../registry/blobs/head-blob.ts";
 import { HeldBlobs } from "../registry/blobs/held-blobs.ts";
 import { LocateUpload } from "../registry/blobs/locate-upload.ts";
-import { MountBlob } from "../registry/blobs/mount-blob.ts";
+import { mountBlob } from "../registry/blobs/mount-blob.ts";
 import { PullBlob } from "../registry/blobs/pull-blob.ts";
-import { PushBlob } from "../registry/blobs/push-blob.ts";
+import { pushBlob } from "../registry/blobs/push-blob.ts";
 import { Catalog } from "../registry/browse/catalog.ts";
 import { CountedTotals } from "../registry/browse/counted-totals.ts";
 import { InspectImage } from "../registry/browse/inspect-image.ts";
 import { Search } from "../registry/browse/search.ts";
 import { SortedTags } from "../registry/browse/sorted-tags.ts";
-import { SummarizeScan } from "../registry/browse/summarize-scan.ts";
-import { UntaggedImages } from "../registry/browse/untagged-images.ts";
+import { summarizeScan } from "../registry/browse/summarize-scan.ts";
+import { listUntaggedImages } from "../registry/browse/untagged-images.ts";
 import { ChangeMember } from "../registry/cluster/change-member.ts";
-import { DescribeCluster } from "../registry/cluster/describe-cluster.ts";
-import { DescribeFreshness } from "../registry/cluster/describe-freshness.ts";
-import { DescribeScrub } from "../registry/cluster/describe-scrub.ts";
+import { describeCluster } from "../registry/cluster/describe-cluster.ts";
+import { describeFreshness } from "../registry/cluster/describe-freshness.ts";
+import { describeScrub } from "../registry/cluster/describe-scrub.ts";
 import { DescribeSync } from "../registry/cluster/describe-sync.ts";
-import { DescribeUpstreams } from "../registry/cluster/describe-upstreams.ts";
-import { ListUnapplied } from "../registry/cluster/list-unapplied.ts";
+import { describeUpstreams } from "../registry/cluster/describe-upstreams.ts";
+import { listUnapplied } from "../registry/cluster/list-unapplied.ts";
 import { LocateMember } from "../registry/cluster/locate-member.ts";
 import { RefusedPulls } from "../registry/cluster/refused-pulls.ts";
 import { ReleaseOrigin } from "../registry/cluster/release-origin.ts";
 import { AwaitFreshness } from "../registry/consistency/await-freshness.ts";
-import { AwaitVersion } from "../registry/consistency/await-version.ts";
-import { NodesAhead } from "../registry/consistency/nodes-ahead.ts";
-import { SpreadChanges } from "../registry/consistency/spread-changes.ts";
-import { AcceptEdgeReport } from "../registry/edges/accept-edge-report.ts";
+import { awaitVersion } from "../registry/consistency/await-version.ts";
+import { findNodesAhead } from "../registry/consistency/nodes-ahead.ts";
+import { spreadChanges } from "../registry/consistency/spread-changes.ts";
+import { acceptEdgeReport } from "../registry/edges/accept-edge-report.ts";
 import { ManageEdges } from "../registry/edges/manage-edges.ts";
-import { WaitForEdges } from "../registry/edges/wait-for-edges.ts";
+import { waitForEdges } from "../registry/edges/wait-for-edges.ts";
 import { PlanFollow } from "../registry/follow/plan-follow.ts";
 import { CollectEverywhere } from "../registry/gc/collect-everywhere.ts";
-import { Purge } from "../registry/gc/purge.ts";
+import { purge } from "../registry/gc/purge.ts";
 import { ListConflicts } from "../registry/lists/list-conflicts.ts";
 import { ListDigests } from "../registry/lists/list-digests.ts";
-import { ListHistory } from "../registry/lists/list-history.ts";
-import { ListReferrers } from "../registry/lists/list-referrers.ts";
-import { ListRepositories } from "../registry/lists/list-repositories.ts";
+import { listHistory } from "../registry/lists/list-history.ts";
+import { listReferrers } from "../registry/lists/list-referrers.ts";
+import { listRepositories } from "../registry/lists/list-repositories.ts";
 import { ListTagStates } from "../registry/lists/list-tag-states.ts";
-import { ListTags } from "../registry/lists/list-tags.ts";
+import { listTags } from "../registry/lists/list-tags.ts";
 import { DeleteAsSeen } from "../registry/manifests/delete-as-seen.ts";
-import { DeleteManifest } from "../registry/manifests/delete-manifest.ts";
-import { DeleteRepository } from "../registry/manifests/delete-repository.ts";
+import { deleteManifest } from "../registry/manifests/delete-manifest.ts";
+import { deleteRepository } from "../registry/manifests/delete-repository.ts";
 import { PullManifest } from "../registry/manifests/pull-manifest.ts";
 import { PushManifest } from "../registry/manifests/push-manifest.ts";
-import { RepeatedPush } from "../registry/manifests/repeated-push.ts";
-import { RollbackTag } from "../registry/manifests/rollback-tag.ts";
+import { checkRepeatedPush } from "../registry/manifests/repeated-push.ts";
+import { rollbackTag } from "../registry/manifests/rollback-tag.ts";
 import { ApplyPolicy } from "../registry/policy/apply-policy.ts";
 import { expectPushable } from "../registry/policy/cached-names.ts";
-import { ListQuotas } from "../registry/policy/list-quotas.ts";
+import { listQuotas } from "../registry/policy/list-quotas.ts";
 import { PlanExports } from "../registry/policy/plan-exports.ts";
 import { PolicyAlerts } from "../registry/policy/policy-alerts.ts";
 import { PolicyHistory } from "../registry/policy/policy-history.ts";
-import { RuleCoverage } from "../registry/policy/rule-coverage.ts";
-import { REFUSE_DELETE } from "../registry/refuse-delete.ts";
+import { countRuleCoverage } from "../registry/policy/rule-coverage.ts";
+import { refuseDelete } from "../registry/refuse-delete.ts";
 import { PullGate } from "../registry/security/gate/pull-gate.ts";
 import { SearchVulnerabilities } from "../registry/security/search/search-vulnerabilities.ts";
-import { ListDeleted } from "../registry/undelete/list-deleted.ts";
-import { Undelete } from "../registry/undelete/undelete.ts";
-import { UndeleteRepository } from "../registry/undelete/undelete-repository.ts";
+import { listDeleted } from "../registry/undelete/list-deleted.ts";
+import { undelete } from "../registry/undelete/undelete.ts";
+import { undeleteRepository } from "../registry/undelete/undelete-repository.ts";
 import { LayerReads } from "../registry/upstreams/layer-reads.ts";
 import { DatedTags } from "../storage/reader/dated-tags.ts";
 import { ManifestVersions } from "../storage/reader/manifest-versions.ts";
 import type { Parts } from "./parts.ts";
 
 /**
- * Everything that a client can ask of a node. Most are a class with one method, `run`; the most frequent reads also
- * have `getCached`, which answers without waiting or not at all.
+ * The operations that clients can call. Most are functions with their dependencies bound; those with state or several
+ * methods are classes. The most frequent reads also have `getCached`, which answers synchronously or not at all.
  */
 export type Operations = Readonly<ReturnType<typeof createOperations>>;
 
@@ -110,7 +112,7 @@ export function createOperations(parts: Parts) {
   const sources = { reader, rows, probeMiss, upstreamCache, upstreamAccess, policy: policyForReads(parts) };
   return {
     pullManifest: new PullManifest({ ...runtime, ...sources, pulls, fetchAhead, gate: pullGate, warnings: gate }),
-    repeatedPush: new RepeatedPush({
+    checkRepeatedPush: bind(checkRepeatedPush, {
       ...core,
       policy: sources.policy,
       images: parts.feed.images,
@@ -121,8 +123,8 @@ export function createOperations(parts: Parts) {
 
     headBlob: new HeadBlob({ cachedBlobs, reader, held, blobs, pushes, policy, residency, askPeers }),
     pullBlob,
-    pushBlob: new PushBlob({ uploads }),
-    mountBlob: new MountBlob({ ...storage, policy, residency, gate, pushes, quotas, askPeers, ...parts.earlyCopy }),
+    pushBlob: bind(pushBlob, { uploads }),
+    mountBlob: bind(mountBlob, { ...storage, policy, residency, gate, pushes, quotas, askPeers, ...parts.earlyCopy }),
     uploads,
     /** For requests that this node only forwards. Operations check the policy themselves. */
     residency,
@@ -135,12 +137,12 @@ export function createOperations(parts: Parts) {
     overrule: parts.overrule,
 
     /** Runs before a read whose client has seen something elsewhere. */
-    awaitVersion: new AwaitVersion({ ...runtime, metadata }),
+    awaitVersion: bind(awaitVersion, { ...runtime, metadata }),
     /** Runs before a read whose client limits how old the answer may be. */
     awaitFreshness: new AwaitFreshness({ ...runtime, metadata, clusterView }),
     /** Finds the nodes to forward a read to when either wait was in vain. */
-    nodesAhead: new NodesAhead(members),
-    spreadChanges: new SpreadChanges(core),
+    findNodesAhead: bind(findNodesAhead, members),
+    spreadChanges: bind(spreadChanges, core),
     locateMember: new LocateMember({ ...members, clusterView }),
 
     ...edgeOperations(parts),
@@ -150,7 +152,7 @@ export function createOperations(parts: Parts) {
     manageAccounts: new ManageAccounts({ ...runtime, metadata, accounts }),
     manageGroups: new ManageGroups({ metadata, accounts }),
     manageTeamRobots: new ManageTeamRobots({ ...runtime, metadata, accounts }),
-    changeRights: new ChangeRights({ metadata, accounts }),
+    changeRights: bind(changeRights, { metadata, accounts }),
 
     ...policyOperations(parts),
   };
@@ -160,20 +162,20 @@ export function createOperations(parts: Parts) {
 function edgeOperations({ core, accounts, pulls, clusterView, edgeTable, edgeExchange }: Parts) {
   const edges = { ...core, accounts, edgeTable, edgeExchange };
   return {
-    acceptEdgeReport: new AcceptEdgeReport({ ...edges, pulls }),
+    acceptEdgeReport: bind(acceptEdgeReport, { ...edges, pulls }),
     manageEdges: new ManageEdges(edges),
     /** From memory, because the cluster's status must not wait for the members. */
     knownEdges: () => describeEdges(edgeTable.all(), core.clock.wallMs()),
-    waitForEdges: new WaitForEdges({ ...edges, clusterView }),
+    waitForEdges: bind(waitForEdges, { ...edges, clusterView }),
   };
 }
 
 /** The operations that report on the nodes and look after them. */
 function clusterOperations(parts: Parts) {
   const { config, runtime, storage, members, core, accounts, gc, clusterView, startCatchUp, departures } = parts;
-  const listUnapplied = new ListUnapplied(storage);
+  const unapplied = { listUnapplied: bind(listUnapplied, storage) };
   return {
-    describeCluster: new DescribeCluster({ view: clusterView }),
+    describeCluster: bind(describeCluster, { view: clusterView }),
     events: parts.events,
     workers: runtime.workers,
     outcomes: parts.outcomes,
@@ -181,11 +183,11 @@ function clusterOperations(parts: Parts) {
     gc,
     unfinished: parts.unfinished,
     collectEverywhere: new CollectEverywhere({ ...runtime, ...members, gc }),
-    purge: config.refuseDeletes ? REFUSE_DELETE : new Purge({ ...core, accounts, gc }),
-    describeScrub: new DescribeScrub({ ...storage, scrubBlobs: parts.scrubBlobs }),
-    describeFreshness: new DescribeFreshness({ clusterView, startCatchUp, listUnapplied }),
+    purge: config.refuseDeletes ? refuseDelete : bind(purge, { ...core, accounts, gc }),
+    describeScrub: bind(describeScrub, { ...storage, scrubBlobs: parts.scrubBlobs }),
+    describeFreshness: bind(describeFreshness, { clusterView, startCatchUp, ...unapplied }),
     releaseOrigin: new ReleaseOrigin(storage),
-    listUnapplied,
+    ...unapplied,
     /** How far nodes are behind each other, and how far images have been replicated; asks all nodes at each call. */
     clusterView,
     /** Whether all nodes hold the same; asks all of them, within the time that the client allows. */
@@ -219,12 +221,12 @@ function policyOperations(parts: Parts) {
     retention,
     quotas,
     pushedImages,
-    describeUpstreams: new DescribeUpstreams({ ...runtime, policy, clusterView }),
+    describeUpstreams: bind(describeUpstreams, { ...runtime, policy, clusterView }),
     describeSync: new DescribeSync({ policy, clusterView, sync: parts.sync, self: storage.metadata.self }),
     policyAlerts: new PolicyAlerts({ config, policy, accounts, placement }),
     policyHistory: new PolicyHistory(storage),
     applyPolicy: new ApplyPolicy({ ...core, accounts, pushedImages }),
-    ruleCoverage: new RuleCoverage({ ...runtime, ...storage }),
+    countRuleCoverage: bind(countRuleCoverage, { ...runtime, ...storage }),
     describeScan,
     requestScan,
     planGate,
@@ -246,20 +248,20 @@ function imageWrites(parts: Parts) {
   const { metadata } = parts.storage;
   const writing = { ...core, quotas, placement, askPeers, residency: parts.transfers.residency };
   const pushManifest = new PushManifest({ ...writing, signatures, probeMiss, members, allowSparse });
-  const deleteManifest = refuseDeletes
-    ? REFUSE_DELETE
-    : new DeleteManifest({ signatures, policy, metadata, probeMiss });
+  const deleteOrRefuse = refuseDeletes
+    ? refuseDelete
+    : bind(deleteManifest, { signatures, policy, metadata, probeMiss });
   const restoring = { ...writing, fetchContent, pushManifest };
   return {
     pushManifest,
-    rollbackTag: new RollbackTag({ ...core, pushManifest, gate: parts.security.gate }),
-    undelete: new Undelete(restoring),
-    undeleteRepository: new UndeleteRepository(restoring),
-    listDeleted: new ListDeleted(restoring),
-    deleteRepository: refuseDeletes ? REFUSE_DELETE : new DeleteRepository(core),
-    deleteManifest,
-    deleteAsSeen: new DeleteAsSeen({ ...core, deleteManifest, reader: metadata.reader }),
-    deleteBlob: refuseDeletes ? REFUSE_DELETE : new DeleteBlob({ signatures, policy, metadata, askPeers }),
+    rollbackTag: bind(rollbackTag, { ...core, pushManifest, gate: parts.security.gate }),
+    undelete: bind(undelete, restoring),
+    undeleteRepository: bind(undeleteRepository, restoring),
+    listDeleted: bind(listDeleted, restoring),
+    deleteRepository: refuseDeletes ? refuseDelete : bind(deleteRepository, core),
+    deleteManifest: deleteOrRefuse,
+    deleteAsSeen: new DeleteAsSeen({ ...core, deleteManifest: deleteOrRefuse, reader: metadata.reader }),
+    deleteBlob: refuseDeletes ? refuseDelete : bind(deleteBlob, { signatures, policy, metadata, askPeers }),
   };
 }
 
@@ -270,11 +272,11 @@ function listings(parts: Parts) {
   const datedTags = new DatedTags(metadata.rowSource(), lists);
   const manifestVersions = new ManifestVersions(metadata.rowSource());
   return {
-    listTags: new ListTags({ reader, lists, policy, upstreamCache }),
+    listTags: bind(listTags, { reader, lists, policy, upstreamCache }),
     listTagStates: new ListTagStates({ ...runtime, ...members, reader, lists, pulls }),
     listDigests: new ListDigests({ ...runtime, reader, lists, datedTags, manifestVersions, policy, upstreamCache }),
-    listReferrers: new ListReferrers({ reader, lists, policy, upstreamCache }),
-    listRepositories: new ListRepositories({ lists }),
+    listReferrers: bind(listReferrers, { reader, lists, policy, upstreamCache }),
+    listRepositories: bind(listRepositories, { lists }),
     manifestTags: reader,
     search: new Search({ reader, lists }),
     catalog: new Catalog({
@@ -283,11 +285,11 @@ function listings(parts: Parts) {
       totals: new CountedTotals({ ...runtime, metadata }),
       pulls: new RepositoryPulls({ ...runtime, ...members, pulls }),
     }),
-    untaggedImages: new UntaggedImages({ metadata }),
+    listUntaggedImages: bind(listUntaggedImages, { metadata }),
     sortedTags: new SortedTags({ ...runtime, ...members, reader, pulls, datedTags }),
-    summarizeScan: new SummarizeScan({ ...runtime, describeScan: security.describeScan }),
-    listQuotas: new ListQuotas({ policy: parts.policy, quotas, lists }),
-    listHistory: new ListHistory({ reader }),
+    summarizeScan: bind(summarizeScan, { ...runtime, describeScan: security.describeScan }),
+    listQuotas: bind(listQuotas, { policy: parts.policy, quotas, lists }),
+    listHistory: bind(listHistory, { reader }),
     listConflicts: new ListConflicts({ reader }),
   };
 }

@@ -1,5 +1,6 @@
 /** Builds the parts of a node. One function builds each tier, and returns its parts together with those below it. */
 
+import { bind } from "../../shared/bind.ts";
 import { READ_ONLY_FEATURE } from "../../shared/cluster/member.ts";
 import type { NodeConfig } from "../../shared/config/config.ts";
 import { hubRule } from "../../shared/config/sections/edge.ts";
@@ -65,7 +66,7 @@ import { Outcomes } from "../protocol/outcomes.ts";
 import type { Rate } from "../protocol/token-bucket.ts";
 import { Backups } from "../registry/backup/backups.ts";
 import { allowedUploads } from "../registry/blobs/allowed-uploads.ts";
-import { PushBlob } from "../registry/blobs/push-blob.ts";
+import { pushBlob } from "../registry/blobs/push-blob.ts";
 import { AskPeers } from "../registry/consistency/ask-peers.ts";
 import { EdgeReporter } from "../registry/edges/edge-reporter.ts";
 import { FetchAhead } from "../registry/fetch-ahead/fetch-ahead.ts";
@@ -289,8 +290,9 @@ async function openRegistry(below: Awaited<ReturnType<typeof openCluster>>) {
   const removeAbandoned: Collector["removeAbandoned"] = async (...asked) => await gc.removeAbandoned(...asked);
   const unfinished = new UnfinishedUploads({ ...core, fetchBlob, pushes, watchDisk, placement, removeAbandoned });
   const quotas = await Quotas.open({ ...runtime, ...storage, policy, feed, unfinished });
-  const pushBlob = new PushBlob({ uploads: allowedUploads(uploads, { names: residency, unnamed }) });
-  const security = new Security({ ...core, config, feed, transfers, pushBlob, windowScans, scanner: ports.scanner });
+  const scanUploads = allowedUploads(uploads, { names: residency, unnamed });
+  const scanning = { windowScans, scanner: ports.scanner, pushBlob: bind(pushBlob, { uploads: scanUploads }) };
+  const security = new Security({ ...core, ...scanning, config, feed, transfers });
   const { gate } = security;
   const askPeers = new AskPeers({ ...runtime, ...storage, ...members, pins: blobs.pins, self: metadata.self });
   const overrule = new OverruleDeletes({ ...core, askPeers, fetchContent });

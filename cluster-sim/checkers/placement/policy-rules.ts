@@ -101,13 +101,13 @@ export class PolicyRules {
    * `degrade` such a yes promises nothing, so there the client is containerd.
    */
   async isPushed(host: NodeHost, node: Node, { repo, reference, digest }: Head, signal: AbortSignal): Promise<boolean> {
-    const { pullManifest, repeatedPush, policy } = node.operations;
+    const { pullManifest, checkRepeatedPush, policy } = node.operations;
     try {
       const found = await pullManifest.head(repo, reference);
       const isBound = repo === RESTRICTED && this.#hasPolicy(node);
       const before = policy.current();
       const mayDegrade = rulesOf(before, { repo, tags: [] }).some((rule) => rule.writeConcern.onTimeout === "degrade");
-      await repeatedPush.run(repo, found, mayDegrade ? "certain" : "comparing", signal);
+      await checkRepeatedPush({ repo, found, pusher: mayDegrade ? "certain" : "comparing" }, signal);
       host.expectAlive(node);
       if (isBound && policy.current() === before && found.digest === digest) {
         this.#expectConcernMet(host, digest, [found]);

@@ -27,7 +27,7 @@ type Upload = ManifestName & { readonly body: Readable; readonly actor: string }
 
 export type VerdictStoreDeps = {
   readonly metadata: Metadata;
-  readonly pushBlob: { readonly run: (upload: Upload, signal: AbortSignal) => Promise<unknown> };
+  readonly pushBlob: (upload: Upload, signal: AbortSignal) => Promise<unknown>;
 };
 
 /** A referrer whose blobs are stored, and whose manifest has yet to be. */
@@ -121,7 +121,7 @@ export class VerdictStore {
     );
     const isAttached = (await metadata.reader.manifestLink(repo, digestOf(manifest))) !== undefined;
     for (const bytes of isAttached && (await metadata.reader.holdsBlob(repo, layer.digest)) ? [] : [content, config]) {
-      await pushBlob.run({ repo, digest: digestOf(bytes), body: Readable.from([bytes]), actor: SCANNER_ACTOR }, signal);
+      await pushBlob({ repo, digest: digestOf(bytes), body: Readable.from([bytes]), actor: SCANNER_ACTOR }, signal);
     }
     return { attachment: { manifest: digestOf(manifest), blob: layer.digest }, manifest };
   }

@@ -43,7 +43,7 @@ export function changeApiRoute<Of extends JsonEndpoint>(
     ...route,
     handle: async (call, deps) => {
       const result = await route.handle(call, deps);
-      await deps.operations.spreadChanges.run(call.signal);
+      await deps.operations.spreadChanges(call.signal);
       return result;
     },
   });

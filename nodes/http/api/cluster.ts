@@ -26,7 +26,7 @@ export const CLUSTER_ROUTES: readonly Route[] = [
       const { watchOutcomes } = operations;
       const mayPull = (repo: string): boolean => caller.may("pull", repo);
       const [members, copies, history, pushedBelowUpstreams = [], refusedPulls = [], uploads] = await Promise.all([
-        operations.describeCluster.run(signal),
+        operations.describeCluster(signal),
         copiesJson(operations, { caller, signal }),
         watchOutcomes.unlessStuck(operations.policyHistory.state()),
         watchOutcomes.unlessStuck(operations.pushedImages.list(mayPull)),
@@ -35,7 +35,7 @@ export const CLUSTER_ROUTES: readonly Route[] = [
       ]);
       const { cluster, node, region } = self;
       const parked = operations.releaseOrigin.list().map(parkedJson);
-      const unapplied = operations.listUnapplied.run().map(unappliedJson);
+      const unapplied = operations.listUnapplied().map(unappliedJson);
       const conflicts = history?.conflicts ?? [];
       const unadmitted = operations.accounts.admission.unadmitted(members.map(({ report }) => report));
       const expiringRobots = operations.accounts
@@ -61,7 +61,7 @@ export const CLUSTER_ROUTES: readonly Route[] = [
       const stranded = isEvicted
         ? await watchOutcomes.unlessStuck(operations.copies.stranded(mayPull, signal))
         : undefined;
-      const scrub = scrubJson(operations.describeScrub.run());
+      const scrub = scrubJson(operations.describeScrub());
       return {
         cluster,
         node,

@@ -18,7 +18,7 @@ export const COPIES_ROUTES: readonly Route[] = [
     access: "manage",
     summary: "The images that would lose their last copy with these nodes, and the pulls that other regions refuse",
     handle: async ({ query, signal }, { operations }) => {
-      const members = (await operations.describeCluster.run(signal)).flatMap(({ node }) => node ?? []);
+      const members = (await operations.describeCluster(signal)).flatMap(({ node }) => node ?? []);
       const nodes = query.nodes.split(",").map((name) => {
         const node = members.find((member) => member === name);
         if (node !== undefined) return node;

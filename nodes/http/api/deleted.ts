@@ -17,7 +17,7 @@ export const DELETED_ROUTES: readonly Route[] = [
     handle: async (call, { operations }) => {
       const name = parseRepositoryName(pathParam(call, "name"));
       const page = parsePage(call.target.query, PAGE_IMAGES_DEFAULT);
-      const { entries, next } = await operations.listDeleted.run(name, page, call.signal);
+      const { entries, next } = await operations.listDeleted(name, page, call.signal);
       const images = entries.map(({ digest, free, skippedTags, subject, hlc, author }) => ({
         digest,
         tags: free.map(({ tag }) => tag),
@@ -35,13 +35,10 @@ export const DELETED_ROUTES: readonly Route[] = [
       const { json, actor, signal } = call;
       const repo = parseRepositoryName(pathParam(call, "name"));
       if (json.reference !== undefined) {
-        const image = await operations.undelete.run({ repo, reference: parseReference(json.reference), actor }, signal);
+        const image = await operations.undelete({ repo, reference: parseReference(json.reference), actor }, signal);
         return { name: repo, images: [undeletedJson(image)], failed: [] };
       }
-      const { images, failed, next } = await operations.undeleteRepository.run(
-        { repo, after: json.last, actor },
-        signal,
-      );
+      const { images, failed, next } = await operations.undeleteRepository({ repo, after: json.last, actor }, signal);
       return { name: repo, images: images.map(undeletedJson), failed: [...failed], ...defined({ next }) };
     },
   }),
@@ -51,7 +48,7 @@ export const DELETED_ROUTES: readonly Route[] = [
     handle: async (call, { operations }) => {
       const repo = parseRepositoryName(pathParam(call, "name"));
       const request = { repo, actor: call.actor, isDryRun: call.query.dryRun !== undefined };
-      return { name: repo, ...(await operations.deleteRepository.run(request, call.signal)) };
+      return { name: repo, ...(await operations.deleteRepository(request, call.signal)) };
     },
   }),
 ];

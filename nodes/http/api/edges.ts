@@ -20,6 +20,6 @@ export const EDGE_ROUTES: readonly Route[] = [
     access: "account",
     summary: "Takes the report of an edge, under its robot",
     bodyBytesMax: EDGE_REPORT_BYTES_MAX,
-    handle: async ({ json, caller }, { operations }) => await operations.acceptEdgeReport.run(json, caller),
+    handle: async ({ json, caller }, { operations }) => await operations.acceptEdgeReport(json, caller),
   }),
 ];

@@ -33,7 +33,7 @@ export const GC_ROUTES: readonly Route[] = [
     access: "manage",
     summary: "Remove a deleted image, or all garbage, from every node now",
     handle: async ({ json, actor, signal }, { operations }) =>
-      await operations.purge.run({ target: purgeTargetOf(json), actor }, signal),
+      await operations.purge({ target: purgeTargetOf(json), actor }, signal),
   }),
 ];
 

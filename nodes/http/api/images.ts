@@ -50,7 +50,7 @@ export const IMAGE_ROUTES: readonly Route[] = [
     handle: async (call, { operations, scans }) => {
       const repo = parseRepositoryName(pathParam(call, "name"));
       const page = pageOf(call);
-      const { entries, next } = await scans.run(repo, async () => await operations.untaggedImages.run(repo, page));
+      const { entries, next } = await scans.run(repo, async () => await operations.listUntaggedImages(repo, page));
       const rows = entries.map(
         async (digest) => await rowOf(operations, { repo, reference: { kind: "digest", digest } }, call.signal),
       );
@@ -109,7 +109,7 @@ async function listJson<Row extends TaggedDigest>(
   const images = rows.filter((row) => row !== undefined);
   const [pulls, scans] = await Promise.all([
     operations.listTagStates.lastPulls(repo, images, signal),
-    Promise.all(images.map(async ({ digest }) => await operations.summarizeScan.run({ repo, digest }, signal))),
+    Promise.all(images.map(async ({ digest }) => await operations.summarizeScan({ repo, digest }, signal))),
   ]);
   return {
     images: images.map((image, at) => ({ ...image, ...lastPullJson(pulls, image), ...defined({ scan: scans[at] }) })),

@@ -41,7 +41,7 @@ export const POLICY_ROUTES: readonly Route[] = [
     isScan: true,
     handle: async ({ query, caller, signal }, { operations }) => {
       const repo = query.repository === undefined ? undefined : parseRepositoryName(query.repository);
-      return { quotas: await operations.listQuotas.run(caller, repo, signal) };
+      return { quotas: await operations.listQuotas(caller, repo, signal) };
     },
   }),
   apiRoute(POLICIES_API.apply, {
@@ -57,9 +57,9 @@ export const POLICY_ROUTES: readonly Route[] = [
       const { images, regions, unreachable } = await operations.copies.plan(policy, signal, onRead);
       const retention = await operations.retention.plan(policy, signal, onRead);
       const quotas = await operations.quotas.usage(policy, signal);
-      const security = await operations.planGate.run(policy, signal, onRead);
+      const security = await operations.planGate(policy, signal, onRead);
       const exports = await operations.planExports.run(policy, signal, onRead);
-      const { coverage, warnings } = await operations.ruleCoverage.run(policy, signal, { onRead });
+      const { coverage, warnings } = await operations.countRuleCoverage(policy, signal, { onRead });
       const follow = await operations.planFollow.run(policy, signal);
       const refused = await operations.refusedPulls.warningsOf(operations.policy.current(), policy);
       const removedProtections = operations.applyPolicy.removedBy(policy);
@@ -128,14 +128,14 @@ export const POLICY_ROUTES: readonly Route[] = [
 ];
 
 async function apply(
-  { applyPolicy, ruleCoverage, refusedPulls, policy: inForce }: Operations,
+  { applyPolicy, countRuleCoverage, refusedPulls, policy: inForce }: Operations,
   request: ApplyPolicyRequest,
   signal: AbortSignal,
 ): Promise<PolicyAppliedJson> {
   const before = inForce.current();
   const { version, isChanged, removed, policy } = await applyPolicy.run(request);
   const pending = [...(await applyPolicy.awaitMembers(signal))];
-  const { coverage, warnings } = await ruleCoverage.run(policy, signal, { tagsMsMax: APPLY_TAGS_MS_MAX });
+  const { coverage, warnings } = await countRuleCoverage(policy, signal, { tagsMsMax: APPLY_TAGS_MS_MAX });
   const refused = await refusedPulls.warningsOf(before, policy);
   return {
     version,

@@ -17,7 +17,7 @@ export const REPOSITORY_ROUTES: readonly Route[] = [
     isScan: true,
     handle: async ({ target, caller }, { operations }) => {
       const page = parsePage(target.query, PAGE_ENTRIES_DEFAULT);
-      const { entries, hasMore } = await operations.listRepositories.run(page, caller);
+      const { entries, hasMore } = await operations.listRepositories(page, caller);
       const repositories = entries.map((name) => ({ name }));
       const next = hasMore ? entries.at(-1) : undefined;
       return { repositories, ...defined({ next }) };
@@ -76,7 +76,7 @@ export const REPOSITORY_ROUTES: readonly Route[] = [
       const name = parseRepositoryName(pathParam(call, "name"));
       const tag = pathParam(call, "tag");
       if (!isTag(tag)) throw new RegistryError("MANIFEST_UNKNOWN", { tag: tag.slice(0, 160) });
-      const history = await operations.listHistory.run(name, tag);
+      const history = await operations.listHistory(name, tag);
       const moves = history.map(({ at, author, from, to, outcome, followsGap }) => ({
         ...authorJson(at, author),
         ...defined({ from, to }),

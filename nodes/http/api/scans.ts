@@ -12,9 +12,9 @@ export const SCAN_ROUTES: readonly Route[] = [
       const { query, signal } = call;
       const { image, findings, minVersion } = query;
       const { repo, reference } = imageOf(call);
-      if (minVersion !== undefined) await operations.awaitVersion.run({ token: minVersion, tag: undefined }, signal);
+      if (minVersion !== undefined) await operations.awaitVersion({ token: minVersion, tag: undefined }, signal);
       const digest = await operations.pullManifest.resolve(repo, reference);
-      return { image, ...(await operations.describeScan.run({ repo, digest }, findings !== "false", signal)) };
+      return { image, ...(await operations.describeScan({ repo, digest }, findings !== "false", signal)) };
     },
   }),
   apiRoute(SCANS_API.again, {
@@ -24,7 +24,7 @@ export const SCAN_ROUTES: readonly Route[] = [
     handle: async (call, { operations }) => {
       const { repo, reference } = imageOf(call);
       const digest = await operations.pullManifest.resolve(repo, reference);
-      return { digest, ...defined({ version: await operations.requestScan.run({ repo, digest }) }) };
+      return { digest, ...defined({ version: await operations.requestScan({ repo, digest }) }) };
     },
   }),
 ];

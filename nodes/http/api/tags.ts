@@ -16,7 +16,7 @@ export const TAG_ROUTES: readonly Route[] = [
       const repo = parseRepositoryName(pathParam(call, "name"));
       const tag = parseTag(pathParam(call, "tag"));
       const to = json.to === undefined ? undefined : parseDigest(json.to);
-      const { from, digest, warning } = await operations.rollbackTag.run({ repo, tag, to, actor }, signal);
+      const { from, digest, warning } = await operations.rollbackTag({ repo, tag, to, actor }, signal);
       return { name: repo, tag, to: digest, ...defined({ from, warning }) };
     },
   }),

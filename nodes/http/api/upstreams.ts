@@ -6,5 +6,5 @@ export const UPSTREAMS_ROUTE: Route = apiRoute(UPSTREAMS_API.status, {
   access: "observe",
   summary: "Hits, bytes, errors and the rate limit of each upstream, over all nodes",
   handle: async ({ caller, signal }, { operations }) =>
-    await operations.describeUpstreams.run((repo) => caller.may("pull", repo), signal),
+    await operations.describeUpstreams((repo) => caller.may("pull", repo), signal),
 });

@@ -68,7 +68,7 @@ export async function forwardIfBehind(
 async function awaitHere(call: Call, path: string, { operations }: HandlerDeps): Promise<void> {
   const [maxMs, token] = [headerOf(call, MAX_STALENESS), headerOf(call, MIN_VERSION)];
   if (maxMs !== undefined) await operations.awaitFreshness.run({ maxMs, ...whatIsRead(call, path) }, call.signal);
-  if (token !== undefined) await operations.awaitVersion.run({ token, ...whatIsRead(call, path) }, call.signal);
+  if (token !== undefined) await operations.awaitVersion({ token, ...whatIsRead(call, path) }, call.signal);
 }
 
 /**
@@ -87,7 +87,7 @@ async function firstAnswer(
   { operations, forwarder }: HandlerDeps,
   budget: MemoryBudget,
 ): Promise<Reply | undefined> {
-  for (const place of operations.nodesAhead.run(headerOf(call, MIN_VERSION))) {
+  for (const place of operations.findNodesAhead(headerOf(call, MIN_VERSION))) {
     // Try the next node if this one is unreachable or also behind.
     const reply = await askedOf(place, call, forwarder, budget).catch((cause: unknown) => {
       if (cause instanceof InvariantError) throw cause;

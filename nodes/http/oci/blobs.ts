@@ -96,7 +96,7 @@ export async function headBlob(call: Call, { operations }: HandlerDeps): Promise
 export async function deleteBlob(call: Call, { operations }: HandlerDeps): Promise<Reply> {
   const repo = parseRepositoryName(pathParam(call, "name"));
   const digest = parseDigest(pathParam(call, "digest"));
-  const token = await operations.deleteBlob.run({ repo, digest, actor: call.actor }, call.signal);
+  const token = await operations.deleteBlob({ repo, digest, actor: call.actor }, call.signal);
   return emptyReply(202, versionHeader(token));
 }
 

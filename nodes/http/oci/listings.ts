@@ -42,14 +42,14 @@ async function withStaleness(list: typeof listTags, call: Call, deps: HandlerDep
 /** Without `n` a page has the maximum length, because many clients read only the first one. */
 async function listTags(repo: RepositoryName, call: Call, { operations }: HandlerDeps): Promise<Listing> {
   const page = parsePage(call.target.query, PAGE_ENTRIES_MAX);
-  const { entries, hasMore, warning } = await operations.listTags.run(repo, page, isManaging(call));
+  const { entries, hasMore, warning } = await operations.listTags(repo, page, isManaging(call));
   const link = linkAfter(`/v2/${repo}/tags/list`, page.limit, hasMore ? entries.at(-1) : undefined);
   return { reply: jsonReply(200, { name: repo, tags: entries }, link), warning };
 }
 
 export async function getCatalog(call: Call, { operations }: HandlerDeps): Promise<Reply> {
   const page = parsePage(call.target.query, PAGE_ENTRIES_DEFAULT);
-  const { entries, hasMore } = await operations.listRepositories.run(page, call.caller);
+  const { entries, hasMore } = await operations.listRepositories(page, call.caller);
   const link = linkAfter("/v2/_catalog", page.limit, hasMore ? entries.at(-1) : undefined);
   return jsonReply(200, { repositories: entries }, link);
 }
@@ -63,7 +63,7 @@ async function listReferrers(repo: RepositoryName, call: Call, { operations }: H
   const { query } = call.target;
   const artifactTypes = query.all("artifactType").filter((type) => type !== "");
   const { limit, after } = parsePage(query, undefined);
-  const { entries, continuesAfter, warning } = await operations.listReferrers.run({
+  const { entries, continuesAfter, warning } = await operations.listReferrers({
     repo,
     subject,
     artifactTypes,

@@ -46,7 +46,7 @@ export async function headManifest(call: Call, deps: HandlerDeps): Promise<Reply
 
 /** A 404 for a tag also gets staleness headers, because it can be as stale as any other response. */
 async function readManifest(call: Call, { operations }: HandlerDeps, how: "run" | "head"): Promise<Reply> {
-  const { pullManifest, repeatedPush, clusterView, policy } = operations;
+  const { pullManifest, checkRepeatedPush, clusterView, policy } = operations;
   const repo = parseRepositoryName(pathParam(call, "name"));
   const reference = referenceToRead(pathParam(call, "reference"));
   try {
@@ -61,7 +61,7 @@ async function readManifest(call: Call, { operations }: HandlerDeps, how: "run" 
     };
     const pulled = await pullManifest[how](repo, reference, puller);
     const pusher = how === "head" ? pusherOf(call, { repo, reference, digest: pulled.digest }, policy) : undefined;
-    if (pusher !== undefined) await repeatedPush.run(repo, pulled, pusher, call.signal);
+    if (pusher !== undefined) await checkRepeatedPush({ repo, found: pulled, pusher }, call.signal);
     return withWarning(replyWith(pulled, call, clusterView), pulled.warning);
   } catch (error) {
     const isMiss = error instanceof RegistryError && error.code === "MANIFEST_UNKNOWN" && !isKnown(error);
@@ -165,7 +165,7 @@ export async function deleteManifest(call: Call, { operations }: HandlerDeps): P
   const repo = parseRepositoryName(pathParam(call, "name"));
   const reference = referenceToRead(pathParam(call, "reference"));
   const precondition = preconditionOf(call);
-  const token = await operations.deleteManifest.run({ repo, reference, precondition, actor: call.actor });
+  const token = await operations.deleteManifest({ repo, reference, precondition, actor: call.actor });
   return emptyReply(202, versionHeader(token));
 }
 

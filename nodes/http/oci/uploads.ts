@@ -137,7 +137,7 @@ async function mount(repo: RepositoryName, { target, actor, caller, signal }: Ca
   const digest = target.query.first("mount") ?? "";
   const from = target.query.first("from");
   if (!isDigest(digest) || (from !== undefined && !isRepositoryName(from))) return undefined;
-  const mounted = await operations.mountBlob.run({ repo, digest, from, actor, caller }, signal);
+  const mounted = await operations.mountBlob({ repo, digest, from, actor, caller }, signal);
   return mounted === undefined ? undefined : created(repo, mounted);
 }
 
@@ -152,7 +152,7 @@ async function pushWhole(repo: RepositoryName, call: Call, { operations }: Handl
     actor: call.actor,
     client: call.client,
   };
-  return created(repo, await operations.pushBlob.run(request, call.signal));
+  return created(repo, await operations.pushBlob(request, call.signal));
 }
 
 /** @throws {RegistryError} `DIGEST_INVALID` unless there is exactly one, of a supported algorithm. */

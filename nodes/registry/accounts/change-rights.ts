@@ -13,74 +13,67 @@ type Deps = { readonly metadata: Metadata; readonly accounts: Accounts };
 
 export type RightsChange = GrantJson & { readonly action: "grant" | "revoke"; readonly actor: string };
 
-/** Grants or revokes rights on a glob, for an actor who has `admin` on all of it. */
-export class ChangeRights {
-  readonly #deps: Deps;
+/**
+ * Grants or revokes rights on a glob, for an actor who has `admin` on all of it.
+ * Durable when it resolves. Returns the rights that this changed here. @throws {RegistryError}
+ */
+export async function changeRights(deps: Deps, change: RightsChange): Promise<Right[]> {
+  const { metadata, accounts } = deps;
+  const { action, actor, who, rights, match } = change;
+  validate(deps, change);
+  const holder = accounts.directory.grantBinding(who);
 
-  constructor(deps: Deps) {
-    this.#deps = deps;
-  }
-
-  /** Durable when it resolves. Returns the rights that this changed here. @throws {RegistryError} */
-  async run(change: RightsChange): Promise<Right[]> {
-    const { metadata, accounts } = this.#deps;
-    const { action, actor, who, rights, match } = change;
-    this.#validate(change);
-    const holder = accounts.directory.grantBinding(who);
-
-    const { result } = await metadata.transact(actor, async (transaction) => {
-      const changed: Right[] = [];
-      for (const right of rights) {
-        const grant = { who, right, match, ...holder };
-        const name = grantName(grant);
-        const wasGranted = accounts.directory.grantIn(await transaction.document(GRANTS, name)) !== undefined;
-        if (wasGranted !== (action === "grant")) changed.push(right);
-        if (action === "grant") await transaction.putDocument(GRANTS, name, grant);
-        // Written even if nothing changes here, so that it beats a grant that has not arrived yet.
-        else await transaction.set(documentKey(GRANTS, name), { kind: "removed" }, undefined, true);
-      }
-      await accounts.auditLog.append(transaction, {
-        action: `access.${action}`,
-        subject: who,
-        detail: `${rights.join(",")} ${match}`,
-      });
-      return changed;
+  const { result } = await metadata.transact(actor, async (transaction) => {
+    const changed: Right[] = [];
+    for (const right of rights) {
+      const grant = { who, right, match, ...holder };
+      const name = grantName(grant);
+      const wasGranted = accounts.directory.grantIn(await transaction.document(GRANTS, name)) !== undefined;
+      if (wasGranted !== (action === "grant")) changed.push(right);
+      if (action === "grant") await transaction.putDocument(GRANTS, name, grant);
+      // Written even if nothing changes here, so that it beats a grant that has not arrived yet.
+      else await transaction.set(documentKey(GRANTS, name), { kind: "removed" }, undefined, true);
+    }
+    await accounts.auditLog.append(transaction, {
+      action: `access.${action}`,
+      subject: who,
+      detail: `${rights.join(",")} ${match}`,
     });
-    return result;
-  }
+    return changed;
+  });
+  return result;
+}
 
-  #validate({ action, actor, who, rights, match }: RightsChange): void {
-    const { accounts } = this.#deps;
-    accounts.expectReady();
-    const { current } = accounts.directory;
-    if (current.rights.covering(actor, "admin", match) === undefined) throw lacksAdmin(actor, match);
-    // What an earlier release has granted must stay revocable.
-    if (action === "grant") expectSoundGlob(match, "match");
-    const within = current.teamRobots.get(who)?.latest.within;
-    if (within !== undefined && !isWithin(match, within)) {
-      if (current.rights.covering(actor, "admin", within) === undefined) throw unknownAccount(who);
-      throw conflict(`${who} is a team's robot, and can have rights only within ${within}`);
-    }
-    // With `admin`, the robot's token would keep its creator in charge after that person has lost the right.
-    if (within !== undefined && action === "grant" && rights.includes("admin")) {
-      throw conflict(`${who} is a team's robot, and cannot be granted admin`);
-    }
-    const group = groupIn(who);
-    if (group !== undefined) {
-      if (action === "grant") accounts.expectUpgradedMembers("a group's rights", "grant the rights to each account");
-      // A provider's group gets its rights before any of its members has logged in.
-      if (isGroupName(group)) return;
-      throw new RegistryError("NAME_INVALID", undefined, { message: `a group's name must be ${GROUP_NAME_RULE}` });
-    }
-    if (who !== ANONYMOUS) {
-      // Grants outlive a name that was taken out of a node's configuration.
-      const isLeftOver = action === "revoke" && current.rights.grants.some((grant) => grant.who === who);
-      if (!current.byName.has(who) && !isLeftOver) throw unknownAccount(who);
-    } else if (action === "grant" && rights.some((right) => right !== "pull")) {
-      throw new RegistryError("UNSUPPORTED", undefined, {
-        status: 400,
-        message: `${ANONYMOUS} can only be granted pull`,
-      });
-    }
+function validate({ accounts }: Deps, { action, actor, who, rights, match }: RightsChange): void {
+  accounts.expectReady();
+  const { current } = accounts.directory;
+  if (current.rights.covering(actor, "admin", match) === undefined) throw lacksAdmin(actor, match);
+  // What an earlier release has granted must stay revocable.
+  if (action === "grant") expectSoundGlob(match, "match");
+  const within = current.teamRobots.get(who)?.latest.within;
+  if (within !== undefined && !isWithin(match, within)) {
+    if (current.rights.covering(actor, "admin", within) === undefined) throw unknownAccount(who);
+    throw conflict(`${who} is a team's robot, and can have rights only within ${within}`);
+  }
+  // With `admin`, the robot's token would keep its creator in charge after that person has lost the right.
+  if (within !== undefined && action === "grant" && rights.includes("admin")) {
+    throw conflict(`${who} is a team's robot, and cannot be granted admin`);
+  }
+  const group = groupIn(who);
+  if (group !== undefined) {
+    if (action === "grant") accounts.expectUpgradedMembers("a group's rights", "grant the rights to each account");
+    // A provider's group gets its rights before any of its members has logged in.
+    if (isGroupName(group)) return;
+    throw new RegistryError("NAME_INVALID", undefined, { message: `a group's name must be ${GROUP_NAME_RULE}` });
+  }
+  if (who !== ANONYMOUS) {
+    // Grants outlive a name that was taken out of a node's configuration.
+    const isLeftOver = action === "revoke" && current.rights.grants.some((grant) => grant.who === who);
+    if (!current.byName.has(who) && !isLeftOver) throw unknownAccount(who);
+  } else if (action === "grant" && rights.some((right) => right !== "pull")) {
+    throw new RegistryError("UNSUPPORTED", undefined, {
+      status: 400,
+      message: `${ANONYMOUS} can only be granted pull`,
+    });
   }
 }

@@ -27,41 +27,31 @@ export type DeleteBlobDeps = {
  * Removes a blob from one repository, on every node. Other repositories keep it, and its bytes stay as long as one has
  * it. Manifests that name it do not prevent the removal, unless they belong to an immutable tag.
  * Source: distribution-spec, "Deleting Blobs".
+ * Durable when it resolves.
+ * @throws {RegistryError} `BLOB_UNKNOWN`; `UNAVAILABLE` while a push has a later timestamp, and would undo the delete.
  */
-export class DeleteBlob {
-  readonly #deps: DeleteBlobDeps;
+export async function deleteBlob(
+  deps: DeleteBlobDeps,
+  { repo, digest, actor }: DeleteBlobRequest,
+  signal: AbortSignal,
+): Promise<CausalToken | undefined> {
+  const { metadata, askPeers } = deps;
+  const linkState = await linkStateOf(metadata.reader, repo, digest);
+  const isAsked = linkState === "unknown";
+  const there = isAsked ? (await askPeers.everybody(repo, [digest], signal)).get(digest) : undefined;
+  const expectSignaturesKept = await deps.signatures.prepare(repo, [{ kind: "digest", digest }]);
 
-  constructor(deps: DeleteBlobDeps) {
-    this.#deps = deps;
-  }
-
-  /**
-   * Durable when it resolves.
-   * @throws {RegistryError} `BLOB_UNKNOWN`; `UNAVAILABLE` while a push has a later timestamp, and would undo the delete.
-   */
-  async run({ repo, digest, actor }: DeleteBlobRequest, signal: AbortSignal): Promise<CausalToken | undefined> {
-    const { metadata, askPeers } = this.#deps;
-    const linkState = await linkStateOf(metadata.reader, repo, digest);
-    const isAsked = linkState === "unknown";
-    const there = isAsked ? (await askPeers.everybody(repo, [digest], signal)).get(digest) : undefined;
-    const expectSignaturesKept = await this.#deps.signatures.prepare(repo, [{ kind: "digest", digest }]);
-
-    const { token } = await metadata.transact(actor, async (transaction) => {
-      const linkStateNow = await linkStateOf(transaction, repo, digest);
-      const isLinked = linkStateNow === "linked" || (linkStateNow === "unknown" && there?.isLinked === true);
-      if (!isLinked) throw new RegistryError("BLOB_UNKNOWN", { digest });
-      await expectDeletable(transaction, this.#deps.policy.current(), repo, digest);
-      await expectSignaturesKept(transaction);
-      // Written even if the blob was deleted before: a later push may have brought it back without an op of its own.
-      await transaction.set({ kind: "blob", repo, digest }, { kind: "removed" }, undefined, true);
-      if (!(await transaction.linksBlob(repo, digest))) return;
-      const message = "a manifest that names this blob was pushed at a node whose clock is ahead; try again shortly";
-      throw new RegistryError(
-        "UNAVAILABLE",
-        { digest },
-        { message, retryAfterSeconds: UNAVAILABLE_RETRY_AFTER_SECONDS },
-      );
-    });
-    return token;
-  }
+  const { token } = await metadata.transact(actor, async (transaction) => {
+    const linkStateNow = await linkStateOf(transaction, repo, digest);
+    const isLinked = linkStateNow === "linked" || (linkStateNow === "unknown" && there?.isLinked === true);
+    if (!isLinked) throw new RegistryError("BLOB_UNKNOWN", { digest });
+    await expectDeletable(transaction, deps.policy.current(), repo, digest);
+    await expectSignaturesKept(transaction);
+    // Written even if the blob was deleted before: a later push may have brought it back without an op of its own.
+    await transaction.set({ kind: "blob", repo, digest }, { kind: "removed" }, undefined, true);
+    if (!(await transaction.linksBlob(repo, digest))) return;
+    const message = "a manifest that names this blob was pushed at a node whose clock is ahead; try again shortly";
+    throw new RegistryError("UNAVAILABLE", { digest }, { message, retryAfterSeconds: UNAVAILABLE_RETRY_AFTER_SECONDS });
+  });
+  return token;
 }

@@ -39,57 +39,52 @@ export type MountBlobDeps = {
   readonly askPeers: Pick<AskPeers, "near">;
 };
 
-/** Adds a blob of one repository to another, without a second upload. */
-export class MountBlob {
-  readonly #deps: MountBlobDeps;
+/**
+ * Adds a blob of one repository to another, without a second upload.
+ * Durable when it resolves. `undefined` is no error: the client uploads the blob instead.
+ */
+export async function mountBlob(
+  deps: MountBlobDeps,
+  { repo, digest, from: named, actor, caller }: MountBlobRequest,
+  signal: AbortSignal,
+): Promise<LinkedBlob | undefined> {
+  const { metadata, blobs, residency, askPeers } = deps;
+  expectPushable(deps.policy.current(), repo);
+  residency.expectAllowed(repo);
+  const isReadable = (source: RepositoryName): boolean => caller?.may("pull", source) ?? true;
+  const isEligible = (source: RepositoryName): boolean => isReadable(source) && residency.allows(source);
+  const from = named ?? (await findMountSource(metadata.reader, digest, isEligible)) ?? repo;
+  if (!isReadable(from)) return undefined;
+  // A shared base layer must not fail a push because of where the client first saw it.
+  if (!residency.allows(from) && !(await residency.isBarred(digest, metadata.self.region, from))) return undefined;
+  residency.expectAllowed(from);
+  // The source's gate is checked, or a mount into a repository without security rules would open a blocked blob.
+  if (from !== repo && (await deps.gate.check("blob", from, digest)) !== undefined) return undefined;
+  // A leaving node refuses mounts: no other node would have the link.
+  if (metadata.writeGate.reason("leaving") !== undefined) return undefined;
+  const isHeld = async (reader: MetadataReader): Promise<boolean> =>
+    !blobs.lost.has(digest) && (await reader.blobSize(digest)) !== undefined;
+  const linkState = await linkStateOf(metadata.reader, from, digest);
+  if (linkState === "removed" || linkState === "unproven") return undefined;
+  const isHere = linkState === "linked" && (await isHeld(metadata.reader));
+  const there = isHere ? undefined : (await askPeers.near(from, [digest], signal)).get(digest);
+  const size = there?.size ?? (await metadata.reader.blobSize(digest)) ?? 0;
+  if (!(await deps.quotas.allowsMount(repo, { digest, size }))) return undefined;
 
-  constructor(deps: MountBlobDeps) {
-    this.#deps = deps;
-  }
-
-  /** Durable when it resolves. `undefined` is no error: the client uploads the blob instead. */
-  async run(
-    { repo, digest, from: named, actor, caller }: MountBlobRequest,
-    signal: AbortSignal,
-  ): Promise<LinkedBlob | undefined> {
-    const { metadata, blobs, residency, askPeers } = this.#deps;
-    expectPushable(this.#deps.policy.current(), repo);
-    residency.expectAllowed(repo);
-    const isReadable = (source: RepositoryName): boolean => caller?.may("pull", source) ?? true;
-    const isEligible = (source: RepositoryName): boolean => isReadable(source) && residency.allows(source);
-    const from = named ?? (await findMountSource(metadata.reader, digest, isEligible)) ?? repo;
-    if (!isReadable(from)) return undefined;
-    // A shared base layer must not fail a push because of where the client first saw it.
-    if (!residency.allows(from) && !(await residency.isBarred(digest, metadata.self.region, from))) return undefined;
-    residency.expectAllowed(from);
-    // The source's gate is checked, or a mount into a repository without security rules would open a blocked blob.
-    if (from !== repo && (await this.#deps.gate.check("blob", from, digest)) !== undefined) return undefined;
-    // A leaving node refuses mounts: no other node would have the link.
-    if (metadata.writeGate.reason("leaving") !== undefined) return undefined;
-    const isHeld = async (reader: MetadataReader): Promise<boolean> =>
-      !blobs.lost.has(digest) && (await reader.blobSize(digest)) !== undefined;
-    const linkState = await linkStateOf(metadata.reader, from, digest);
-    if (linkState === "removed" || linkState === "unproven") return undefined;
-    const isHere = linkState === "linked" && (await isHeld(metadata.reader));
-    const there = isHere ? undefined : (await askPeers.near(from, [digest], signal)).get(digest);
-    const size = there?.size ?? (await metadata.reader.blobSize(digest)) ?? 0;
-    if (!(await this.#deps.quotas.allowsMount(repo, { digest, size }))) return undefined;
-
-    const { result: isMounted, token } = await metadata.transact(actor, async (transaction) => {
-      const linkStateNow = await linkStateOf(transaction, from, digest);
-      const isLinked = linkStateNow === "linked" || (linkStateNow === "unknown" && there?.isLinked === true);
-      const isHereNow = await isHeld(transaction);
-      const isThere = there?.isPinned(await purgeNoticedAt(transaction.view, digest)) === true;
-      if (!isLinked || !(isHereNow || isThere)) return false;
-      if (isHereNow) blobs.pins.pinIn(transaction, digest);
-      // Peers look for a blob at the node that holds its bytes. If that is another node, it must hear of the mount.
-      if (isHereNow) await transaction.linkBlob(repo, digest);
-      else await transaction.set({ kind: "blob", repo, digest }, { kind: "linked" }, undefined, true);
-      return true;
-    });
-    if (!isMounted) return undefined;
-    this.#deps.pushes.noteMounted(repo, digest);
-    if (isHere) this.#deps.offerUploads.onMounted(repo, { digest, size });
-    return { digest, token };
-  }
+  const { result: isMounted, token } = await metadata.transact(actor, async (transaction) => {
+    const linkStateNow = await linkStateOf(transaction, from, digest);
+    const isLinked = linkStateNow === "linked" || (linkStateNow === "unknown" && there?.isLinked === true);
+    const isHereNow = await isHeld(transaction);
+    const isThere = there?.isPinned(await purgeNoticedAt(transaction.view, digest)) === true;
+    if (!isLinked || !(isHereNow || isThere)) return false;
+    if (isHereNow) blobs.pins.pinIn(transaction, digest);
+    // Peers look for a blob at the node that holds its bytes. If that is another node, it must hear of the mount.
+    if (isHereNow) await transaction.linkBlob(repo, digest);
+    else await transaction.set({ kind: "blob", repo, digest }, { kind: "linked" }, undefined, true);
+    return true;
+  });
+  if (!isMounted) return undefined;
+  deps.pushes.noteMounted(repo, digest);
+  if (isHere) deps.offerUploads.onMounted(repo, { digest, size });
+  return { digest, token };
 }

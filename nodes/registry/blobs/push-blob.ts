@@ -13,23 +13,23 @@ export type PushBlobRequest = {
   readonly client?: string;
 };
 
-/** Takes a whole blob in one request, in an upload session that the client never sees and that ends with it. */
-export class PushBlob {
-  readonly #uploads: Pick<Uploads, "start" | "finish" | "cancel">;
+type Deps = { readonly uploads: Pick<Uploads, "start" | "finish" | "cancel"> };
 
-  constructor({ uploads }: { readonly uploads: Pick<Uploads, "start" | "finish" | "cancel"> }) {
-    this.#uploads = uploads;
-  }
-
-  /** Durable when it resolves. @throws {RegistryError} as `Uploads.finish` does. */
-  async run({ repo, actor, client, ...blob }: PushBlobRequest, signal: AbortSignal): Promise<LinkedBlob> {
-    const { id } = await this.#uploads.start(repo, actor, client);
-    try {
-      return await this.#uploads.finish({ repo, id, ...blob, range: undefined, actor, signal });
-    } catch (cause) {
-      // After a quota's refusal, `allowed-uploads.ts` has already ended the session.
-      if (!(cause instanceof QuotaExceededError)) await this.#uploads.cancel(repo, id);
-      throw cause;
-    }
+/**
+ * Takes a whole blob in one request, in an upload session that the client never sees and that ends with it.
+ * Durable when it resolves. @throws {RegistryError} as `Uploads.finish` does.
+ */
+export async function pushBlob(
+  { uploads }: Deps,
+  { repo, actor, client, ...blob }: PushBlobRequest,
+  signal: AbortSignal,
+): Promise<LinkedBlob> {
+  const { id } = await uploads.start(repo, actor, client);
+  try {
+    return await uploads.finish({ repo, id, ...blob, range: undefined, actor, signal });
+  } catch (cause) {
+    // After a quota's refusal, `allowed-uploads.ts` has already ended the session.
+    if (!(cause instanceof QuotaExceededError)) await uploads.cancel(repo, id);
+    throw cause;
   }
 }

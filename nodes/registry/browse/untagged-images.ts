@@ -9,20 +9,18 @@ import { rankedPage } from "./ranked-page.ts";
 type UntaggedImagesDeps = { readonly metadata: Pick<Metadata, "passing" | "reader"> };
 type UntaggedPage = { readonly entries: readonly Digest[]; readonly next: string | undefined };
 
-/** Lists the manifests that have no tag and belong to no other, newest first. Reads the whole repository for each page. */
-export class UntaggedImages {
-  readonly #deps: UntaggedImagesDeps;
-
-  constructor(deps: UntaggedImagesDeps) {
-    this.#deps = deps;
-  }
-
-  /** @throws {RegistryError} `NAME_UNKNOWN`; `UNSUPPORTED` (400) when `after` is no cursor. */
-  async run(repo: RepositoryName, page: Page): Promise<UntaggedPage> {
-    const { passing, reader } = this.#deps.metadata;
-    if (!(await reader.repositoryExists(repo))) throw new RegistryError("NAME_UNKNOWN", { name: repo });
-    const untagged = (await untaggedManifests(passing, repo)).map(({ digest, hlc }) => ({ name: digest, rank: hlc }));
-    const { entries, next } = rankedPage(untagged, "-pushed", page);
-    return { entries: entries.map(({ name }) => name), next };
-  }
+/**
+ * Lists the manifests that have no tag and belong to no other, newest first. Reads the whole repository for each page.
+ * @throws {RegistryError} `NAME_UNKNOWN`; `UNSUPPORTED` (400) when `after` is no cursor.
+ */
+export async function listUntaggedImages(
+  deps: UntaggedImagesDeps,
+  repo: RepositoryName,
+  page: Page,
+): Promise<UntaggedPage> {
+  const { passing, reader } = deps.metadata;
+  if (!(await reader.repositoryExists(repo))) throw new RegistryError("NAME_UNKNOWN", { name: repo });
+  const untagged = (await untaggedManifests(passing, repo)).map(({ digest, hlc }) => ({ name: digest, rank: hlc }));
+  const { entries, next } = rankedPage(untagged, "-pushed", page);
+  return { entries: entries.map(({ name }) => name), next };
 }

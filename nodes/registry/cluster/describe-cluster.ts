@@ -6,20 +6,14 @@ export type MemberDescribed = ObservedMember & {
   readonly report: NodeReport | undefined;
 };
 
+type Deps = { readonly view: Pick<ClusterView, "members" | "reports"> };
+
 /** Lists all nodes, this one first, with how it reaches them and what they report about themselves. */
-export class DescribeCluster {
-  readonly #view: Pick<ClusterView, "members" | "reports">;
-
-  constructor({ view }: { readonly view: Pick<ClusterView, "members" | "reports"> }) {
-    this.#view = view;
-  }
-
-  async run(signal: AbortSignal): Promise<readonly MemberDescribed[]> {
-    const reports = await this.#view.reports(signal);
-    const byNode = new Map(reports.map(({ node, report }) => [node, report]));
-    return this.#view.members().map((member) => ({
-      ...member,
-      report: member.node === undefined ? undefined : byNode.get(member.node),
-    }));
-  }
+export async function describeCluster({ view }: Deps, signal: AbortSignal): Promise<readonly MemberDescribed[]> {
+  const reports = await view.reports(signal);
+  const byNode = new Map(reports.map(({ node, report }) => [node, report]));
+  return view.members().map((member) => ({
+    ...member,
+    report: member.node === undefined ? undefined : byNode.get(member.node),
+  }));
 }

@@ -1,9 +1,10 @@
+import type { Bound } from "../../../shared/bind.ts";
 import { isOfCluster } from "../../../shared/cluster/member.ts";
 import type { StartCatchUp } from "../../cluster/health/start-catch-up.ts";
 import { HEARTBEAT_PERIOD_MS } from "../../cluster/replication/publish.ts";
 import type { ClusterView } from "../../cluster/status/cluster-view.ts";
 import { LAG_DOUBT_MS } from "../../protocol/replication/replication.ts";
-import type { ListUnapplied } from "./list-unapplied.ts";
+import type { listUnapplied } from "./list-unapplied.ts";
 
 export type Freshness = {
   readonly state: "current" | "behind" | "catching-up";
@@ -14,32 +15,22 @@ export type Freshness = {
 type DescribeFreshnessDeps = {
   readonly clusterView: Pick<ClusterView, "members" | "stalenessMs">;
   readonly startCatchUp: Pick<StartCatchUp, "check">;
-  readonly listUnapplied: Pick<ListUnapplied, "run">;
+  readonly listUnapplied: Bound<typeof listUnapplied>;
 };
 
 /** The changes of a member that is out of reach may come through others, which takes a heartbeat for each hop. */
 const RELAYED_MS_MAX = 3 * HEARTBEAT_PERIOD_MS;
 
 /** Says whether this node may lack changes that others show. It asks nobody, so it is cheap enough to be polled. */
-export class DescribeFreshness {
-  readonly #deps: DescribeFreshnessDeps;
-
-  constructor(deps: DescribeFreshnessDeps) {
-    this.#deps = deps;
-  }
-
-  run(): Freshness {
-    const { clusterView, startCatchUp, listUnapplied } = this.#deps;
-    const unreachable = clusterView
-      .members()
-      .filter(
-        ({ status, reachability }) => reachability !== "reachable" && (status === undefined || isOfCluster(status)),
-      )
-      .map(({ node, address }) => node ?? address);
-    const ageMs = listUnapplied.run().length > 0 ? Number.POSITIVE_INFINITY : Math.ceil(clusterView.stalenessMs());
-    const known = { stalenessMs: Number.isFinite(ageMs) ? ageMs : undefined, unreachable };
-    if (!startCatchUp.check().isPassing) return { ...known, state: "catching-up" };
-    const isBehind = ageMs > (unreachable.length > 0 ? RELAYED_MS_MAX : LAG_DOUBT_MS);
-    return { ...known, state: isBehind ? "behind" : "current" };
-  }
+export function describeFreshness(deps: DescribeFreshnessDeps): Freshness {
+  const { clusterView, startCatchUp, listUnapplied } = deps;
+  const unreachable = clusterView
+    .members()
+    .filter(({ status, reachability }) => reachability !== "reachable" && (status === undefined || isOfCluster(status)))
+    .map(({ node, address }) => node ?? address);
+  const ageMs = listUnapplied().length > 0 ? Number.POSITIVE_INFINITY : Math.ceil(clusterView.stalenessMs());
+  const known = { stalenessMs: Number.isFinite(ageMs) ? ageMs : undefined, unreachable };
+  if (!startCatchUp.check().isPassing) return { ...known, state: "catching-up" };
+  const isBehind = ageMs > (unreachable.length > 0 ? RELAYED_MS_MAX : LAG_DOUBT_MS);
+  return { ...known, state: isBehind ? "behind" : "current" };
 }

@@ -13,25 +13,11 @@ export type ScrubDescribed = {
   readonly lost: number;
 };
 
+type Deps = { readonly scrubBlobs: Pick<ScrubBlobs, "progress">; readonly blobs: Pick<Blobs, "lost"> };
+
 /** Reports how far this node has checked its own blobs, and what it has found. */
-export class DescribeScrub {
-  readonly #scrubBlobs: Pick<ScrubBlobs, "progress">;
-  readonly #blobs: Pick<Blobs, "lost">;
-
-  constructor({
-    scrubBlobs,
-    blobs,
-  }: {
-    readonly scrubBlobs: Pick<ScrubBlobs, "progress">;
-    readonly blobs: Pick<Blobs, "lost">;
-  }) {
-    this.#scrubBlobs = scrubBlobs;
-    this.#blobs = blobs;
-  }
-
-  run(): ScrubDescribed {
-    const { startedMs, after, blobs, bytes, corrupt } = this.#scrubBlobs.progress;
-    const began = startedMs === 0 ? undefined : startedMs;
-    return { startedMs: began, isUnderWay: after !== undefined, blobs, bytes, corrupt, lost: this.#blobs.lost.size };
-  }
+export function describeScrub({ scrubBlobs, blobs }: Deps): ScrubDescribed {
+  const { startedMs, after, blobs, bytes, corrupt } = scrubBlobs.progress;
+  const began = startedMs === 0 ? undefined : startedMs;
+  return { startedMs: began, isUnderWay: after !== undefined, blobs, bytes, corrupt, lost: blobs.lost.size };
 }

@@ -19,45 +19,39 @@ type Deps = {
 
 type MayPull = (repo: string) => boolean;
 
-/** Adds up what the members have counted for each upstream. */
-export class DescribeUpstreams {
-  readonly #deps: Deps;
-
-  constructor(deps: Deps) {
-    this.#deps = deps;
-  }
-
-  /** @throws {RegistryError} `UNAVAILABLE` without a readable policy. */
-  async run(mayPull: MayPull, signal: AbortSignal): Promise<UpstreamsJson> {
-    const { clusterView, policy, clock } = this.#deps;
-    expectKnown(policy.current());
-    const members = await clusterView.reports(signal);
-    const nowMs = clock.wallMs();
-    const answers = members.flatMap(({ report }) => report ?? []);
-    const byPrefix = Map.groupBy(
-      answers.flatMap(({ upstreams = [] }) => upstreams),
-      ({ prefix }) => prefix,
-    );
-    return {
-      upstreams: policy.current().upstreams.map((rule) => {
-        const reports = byPrefix.get(rule.prefix) ?? [];
-        return {
-          ...upstreamJson(rule),
-          ...totalsOf(reports),
-          ...lastErrorOf(reports, mayPull),
-          ...loginsOf(reports, mayPull),
-          ...rateLimitOf(reports, nowMs),
-        };
-      }),
-      nodes: answers
-        .toSorted((left, right) => right.uptimeMs - left.uptimeMs)
-        .map(({ nodeInfo, uptimeMs }) => ({ node: nodeInfo.node, since: new Date(nowMs - uptimeMs).toISOString() })),
-      unanswered: [
-        ...members.flatMap(({ node, report }) => (report === undefined ? node : [])),
-        ...clusterView.unidentifiedAddresses(),
-      ],
-    };
-  }
+/**
+ * Adds up what the members have counted for each upstream.
+ * @throws {RegistryError} `UNAVAILABLE` without a readable policy.
+ */
+export async function describeUpstreams(deps: Deps, mayPull: MayPull, signal: AbortSignal): Promise<UpstreamsJson> {
+  const { clusterView, policy, clock } = deps;
+  expectKnown(policy.current());
+  const members = await clusterView.reports(signal);
+  const nowMs = clock.wallMs();
+  const answers = members.flatMap(({ report }) => report ?? []);
+  const byPrefix = Map.groupBy(
+    answers.flatMap(({ upstreams = [] }) => upstreams),
+    ({ prefix }) => prefix,
+  );
+  return {
+    upstreams: policy.current().upstreams.map((rule) => {
+      const reports = byPrefix.get(rule.prefix) ?? [];
+      return {
+        ...upstreamJson(rule),
+        ...totalsOf(reports),
+        ...lastErrorOf(reports, mayPull),
+        ...loginsOf(reports, mayPull),
+        ...rateLimitOf(reports, nowMs),
+      };
+    }),
+    nodes: answers
+      .toSorted((left, right) => right.uptimeMs - left.uptimeMs)
+      .map(({ nodeInfo, uptimeMs }) => ({ node: nodeInfo.node, since: new Date(nowMs - uptimeMs).toISOString() })),
+    unanswered: [
+      ...members.flatMap(({ node, report }) => (report === undefined ? node : [])),
+      ...clusterView.unidentifiedAddresses(),
+    ],
+  };
 }
 
 function totalsOf(reports: readonly UpstreamReport[]): Pick<UpstreamStatusJson, UpstreamCounter | "savedBytes"> {

@@ -14,24 +14,18 @@ export type UnappliedSum = {
   readonly sinceMs: number;
 };
 
+type Deps = { readonly metadata: Pick<Metadata, "unapplied"> };
+
 /** Sums up the changes that this node holds but could not apply, for the operator who has to upgrade it. */
-export class ListUnapplied {
-  readonly #metadata: Pick<Metadata, "unapplied">;
-
-  constructor({ metadata }: { readonly metadata: Pick<Metadata, "unapplied"> }) {
-    this.#metadata = metadata;
-  }
-
-  run(): readonly UnappliedSum[] {
-    const held = this.#metadata.unapplied.all();
-    const groups = Map.groupBy(held, ({ dot, reason }) => `${dot?.origin ?? ""} ${reason}`);
-    return [...groups.values()].flatMap((changes) => {
-      const [one] = changes;
-      if (one === undefined) return [];
-      const numbers = changes.flatMap(({ dot }) => (dot === undefined ? [] : [dot.seq]));
-      const first = numbers.length === 0 ? undefined : numbers.reduce((least, seq) => Math.min(least, seq));
-      const sinceMs = changes.reduce((least, change) => Math.min(least, change.sinceMs), one.sinceMs);
-      return [{ reason: one.reason, origin: one.dot?.origin, changes: changes.length, first, sinceMs }];
-    });
-  }
+export function listUnapplied({ metadata }: Deps): readonly UnappliedSum[] {
+  const held = metadata.unapplied.all();
+  const groups = Map.groupBy(held, ({ dot, reason }) => `${dot?.origin ?? ""} ${reason}`);
+  return [...groups.values()].flatMap((changes) => {
+    const [one] = changes;
+    if (one === undefined) return [];
+    const numbers = changes.flatMap(({ dot }) => (dot === undefined ? [] : [dot.seq]));
+    const first = numbers.length === 0 ? undefined : numbers.reduce((least, seq) => Math.min(least, seq));
+    const sinceMs = changes.reduce((least, change) => Math.min(least, change.sinceMs), one.sinceMs);
+    return [{ reason: one.reason, origin: one.dot?.origin, changes: changes.length, first, sinceMs }];
+  });
 }

@@ -18,46 +18,39 @@ export type VersionRequest = Read & { readonly token: string };
 /**
  * Delays a read until this node shows at least what the client has seen elsewhere, so that nobody reads backwards. It
  * is not enough to hold the ops: see `read-behind.ts`.
+ * @throws {RegistryError} `UNAVAILABLE` when the version comes too late; `UNSUPPORTED` (400) for an invalid
+ *   `token`.
  */
-export class AwaitVersion {
-  readonly #deps: AwaitVersionDeps;
+export async function awaitVersion(
+  { metadata, timers }: AwaitVersionDeps,
+  { token, ...read }: VersionRequest,
+  signal: AbortSignal,
+): Promise<void> {
+  const dots = parseCausalToken(token);
+  const isMeant = (origin: Origin): boolean => dots.some((dot) => dot.origin === origin);
+  const isHere = async (): Promise<boolean> =>
+    isSeen(dots, metadata.versionVector()) &&
+    !dots.some((dot) => metadata.unapplied.includes(dot)) &&
+    !(await isReadBehind(metadata, read, isMeant));
+  if (await isHere()) return;
 
-  constructor(deps: AwaitVersionDeps) {
-    this.#deps = deps;
+  const notifier = new Notifier();
+  const stopListening = metadata.onCommitted(() => notifier.notify());
+  try {
+    const wait = async (limit: AbortSignal): Promise<boolean> => {
+      while (!limit.aborted) {
+        // The version may have arrived between the first check and the adding of the listener.
+        if (await isHere()) return true;
+        await notifier.next(limit);
+      }
+      return false;
+    };
+    if (await within(timers, VERSION_WAIT_MS_MAX, wait, signal)) return;
+  } finally {
+    stopListening();
   }
-
-  /**
-   * @throws {RegistryError} `UNAVAILABLE` when the version comes too late; `UNSUPPORTED` (400) for an invalid
-   *   `token`.
-   */
-  async run({ token, ...read }: VersionRequest, signal: AbortSignal): Promise<void> {
-    const { metadata, timers } = this.#deps;
-    const dots = parseCausalToken(token);
-    const isMeant = (origin: Origin): boolean => dots.some((dot) => dot.origin === origin);
-    const isHere = async (): Promise<boolean> =>
-      isSeen(dots, metadata.versionVector()) &&
-      !dots.some((dot) => metadata.unapplied.includes(dot)) &&
-      !(await isReadBehind(metadata, read, isMeant));
-    if (await isHere()) return;
-
-    const notifier = new Notifier();
-    const stopListening = metadata.onCommitted(() => notifier.notify());
-    try {
-      const wait = async (limit: AbortSignal): Promise<boolean> => {
-        while (!limit.aborted) {
-          // The version may have arrived between the first check and the adding of the listener.
-          if (await isHere()) return true;
-          await notifier.next(limit);
-        }
-        return false;
-      };
-      if (await within(timers, VERSION_WAIT_MS_MAX, wait, signal)) return;
-    } finally {
-      stopListening();
-    }
-    throw new RegistryError("UNAVAILABLE", undefined, {
-      message: "this node does not have the version in Meridian-Min-Version yet",
-      retryAfterSeconds: VERSION_RETRY_AFTER_SECONDS,
-    });
-  }
+  throw new RegistryError("UNAVAILABLE", undefined, {
+    message: "this node does not have the version in Meridian-Min-Version yet",
+    retryAfterSeconds: VERSION_RETRY_AFTER_SECONDS,
+  });
 }

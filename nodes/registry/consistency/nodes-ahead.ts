@@ -11,27 +11,23 @@ export type ReadPlace = {
   readonly peer: string;
 };
 
-/** Finds nodes that may know already what this one has waited for in vain: those that wrote it, then the nearest. */
-export class NodesAhead {
-  readonly #directory: Pick<PeerDirectory, "reachable">;
+type Deps = { readonly directory: Pick<PeerDirectory, "reachable"> };
 
-  constructor({ directory }: { readonly directory: Pick<PeerDirectory, "reachable"> }) {
-    this.#directory = directory;
-  }
-
-  /** Returns the best first. `token` names what the client has seen, if it said so. */
-  run(token: string | undefined): readonly ReadPlace[] {
-    const dots = token === undefined || !isCausalToken(token) ? [] : parseCausalToken(token);
-    const writers = new Set<Origin>(dots.map(({ origin }) => origin));
-    const reachable = this.#directory.reachable();
-    const ahead = reachable.filter(({ nodeInfo }) => writers.has(nodeInfo.origin));
-    return [...new Set([...ahead, ...reachable])]
-      .slice(0, READ_FORWARDS_MAX)
-      .map(({ nodeInfo: { node, region, advertise }, address }) => ({
-        node,
-        region,
-        registry: advertise.registry,
-        peer: address,
-      }));
-  }
+/**
+ * Finds nodes that may know already what this one has waited for in vain: those that wrote it, then the nearest.
+ * Returns the best first. `token` names what the client has seen, if it said so.
+ */
+export function findNodesAhead({ directory }: Deps, token: string | undefined): readonly ReadPlace[] {
+  const dots = token === undefined || !isCausalToken(token) ? [] : parseCausalToken(token);
+  const writers = new Set<Origin>(dots.map(({ origin }) => origin));
+  const reachable = directory.reachable();
+  const ahead = reachable.filter(({ nodeInfo }) => writers.has(nodeInfo.origin));
+  return [...new Set([...ahead, ...reachable])]
+    .slice(0, READ_FORWARDS_MAX)
+    .map(({ nodeInfo: { node, region, advertise }, address }) => ({
+      node,
+      region,
+      registry: advertise.registry,
+      peer: address,
+    }));
 }

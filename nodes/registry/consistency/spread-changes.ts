@@ -6,14 +6,6 @@ const WAIT_MS_MAX = 3_000;
  * Delays the answer to an administrator's change until the other members have it, because a load balancer may send the
  * next command to any of them. Goes on without those that do not answer: the change is stored, and reaches them later.
  */
-export class SpreadChanges {
-  readonly #deps: SyncBarrierDeps;
-
-  constructor(deps: SyncBarrierDeps) {
-    this.#deps = deps;
-  }
-
-  async run(signal: AbortSignal): Promise<void> {
-    await syncBarrier(this.#deps, WAIT_MS_MAX, signal);
-  }
+export async function spreadChanges(deps: SyncBarrierDeps, signal: AbortSignal): Promise<void> {
+  await syncBarrier(deps, WAIT_MS_MAX, signal);
 }

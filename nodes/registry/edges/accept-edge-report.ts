@@ -33,61 +33,56 @@ type Deps = Pick<Ports, "telemetry"> & {
   readonly pulls: Pick<PullRecorder, "recordReported">;
 };
 
-/** The hub's side of a report. The robot is part of an edge's ID, so no robot can speak for the edge of another. */
-export class AcceptEdgeReport {
-  readonly #deps: Deps;
-
-  constructor(deps: Deps) {
-    this.#deps = deps;
+/**
+ * The hub's side of a report. The robot is part of an edge's ID, so no robot can speak for the edge of another.
+ * @throws {RegistryError} `DENIED` unless from a robot, and for one edge too many; `TOOMANYREQUESTS`; 400 for a bad glob.
+ */
+export async function acceptEdgeReport(
+  deps: Deps,
+  report: EdgeReport,
+  caller: Pick<Caller, "name" | "may">,
+): Promise<EdgeReceipt> {
+  const { edgeTable, edgeExchange, pulls, telemetry } = deps;
+  const robot = robotOf(deps, caller.name);
+  const id = createHash("sha256")
+    .update(`${robot ?? ""} ${report.status.node} ${report.instance}`)
+    .digest("hex")
+    .slice(0, 16);
+  const known = edgeTable.get(id);
+  if (known === undefined) expectBelowEdgeLimit(deps, robot);
+  else if (known.agoMs < EDGE_REPORT_GAP_MS) {
+    throw new RegistryError("TOOMANYREQUESTS", undefined, { message: "this edge has only just reported" });
   }
 
-  /** @throws {RegistryError} `DENIED` unless from a robot, and for one edge too many; `TOOMANYREQUESTS`; 400 for a bad glob. */
-  async run(report: EdgeReport, caller: Pick<Caller, "name" | "may">): Promise<EdgeReceipt> {
-    const { edgeTable, edgeExchange, pulls, telemetry } = this.#deps;
-    const robot = this.#robotOf(caller.name);
-    const id = createHash("sha256")
-      .update(`${robot ?? ""} ${report.status.node} ${report.instance}`)
-      .digest("hex")
-      .slice(0, 16);
-    const known = edgeTable.get(id);
-    if (known === undefined) this.#expectRoom(robot);
-    else if (known.agoMs < EDGE_REPORT_GAP_MS) {
-      throw new RegistryError("TOOMANYREQUESTS", undefined, { message: "this edge has only just reported" });
-    }
+  const questions = edgeExchange
+    .questions()
+    .filter(({ repository }) => caller.may("pull", repository))
+    .slice(0, EDGE_QUESTIONS_MAX);
+  const answers = report.answers
+    .filter((answer) => questions.some((question) => question.id === answer.id))
+    .map((answer) => ({ id: answer.id, ...(answer.digest === undefined ? {} : { digest: answer.digest }) }));
+  edgeTable.write({ id, ...(robot === undefined ? {} : { robot }), status: parseStatus(report.status), answers });
+  telemetry.count("meridian_edge_reports_total", {});
 
-    const questions = edgeExchange
-      .questions()
-      .filter(({ repository }) => caller.may("pull", repository))
-      .slice(0, EDGE_QUESTIONS_MAX);
-    const answers = report.answers
-      .filter((answer) => questions.some((question) => question.id === answer.id))
-      .map((answer) => ({ id: answer.id, ...(answer.digest === undefined ? {} : { digest: answer.digest }) }));
-    edgeTable.write({ id, ...(robot === undefined ? {} : { robot }), status: parseStatus(report.status), answers });
-    telemetry.count("meridian_edge_reports_total", {});
+  const allowed = report.pulls.flatMap(({ repository: repo, reference: name, agoMs }) =>
+    isRepositoryName(repo) && (isTag(name) || isDigest(name)) && caller.may("pull", repo) ? { repo, name, agoMs } : [],
+  );
+  const periodMs = Math.min(EDGE_PERIOD_MS_MAX, Math.max(EDGE_PERIOD_MS_MIN, edgeTable.size * PERIOD_MS_PER_EDGE));
+  return { periodMs, questions, pullsRecorded: await pulls.recordReported(allowed) };
+}
 
-    const allowed = report.pulls.flatMap(({ repository: repo, reference: name, agoMs }) =>
-      isRepositoryName(repo) && (isTag(name) || isDigest(name)) && caller.may("pull", repo)
-        ? { repo, name, agoMs }
-        : [],
-    );
-    const periodMs = Math.min(EDGE_PERIOD_MS_MAX, Math.max(EDGE_PERIOD_MS_MIN, edgeTable.size * PERIOD_MS_PER_EDGE));
-    return { periodMs, questions, pullsRecorded: await pulls.recordReported(allowed) };
-  }
+function robotOf(deps: Deps, name: string): string | undefined {
+  const { phase, directory } = deps.accounts;
+  if (phase === "off") return undefined;
+  if (directory.current.byName.get(name)?.some(({ kind }) => kind === "robot") === true) return name;
+  throw new RegistryError("DENIED", undefined, { message: `${name} is no robot, and an edge reports under a robot` });
+}
 
-  #robotOf(name: string): string | undefined {
-    const { phase, directory } = this.#deps.accounts;
-    if (phase === "off") return undefined;
-    if (directory.current.byName.get(name)?.some(({ kind }) => kind === "robot") === true) return name;
-    throw new RegistryError("DENIED", undefined, { message: `${name} is no robot, and an edge reports under a robot` });
-  }
-
-  #expectRoom(robot: string | undefined): void {
-    const { edgeTable } = this.#deps;
-    const isRobotFull = robot !== undefined && edgeTable.countOf(robot) >= EDGES_PER_ROBOT_MAX;
-    if (!isRobotFull && edgeTable.size < EDGES_MAX) return;
-    const full = isRobotFull ? `${robot} has ${EDGES_PER_ROBOT_MAX}` : `this hub has ${EDGES_MAX}`;
-    throw new RegistryError("DENIED", undefined, { message: `${full} edges; remove some with meridian edges rm` });
-  }
+function expectBelowEdgeLimit({ edgeTable }: Deps, robot: string | undefined): void {
+  const isRobotFull = robot !== undefined && edgeTable.countOf(robot) >= EDGES_PER_ROBOT_MAX;
+  if (!isRobotFull && edgeTable.size < EDGES_MAX) return;
+  const full = isRobotFull ? `${robot} has ${EDGES_PER_ROBOT_MAX}` : `this hub has ${EDGES_MAX}`;
+  throw new RegistryError("DENIED", undefined, { message: `${full} edges; remove some with meridian edges rm` });
 }
 
 /** Leaves unknown keys out, which could have any size. */

@@ -32,85 +32,85 @@ type Deps = Pick<Ports, "clock" | "timers"> &
 type EdgeWaitRequest = WaitRequest & { readonly edges: string };
 type EdgeWaitOutcome = WaitOutcome & { readonly edges: AwaitedEdgeJson[] };
 
-export class WaitForEdges {
-  readonly #deps: Deps;
-
-  constructor(deps: Deps) {
-    this.#deps = deps;
+/** Waits for the regions as well, which tell the digest. @throws {RegistryError} 400 for a bad glob; `TOOMANYREQUESTS`. */
+export async function waitForEdges(
+  deps: Deps,
+  request: EdgeWaitRequest,
+  signal: AbortSignal,
+): Promise<EdgeWaitOutcome> {
+  const { edgeTable, edgeExchange, clusterView, clock, timers } = deps;
+  const { repo, reference } = request;
+  if (!isWellFormedGlob(request.edges, "tag")) {
+    const message = 'edges must be "all" or a glob on their names, such as "shop-*"';
+    throw new RegistryError("UNSUPPORTED", undefined, { status: 400, message });
   }
-
-  /** Waits for the regions as well, which tell the digest. @throws {RegistryError} 400 for a bad glob; `TOOMANYREQUESTS`. */
-  async run(request: EdgeWaitRequest, signal: AbortSignal): Promise<EdgeWaitOutcome> {
-    const { edgeTable, edgeExchange, clusterView, clock, timers } = this.#deps;
-    const { repo, reference } = request;
-    if (!isWellFormedGlob(request.edges, "tag")) {
-      const message = 'edges must be "all" or a glob on their names, such as "shop-*"';
-      throw new RegistryError("UNSUPPORTED", undefined, { status: 400, message });
-    }
-    const endMs = clock.monotonicMs() + request.timeoutMs;
-    const leftMs = (): number => Math.max(0, Math.ceil(endMs - clock.monotonicMs()));
-    const image = { repository: repo, reference: reference.kind === "tag" ? reference.tag : reference.digest };
-    const globs = new Map<string, Glob>();
-    const answers = new Map<string, EdgeAnswer>();
-    let digest: Digest | undefined;
-    let question = edgeExchange.ask(image);
-    try {
-      await edgeExchange.refresh(signal);
-      while (true) {
-        const regions = await clusterView.wait({ ...request, timeoutMs: leftMs() }, signal);
-        // After a rollback, an answer from before the withdrawn release would name the right digest.
-        if (digest !== undefined && regions.digest !== digest) {
-          edgeExchange.withdraw(question);
-          question = edgeExchange.ask(image);
-          answers.clear();
-        }
-        digest = regions.digest;
-
-        const askedId = question.id;
-        const edges: AwaitedEdgeJson[] = [];
-        for (const edge of await this.#awaited(request, globs)) {
-          const answer = edgeTable.get(edge.id)?.answers.find(({ id }) => id === askedId);
-          if (answer !== undefined) answers.set(edge.id, answer);
-          const { name, state, lastContact } = edge;
-          const why = whyLacking(edge, answers.get(edge.id), digest);
-          edges.push({
-            name,
-            state,
-            lastContact,
-            ...(why === undefined ? { reached: true } : { reached: false, why }),
-          });
-        }
-        const isReached = regions.isReached && edges.length > 0 && edges.every(({ reached }) => reached);
-        if (isReached || leftMs() === 0 || signal.aborted) return { ...regions, isReached, edges };
-        await pause(timers, Math.min(POLL_PERIOD_MS, leftMs()), signal);
+  const endMs = clock.monotonicMs() + request.timeoutMs;
+  const leftMs = (): number => Math.max(0, Math.ceil(endMs - clock.monotonicMs()));
+  const image = { repository: repo, reference: reference.kind === "tag" ? reference.tag : reference.digest };
+  const globs = new Map<string, Glob>();
+  const answers = new Map<string, EdgeAnswer>();
+  let digest: Digest | undefined;
+  let question = edgeExchange.ask(image);
+  try {
+    await edgeExchange.refresh(signal);
+    while (true) {
+      const regions = await clusterView.wait({ ...request, timeoutMs: leftMs() }, signal);
+      // After a rollback, an answer from before the withdrawn release would name the right digest.
+      if (digest !== undefined && regions.digest !== digest) {
+        edgeExchange.withdraw(question);
+        question = edgeExchange.ask(image);
+        answers.clear();
       }
-    } finally {
-      edgeExchange.withdraw(question);
+      digest = regions.digest;
+
+      const askedId = question.id;
+      const edges: AwaitedEdgeJson[] = [];
+      for (const edge of await selectEdges(deps, request, globs)) {
+        const answer = edgeTable.get(edge.id)?.answers.find(({ id }) => id === askedId);
+        if (answer !== undefined) answers.set(edge.id, answer);
+        const { name, state, lastContact } = edge;
+        const why = whyLacking(edge, answers.get(edge.id), digest);
+        edges.push({
+          name,
+          state,
+          lastContact,
+          ...(why === undefined ? { reached: true } : { reached: false, why }),
+        });
+      }
+      const isReached = regions.isReached && edges.length > 0 && edges.every(({ reached }) => reached);
+      if (isReached || leftMs() === 0 || signal.aborted) return { ...regions, isReached, edges };
+      await pause(timers, Math.min(POLL_PERIOD_MS, leftMs()), signal);
     }
+  } finally {
+    edgeExchange.withdraw(question);
   }
+}
 
-  async #awaited({ repo, reference, edges }: EdgeWaitRequest, globs: Map<string, Glob>): Promise<readonly EdgeJson[]> {
-    const { edgeTable, reader, clock } = this.#deps;
-    const tags = reference.kind === "tag" ? [reference.tag] : await reader.tagsAt(repo, reference.digest);
-    const matches = (pattern: string, names: readonly string[]): boolean =>
-      names.some((name) => globs.getOrInsertComputed(pattern, compileGlob).matches(name));
-    return describeEdges(edgeTable.all(), clock.wallMs()).filter(
-      (edge) =>
-        (edges === "all" || matches(edges, [edge.name, shortNameOf(edge)])) &&
-        matches(edge.match, [repo]) &&
-        // Of an image without tags, the hub cannot tell which edges want it.
-        (edge.tags === undefined || tags.length === 0 || matches(edge.tags, tags)) &&
-        !this.#isDenied(edge, repo),
-    );
-  }
+async function selectEdges(
+  deps: Deps,
+  { repo, reference, edges }: EdgeWaitRequest,
+  globs: Map<string, Glob>,
+): Promise<readonly EdgeJson[]> {
+  const { edgeTable, reader, clock } = deps;
+  const tags = reference.kind === "tag" ? [reference.tag] : await reader.tagsAt(repo, reference.digest);
+  const matches = (pattern: string, names: readonly string[]): boolean =>
+    names.some((name) => globs.getOrInsertComputed(pattern, compileGlob).matches(name));
+  return describeEdges(edgeTable.all(), clock.wallMs()).filter(
+    (edge) =>
+      (edges === "all" || matches(edges, [edge.name, shortNameOf(edge)])) &&
+      matches(edge.match, [repo]) &&
+      // Of an image without tags, the hub cannot tell which edges want it.
+      (edge.tags === undefined || tags.length === 0 || matches(edge.tags, tags)) &&
+      !isDenied(deps, edge, repo),
+  );
+}
 
-  /** An edge whose robot is gone still serves its clients, so it is awaited until it is removed. */
-  #isDenied({ robot }: EdgeJson, repo: RepositoryName): boolean {
-    const { phase, directory } = this.#deps.accounts;
-    if (phase !== "ready" || robot === undefined) return false;
-    const { byName, rights } = directory.current;
-    return byName.has(robot) && rights.find(robot, "pull", repo) === undefined;
-  }
+/** An edge whose robot is gone still serves its clients, so it is awaited until it is removed. */
+function isDenied(deps: Deps, { robot }: EdgeJson, repo: RepositoryName): boolean {
+  const { phase, directory } = deps.accounts;
+  if (phase !== "ready" || robot === undefined) return false;
+  const { byName, rights } = directory.current;
+  return byName.has(robot) && rights.find(robot, "pull", repo) === undefined;
 }
 
 /** Leaves the edge's `problem` out, which may name a repository that the caller may not see. */

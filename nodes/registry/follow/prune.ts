@@ -18,7 +18,7 @@ import type { CacheFacts } from "../../protocol/unused-images.ts";
 import { readCacheFacts } from "../../storage/images/cache-facts.ts";
 import { RepositoryGraph, subjectOfTag } from "../../storage/images/repository-graph.ts";
 import type { Store } from "../../storage/rows/view.ts";
-import { DeleteManifest, type DeleteManifestDeps, type DeleteManifestRequest } from "../manifests/delete-manifest.ts";
+import { type DeleteManifestDeps, type DeleteManifestRequest, deleteManifest } from "../manifests/delete-manifest.ts";
 import { wantOf } from "../upstreams/followed-tags.ts";
 import { digestAtUpstream, type FollowedRepository, type Listing, type ListingDeps } from "./listing.ts";
 import { lostTags } from "./lost-tags.ts";
@@ -102,7 +102,7 @@ export async function prune(deps: PruneDeps, pruning: Pruning): Promise<void> {
     if (unsettled !== undefined) throw new UnprunedError(`nothing is pruned: ${unsettled}`);
     signal.throwIfAborted();
     try {
-      await new DeleteManifest(deps).run({ ...request, repo: from.repo, actor });
+      await deleteManifest(deps, { ...request, repo: from.repo, actor });
       pruning.onPruned();
     } catch (cause) {
       if (!(cause instanceof RegistryError) || cause.status >= 429) throw cause;

@@ -38,27 +38,19 @@ export type PurgeDeps = AskMembersDeps &
     readonly telemetry: Pick<Telemetry, "log">;
   };
 
-export class Purge {
-  readonly #deps: PurgeDeps;
-
-  constructor(deps: PurgeDeps) {
-    this.#deps = deps;
-  }
-
-  /**
-   * What members cannot do now is reported in the result.
-   * @throws {RegistryError} `MANIFEST_UNKNOWN` when no member stores the image; `DENIED` (409) when it is in use;
-   *   `UNSUPPORTED` (409) while a member is too old.
-   */
-  async run(request: PurgeRequest, signal: AbortSignal): Promise<PurgeResult> {
-    const { target, actor } = request;
-    expectNoOutdatedMembers(this.#deps, "purge", "purge");
-    const result = await new PurgeRun(this.#deps, request, signal).run();
-    const subject = subjectOf(target);
-    const detail = result.complete ? "complete" : "incomplete";
-    this.#deps.telemetry.log("info", `a purge is ${detail}`, { subject, actor, problems: result.problems });
-    return result;
-  }
+/**
+ * What members cannot do now is reported in the result.
+ * @throws {RegistryError} `MANIFEST_UNKNOWN` when no member stores the image; `DENIED` (409) when it is in use;
+ *   `UNSUPPORTED` (409) while a member is too old.
+ */
+export async function purge(deps: PurgeDeps, request: PurgeRequest, signal: AbortSignal): Promise<PurgeResult> {
+  const { target, actor } = request;
+  expectNoOutdatedMembers(deps, "purge", "purge");
+  const result = await new PurgeRun(deps, request, signal).run();
+  const subject = subjectOf(target);
+  const detail = result.complete ? "complete" : "incomplete";
+  deps.telemetry.log("info", `a purge is ${detail}`, { subject, actor, problems: result.problems });
+  return result;
 }
 
 class IncompleteError extends Error {

@@ -53,56 +53,50 @@ const ENVELOPE_BYTES = 4_096;
  * Lists what refers to a manifest, in byte order of digests. Several clients read only the first page, so a page ends
  * only where the next descriptor would make it longer than they accept.
  * Source: distribution-spec, "Listing Referrers".
+ * Neither the repository nor the subject need exist: then the list is empty.
+ * @throws {RegistryError} the upstream's failure, if what is cached would make the subject look unsigned.
  */
-export class ListReferrers {
-  readonly #deps: ListReferrersDeps;
+export async function listReferrers(deps: ListReferrersDeps, request: ListReferrersRequest): Promise<ReferrersPage> {
+  const { reader, lists, policy, upstreamCache } = deps;
+  const { repo, subject, after, isCacheOnly = false } = request;
+  const from = isCacheOnly ? undefined : upstreamOf(policy.current().upstreams, repo);
+  expectFollowed(from);
+  if (from === undefined) return await pageOfReferrers(lists.referrers(repo, subject, after), request);
 
-  constructor(deps: ListReferrersDeps) {
-    this.#deps = deps;
-  }
+  const own = (await Array.fromAsync(lists.referrers(repo, subject))).flat();
+  const isOwnEnough = (await hasWantedType(deps, own, request)) || (await isFollowedImage(deps, from, subject));
+  const call = upstreamCache.lists.referrers(from, subject);
+  const early = await call.timely;
+  const isOutage = early.failure?.cause instanceof UpstreamError;
+  const mayBeStale = isOwnEnough || (isOutage && (await wasAbsent(reader, repo, placeOfReferrers(subject))));
+  const { value: theirs = [], failure } = mayBeStale ? early : await call.ended;
+  if (failure !== undefined && !mayBeStale) throw failure;
+  const all = inDigestOrder([...theirs, ...own]).filter(({ digest }) => digest > (after ?? ""));
+  const page = await pageOfReferrers([all], request);
+  return failure === undefined ? page : { ...page, warning: staleWarning(failure.message) };
+}
 
-  /**
-   * Neither the repository nor the subject need exist: then the list is empty.
-   * @throws {RegistryError} the upstream's failure, if what is cached would make the subject look unsigned.
-   */
-  async run(request: ListReferrersRequest): Promise<ReferrersPage> {
-    const { reader, lists, policy, upstreamCache } = this.#deps;
-    const { repo, subject, after, isCacheOnly = false } = request;
-    const from = isCacheOnly ? undefined : upstreamOf(policy.current().upstreams, repo);
-    expectFollowed(from);
-    if (from === undefined) return await pageOfReferrers(lists.referrers(repo, subject, after), request);
+/** The referrers of a followed image are copied with it. An edge must serve all that it has without its hub. */
+async function isFollowedImage(deps: ListReferrersDeps, from: UpstreamRepository, subject: Digest): Promise<boolean> {
+  if (from.rule.follow.length === 0) return false;
+  if (isHub(from.rule)) return (await deps.reader.manifest(from.repo, subject)) !== undefined;
+  const graph = new RepositoryGraph(deps.reader.view, from.repo);
+  const isFollowed = (tag: Tag): boolean => followRuleOf(from, tag) !== undefined;
+  if ((await graph.tagsOf(subject)).some(isFollowed)) return true;
+  return (await graph.rootsOf(subject)).some(({ tags }) => tags.some(isFollowed));
+}
 
-    const own = (await Array.fromAsync(lists.referrers(repo, subject))).flat();
-    const isOwnEnough = (await this.#isEnough(own, request)) || (await this.#isFollowed(from, subject));
-    const call = upstreamCache.lists.referrers(from, subject);
-    const early = await call.timely;
-    const isOutage = early.failure?.cause instanceof UpstreamError;
-    const mayBeStale = isOwnEnough || (isOutage && (await wasAbsent(reader, repo, placeOfReferrers(subject))));
-    const { value: theirs = [], failure } = mayBeStale ? early : await call.ended;
-    if (failure !== undefined && !mayBeStale) throw failure;
-    const all = inDigestOrder([...theirs, ...own]).filter(({ digest }) => digest > (after ?? ""));
-    const page = await pageOfReferrers([all], request);
-    return failure === undefined ? page : { ...page, warning: staleWarning(failure.message) };
-  }
-
-  /** The referrers of a followed image are copied with it. An edge must serve all that it has without its hub. */
-  async #isFollowed(from: UpstreamRepository, subject: Digest): Promise<boolean> {
-    if (from.rule.follow.length === 0) return false;
-    if (isHub(from.rule)) return (await this.#deps.reader.manifest(from.repo, subject)) !== undefined;
-    const graph = new RepositoryGraph(this.#deps.reader.view, from.repo);
-    const isFollowed = (tag: Tag): boolean => followRuleOf(from, tag) !== undefined;
-    if ((await graph.tagsOf(subject)).some(isFollowed)) return true;
-    return (await graph.rootsOf(subject)).some(({ tags }) => tags.some(isFollowed));
-  }
-
-  /** Verifiers ignore warnings, so the cached referrers answer only if they have what the client is looking for. */
-  async #isEnough(own: readonly Referrer[], { repo, subject, artifactTypes }: ListReferrersRequest): Promise<boolean> {
-    const isWanted = (type: string): boolean =>
-      artifactTypes.length === 0 ? isSignatureArtifact(type) : artifactTypes.includes(type);
-    if (own.some(({ artifactType }) => isWanted(artifactType))) return true;
-    // Docker lists the referrers of an image's attestation during a pull, which fails if that does.
-    return (await new ImageReader(this.#deps.reader, repo).labelled(subject))?.kind === "attachment";
-  }
+/** Verifiers ignore warnings, so the cached referrers answer only if they have what the client is looking for. */
+async function hasWantedType(
+  deps: ListReferrersDeps,
+  own: readonly Referrer[],
+  { repo, subject, artifactTypes }: ListReferrersRequest,
+): Promise<boolean> {
+  const isWanted = (type: string): boolean =>
+    artifactTypes.length === 0 ? isSignatureArtifact(type) : artifactTypes.includes(type);
+  if (own.some(({ artifactType }) => isWanted(artifactType))) return true;
+  // Docker lists the referrers of an image's attestation during a pull, which fails if that does.
+  return (await new ImageReader(deps.reader, repo).labelled(subject))?.kind === "attachment";
 }
 
 export async function pageOfReferrers(

@@ -15,38 +15,32 @@ type ListTagsDeps = {
   readonly upstreamCache: Pick<UpstreamCache, "lists">;
 };
 
-/** The tags of a repository in byte order, with those of its upstream. */
-export class ListTags {
-  readonly #deps: ListTagsDeps;
+/**
+ * The tags of a repository in byte order, with those of its upstream.
+ * @throws {RegistryError} `NAME_UNKNOWN`; the upstream's failure if nothing is cached.
+ */
+export async function listTags(
+  { reader, lists, policy, upstreamCache }: ListTagsDeps,
+  repo: RepositoryName,
+  page: Page,
+  isCacheOnly = false,
+): Promise<ListPage<Tag> & { readonly warning?: string }> {
+  const exists = await reader.repositoryExists(repo);
+  const upstream = isCacheOnly ? undefined : upstreamOf(policy.current().upstreams, repo);
+  expectFollowed(upstream);
+  // An edge lists what it has, so that a hub which hangs delays nobody.
+  const from = exists && upstream !== undefined && isHub(upstream.rule) ? undefined : upstream;
+  const call = from && upstreamCache.lists.tags(from);
+  const { value: theirs, failure } = (await (exists ? call?.timely : call?.ended)) ?? {};
+  if (!exists && theirs === undefined) throw failure ?? new RegistryError("NAME_UNKNOWN", { name: repo });
 
-  constructor(deps: ListTagsDeps) {
-    this.#deps = deps;
-  }
-
-  /** @throws {RegistryError} `NAME_UNKNOWN`; the upstream's failure if nothing is cached. */
-  async run(
-    repo: RepositoryName,
-    page: Page,
-    isCacheOnly = false,
-  ): Promise<ListPage<Tag> & { readonly warning?: string }> {
-    const { reader, lists, policy, upstreamCache } = this.#deps;
-    const exists = await reader.repositoryExists(repo);
-    const upstream = isCacheOnly ? undefined : upstreamOf(policy.current().upstreams, repo);
-    expectFollowed(upstream);
-    // An edge lists what it has, so that a hub which hangs delays nobody.
-    const from = exists && upstream !== undefined && isHub(upstream.rule) ? undefined : upstream;
-    const call = from && upstreamCache.lists.tags(from);
-    const { value: theirs, failure } = (await (exists ? call?.timely : call?.ended)) ?? {};
-    if (!exists && theirs === undefined) throw failure ?? new RegistryError("NAME_UNKNOWN", { name: repo });
-
-    const listed = await pageOf(page, async (more) => {
-      const own = await lists.tags(repo, more);
-      if (theirs === undefined) return own;
-      const next = theirs.filter((tag) => tag > (more.after ?? "")).slice(0, more.limit);
-      return [...new Set([...own, ...next])].toSorted();
-    });
-    if (from === undefined || theirs !== undefined) return listed;
-    const why = failure?.message ?? `the upstream ${upstreamName(from.rule)} no longer has this repository`;
-    return { ...listed, warning: staleWarning(why) };
-  }
+  const listed = await pageOf(page, async (more) => {
+    const own = await lists.tags(repo, more);
+    if (theirs === undefined) return own;
+    const next = theirs.filter((tag) => tag > (more.after ?? "")).slice(0, more.limit);
+    return [...new Set([...own, ...next])].toSorted();
+  });
+  if (from === undefined || theirs !== undefined) return listed;
+  const why = failure?.message ?? `the upstream ${upstreamName(from.rule)} no longer has this repository`;
+  return { ...listed, warning: staleWarning(why) };
 }

@@ -1,4 +1,5 @@
 import type { SeveralDeletedJson } from "../../../shared/api/tags.ts";
+import type { Bound } from "../../../shared/bind.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
@@ -6,10 +7,10 @@ import type { SyncBarrierDeps } from "../../cluster/replication/sync-barrier.ts"
 import { RepositoryGraph } from "../../storage/images/repository-graph.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import { catchUpBriefly } from "../consistency/catch-up-briefly.ts";
-import type { DeleteManifest } from "./delete-manifest.ts";
+import type { deleteManifest } from "./delete-manifest.ts";
 
 type DeleteAsSeenDeps = SyncBarrierDeps & {
-  readonly deleteManifest: Pick<DeleteManifest, "run">;
+  readonly deleteManifest: Bound<typeof deleteManifest>;
   readonly reader: MetadataReader;
 };
 
@@ -66,7 +67,7 @@ export class DeleteAsSeen {
 
   async #delete({ repo, digest, actor, ...seen }: DeleteAsSeenRequest): Promise<void> {
     const precondition = { oneOf: [digest], noneOf: undefined };
-    await this.#deps.deleteManifest.run(
+    await this.#deps.deleteManifest(
       "tag" in seen
         ? { repo, actor, reference: { kind: "tag", tag: seen.tag }, precondition }
         : { repo, actor, reference: { kind: "digest", digest }, expectedTags: seen.tags },

@@ -31,39 +31,32 @@ export type DeleteManifestDeps = {
  * Deletes a tag and leaves the manifest, or deletes a manifest and every tag that names it. An index or a referrer that
  * still points to it does not prevent that, because clients that clean up delete in any order.
  * Source: distribution-spec, "Deleting tags", "Deleting Manifests".
+ * Durable when it resolves.
+ * @throws {RegistryError} `MANIFEST_UNKNOWN`; `DENIED` (412) when the precondition fails, (403) for an immutable tag.
  */
-export class DeleteManifest {
-  readonly #deps: DeleteManifestDeps;
+export async function deleteManifest(
+  deps: DeleteManifestDeps,
+  request: DeleteManifestRequest,
+): Promise<CausalToken | undefined> {
+  const { metadata, policy, probeMiss } = deps;
+  const { repo, reference } = request;
+  if ((await digestNow(metadata.reader, request)) === undefined) await probeMiss.manifest(repo, reference);
+  const expectSignaturesKept = await deps.signatures.prepare(repo, [reference]);
 
-  constructor(deps: DeleteManifestDeps) {
-    this.#deps = deps;
-  }
-
-  /**
-   * Durable when it resolves.
-   * @throws {RegistryError} `MANIFEST_UNKNOWN`; `DENIED` (412) when the precondition fails, (403) for an immutable tag.
-   */
-  async run(request: DeleteManifestRequest): Promise<CausalToken | undefined> {
-    const { metadata, policy, probeMiss } = this.#deps;
-    const { repo, reference } = request;
-    if ((await digestNow(metadata.reader, request)) === undefined) await probeMiss.manifest(repo, reference);
-    const expectSignaturesKept = await this.#deps.signatures.prepare(repo, [reference]);
-
-    const { token } = await metadata.transact(request.actor, async (transaction) => {
-      if ((await digestNow(transaction, request)) === undefined) throw new RegistryError("MANIFEST_UNKNOWN");
-      if (request.precondition !== undefined) await expectPrecondition(transaction, request, request.precondition);
-      await expectSignaturesKept(transaction);
-      if (reference.kind === "tag") {
-        await expectTagWritable(transaction, policy.current(), { repo, tag: reference.tag }, undefined);
-        await removeTag(transaction, repo, reference.tag);
-      } else {
-        await expectTags(transaction, request, reference.digest);
-        await expectDeletable(transaction, policy.current(), repo, reference.digest);
-        await removeManifest(transaction, repo, reference.digest);
-      }
-    });
-    return token;
-  }
+  const { token } = await metadata.transact(request.actor, async (transaction) => {
+    if ((await digestNow(transaction, request)) === undefined) throw new RegistryError("MANIFEST_UNKNOWN");
+    if (request.precondition !== undefined) await expectPrecondition(transaction, request, request.precondition);
+    await expectSignaturesKept(transaction);
+    if (reference.kind === "tag") {
+      await expectTagWritable(transaction, policy.current(), { repo, tag: reference.tag }, undefined);
+      await removeTag(transaction, repo, reference.tag);
+    } else {
+      await expectTags(transaction, request, reference.digest);
+      await expectDeletable(transaction, policy.current(), repo, reference.digest);
+      await removeManifest(transaction, repo, reference.digest);
+    }
+  });
+  return token;
 }
 
 async function expectTags(

@@ -31,87 +31,88 @@ type Found = ReadonlyMap<Digest, { readonly dot: Dot; readonly tags: number; rea
 
 const MANIFESTS_PER_TRANSACTION = 16;
 
-export class DeleteRepository {
-  readonly #deps: DeleteRepositoryDeps;
-
-  constructor(deps: DeleteRepositoryDeps) {
-    this.#deps = deps;
+/**
+ * Durable when it resolves. After a failure, another call deletes the rest.
+ * @throws {RegistryError} `NAME_UNKNOWN`; `DENIED` for an immutable tag.
+ */
+export async function deleteRepository(
+  deps: DeleteRepositoryDeps,
+  { repo, actor, isDryRun }: DeleteRepositoryRequest,
+  signal: AbortSignal,
+): Promise<Counts> {
+  const { metadata } = deps;
+  await catchUpBriefly(deps, signal);
+  const found = await findManifests(deps, repo, signal);
+  if (found.size === 0) throw new RegistryError("NAME_UNKNOWN", { name: repo });
+  if (isDryRun === true) {
+    return { manifests: found.size, tags: found.values().reduce((sum, { tags }) => sum + tags, 0), kept: 0 };
   }
 
-  /**
-   * Durable when it resolves. After a failure, another call deletes the rest.
-   * @throws {RegistryError} `NAME_UNKNOWN`; `DENIED` for an immutable tag.
-   */
-  async run({ repo, actor, isDryRun }: DeleteRepositoryRequest, signal: AbortSignal): Promise<Counts> {
-    const { metadata } = this.#deps;
-    await catchUpBriefly(this.#deps, signal);
-    const found = await this.#find(repo, signal);
-    if (found.size === 0) throw new RegistryError("NAME_UNKNOWN", { name: repo });
-    if (isDryRun === true) {
-      return { manifests: found.size, tags: found.values().reduce((sum, { tags }) => sum + tags, 0), kept: 0 };
-    }
-
-    if (outdatedMembers(this.#deps).every(({ reason }) => reason !== "too-old")) {
-      await metadata.transact(actor, async (transaction) => await beginRepositoryDelete(transaction, repo));
-    }
-    const total = { manifests: 0, tags: 0, kept: 0 };
-    const ordered = inOrder(found);
-    for (let at = 0; at < ordered.length; at += MANIFESTS_PER_TRANSACTION) {
-      signal.throwIfAborted();
-      const some = ordered.slice(at, at + MANIFESTS_PER_TRANSACTION);
-      const { result } = await metadata.transact(
-        actor,
-        async (transaction) => await this.#remove(transaction, repo, some, found),
-        some.map((digest) => ({ kind: "manifest", repo, digest })),
-      );
-      for (const key of ["manifests", "tags", "kept"] as const) total[key] += result[key];
-    }
-    if (total.kept === 0) {
-      await metadata.transact(actor, async (transaction) => await endRepositoryDelete(transaction, repo));
-    }
-    return total;
+  if (outdatedMembers(deps).every(({ reason }) => reason !== "too-old")) {
+    await metadata.transact(actor, async (transaction) => await beginRepositoryDelete(transaction, repo));
   }
+  const total = { manifests: 0, tags: 0, kept: 0 };
+  const ordered = inOrder(found);
+  for (let at = 0; at < ordered.length; at += MANIFESTS_PER_TRANSACTION) {
+    signal.throwIfAborted();
+    const some = ordered.slice(at, at + MANIFESTS_PER_TRANSACTION);
+    const { result } = await metadata.transact(
+      actor,
+      async (transaction) => await removeManifests(deps, transaction, { repo, found }, some),
+      some.map((digest) => ({ kind: "manifest", repo, digest })),
+    );
+    for (const key of ["manifests", "tags", "kept"] as const) total[key] += result[key];
+  }
+  if (total.kept === 0) {
+    await metadata.transact(actor, async (transaction) => await endRepositoryDelete(transaction, repo));
+  }
+  return total;
+}
 
-  async #find(repo: RepositoryName, signal: AbortSignal): Promise<Found> {
-    const { reader } = this.#deps.metadata;
-    expectKnown(this.#deps.policy.current());
-    const graph = new RepositoryGraph(reader.view, repo);
-    const found = [];
-    for await (const { digest, register } of graph.links()) {
-      signal.throwIfAborted();
-      const link = winnerOf(register);
-      if (link?.value.kind !== "manifest") continue;
-      const tags = await this.#countDeletableTags(reader, repo, digest);
-      found.push([digest, { dot: link.dot, tags, subjects: await graph.subjectsOf(digest) }] as const);
+async function findManifests(deps: DeleteRepositoryDeps, repo: RepositoryName, signal: AbortSignal): Promise<Found> {
+  const { reader } = deps.metadata;
+  expectKnown(deps.policy.current());
+  const graph = new RepositoryGraph(reader.view, repo);
+  const found = [];
+  for await (const { digest, register } of graph.links()) {
+    signal.throwIfAborted();
+    const link = winnerOf(register);
+    if (link?.value.kind !== "manifest") continue;
+    const tags = await countDeletableTags(deps, reader, repo, digest);
+    found.push([digest, { dot: link.dot, tags, subjects: await graph.subjectsOf(digest) }] as const);
+  }
+  return new Map(found);
+}
+
+async function removeManifests(
+  deps: DeleteRepositoryDeps,
+  transaction: Transaction,
+  { repo, found }: { readonly repo: RepositoryName; readonly found: Found },
+  digests: readonly Digest[],
+): Promise<Counts> {
+  const counts = { manifests: 0, tags: 0, kept: 0 };
+  for (const digest of digests) {
+    if ((await transaction.manifestLink(repo, digest)) === undefined) continue;
+    if (await isInNewImage(transaction, repo, digest, found)) {
+      counts.kept += 1;
+      continue;
     }
-    return new Map(found);
+    counts.tags += await countDeletableTags(deps, transaction, repo, digest);
+    counts.manifests += 1;
+    await removeManifest(transaction, repo, digest);
   }
+  return counts;
+}
 
-  async #remove(
-    transaction: Transaction,
-    repo: RepositoryName,
-    digests: readonly Digest[],
-    found: Found,
-  ): Promise<Counts> {
-    const counts = { manifests: 0, tags: 0, kept: 0 };
-    for (const digest of digests) {
-      if ((await transaction.manifestLink(repo, digest)) === undefined) continue;
-      if (await isInNewImage(transaction, repo, digest, found)) {
-        counts.kept += 1;
-        continue;
-      }
-      counts.tags += await this.#countDeletableTags(transaction, repo, digest);
-      counts.manifests += 1;
-      await removeManifest(transaction, repo, digest);
-    }
-    return counts;
-  }
-
-  async #countDeletableTags(reader: MetadataReader, repo: RepositoryName, digest: Digest): Promise<number> {
-    const tags = await reader.tagsAt(repo, digest);
-    for (const tag of tags) await expectTagWritable(reader, this.#deps.policy.current(), { repo, tag }, undefined);
-    return tags.length;
-  }
+async function countDeletableTags(
+  deps: DeleteRepositoryDeps,
+  reader: MetadataReader,
+  repo: RepositoryName,
+  digest: Digest,
+): Promise<number> {
+  const tags = await reader.tagsAt(repo, digest);
+  for (const tag of tags) await expectTagWritable(reader, deps.policy.current(), { repo, tag }, undefined);
+  return tags.length;
 }
 
 /** Tagged images go before their parts. Attachments go after their subjects, or an undelete would take them for revoked. */

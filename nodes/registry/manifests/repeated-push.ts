@@ -25,6 +25,8 @@ import type { PulledManifest } from "./pull-manifest.ts";
 /** A `possible` pusher sends what some readers send too. A `comparing` one has said that it has this very image. */
 export type Pusher = "certain" | "possible" | "comparing";
 
+type ManifestHead = { readonly repo: RepositoryName; readonly found: PulledManifest; readonly pusher: Pusher };
+
 export type RepeatedPushDeps = AvailabilityDeps & {
   readonly images: Pick<Images, "graphOf">;
   readonly policy: Pick<PolicyView, "current">;
@@ -32,54 +34,49 @@ export type RepeatedPushDeps = AvailabilityDeps & {
   readonly pulls: Pick<PullRecorder, "record">;
 };
 
-export class RepeatedPush {
-  readonly #deps: RepeatedPushDeps;
-
-  constructor(deps: RepeatedPushDeps) {
-    this.#deps = deps;
+/**
+ * Resolves if the client may take what its HEAD has `found` for pushed.
+ * @throws {RegistryError} `MANIFEST_UNKNOWN` if it has to send the manifest; `UNAVAILABLE` if that would fail, and the
+ * client may only be looking for a free tag, which it would then overwrite.
+ */
+export async function checkRepeatedPush(
+  deps: RepeatedPushDeps,
+  { repo, found, pusher }: ManifestHead,
+  signal: AbortSignal,
+): Promise<void> {
+  const { placement, policy, pulls } = deps;
+  const detail = { digest: found.digest };
+  if (pusher === "certain" || (await needsRepair(deps, { repo, found, pusher }, signal))) {
+    throw new RegistryError("MANIFEST_UNKNOWN", detail);
   }
 
-  /**
-   * Resolves if the client may take what its HEAD has `found` for pushed.
-   * @throws {RegistryError} `MANIFEST_UNKNOWN` if it has to send the manifest; `UNAVAILABLE` if that would fail, and the
-   * client may only be looking for a free tag, which it would then overwrite.
-   */
-  async run(repo: RepositoryName, found: PulledManifest, pusher: Pusher, signal: AbortSignal): Promise<void> {
-    const { placement, policy, pulls } = this.#deps;
-    const detail = { digest: found.digest };
-    if (pusher === "certain" || (await this.#needsRepair(repo, found, pusher, signal))) {
-      throw new RegistryError("MANIFEST_UNKNOWN", detail);
-    }
-
-    const state = hasWriteConcern(policy.current(), repo)
-      ? await placement.metConcerns.check(repo, found, signal)
-      : "met";
-    if (state === "out-of-reach" && pusher === "possible" && found.tag !== undefined) {
-      const message = "too few regions answer to confirm the write concern";
-      throw new RegistryError("UNAVAILABLE", detail, { message, retryAfterSeconds: UNAVAILABLE_RETRY_AFTER_SECONDS });
-    }
-    if (state !== "met") throw new RegistryError("MANIFEST_UNKNOWN", detail);
-    if (this.#mayExpire(repo, found)) pulls.record(repo, found.tag?.tag ?? found.digest, "push");
+  const state = hasWriteConcern(policy.current(), repo)
+    ? await placement.metConcerns.check(repo, found, signal)
+    : "met";
+  if (state === "out-of-reach" && pusher === "possible" && found.tag !== undefined) {
+    const message = "too few regions answer to confirm the write concern";
+    throw new RegistryError("UNAVAILABLE", detail, { message, retryAfterSeconds: UNAVAILABLE_RETRY_AFTER_SECONDS });
   }
+  if (state !== "met") throw new RegistryError("MANIFEST_UNKNOWN", detail);
+  if (mayExpire(deps, repo, found)) pulls.record(repo, found.tag?.tag ?? found.digest, "push");
+}
 
-  /** A comparing pusher can do no harm, so it also sends what was deleted or is only out of reach. */
-  async #needsRepair(
-    repo: RepositoryName,
-    found: PulledManifest,
-    pusher: Pusher,
-    signal: AbortSignal,
-  ): Promise<boolean> {
-    const parts = await Array.fromAsync(this.#deps.images.graphOf(repo).partsOf(found.digest));
-    if (pusher === "comparing" && parts.some(({ state }) => state === "deleted")) return true;
-    const blobs = parts.filter(({ kind, state }) => kind === "blob" && state === "linked").map(({ digest }) => digest);
-    const availability = await availabilityOf(this.#deps, blobs, signal);
-    return availability === "lost" || (availability === "out-of-reach" && pusher === "comparing");
-  }
+/** A comparing pusher can do no harm, so it also sends what was deleted or is only out of reach. */
+async function needsRepair(
+  deps: RepeatedPushDeps,
+  { repo, found, pusher }: ManifestHead,
+  signal: AbortSignal,
+): Promise<boolean> {
+  const parts = await Array.fromAsync(deps.images.graphOf(repo).partsOf(found.digest));
+  if (pusher === "comparing" && parts.some(({ state }) => state === "deleted")) return true;
+  const blobs = parts.filter(({ kind, state }) => kind === "blob" && state === "linked").map(({ digest }) => digest);
+  const availability = await availabilityOf(deps, blobs, signal);
+  return availability === "lost" || (availability === "out-of-reach" && pusher === "comparing");
+}
 
-  #mayExpire(repo: RepositoryName, { tag }: PulledManifest): boolean {
-    const { retention } = this.#deps.policy.current();
-    return tag === undefined
-      ? mayDeleteManifests(retention, repo)
-      : firstMatch(retention, repo, tag.tag)?.keep !== undefined;
-  }
+function mayExpire(deps: RepeatedPushDeps, repo: RepositoryName, { tag }: PulledManifest): boolean {
+  const { retention } = deps.policy.current();
+  return tag === undefined
+    ? mayDeleteManifests(retention, repo)
+    : firstMatch(retention, repo, tag.tag)?.keep !== undefined;
 }

@@ -33,76 +33,73 @@ type RollbackTagDeps = SyncBarrierDeps & {
   readonly gate: Pick<Gate, "check">;
 };
 
-export class RollbackTag {
-  readonly #deps: RollbackTagDeps;
-
-  constructor(deps: RollbackTagDeps) {
-    this.#deps = deps;
+/**
+ * Also restores a deleted tag.
+ * @throws {RegistryError} `MANIFEST_UNKNOWN` when there is nothing to go back to, or the history may lack it; and as a
+ * conditional push does. After `UNAVAILABLE` for the write concern, the tag has moved.
+ */
+export async function rollbackTag(
+  deps: RollbackTagDeps,
+  { repo, tag, to, actor }: RollbackRequest,
+  signal: AbortSignal,
+): Promise<RolledBack> {
+  const { reader, policy, gate } = deps;
+  expectPushable(policy.current(), repo);
+  // The move that is to be undone may have been made at another node a moment ago.
+  await catchUpBriefly(deps, signal);
+  const from = (await reader.lastWrittenTo(repo, tag))?.digest;
+  const moves = await reader.checkedHistory(repo, tag);
+  if (moves.length === 0) throw unknown(`there is no tag ${repo}:${tag}`, "meridian tags lists the tags");
+  const target = to ?? previousTarget(moves, from);
+  const hint = "name a manifest with --to; meridian history lists the moves";
+  if (target === undefined) throw unknown(`${repo}:${tag} has no earlier manifest on record`, hint);
+  if (target === "gap") {
+    throw unknown(`this node may lack moves of ${repo}:${tag}, so it cannot tell the previous manifest`, hint);
   }
+  const manifest = await reader.manifest(repo, target);
+  if (manifest === undefined) throw unknown(`${repo} does not have ${target}; it may have been deleted`, hint);
 
-  /**
-   * Also restores a deleted tag.
-   * @throws {RegistryError} `MANIFEST_UNKNOWN` when there is nothing to go back to, or the history may lack it; and as a
-   * conditional push does. After `UNAVAILABLE` for the write concern, the tag has moved.
-   */
-  async run({ repo, tag, to, actor }: RollbackRequest, signal: AbortSignal): Promise<RolledBack> {
-    const { reader, policy, gate } = this.#deps;
-    expectPushable(policy.current(), repo);
-    // The move that is to be undone may have been made at another node a moment ago.
-    await catchUpBriefly(this.#deps, signal);
-    const from = (await reader.lastWrittenTo(repo, tag))?.digest;
-    const moves = await reader.checkedHistory(repo, tag);
-    if (moves.length === 0) throw unknown(`there is no tag ${repo}:${tag}`, "meridian tags lists the tags");
-    const target = to ?? previousTarget(moves, from);
-    const hint = "name a manifest with --to; meridian history lists the moves";
-    if (target === undefined) throw unknown(`${repo}:${tag} has no earlier manifest on record`, hint);
-    if (target === "gap") {
-      throw unknown(`this node may lack moves of ${repo}:${tag}, so it cannot tell the previous manifest`, hint);
-    }
-    const manifest = await reader.manifest(repo, target);
-    if (manifest === undefined) throw unknown(`${repo} does not have ${target}; it may have been deleted`, hint);
+  const precondition: Precondition =
+    from === undefined ? { oneOf: undefined, noneOf: "any" } : { oneOf: [from], noneOf: undefined };
+  const push = { repo, contentType: manifest.mediaType, bytes: manifest.bytes, actor };
+  // A push by tag names the bytes by sha256, so a manifest with another digest is pushed by that.
+  const request: PushManifestRequest =
+    algorithmOf(target) === "sha256"
+      ? { ...push, reference: { kind: "tag", tag }, tags: [], precondition }
+      : {
+          ...push,
+          reference: { kind: "digest", digest: target },
+          tags: [tag],
+          precondition: { oneOf: "any", noneOf: undefined },
+        };
+  const { degraded } = await pushRollback(deps, request, { repo, tag, digest: target }, signal);
+  const blocked = await gate.check("manifest", repo, target);
+  const warnings = [
+    degraded ?? [],
+    blocked === undefined ? [] : `pulls of ${repo}:${tag} fail: ${blocked.message}`,
+  ].flat();
+  return { from, digest: target, warning: warnings.length === 0 ? undefined : warnings.join("; ") };
+}
 
-    const precondition: Precondition =
-      from === undefined ? { oneOf: undefined, noneOf: "any" } : { oneOf: [from], noneOf: undefined };
-    const push = { repo, contentType: manifest.mediaType, bytes: manifest.bytes, actor };
-    // A push by tag names the bytes by sha256, so a manifest with another digest is pushed by that.
-    const request: PushManifestRequest =
-      algorithmOf(target) === "sha256"
-        ? { ...push, reference: { kind: "tag", tag }, tags: [], precondition }
-        : {
-            ...push,
-            reference: { kind: "digest", digest: target },
-            tags: [tag],
-            precondition: { oneOf: "any", noneOf: undefined },
-          };
-    const { degraded } = await this.#push(request, { repo, tag, digest: target }, signal);
-    const blocked = await gate.check("manifest", repo, target);
-    const warnings = [
-      degraded ?? [],
-      blocked === undefined ? [] : `pulls of ${repo}:${tag} fail: ${blocked.message}`,
-    ].flat();
-    return { from, digest: target, warning: warnings.length === 0 ? undefined : warnings.join("; ") };
-  }
-
-  /** A refusal after the move has no `Retry-After`, because the same request again would move the tag back. */
-  async #push(
-    request: PushManifestRequest,
-    { repo, tag, digest }: TagName & { readonly digest: Digest },
-    signal: AbortSignal,
-  ): Promise<PushedManifest> {
-    const move = { isCommitted: false };
-    try {
-      return await this.#deps.pushManifest.runQueued(async (commit) => {
-        const committed = await commit(request);
-        move.isCommitted = true;
-        return committed;
-      }, signal);
-    } catch (cause) {
-      if (!move.isCommitted || !(cause instanceof RegistryError)) throw cause;
-      const message = `${repo}:${tag} points to ${digest} now; ${cause.message}`;
-      const hint = `another rollback would undo this one, unless it names the digest: --to ${digest}`;
-      throw new RegistryError(cause.code, { ...(isJsonObject(cause.detail) ? cause.detail : {}), hint }, { message });
-    }
+/** A refusal after the move has no `Retry-After`, because the same request again would move the tag back. */
+async function pushRollback(
+  deps: RollbackTagDeps,
+  request: PushManifestRequest,
+  { repo, tag, digest }: TagName & { readonly digest: Digest },
+  signal: AbortSignal,
+): Promise<PushedManifest> {
+  const move = { isCommitted: false };
+  try {
+    return await deps.pushManifest.runQueued(async (commit) => {
+      const committed = await commit(request);
+      move.isCommitted = true;
+      return committed;
+    }, signal);
+  } catch (cause) {
+    if (!move.isCommitted || !(cause instanceof RegistryError)) throw cause;
+    const message = `${repo}:${tag} points to ${digest} now; ${cause.message}`;
+    const hint = `another rollback would undo this one, unless it names the digest: --to ${digest}`;
+    throw new RegistryError(cause.code, { ...(isJsonObject(cause.detail) ? cause.detail : {}), hint }, { message });
   }
 }
 

@@ -18,36 +18,37 @@ type ListQuotasDeps = {
 /**
  * The use of quotas. A total includes repositories that the caller may not see, so it is shown only to those whom a
  * refused push would tell the same.
+ * With `repo`, only the quota that it counts against.
  */
-export class ListQuotas {
-  readonly #deps: ListQuotasDeps;
+export async function listQuotas(
+  deps: ListQuotasDeps,
+  caller: Caller,
+  repo: RepositoryName | undefined,
+  signal: AbortSignal,
+): Promise<QuotaUsageJson[]> {
+  const policy = deps.policy.current();
+  expectKnown(policy);
+  const shown =
+    repo === undefined ? await findVisibleRules(deps, caller, policy.quotas) : rulesOf(caller, policy.quotas, [repo]);
+  if (shown.size === 0) return [];
+  const usage = await deps.quotas.usage(policy, signal);
+  return policy.quotas.flatMap((rule, index) => (shown.has(rule) ? (usage[index] ?? []) : []));
+}
 
-  constructor(deps: ListQuotasDeps) {
-    this.#deps = deps;
+async function findVisibleRules(
+  deps: ListQuotasDeps,
+  caller: Caller,
+  rules: readonly QuotaRule[],
+): Promise<ReadonlySet<QuotaRule>> {
+  const found = new Set(caller.isClusterAdmin() ? rules : []);
+  let after: string | undefined;
+  while (found.size < rules.length) {
+    const repos = await deps.lists.repositories({ after, limit: PAGE_REPOSITORIES });
+    if (repos.length === 0) break;
+    for (const rule of rulesOf(caller, rules, repos)) found.add(rule);
+    after = repos.at(-1);
   }
-
-  /** With `repo`, only the quota that it counts against. */
-  async run(caller: Caller, repo: RepositoryName | undefined, signal: AbortSignal): Promise<QuotaUsageJson[]> {
-    const policy = this.#deps.policy.current();
-    expectKnown(policy);
-    const shown =
-      repo === undefined ? await this.#allOf(caller, policy.quotas) : rulesOf(caller, policy.quotas, [repo]);
-    if (shown.size === 0) return [];
-    const usage = await this.#deps.quotas.usage(policy, signal);
-    return policy.quotas.flatMap((rule, index) => (shown.has(rule) ? (usage[index] ?? []) : []));
-  }
-
-  async #allOf(caller: Caller, rules: readonly QuotaRule[]): Promise<ReadonlySet<QuotaRule>> {
-    const found = new Set(caller.isClusterAdmin() ? rules : []);
-    let after: string | undefined;
-    while (found.size < rules.length) {
-      const repos = await this.#deps.lists.repositories({ after, limit: PAGE_REPOSITORIES });
-      if (repos.length === 0) break;
-      for (const rule of rulesOf(caller, rules, repos)) found.add(rule);
-      after = repos.at(-1);
-    }
-    return found;
-  }
+  return found;
 }
 
 function rulesOf(caller: Caller, rules: readonly QuotaRule[], repos: readonly RepositoryName[]): Set<QuotaRule> {

@@ -46,63 +46,70 @@ type Options = {
 
 type Scan = Pick<Options, "onRead"> & { readonly signal: AbortSignal; readonly tagsUntilMs: number };
 
-export class RuleCoverage {
-  readonly #deps: RuleCoverageDeps;
+export async function countRuleCoverage(
+  deps: RuleCoverageDeps,
+  policy: Policy,
+  signal: AbortSignal,
+  { tagsMsMax = Infinity, onRead }: Options = {},
+): Promise<Coverage> {
+  const tallies = talliesOf(policy);
+  const scan = { signal, onRead, tagsUntilMs: deps.clock.monotonicMs() + tagsMsMax };
+  const names = tallies.length === 0 ? [] : await countRepositories(deps, policy, tallies, scan);
 
-  constructor(deps: RuleCoverageDeps) {
-    this.#deps = deps;
+  const warnings: PolicyWarningJson[] = [];
+  for (const tally of tallies.filter(isEmptyProtection)) {
+    const mayRespell = warnings.length < RESPELLINGS_MAX && names.length > 0;
+    if (mayRespell) await deps.timers.sleep(0, signal);
+    const { section, rule } = tally;
+    const message = `${section} ${formatRule(ruleJson(rule))} ${whyEmpty(tally, mayRespell ? names : [])}`;
+    warnings.push({ section, message });
   }
+  return { coverage: tallies.map(coverageJson), warnings };
+}
 
-  async run(policy: Policy, signal: AbortSignal, { tagsMsMax = Infinity, onRead }: Options = {}): Promise<Coverage> {
-    const tallies = talliesOf(policy);
-    const scan = { signal, onRead, tagsUntilMs: this.#deps.clock.monotonicMs() + tagsMsMax };
-    const names = tallies.length === 0 ? [] : await this.#count(policy, tallies, scan);
+/** Returns the names of all repositories. */
+async function countRepositories(
+  deps: RuleCoverageDeps,
+  policy: Policy,
+  tallies: readonly Tally[],
+  scan: Scan,
+): Promise<readonly RepositoryName[]> {
+  const sections = Map.groupBy(tallies, ({ section }) => section);
+  const names: RepositoryName[] = [];
+  for (;;) {
+    scan.signal.throwIfAborted();
+    const page = await deps.metadata.lists.repositories({ after: names.at(-1), limit: PAGE_NAMES });
+    names.push(...page);
+    await forEachConcurrently(page, READS_AT_ONCE, async (repo) => {
+      const isCache = expiringUpstreamOf(policy.upstreams, repo) !== undefined;
+      const byTag = [...sections].flatMap(([section, own]) =>
+        section === "retention" && isCache ? [] : countRepository(own, repo),
+      );
+      if (byTag.length > 0) await countTags(deps, repo, byTag, scan);
+    });
+    if (page.length < PAGE_NAMES) return names;
+  }
+}
 
-    const warnings: PolicyWarningJson[] = [];
-    for (const tally of tallies.filter(isEmptyProtection)) {
-      const mayRespell = warnings.length < RESPELLINGS_MAX && names.length > 0;
-      if (mayRespell) await this.#deps.timers.sleep(0, signal);
-      const { section, rule } = tally;
-      const message = `${section} ${formatRule(ruleJson(rule))} ${whyEmpty(tally, mayRespell ? names : [])}`;
-      warnings.push({ section, message });
+async function countTags(
+  deps: RuleCoverageDeps,
+  repo: RepositoryName,
+  tallies: readonly Tally[],
+  scan: Scan,
+): Promise<void> {
+  const covering = new Set<Tally>();
+  let page: readonly Tag[] = [];
+  do {
+    scan.signal.throwIfAborted();
+    if (deps.clock.monotonicMs() >= scan.tagsUntilMs) {
+      for (const tally of tallies) tally.isPartial = true;
+      break;
     }
-    return { coverage: tallies.map(coverageJson), warnings };
-  }
-
-  /** Returns the names of all repositories. */
-  async #count(policy: Policy, tallies: readonly Tally[], scan: Scan): Promise<readonly RepositoryName[]> {
-    const sections = Map.groupBy(tallies, ({ section }) => section);
-    const names: RepositoryName[] = [];
-    for (;;) {
-      scan.signal.throwIfAborted();
-      const page = await this.#deps.metadata.lists.repositories({ after: names.at(-1), limit: PAGE_NAMES });
-      names.push(...page);
-      await forEachConcurrently(page, READS_AT_ONCE, async (repo) => {
-        const isCache = expiringUpstreamOf(policy.upstreams, repo) !== undefined;
-        const byTag = [...sections].flatMap(([section, own]) =>
-          section === "retention" && isCache ? [] : countRepository(own, repo),
-        );
-        if (byTag.length > 0) await this.#countTags(repo, byTag, scan);
-      });
-      if (page.length < PAGE_NAMES) return names;
-    }
-  }
-
-  async #countTags(repo: RepositoryName, tallies: readonly Tally[], scan: Scan): Promise<void> {
-    const covering = new Set<Tally>();
-    let page: readonly Tag[] = [];
-    do {
-      scan.signal.throwIfAborted();
-      if (this.#deps.clock.monotonicMs() >= scan.tagsUntilMs) {
-        for (const tally of tallies) tally.isPartial = true;
-        break;
-      }
-      page = await this.#deps.metadata.lists.tags(repo, { after: page.at(-1), limit: PAGE_NAMES });
-      scan.onRead?.("rows", page.length);
-      for (const tag of page) for (const tally of countTag(tallies, tag)) covering.add(tally);
-    } while (page.length === PAGE_NAMES);
-    for (const tally of covering) tally.repositories += 1;
-  }
+    page = await deps.metadata.lists.tags(repo, { after: page.at(-1), limit: PAGE_NAMES });
+    scan.onRead?.("rows", page.length);
+    for (const tag of page) for (const tally of countTag(tallies, tag)) covering.add(tally);
+  } while (page.length === PAGE_NAMES);
+  for (const tally of covering) tally.repositories += 1;
 }
 
 function talliesOf({ document, neverRules, replication }: Policy): readonly Tally[] {

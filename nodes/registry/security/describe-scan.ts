@@ -39,116 +39,115 @@ type DescribeScanDeps = MemberSources & {
 type Status = Pick<PlatformScanJson, "status" | "reason">;
 
 /** Reports the scan of every platform of an image, and whether the gate blocks it here. */
-export class DescribeScan {
-  readonly #deps: DescribeScanDeps;
-
-  constructor(deps: DescribeScanDeps) {
-    this.#deps = deps;
+export async function describeScan(
+  deps: DescribeScanDeps,
+  { repo, digest }: ManifestName,
+  withFindings: boolean,
+  signal: AbortSignal,
+): Promise<Omit<ScanJson, "image">> {
+  const { metadata, policy } = deps;
+  const images = new ImageReader(metadata.reader, repo);
+  const platforms: PlatformScanJson[] = [];
+  const results: ScanResult[] = [];
+  const leaves = await images.leavesOf(digest);
+  for (const leaf of leaves) {
+    // Requests are read before results, so that a finished request never shows with the result from before it.
+    const requests = await scanRequests(metadata.reader, { repo, digest: leaf.digest });
+    const best = await bestResult(metadata.reader, { repo, digest: leaf.digest });
+    if (best !== undefined) results.push(best.result);
+    else if (isListedAttestation(leaf, leaves) || !(await mayBeImage(deps, images, leaf, signal))) continue;
+    const { status, reason } =
+      statusOf({ ...(await images.ownVerdict(leaf.digest)), ...best }) ?? statusWithoutVerdict(deps, repo, leaf);
+    const findings = best === undefined || !withFindings ? {} : await findingsOf(deps, repo, best, signal);
+    const reasons = [reason, findings.reason].filter((one) => one !== undefined);
+    platforms.push({
+      digest: leaf.digest,
+      ...(leaf.platform === undefined ? {} : { platform: formatPlatform(leaf.platform) }),
+      ...(best === undefined ? {} : resultJson(repo, best)),
+      ...findings,
+      status,
+      ...(requests.length === 0 ? {} : { isRequested: true }),
+      ...(reasons.length === 0 ? {} : { reason: reasons.join("; ") }),
+    });
   }
 
-  async run(
-    { repo, digest }: ManifestName,
-    withFindings: boolean,
-    signal: AbortSignal,
-  ): Promise<Omit<ScanJson, "image">> {
-    const { metadata, policy } = this.#deps;
-    const images = new ImageReader(metadata.reader, repo);
-    const platforms: PlatformScanJson[] = [];
-    const results: ScanResult[] = [];
-    const leaves = await images.leavesOf(digest);
-    for (const leaf of leaves) {
-      // Requests are read before results, so that a finished request never shows with the result from before it.
-      const requests = await scanRequests(metadata.reader, { repo, digest: leaf.digest });
-      const best = await bestResult(metadata.reader, { repo, digest: leaf.digest });
-      if (best !== undefined) results.push(best.result);
-      else if (isListedAttestation(leaf, leaves) || !(await this.#mayBeImage(images, leaf, signal))) continue;
-      const { status, reason } =
-        statusOf({ ...(await images.ownVerdict(leaf.digest)), ...best }) ?? this.#statusWithoutVerdict(repo, leaf);
-      const findings = best === undefined || !withFindings ? {} : await this.#findingsOf(repo, best, signal);
-      const reasons = [reason, findings.reason].filter((one) => one !== undefined);
-      platforms.push({
-        digest: leaf.digest,
-        ...(leaf.platform === undefined ? {} : { platform: formatPlatform(leaf.platform) }),
-        ...(best === undefined ? {} : resultJson(repo, best)),
-        ...findings,
-        status,
-        ...(requests.length === 0 ? {} : { isRequested: true }),
-        ...(reasons.length === 0 ? {} : { reason: reasons.join("; ") }),
-      });
-    }
-
-    const gated = [digest];
-    // An upstream's index passes before its platforms are here, and while only some of them are blocked.
-    if (await images.isCached(digest)) {
-      gated.push(...leaves.filter(({ kind }) => kind === "image").map((leaf) => leaf.digest));
-      if (platforms.length === 0 && leaves.some(({ manifest }) => manifest === undefined)) {
-        platforms.push({ digest, status: "unscanned", reason: NO_PLATFORM_CACHED });
-      }
-    }
-    const decision = await this.#decisionOn(repo, gated);
-    return {
-      digest,
-      status: SCAN_STATUSES.find((status) => platforms.some((one) => one.status === status)) ?? "not-applicable",
-      ...(results.length === 0 ? {} : { counts: countsOf(results) }),
-      platforms:
-        platforms.length > 0
-          ? platforms
-          : [{ digest, status: "not-applicable", reason: "it is not a container image" }],
-      ...(securityRulesFor(policy.current(), repo).length === 0 ? {} : { gate: decision }),
-    };
-  }
-
-  async #decisionOn(repo: RepositoryName, digests: readonly Digest[]): Promise<NonNullable<ScanJson["gate"]>> {
-    const { gate } = this.#deps;
-    for (const digest of digests) {
-      const violation = await gate.check("manifest", repo, digest);
-      if (violation !== undefined) return { blocked: true, reason: violation.message };
-    }
-    for (const digest of digests) {
-      const violation = await gate.check("warning", repo, digest);
-      if (violation !== undefined) return { blocked: false, warning: warningOf(violation) };
-    }
-    return { blocked: false };
-  }
-
-  async #mayBeImage(images: ImageReader, leaf: Leaf, signal: AbortSignal): Promise<boolean> {
-    try {
-      return await this.#deps.classifier.isImage({ images, signal }, leaf);
-    } catch (cause) {
-      if (cause instanceof UnclassifiedError) return true;
-      throw cause;
+  const gated = [digest];
+  // An upstream's index passes before its platforms are here, and while only some of them are blocked.
+  if (await images.isCached(digest)) {
+    gated.push(...leaves.filter(({ kind }) => kind === "image").map((leaf) => leaf.digest));
+    if (platforms.length === 0 && leaves.some(({ manifest }) => manifest === undefined)) {
+      platforms.push({ digest, status: "unscanned", reason: NO_PLATFORM_CACHED });
     }
   }
+  const decision = await decisionOn(deps, repo, gated);
+  return {
+    digest,
+    status: SCAN_STATUSES.find((status) => platforms.some((one) => one.status === status)) ?? "not-applicable",
+    ...(results.length === 0 ? {} : { counts: countsOf(results) }),
+    platforms:
+      platforms.length > 0 ? platforms : [{ digest, status: "not-applicable", reason: "it is not a container image" }],
+    ...(securityRulesFor(policy.current(), repo).length === 0 ? {} : { gate: decision }),
+  };
+}
 
-  #statusWithoutVerdict(repo: RepositoryName, { manifest }: Leaf): Status {
-    if (manifest?.kind === "index") return { status: "unscanned", reason: "it lists images that are hosted elsewhere" };
-    const members = this.#deps.membership.members();
-    const scanners = scannersFor(members, this.#deps.policy.current(), repo);
-    if (!members.some(hasScanner)) return { status: "unscanned", reason: "no node has a scanner" };
-    if (scanners.length === 0) return { status: "unscanned", reason: `no region that may hold ${repo} has a scanner` };
-    const outdated = outdatedMembers(this.#deps).map(({ name }) => name);
-    if (outdated.length > 0) {
-      return { status: "pending", reason: `waiting for ${outdated.join(", ")} to run this release` };
-    }
-    if (scanners.some(({ status }) => status === "alive")) return { status: "pending" };
-    return { status: "pending", reason: `every scanner is down: ${scanners.map(({ node }) => node).join(", ")}` };
+async function decisionOn(
+  { gate }: DescribeScanDeps,
+  repo: RepositoryName,
+  digests: readonly Digest[],
+): Promise<NonNullable<ScanJson["gate"]>> {
+  for (const digest of digests) {
+    const violation = await gate.check("manifest", repo, digest);
+    if (violation !== undefined) return { blocked: true, reason: violation.message };
   }
+  for (const digest of digests) {
+    const violation = await gate.check("warning", repo, digest);
+    if (violation !== undefined) return { blocked: false, warning: warningOf(violation) };
+  }
+  return { blocked: false };
+}
 
-  async #findingsOf(
-    repo: RepositoryName,
-    { repo: holder, result }: SharedResult,
-    signal: AbortSignal,
-  ): Promise<Pick<PlatformScanJson, "findings" | "reason">> {
-    const { content, policy, clock } = this.#deps;
-    const rules = securityRulesFor(policy.current(), repo);
-    try {
-      const report = await content.bytes(holder, parseDigest(result.report.blob), SCAN_OUTPUT_BYTES_MAX, signal);
-      return { findings: markIgnored(findingsIn(parseReport(report)), rules, dayOf(clock.wallMs())) };
-    } catch (cause) {
-      if (!(cause instanceof RegistryError)) throw cause;
-      // The error may name the other repository.
-      return { reason: `the report cannot be read: ${holder === repo ? cause.message : "it is not attached yet"}` };
-    }
+async function mayBeImage(
+  deps: DescribeScanDeps,
+  images: ImageReader,
+  leaf: Leaf,
+  signal: AbortSignal,
+): Promise<boolean> {
+  try {
+    return await deps.classifier.isImage({ images, signal }, leaf);
+  } catch (cause) {
+    if (cause instanceof UnclassifiedError) return true;
+    throw cause;
+  }
+}
+
+function statusWithoutVerdict(deps: DescribeScanDeps, repo: RepositoryName, { manifest }: Leaf): Status {
+  if (manifest?.kind === "index") return { status: "unscanned", reason: "it lists images that are hosted elsewhere" };
+  const members = deps.membership.members();
+  const scanners = scannersFor(members, deps.policy.current(), repo);
+  if (!members.some(hasScanner)) return { status: "unscanned", reason: "no node has a scanner" };
+  if (scanners.length === 0) return { status: "unscanned", reason: `no region that may hold ${repo} has a scanner` };
+  const outdated = outdatedMembers(deps).map(({ name }) => name);
+  if (outdated.length > 0) {
+    return { status: "pending", reason: `waiting for ${outdated.join(", ")} to run this release` };
+  }
+  if (scanners.some(({ status }) => status === "alive")) return { status: "pending" };
+  return { status: "pending", reason: `every scanner is down: ${scanners.map(({ node }) => node).join(", ")}` };
+}
+
+async function findingsOf(
+  { content, policy, clock }: DescribeScanDeps,
+  repo: RepositoryName,
+  { repo: holder, result }: SharedResult,
+  signal: AbortSignal,
+): Promise<Pick<PlatformScanJson, "findings" | "reason">> {
+  const rules = securityRulesFor(policy.current(), repo);
+  try {
+    const report = await content.bytes(holder, parseDigest(result.report.blob), SCAN_OUTPUT_BYTES_MAX, signal);
+    return { findings: markIgnored(findingsIn(parseReport(report)), rules, dayOf(clock.wallMs())) };
+  } catch (cause) {
+    if (!(cause instanceof RegistryError)) throw cause;
+    // The error may name the other repository.
+    return { reason: `the report cannot be read: ${holder === repo ? cause.message : "it is not attached yet"}` };
   }
 }
 

@@ -41,56 +41,53 @@ type PlanGateDeps = Pick<Ports, "clock" | "timers"> & {
 type Check = (rules: readonly SecurityRule[]) => Promise<Violation | undefined>;
 type Judged = { readonly outcome: GatePlanJson["images"][number]["outcome"] | "stillBlocked"; readonly reason: string };
 
-export class PlanGate {
-  readonly #deps: PlanGateDeps;
-
-  constructor(deps: PlanGateDeps) {
-    this.#deps = deps;
-  }
-
-  /**
-   * Looks at the repositories whose rule the draft changes; for the policy in force, at those where it only warns.
-   * Returns `undefined` if there are none.
-   */
-  async run(draft: Policy, signal: AbortSignal, onRead?: OnRead): Promise<GatePlanJson | undefined> {
-    const { store, images, policy, clock, timers } = this.#deps;
-    if (draft.security.length === 0) return undefined;
-    const current = policy.current();
-    const reader = new MetadataReader(store);
-    const plan: GatePlanJson = { examined: 0, blocked: 0, warned: 0, undecided: 0, stillBlocked: 0, images: [] };
-    let limitMs = SIGNATURE_FETCH_MS_MAX;
-    const judgeImage = async ({ repo, digest }: ManifestName, limit: AbortSignal): Promise<Judged | undefined> => {
-      const context = { ...this.#deps, images: new ImageReader(reader, repo), day: dayOf(clock.wallMs()) };
-      const inForce = securityRulesFor(current, repo);
-      const check: Check = async (rules) => {
-        if (rules.length === 0) return undefined;
-        const found = await checkWithPlatforms({ ...context, rules, signal: limit }, digest);
-        const isUnasked = found?.reason === "unsigned" && inForce.every(({ signers }) => signers === undefined);
-        return isUnasked && (await context.images.isCached(digest)) ? SIGNATURES_NOT_FETCHED : found;
-      };
-      const judged = await judge(check, securityRulesFor(draft, repo), inForce);
-      if (limit.aborted) limitMs = HURRIED_MS;
-      return judged;
+/**
+ * Looks at the repositories whose rule the draft changes; for the policy in force, at those where it only warns.
+ * Returns `undefined` if there are none.
+ */
+export async function planGate(
+  deps: PlanGateDeps,
+  draft: Policy,
+  signal: AbortSignal,
+  onRead?: OnRead,
+): Promise<GatePlanJson | undefined> {
+  const { store, images, policy, clock, timers } = deps;
+  if (draft.security.length === 0) return undefined;
+  const current = policy.current();
+  const reader = new MetadataReader(store);
+  const plan: GatePlanJson = { examined: 0, blocked: 0, warned: 0, undecided: 0, stillBlocked: 0, images: [] };
+  let limitMs = SIGNATURE_FETCH_MS_MAX;
+  const judgeImage = async ({ repo, digest }: ManifestName, limit: AbortSignal): Promise<Judged | undefined> => {
+    const context = { ...deps, images: new ImageReader(reader, repo), day: dayOf(clock.wallMs()) };
+    const inForce = securityRulesFor(current, repo);
+    const check: Check = async (rules) => {
+      if (rules.length === 0) return undefined;
+      const found = await checkWithPlatforms({ ...context, rules, signal: limit }, digest);
+      const isUnasked = found?.reason === "unsigned" && inForce.every(({ signers }) => signers === undefined);
+      return isUnasked && (await context.images.isCached(digest)) ? SIGNATURES_NOT_FETCHED : found;
     };
+    const judged = await judge(check, securityRulesFor(draft, repo), inForce);
+    if (limit.aborted) limitMs = HURRIED_MS;
+    return judged;
+  };
 
-    for await (const page of images.all({ isWanted: (repo) => isConcerned(draft, current, repo) })) {
-      const outcomes = new Map<ManifestName, Judged | undefined>(inKeyOrder(page).map((image) => [image, undefined]));
-      await forEachConcurrently(page, CHECKS_AT_ONCE, async (image) => {
-        signal.throwIfAborted();
-        outcomes.set(image, await within(timers, limitMs, async (limit) => await judgeImage(image, limit), signal));
-      });
-      for (const [{ repo, digest }, judged] of outcomes) {
-        if (judged === undefined) continue;
-        const { outcome, reason } = judged;
-        plan[outcome] += 1;
-        if (outcome === "stillBlocked" || plan[outcome] > LISTED_MAX) continue;
-        plan.images.push({ name: repo, digest, tags: await shownTags(reader, repo, digest), outcome, reason });
-      }
-      plan.examined += page.length;
-      onRead?.("images", page.length);
+  for await (const page of images.all({ isWanted: (repo) => isConcerned(draft, current, repo) })) {
+    const outcomes = new Map<ManifestName, Judged | undefined>(inKeyOrder(page).map((image) => [image, undefined]));
+    await forEachConcurrently(page, CHECKS_AT_ONCE, async (image) => {
+      signal.throwIfAborted();
+      outcomes.set(image, await within(timers, limitMs, async (limit) => await judgeImage(image, limit), signal));
+    });
+    for (const [{ repo, digest }, judged] of outcomes) {
+      if (judged === undefined) continue;
+      const { outcome, reason } = judged;
+      plan[outcome] += 1;
+      if (outcome === "stillBlocked" || plan[outcome] > LISTED_MAX) continue;
+      plan.images.push({ name: repo, digest, tags: await shownTags(reader, repo, digest), outcome, reason });
     }
-    return plan.examined === 0 ? undefined : plan;
+    plan.examined += page.length;
+    onRead?.("images", page.length);
   }
+  return plan.examined === 0 ? undefined : plan;
 }
 
 function isConcerned(draft: Policy, current: Policy, repo: RepositoryName): boolean {

@@ -16,31 +16,28 @@ type RequestScanDeps = MemberSources & {
   readonly clock: Clock;
 };
 
-/** Has the layers of an image read again. The request is part of the verdict, so it outlasts cuts and restarts. */
-export class RequestScan {
-  readonly #deps: RequestScanDeps;
-
-  constructor(deps: RequestScanDeps) {
-    this.#deps = deps;
+/**
+ * Has the layers of an image read again. The request is part of the verdict, so it outlasts cuts and restarts.
+ * @throws {RegistryError} `UNSUPPORTED` (409) without a scanner, or while a member runs an older release.
+ */
+export async function requestScan(
+  deps: RequestScanDeps,
+  { repo, digest }: ManifestName,
+): Promise<CausalToken | undefined> {
+  const { metadata, membership, policy, verdicts, clock } = deps;
+  expectNoOutdatedMembers(deps, "request a scan", "scanRequests");
+  if (scannersFor(membership.members(), policy.current(), repo).length === 0) {
+    const message = `no node that may hold ${repo} has a scanner`;
+    throw new RegistryError("UNSUPPORTED", { hint: "see docs/scanning.md" }, { status: 409, message });
   }
 
-  /** @throws {RegistryError} `UNSUPPORTED` (409) without a scanner, or while a member runs an older release. */
-  async run({ repo, digest }: ManifestName): Promise<CausalToken | undefined> {
-    const { metadata, membership, policy, verdicts, clock } = this.#deps;
-    expectNoOutdatedMembers(this.#deps, "request a scan", "scanRequests");
-    if (scannersFor(membership.members(), policy.current(), repo).length === 0) {
-      const message = `no node that may hold ${repo} has a scanner`;
-      throw new RegistryError("UNSUPPORTED", { hint: "see docs/scanning.md" }, { status: 409, message });
-    }
-
-    const images = new ImageReader(metadata.reader, repo);
-    const platforms: ManifestName[] = [];
-    for (const leaf of await images.leavesOf(digest)) {
-      // Also without a verdict: one from long ago may be on its way here.
-      const { result, failure } = (await images.verdict(leaf.digest)) ?? {};
-      const isImage = leaf.kind === "image" && leaf.manifest?.kind !== "index";
-      if (isImage || (result ?? failure) !== undefined) platforms.push({ repo, digest: leaf.digest });
-    }
-    return await verdicts.recordRequest(platforms, `${metadata.self.node} ${clock.wallMs()}`);
+  const images = new ImageReader(metadata.reader, repo);
+  const platforms: ManifestName[] = [];
+  for (const leaf of await images.leavesOf(digest)) {
+    // Also without a verdict: one from long ago may be on its way here.
+    const { result, failure } = (await images.verdict(leaf.digest)) ?? {};
+    const isImage = leaf.kind === "image" && leaf.manifest?.kind !== "index";
+    if (isImage || (result ?? failure) !== undefined) platforms.push({ repo, digest: leaf.digest });
   }
+  return await verdicts.recordRequest(platforms, `${metadata.self.node} ${clock.wallMs()}`);
 }

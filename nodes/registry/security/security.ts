@@ -2,6 +2,7 @@
  * Wires the gate, which every node has, and the scanning of those that have a scanner. See docs/reference/scanning.md.
  */
 
+import { type Bound, bind } from "../../../shared/bind.ts";
 import type { NodeConfig } from "../../../shared/config/config.ts";
 import { invariant } from "../../../shared/invariant.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
@@ -18,11 +19,11 @@ import type { Transfers } from "../../cluster/transfer/transfers.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { Store } from "../../storage/rows/view.ts";
-import { DescribeScan } from "./describe-scan.ts";
+import { describeScan } from "./describe-scan.ts";
 import { Gate } from "./gate/gate.ts";
 import { SignatureVerifier } from "./gate/signature-verifier.ts";
-import { PlanGate } from "./plan-gate.ts";
-import { RequestScan } from "./request-scan.ts";
+import { planGate } from "./plan-gate.ts";
+import { requestScan } from "./request-scan.ts";
 
 type SecurityDeps = Pick<Ports, "clock" | "timers" | "telemetry" | "scanner"> & {
   readonly config: Pick<NodeConfig, "scanner">;
@@ -41,9 +42,9 @@ type SecurityDeps = Pick<Ports, "clock" | "timers" | "telemetry" | "scanner"> & 
 export class Security {
   readonly gate: Gate;
   readonly verifier: SignatureVerifier;
-  readonly describeScan: DescribeScan;
-  readonly requestScan: RequestScan;
-  readonly planGate: PlanGate;
+  readonly describeScan: Bound<typeof describeScan>;
+  readonly requestScan: Bound<typeof requestScan>;
+  readonly planGate: Bound<typeof planGate>;
 
   constructor(deps: SecurityDeps) {
     const { config, metadata, pushBlob, transfers, scanner } = deps;
@@ -52,9 +53,9 @@ export class Security {
     const verdicts = new VerdictStore({ metadata, pushBlob });
     this.verifier = new SignatureVerifier(content, deps.timers);
     this.gate = new Gate({ ...deps, verifier: this.verifier, classifier, rows: metadata.rowSource() });
-    this.describeScan = new DescribeScan({ ...deps, content, classifier, gate: this.gate });
-    this.requestScan = new RequestScan({ ...deps, verdicts });
-    this.planGate = new PlanGate({ ...deps, verifier: this.verifier, classifier, images: deps.feed.images });
+    this.describeScan = bind(describeScan, { ...deps, content, classifier, gate: this.gate });
+    this.requestScan = bind(requestScan, { ...deps, verdicts });
+    this.planGate = bind(planGate, { ...deps, verifier: this.verifier, classifier, images: deps.feed.images });
     if (config.scanner === undefined) return;
 
     invariant(scanner !== undefined, "a node that is configured to scan has a scanner");

@@ -13,29 +13,26 @@ import type { UndeleteDeps } from "./undelete.ts";
 type Restorable = DeletedImage & FreeTags;
 type RestorablePage = { readonly entries: readonly Restorable[]; readonly next: string | undefined };
 
-export class ListDeleted {
-  readonly #deps: UndeleteDeps;
+/** @throws {RegistryError} `DENIED` in a region that may not have the repository's blobs. */
+export async function listDeleted(
+  deps: UndeleteDeps,
+  repo: RepositoryName,
+  { after, limit }: Page,
+  signal: AbortSignal,
+): Promise<RestorablePage> {
+  deps.residency.expectAllowed(repo);
+  const content = new DeletedContent(deps, repo, signal);
+  const deleted = await DeletedImages.read(content);
+  const check = async (image: DeletedImage): Promise<readonly Restorable[]> => {
+    if ((await planRestore(content, image.digest, "look")).kind !== "plan") return [];
+    return [{ ...image, ...(await freeTags(deps, content.reader, { repo }, deleted.tagsOf(image.digest))) }];
+  };
 
-  constructor(deps: UndeleteDeps) {
-    this.#deps = deps;
+  const roots = deleted.roots(after);
+  const found: Restorable[] = [];
+  for (let at = 0; at < roots.length && found.length <= limit; at += IMAGES_AT_ONCE) {
+    found.push(...(await Promise.all(roots.slice(at, at + IMAGES_AT_ONCE).map(check))).flat());
   }
-
-  /** @throws {RegistryError} `DENIED` in a region that may not have the repository's blobs. */
-  async run(repo: RepositoryName, { after, limit }: Page, signal: AbortSignal): Promise<RestorablePage> {
-    this.#deps.residency.expectAllowed(repo);
-    const content = new DeletedContent(this.#deps, repo, signal);
-    const deleted = await DeletedImages.read(content);
-    const check = async (image: DeletedImage): Promise<readonly Restorable[]> => {
-      if ((await planRestore(content, image.digest, "look")).kind !== "plan") return [];
-      return [{ ...image, ...(await freeTags(this.#deps, content.reader, { repo }, deleted.tagsOf(image.digest))) }];
-    };
-
-    const roots = deleted.roots(after);
-    const found: Restorable[] = [];
-    for (let at = 0; at < roots.length && found.length <= limit; at += IMAGES_AT_ONCE) {
-      found.push(...(await Promise.all(roots.slice(at, at + IMAGES_AT_ONCE).map(check))).flat());
-    }
-    const last = found.length > limit ? found[limit - 1] : undefined;
-    return { entries: found.slice(0, limit), next: last && cursorOf(last) };
-  }
+  const last = found.length > limit ? found[limit - 1] : undefined;
+  return { entries: found.slice(0, limit), next: last && cursorOf(last) };
 }

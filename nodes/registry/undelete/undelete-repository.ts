@@ -39,43 +39,39 @@ type RestoredPage = {
 const CALL_IMAGES_MAX = 2_048;
 const CALL_MS_MAX = 15_000;
 
-export class UndeleteRepository {
-  readonly #deps: UndeleteRepositoryDeps;
+/** Restores one page. The caller repeats the call with `after` set to `next`, until `next` is `undefined`. */
+export async function undeleteRepository(
+  deps: UndeleteRepositoryDeps,
+  { repo, after, actor }: UndeleteRepositoryRequest,
+  signal: AbortSignal,
+): Promise<RestoredPage> {
+  const { metadata, residency, clock } = deps;
+  expectPushable(deps.policy.current(), repo);
+  residency.expectAllowed(repo);
+  await catchUpBriefly(deps, signal);
+  // Ends an interrupted delete of the repository, or the next such delete would count as its continuation.
+  await metadata.transact(actor, async (transaction) => await endRepositoryDelete(transaction, repo));
+  const deletes = await repositoryDeletes(metadata.reader, repo);
+  const deleted = await DeletedImages.read(new DeletedContent(deps, repo, signal));
+  const roots = await rootsToRestore(deleted, deletes, after);
 
-  constructor(deps: UndeleteRepositoryDeps) {
-    this.#deps = deps;
-  }
-
-  /** Restores one page. The caller repeats the call with `after` set to `next`, until `next` is `undefined`. */
-  async run({ repo, after, actor }: UndeleteRepositoryRequest, signal: AbortSignal): Promise<RestoredPage> {
-    const { metadata, residency, clock } = this.#deps;
-    expectPushable(this.#deps.policy.current(), repo);
-    residency.expectAllowed(repo);
-    await catchUpBriefly(this.#deps, signal);
-    // Ends an interrupted delete of the repository, or the next such delete would count as its continuation.
-    await metadata.transact(actor, async (transaction) => await endRepositoryDelete(transaction, repo));
-    const deletes = await repositoryDeletes(metadata.reader, repo);
-    const deleted = await DeletedImages.read(new DeletedContent(this.#deps, repo, signal));
-    const roots = await rootsToRestore(deleted, deletes, after);
-
-    const images: Undeleted[] = [];
-    const failed: Failure[] = [];
-    const restore = async ({ digest }: DeletedImage): Promise<void> => {
-      try {
-        images.push(await restoreImage(this.#deps, deleted, { digest, actor, isOneOfMany: true }));
-      } catch (cause) {
-        if (!(cause instanceof RegistryError) || cause.code === "TOOMANYREQUESTS") throw cause;
-        failed.push({ digest, reason: cause.message });
-      }
-    };
-    const endMs = clock.monotonicMs() + CALL_MS_MAX;
-    let at = 0;
-    for (; at < Math.min(roots.length, CALL_IMAGES_MAX) && clock.monotonicMs() < endMs; at += IMAGES_AT_ONCE) {
-      await Promise.all(roots.slice(at, at + IMAGES_AT_ONCE).map(restore));
+  const images: Undeleted[] = [];
+  const failed: Failure[] = [];
+  const restore = async ({ digest }: DeletedImage): Promise<void> => {
+    try {
+      images.push(await restoreImage(deps, deleted, { digest, actor, isOneOfMany: true }));
+    } catch (cause) {
+      if (!(cause instanceof RegistryError) || cause.code === "TOOMANYREQUESTS") throw cause;
+      failed.push({ digest, reason: cause.message });
     }
-    const last = at < roots.length ? roots[at - 1] : undefined;
-    return { images, failed, next: last && cursorOf(last) };
+  };
+  const endMs = clock.monotonicMs() + CALL_MS_MAX;
+  let at = 0;
+  for (; at < Math.min(roots.length, CALL_IMAGES_MAX) && clock.monotonicMs() < endMs; at += IMAGES_AT_ONCE) {
+    await Promise.all(roots.slice(at, at + IMAGES_AT_ONCE).map(restore));
   }
+  const last = at < roots.length ? roots[at - 1] : undefined;
+  return { images, failed, next: last && cursorOf(last) };
 }
 
 async function rootsToRestore(

@@ -20,32 +20,28 @@ export type UndeleteDeps = RestoreDeps &
   };
 export type UndeleteRequest = { readonly repo: RepositoryName; readonly reference: Reference; readonly actor: string };
 
-export class Undelete {
-  readonly #deps: UndeleteDeps;
-
-  constructor(deps: UndeleteDeps) {
-    this.#deps = deps;
+/**
+ * Durable when it resolves, and the write concern has been awaited.
+ * @throws {RegistryError} `MANIFEST_UNKNOWN` when there is nothing to restore it from; `UNAVAILABLE` when a member that
+ *   may have a part cannot be reached; and as a push does.
+ */
+export async function undelete(
+  deps: UndeleteDeps,
+  { repo, reference, actor }: UndeleteRequest,
+  signal: AbortSignal,
+): Promise<Undeleted> {
+  const { metadata, residency } = deps;
+  // An upstream's cache refuses only tags: a digest hides no upstream content, and the last copy may be here.
+  if (reference.kind === "tag") expectPushable(deps.policy.current(), repo);
+  residency.expectAllowed(repo);
+  await catchUpBriefly(deps, signal);
+  if (reference.kind === "digest") {
+    const { versions } = await metadata.reader.register({ kind: "manifest", repo, digest: reference.digest });
+    if (versions.length === 0) throw unknown(`${repo} never had ${reference.digest}`);
   }
-
-  /**
-   * Durable when it resolves, and the write concern has been awaited.
-   * @throws {RegistryError} `MANIFEST_UNKNOWN` when there is nothing to restore it from; `UNAVAILABLE` when a member that
-   *   may have a part cannot be reached; and as a push does.
-   */
-  async run({ repo, reference, actor }: UndeleteRequest, signal: AbortSignal): Promise<Undeleted> {
-    const { metadata, residency } = this.#deps;
-    // An upstream's cache refuses only tags: a digest hides no upstream content, and the last copy may be here.
-    if (reference.kind === "tag") expectPushable(this.#deps.policy.current(), repo);
-    residency.expectAllowed(repo);
-    await catchUpBriefly(this.#deps, signal);
-    if (reference.kind === "digest") {
-      const { versions } = await metadata.reader.register({ kind: "manifest", repo, digest: reference.digest });
-      if (versions.length === 0) throw unknown(`${repo} never had ${reference.digest}`);
-    }
-    const deleted = await DeletedImages.read(new DeletedContent(this.#deps, repo, signal));
-    const image = reference.kind === "tag" ? await imageOf(deleted, reference.tag) : { digest: reference.digest };
-    return await restoreImage(this.#deps, deleted, { ...image, actor });
-  }
+  const deleted = await DeletedImages.read(new DeletedContent(deps, repo, signal));
+  const image = reference.kind === "tag" ? await imageOf(deleted, reference.tag) : { digest: reference.digest };
+  return await restoreImage(deps, deleted, { ...image, actor });
 }
 
 /** A tag in use means its present image, unless that image is whole and an earlier one was deleted with the tag. */

@@ -385,7 +385,7 @@ test("an anonymous upload that ends after the node has joined is refused", async
     yield await rest.promise;
   }
   const request = { repo: parseRepositoryName("genuine"), digest: digestOf(layer), body: body(), actor: ANONYMOUS };
-  const uploading = node.node.operations.pushBlob.run(request, SIGNAL);
+  const uploading = node.node.operations.pushBlob(request, SIGNAL);
 
   await meet();
   rest.resolve(layer);

@@ -33,19 +33,17 @@ export async function setPassword(member: Member, name: string, hash: string): P
 
 export async function change(member: Member, action: "grant" | "revoke", match = "app"): Promise<void> {
   await member.run(
-    async ({ changeRights }) =>
-      await changeRights.run({ action, actor: "admin", who: "alice", rights: ["pull"], match }),
+    async ({ changeRights }) => await changeRights({ action, actor: "admin", who: "alice", rights: ["pull"], match }),
   );
 }
 
 export async function reposOf(member: Member): Promise<readonly string[]> {
-  return (await member.run(async ({ listRepositories }) => await listRepositories.run({ limit: 9 }))).entries;
+  return (await member.run(async ({ listRepositories }) => await listRepositories({ limit: 9 }))).entries;
 }
 
 export async function grant(member: Member, who: string, match: string, right: Right = "pull"): Promise<void> {
   await member.run(
-    async ({ changeRights }) =>
-      await changeRights.run({ action: "grant", actor: "admin", who, rights: [right], match }),
+    async ({ changeRights }) => await changeRights({ action: "grant", actor: "admin", who, rights: [right], match }),
   );
 }
 

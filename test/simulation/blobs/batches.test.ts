@@ -255,7 +255,7 @@ describe("a batch under a very low limit", () => {
     await cluster.apply(limited("100B/s"));
 
     await eu.deleteManifest("app", image);
-    await eu.run(async ({ purge }) => await purge.run({ target: { repo, digest: image }, actor: "admin" }, SIGNAL));
+    await eu.run(async ({ purge }) => await purge({ target: { repo, digest: image }, actor: "admin" }, SIGNAL));
     expect(await us.disk.staged()).toEqual([]);
 
     await world.runFor(30_000);

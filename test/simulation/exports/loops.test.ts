@@ -29,7 +29,7 @@ function pushingTo(member: Member, timers: SimTimers, puts: string[]): ExportTar
       }),
     putBlob: async ({ remote: repo }, { digest, open }, signal) =>
       await afar(signal, async () => {
-        await member.node.operations.pushBlob.run({ repo, digest, body: Readable.from(open()), actor: "test" }, signal);
+        await member.node.operations.pushBlob({ repo, digest, body: Readable.from(open()), actor: "test" }, signal);
       }),
     putManifest: async ({ remote }, reference, { bytes, digest }, signal) =>
       await afar(signal, async () => {

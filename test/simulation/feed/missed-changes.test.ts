@@ -38,9 +38,7 @@ test("a blob that was uploaded again is copied although one of its images is del
   const [eu, us] = [cluster.at("eu-1"), cluster.at("us-1")];
   us.storageFaults.takenBytes = NEARLY_FULL;
   const [one, other] = [await eu.push("app", LAYER), await eu.putManifest("app", manifestOf([LAYER], "other"))];
-  await eu.run(
-    async ({ deleteBlob }) => await deleteBlob.run({ repo, digest: digestOf(LAYER), actor: "test" }, SIGNAL),
-  );
+  await eu.run(async ({ deleteBlob }) => await deleteBlob({ repo, digest: digestOf(LAYER), actor: "test" }, SIGNAL));
   await cluster.world.runFor(130_000);
   await eu.upload("app", LAYER);
   await cluster.world.runFor(10_000);

@@ -61,7 +61,7 @@ async function start(names: readonly string[]) {
   await eu.resolve("pulled");
   for (const reference of ["brief", named("restored").digest]) await eu.remove(reference);
   const reference = parseReference(named("restored").digest);
-  await member.run(async ({ undelete }) => await undelete.run({ repo, reference, actor: "ada" }, SIGNAL));
+  await member.run(async ({ undelete }) => await undelete({ repo, reference, actor: "ada" }, SIGNAL));
   cluster.upstreams.at(HUB.url).publish("app:v1", named("cached").bytes, []);
   await pull(member);
   await member.upload(repo, LAYER);

@@ -206,7 +206,7 @@ test.each([
 ] as const)("a deleted blob %s", async (_, again, holders) => {
   const { cluster, world, eu, us } = await pushed({ minRegions: 2 });
   const request = { repo: parseRepositoryName("app"), digest: digestOf(LAYER), actor: "test" };
-  await eu.run(async ({ deleteBlob }) => await deleteBlob.run(request, SIGNAL));
+  await eu.run(async ({ deleteBlob }) => await deleteBlob(request, SIGNAL));
   await cluster.apply({ replication: [{ match: "app", regions: { us: "never" } }] });
 
   await world.runFor(UNTIL_TRASHED_MS);

@@ -42,7 +42,7 @@ async function deleted(options?: Parameters<typeof pushed>[0]) {
 
 async function purge(member: Member, digest: Digest | "trash" = IMAGE): Promise<PurgeResult> {
   const target = digest === "trash" ? "trash" : { repo, digest };
-  return await member.run(async (operations) => await operations.purge.run({ target, actor }, SIGNAL));
+  return await member.run(async (operations) => await operations.purge({ target, actor }, SIGNAL));
 }
 
 /** Resolves with whether the push was acknowledged. The caller lets the time pass. */
@@ -215,7 +215,7 @@ describe("a purge of an image", () => {
       const request = { repo, reference: parseReference(IMAGE), actor };
       const undeleting = world
         .delay(delayMs)
-        .then(async () => await us.node.operations.undelete.run(request, SIGNAL))
+        .then(async () => await us.node.operations.undelete(request, SIGNAL))
         .then(
           () => true,
           () => false,
@@ -237,7 +237,7 @@ describe("a purge of an image", () => {
   test("removes a copy that turns up after the removal", async () => {
     const { cluster, eu, us } = await deleted();
     const upload = { repo, digest: digestOf(SECRET), body: ReadableStream.from([SECRET]), actor };
-    beforeStep(us, "check-blobs", async () => await us.node.operations.pushBlob.run(upload, SIGNAL));
+    beforeStep(us, "check-blobs", async () => await us.node.operations.pushBlob(upload, SIGNAL));
 
     expect([(await purge(eu)).problems, cluster.holders(SECRET)]).toEqual([[], []]);
   });

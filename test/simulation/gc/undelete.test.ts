@@ -24,33 +24,31 @@ class Client extends Repository {
   }
 
   async removeLayer(): Promise<void> {
-    await this.member.run(
-      async ({ deleteBlob }) => await deleteBlob.run({ repo, digest: digestOf(LAYER), actor }, SIGNAL),
-    );
+    await this.member.run(async ({ deleteBlob }) => await deleteBlob({ repo, digest: digestOf(LAYER), actor }, SIGNAL));
   }
 
   async undelete(reference: string) {
     return await this.member.run(
-      async ({ undelete }) => await undelete.run({ repo, reference: parseReference(reference), actor }, SIGNAL),
+      async ({ undelete }) => await undelete({ repo, reference: parseReference(reference), actor }, SIGNAL),
     );
   }
 
   async deleted(): Promise<readonly string[]> {
     const { entries } = await this.member.run(
-      async ({ listDeleted }) => await listDeleted.run(repo, { limit: 100 }, SIGNAL),
+      async ({ listDeleted }) => await listDeleted(repo, { limit: 100 }, SIGNAL),
     );
     return entries.map(({ digest }) => digest);
   }
 
   async undeleteAll(): Promise<readonly string[]> {
     const { images } = await this.member.run(
-      async ({ undeleteRepository }) => await undeleteRepository.run({ repo, actor }, SIGNAL),
+      async ({ undeleteRepository }) => await undeleteRepository({ repo, actor }, SIGNAL),
     );
     return images.map(({ digest }) => digest);
   }
 
   async removeAll() {
-    return await this.member.run(async ({ deleteRepository }) => await deleteRepository.run({ repo, actor }, SIGNAL));
+    return await this.member.run(async ({ deleteRepository }) => await deleteRepository({ repo, actor }, SIGNAL));
   }
 }
 
@@ -176,7 +174,7 @@ test.each(["by name", "with the trash"])("an image that was purged %s stays dele
   await pass();
 
   const target = how === "by name" ? { repo, digest: parseDigest(app.digest) } : "trash";
-  await eu.member.run(async ({ purge }) => await purge.run({ target, actor }, SIGNAL));
+  await eu.member.run(async ({ purge }) => await purge({ target, actor }, SIGNAL));
 
   expect(await us.deleted()).toEqual([]);
   await expect(us.undelete("v1")).rejects.toMatchObject({ status: 404 });
@@ -298,7 +296,7 @@ test("undoing the delete of a repository brings back exactly what it had then", 
   expect(await eu.removeAll()).toEqual({ manifests: 6, tags: 3, kept: 0 });
   await expect(eu.tags()).rejects.toMatchObject({ code: "NAME_UNKNOWN" });
   const { failed } = await us.member.run(
-    async ({ undeleteRepository }) => await undeleteRepository.run({ repo, actor }, SIGNAL),
+    async ({ undeleteRepository }) => await undeleteRepository({ repo, actor }, SIGNAL),
   );
 
   expect([failed, await us.tags(), await us.present({ ...kept, ...earlier })]).toEqual([[], tags, Object.keys(kept)]);
@@ -330,7 +328,7 @@ test("a purged image does not hide an earlier delete of the repository", async (
   await eu.pushApp("v2");
   await eu.removeAll();
   await eu.member.run(
-    async ({ purge }) => await purge.run({ target: { repo, digest: digestOf(app.bytes) }, actor }, SIGNAL),
+    async ({ purge }) => await purge({ target: { repo, digest: digestOf(app.bytes) }, actor }, SIGNAL),
   );
 
   expect(await eu.undeleteAll()).toEqual([first.digest]);
@@ -354,7 +352,7 @@ test("an image that is pushed while its repository is deleted stays whole", asyn
   for (let at = 0; at < 200; at += 1) await eu.push(named(`${at}`), `t${at}`);
 
   const result = await eu.member.run(async ({ deleteRepository, listTags, pushManifest }) => {
-    const deleting = deleteRepository.run({ repo, actor }, SIGNAL);
+    const deleting = deleteRepository({ repo, actor }, SIGNAL);
     const push = {
       repo,
       actor,
@@ -363,7 +361,7 @@ test("an image that is pushed while its repository is deleted stays whole", asyn
       precondition: { oneOf: undefined, noneOf: undefined },
     };
     do await pushManifest.run({ ...push, reference: parseReference("new"), bytes: root.bytes }, SIGNAL);
-    while ((await listTags.run(repo, { limit: 300 })).entries.length > 150);
+    while ((await listTags(repo, { limit: 300 })).entries.length > 150);
     return await deleting;
   });
 
@@ -386,7 +384,7 @@ test("a signature that was revoked after an interrupted delete of the repository
   }
   for (const { digest } of [...Object.values(revoked), later]) await eu.remove(digest);
 
-  await eu.member.run(async ({ undeleteRepository }) => await undeleteRepository.run({ repo, actor }, SIGNAL));
+  await eu.member.run(async ({ undeleteRepository }) => await undeleteRepository({ repo, actor }, SIGNAL));
 
   expect(await eu.present({ later, ...revoked })).toEqual(["later"]);
 });

@@ -120,8 +120,8 @@ function round({ eu, us, world, store }: Setting, number: number, pushed: Buffer
     "second push": pushHere(layerOf(`two ${number}`)),
     "push at us-1": push(us, layerOf(`us ${number}`)),
     "cancelled upload": giveUpUpload(eu),
-    "lone blob": pushBlob.run({ repo: REPO, digest: digestOf(garbage), body: once(garbage), actor: "test" }, SIGNAL),
-    tags: number === 0 ? undefined : listTags.run(REPO, { limit: 100 }),
+    "lone blob": pushBlob({ repo: REPO, digest: digestOf(garbage), body: once(garbage), actor: "test" }, SIGNAL),
+    tags: number === 0 ? undefined : listTags(REPO, { limit: 100 }),
     pull: whole && pull(eu, whole),
     "pull of a corrupt layer": rotten && pull(eu, rotten),
   };

@@ -145,10 +145,8 @@ describe("a node stays green", () => {
       await world.delay(20_000);
       yield LAYER.subarray(10);
     }
-    await world.run(pushBlob.run({ ...request, body: slowly() }, SIGNAL));
-    await expect(world.run(pushBlob.run({ ...request, body: once(layerOf("other")) }, SIGNAL))).rejects.toThrow(
-      "digest",
-    );
+    await world.run(pushBlob({ ...request, body: slowly() }, SIGNAL));
+    await expect(world.run(pushBlob({ ...request, body: once(layerOf("other")) }, SIGNAL))).rejects.toThrow("digest");
     const blob = await world.run(pullBlob.run(REPO, request.digest, SIGNAL));
     await world.run(blob.read({ start: 0, end: blob.size }, SIGNAL)[Symbol.asyncIterator]().next());
     cluster.network.set(us.name, eu.name, { latencyMs: 50, bytesPerSecond: 5_000 });

@@ -170,7 +170,7 @@ test("a rollback waits for the signed SBOM of the image that it goes back to", a
   await push(eu, imageOf("other"), "v1");
 
   const request = { repo, tag: parseTag("v1"), to: digestOf(APP.manifest.bytes), actor };
-  await eu.run(async ({ rollbackTag }) => await rollbackTag.run(request, SIGNAL));
+  await eu.run(async ({ rollbackTag }) => await rollbackTag(request, SIGNAL));
 
   expect(holdersOf(cluster, APP, SBOM, signature)).toHaveLength(2);
 });
@@ -183,7 +183,7 @@ test("an undelete waits for the signatures that it restores", async () => {
   for (const { manifest } of [APP, SIGNATURE]) await eu.deleteManifest(repo, digestOf(manifest.bytes));
 
   const restoring = eu.run(
-    async ({ undelete }) => await undelete.run({ repo, reference: parseReference("v1"), actor }, SIGNAL),
+    async ({ undelete }) => await undelete({ repo, reference: parseReference("v1"), actor }, SIGNAL),
   );
 
   await expect(restoring).rejects.toThrow(UNMET);
@@ -201,7 +201,7 @@ describe("a release can be tagged, and its signature is held, although somebody 
   test("something whose layer was deleted", async () => {
     const { eu, held } = await signedNightly();
     await push(eu, SBOM);
-    await eu.run(async ({ deleteBlob }) => await deleteBlob.run({ repo, digest: digestOf(SBOM.layer), actor }, SIGNAL));
+    await eu.run(async ({ deleteBlob }) => await deleteBlob({ repo, digest: digestOf(SBOM.layer), actor }, SIGNAL));
 
     expect([await put(eu, "v1", APP.manifest), held()]).toEqual([undefined, 2]);
   });

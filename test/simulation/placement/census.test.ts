@@ -131,7 +131,7 @@ test.for(["child", "layer"])("an index that was counted is unavailable once its 
 
   const request = { repo: parseRepositoryName("app"), digest: digestOf(LAYER), actor: "test" };
   if (part === "child") await eu.deleteManifest("app", child);
-  else await eu.run(async ({ deleteBlob }) => await deleteBlob.run(request, SIGNAL));
+  else await eu.run(async ({ deleteBlob }) => await deleteBlob(request, SIGNAL));
   await cluster.world.runFor(SETTLE_MS);
 
   const defect = part === "child" ? `its manifest ${child} was deleted` : `its blob ${request.digest} was deleted`;

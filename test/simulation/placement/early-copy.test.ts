@@ -76,7 +76,7 @@ async function offerConfig(from: Member, to: Member, bytes = CONFIG): Promise<vo
 }
 
 async function purgeTrash(member: Member) {
-  return await member.run(async ({ purge }) => await purge.run({ target: "trash", actor: "test" }, SIGNAL));
+  return await member.run(async ({ purge }) => await purge({ target: "trash", actor: "test" }, SIGNAL));
 }
 
 function leaveFree(member: Member, bytes: number): void {
@@ -167,9 +167,7 @@ describe("a committed blob without a manifest", () => {
   test("stays deleted when its offer comes late", async () => {
     const { world, eu, us } = await started();
     await eu.upload("app", CONFIG);
-    await eu.run(
-      async ({ deleteBlob }) => await deleteBlob.run({ repo, digest: digestOf(CONFIG), actor: "test" }, SIGNAL),
-    );
+    await eu.run(async ({ deleteBlob }) => await deleteBlob({ repo, digest: digestOf(CONFIG), actor: "test" }, SIGNAL));
     await world.runFor(SETTLE_MS);
 
     await offerConfig(eu, us);
@@ -185,7 +183,7 @@ describe("a committed blob without a manifest", () => {
     await world.runFor(SETTLE_MS);
     expect(await holds(us, CONFIG)).toBe(true);
 
-    await eu.run(async ({ purge }) => await purge.run({ target: { repo, digest }, actor: "test" }, SIGNAL));
+    await eu.run(async ({ purge }) => await purge({ target: { repo, digest }, actor: "test" }, SIGNAL));
     await offerConfig(eu, us);
     await world.runFor(SETTLE_MS);
     expect(await holds(us, CONFIG)).toBe(false);

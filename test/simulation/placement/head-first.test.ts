@@ -174,7 +174,7 @@ describe("an image and its index, whose layer is only at another node,", () => {
     const { eu, answers } = await pushedToUs();
     const request = { repo: parseRepositoryName("app"), digest: digestOf(LAYER), actor: "test" };
 
-    await eu.run(async ({ deleteBlob }) => await deleteBlob.run(request, SIGNAL));
+    await eu.run(async ({ deleteBlob }) => await deleteBlob(request, SIGNAL));
 
     expect(await answers()).toEqual({ comparing: NOT_FOUND, possible: FOUND });
   });

@@ -42,7 +42,7 @@ async function pushAndDeleteLayers(member: Member, name: string = REPO): Promise
   const repo = parseRepositoryName(name);
   await member.push(repo, ...LAYERS);
   for (const layer of LAYERS) {
-    await member.run(async ({ deleteBlob }) => await deleteBlob.run({ repo, digest: digestOf(layer), actor }, SIGNAL));
+    await member.run(async ({ deleteBlob }) => await deleteBlob({ repo, digest: digestOf(layer), actor }, SIGNAL));
   }
 }
 
@@ -94,7 +94,7 @@ test("a deleted image can be undeleted after its whole region has left, node by 
     await member.stop();
   }
 
-  await us.run(async ({ undelete }) => await undelete.run({ repo, reference: parseReference(digest), actor }, SIGNAL));
+  await us.run(async ({ undelete }) => await undelete({ repo, reference: parseReference(digest), actor }, SIGNAL));
 
   for (const layer of LAYERS) await us.pull(repo, layer);
 });

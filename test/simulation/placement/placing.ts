@@ -44,9 +44,9 @@ export async function headBeforePush(member: Member, image: string, pusher: Push
   const colon = image.indexOf(":");
   const [repo, reference] = [parseRepositoryName(image.slice(0, colon)), parseReference(image.slice(colon + 1))];
   try {
-    return await member.run(async ({ pullManifest, repeatedPush }) => {
+    return await member.run(async ({ pullManifest, checkRepeatedPush }) => {
       const found = await pullManifest.head(repo, reference);
-      await repeatedPush.run(repo, found, pusher, SIGNAL);
+      await checkRepeatedPush({ repo, found, pusher }, SIGNAL);
       return found.digest;
     });
   } catch (cause) {

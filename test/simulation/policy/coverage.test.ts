@@ -16,7 +16,7 @@ beforeAll(async () => {
 
 async function coverageOf(document: PolicyDocument, tagsMsMax?: number) {
   const { coverage, warnings } = await eu.run(
-    async ({ ruleCoverage }) => await ruleCoverage.run(parsePolicy(document), SIGNAL, { tagsMsMax }),
+    async ({ countRuleCoverage }) => await countRuleCoverage(parsePolicy(document), SIGNAL, { tagsMsMax }),
   );
   return { coverage, warnings: warnings.map(({ message }) => message) };
 }

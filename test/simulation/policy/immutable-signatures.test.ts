@@ -54,7 +54,7 @@ test.each(["tag", "referrer"])(
       await expect(other.remove(signature.digest)).rejects.toThrow(REFUSED);
       for (const { digest } of trusted.sign(subject.digest)[1]) {
         const request = { repo, digest: parseDigest(digest), actor: "ada" };
-        await expect(other.member.run(async ({ deleteBlob }) => await deleteBlob.run(request, SIGNAL))).rejects.toThrow(
+        await expect(other.member.run(async ({ deleteBlob }) => await deleteBlob(request, SIGNAL))).rejects.toThrow(
           REFUSED,
         );
       }

@@ -36,7 +36,7 @@ async function startCut(policy: PolicyDocument = {}) {
 
 async function remove(at: Repository, part: Content): Promise<void> {
   const request = { repo, digest: parseDigest(part.digest), actor: "ada" };
-  if (part === blob) await at.member.run(async ({ deleteBlob }) => await deleteBlob.run(request, SIGNAL));
+  if (part === blob) await at.member.run(async ({ deleteBlob }) => await deleteBlob(request, SIGNAL));
   else await at.remove(part.digest);
 }
 
@@ -136,7 +136,7 @@ test("between the merge and the repair, an immutable tag stays taken and a purge
 
   expect(await tagger.has(root)).toBe(false);
   await expect(tagger.push(named("other"), "v1")).rejects.toThrow("immutable");
-  await tagger.member.run(async ({ purge }) => await purge.run({ target: "trash", actor: "ada" }, SIGNAL));
+  await tagger.member.run(async ({ purge }) => await purge({ target: "trash", actor: "ada" }, SIGNAL));
   await pass();
   await expectWhole(deleter, "v1");
 });
@@ -240,8 +240,8 @@ test("a deleter whose disk is full restores the image, and can then delete and p
   await pass(20_000);
   await expectWhole(tagger, "stable");
 
-  await member.run(async ({ deleteRepository }) => await deleteRepository.run({ repo, actor: "ada" }, SIGNAL));
-  const result = await member.run(async ({ purge }) => await purge.run({ target: "trash", actor: "ada" }, SIGNAL));
+  await member.run(async ({ deleteRepository }) => await deleteRepository({ repo, actor: "ada" }, SIGNAL));
+  const result = await member.run(async ({ purge }) => await purge({ target: "trash", actor: "ada" }, SIGNAL));
   expect(result).toMatchObject({ problems: [], purged: expect.arrayContaining([blob.digest]) });
 });
 

@@ -55,7 +55,7 @@ export class Repository {
 
   async remove(reference: string): Promise<void> {
     await this.member.run(
-      async ({ deleteManifest }) => await deleteManifest.run({ repo, reference: parseReference(reference), actor }),
+      async ({ deleteManifest }) => await deleteManifest({ repo, reference: parseReference(reference), actor }),
     );
   }
 
@@ -90,11 +90,11 @@ export class Repository {
   }
 
   async tags(): Promise<readonly string[]> {
-    return (await this.member.run(async ({ listTags }) => await listTags.run(repo, { limit: 1_000 }))).entries;
+    return (await this.member.run(async ({ listTags }) => await listTags(repo, { limit: 1_000 }))).entries;
   }
 
   async history(tag: string): Promise<readonly string[]> {
-    const moves = await this.member.run(async ({ listHistory }) => await listHistory.run(repo, parseTag(tag)));
+    const moves = await this.member.run(async ({ listHistory }) => await listHistory(repo, parseTag(tag)));
     return moves.map(({ author, outcome }) => `${author.actor}, ${outcome}`);
   }
 

@@ -89,7 +89,7 @@ test("expiry: scans and inspection are no use, reports go with their image, and 
     limit: 9,
   };
   const reports = async () =>
-    (await owner.member.run(async ({ listReferrers }) => await listReferrers.run(request))).entries.length;
+    (await owner.member.run(async ({ listReferrers }) => await listReferrers(request))).entries.length;
   expect(await reports()).toBe(2);
   await owner.runRetention();
   expect([await owner.has(scanned), await reports()]).toEqual([false, 0]);
@@ -201,7 +201,7 @@ test("status adds up the nodes, shows the lowest allowance, and names who did no
   await world.runFor(500);
   await owner.resolve("a");
   const status = async () =>
-    await owner.member.run(async ({ describeUpstreams }) => await describeUpstreams.run(() => true, SIGNAL));
+    await owner.member.run(async ({ describeUpstreams }) => await describeUpstreams(() => true, SIGNAL));
 
   expect(await status()).toMatchObject({
     upstreams: [{ hits: 1, misses: 2, errors: 0, rateLimit: { remaining: 7, node: other.member.name } }],

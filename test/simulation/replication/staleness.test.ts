@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { AwaitFreshness } from "../../../nodes/registry/consistency/await-freshness.ts";
-import { AwaitVersion } from "../../../nodes/registry/consistency/await-version.ts";
+import { awaitVersion } from "../../../nodes/registry/consistency/await-version.ts";
 import { encodeCausalToken } from "../../../shared/crdt/causal-token.ts";
 import { encodeKey } from "../../../shared/crdt/change.ts";
 import { ByteWriter } from "../../../shared/encoding/bytes.ts";
@@ -182,10 +182,9 @@ test("a tag with a change that can't be applied is of unknown age, and so are th
 
   await world.run(metadata.applyRemote({ kind: "live", changes: [Uint8Array.of(...key, 1, ...ofLaterKind)] }));
 
-  const awaitVersion = new AwaitVersion({ metadata, timers });
   const reads = [{ tag: held }, { tag: undefined, listOf: REPO }, { tag: other }, { tag: undefined }];
   const outcomes = await world.run(
-    Promise.allSettled(reads.map(async (read) => await awaitVersion.run({ token, ...read }, NEVER))),
+    Promise.allSettled(reads.map(async (read) => await awaitVersion({ metadata, timers }, { token, ...read }, NEVER))),
   );
   expect(outcomes.map(({ status }) => status)).toEqual(["rejected", "rejected", "fulfilled", "fulfilled"]);
   expect([held, other].map((tag) => Number.isFinite(view.stalenessMs({ ...tag, isBehind: false })))).toEqual([

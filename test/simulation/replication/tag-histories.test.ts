@@ -29,12 +29,12 @@ class Client extends Repository {
   }
 
   async moves(tag = "stable") {
-    return await this.member.run(async ({ listHistory }) => await listHistory.run(repo, parseTag(tag)));
+    return await this.member.run(async ({ listHistory }) => await listHistory(repo, parseTag(tag)));
   }
 
   async rollBack(to?: Content, tag = "stable"): Promise<string> {
     const request = { repo, tag: parseTag(tag), to: to && parseDigest(to.digest), actor };
-    return (await this.member.run(async ({ rollbackTag }) => await rollbackTag.run(request, SIGNAL))).digest;
+    return (await this.member.run(async ({ rollbackTag }) => await rollbackTag(request, SIGNAL))).digest;
   }
 
   async leave(): Promise<void> {
@@ -269,7 +269,7 @@ describe("with peers of protocol 3", () => {
     await eu.leave();
 
     const request = { repo, reference: parseReference("stable"), actor };
-    const undeleting = us.member.run(async ({ undelete }) => await undelete.run(request, SIGNAL));
+    const undeleting = us.member.run(async ({ undelete }) => await undelete(request, SIGNAL));
 
     await expect(undeleting).rejects.toMatchObject({ code: "MANIFEST_UNKNOWN" });
   });
@@ -322,7 +322,7 @@ describe("when every node that saw the pushes has been replaced", () => {
     });
 
     const request = { repo, reference: parseReference("stable"), actor };
-    await ap.member.run(async ({ undelete }) => await undelete.run(request, SIGNAL));
+    await ap.member.run(async ({ undelete }) => await undelete(request, SIGNAL));
 
     expect([await ap.resolve("stable"), await ap.resolve("v2")]).toEqual([two.digest, two.digest]);
   });

@@ -111,7 +111,7 @@ test("a cached decision ends when the key is replaced", async () => {
 
 test("a cached decision ends when the signature's blob is deleted", async () => {
   const { eu, digest, payload } = await signedAndPulled();
-  await eu.run(async ({ deleteBlob }) => await deleteBlob.run({ repo: REPO, digest: payload, actor: "test" }, SIGNAL));
+  await eu.run(async ({ deleteBlob }) => await deleteBlob({ repo: REPO, digest: payload, actor: "test" }, SIGNAL));
 
   expect((await scanAt(eu, digest)).gate?.reason).toContain("the image's signature cannot be read");
 });

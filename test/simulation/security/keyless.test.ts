@@ -45,7 +45,7 @@ test.each([
   const draft = { ...GATE, ...change };
   const reason = expect.stringContaining(`${INVALID}: ${fault}`);
 
-  const plan = await eu.run(async ({ planGate }) => await planGate.run(parsePolicy(draft), SIGNAL));
+  const plan = await eu.run(async ({ planGate }) => await planGate(parsePolicy(draft), SIGNAL));
   await cluster.apply(draft);
 
   expect(plan?.images).toMatchObject([{ digest, outcome: "blocked", reason }]);

@@ -6,7 +6,7 @@ import { BlobCluster, type Member, SIGNAL } from "../../support/simulated/blob-c
 import { addScanner, push, pushImage, REPO, SCAN_MS, scanAt, threeRegions } from "./scanning-cluster.ts";
 
 async function request(member: Member, digest: Digest): Promise<void> {
-  await member.run(async ({ requestScan }) => await requestScan.run({ repo: REPO, digest }));
+  await member.run(async ({ requestScan }) => await requestScan({ repo: REPO, digest }));
 }
 
 async function stateAt(member: Member, digest: Digest): Promise<string> {
@@ -31,9 +31,9 @@ test("a request outlasts a cut and a concurrent rescan, and the old verdict hold
   await world.runFor(30_000);
   expect(await stateAt(ap, digest)).toBe("scanned allowed");
   expect([scanners.eu.read, scanners.us.read]).toEqual([[digest, digest], []]);
-  expect(
-    await ap.run(async ({ describeScan }) => await describeScan.run({ repo: copy, digest }, true, SIGNAL)),
-  ).toEqual(await scanAt(ap, digest));
+  expect(await ap.run(async ({ describeScan }) => await describeScan({ repo: copy, digest }, true, SIGNAL))).toEqual(
+    await scanAt(ap, digest),
+  );
 });
 
 test("a request from beyond a cut does not bring back the result that a scan has replaced", async () => {

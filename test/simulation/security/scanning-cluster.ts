@@ -104,5 +104,5 @@ export async function pushImage(member: Member, version = "1"): Promise<Digest> 
 }
 
 export async function scanAt(member: Member, digest: Digest): Promise<Omit<ScanJson, "image">> {
-  return await member.run(async ({ describeScan }) => await describeScan.run({ repo: REPO, digest }, true, SIGNAL));
+  return await member.run(async ({ describeScan }) => await describeScan({ repo: REPO, digest }, true, SIGNAL));
 }

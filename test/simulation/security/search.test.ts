@@ -81,7 +81,7 @@ test("a node without a scanner follows rescans, and in a cut also copies, delete
   expect(await search(ap, query)).toMatchObject({ images: [], coverage: { images: 1, unscanned: 1 } });
 
   const request = { repo: REPO, reference: parseReference(digest), actor: "test" };
-  await ap.run(async ({ undelete }) => await undelete.run(request, SIGNAL));
+  await ap.run(async ({ undelete }) => await undelete(request, SIGNAL));
   const found = await search(ap, query);
   expect(found).toMatchObject(both);
   expect(

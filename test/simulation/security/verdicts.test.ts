@@ -30,7 +30,7 @@ async function twoRegions(rule: object = { blockSeverity: "high" }) {
 
 async function referrersIn(member: Member, repo = REPO): Promise<readonly string[]> {
   const request = { repo, subject: DIGEST, artifactTypes: [], after: undefined, limit: undefined };
-  const { entries } = await member.run(async ({ listReferrers }) => await listReferrers.run(request));
+  const { entries } = await member.run(async ({ listReferrers }) => await listReferrers(request));
   return entries.map(({ digest }) => digest);
 }
 

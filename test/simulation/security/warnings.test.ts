@@ -45,7 +45,7 @@ test("a signature out of reach is a warning, and a plan judges neither that nor 
   expect(await warningAt(eu, digest)).toBeUndefined();
   expect(await warningAt(us, digest)).toContain("could not be checked: the image's signature cannot be read");
   for (const rule of [signed, { match: "**", blockSeverity: "high" } as const]) {
-    const plan = await us.run(async ({ planGate }) => await planGate.run(parsePolicy({ security: [rule] }), SIGNAL));
+    const plan = await us.run(async ({ planGate }) => await planGate(parsePolicy({ security: [rule] }), SIGNAL));
     expect(plan).toMatchObject({ examined: 1, blocked: 0, undecided: 1, images: [{ digest, outcome: "undecided" }] });
   }
 });

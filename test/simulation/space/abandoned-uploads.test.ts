@@ -19,7 +19,7 @@ async function unfinished(member: Member) {
 }
 
 async function purgeTrash(member: Member) {
-  return await member.run(async ({ purge }) => await purge.run({ target: "trash", actor: "ada" }, SIGNAL));
+  return await member.run(async ({ purge }) => await purge({ target: "trash", actor: "ada" }, SIGNAL));
 }
 
 test("open sessions, blobs without a manifest and their copies show until a manifest names them, also after a crash", async () => {

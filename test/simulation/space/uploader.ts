@@ -58,7 +58,7 @@ export class Uploader {
 
   async whole(blob: Buffer, declaredBytes?: number): Promise<void> {
     const request = { repo: this.#repo, digest: digestOf(blob), body: this.#chunksOf(blob, 1), declaredBytes, actor };
-    await this.#member.node.operations.pushBlob.run(request, SIGNAL);
+    await this.#member.node.operations.pushBlob(request, SIGNAL);
   }
 
   async *#chunksOf(bytes: Buffer, chunkMs: number): AsyncGenerator<Uint8Array> {

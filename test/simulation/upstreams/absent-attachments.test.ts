@@ -14,7 +14,7 @@ const BROKEN = new UpstreamError("unreachable", "502");
 
 async function referrersAt(member: Member, digest: string): Promise<unknown> {
   const request = { repo: REPO, subject: parseDigest(digest), artifactTypes: [], after: undefined, limit: 9 };
-  return await member.run(async ({ listReferrers }) => await listReferrers.run(request));
+  return await member.run(async ({ listReferrers }) => await listReferrers(request));
 }
 
 test("an edge knows which of cosign's tags its hub lacks, also after a restart, and waits for no silent hub", async () => {

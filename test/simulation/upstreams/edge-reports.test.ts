@@ -33,14 +33,14 @@ async function waiting({ node }: Member, reference = "stable", edges = "all") {
     edges,
     timeoutMs: 20_000,
   } as const;
-  const outcome = await node.operations.waitForEdges.run(request, SIGNAL);
+  const outcome = await node.operations.waitForEdges(request, SIGNAL);
   return [outcome.isReached, ...outcome.edges.map(({ name, why = "reached" }) => `${name}: ${why}`)];
 }
 
 async function reporting({ node }: Member, number: number, pulls: EdgeReport["pulls"] = []) {
   const status = { node: "node-1", version: "1", match: "**", state: "current", images: 0, behind: 0 } as const;
   const report = { instance: String(number).padStart(16, "0"), status, answers: [], pulls };
-  return await node.operations.acceptEdgeReport.run(report, { name: "anonymous", may: () => true });
+  return await node.operations.acceptEdgeReport(report, { name: "anonymous", may: () => true });
 }
 
 async function pullsAt(member: Member) {

@@ -42,12 +42,12 @@ test("an edge answers at once while its hub hangs, also after a restart a day la
   await edge.start();
   await world.run(pullingImage(edge, APP));
   const { operations } = edge.node;
-  const tags = await world.run(operations.listTags.run(APP, { after: undefined, limit: 10 }));
+  const tags = await world.run(operations.listTags(APP, { after: undefined, limit: 10 }));
 
   expect([tags.entries, world.nowMs - startedMs < 100]).toEqual([["v1"], true]);
   const { digest: subject } = await world.run(operations.pullManifest.run(APP, parseReference("v1")));
   const request = { repo: APP, subject, artifactTypes: [], after: undefined, limit: 10 };
-  expect(await world.run(operations.listReferrers.run(request))).toMatchObject({ entries: [] });
+  expect(await world.run(operations.listReferrers(request))).toMatchObject({ entries: [] });
   expect(world.nowMs - startedMs).toBeLessThan(2_000);
 });
 
@@ -93,15 +93,15 @@ test("what a narrower match leaves out is no longer served", async () => {
     manifest: async () => await operations.pullManifest.run(APP, parseReference("v1")),
     layer: async () => await edge.pulling(APP, LAYER),
     layerHead: async () => await operations.headBlob.run(APP, digestOf(LAYER), SIGNAL),
-    tags: async () => await operations.listTags.run(APP, page),
-    referrers: async () => await operations.listReferrers.run({ repo: APP, subject, artifactTypes: [], ...page }),
+    tags: async () => await operations.listTags(APP, page),
+    referrers: async () => await operations.listReferrers({ repo: APP, subject, artifactTypes: [], ...page }),
     digests: async () => await operations.listDigests.checkCachedTags(APP),
   };
   for (const [name, read] of Object.entries(reads)) {
     await expect.soft(world.run<unknown>(read()), name).rejects.toThrow("this edge follows only web/** of its hub");
   }
   // Its administrator can still find what to delete.
-  expect((await world.run(operations.listTags.run(APP, page, true))).entries).toEqual(["v1"]);
+  expect((await world.run(operations.listTags(APP, page, true))).entries).toEqual(["v1"]);
 });
 
 test("an image that was pushed before the node became an edge is reported if it hides a tag of the hub", async () => {

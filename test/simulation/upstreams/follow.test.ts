@@ -113,7 +113,7 @@ test("a followed image is served without waiting for an upstream that is silent"
     after: undefined,
     limit: undefined,
   };
-  expect(await it.first.run(async ({ listReferrers }) => await listReferrers.run(request))).toMatchObject({
+  expect(await it.first.run(async ({ listReferrers }) => await listReferrers(request))).toMatchObject({
     entries: [],
   });
 });

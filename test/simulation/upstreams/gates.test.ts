@@ -15,11 +15,11 @@ const RULE = { match: "hub/**", blockSeverity: "high" } as const;
 
 async function scanAt(member: Member, digest: string): Promise<unknown> {
   const name = { repo: REPO, digest: parseDigest(digest) };
-  return await member.run(async ({ describeScan }) => await describeScan.run(name, false, SIGNAL));
+  return await member.run(async ({ describeScan }) => await describeScan(name, false, SIGNAL));
 }
 
 async function planAt(member: Member, draft: PolicyDocument): Promise<unknown> {
-  return await member.run(async ({ planGate }) => (await planGate.run(parsePolicy(draft), SIGNAL))?.images);
+  return await member.run(async ({ planGate }) => (await planGate(parsePolicy(draft), SIGNAL))?.images);
 }
 
 test("gates: a plan judges every cached platform of an index", async () => {

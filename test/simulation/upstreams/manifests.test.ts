@@ -58,7 +58,7 @@ test("HEAD or GET: an unchanged tag costs one HEAD and no write, and a known dig
 
   expect([await pull(eu), await pull(eu), await pull(eu, "latest")]).toEqual([digest, digest, digest]);
   expect(asked()).toEqual(["resolve v1", "resolve latest"]);
-  expect(await eu.run(async ({ listHistory }) => await listHistory.run(REPO, V1))).toHaveLength(1);
+  expect(await eu.run(async ({ listHistory }) => await listHistory(REPO, V1))).toHaveLength(1);
 });
 
 test("stale tags: a moved tag shows after tagTtl, which a restart does not shorten", async () => {
@@ -124,7 +124,7 @@ test("a check that is under way does not undo a delete", async () => {
   await eu.deleteManifest(REPO, parseDigest(digest));
   await world.runFor(10_000);
 
-  expect((await eu.run(async ({ listTags }) => await listTags.run(REPO, { limit: 9 }, true))).entries).toEqual([]);
+  expect((await eu.run(async ({ listTags }) => await listTags(REPO, { limit: 9 }, true))).entries).toEqual([]);
 });
 
 test("platforms: a nested index of 800 keeps its digest, and a child comes on demand, also after a delete", async () => {
@@ -190,7 +190,7 @@ test("two regions that refresh one tag to different digests in a cut cause no co
 
   for (const member of [eu, us]) {
     const { listHistory, listConflicts, events } = member.node.operations;
-    const moves = await world.run(listHistory.run(REPO, V1));
+    const moves = await world.run(listHistory(REPO, V1));
     const messages = await world.run(Array.fromAsync(events.stream.read(EVENTS, SIGNAL)));
     expect(moves.map(({ outcome }) => outcome)).toEqual(["current", "replaced", "replaced"]);
     expect((await world.run(listConflicts.run({ limit: 9 }))).entries).toEqual([]);
@@ -293,7 +293,7 @@ test("status shows that a full quota keeps a tag from moving", async () => {
   await world.runFor(TTL_MS);
 
   expect(await pull(eu)).toContain(`${old} ${STALE}: quota exceeded`);
-  const { upstreams } = await us.run(async ({ describeUpstreams }) => await describeUpstreams.run(() => true, SIGNAL));
+  const { upstreams } = await us.run(async ({ describeUpstreams }) => await describeUpstreams(() => true, SIGNAL));
   const message: unknown = expect.stringMatching(/^the tag v1 cannot follow the upstream: quota exceeded/);
   expect(upstreams).toMatchObject([{ errors: 0, lastError: { kind: "quota", repository: REPO, message } }]);
 });

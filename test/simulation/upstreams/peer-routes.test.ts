@@ -65,7 +65,7 @@ test("a region without a route lists the upstream's tags", async () => {
   const { cluster, hub } = await startCache(THREE);
   onlyFrom(hub, "us-1");
 
-  const listed = await cluster.at("ap-1").run(async ({ listTags }) => await listTags.run(APP, { limit: 9 }));
+  const listed = await cluster.at("ap-1").run(async ({ listTags }) => await listTags(APP, { limit: 9 }));
 
   expect(listed.entries).toEqual(["v1"]);
 });

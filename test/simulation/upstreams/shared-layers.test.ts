@@ -92,7 +92,7 @@ test("nor by a push or an undelete, after the upstream has left the policy", asy
   });
   await eu.deleteManifest(REPO, digestOf(PUBLISHED.bytes));
   const request = { repo: REPO, reference: parseReference(PUBLISHED.digest), actor: "test" };
-  await expect(eu.run(async ({ undelete }) => await undelete.run(request, SIGNAL))).rejects.toThrow(
+  await expect(eu.run(async ({ undelete }) => await undelete(request, SIGNAL))).rejects.toThrow(
     `no node has ${LAYER.digest} for this repository`,
   );
   await expect(eu.pull(REPO, SHARED)).rejects.toMatchObject({ code: "BLOB_UNKNOWN" });

@@ -6,7 +6,7 @@ async function withOneOfThreeCached() {
   const { eu, publish } = regions;
   for (const tag of ["v1", "v2", "v3"]) publish("1", tag);
   await pull(eu);
-  const list = async () => await eu.run(async ({ listTags }) => await listTags.run(REPO, { limit: 9 }));
+  const list = async () => await eu.run(async ({ listTags }) => await listTags(REPO, { limit: 9 }));
   return { ...regions, list };
 }
 

@@ -47,7 +47,7 @@ async function withRelease(names = ["eu-1"]) {
 
 async function remove(member: Member, name: string): Promise<void> {
   const request = { repo: APP, reference: parseReference(name), actor: "test" };
-  await member.run(async ({ deleteManifest }) => await deleteManifest.run(request));
+  await member.run(async ({ deleteManifest }) => await deleteManifest(request));
 }
 
 test("a HEAD during a download is answered, but sets no tag, and the edge is behind until the layers are there", async () => {

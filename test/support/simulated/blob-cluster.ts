@@ -240,7 +240,7 @@ export class Member {
 
   async upload(repo: string, blob: Buffer): Promise<void> {
     const request = { repo: parseRepositoryName(repo), digest: digestOf(blob), body: once(blob), actor };
-    await this.run(async ({ pushBlob }) => await pushBlob.run(request, SIGNAL));
+    await this.run(async ({ pushBlob }) => await pushBlob(request, SIGNAL));
   }
 
   async putManifest(repo: string, bytes: Buffer): Promise<Digest> {
@@ -265,7 +265,7 @@ export class Member {
 
   async deleteManifest(repo: string, digest: Digest): Promise<void> {
     const request = { repo: parseRepositoryName(repo), reference: parseReference(digest), actor };
-    await this.run(async ({ deleteManifest }) => await deleteManifest.run(request));
+    await this.run(async ({ deleteManifest }) => await deleteManifest(request));
   }
 
   async head(repo: string, blob: Buffer): Promise<unknown> {
@@ -276,7 +276,7 @@ export class Member {
 
   async mount(repo: string, from: string, blob: Buffer): Promise<boolean> {
     const request = { repo: parseRepositoryName(repo), from: parseRepositoryName(from), digest: digestOf(blob), actor };
-    return (await this.run(async ({ mountBlob }) => await mountBlob.run(request, SIGNAL))) !== undefined;
+    return (await this.run(async ({ mountBlob }) => await mountBlob(request, SIGNAL))) !== undefined;
   }
 
   /** Pulls the blob or a part, and returns the ms that it took. Rejects when the bytes differ. */

@@ -101,7 +101,7 @@ export async function listen({
     push: async (repo, bytes) => {
       const digest = digestOf(bytes);
       const request = { repo: parseRepositoryName(repo), digest, body: once(bytes), actor: "test" };
-      await node.operations.pushBlob.run(request, new AbortController().signal);
+      await node.operations.pushBlob(request, new AbortController().signal);
       return `/v2/${repo}/blobs/${digest}`;
     },
     [Symbol.asyncDispose]: async () => {

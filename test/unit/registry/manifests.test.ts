@@ -210,7 +210,7 @@ describe("a push that races with a write in another region", () => {
       await settle();
       cut();
       const reference = parseReference("v1");
-      const deleting = eu.node.operations.deleteManifest.run({ repo: REPO, reference, actor: "test" });
+      const deleting = eu.node.operations.deleteManifest({ repo: REPO, reference, actor: "test" });
       await settle();
       await deleting;
       expect(await us.push("v1", imageOf([]))).toBe(digest);
@@ -227,7 +227,7 @@ describe("a push that races with a write in another region", () => {
       await settle();
       cut();
       const reference = parseReference(child);
-      const deleting = eu.node.operations.deleteManifest.run({ repo: REPO, reference, actor: "test" });
+      const deleting = eu.node.operations.deleteManifest({ repo: REPO, reference, actor: "test" });
       await settle();
       await deleting;
       await us.push(child, imageOf([]));
@@ -245,7 +245,7 @@ describe("a push that races with a write in another region", () => {
       for (let times = 0; times < 3; times += 1) await settle();
       cut();
       const reference = parseReference(child);
-      const deleting = eu.node.operations.deleteManifest.run({ repo: REPO, reference, actor: "test" });
+      const deleting = eu.node.operations.deleteManifest({ repo: REPO, reference, actor: "test" });
       await settle();
       await deleting;
       await us.push("multi", indexOf([child]));
@@ -263,7 +263,7 @@ describe("a push that races with a write in another region", () => {
       cut();
       await us.push("prod", imageOf([]));
       const reference = parseReference(digest);
-      const deleting = eu.node.operations.deleteManifest.run({ repo: REPO, reference, actor: "test" });
+      const deleting = eu.node.operations.deleteManifest({ repo: REPO, reference, actor: "test" });
       await settle();
       await deleting;
       heal();
@@ -299,7 +299,7 @@ describe("a push that races with a write in another region", () => {
       await settle();
       cut();
       const reference = parseReference(digest);
-      const deleting = eu.node.operations.deleteManifest.run({ repo: REPO, reference, actor: "test" });
+      const deleting = eu.node.operations.deleteManifest({ repo: REPO, reference, actor: "test" });
       await settle();
       await deleting;
       expect(await us.push("prod", imageOf([]))).toBe(digest);
@@ -315,7 +315,7 @@ describe("a delete", () => {
   test("removes what was just pushed in another region, and takes effect there", async () => {
     await inTwoRegions(async ({ eu, us, settle }) => {
       const digest = await eu.pushImage("v1", []);
-      const deleting = us.node.operations.deleteManifest.run({
+      const deleting = us.node.operations.deleteManifest({
         repo: REPO,
         reference: parseReference(digest),
         actor: "test",
@@ -338,7 +338,7 @@ describe("a delete", () => {
       await settle();
       const reference = parseReference("v1");
 
-      const deleting = us.node.operations.deleteManifest.run({ repo: REPO, reference, actor: "test" });
+      const deleting = us.node.operations.deleteManifest({ repo: REPO, reference, actor: "test" });
       await settle();
 
       expect(await deleting).toEqual(expect.any(String));
@@ -355,20 +355,20 @@ describe("a read that requires what its client has already seen", () => {
     await inTwoRegions(async ({ eu, us, cut, settle }) => {
       const { operations } = us.node;
       const first = await tokenOf(eu, "v1");
-      const waiting = operations.awaitVersion
-        .run({ token: first, tag: undefined }, NEVER)
+      const waiting = operations
+        .awaitVersion({ token: first, tag: undefined }, NEVER)
         .then(() => operations.pullManifest.run(REPO, V1));
       await settle();
       expect((await waiting).token).toBe(first);
 
       cut();
       const second = await tokenOf(eu, "v2");
-      const refused = expect(operations.awaitVersion.run({ token: second, tag: undefined }, NEVER)).rejects.toThrow(
+      const refused = expect(operations.awaitVersion({ token: second, tag: undefined }, NEVER)).rejects.toThrow(
         expect.objectContaining({ code: "UNAVAILABLE", retryAfterSeconds: 1 }),
       );
       await settle();
       await refused;
-      await expect(operations.awaitVersion.run({ token: "nonsense", tag: undefined }, NEVER)).rejects.toThrow(
+      await expect(operations.awaitVersion({ token: "nonsense", tag: undefined }, NEVER)).rejects.toThrow(
         expect.objectContaining({ code: "UNSUPPORTED", status: 400 }),
       );
     });
@@ -386,14 +386,14 @@ describe("a read that requires what its client has already seen", () => {
       expect(await us.pullTag("v1")).not.toBe(digestOf(large));
 
       const request = { token, tag: { repo: REPO, tag: parseTag("v1") } };
-      const refused = expect(us.node.operations.awaitVersion.run(request, NEVER)).rejects.toThrow(
+      const refused = expect(us.node.operations.awaitVersion(request, NEVER)).rejects.toThrow(
         expect.objectContaining({ code: "UNAVAILABLE" }),
       );
       await settle();
       await refused;
       heal();
       await settle();
-      await us.node.operations.awaitVersion.run(request, NEVER);
+      await us.node.operations.awaitVersion(request, NEVER);
       expect(await us.pullTag("v1")).toBe(digestOf(large));
     });
   });
@@ -415,15 +415,15 @@ describe("a read that requires what its client has already seen, while a manifes
         ofAnotherList: { token, tag: undefined, listOf: parseRepositoryName("other/app") },
       };
 
-      const held = Promise.allSettled(Object.values(reads).map(async (read) => await awaitVersion.run(read, NEVER)));
+      const held = Promise.allSettled(Object.values(reads).map(async (read) => await awaitVersion(read, NEVER)));
       await settle();
 
       expect((await held).map(({ status }) => status)).toEqual(["rejected", "rejected", "fulfilled", "fulfilled"]);
       heal();
       await settle();
-      await awaitVersion.run(reads.ofTheTag, NEVER);
-      await awaitVersion.run(reads.ofTheList, NEVER);
-      expect((await listTags.run(REPO, { limit: 9 })).entries).toEqual(["v1", "v2"]);
+      await awaitVersion(reads.ofTheTag, NEVER);
+      await awaitVersion(reads.ofTheList, NEVER);
+      expect((await listTags(REPO, { limit: 9 })).entries).toEqual(["v1", "v2"]);
     });
   });
 
@@ -436,7 +436,7 @@ describe("a read that requires what its client has already seen, while a manifes
       const { awaitVersion } = us.node.operations;
 
       const held = Promise.allSettled(
-        tokens.map(async (token) => await awaitVersion.run({ token, tag: undefined, listOf: REPO }, NEVER)),
+        tokens.map(async (token) => await awaitVersion({ token, tag: undefined, listOf: REPO }, NEVER)),
       );
       await settle();
 

@@ -152,7 +152,7 @@ function regionOf(world: World, node: Node): Omit<Region, "storageFaults"> {
     const bytes = Buffer.from(text);
     const digest = digestOf(bytes);
     const request = { repo: parseRepositoryName(repo), digest, body: once(bytes), actor };
-    return (await world.run(operations.pushBlob.run(request, NEVER))).digest;
+    return (await world.run(operations.pushBlob(request, NEVER))).digest;
   };
   const push = async (tag: string, bytes: Buffer, { tags = [], ...precondition }: PushOptions = {}) => {
     const request = {
@@ -180,13 +180,13 @@ function regionOf(world: World, node: Node): Omit<Region, "storageFaults"> {
       await told(world.run(operations.headBlob.run(parseRepositoryName(repo), digest, NEVER))),
     pullBlob: async (digest, repo = REPO) => await told(world.run(readBlob(node, parseRepositoryName(repo), digest))),
     deleteBlob: async (digest) => {
-      await world.run(operations.deleteBlob.run({ repo: REPO, digest, actor }, NEVER));
+      await world.run(operations.deleteBlob({ repo: REPO, digest, actor }, NEVER));
     },
     replicationOf: async (tag) => await world.run(operations.clusterView.replication(REPO, parseReference(tag), NEVER)),
     mount: async (digest, from, to) => {
       const source = from === undefined ? undefined : parseRepositoryName(from);
       const request = { repo: parseRepositoryName(to), digest, from: source, actor };
-      return (await world.run(operations.mountBlob.run(request, NEVER))) !== undefined;
+      return (await world.run(operations.mountBlob(request, NEVER))) !== undefined;
     },
     pullTag: async (tag) =>
       await told(world.run(operations.pullManifest.run(REPO, parseReference(tag))).then(({ digest }) => digest)),

@@ -6,16 +6,17 @@ import { SimTelemetry } from "../../../cluster-sim/ports/sim-telemetry.ts";
 import { SimTimers } from "../../../cluster-sim/ports/sim-timers.ts";
 import { World } from "../../../cluster-sim/world.ts";
 import type { ReachablePeer } from "../../../nodes/cluster/membership/peer-directory.ts";
-import { DeleteBlob } from "../../../nodes/registry/blobs/delete-blob.ts";
+import { deleteBlob } from "../../../nodes/registry/blobs/delete-blob.ts";
 import { HeadBlob } from "../../../nodes/registry/blobs/head-blob.ts";
 import { HeldBlobs } from "../../../nodes/registry/blobs/held-blobs.ts";
-import { MountBlob } from "../../../nodes/registry/blobs/mount-blob.ts";
+import { mountBlob } from "../../../nodes/registry/blobs/mount-blob.ts";
 import { PullBlob } from "../../../nodes/registry/blobs/pull-blob.ts";
 import { AskPeers } from "../../../nodes/registry/consistency/ask-peers.ts";
 import { PushManifest } from "../../../nodes/registry/manifests/push-manifest.ts";
 import { Pins } from "../../../nodes/storage/blobs/pins.ts";
 import { AgeClock } from "../../../nodes/storage/expiry/age-clock.ts";
 import { Metadata } from "../../../nodes/storage/metadata/metadata.ts";
+import { bind } from "../../../shared/bind.ts";
 import { parseClusterId, parseNodeId, parseRegion } from "../../../shared/cluster/identity.ts";
 import { type Digest, digestOf } from "../../../shared/oci/digest.ts";
 import { OCI_IMAGE_INDEX, OCI_IMAGE_MANIFEST } from "../../../shared/oci/media-types.ts";
@@ -60,7 +61,7 @@ async function afterDelete() {
   const say = async () =>
     await Promise.resolve(new Map([[digest, { size: 5, region, isLinked: true, isPinned: () => true }]]));
   const askPeers = { near: say, everybody: say, nearAboutNew: async () => (await say()).get(digest) };
-  await new DeleteBlob({ signatures, policy, metadata, askPeers }).run({ repo: REPO, digest, actor }, NEVER);
+  await deleteBlob({ signatures, policy, metadata, askPeers }, { repo: REPO, digest, actor }, NEVER);
   return { metadata, reader: metadata.reader, askPeers, telemetry };
 }
 
@@ -116,10 +117,10 @@ test("a deleted blob stays deleted, whatever is claimed by a region that has not
   ).rejects.toThrow(unknown);
   await expect(pull.run(REPO, digest, NEVER)).rejects.toThrow(unknown);
   await expect(
-    new DeleteBlob({ signatures, policy, metadata, askPeers }).run({ repo: REPO, digest, actor }, NEVER),
+    deleteBlob({ signatures, policy, metadata, askPeers }, { repo: REPO, digest, actor }, NEVER),
   ).rejects.toThrow(unknown);
   const other = parseRepositoryName("other/app");
-  const mount = new MountBlob({
+  const mount = bind(mountBlob, {
     policy,
     pushes,
     offerUploads: { onMounted: () => undefined },
@@ -130,7 +131,7 @@ test("a deleted blob stays deleted, whatever is claimed by a region that has not
     blobs: { pins, lost: new Set() },
     askPeers,
   });
-  expect(await mount.run({ repo: other, digest, from: REPO, actor }, NEVER)).toBeUndefined();
+  expect(await mount({ repo: other, digest, from: REPO, actor }, NEVER)).toBeUndefined();
 });
 
 test("a manifest cannot name a deleted blob before it is pushed again", async () => {
@@ -207,16 +208,16 @@ test("a delete of a blob is refused while a push from a clock that is ahead woul
   const us = await openMetadata(new SimKv(), "us", { clock: stillClock(clock.wallMs() + 2_000) });
   await pushAt(us, imageNamed("hello"), [], REPO);
   await sync(us, eu);
-  const deleteBlob = new DeleteBlob({
+  const deleteAtEu = bind(deleteBlob, {
     signatures,
     policy,
     metadata: eu,
     askPeers: { everybody: async () => await Promise.resolve(new Map()) },
   });
 
-  await expect(deleteBlob.run({ repo: REPO, digest, actor }, NEVER)).rejects.toMatchObject({ code: "UNAVAILABLE" });
+  await expect(deleteAtEu({ repo: REPO, digest, actor }, NEVER)).rejects.toMatchObject({ code: "UNAVAILABLE" });
   clock.move(3_000);
-  await deleteBlob.run({ repo: REPO, digest, actor }, NEVER);
+  await deleteAtEu({ repo: REPO, digest, actor }, NEVER);
 
   expect(await eu.reader.linksBlob(REPO, digest)).toBe(false);
 });

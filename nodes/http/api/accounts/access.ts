@@ -109,7 +109,7 @@ function changeRoute(action: RightsChange["action"], summary: string): Route {
     access: "account",
     summary,
     handle: async ({ json, actor, headers }, deps) => {
-      const changed = await deps.operations.changeRights.run({ ...json, action, actor });
+      const changed = await deps.operations.changeRights({ ...json, action, actor });
       const rights = rightsOf(deps);
       const warning = action === "grant" ? warningFor(json.who, deps) : undefined;
       const grants = grantsJson(visibleTo(actor, rights.of(json.who), rights)).map((grant) => fitWho(grant, headers));

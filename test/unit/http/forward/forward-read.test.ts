@@ -36,7 +36,7 @@ function tellingNothing(ahead: ListeningNode, registry: string): PeerLink {
 
 async function behind(ahead: ListeningNode, registry = `http://127.0.0.1:${ahead.port}`): Promise<ListeningNode> {
   const node = await listen({ name: "us-1", peer: tellingNothing(ahead, registry), heldBytesMax: HELD_BYTES_MAX });
-  await eventually(async () => node.node.operations.nodesAhead.run(undefined).length === 1);
+  await eventually(async () => node.node.operations.findNodesAhead(undefined).length === 1);
   return node;
 }
 

@@ -35,7 +35,7 @@ test("a manifest that is known but whose bytes cannot be reached is 503 to a GET
     headers: { "content-type": OCI_IMAGE_INDEX },
     body,
   });
-  await eventually(async () => us.node.operations.nodesAhead.run(undefined).length === 1);
+  await eventually(async () => us.node.operations.findNodesAhead(undefined).length === 1);
 
   const url = `http://127.0.0.1:${us.port}${path}`;
   const got = await fetch(url);
