@@ -1,4 +1,5 @@
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
+import { singleFlight } from "../../../shared/collections/single-flight.ts";
 import { isSeen, parseCausalToken } from "../../../shared/crdt/causal-token.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
@@ -121,8 +122,6 @@ export class HoldImage {
     const key = `${priority} ${digest} ${repo ?? ""}`;
     // The transfer ends by itself when it stalls, or when the node stops.
     const { signal } = new AbortController();
-    await this.#fetches.getOrInsertComputed(key, () =>
-      this.#deps.fetchBlob.prefetch(digest, signal, priority, { repo }).finally(() => this.#fetches.delete(key)),
-    );
+    await singleFlight(this.#fetches, key, () => this.#deps.fetchBlob.prefetch(digest, signal, priority, { repo }));
   }
 }

@@ -1,3 +1,4 @@
+import { singleFlight } from "../../../shared/collections/single-flight.ts";
 import { decodeChange } from "../../../shared/crdt/change.ts";
 import { winnerOf } from "../../../shared/crdt/register.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
@@ -42,9 +43,7 @@ export class ProbeMiss {
     const name = reference.kind === "tag" ? reference.tag : reference.digest;
     const key = `${reference.kind} ${repo} ${name}`;
     if ((await this.#underWay.get(key)) === true) return true;
-    const asked = this.#underWay.get(key) ?? this.#ask(repo, reference).finally(() => this.#underWay.delete(key));
-    this.#underWay.set(key, asked);
-    return await asked;
+    return await singleFlight(this.#underWay, key, () => this.#ask(repo, reference));
   }
 
   async #ask(repo: RepositoryName, reference: Reference): Promise<boolean> {

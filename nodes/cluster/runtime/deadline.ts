@@ -41,3 +41,18 @@ export async function unlessAborted<T>(work: Promise<T>, signal: AbortSignal): P
 export async function pause(timers: Timers, delayMs: number, signal: AbortSignal): Promise<void> {
   await new Notifier().nextWithin(timers, delayMs, signal);
 }
+
+/** Returns the result of `work`, or `undefined` after `limitMs`. The timeout does not cancel `work`. */
+export async function waitAtMost<T>(
+  timers: Pick<Timers, "after">,
+  limitMs: number,
+  work: Promise<T>,
+): Promise<T | undefined> {
+  const timeout = Promise.withResolvers<undefined>();
+  const timer = timers.after(limitMs, () => timeout.resolve(undefined));
+  try {
+    return await Promise.race([work, timeout.promise]);
+  } finally {
+    timer.cancel();
+  }
+}

@@ -6,6 +6,7 @@ import { LRUCache } from "lru-cache";
 import { isJwt } from "../../../shared/auth/jwt.ts";
 import { hashSecret } from "../../../shared/auth/secret-hash.ts";
 import { clientOf } from "../../../shared/collections/client-connections.ts";
+import { singleFlight } from "../../../shared/collections/single-flight.ts";
 import type { Credential } from "../../cluster/accounts/account-directory.ts";
 import type { HttpGet } from "../../ports/http-get.ts";
 import type { Ports } from "../../ports/ports.ts";
@@ -109,10 +110,7 @@ export class Authenticator {
   async #verifyOnce(key: string, verify: () => Promise<Login | Refused>): Promise<Principal | Refused> {
     const cached = this.#verified.get(key);
     if (cached?.isValid() === true) return cached;
-    const login = await this.#verifying.getOrInsertComputed(
-      key,
-      async () => await verify().finally(() => this.#verifying.delete(key)),
-    );
+    const login = await singleFlight(this.#verifying, key, verify);
     if (login !== undefined && "reason" in login) return login;
     if (login?.write !== undefined && this.#deps.clock.wallMs() < login.write.atMs + LOGIN_ARRIVAL_MS_MAX) {
       await this.#deps.accounts.personLogins.awaitArrival({ ...login, write: login.write });

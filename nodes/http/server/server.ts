@@ -24,6 +24,7 @@ import {
   REQUEST_TARGET_LENGTH_MAX,
   STOP_GRACE_MS_MAX,
 } from "../../../shared/limits.ts";
+import { waitAtMost } from "../../cluster/runtime/deadline.ts";
 import { RunningReads } from "../../cluster/transfer/outbound/running-reads.ts";
 import type { Health } from "../../node.ts";
 import type { HttpGet } from "../../ports/http-get.ts";
@@ -272,22 +273,15 @@ async function close({ app, requestPipeline, disconnectAll }: Opened, timers: Ti
     // `closing` alone would miss forwarded requests, and wait for clients that only keep a connection open.
     do {
       await responder.ended();
-      await isDoneWithin(timers, UNUSED_MS, closing);
+      await waitAtMost(timers, UNUSED_MS, closing);
     } while (responder.isBusy);
   };
-  await isDoneWithin(timers, graceMs, answered());
+  await waitAtMost(timers, graceMs, answered());
   responder.abortAll();
   disconnectAll();
   await closing;
   // Writes go on when their clients are gone. They must finish first, because the store is closed next.
-  await isDoneWithin(timers, STOP_GRACE_MS_MAX, responder.ended());
-}
-
-async function isDoneWithin(timers: Timers, limitMs: number, work: Promise<void>): Promise<boolean> {
-  const done = new AbortController();
-  const finished = work.finally(() => done.abort());
-  await Promise.race([finished, timers.sleep(limitMs, done.signal).catch(() => undefined)]);
-  return done.signal.aborted;
+  await waitAtMost(timers, STOP_GRACE_MS_MAX, responder.ended());
 }
 
 function stoppingHealth(health: Health): Health {

@@ -7,6 +7,7 @@
  */
 import { InvariantError } from "../../../shared/invariant.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
+import { waitAtMost } from "../../cluster/runtime/deadline.ts";
 import type { FetchedBlob } from "../../cluster/transfer/fetched-blob.ts";
 import type { Timers } from "../../ports/timers.ts";
 
@@ -61,15 +62,10 @@ function withFallback(blob: FetchedBlob, copies: Copies): FetchedBlob {
 
 /** Opens a peer's copy, unless `own` succeeds before that or fails for a reason that another copy would not mend. */
 async function peersUnless(own: Promise<unknown>, copies: Copies): Promise<FetchedBlob | undefined> {
-  const isNeeded = Promise.withResolvers<boolean>();
-  const timer = copies.timers.after(OWN_COPY_WAIT_MS, () => isNeeded.resolve(true));
-  own.then(
-    () => isNeeded.resolve(false),
-    (cause: unknown) => isNeeded.resolve(isFaultOfCopy(cause)),
-  );
-  const isAsked = (await isNeeded.promise) && !copies.signal.aborted;
-  timer.cancel();
-  if (!isAsked) return undefined;
+  const hasFailed = own.then(() => false, isFaultOfCopy);
+  const isNeeded = (await waitAtMost(copies.timers, OWN_COPY_WAIT_MS, hasFailed)) ?? true;
+  if (!isNeeded || copies.signal.aborted) return undefined;
+
   const needless = new AbortController();
   inBackground(own.then(() => needless.abort()));
   return await copies.peers(AbortSignal.any([copies.signal, needless.signal])).catch((cause: unknown) => {

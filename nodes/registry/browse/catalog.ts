@@ -2,6 +2,7 @@
 import type { CatalogEntryJson, CatalogJson, CatalogOrder } from "../../../shared/api/catalog.ts";
 import type { Caller } from "../../../shared/auth/caller.ts";
 import type { PullsByRepository, RepositoryPulls } from "../../cluster/pulls/repository-pulls.ts";
+import { waitAtMost } from "../../cluster/runtime/deadline.ts";
 import type { Timers } from "../../ports/timers.ts";
 import type { CountedRepository, Lists, Page } from "../../storage/reader/lists.ts";
 import type { CountedTotals } from "./counted-totals.ts";
@@ -63,9 +64,9 @@ export class Catalog {
     request: CatalogRequest,
     caller: Pick<Caller, "mayList">,
   ): Promise<CatalogPage> {
-    const { totals, pulls: asked } = this.#deps;
+    const { totals, timers, pulls: asked } = this.#deps;
     const { text, prefix, isGrouped, order } = request;
-    await this.#waitBriefly(Promise.all([totals.refresh(all), asked.refresh()]));
+    await waitAtMost(timers, WAIT_MS_MAX, Promise.all([totals.refresh(all), asked.refresh()]));
 
     const pulls = asked.latest;
     const matches = matcherOf(text);
@@ -96,16 +97,6 @@ export class Catalog {
       next,
       pulls,
     };
-  }
-
-  async #waitBriefly(work: Promise<unknown>): Promise<void> {
-    const late = Promise.withResolvers<undefined>();
-    const timer = this.#deps.timers.after(WAIT_MS_MAX, () => late.resolve(undefined));
-    try {
-      await Promise.race([work, late.promise]);
-    } finally {
-      timer.cancel();
-    }
   }
 
   async #entryOf(row: Row, order: CatalogOrder): Promise<CatalogEntryJson> {

@@ -6,6 +6,7 @@ import { LRUCache } from "lru-cache";
 import { backoffMs } from "../../../shared/backoff.ts";
 import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
+import { singleFlight } from "../../../shared/collections/single-flight.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { Tag } from "../../../shared/oci/reference.ts";
 import type { Policy } from "../../../shared/policy/policy.ts";
@@ -121,9 +122,7 @@ export class ImageCopier {
     };
     // A copy that is cancelled must not fail the others, so they only wait for it, and then find the manifest stored.
     while (this.#fetching.has(key)) await this.#fetching.get(key)?.catch(() => undefined);
-    const fetching = download().finally(() => this.#fetching.delete(key));
-    this.#fetching.set(key, fetching);
-    return await fetching;
+    return await singleFlight(this.#fetching, key, download);
   }
 
   #expectMayFetch({ from, isForced }: Copy, key: string): void {

@@ -14,6 +14,7 @@ import type { SecurityRule } from "../../../shared/policy/sections/security.ts";
 import type { UpstreamRepository } from "../../../shared/policy/sections/upstreams.ts";
 import { mayBeSignature } from "../../../shared/security/cosign.ts";
 import type { Membership } from "../../cluster/membership/membership.ts";
+import { waitAtMost } from "../../cluster/runtime/deadline.ts";
 import { ImageReader } from "../../cluster/scanning/image-reader.ts";
 import { scannersFor } from "../../cluster/scanning/scan-owner.ts";
 import type { Ports } from "../../ports/ports.ts";
@@ -57,9 +58,7 @@ export class GateEvidence {
     if (isBlocked || isMiss) return await fetching;
 
     // Only a warning is at stake, and the fetch goes on for the next pull.
-    const overdue = Promise.withResolvers<undefined>();
-    const timer = this.#deps.timers.after(WARNING_WAIT_MS_MAX, () => overdue.resolve(undefined));
-    return await Promise.race([fetching, overdue.promise]).finally(() => timer.cancel());
+    return await waitAtMost(this.#deps.timers, WARNING_WAIT_MS_MAX, fetching);
   }
 
   async #awaitFirstScan(repo: RepositoryName, digest: Digest): Promise<void> {

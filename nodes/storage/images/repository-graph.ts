@@ -7,6 +7,7 @@
  */
 
 import { LRUCache } from "lru-cache";
+import { singleFlight } from "../../../shared/collections/single-flight.ts";
 import { decodeRegister } from "../../../shared/crdt/change.ts";
 import { wallMsOf } from "../../../shared/crdt/hlc.ts";
 import {
@@ -256,8 +257,7 @@ export class RepositoryGraph {
 
   /** Returns `undefined` for a manifest that is deleted, or has not arrived completely. */
   async linked(digest: Digest): Promise<Linked | undefined> {
-    const read = async () => await this.#readLinked(digest).finally(() => this.#reading.delete(digest));
-    const linked = this.#known(digest) ?? (await this.#reading.getOrInsertComputed(digest, read));
+    const linked = this.#known(digest) ?? (await singleFlight(this.#reading, digest, () => this.#readLinked(digest)));
     if (linked === undefined) return undefined;
     (linked.size > MANIFEST_INLINE_BYTES_MAX ? this.#recentLarge : this.#recent).set(digest, linked);
     return linked;

@@ -4,6 +4,7 @@
  * that section, or a `never`, which can put a signature out of reach.
  */
 
+import { singleFlight } from "../../../../shared/collections/single-flight.ts";
 import type { Digest } from "../../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../../shared/oci/reference.ts";
 import { securityRulesFor } from "../../../../shared/policy/evaluate.ts";
@@ -74,10 +75,7 @@ export class Gate {
     // A check that began earlier may have missed a write. If it has not, its decision is cached when it ends.
     const earlier = this.#running.has(key) ? await this.#running.get(key) : undefined;
     if (earlier?.reason === "unverified") return earlier;
-    return await this.#running.getOrInsertComputed(
-      key,
-      async () => await this.#decide(key, rules, { part, repo, digest }).finally(() => this.#running.delete(key)),
-    );
+    return await singleFlight(this.#running, key, () => this.#decide(key, rules, { part, repo, digest }));
   }
 
   /** Like `check` for a warning, without waiting. Returns `undefined` if that has to be asked. */

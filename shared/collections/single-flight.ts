@@ -1,0 +1,8 @@
+/** Runs `work`, or joins the call with the same key that is in `running`. Neither results nor failures are cached. */
+export function singleFlight<Key, Result>(
+  running: Map<Key, Promise<Result>>,
+  key: Key,
+  work: () => Promise<Result>,
+): Promise<Result> {
+  return running.getOrInsertComputed(key, () => work().finally(() => running.delete(key)));
+}
