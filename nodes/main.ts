@@ -32,7 +32,7 @@ async function taken(stream: NodeJS.WriteStream): Promise<void> {
   await promise;
 }
 
-/** Aborts at the first signal, so that the command can stop in good order. The second one ends the process at once. */
+/** Aborts at the first signal, so that the command can stop gracefully. The second one ends the process at once. */
 function stopSignal(): AbortSignal {
   const stop = new AbortController();
   const onSignal = (): void => {
@@ -54,9 +54,9 @@ const session: Session = {
 };
 
 const exitCode = await runCli(process.argv.slice(2), session);
-// Wait until the reader of a pipe has taken the result: to exit earlier would cut it off.
+// Exiting before stdout is flushed would truncate the output in a pipe.
 await taken(process.stdout);
-// The same for messages, but not for long: a reader that has stopped must not keep the process alive.
+// Flush stderr too, with a timeout: a stalled reader must not keep the process alive.
 await Promise.race([taken(process.stderr), pause(REMARKS_MS_MAX)]);
 // Exit without closing what the command left open: Node's own clean-up has been seen to hang on it.
 process.exit(exitCode);

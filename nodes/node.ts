@@ -22,20 +22,20 @@ export { JournaledKv } from "./storage/kv/journaled-kv.ts";
 export type { Advertised, Health, RunConfig, Tunables };
 
 export type Node = {
-  /** What the node tells others about itself. Its origin may change once, early: see `cluster/replication/rollback-check.ts`. */
+  /** The identity announced to peers. Its origin may change once: see `cluster/replication/rollback-check.ts`. */
   readonly self: NodeInfo;
   readonly operations: Operations;
   /** Answers the calls of other nodes. */
   readonly peerService: PeerService;
   readonly health: () => Health;
-  /** The right to write, for work that the process does on the same disk beside the node. */
+  /** Lets other code of this process that uses the same disk fence the node (stop its writes), or check for that. */
   readonly writes: Pick<Metadata, "fence" | "fenceReason">;
-  /** Runs the periodic part of that work. */
+  /** Schedules periodic work for such code. */
   readonly workers: Pick<Workers, "every">;
   readonly isEvicted: Membership["isEvicted"];
-  /** Starts to look for the other nodes, and the rest of the background work. Requests may come before and after. */
+  /** Starts peer discovery and the background workers. Requests are served before that too. */
   readonly start: () => void;
-  /** Tells impaired members that they should keep their clients. */
+  /** Announces the shutdown, so that degraded members stay ready instead of shedding their clients to this node. */
   readonly announceStop: () => void;
   /** Resolves when no push needs this node any more, or after `graceMs`, which is `shutdownGrace` by default. */
   readonly finishPushes: (graceMs?: number) => Promise<void>;
@@ -68,7 +68,7 @@ export function nodeOf(parts: Parts): Node {
   let isStarted = false;
   return {
     get self() {
-      // Listeners keep this for good, so it leaves out what the policy asks of peers for now.
+      // Listeners cache this value, so it omits what the current policy requires of peers.
       return baseInfo();
     },
     operations: createOperations(parts),
@@ -91,7 +91,7 @@ export function nodeOf(parts: Parts): Node {
     isEvicted: (node) => membership.isEvicted(node),
     start: () => {
       isStarted = true;
-      // Not earlier, because opening the parts records this start.
+      // Fenced only now, because opening the parts writes a record of this start.
       if (isRescue) return metadata.fence(new Error("it was started with --rescue"), "info");
       for (const part of [directory, membership, ...background]) part.start();
     },
@@ -108,7 +108,7 @@ export function nodeOf(parts: Parts): Node {
   };
 }
 
-/** Builds the answers to other nodes' calls, and the guards before them. */
+/** Builds the handlers of peer calls, wrapped in the checks for accounts, policy and standalone mode. */
 function guardedPeerService(parts: Parts): PeerService {
   const { core, ownInfo, earlyCopy, transfers, replicate, audit, pushes, departures } = parts;
   const { placement, pulls, overrule, gc, clusterView, upstreamAccess, edgeExchange } = parts;

@@ -9,15 +9,15 @@ import { BUNDLE, FINGERPRINT_FILE, hashOf, isBundleCurrent, lockHash, ROOT, read
 import { licensesOf } from "./licenses.ts";
 
 const FOLDER = fileURLToPath(BUNDLE);
-/** A folder in here is as deep as the bundle, so the relative paths in its source maps hold after the move. */
+/** Temporary builds go here, at the same depth as the bundle, so their source maps stay valid after the move. */
 const DRAFTS = join(ROOT, ".cache");
 const ENTRIES = { main: "nodes/main.ts", ...THREAD_SOURCES };
 /** Files that shape the bundle without being part of it. */
 const SETTINGS = ["package.json", "nodes/bundle/build.ts"];
 const EXTERNAL = [
-  // Finds its native part beside its own files.
+  // LevelDB loads its native addon by a path relative to its own files.
   /^(?:classic-)?level$/,
-  // Comes as bundles.
+  // The AWS SDK is bundled already.
   /^@aws-sdk\//,
   // Parts of fastify that a node never loads.
   /^(?:@fastify\/[\w-]+-compiler|light-my-request)$/,

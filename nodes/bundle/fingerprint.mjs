@@ -1,4 +1,4 @@
-/** Tells whether the bundle matches its sources. By content, because git, npm and Docker all change modification times. */
+/** Checks that the bundle matches its sources, by hash: git, npm and Docker all change modification times. */
 import { createHash } from "node:crypto";
 import { existsSync, readFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
@@ -23,7 +23,7 @@ export function hashOf(texts) {
   return hash.digest("hex");
 }
 
-/** Stands for the bundled libraries. A packed file has no lock file. */
+/** Identifies the versions of the bundled libraries. An npm tarball has no lock file. */
 export function lockHash() {
   return existsSync(ROOT + LOCK_FILE) ? hashOf([readSource(LOCK_FILE)]) : undefined;
 }

@@ -128,7 +128,7 @@ export function createOperations(parts: Parts) {
     uploads,
     /** For requests that this node only forwards. Operations check the policy themselves. */
     residency,
-    /** For the names of upstreams. */
+    /** Lets handlers resolve upstream prefixes. */
     policy,
     locateUpload: new LocateUpload({ ...runtime, ...members, self: metadata.self.node }),
 
@@ -136,11 +136,11 @@ export function createOperations(parts: Parts) {
     inspectImage: new InspectImage({ ...runtime, reader, pullBlob, gate }),
     overrule: parts.overrule,
 
-    /** Runs before a read whose client has seen something elsewhere. */
+    /** Runs before a read that carries a causal token. */
     awaitVersion: bind(awaitVersion, { ...runtime, metadata }),
-    /** Runs before a read whose client limits how old the answer may be. */
+    /** Runs before a read that carries a maximum staleness. */
     awaitFreshness: new AwaitFreshness({ ...runtime, metadata, clusterView }),
-    /** Finds the nodes to forward a read to when either wait was in vain. */
+    /** Finds the nodes to forward a read to when either wait times out. */
     findNodesAhead: bind(findNodesAhead, members),
     spreadChanges: bind(spreadChanges, core),
     locateMember: new LocateMember({ ...members, clusterView }),
@@ -164,13 +164,13 @@ function edgeOperations({ core, accounts, pulls, clusterView, edgeTable, edgeExc
   return {
     acceptEdgeReport: bind(acceptEdgeReport, { ...edges, pulls }),
     manageEdges: new ManageEdges(edges),
-    /** From memory, because the cluster's status must not wait for the members. */
+    /** Reads only memory, because the cluster status must not wait for other members. */
     knownEdges: () => describeEdges(edgeTable.all(), core.clock.wallMs()),
     waitForEdges: bind(waitForEdges, { ...edges, clusterView }),
   };
 }
 
-/** The operations that report on the nodes and look after them. */
+/** The operations for node status and maintenance. */
 function clusterOperations(parts: Parts) {
   const { config, runtime, storage, members, core, accounts, gc, clusterView, startCatchUp, departures } = parts;
   const unapplied = { listUnapplied: bind(listUnapplied, storage) };
@@ -188,9 +188,9 @@ function clusterOperations(parts: Parts) {
     describeFreshness: bind(describeFreshness, { clusterView, startCatchUp, ...unapplied }),
     releaseOrigin: new ReleaseOrigin(storage),
     ...unapplied,
-    /** How far nodes are behind each other, and how far images have been replicated; asks all nodes at each call. */
+    /** Reports replication lag and the placement of images. Queries all nodes on each call. */
     clusterView,
-    /** Whether all nodes hold the same; asks all of them, within the time that the client allows. */
+    /** Compares the metadata of all nodes, within the client's timeout. */
     verifyState: parts.verifyState,
     backups: parts.backups,
     placement: parts.placement,
@@ -236,7 +236,7 @@ function policyOperations(parts: Parts) {
   };
 }
 
-/** For the reads that may ask an upstream. A node in rescue mode asks none, and answers only from what it holds. */
+/** The policy for reads that may call an upstream. In rescue mode it has no upstreams, so reads stay local. */
 function policyForReads({ isRescue, policy }: Parts) {
   return isRescue ? { current: () => DEFAULT_POLICY } : policy;
 }

@@ -117,7 +117,7 @@ export async function openParts(config: RunConfig, advertise: Advertised, ports:
   return await openEdges(await openRegistry(await openCluster(await openReplication(storageParts, advertise))));
 }
 
-/** Opens the storage. When it resolves, the node knows what earlier runs acknowledged. */
+/** Opens the storage, recovering every write that was acknowledged before the restart. */
 async function openStorage(config: RunConfig, ports: Ports, tunables: Tunables) {
   const { node, region, cluster, limits, gc, forceSolo, isRescue = false } = config;
   const { clock, timers, random, telemetry } = ports;
@@ -127,7 +127,7 @@ async function openStorage(config: RunConfig, ports: Ports, tunables: Tunables) 
   const writeRate = { perSecond: limits.changesPerSecond, burst: limits.changesBurst };
   const store = { kv, clock, timers, random, telemetry, writeRate, outcomes, ...tunables };
   const metadata = await Metadata.open(store, { cluster, node, region });
-  // Nobody will be asked whether the directory was restored, so it is treated as if it had been.
+  // No peer can reveal whether the data directory was restored from a backup, so assume that it was.
   if (forceSolo && !metadata.isNew) {
     const origin = await metadata.rotateOrigin(metadata.self.origin);
     telemetry.log("warn", "forceSolo is set: continuing under a new origin, as at every start until it is removed", {
@@ -159,7 +159,7 @@ async function openStorage(config: RunConfig, ports: Ports, tunables: Tunables) 
   };
   if (blobs.isCompared || isRescue) await compareBlobs();
   else workers.add({ name: "blob-comparison", work: compareBlobs, waitForWork: async () => {} });
-  // A client that will send another chunk keeps a connection.
+  // Idle open files are limited like connections, because a client keeps its connection between chunks.
   const bounds = { sessionsPerClientMax: limits.uploadsPerClient, idleFilesMax: limits.connections };
   const uploads = await Uploads.open({ blobs, disk, metadata, clock, timers, random, telemetry, ...bounds }, isRescue);
   const { ageClock } = blobs;
@@ -171,7 +171,7 @@ async function openStorage(config: RunConfig, ports: Ports, tunables: Tunables) 
   return { config, isRescue, ports, tunables, runtime, storage, outcomes };
 }
 
-/** Builds what finds the other nodes and keeps the metadata in step with them. */
+/** Builds peer discovery, membership and metadata replication. */
 async function openReplication(below: Awaited<ReturnType<typeof openStorage>>, advertise: Advertised) {
   const { config, isRescue, ports, tunables, runtime, storage } = below;
   const { metadata, writeGate, unnamed } = storage;
@@ -210,7 +210,7 @@ async function openReplication(below: Awaited<ReturnType<typeof openStorage>>, a
   };
   const rollbackCheck = new RollbackCheck({ ...runtime, ...members, metadata, onNewOrigin });
   const isAlone = isRescue || (join.length === 0 && membership.members().length <= 1);
-  // Before anything can be written. A new origin needs no check: no other node can know more of it than this one.
+  // Block writes until peers confirm that the store was not rolled back. A new origin has no history to lose.
   if (!isAlone && !metadata.isNew && !forceSolo) rollbackCheck.hold();
   const onContradicted: RollbackCheck["contradicted"] = (...evidence) => rollbackCheck.contradicted(...evidence);
   const replicate = new Replicate({ ...runtime, ...members, metadata, onContradicted, receivedRate });
@@ -242,7 +242,7 @@ async function openReplication(below: Awaited<ReturnType<typeof openStorage>>, a
   };
 }
 
-/** Builds the work on images and blobs that the replicated metadata calls for. */
+/** Builds accounts, blob transfers, placement and the other background work driven by replicated metadata. */
 async function openCluster(below: Awaited<ReturnType<typeof openReplication>>) {
   const { config, isRescue, ports, runtime, storage, members, core, ownInfo, access } = below;
   const { rollbackCheck, replicate, watchDisk, watchClock, drain, startCatchUp, pushes, outcomes } = below;
@@ -266,7 +266,7 @@ async function openCluster(below: Awaited<ReturnType<typeof openReplication>>) {
     transfers,
     placement,
     pulls,
-    /** Following and exporting add themselves to it, in this order. */
+    /** `Follow` and `Exports` are added to it later, in this order. */
     sync: new SyncRules(runtime),
     watchOutcomes,
     impairments: new WatchImpairments({ ...core, ...watched, isReadOnly: config.readOnly }),
@@ -278,7 +278,7 @@ async function openCluster(below: Awaited<ReturnType<typeof openReplication>>) {
   };
 }
 
-/** Builds the rules that requests must pass, and the parts that report or wait for their outcome. */
+/** Builds policy enforcement (quotas, security), garbage collection, upstream caching and status reporting. */
 async function openRegistry(below: Awaited<ReturnType<typeof openCluster>>) {
   const { config, ports, tunables, runtime, storage, members, policy, core, ownInfo } = below;
   const { newNode, replicate, watchDisk, fetchContent, probeMiss, pushes, upstreamAccess } = below;
@@ -345,7 +345,7 @@ async function openRegistry(below: Awaited<ReturnType<typeof openCluster>>) {
   };
 }
 
-/** Builds what a hub knows of its edges, and what an edge tells its hub. */
+/** Builds the hub's table of edges and, on an edge, the reporter to its hub. */
 async function openEdges(below: Awaited<ReturnType<typeof openRegistry>>) {
   const { config, core, follow, pulls, watchDisk } = below;
   const { upstreams } = below.ports;

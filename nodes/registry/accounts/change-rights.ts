@@ -31,7 +31,7 @@ export async function changeRights(deps: Deps, change: RightsChange): Promise<Ri
       const wasGranted = accounts.directory.grantIn(await transaction.document(GRANTS, name)) !== undefined;
       if (wasGranted !== (action === "grant")) changed.push(right);
       if (action === "grant") await transaction.putDocument(GRANTS, name, grant);
-      // Written even if nothing changes here, so that it beats a grant that has not arrived yet.
+      // The tombstone is written even without a local grant, so that it wins over one that is still replicating.
       else await transaction.set(documentKey(GRANTS, name), { kind: "removed" }, undefined, true);
     }
     await accounts.auditLog.append(transaction, {
@@ -48,21 +48,21 @@ function validate({ accounts }: Deps, { action, actor, who, rights, match }: Rig
   accounts.expectReady();
   const { current } = accounts.directory;
   if (current.rights.covering(actor, "admin", match) === undefined) throw lacksAdmin(actor, match);
-  // What an earlier release has granted must stay revocable.
+  // Only a grant is validated: a glob that an earlier release accepted must stay revocable.
   if (action === "grant") expectSoundGlob(match, "match");
   const within = current.teamRobots.get(who)?.latest.within;
   if (within !== undefined && !isWithin(match, within)) {
     if (current.rights.covering(actor, "admin", within) === undefined) throw unknownAccount(who);
     throw conflict(`${who} is a team's robot, and can have rights only within ${within}`);
   }
-  // With `admin`, the robot's token would keep its creator in charge after that person has lost the right.
+  // With `admin`, the robot's creator could keep control through its token after losing that permission.
   if (within !== undefined && action === "grant" && rights.includes("admin")) {
     throw conflict(`${who} is a team's robot, and cannot be granted admin`);
   }
   const group = groupIn(who);
   if (group !== undefined) {
     if (action === "grant") accounts.expectUpgradedMembers("a group's rights", "grant the rights to each account");
-    // A provider's group gets its rights before any of its members has logged in.
+    // An identity provider's group can be granted permissions before any of its members has logged in.
     if (isGroupName(group)) return;
     throw new RegistryError("NAME_INVALID", undefined, { message: `a group's name must be ${GROUP_NAME_RULE}` });
   }

@@ -40,7 +40,7 @@ export class ManageAccounts {
     });
   }
 
-  /** Ends the user's tokens as well. @throws {RegistryError} 409 if the account changes while the write waits. */
+  /** Also revokes the user's tokens. @throws {RegistryError} 409 if the account changes concurrently. */
   async setPassword(actor: string, name: string, hash: string): Promise<void> {
     const meant = this.#deps.accounts.directory.current.byName.get(name)?.find(({ kind }) => kind === "user");
     await this.#change(actor, { action: "user.passwd", subject: name }, async (transaction, kind, after, [stored]) => {
@@ -52,7 +52,7 @@ export class ManageAccounts {
   }
 
   /**
-   * Gives a robot a new token. Returns when the last of its earlier ones ends, unless all have ended.
+   * Issues a new token for a robot. Returns the time at which its last old token expires, if any is still valid.
    * @throws {RegistryError} 409 if the overlap cannot be kept.
    */
   async renew(actor: string, name: string, renewal: Renewal): Promise<number | undefined> {

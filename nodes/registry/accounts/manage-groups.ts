@@ -12,7 +12,7 @@ import { revokeAll } from "./revoke-all.ts";
 
 type Deps = { readonly metadata: Metadata; readonly accounts: Accounts };
 
-/** Changes local groups. Each change is whole and durable, with its audit entry, when it resolves. */
+/** Changes local groups. Each change is atomic and durable, with its audit entry, when it resolves. */
 export class ManageGroups {
   readonly #deps: Deps;
 
@@ -64,7 +64,7 @@ export class ManageGroups {
     await metadata.transact(actor, async (transaction) => {
       for (const name of names) {
         const key = documentKey(GROUP_MEMBERS, groupMemberName(group, name));
-        // Written even if nothing changes here, so that it beats an addition that has not arrived yet.
+        // The tombstone is written even for a non-member, so that it wins over an addition that is still replicating.
         await transaction.set(key, { kind: "removed" }, undefined, true);
       }
       const entry = { action: "group.remove-members", subject: group, detail: names.join(", ") };
@@ -82,7 +82,7 @@ export class ManageGroups {
 
     await metadata.transact(actor, async (transaction) => {
       const { after } = await readGroup(transaction, group);
-      // This one write ends the group and all its memberships, those beyond a cut as well.
+      // This one write invalidates the group and all its memberships, even those added across a partition.
       await transaction.putDocument(REMOVALS, granteeOf(group), { after, hidden: [] });
       await revokeAll(transaction, granteeOf(group));
       await accounts.auditLog.append(transaction, { action: "group.remove", subject: group });

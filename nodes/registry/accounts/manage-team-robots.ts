@@ -38,7 +38,7 @@ export class ManageTeamRobots {
     await metadata.transact(actor, async (transaction) => {
       if (!this.#covers(actor, within)) throw lacksAdmin(actor, within);
       const { byName, rights } = accounts.directory.current;
-      // Rights without an account wait for an htpasswd line or an OIDC rule to come back.
+      // Grants without an account reserve the name: its htpasswd line or OIDC rule may be configured again.
       const isTaken = byName.has(name) || rights.hasGrants(name) || rights.groupsOf(name).length > 0;
       if (isTaken || (await robotsCalled(transaction, name)).length > 0) throw conflict(`the name ${name} is taken`);
       const after = seenRemovals(await transaction.document(REMOVALS, name), undefined);
@@ -49,7 +49,7 @@ export class ManageTeamRobots {
     return within;
   }
 
-  /** Returns when the last earlier token ends, unless all have ended. @throws {RegistryError} */
+  /** Returns the time at which the last old token expires, if any is still valid. @throws {RegistryError} */
   async renew(actor: string, name: string, renewal: Renewal): Promise<number | undefined> {
     const { metadata, accounts } = this.#deps;
     accounts.expectReady();

@@ -7,7 +7,7 @@ import { revokeAll } from "./revoke-all.ts";
 
 type Deps = { readonly metadata: Metadata; readonly accounts: Accounts };
 
-/** Ends a person's logins, grants and places in local groups. Only the provider can prevent a new login. */
+/** Removes an SSO user's sessions, grants and local groups. Only the identity provider can prevent a new login. */
 export async function removePerson({ metadata, accounts }: Deps, actor: string, given: string): Promise<void> {
   accounts.expectReady();
   const { people } = accounts.directory.current;
@@ -17,7 +17,7 @@ export async function removePerson({ metadata, accounts }: Deps, actor: string, 
 
   await metadata.transact(actor, async (transaction) => {
     await transaction.useReserve();
-    // First logins at both sides of a cut may have given the person two names.
+    // First logins on both sides of a partition may have given the person two names.
     for (const [name, person] of people.entries().filter(([known]) => known.endsWith(id))) {
       const after = seenRemovals(await transaction.document(REMOVALS, name), person);
       await transaction.putDocument(REMOVALS, name, { after, hidden: [] });

@@ -10,7 +10,7 @@ const REPLACED_TOKENS_MAX = 16;
 
 export type Renewal = { readonly hash: string; readonly expiresMs: number; readonly overlapMs: number };
 
-/** `overlapEndsMs` is when the last earlier token ends, unless all have ended. */
+/** `overlapEndsMs` is the time at which the last old token expires, if any is still valid. */
 type Renewed = { readonly robot: StoredAccount; readonly overlapEndsMs: number | undefined };
 
 /** Returns a robot with its new token. @throws {RegistryError} 409 if the overlap cannot be kept. */

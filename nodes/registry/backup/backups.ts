@@ -1,7 +1,7 @@
 /**
- * The node's side of a backup. The client begins one, reads the metadata as of one moment, and then the blobs that it
- * lacks. That is consistent because blobs never change, are durable before the metadata names them, and are not
- * removed while a backup runs. A backup is a lease, so a client that dies does not stop garbage collection for good.
+ * The node's side of a backup. The client begins one, reads a snapshot of the metadata, and then the blobs that it
+ * lacks. That is consistent because blobs never change, are durable before the metadata names them, and are not removed
+ * while a backup runs. A backup is a lease, so a client that dies does not stop garbage collection forever.
  */
 import { BACKUP_LEASE_MS, type BackupJson } from "../../../shared/api/backups.ts";
 import { BlobStoreUnavailableError } from "../../../shared/disk-errors.ts";
@@ -66,17 +66,17 @@ export class Backups {
     this.#deps.telemetry.set("meridian_backups_in_progress", {}, this.#leases.size);
   }
 
-  /** Returns the nodes that may have changes which this one still lacks. */
+  /** Waits for replication. Returns the nodes whose changes may still be missing here. */
   async catchUp(id: string, signal: AbortSignal): Promise<readonly string[]> {
     this.#lease(id);
     return await catchUp(this.#deps, signal);
   }
 
-  /** A dump from before the first catch-up would restore a node that waits for a cluster which may be gone. */
+  /** Dumps the metadata, after the initial sync: an earlier dump would restore a node that waits for its cluster. */
   async metadata(id: string, signal: AbortSignal): Promise<AsyncIterable<Uint8Array>> {
     this.#lease(id);
     await this.#deps.newNode.giveTime(signal);
-    // A pull ends before its copy is stored and marked as sent.
+    // A pull can finish before its blob is stored and marked as verified, so wait for those writes.
     await this.#deps.fetchBlob.settled(signal);
     return dumpMetadata(this.#deps.kv);
   }
@@ -92,7 +92,7 @@ export class Backups {
   async #fetch(digest: Digest, signal: AbortSignal): Promise<BackupBlob | undefined> {
     const { metadata, fetchBlob, residency } = this.#deps;
     try {
-      // A repository in which the blob is unproven could get it from its upstream only.
+      // Try verified links first: through an unverified link, the blob can only be fetched from the upstream.
       for (const repos of [metadata.reader.repositoriesGranting(digest), metadata.reader.repositoriesOfBlob(digest)]) {
         for await (const repo of repos) {
           if (residency.allows(repo)) return await whenVerified(await fetchBlob.open(repo, digest, signal), signal);
@@ -122,10 +122,10 @@ export class Backups {
   }
 }
 
-/** An upstream that fails halfway must cost the backup one image. A broken response would end all of it. */
+/** Awaits an upstream download, so that its failure skips one image. A broken response would abort the backup. */
 async function whenVerified(blob: FetchedBlob, signal: AbortSignal): Promise<FetchedBlob> {
   try {
-    // Until it is stored, because the client reads the metadata again for the mark that the upstream has sent it.
+    // Wait until the blob is stored, because the client then rereads the metadata for its verification mark.
     if (blob.isUnverified === true && blob.stored !== undefined) await unlessAborted(blob.stored, signal);
     return blob;
   } catch (cause) {

@@ -13,14 +13,14 @@ export type CatchUpDeps = SyncBarrierDeps & {
   readonly clock: Clock;
 };
 
-/** Returns the nodes that may have changes which this one still lacks. Manifests that stay away show in the snapshot. */
+/** Returns the nodes whose changes may still be missing here. The snapshot itself reveals missing manifests. */
 export async function catchUp(deps: CatchUpDeps, signal: AbortSignal): Promise<readonly string[]> {
   const { metadata, directory, membership, clock, timers } = deps;
   const endMs = clock.monotonicMs() + CATCH_UP_MS_MAX;
   const waitWhile = async (isPending: () => Promise<boolean> | boolean): Promise<void> => {
     while (clock.monotonicMs() < endMs && (await isPending())) await timers.sleep(POLL_MS, signal);
   };
-  // Only one direction matters here: a member that takes no changes, as with a full disk, need not have this node's.
+  // Makes the barrier one-way: a member that refuses writes, as with a full disk, need not have this node's changes.
   const withOwn = async (link: PeerLink, limit: AbortSignal): Promise<VersionVector> => {
     const held = (await link.report(limit, "brief")).held.clone();
     held.merge(metadata.versionVector());

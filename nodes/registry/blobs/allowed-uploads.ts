@@ -16,8 +16,8 @@ type AllowedUploadsDeps = {
 };
 
 /**
- * Refuses bytes for repositories that `names` does not allow, and those that cannot fit a quota, also in sessions from
- * before the rule. Records which push each request and blob belongs to.
+ * Wraps upload sessions to enforce `names` (which repositories accept uploads) and quotas, even on sessions older than
+ * the rule. Records which push each request and blob belongs to.
  */
 export function allowedUploads(
   uploads: UploadSessions,

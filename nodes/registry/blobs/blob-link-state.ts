@@ -4,10 +4,11 @@ import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 
 /**
- * Whether a repository has a blob, as far as this node knows. `removed` holds until an op brings the blob back: a peer
- * that has not heard of the delete must not undo it by saying that it still has the blob. With `unknown` it is worth
- * asking peers, because a link that was made on another node, and that no manifest names yet, is known only there.
- * With `unproven` the repository has the blob only once its upstream sends it.
+ * Whether a repository has a blob, as far as this node knows. `removed` lasts until a replicated write links the blob
+ * again: a peer that has not received the delete must not undo it by reporting that it still has the blob. With
+ * `unknown` it is worth asking peers, because a link that was made on another node, and that no manifest names yet, is
+ * known only there. `unproven` (unverified) means that a cached manifest references the blob, but the upstream has not
+ * served it yet.
  */
 export type BlobLinkState = "linked" | "unproven" | "removed" | "unknown";
 

@@ -27,12 +27,13 @@ export type HeadBlobDeps = {
 };
 
 /**
- * Answers whether a repository has a blob, without reading or fetching it. A yes pins the blob at its holder.
+ * Answers whether a repository has a blob, without reading or fetching it. A hit pins the blob at its holder.
  *
- * The client is almost always about to push, and skips the upload when the answer is yes. So a blob that is known, but
- * whose holders are all out of reach, is reported as unknown, where a pull would get 503. The client then sends its own
- * copy, and a cut between regions does not stop it. A yes would let it push an image that nobody on this side can pull.
- * Nobody pushes below the prefix of an upstream, so there the manifest answers for a blob that has yet to be fetched.
+ * The client is almost always about to push, and skips the upload on a hit. So a blob that is known, but whose holders
+ * are all unreachable, is reported as unknown, where a pull would get 503. The client then sends its own copy, and a
+ * partition between regions does not stop it. A hit would let it push an image that nobody on this side can pull.
+ * Nobody pushes below the prefix of an upstream, so there the cached manifest supplies the size of a blob that has yet
+ * to be fetched.
  */
 export class HeadBlob {
   readonly #deps: HeadBlobDeps;
@@ -41,7 +42,7 @@ export class HeadBlob {
     this.#deps = deps;
   }
 
-  /** Returns the answer if it takes no waiting, else `undefined`. */
+  /** Answers synchronously from memory, or returns `undefined`. */
   getCached(repo: RepositoryName, digest: Digest): BlobSeen | undefined {
     const size = this.#deps.held.peek(repo, digest);
     const { residency, blobs } = this.#deps;
@@ -55,7 +56,7 @@ export class HeadBlob {
     const { reader, held, blobs, policy, residency, askPeers } = this.#deps;
     expectFollowed(upstreamOf(policy.current().upstreams, repo));
     residency.expectAllowed(repo);
-    // If the file is gone, this client may have the last copy.
+    // Check that the file still exists: if it is lost, this client may have the last copy and should upload it.
     const isHeld = (await held.sizeOf(repo, digest)) !== undefined;
     if (isHeld) await blobs.confirm([digest]);
     const heldBytes = isHeld ? await held.sizeOf(repo, digest) : undefined;
@@ -79,7 +80,7 @@ export class HeadBlob {
       : { size, source: "local" };
   }
 
-  /** Answers by the cached manifest alone, which tells nothing about what the cluster holds. */
+  /** Takes the size from a cached upstream manifest, so the answer does not reveal what the cluster stores. */
   async #asCached(repo: RepositoryName, digest: Digest, detail: { digest: Digest; known?: true }): Promise<BlobSeen> {
     const [cached] = await this.#deps.cachedBlobs.find(repo, digest);
     if (cached === undefined) throw new RegistryError("BLOB_UNKNOWN", detail);

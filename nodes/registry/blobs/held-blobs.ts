@@ -4,24 +4,23 @@ import { QueryCache } from "../../storage/reader/query-cache.ts";
 import type { RowSource } from "../../storage/rows/view.ts";
 import { linkStateOf } from "./blob-link-state.ts";
 
-/** Cache of whether a repository has a blob, as asked lately. */
 const BLOB_LINK_MEMORY_BYTES_MAX = 8 * 1024 * 1024;
 
 /**
- * Remembers the size of each blob that a repository has and whose bytes are here. Entries belong to a repository,
- * because a digest that is known for one must not be visible in another.
+ * Caches the sizes of blobs that are linked to a repository and stored locally. The key includes the repository,
+ * because a blob of one repository must not be visible in another.
  */
 export class HeldBlobs {
   readonly #sizes: QueryCache<number>;
   readonly #lost: ReadonlySet<Digest>;
 
-  /** Blobs are not held while they are in `lost`, so that a client that pushes one sends its bytes. */
+  /** Blobs in `lost` (missing or corrupt files) count as absent, so that a pushing client uploads them again. */
   constructor({ rows, lost }: { readonly rows: RowSource; readonly lost: ReadonlySet<Digest> }) {
     this.#lost = lost;
     this.#sizes = new QueryCache(rows, { bytesMax: BLOB_LINK_MEMORY_BYTES_MAX, bytesOf: () => 0 });
   }
 
-  /** Size in bytes, if it is remembered. */
+  /** Returns the size in bytes, if it is cached. */
   peek(repo: RepositoryName, digest: Digest): number | undefined {
     return this.#lost.has(digest) ? undefined : this.#sizes.peek(nameOf(repo, digest));
   }

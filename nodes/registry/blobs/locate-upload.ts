@@ -7,11 +7,11 @@ import { isReachable, type PeerDirectory } from "../../cluster/membership/peer-d
 import type { Timers } from "../../ports/timers.ts";
 import { nodeOfUpload } from "../../storage/uploads/upload-ids.ts";
 
-/** One late answer makes a node unreachable for a moment, which must not end a long upload. */
+/** Consecutive failed polls before a node counts as down. One slow response must not abort a long upload. */
 const LOSS_MISSES = 5;
 const LOSS_POLL_MS = 1_000;
 
-/** Where an upload session is: its bytes lie on one node, and any other passes requests on to it. */
+/** The node that owns an upload session. All other nodes forward the session's requests to it. */
 export type UploadPlace =
   | { readonly kind: "here" }
   | { readonly kind: "elsewhere"; readonly node: NodeId; readonly registry: string; readonly peer: string };
@@ -40,7 +40,7 @@ export class LocateUpload {
     if (peer !== undefined && isReachable(peer)) {
       return { kind: "elsewhere", node, registry: peer.nodeInfo.advertise.registry, peer: peer.address };
     }
-    // A member need not have answered since this node started.
+    // The peer directory omits members that have not responded since this node started.
     const member = otherMembers(directory, membership).find((other) => other.node === node);
     if (member === undefined) throw new RegistryError("BLOB_UPLOAD_UNKNOWN");
     throw new RegistryError(

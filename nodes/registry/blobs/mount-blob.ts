@@ -20,7 +20,7 @@ import { linkStateOf } from "./blob-link-state.ts";
 export type MountBlobRequest = {
   readonly repo: RepositoryName;
   readonly digest: Digest;
-  /** The repository that has the blob, as the client says. Without it the registry looks for one. */
+  /** The source repository that the client named. Without it, the registry searches for one. */
   readonly from: RepositoryName | undefined;
   readonly actor: string;
   /** A repository that the caller may not pull is treated as if it lacked the blob. */
@@ -55,10 +55,10 @@ export async function mountBlob(
   const isEligible = (source: RepositoryName): boolean => isReadable(source) && residency.allows(source);
   const from = named ?? (await findMountSource(metadata.reader, digest, isEligible)) ?? repo;
   if (!isReadable(from)) return undefined;
-  // A shared base layer must not fail a push because of where the client first saw it.
+  // Fall back to an upload: a source repository that is barred from this region must not fail a shared base layer.
   if (!residency.allows(from) && !(await residency.isBarred(digest, metadata.self.region, from))) return undefined;
   residency.expectAllowed(from);
-  // The source's gate is checked, or a mount into a repository without security rules would open a blocked blob.
+  // The source's gate is checked, or a mount into a repository without security rules would expose a blocked blob.
   if (from !== repo && (await deps.gate.check("blob", from, digest)) !== undefined) return undefined;
   // A leaving node refuses mounts: no other node would have the link.
   if (metadata.writeGate.reason("leaving") !== undefined) return undefined;
@@ -78,7 +78,7 @@ export async function mountBlob(
     const isThere = there?.isPinned(await purgeNoticedAt(transaction.view, digest)) === true;
     if (!isLinked || !(isHereNow || isThere)) return false;
     if (isHereNow) blobs.pins.pinIn(transaction, digest);
-    // Peers look for a blob at the node that holds its bytes. If that is another node, it must hear of the mount.
+    // Peers query the node that stores the bytes. If that is another node, the link has to be replicated to it.
     if (isHereNow) await transaction.linkBlob(repo, digest);
     else await transaction.set({ kind: "blob", repo, digest }, { kind: "linked" }, undefined, true);
     return true;

@@ -1,9 +1,9 @@
 /**
- * Serves a peer's copy of a blob whose own copy this node cannot read, because the disk or the bucket fails or hangs.
+ * Serves a peer's copy of a blob whose local copy this node cannot read, because the disk or the bucket fails or hangs.
  *
- * The source changes only before the first byte. Bytes of the own copy may be unverified, and a response that was put
- * together from two copies could end cleanly after a wrong one. A later failure breaks the response, and the client's next
- * try gets the peer's.
+ * The source changes only before the first byte. Bytes of the local copy may be unverified, and a response that was
+ * assembled from two copies could end cleanly despite corrupt bytes. A later failure breaks the response, and the
+ * client's retry gets the peer's copy.
  */
 import { InvariantError } from "../../../shared/invariant.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
@@ -11,12 +11,12 @@ import { waitAtMost } from "../../cluster/runtime/deadline.ts";
 import type { FetchedBlob } from "../../cluster/transfer/fetched-blob.ts";
 import type { Timers } from "../../ports/timers.ts";
 
-/** How long a client waits for the own copy to open, and then for its first bytes, before the peers are asked. */
+/** Timeout for opening the local copy, and again for its first bytes, before falling back to peers. */
 const OWN_COPY_WAIT_MS = 3_000;
 
 type Copies = {
   readonly own: () => Promise<FetchedBlob>;
-  /** Resolves with `undefined` if no reachable node can read one, or when `signal` aborts. */
+  /** Opens a peer's copy. Returns `undefined` if no reachable node has one, or when `signal` aborts. */
   readonly peers: (signal: AbortSignal) => Promise<FetchedBlob | undefined>;
   /** Whether reading is known to fail here, so that the peers are asked first. */
   readonly isFailing: boolean;
@@ -24,7 +24,7 @@ type Copies = {
   readonly signal: AbortSignal;
 };
 
-/** Without a peer's copy, the client gets what the own one gives, however long that takes. */
+/** If no peer has a copy, waits for the local one without a timeout. */
 export async function ownOrPeers(copies: Copies): Promise<FetchedBlob> {
   if (copies.isFailing) return (await copies.peers(copies.signal)) ?? (await copies.own());
   const opening = copies.own();
@@ -60,7 +60,7 @@ function withFallback(blob: FetchedBlob, copies: Copies): FetchedBlob {
   return { ...blob, read, close };
 }
 
-/** Opens a peer's copy, unless `own` succeeds before that or fails for a reason that another copy would not mend. */
+/** Opens a peer's copy if the local read `own` times out or fails with a storage error. */
 async function peersUnless(own: Promise<unknown>, copies: Copies): Promise<FetchedBlob | undefined> {
   const hasFailed = own.then(() => false, isFaultOfCopy);
   const isNeeded = (await waitAtMost(copies.timers, OWN_COPY_WAIT_MS, hasFailed)) ?? true;
@@ -78,7 +78,7 @@ function isFaultOfCopy(cause: unknown): boolean {
   return cause instanceof RegistryError ? cause.code === "UNAVAILABLE" : !(cause instanceof InvariantError);
 }
 
-/** For a call to the copy that was given up, which may never end. The port has recorded its failure. */
+/** Detaches a call on the abandoned local copy, which may hang. The storage port has recorded any failure. */
 function inBackground(work: Promise<unknown> | undefined): void {
   work?.catch((cause: unknown) => {
     if (cause instanceof InvariantError) throw cause;

@@ -67,7 +67,7 @@ export class PullBlob {
     this.#deps = deps;
   }
 
-  /** Returns a blob of up to `bytesMax` if it takes no waiting to know that the repository has it and to read it. */
+  /** Returns a blob of up to `bytesMax` synchronously, if its link, gate decision and bytes are all in memory. */
   getCached(repo: RepositoryName, digest: Digest, bytesMax: number, isInspecting = false): Uint8Array | undefined {
     const size = this.#deps.held.peek(repo, digest);
     if (size === undefined || size > bytesMax || !this.#deps.residency.allows(repo)) return undefined;
@@ -95,7 +95,7 @@ export class PullBlob {
     this.#deps.residency.expectAllowed(repo);
     await this.#deps.gate.expectBlob(repo, digest, options);
     const { plan, isPartial = false, isInspecting = false } = options;
-    // Also if the read fails, so that the node goes on trying. A lazy runtime reads layers in ranges.
+    // Recorded before the read, so that a failed download is retried. Lazy-pulling runtimes read layers in ranges.
     if (isPartial || !isInspecting) this.#deps.layerReads.note(repo, digest);
     const blob = await this.#open(repo, digest, options, signal);
     const arriving = blob.source === "local" ? undefined : blob;
@@ -117,7 +117,8 @@ export class PullBlob {
     if (!isHeld && !isLost) return await this.#openMissing(repo, digest, options, signal);
 
     const failing = outcomes.failing("read-layer");
-    // The caches outlast an outage of the bucket. They share a failing disk, where each read that hangs takes a thread.
+    // Try the caches during a bucket outage, but not on a failing disk: they are on it, and a hung read blocks a
+    // thread.
     const cached = isHeld && failing?.isShared === true ? await this.#openLocal(digest, CACHED_ONLY) : undefined;
     if (cached !== undefined) return cached;
 
@@ -163,17 +164,17 @@ export class PullBlob {
   }
 }
 
-/** Counts each span that is read to its end, or `planned` when the client is sent to the blob store for it. */
+/** Counts the bytes served: each fully read range, or `planned` when the client is redirected to the blob store. */
 function counting(blob: PulledBlob, count: (bytes: number) => void, planned: ByteSpan | undefined): PulledBlob {
   const read: PulledBlob["read"] = async function* (span, signal, sendfile) {
     let at = span.start;
     for await (const chunk of blob.read(span, signal, sendfile)) {
       at += chunk.length;
-      // A client that has its last byte may leave, or ask for the count, before the read has closed its file.
+      // Count before the last chunk: the client may then disconnect, or read the metric, before this generator resumes.
       if (at === span.end && chunk.length > 0) count(span.end - span.start);
       yield chunk;
     }
-    // The rest went by `sendfile`.
+    // The remaining bytes were sent by `sendfile`.
     if (at < span.end) count(span.end - span.start);
   };
   const { url } = blob;

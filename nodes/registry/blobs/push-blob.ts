@@ -6,7 +6,7 @@ import { QuotaExceededError } from "../policy/quotas.ts";
 export type PushBlobRequest = {
   readonly repo: RepositoryName;
   readonly digest: Digest;
-  /** A chunk need only be valid until the next is asked for. */
+  /** A chunk's buffer may be reused once the next chunk is requested. */
   readonly body: AsyncIterable<Uint8Array>;
   readonly declaredBytes?: number | undefined;
   readonly actor: string;
@@ -16,7 +16,7 @@ export type PushBlobRequest = {
 type Deps = { readonly uploads: Pick<Uploads, "start" | "finish" | "cancel"> };
 
 /**
- * Takes a whole blob in one request, in an upload session that the client never sees and that ends with it.
+ * Handles a monolithic (single-request) blob upload, through an internal upload session.
  * Durable when it resolves. @throws {RegistryError} as `Uploads.finish` does.
  */
 export async function pushBlob(

@@ -9,7 +9,7 @@ import type { CountedTotals } from "./counted-totals.ts";
 import { rankedPage } from "./ranked-page.ts";
 import { matcherOf } from "./search.ts";
 
-/** After that, a page is shown with the figures that are known, and the others follow. */
+/** After this timeout, a page is returned with the statistics known so far, and counting continues. */
 const WAIT_MS_MAX = 250;
 const FIRST_NAMES = 3;
 
@@ -32,11 +32,11 @@ type CatalogPage = Pick<CatalogJson, "entries" | "total" | "isCounting"> & {
   readonly pulls: PullsByRepository | undefined;
 };
 
-/** Of one repository or the sum of several. A time of 0 is none. */
+/** Statistics of one repository, or the sum of several. A time of 0 means never. */
 type Figures = {
   readonly tags: number;
   readonly manifests: number;
-  /** `undefined` while any of them has yet to be counted. */
+  /** `undefined` until all the repositories have been counted. */
   readonly sizeBytes: number | undefined;
   readonly pushedMs: number;
   readonly pulledMs: number;
@@ -56,7 +56,7 @@ export class Catalog {
   }
 
   /**
-   * Cuts a page from the result of `all`. Repositories that the caller may not list leave no trace in it.
+   * Returns one page of the result of `all`. Repositories that the caller may not list affect no entry or total.
    * @throws {RegistryError} `UNSUPPORTED` (400) when `after` is no cursor.
    */
   async page(
@@ -118,7 +118,7 @@ export class Catalog {
   }
 }
 
-/** With its slash, the group `team/` is apart from the repository `team`. */
+/** The trailing slash distinguishes the group `team/` from the repository `team`. */
 function groupOf(name: string): string {
   return name.includes("/") ? name.slice(0, name.indexOf("/") + 1) : name;
 }

@@ -1,7 +1,7 @@
 /**
- * Keeps the size and the last push of every repository in memory. Stored totals would cost every push a write, for a
- * page that few look at. So nothing is counted until somebody asks: then all repositories once, and at each later
- * question those that the change log has named since.
+ * Caches the size and last push time of every repository. Stored totals would add a write to every push, for a rarely
+ * viewed page. So counting is lazy: the first request counts all repositories, and later requests recount those that
+ * have changed.
  */
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import { Notifier } from "../../cluster/runtime/notifier.ts";
@@ -11,11 +11,11 @@ import { type RepositoryTotal, readTotals } from "../../storage/images/repositor
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { CountedRepository } from "../../storage/reader/lists.ts";
 
-/** A step ends with the repository that takes it past this. */
+/** Manifests per worker step. A soft limit: a step always finishes its last repository. */
 const STEP_MANIFESTS = 2_000;
-/** A large repository that changes all the time is counted again only after so long for each hundred manifests. */
+/** Cooldown before a recount, per 100 manifests, so that a large and busy repository is not scanned constantly. */
 const REST_MS_PER_HUNDRED = 200;
-/** Until then the earlier totals count as complete while the changes are being counted. */
+/** During a recount, the previous totals are reported as complete up to this age. */
 const OVERDUE_MS = 30_000;
 const EMPTY: RepositoryTotal = { sizeBytes: 0, pushedMs: 0 };
 
@@ -24,14 +24,14 @@ type CountedTotalsDeps = Pick<Ports, "clock"> & {
   readonly workers: Pick<Workers, "add">;
 };
 
-/** Repositories that follow each other in the store, and are read by one scan. */
+/** Repositories with adjacent keys, which one range scan reads. */
 type Run = CountedRepository[];
 type Counted = { readonly total: Readonly<RepositoryTotal>; readonly restsUntilMs: number };
 
 export class CountedTotals {
   readonly #deps: CountedTotalsDeps;
   readonly #totals = new Map<RepositoryName, Counted>();
-  /** Those that were counted, or are being counted, and have not changed since that began. */
+  /** Repositories that have not changed since their last count began. */
   readonly #current = new Set<RepositoryName>();
   readonly #asked = new Notifier();
   #runs: Run[] = [];
@@ -52,17 +52,17 @@ export class CountedTotals {
     });
   }
 
-  /** Whether counting is under way, and the totals are from long ago meanwhile. */
+  /** Whether the last finished count is too old to be reported as complete. */
   get isOverdue(): boolean {
     return this.#deps.clock.monotonicMs() - this.#finishedMs > OVERDUE_MS;
   }
 
-  /** `undefined` until it has been counted once. */
+  /** Returns `undefined` until the repository has been counted once. */
   of(repo: RepositoryName): Readonly<RepositoryTotal> | undefined {
     return this.#totals.get(repo)?.total;
   }
 
-  /** `all` are all repositories, in byte order. Resolves when nothing is left to count, which a stop may prevent. */
+  /** Recounts the changed ones of `all` repositories (in byte order). May never resolve if the node stops. */
   async refresh(all: readonly CountedRepository[]): Promise<void> {
     if (this.#totals.size > all.length) this.#forgetAllBut(all);
     this.#runs = this.#runsOf(all);
@@ -99,7 +99,7 @@ export class CountedTotals {
       const run = this.#runs.shift();
       if (run === undefined) break;
       await this.#countRun(run);
-      // A scan by itself costs about as much as ten manifests.
+      // The fixed cost of a scan is about that of ten manifests.
       left -= run.reduce((sum, { manifests }) => sum + manifests, 10);
     }
     if (this.#runs.length > 0) return "busy";

@@ -1,4 +1,4 @@
-/** Reads what an image's config says about it. Source: image-spec, config.md. No push validates that blob. */
+/** Parses an image's config blob, which pushes do not validate. Source: image-spec, config.md. */
 import { isJsonArray, isJsonObject, parseJson } from "../../../shared/encoding/json.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
 import { MANIFEST_JSON_DEPTH_MAX } from "../../../shared/limits.ts";
@@ -15,7 +15,7 @@ import type { Gate } from "../security/gate/gate.ts";
 
 const CONFIG_BYTES_MAX = 1024 * 1024;
 const CONFIG_VALUES_MAX = 50_000;
-/** A page is better shown without a config than held up by a region that is cut off. */
+/** After this timeout the console shows the image without its config, which may be in an unreachable region. */
 const FETCH_MS_MAX = 1_500;
 
 export type ImageConfigDeps = {
@@ -29,7 +29,7 @@ export type ImageConfig = {
   readonly labels?: Annotations;
   /** The command that made each layer. */
   readonly commands?: readonly (string | undefined)[];
-  /** Why it could not be read. */
+  /** Why the config could not be read. */
   readonly problem?: string;
 };
 

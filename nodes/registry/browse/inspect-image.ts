@@ -81,7 +81,7 @@ export class InspectImage {
     };
   }
 
-  /** May read all links of the repository. */
+  /** Lists a manifest's tags, its parent indexes, and the images that it signs. May scan the whole repository. */
   async uses(repo: RepositoryName, digest: Digest, policy: Policy): Promise<ManifestUsesJson> {
     const { reader } = this.#deps;
     if ((await reader.manifestLink(repo, digest)) === undefined) {

@@ -1,8 +1,8 @@
-/** Cuts pages from a list that is sorted in memory. A cursor holds a position, so it outlasts a change of its entry. */
+/** Paginates a list that is sorted in memory. A cursor holds a sort key, so it stays valid if its entry changes. */
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Page } from "../../storage/reader/lists.ts";
 
-/** The time of a pull is corrected for its node's clock, so it differs a little from one answer to the next. */
+/** Pull times are corrected for clock skew, so they vary by up to this much between requests. */
 const PULL_JITTER_MS = 2_000;
 
 /** Entries of one rank are in byte order of their names. */

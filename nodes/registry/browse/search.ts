@@ -50,7 +50,7 @@ export class Search {
 }
 
 export function matcherOf(text: string): (name: string) => boolean {
-  // Forms encode a space as `+`, which the query parser keeps for the sake of media types. No name has one.
+  // Forms encode a space as `+`, which the query parser preserves for media types. Names never contain `+`.
   const words = text.toLowerCase().split(/[\s+]+/);
   return (name) => words.every((word) => name.toLowerCase().includes(word));
 }

@@ -1,6 +1,6 @@
 /**
- * Pages through the tags of a repository in an order that the store does not have. An index would cost every push a
- * write, for a page that few look at. So they are sorted in memory.
+ * Paginates a repository's tags by name, push time or pull time. An index would add a write to every push, for a rarely
+ * viewed page, so the tags are sorted in memory.
  */
 import { LRUCache } from "lru-cache";
 import type { TagOrder } from "../../../shared/api/images.ts";
@@ -34,7 +34,7 @@ type Pulls = Pick<LastPulls, "pulledMs" | "unanswered">;
 export type SortedPage = {
   readonly entries: readonly Tag[];
   readonly next: string | undefined;
-  /** Members whose pulls the order leaves out. */
+  /** Members that did not respond, so their pulls are missing from the sort order. */
   readonly unanswered: LastPulls["unanswered"];
 };
 
@@ -56,7 +56,7 @@ export class SortedTags {
   }
 
   /**
-   * Cuts a page from the result of `all`.
+   * Returns one page of the result of `all`.
    * @throws {RegistryError} `UNSUPPORTED` (400) when `after` is no cursor.
    */
   async page(tags: readonly DatedTag[], { repo, order, text, ...page }: SortRequest): Promise<SortedPage> {
@@ -71,7 +71,7 @@ export class SortedTags {
     return { entries: entries.map(({ name }) => name), next, unanswered: pulls?.unanswered ?? [] };
   }
 
-  /** Callers share one question, which goes on when one of them gives up. */
+  /** Caches the members' pull times. Callers share one request, which no caller can cancel. */
   async #recentPulls(repo: RepositoryName, tags: readonly DatedTag[]): Promise<Pulls> {
     const askedMs = this.#deps.clock.monotonicMs();
     const kept = this.#pulls.get(repo);
@@ -83,7 +83,7 @@ export class SortedTags {
 
   async #askPulls(repo: RepositoryName, tags: readonly DatedTag[]): Promise<Pulls> {
     const names = new Set(tags.flatMap(({ tag, digest }) => [tag, digest]));
-    // One call after the other, 10,000 tags would take twenty round trips to the farthest region.
+    // Query in parallel: sequentially, 10,000 tags would take twenty round trips to the farthest region.
     const shares = Map.groupBy(names, (_, index) => Math.floor(index / DIGESTS_ASKED_MAX) % PULLS_CONCURRENCY);
     const answers = await Promise.all(
       shares.values().map(async (share) => await askLastPulls(this.#deps, repo, share, this.#deps.workers.signal)),

@@ -7,14 +7,14 @@ import type { Timers } from "../../ports/timers.ts";
 import type { ManifestName } from "../../storage/images/repository-graph.ts";
 import type { describeScan } from "../security/describe-scan.ts";
 
-/** A list does not wait for a signature or a config that is out of reach. */
+/** Timeout, so that an unreachable signature or config does not stall a list. */
 const WAIT_MS_MAX = 2_000;
 
 type SummarizeScanDeps = { readonly describeScan: Bound<typeof describeScan>; readonly timers: Timers };
 
 /**
- * The verdict on an image, for a row of a list.
- * Returns `undefined` if the node cannot tell now.
+ * Summarizes an image's scan result and gate decision, for a row of a list.
+ * Returns `undefined` on a timeout or failure.
  */
 export async function summarizeScan(
   { describeScan, timers }: SummarizeScanDeps,
@@ -31,7 +31,7 @@ export async function summarizeScan(
 }
 
 export function summaryOf({ status, counts, gate, platforms }: Omit<ScanJson, "image">): ScanSummaryJson {
-  // The result of an older release does not say whether it has gaps.
+  // `gaps` (the parts that the scanner could not analyze) is undefined in the results of older releases.
   const isComplete = status === "scanned" && platforms.every(({ gaps }) => gaps?.length === 0);
   return { status, isComplete, ...(counts && { counts }), ...(gate && { gate }) };
 }

@@ -18,10 +18,10 @@ type DescribeFreshnessDeps = {
   readonly listUnapplied: Bound<typeof listUnapplied>;
 };
 
-/** The changes of a member that is out of reach may come through others, which takes a heartbeat for each hop. */
+/** Staleness allowed while a member is unreachable: peers may relay its changes, at one heartbeat per hop. */
 const RELAYED_MS_MAX = 3 * HEARTBEAT_PERIOD_MS;
 
-/** Says whether this node may lack changes that others show. It asks nobody, so it is cheap enough to be polled. */
+/** Reports whether this node is behind its peers. Uses only local state, so it is cheap to poll. */
 export function describeFreshness(deps: DescribeFreshnessDeps): Freshness {
   const { clusterView, startCatchUp, listUnapplied } = deps;
   const unreachable = clusterView

@@ -15,7 +15,7 @@ export type ScrubDescribed = {
 
 type Deps = { readonly scrubBlobs: Pick<ScrubBlobs, "progress">; readonly blobs: Pick<Blobs, "lost"> };
 
-/** Reports how far this node has checked its own blobs, and what it has found. */
+/** Reports the progress and findings of the scrub, which rehashes this node's stored blobs. */
 export function describeScrub({ scrubBlobs, blobs }: Deps): ScrubDescribed {
   const { startedMs, after, blobs, bytes, corrupt } = scrubBlobs.progress;
   const began = startedMs === 0 ? undefined : startedMs;

@@ -18,7 +18,7 @@ type Deps = {
 
 type NodeProgress = SyncReport & { readonly node: string };
 
-/** Adds up what the members say about each rule that follows or exports. */
+/** Aggregates the members' progress on each `follow` and `exports` rule. */
 export class DescribeSync {
   readonly #deps: Deps;
 
@@ -39,7 +39,7 @@ export class DescribeSync {
     };
   }
 
-  /** Works through every rule on this node, and returns the outcome of that. @throws as `status`. */
+  /** Runs every rule on this node now, and returns the result. @throws as `status`. */
   async runNow(signal: AbortSignal): Promise<SyncJson> {
     const { policy, sync, self } = this.#deps;
     expectKnown(policy.current());
@@ -49,7 +49,7 @@ export class DescribeSync {
 }
 
 function statusOf({ kind, rule, match, remote }: SyncRule, all: readonly NodeProgress[]): SyncRuleJson {
-  // A member with an earlier policy may have another rule in the same place.
+  // A member with an older policy may have a different rule at the same index.
   const parts = all.filter((one) => one.rule === rule && one.match === match && one.remote === remote);
   const sum = (field: "behind" | "copied" | "pruned"): number => parts.reduce((total, one) => total + one[field], 0);
   const checks = parts.flatMap((one) => one.checkedAt ?? []);
@@ -70,7 +70,7 @@ function statusOf({ kind, rule, match, remote }: SyncRule, all: readonly NodePro
   return { kind, rule, match, remote, state, nodes: parts.map(({ node }) => node), ...progress };
 }
 
-/** An image that a gate holds back is no failure: the policy asks for it. */
+/** An image that the security gate blocks is not a failure: the policy intends that. */
 export function stateOf(progress: Omit<SyncReport, keyof SyncRule>): SyncRuleJson["state"] {
   if (progress.problems.some(({ kind }) => kind !== "blocked")) return "failing";
   if (progress.behind > 0 || progress.behindSince !== undefined) return "behind";

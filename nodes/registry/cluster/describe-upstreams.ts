@@ -20,7 +20,7 @@ type Deps = {
 type MayPull = (repo: string) => boolean;
 
 /**
- * Adds up what the members have counted for each upstream.
+ * Aggregates the members' counters for each upstream registry.
  * @throws {RegistryError} `UNAVAILABLE` without a readable policy.
  */
 export async function describeUpstreams(deps: Deps, mayPull: MayPull, signal: AbortSignal): Promise<UpstreamsJson> {
@@ -76,7 +76,7 @@ function lastErrorOf(reports: readonly UpstreamReport[], mayPull: MayPull): Pick
   return { lastError: repository !== undefined && mayPull(repository) ? last : { node, at, kind } };
 }
 
-/** An entry's path names a namespace, which may be private. */
+/** The last use of each credentials entry. Filtered by permission, because its path may name a private namespace. */
 function loginsOf(reports: readonly UpstreamReport[], mayPull: MayPull): Pick<UpstreamReport, "logins"> {
   const uses = latestFirst(
     reports.flatMap(({ logins = [] }) => logins.filter(({ repository }) => mayPull(repository))),
@@ -85,7 +85,7 @@ function loginsOf(reports: readonly UpstreamReport[], mayPull: MayPull): Pick<Up
   return logins.length === 0 ? {} : { logins };
 }
 
-/** Without a login, each node's address has an allowance of its own. */
+/** Returns the lowest recent rate limit, because upstreams limit anonymous clients per IP address. */
 function rateLimitOf(reports: readonly UpstreamReport[], nowMs: number): Pick<UpstreamReport, "rateLimit"> {
   const told = latestFirst(reports.flatMap(({ rateLimit }) => rateLimit ?? []));
   const [lowest = told[0]] = told

@@ -2,21 +2,21 @@ import type { Origin } from "../../../shared/cluster/identity.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { UnappliedReason } from "../../storage/replication/unapplied.ts";
 
-/** Changes of one origin that are held for one reason. */
+/** The changes of one origin (a writing node) that are unapplied for the same reason. */
 export type UnappliedSum = {
   readonly reason: UnappliedReason;
-  /** `undefined` for changes that came as whole registers. */
+  /** `undefined` for changes that arrived by state transfer instead of from an origin's log. */
   readonly origin: Origin | undefined;
   readonly changes: number;
   /** The lowest sequence number among them. */
   readonly first: number | undefined;
-  /** Wall-clock time at which the earliest was held. */
+  /** Wall-clock time at which the earliest of them was stored. */
   readonly sinceMs: number;
 };
 
 type Deps = { readonly metadata: Pick<Metadata, "unapplied"> };
 
-/** Sums up the changes that this node holds but could not apply, for the operator who has to upgrade it. */
+/** Summarizes the replicated changes that this node stores but cannot apply, usually until it is upgraded. */
 export function listUnapplied({ metadata }: Deps): readonly UnappliedSum[] {
   const held = metadata.unapplied.all();
   const groups = Map.groupBy(held, ({ dot, reason }) => `${dot?.origin ?? ""} ${reason}`);

@@ -12,7 +12,7 @@ type LocateMemberDeps = {
   readonly membership: Pick<Membership, "members">;
 };
 
-/** Finds the members to which a management request can be passed on. */
+/** Finds the members to which a management request can be forwarded. */
 export class LocateMember {
   readonly #deps: LocateMemberDeps;
 

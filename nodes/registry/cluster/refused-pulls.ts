@@ -1,4 +1,4 @@
-/** Finds the repositories whose clients a change brings up against a `never`. It reads names only, and asks no peer. */
+/** Predicts the pulls that `never` rules would refuse after a drain or policy edit. Reads only local names. */
 import type { RefusedPullsJson } from "../../../shared/api/copies.ts";
 import type { PolicyWarningJson } from "../../../shared/api/policies.ts";
 import type { NodeId, Region } from "../../../shared/cluster/identity.ts";
@@ -28,7 +28,7 @@ export class RefusedPulls {
     this.#deps = deps;
   }
 
-  /** What the other regions refuse of the pulls that `nodes`, and the nodes that are drained already, would serve. */
+  /** Returns the pulls that the remaining regions would refuse if `nodes` were drained too. */
   async without(nodes: readonly NodeId[], isVisible: (repo: RepositoryName) => boolean): Promise<RefusedPullsJson[]> {
     const { membership, drain } = this.#deps;
     const policy = this.#deps.policy.current();
@@ -42,7 +42,7 @@ export class RefusedPulls {
     );
   }
 
-  /** The pulls that work under `before` and fail under `after`, apart from those that a gate or retention ends. */
+  /** Warns of pulls that work under `before` and fail under `after`. Ignores security and retention rules. */
   async warningsOf(before: Policy, after: Policy): Promise<PolicyWarningJson[]> {
     if (before === after || before.isUnknown) return [];
     const regions = regionsOf(this.#deps.membership.members().filter(({ status }) => isOfCluster(status)));
@@ -57,7 +57,7 @@ export class RefusedPulls {
     ];
   }
 
-  /** Groups by rule, and by the regions that refuse among those where the repository is `askedFor`. */
+  /** Groups repositories by rule and refusing regions. `askedFor` returns the regions to check for a repository. */
   async #find(policy: Policy, askedFor: (repo: RepositoryName) => readonly Region[]): Promise<RefusedPullsJson[]> {
     if (policy.isUnknown || policy.neverRules.length === 0) return [];
     const groups = new Map<string, RefusedPullsJson>();

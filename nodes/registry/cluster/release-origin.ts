@@ -18,8 +18,8 @@ export class ReleaseOrigin {
   }
 
   /**
-   * Durable when it resolves; on this node alone.
-   * @throws {RegistryError} `NAME_UNKNOWN` when it is not parked here.
+   * Durable when it resolves; local to this node.
+   * @throws {RegistryError} `NAME_UNKNOWN` if not quarantined.
    */
   async run(name: string): Promise<Origin> {
     if (isOrigin(name) && (await this.#metadata.release(name, true))) return name;

@@ -1,8 +1,9 @@
 /**
- * Asks near peers what they hold. Manifests are replicated to every node, but a blob that was just uploaded to another
+ * Queries nearby peers for blobs. Manifests are replicated to every node, but a blob that was just uploaded to another
  * node, and that no manifest names yet, is known only there. One round trip to a few peers finds the layers of a client
  * that pushes through several nodes, and keeps a miss cheap. All peers are asked only before a push or a delete would
- * be refused. A holder pins what it reports, because the asker is about to rely on it.
+ * be refused. A peer pins the blobs that it reports against garbage collection, because the caller is about to rely on
+ * them.
  */
 
 import type { Region } from "../../../shared/cluster/identity.ts";
@@ -25,9 +26,9 @@ export type HeldElsewhere = {
   readonly size: number;
   /** Region of the nearest holder. */
   readonly region: Region;
-  /** Whether a peer that holds it says that the repository has it. */
+  /** Whether some holder reports the blob as linked to the repository. */
   readonly isLinked: boolean;
-  /** Whether the holders' pins still last. A process can be suspended for longer, and a purge notice revokes them. */
+  /** Whether the holders' pins are still valid. They can expire during a process pause, and a purge revokes them. */
   readonly isPinned: (revokedAtMs?: number) => boolean;
 };
 
@@ -71,8 +72,8 @@ export class AskPeers {
   }
 
   /**
-   * Like `near` for all peers, up to a bound, before a client's work is refused. The near ones are asked again, because
-   * others may be the nearest by now. Without `repo`, peers tell what they store and not who links it.
+   * Like `near`, but queries all peers, up to a limit; used before refusing a request. Includes the nearest peers,
+   * because those may have changed. Without `repo`, peers report stored blobs regardless of links.
    */
   async everybody(
     repo: RepositoryName | undefined,
@@ -82,7 +83,7 @@ export class AskPeers {
     return await this.#ask(this.#all(), repo, digests, signal);
   }
 
-  /** Like `everybody`, for an answer on which no write relies. */
+  /** Queries all peers without pinning, for a result on which no write relies. */
   async withoutPins(
     repo: RepositoryName,
     digests: readonly Digest[],
@@ -123,7 +124,7 @@ export class AskPeers {
     return await within(timers, MISS_PROBE_TIMEOUT_MS, askAll, signal);
   }
 
-  /** Chooses the near peers and, for a single blob, those who pushed what names it: they have held it once. */
+  /** Selects the nearest peers and, for a single blob, the nodes where manifests that reference it were pushed. */
   async #choose(repo: RepositoryName, digests: readonly Digest[]): Promise<readonly ReachablePeer[]> {
     const reachable = this.#reachable();
     const near = nearPeers(reachable, this.#deps.self.region);
@@ -139,7 +140,7 @@ export class AskPeers {
     return [...near, ...reachable.filter((peer) => !near.includes(peer)).slice(0, HOLDERS_ASKED_MAX)];
   }
 
-  /** Leaves out nodes that have left or were evicted. They may still answer, but no push may rest on what they hold. */
+  /** Excludes departed and evicted nodes. They may still respond, but a push must not depend on their copies. */
   #reachable(): readonly ReachablePeer[] {
     const gone = formerMembers(this.#deps.membership);
     return this.#deps.directory.reachable().filter(({ nodeInfo }) => !gone.has(nodeInfo.node));

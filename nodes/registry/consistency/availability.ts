@@ -7,7 +7,7 @@ import type { Images } from "../../storage/images/images.ts";
 
 export type AvailabilityDeps = AskMembersDeps & { readonly images: Pick<Images, "stored"> };
 
-/** `lost`: every member has answered, and one of the blobs is on none. `out-of-reach`: it may be on one that has not. */
+/** `lost`: all members responded, and a blob is on none. `out-of-reach`: an unreachable member may have it. */
 type Availability = "available" | "out-of-reach" | "lost";
 
 export async function availabilityOf(

@@ -17,9 +17,9 @@ export type AwaitFreshnessDeps = {
 export type FreshnessRequest = Read & { readonly maxMs: string };
 
 /**
- * Delays a read whose client limits its age, until this node's state is recent enough. A causal token names the writes
- * that must be here; this asks instead that every node that may have written has lately confirmed that all its writes
- * are. A write that is here and does not show yet may be of any age, so the read waits for that too.
+ * Bounded staleness: delays a read until this node's state is as recent as the client requires. Where a causal token
+ * names specific writes, this requires every writing node to have confirmed recently that all its writes are here. A
+ * write that is received but not yet visible may be of any age, so the read waits for that too.
  */
 export class AwaitFreshness {
   readonly #deps: AwaitFreshnessDeps;

@@ -16,8 +16,8 @@ export type AwaitVersionDeps = {
 export type VersionRequest = Read & { readonly token: string };
 
 /**
- * Delays a read until this node shows at least what the client has seen elsewhere, so that nobody reads backwards. It
- * is not enough to hold the ops: see `read-behind.ts`.
+ * Monotonic reads: delays a read until the writes in the client's causal token are visible on this node. Having
+ * received them is not enough: see `read-behind.ts`.
  * @throws {RegistryError} `UNAVAILABLE` when the version comes too late; `UNSUPPORTED` (400) for an invalid
  *   `token`.
  */

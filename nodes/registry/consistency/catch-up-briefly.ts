@@ -2,7 +2,7 @@ import { type SyncBarrierDeps, syncBarrier } from "../../cluster/replication/syn
 
 const CATCH_UP_MS_MAX = 5_000;
 
-/** Waits for what other regions wrote a moment ago. Goes on without members that do not answer, as a push does. */
+/** Waits briefly for the other members' recent writes to replicate here. Skips members that do not respond. */
 export async function catchUpBriefly(deps: SyncBarrierDeps, signal: AbortSignal): Promise<void> {
   await syncBarrier(deps, CATCH_UP_MS_MAX, signal);
 }

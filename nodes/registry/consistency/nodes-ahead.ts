@@ -3,7 +3,7 @@ import { isCausalToken, parseCausalToken } from "../../../shared/crdt/causal-tok
 import { READ_FORWARDS_MAX } from "../../../shared/limits.ts";
 import type { PeerDirectory } from "../../cluster/membership/peer-directory.ts";
 
-/** A node that may be asked to answer a read. */
+/** A node to which a read can be forwarded. */
 export type ReadPlace = {
   readonly node: NodeId;
   readonly region: Region;
@@ -14,8 +14,8 @@ export type ReadPlace = {
 type Deps = { readonly directory: Pick<PeerDirectory, "reachable"> };
 
 /**
- * Finds nodes that may know already what this one has waited for in vain: those that wrote it, then the nearest.
- * Returns the best first. `token` names what the client has seen, if it said so.
+ * Finds nodes to forward a read to when this node is too stale: first the token's writers, then the nearest.
+ * `token` is the client's causal token, if it sent one.
  */
 export function findNodesAhead({ directory }: Deps, token: string | undefined): readonly ReadPlace[] {
   const dots = token === undefined || !isCausalToken(token) ? [] : parseCausalToken(token);

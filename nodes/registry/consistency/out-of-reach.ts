@@ -6,8 +6,8 @@ import { RegistryError } from "../../../shared/oci/errors.ts";
 export type ToldOfManifest = { readonly tag?: string; readonly digest?: Digest };
 
 /**
- * Returns the error for a manifest that is known here while no node that has its bytes can be reached. `written` is the
- * write that made it known.
+ * Returns the 503 for a manifest whose metadata has replicated here while no node with its bytes is reachable.
+ * `written` is the write of its tag or link, whose author is reported as the holder.
  */
 export function outOfReach(told: ToldOfManifest, written: Version): RegistryError {
   const { node, region } = written.author;

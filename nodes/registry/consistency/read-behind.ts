@@ -2,7 +2,7 @@ import type { Origin } from "../../../shared/cluster/identity.ts";
 import type { RepositoryName, TagName } from "../../../shared/oci/reference.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 
-/** What a client reads, as far as it can be out of date. */
+/** The mutable state that a request reads: a tag or a listing. */
 export type Read = {
   readonly tag: TagName | undefined;
   /** The repository whose content will be listed, when a list is read. */
@@ -10,9 +10,9 @@ export type Read = {
 };
 
 /**
- * Reports whether the read may miss a write that this node holds. While the manifest of a tag's latest write is on its
- * way, the tag and the lists show what they showed before it, and a write that is held but not applied
- * (`storage/replication/unapplied.ts`) shows nothing at all. Writes of origins that are not meant may be missed.
+ * Reports whether the read could miss a write that this node has received but does not serve yet. That happens while
+ * the manifest of a tag's latest write is still being fetched, and when a write is stored but not applied
+ * (`storage/replication/unapplied.ts`). The predicate selects the origins whose writes matter.
  */
 export async function isReadBehind(
   { reader, unapplied }: Pick<Metadata, "reader" | "unapplied">,

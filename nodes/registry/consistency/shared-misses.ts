@@ -1,8 +1,8 @@
 /**
- * Asks a peer in one call about the new blobs of many clients. A client asks for each blob before it uploads it, and hardly
- * ever does a peer have it, so a call for each would be most of what a small push costs. A call can name only one
- * repository. So the questions of one turn of the event loop share a call without any, and only a blob that it finds
- * is asked for again, by itself.
+ * Batches the blob lookups of many clients into one peer call. A client sends HEAD for each blob before it uploads it,
+ * and hardly ever does a peer have it, so a call for each would be most of what a small push costs. A call can name
+ * only one repository. So the lookups of one event loop iteration share a call without a repository, and only a blob
+ * that it finds is looked up again, individually.
  */
 import type { NodeId } from "../../../shared/cluster/identity.ts";
 import { MISS_PROBE_TIMEOUT_MS } from "../../../shared/limits.ts";
@@ -11,7 +11,7 @@ import { askHave } from "../../cluster/membership/ask-have.ts";
 import type { ReachablePeer } from "../../cluster/membership/peer-directory.ts";
 import type { Timers } from "../../ports/timers.ts";
 
-/** `held` is `undefined` for a question that has stayed alone. */
+/** `held` resolves to `undefined` for a batch of one, which is not sent. */
 type Gathering = { readonly digests: Set<Digest>; readonly held: Promise<ReadonlySet<Digest> | undefined> };
 
 export class SharedMisses {
@@ -36,7 +36,7 @@ export class SharedMisses {
     await this.#timers.sleep(0);
     this.#gatherings.delete(peer.nodeInfo.node);
     if (digests.size === 1) return undefined;
-    // No client's hanging up ends the call, because the others wait for it.
+    // The call is shared, so one client's disconnect must not abort it.
     const { signal } = new AbortController();
     const question = { digests: [...digests], timeoutMs: MISS_PROBE_TIMEOUT_MS };
     const { found } = await askHave(this.#timers, peer, question, signal);

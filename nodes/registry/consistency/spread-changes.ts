@@ -3,8 +3,8 @@ import { type SyncBarrierDeps, syncBarrier } from "../../cluster/replication/syn
 const WAIT_MS_MAX = 3_000;
 
 /**
- * Delays the answer to an administrator's change until the other members have it, because a load balancer may send the
- * next command to any of them. Goes on without those that do not answer: the change is stored, and reaches them later.
+ * Delays the response to an administrator's change until the other members have it, because a load balancer may send
+ * the next command to any of them. Skips members that do not answer: the change is stored, and reaches them later.
  */
 export async function spreadChanges(deps: SyncBarrierDeps, signal: AbortSignal): Promise<void> {
   await syncBarrier(deps, WAIT_MS_MAX, signal);

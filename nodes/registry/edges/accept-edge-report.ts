@@ -34,7 +34,7 @@ type Deps = Pick<Ports, "telemetry"> & {
 };
 
 /**
- * The hub's side of a report. The robot is part of an edge's ID, so no robot can speak for the edge of another.
+ * Handles an edge's status report at the hub. The edge's ID includes its robot account, which prevents spoofing.
  * @throws {RegistryError} `DENIED` unless from a robot, and for one edge too many; `TOOMANYREQUESTS`; 400 for a bad glob.
  */
 export async function acceptEdgeReport(
@@ -85,7 +85,7 @@ function expectBelowEdgeLimit({ edgeTable }: Deps, robot: string | undefined): v
   throw new RegistryError("DENIED", undefined, { message: `${full} edges; remove some with meridian edges rm` });
 }
 
-/** Leaves unknown keys out, which could have any size. */
+/** Validates the globs and drops unknown keys, which could have any size. */
 function parseStatus({
   node,
   version,

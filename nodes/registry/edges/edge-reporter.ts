@@ -1,6 +1,6 @@
 /**
- * Sends this edge's reports to its hub: as often as the hub asks, and at once when the state or an answer has changed. It
- * calls the port directly, so that a refused report neither pauses downloads nor counts as a failure of the upstream.
+ * Sends this edge's status to its hub: at the hub's interval, and at once when its state or an awaited image changes.
+ * It calls the port directly, so that a refused report neither pauses downloads nor counts as an upstream failure.
  */
 import {
   EDGE_PERIOD_MS_MAX,
@@ -33,7 +33,7 @@ import { UnreportedPulls, type UnreportedPullsDeps } from "./unreported-pulls.ts
 const TIMEOUT_MS = 30_000;
 const PAUSE_MS_MIN = 2 * EDGE_REPORT_GAP_MS;
 const RETRY = { firstMs: 1_000, maxMs: 30_000 };
-/** For a hub of an earlier release. Behind a balancer, the next node may take the report. */
+/** Backoff for a hub too old to accept reports. Behind a load balancer, a retry may reach a newer node. */
 const RETRY_UNSUPPORTED = { firstMs: 1_000, maxMs: 5 * 60_000 };
 
 type Deps = UnreportedPullsDeps &
@@ -52,7 +52,7 @@ export class EdgeReporter {
   readonly #changed = new Notifier();
   #instance: string | undefined;
   #questions: readonly EdgeQuestion[] = [];
-  /** The part of the last report whose change does not wait for the period. */
+  /** The fields of the last report whose change triggers a new report immediately. */
   #summary = "";
   #dueMs = 0;
   #failures = 0;
@@ -100,7 +100,7 @@ export class EdgeReporter {
     this.#dueIn(hasMore ? 0 : Math.min(EDGE_PERIOD_MS_MAX, Math.max(EDGE_PERIOD_MS_MIN, receipt.periodMs)));
   }
 
-  /** Warns once of a refusal. The follower already tells of an outage. */
+  /** Logs one warning if the hub refuses reports. Outages are logged by the follower. */
   async #send(report: EdgeReport, signal: AbortSignal): Promise<EdgeReceipt | "failed" | undefined> {
     const { upstreams, hub, timers, telemetry } = this.#deps;
     const send = async (limit: AbortSignal): Promise<EdgeReceipt | "failed" | undefined> => {
@@ -149,7 +149,7 @@ export class EdgeReporter {
     return { status, answers };
   }
 
-  /** The jitter spreads the edges again that one release has made report together. */
+  /** Schedules the next report. Jitter spreads out edges that a new image has caused to report simultaneously. */
   #dueIn(delayMs: number): void {
     const { clock, random } = this.#deps;
     this.#dueMs = clock.monotonicMs() + delayMs * (1 - random.fraction() / 5);

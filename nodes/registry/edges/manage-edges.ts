@@ -23,7 +23,7 @@ export class ManageEdges {
     return { edges: describeEdges(edgeTable.all(), clock.wallMs()), unanswered };
   }
 
-  /** An edge that still runs returns with its next report. @throws {RegistryError} 404; 409 for a shared name. */
+  /** A running edge reappears with its next report. @throws {RegistryError} 404; 409 for an ambiguous name. */
   async remove(nameOrId: string, signal: AbortSignal): Promise<EdgeJson> {
     const { edges } = await this.list(signal);
     const named = edges.filter((one) => [one.id, shortNameOf(one), `${shortNameOf(one)}.${one.id}`].includes(nameOrId));

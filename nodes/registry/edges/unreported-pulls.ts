@@ -1,6 +1,6 @@
 /**
- * The pulls at this edge that its hub has not confirmed. Nothing stores which those are: a process begins with all that
- * the store has, and the hub ignores what it knows.
+ * Queues the pulls at this edge that its hub has not acknowledged. The queue is not persisted: after a restart all
+ * stored pulls are sent again, and the hub ignores duplicates.
  */
 import { EDGE_PULLS_MAX, type EdgeReport } from "../../../shared/api/edges.ts";
 import type { PullRecorder } from "../../cluster/pulls/pull-recorder.ts";
@@ -9,7 +9,7 @@ import { type Pull, readAllPulls } from "../../storage/images/pull-rows.ts";
 import type { Store } from "../../storage/rows/view.ts";
 import { unlessDamaged } from "../../storage/schema/envelope.ts";
 
-/** Beyond it, the pull that has waited longest is dropped, so that a hub without reports costs bounded memory. */
+/** Beyond this size the oldest pull is dropped, which bounds memory if the hub accepts no reports. */
 const UNREPORTED_MAX = 100_000;
 
 export type UnreportedPullsDeps = {
@@ -28,7 +28,7 @@ export class UnreportedPulls {
     deps.pulls.onPull((pull) => this.#add(pull));
   }
 
-  /** Returns those for one report. Call `confirm` once the hub has recorded them. */
+  /** Returns the pulls for the next report. Call `confirm` once the hub has recorded them. */
   async next(): Promise<{ readonly pulls: EdgeReport["pulls"]; readonly confirm: () => void }> {
     if (!this.#isLoaded) await unlessDamaged(this.#load());
     this.#isLoaded = true;

@@ -1,7 +1,8 @@
 /**
- * `meridian wait --edges`. A stored list of an edge's images would be large, and wrong after a move that the edge could
- * not report. So each wait puts a question with a random ID to the edges, and counts only the answers to it. They cannot
- * be older than the wait, whatever the clocks say. The price is that an edge hears the question only at its next report.
+ * `meridian wait --edges`. A stored list of an edge's images would be large, and wrong after a tag move that the edge
+ * could not report. So each wait sends the edges a question (do you have this image?) with a random ID, and counts only
+ * the answers to it. They cannot be older than the wait, regardless of clock skew. The price is that an edge receives
+ * the question only at its next report.
  */
 import type { AwaitedEdgeJson, EdgeAnswer, EdgeJson } from "../../../shared/api/edges.ts";
 import { compileGlob, type Glob, isWellFormedGlob } from "../../../shared/glob/glob.ts";
@@ -32,7 +33,10 @@ type Deps = Pick<Ports, "clock" | "timers"> &
 type EdgeWaitRequest = WaitRequest & { readonly edges: string };
 type EdgeWaitOutcome = WaitOutcome & { readonly edges: AwaitedEdgeJson[] };
 
-/** Waits for the regions as well, which tell the digest. @throws {RegistryError} 400 for a bad glob; `TOOMANYREQUESTS`. */
+/**
+ * Also waits for the regions, which resolve the digest.
+ * @throws {RegistryError} 400 for a bad glob; `TOOMANYREQUESTS`.
+ */
 export async function waitForEdges(
   deps: Deps,
   request: EdgeWaitRequest,
@@ -55,7 +59,7 @@ export async function waitForEdges(
     await edgeExchange.refresh(signal);
     while (true) {
       const regions = await clusterView.wait({ ...request, timeoutMs: leftMs() }, signal);
-      // After a rollback, an answer from before the withdrawn release would name the right digest.
+      // The tag has moved, so ask again: after a rollback, a stale answer would match the digest.
       if (digest !== undefined && regions.digest !== digest) {
         edgeExchange.withdraw(question);
         question = edgeExchange.ask(image);
@@ -99,13 +103,13 @@ async function selectEdges(
     (edge) =>
       (edges === "all" || matches(edges, [edge.name, shortNameOf(edge)])) &&
       matches(edge.match, [repo]) &&
-      // Of an image without tags, the hub cannot tell which edges want it.
+      // For an untagged image, the hub cannot evaluate an edge's tag filter.
       (edge.tags === undefined || tags.length === 0 || matches(edge.tags, tags)) &&
       !isDenied(deps, edge, repo),
   );
 }
 
-/** An edge whose robot is gone still serves its clients, so it is awaited until it is removed. */
+/** Whether the edge's robot may not pull `repo`. An edge whose robot was deleted still serves, so it is awaited. */
 function isDenied(deps: Deps, { robot }: EdgeJson, repo: RepositoryName): boolean {
   const { phase, directory } = deps.accounts;
   if (phase !== "ready" || robot === undefined) return false;

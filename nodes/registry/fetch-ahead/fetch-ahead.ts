@@ -1,8 +1,8 @@
 /**
- * Fetches what a pulling client is about to ask for. See docs/reference/transfers.md.
+ * Prefetches the blobs that a pulling client is about to request. See docs/reference/transfers.md.
  *
- * All of it is a guess: no request waits for it, and nothing is tried twice. Layers travel as background copies, within
- * the bandwidth limits, or one request could move gigabytes past a limit that nobody then reads.
+ * Prefetching is speculative: no request waits for it, and nothing is retried. Layers are fetched at background
+ * priority, within the bandwidth limits, or one request could bypass them for gigabytes that nobody reads.
  */
 import { InvariantError } from "../../../shared/invariant.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
@@ -23,7 +23,7 @@ import type { Gate } from "../security/gate/gate.ts";
 import { LayerWindow } from "./layer-window.ts";
 import { RecentImages } from "./recent-images.ts";
 
-/** Bounds what a crawler causes: parsing, questions to peers, and configs. */
+/** Rate limit on the work that a crawler can cause: parsing, peer lookups and config fetches. */
 const EXAMINE_RATE = { perSecond: 20, burst: 100 };
 /** A manifest that is read again within this time is not examined again. */
 const FRESH_MS = 30_000;
@@ -45,7 +45,7 @@ export class FetchAhead {
   readonly #deps: FetchAheadDeps;
   readonly #recent: RecentImages;
   readonly #examinations: TokenBucket;
-  /** By the cached object, which is the cheapest key for a lookup at every read. */
+  /** When each manifest was last examined. Keyed by the cached object, the cheapest key on the read path. */
   readonly #examinedMs = new WeakMap<ServedManifest, number>();
   readonly #windows = new Map<RepositoryName, LayerWindow>();
   #admittedBytes = 0;
@@ -56,7 +56,7 @@ export class FetchAhead {
     this.#examinations = new TokenBucket(EXAMINE_RATE, deps.clock.monotonicMs());
   }
 
-  /** To be called when a pulling client is given the content of a manifest. */
+  /** Call this after serving a manifest's content to a pulling client. */
   afterManifest(repo: RepositoryName, manifest: ServedManifest): void {
     const nowMs = this.#deps.clock.monotonicMs();
     if (nowMs - (this.#examinedMs.get(manifest) ?? Number.NEGATIVE_INFINITY) < FRESH_MS) return;
@@ -67,7 +67,7 @@ export class FetchAhead {
     this.#attempt(async () => await this.#examine(repo, manifest));
   }
 
-  /** To be called when a pulling client is given a whole blob; with `arriving`, if that is still being transferred. */
+  /** Call this when serving a full blob. Pass `arriving` if the blob is still being fetched. */
   afterBlob(repo: RepositoryName, digest: Digest, arriving?: FetchedBlob): void {
     if (this.#windows.size >= REPOSITORIES_MAX && !this.#windows.has(repo)) return;
     const later = this.#recent.takeLayersAfter(repo, digest);
@@ -75,7 +75,7 @@ export class FetchAhead {
 
     const window = this.#windows.getOrInsert(repo, new LayerWindow());
     if (arriving !== undefined && window.enter({ digest, size: arriving.size })) {
-      // The transfer counts, however slowly the client takes the bytes.
+      // The layer occupies the window until it is stored, however slowly the client reads.
       this.#occupy(repo, window, digest, async () => await arriving.stored);
     }
     window.enqueue(later, this.#deps.clock.monotonicMs());
@@ -138,7 +138,7 @@ export class FetchAhead {
     if (!fetchBlob.hasPartOf(digest)) telemetry.count("meridian_blob_fetches_ahead_total", { kind });
     this.#admittedBytes += size;
     try {
-      // The client is about to ask for the config, and a background read would then have to begin again.
+      // The client is about to request the config, which would restart a background transfer.
       const priority = kind === "config" ? "client" : "background";
       await fetchBlob.prefetch(digest, this.#deps.workers.signal, priority, { repo });
     } finally {

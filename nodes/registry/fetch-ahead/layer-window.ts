@@ -1,13 +1,13 @@
 /**
- * Decides when the predicted layers of one repository begin: in order, while they fit into a window together with those
- * that clients wait for. Small layers, whose cost is round trips, travel together, and a large one has the link to
- * itself. Background priority alone would not see to that: a holder only yields to the clients that it serves itself.
+ * Schedules the layer prefetches of one repository: in order, within a byte window that also counts the layers that
+ * clients are waiting for. Small layers, which are latency-bound, run in parallel, and a large one gets the whole link.
+ * Background priority alone is not enough: a sending peer only yields to the client reads that it serves itself.
  */
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { SizedBlob } from "../../storage/images/repository-graph.ts";
 
 const WINDOW_BYTES = 8 * 1024 * 1024;
-/** Layers up to this size delay nobody, and do not wait for their turn. */
+/** Layers up to this size bypass the byte window. */
 const TINY_BYTES_MAX = 64 * 1024;
 const RUNNING_MAX = 16;
 const QUEUED_MAX = 256;
@@ -15,7 +15,7 @@ const QUEUED_MS_MAX = 10 * 60_000;
 
 export class LayerWindow {
   readonly #queued = new Map<Digest, { readonly size: number; readonly sinceMs: number }>();
-  /** Sizes of the layers that are on their way. */
+  /** Sizes of the layers in flight. */
   readonly #running = new Map<Digest, number>();
 
   get isIdle(): boolean {
@@ -28,7 +28,7 @@ export class LayerWindow {
     }
   }
 
-  /** Counts a layer as on its way until `leave`, whether or not it fits. Returns false if it is counted already. */
+  /** Marks a layer as in flight until `leave`, even if the window is full. Returns false if it already is. */
   enter({ digest, size }: SizedBlob): boolean {
     if (this.#running.has(digest)) return false;
     this.#queued.delete(digest);
@@ -40,7 +40,7 @@ export class LayerWindow {
     this.#running.delete(digest);
   }
 
-  /** Enters the queued layers whose turn has come, and returns them. */
+  /** Marks the queued layers that now fit as in flight, and returns them. */
   advance(nowMs: number): readonly SizedBlob[] {
     const entered: SizedBlob[] = [];
     let isFull = false;

@@ -1,7 +1,7 @@
 /**
- * The images whose manifests clients have read lately, to tell from a requested layer which ones will follow.
+ * Tracks the images whose manifests were read recently, to predict from a requested layer which ones will follow.
  *
- * A request names no image, and behind a proxy nothing tells clients apart. So only those layers are predicted that
+ * A request names no image, and behind a proxy clients are indistinguishable. So only those layers are predicted that
  * follow in every recent image with the requested one. For a shared base layer that is the rest of the base.
  */
 import { LRUCache } from "lru-cache";
@@ -48,7 +48,7 @@ export class RecentImages {
   takeLayersAfter(repo: RepositoryName, layer: Digest): readonly SizedBlob[] {
     if (!this.#isAnyIncomplete()) return [];
     const images = this.#byBlob.get(keyOf(repo, layer)) ?? [];
-    // The oldest come first, and any one image has all the layers that they share.
+    // Any unexpired image will do, because only layers common to all are returned. Expired images come first.
     for (const image of images) {
       if (this.#isExpired(image)) {
         this.#unindex(image);
@@ -63,7 +63,7 @@ export class RecentImages {
     return [];
   }
 
-  /** Saves each read of a blob the lookup, on a node that has everything. */
+  /** Fast path: a node that stores all recent layers skips the index lookup on each blob read. */
   #isAnyIncomplete(): boolean {
     for (const image of this.#incomplete) {
       if (image.missing.size > 0 && !this.#isExpired(image)) return true;

@@ -12,7 +12,7 @@ export type DeleteOrphansDeps = { readonly metadata: Metadata; readonly policy: 
 
 /**
  * Deletes the manifests that have no tag of their own and no parent, and returns them. Like retention's, these deletes
- * lose against every concurrent push. So the children must wait until it is known that no push has won.
+ * lose against every concurrent push. So the caller deletes their children only after confirming that no push has won.
  */
 export async function deleteOrphans(
   { metadata, policy }: DeleteOrphansDeps,

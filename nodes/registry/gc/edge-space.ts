@@ -1,8 +1,9 @@
 /**
- * Frees the disk of an edge when space is short: first the trash, then as many unwanted images as it takes.
+ * Frees the disk of an edge when space is short: first deleted content (the trash), then as many unwanted images as it
+ * takes.
  *
- * A download that lacks space waits for that. If it were refused first, it would drop its bytes, the disk would seem to have
- * space again, and the next attempt would fail at the same place.
+ * A download that lacks space waits for that. If it were refused first, it would discard its partial file, the disk
+ * would seem to have space again, and the next attempt would fail at the same offset.
  */
 import type { PurgeAnswer, PurgeStep } from "../../../shared/cluster/purge-step.ts";
 import { UPLOAD_FREE_BYTES_MIN } from "../../../shared/limits.ts";
@@ -21,7 +22,7 @@ import { deleteUnwanted, findUnwanted, type UnwantedImage, type UnwantedImagesDe
 const DOWNLOAD_WAIT_MS = 10_000;
 /** A pass scans all tables. After one that has freed too little, the next waits this long. */
 const RESCAN_MS = { changed: 2_000, unchanged: 30_000 };
-/** A download that has not asked again for so long is no longer wanted. */
+/** A download's request for space expires after this time, unless it is repeated. */
 const DEMAND_KEPT_MS = 15 * 60_000;
 
 type EdgeSpaceDeps = UnwantedImagesDeps &
@@ -36,7 +37,7 @@ type EdgeSpaceDeps = UnwantedImagesDeps &
 export class EdgeSpace {
   readonly #deps: EdgeSpaceDeps;
   readonly #demanded = new Notifier();
-  /** The free space that would let the downloads go on. */
+  /** The free space that the blocked downloads need. */
   #demand: { readonly freeBytes: number; readonly atMs: number } | undefined;
   #stepEnded = new AbortController();
   #failedPassMs = Number.NEGATIVE_INFINITY;
@@ -47,7 +48,7 @@ export class EdgeSpace {
   constructor(deps: EdgeSpaceDeps) {
     this.#deps = deps;
     const { space } = deps.blobs;
-    // Unfinished transfers go last, because they include the beginnings of wanted layers.
+    // Partial transfers are discarded last, because some belong to wanted layers.
     const giveUpUnfinished = space.makeRoom;
     space.makeRoom = async (bytes) => (await this.#makeRoom(bytes)) || (await giveUpUnfinished(bytes));
     deps.follow.onChanged(() => {
@@ -132,7 +133,7 @@ export class EdgeSpace {
       if (!(await deleteUnwanted(deps, image))) continue;
       deps.telemetry.log("info", "deleted an untagged image to free disk space", { image: formatManifestName(image) });
       lackingBytes -= await this.#unsharedBytes(image);
-      // Each purge scans all tables, so one serves as many images as are known to be needed.
+      // Each purge scans all tables, so delete enough images first and purge them together.
       hasTrash = lackingBytes > 0 && !image.isPartial;
       if (hasTrash) continue;
       await this.#purgeTrash(signal);
@@ -151,7 +152,7 @@ export class EdgeSpace {
     return bytes;
   }
 
-  /** An edge has no peers, so its own steps are the whole purge. @throws while collection waits, as for a backup. */
+  /** Runs the purge steps locally, since an edge has no peers. @throws while GC is suspended, as during a backup. */
   async #purgeTrash(signal: AbortSignal): Promise<void> {
     const perform = async (step: PurgeStep): Promise<PurgeAnswer> => {
       const answer = await this.#deps.gc.purgeStep(step, signal);

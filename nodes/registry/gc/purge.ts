@@ -1,7 +1,7 @@
 /**
- * Removes a deleted image, or all garbage, from every node now. Each node guards its own disk (`purge-steps.ts`); this
- * file makes the answer true. Manifests go only after all members have confirmed that the blobs are gone, so a purge
- * that was interrupted finds the rest when it is repeated.
+ * Removes a deleted image, or all garbage, from every node now. Each node checks what it can safely remove
+ * (`purge-steps.ts`); this file coordinates the steps and verifies the result. Manifests are removed only after all
+ * members have confirmed that the blobs are gone, so a purge that was interrupted finds the rest when it is repeated.
  */
 
 import { PURGE_LISTED_MAX, type PurgeResult } from "../../../shared/api/purge.ts";
@@ -22,9 +22,9 @@ import { formatManifestName } from "../../storage/images/images.ts";
 import type { ManifestName } from "../../storage/images/repository-graph.ts";
 import { type DeleteOrphansDeps, deleteOrphans } from "./delete-orphans.ts";
 
-/** Pushes and pulls can bring a blob back while it is being purged. */
+/** Limits retries: pushes and pulls can bring a blob back while it is being purged. */
 const SETBACKS_MAX = 3;
-/** Manifests in the message of an error. */
+/** Maximum number of manifests listed in an error message. */
 const NAMED_MAX = 3;
 const TOO_MANY_UPLOADS = "thousands of uploads wait for a manifest, and other garbage may be left until their pins end";
 
@@ -39,7 +39,7 @@ export type PurgeDeps = AskMembersDeps &
   };
 
 /**
- * What members cannot do now is reported in the result.
+ * Members that fail a step are reported in the result.
  * @throws {RegistryError} `MANIFEST_UNKNOWN` when no member stores the image; `DENIED` (409) when it is in use;
  *   `UNSUPPORTED` (409) while a member is too old.
  */
@@ -130,7 +130,7 @@ class PurgeRun {
     return hasMore ? "again" : "done";
   }
 
-  /** A node lists its copy of a peer's upload as garbage, while the peer's pin may be missing from a shortened list. */
+  /** Queries pins explicitly if a list was truncated: it may omit the pin on a blob that a peer lists as garbage. */
   async #furtherPinned(lists: readonly PurgeAnswer[]): Promise<readonly PurgeAnswer[]> {
     const isCutShort = ({ items }: PurgeAnswer): boolean =>
       items.filter(({ keptBy }) => keptBy.length > 0).length >= PURGE_LISTED_MAX;
@@ -147,7 +147,7 @@ class PurgeRun {
     }
     if (served.length === 0) return false;
 
-    // After the notice, the push of an index writes these children again. The list's barrier brings the earlier pushes.
+    // After `notice`, an index push rewrites these children. The barrier in `list` replicates the earlier pushes here.
     await this.#everywhere({ kind: "notice", digests: served });
     const { target, actor } = this.#request;
     const { items, problem } = await this.#deps.gc.purgeStep({ kind: "list", target }, this.#signal);
@@ -163,7 +163,7 @@ class PurgeRun {
   /** Reports whether no member stores any of the digests afterwards. */
   async #remove(what: "blobs" | "manifests", digests: readonly Digest[]): Promise<boolean> {
     await this.#everywhere({ kind: `remove-${what}`, digests });
-    // A step of its own: until the last node has removed its copy, another can fetch it.
+    // Check in a separate step: until the last node has removed its copy, another can fetch it again.
     const left = (await this.#everywhere({ kind: `check-${what}`, digests })).flatMap(({ node, items: [first] }) =>
       first === undefined ? [] : [`${node} still stores ${first.digest}, which was used during the purge`],
     );

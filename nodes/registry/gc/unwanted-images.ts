@@ -1,4 +1,4 @@
-/** Finds and deletes the images that an edge may give up: they came from the hub, have no tag, and no rule wants them. */
+/** Finds and deletes the images that an edge may evict: they came from the hub, have no tag, and no rule wants them. */
 import { RETENTION_ACTOR_PREFIX } from "../../../shared/crdt/register.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
@@ -30,7 +30,7 @@ export type UnwantedImagesDeps = {
 
 export type UnwantedImage = ManifestName & {
   readonly blobs: readonly Digest[];
-  /** Whether the download of a layer has begun and not ended. */
+  /** Whether a layer is partly downloaded. */
   readonly isPartial: boolean;
   readonly pulledMs: number;
   readonly writtenMs: number;
@@ -107,7 +107,7 @@ async function blobsOf(graph: RepositoryGraph, manifests: readonly Digest[]): Pr
   return [...blobs];
 }
 
-/** Returns those that the repository serves of the manifests, and of their children and attachments at every depth. */
+/** Returns the manifests with all their descendants and attachments, except those that are not served. */
 async function withAllBelow(graph: RepositoryGraph, tops: readonly Digest[]): Promise<ReadonlySet<Digest>> {
   const [visited, served] = [new Set(tops), new Set<Digest>()];
   for (const digest of visited) {

@@ -4,7 +4,7 @@ import type { Conflict, MetadataReader } from "../../storage/reader/metadata-rea
 import { type OverruledDelete, overruledDeletes } from "../overrule/overruled-deletes.ts";
 import { filteredPageOf, type ListPage, pageOf } from "./list-page.ts";
 
-/** Lists tags whose last moves did not see each other, with the versions that lost. The next push settles it. */
+/** Lists the tags with concurrent writes, and the versions that lost. The tag's next push resolves the conflict. */
 export class ListConflicts {
   readonly #reader: MetadataReader;
 
@@ -19,7 +19,7 @@ export class ListConflicts {
     });
   }
 
-  /** Lists the deletes that lost against a tag. */
+  /** Lists the deletes that a concurrent tag write has overridden. */
   async overruled(page: Page, caller?: Caller): Promise<ListPage<OverruledDelete>> {
     return await pageOf(page, async ({ after, limit }) => {
       const shown: OverruledDelete[] = [];

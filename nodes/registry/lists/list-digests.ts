@@ -17,7 +17,7 @@ import type { ManifestVersions } from "../../storage/reader/manifest-versions.ts
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import type { UpstreamCache } from "../upstreams/upstream-cache.ts";
 
-/** The checks then go on, and the follower learns their results from the events or in its next round. */
+/** Maximum wait for revalidation. It then continues, and the follower gets the result by event or its next poll. */
 const CHECK_WAIT_MS = 2_000;
 
 export type Digests = Pick<DigestsJson, "referrers"> & {
@@ -36,7 +36,7 @@ type ListDigestsDeps = {
   readonly timers: Timers;
 };
 
-/** What a follower compares. Hundreds of them ask for the same, so the tags come from memory, and no peer is asked. */
+/** Lists a repository's digests for following registries. Hundreds poll it, so it uses caches and calls no peer. */
 export class ListDigests {
   readonly #deps: ListDigestsDeps;
   readonly #checking = new Set<RepositoryName>();
@@ -70,7 +70,7 @@ export class ListDigests {
     return { tags, referrers, manifests };
   }
 
-  /** Returns the version of its delete; `undefined` if it exists, or this node has never heard of it. */
+  /** Returns the version of the delete of a tag or manifest; `undefined` if that exists or is unknown here. */
   async tombstone(repo: RepositoryName, reference: Reference): Promise<ListedVersion | undefined> {
     const register = await this.#deps.reader.register(
       reference.kind === "tag" ? { ...reference, repo } : { kind: "manifest", repo, digest: reference.digest },
@@ -80,7 +80,7 @@ export class ListDigests {
   }
 
   /**
-   * Call it before `run`. A cached tag is otherwise checked by a pull, and the pulls at a follower never come here.
+   * Revalidates cached tags with the upstream; call it before `run`. Pulls do that too, but a follower serves its own.
    * @throws {RegistryError} `DENIED` at an edge that does not follow the repository.
    */
   async checkCachedTags(repo: RepositoryName): Promise<void> {

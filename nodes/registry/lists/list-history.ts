@@ -6,7 +6,7 @@ import type { CheckedMove } from "../../storage/registers/history.ts";
 type Deps = { readonly reader: MetadataReader };
 
 /**
- * The last moves of a tag, newest first: who, where, when, from what to what.
+ * Returns the recent moves of a tag, newest first, each with its author, time, and old and new digest.
  * @throws {RegistryError} `MANIFEST_UNKNOWN` when nobody has ever moved the tag.
  */
 export async function listHistory({ reader }: Deps, repo: RepositoryName, tag: Tag): Promise<readonly CheckedMove[]> {

@@ -2,11 +2,11 @@ import type { Page } from "../../storage/reader/lists.ts";
 
 export type ListPage<Entry> = {
   readonly entries: readonly Entry[];
-  /** Whether more entries follow. Only then does the client get a link, even if the page is exactly full. */
+  /** Whether more entries follow, and so whether the response gets a `Link` header. */
   readonly hasMore: boolean;
 };
 
-/** Reads one entry more than the page holds, to learn whether more follow. A page of 0 entries never says so. */
+/** Reads one entry more than the page holds, to learn whether more follow. With a limit of 0, `hasMore` is false. */
 export async function pageOf<Entry>(
   page: Page,
   read: (page: Page) => Promise<readonly Entry[]>,
@@ -16,12 +16,12 @@ export async function pageOf<Entry>(
   return { entries: entries.slice(0, page.limit), hasMore: entries.length > page.limit };
 }
 
-/** Entries read at a time once some have been left out. */
+/** Batch size for further reads, once the filter has dropped entries. */
 const FILTER_BATCH = 1_000;
 
 type Filter<Entry> = { readonly isShown: (entry: Entry) => boolean; readonly cursorOf: (entry: Entry) => string };
 
-/** Filters before it cuts the page: a short page, or a link after a hidden entry, would show that something is hidden. */
+/** Filters before paginating: a short page, or a cursor at a hidden entry, would reveal that entries are hidden. */
 export async function filteredPageOf<Entry>(
   page: Page,
   read: (page: Page) => Promise<readonly Entry[]>,

@@ -28,7 +28,7 @@ export type ListReferrersRequest = {
   readonly after: string | undefined;
   /** At most this many; `undefined` lets the size of the page alone decide. */
   readonly limit: number | undefined;
-  /** No upstream is asked. */
+  /** Skips the upstream registry. */
   readonly isCacheOnly?: boolean;
 };
 
@@ -46,7 +46,7 @@ type ListReferrersDeps = {
   readonly upstreamCache: Pick<UpstreamCache, "lists">;
 };
 
-/** Room for the JSON around the descriptors. */
+/** Bytes reserved for the JSON around the descriptors. */
 const ENVELOPE_BYTES = 4_096;
 
 /**
@@ -86,7 +86,7 @@ async function isFollowedImage(deps: ListReferrersDeps, from: UpstreamRepository
   return (await graph.rootsOf(subject)).some(({ tags }) => tags.some(isFollowed));
 }
 
-/** Verifiers ignore warnings, so the cached referrers answer only if they have what the client is looking for. */
+/** Whether cached referrers suffice in an outage. Verifiers ignore warnings, so the wanted type must be cached. */
 async function hasWantedType(
   deps: ListReferrersDeps,
   own: readonly Referrer[],
@@ -95,7 +95,7 @@ async function hasWantedType(
   const isWanted = (type: string): boolean =>
     artifactTypes.length === 0 ? isSignatureArtifact(type) : artifactTypes.includes(type);
   if (own.some(({ artifactType }) => isWanted(artifactType))) return true;
-  // Docker lists the referrers of an image's attestation during a pull, which fails if that does.
+  // Docker lists the referrers of an image's attestation during a pull, and aborts the pull if that fails.
   return (await new ImageReader(deps.reader, repo).labelled(subject))?.kind === "attachment";
 }
 

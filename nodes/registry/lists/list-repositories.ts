@@ -5,7 +5,7 @@ import { filteredPageOf, type ListPage } from "./list-page.ts";
 
 type Deps = { readonly lists: Lists };
 
-/** Repositories that hold a manifest, in byte order. */
+/** Lists the repositories that have a manifest, in byte order. */
 export async function listRepositories(
   { lists }: Deps,
   page: Page,

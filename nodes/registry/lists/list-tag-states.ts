@@ -10,7 +10,7 @@ export type TaggedDigest = Pick<TagState, "digest"> & { readonly tag?: Tag };
 
 type ListTagStatesDeps = LastPullsDeps & { readonly reader: MetadataReader; readonly lists: Lists };
 
-/** The tags of a repository in byte order, each with what it names and who moved it there. */
+/** Lists the tags of a repository in byte order, each with its digest and the author of its last write. */
 export class ListTagStates {
   readonly #deps: ListTagStatesDeps;
 
@@ -18,7 +18,7 @@ export class ListTagStates {
     this.#deps = deps;
   }
 
-  /** Asks all members about the tags of a page, and about their images. */
+  /** Queries all members for the last pull times of these tags and their digests. */
   async lastPulls(repo: RepositoryName, tags: readonly TaggedDigest[], signal: AbortSignal): Promise<LastPulls> {
     const names = tags.flatMap(({ tag, digest }) => (tag === undefined ? [digest] : [tag, digest]));
     return await askLastPulls(this.#deps, repo, names, signal);

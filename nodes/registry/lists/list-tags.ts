@@ -16,7 +16,7 @@ type ListTagsDeps = {
 };
 
 /**
- * The tags of a repository in byte order, with those of its upstream.
+ * Lists the tags of a repository in byte order, merged with those of its upstream.
  * @throws {RegistryError} `NAME_UNKNOWN`; the upstream's failure if nothing is cached.
  */
 export async function listTags(
@@ -28,7 +28,7 @@ export async function listTags(
   const exists = await reader.repositoryExists(repo);
   const upstream = isCacheOnly ? undefined : upstreamOf(policy.current().upstreams, repo);
   expectFollowed(upstream);
-  // An edge lists what it has, so that a hub which hangs delays nobody.
+  // An edge lists only its local tags, so that an unresponsive hub does not delay clients.
   const from = exists && upstream !== undefined && isHub(upstream.rule) ? undefined : upstream;
   const call = from && upstreamCache.lists.tags(from);
   const { value: theirs, failure } = (await (exists ? call?.timely : call?.ended)) ?? {};

@@ -14,15 +14,15 @@ type DeleteAsSeenDeps = SyncBarrierDeps & {
   readonly reader: MetadataReader;
 };
 
-/** A tag that pointed to the digest, or the image with all the tags that it had. */
+/** What the user saw: one tag that pointed to the digest, or the image with all its tags. */
 type Seen = { readonly tag: Tag } | { readonly tags: ReadonlySet<Tag> };
 type DeleteAsSeenRequest = Seen & { readonly repo: RepositoryName; readonly digest: Digest; readonly actor: string };
 type DeleteSeveralRequest = Pick<DeleteAsSeenRequest, "repo" | "actor"> & {
-  /** Tags, and images that had none. */
+  /** An entry without `tag` is an untagged image. */
   readonly images: readonly { readonly tag: Tag | undefined; readonly digest: Digest }[];
 };
 
-/** Deletes what a person has confirmed, unless it has changed since, here or in a region that answers. */
+/** Deletes a tag or image only if it is unchanged, in all reachable regions, since the user confirmed the delete. */
 export class DeleteAsSeen {
   readonly #deps: DeleteAsSeenDeps;
 
@@ -30,15 +30,15 @@ export class DeleteAsSeen {
     this.#deps = deps;
   }
 
-  /** @throws {RegistryError} as `DeleteManifest` does. */
+  /** @throws {RegistryError} as `deleteManifest` does. */
   async run(request: DeleteAsSeenRequest, signal: AbortSignal): Promise<void> {
-    // As the later write, the delete would beat a move that is still on its way here.
+    // Catch up first: as the later write, the delete would win over a tag move that is still replicating.
     await catchUpBriefly(this.#deps, signal);
     await this.#delete(request);
   }
 
   /**
-   * Deletes each by itself, so a refusal of one leaves the others deleted.
+   * Deletes each entry separately, so one refusal does not affect the others.
    * @throws {RegistryError} `UNSUPPORTED` at a node that refuses all deletes.
    */
   async several({ repo, images, actor }: DeleteSeveralRequest, signal: AbortSignal): Promise<SeveralDeletedJson> {

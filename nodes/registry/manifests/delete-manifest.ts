@@ -15,7 +15,7 @@ export type DeleteManifestRequest = {
   readonly repo: RepositoryName;
   readonly reference: Reference;
   readonly precondition?: Precondition;
-  /** For a digest: it is deleted only if exactly these tags go with it. */
+  /** A delete by digest succeeds only if the manifest has exactly these tags. */
   readonly expectedTags?: ReadonlySet<Tag>;
   readonly actor: string;
 };

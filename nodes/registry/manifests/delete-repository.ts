@@ -1,6 +1,6 @@
 /**
  * Deletes all that a repository has when the call begins. It checks everything first, and then deletes in small
- * transactions, between which other clients write. An image that is pushed meanwhile stays whole.
+ * transactions, between which other clients write. An image that is pushed meanwhile stays intact.
  */
 
 import { sameDot, winnerOf } from "../../../shared/crdt/register.ts";
@@ -115,7 +115,7 @@ async function countDeletableTags(
   return tags.length;
 }
 
-/** Tagged images go before their parts. Attachments go after their subjects, or an undelete would take them for revoked. */
+/** Deletes tagged images before their children, and attachments last, or undelete would treat them as revoked. */
 function inOrder(found: Found): readonly Digest[] {
   const ranked = Array.from(found, ([digest, { tags }]) => {
     const above = new Set([digest]);
@@ -125,7 +125,7 @@ function inOrder(found: Found): readonly Digest[] {
   return ranked.toSorted((left, right) => left.rank - right.rank).map(({ digest }) => digest);
 }
 
-/** A push writes its manifest again even if it only adds a tag. */
+/** Whether the manifest belongs to an image pushed since the scan. Even adding a tag rewrites the manifest. */
 async function isInNewImage(
   reader: MetadataReader,
   repo: RepositoryName,

@@ -1,4 +1,4 @@
-/** Checks, inside the transaction of a push, that the repository has what a manifest names. */
+/** Checks, in a push's transaction, that the repository has a manifest's parts: its blobs and child manifests. */
 
 import { ERRORS_TOLD_MAX } from "../../../shared/limits.ts";
 import type { Descriptor, SupportedDescriptor } from "../../../shared/oci/descriptor.ts";
@@ -17,7 +17,7 @@ export type Elsewhere = ReadonlyMap<Digest, HeldElsewhere>;
 export type Pushed = { readonly repo: RepositoryName; readonly digest: Digest; readonly manifest: Manifest };
 
 /**
- * Returns the absent parts. Without `allowSparse` only those may be absent that were at an earlier push, so that every
+ * Returns the absent parts. Without `allowSparse` a part may be absent only if it was absent at an earlier push, so that every
  * node can tag a sparse manifest.
  * @throws {RegistryError} `MANIFEST_BLOB_UNKNOWN`, once for each part that is missing, up to a bound; `UNAVAILABLE`
  *   when only the bytes of a child are missing.
@@ -32,10 +32,10 @@ export async function expectParts(
   const absent: Digest[] = [];
   const refusals: Refusal[] = [];
   for await (const part of missingParts(transaction, pushed, elsewhere)) {
-    // The client may have been told that a purged part is here, and does not mean to leave it out.
+    // A purged part is not omitted on purpose: the client may have skipped its upload after a HEAD found it.
     const mayBeLeftOut = allowSparse && (await purgeNoticedAt(transaction.view, part.digest)) === undefined;
     const isAllowed = mayBeLeftOut || (await transaction.absentParts(repo, digest)).includes(part.digest);
-    // A blob that the repository has is only out of reach. Calling it absent would keep it from being replicated.
+    // A linked blob is merely unreachable. Recording it as absent would keep it from being replicated.
     const isOutOfReach = !manifest.children.includes(part) && (await transaction.linksBlob(repo, part.digest));
     if (isAllowed && !isOutOfReach) absent.push(part.digest);
     else if (refusals.push(refusalFor(part)) === ERRORS_TOLD_MAX) break;
@@ -54,7 +54,7 @@ async function* missingParts(
 ): AsyncGenerator<SupportedDescriptor, void> {
   const hasManifest = async (one: Digest): Promise<boolean> =>
     (await transaction.manifestLink(repo, one)) !== undefined;
-  // A manifest that is known already is pushed again to tag it: it was accepted once, wherever its parts are now.
+  // An existing manifest is pushed again to tag it. It was validated before, so its blobs need not be reachable.
   const reach = { isKnown: await hasManifest(digest), elsewhere };
   for (const part of manifest.blobs) if (!(await hasBlob(transaction, repo, part.digest, reach))) yield part;
   for (const part of manifest.children) if (!(await hasManifest(part.digest))) yield part;
@@ -91,7 +91,7 @@ async function expectLocalChildren(
 ): Promise<void> {
   for (const { digest } of manifest.children) {
     if ((await transaction.manifest(repo, digest)) !== undefined) continue;
-    // A peer vouches only for the child's own bytes. If those are here, it is an index that lacks a child itself.
+    // A peer confirms only the child's own bytes. If those are local, the child is an index with a missing child.
     if (elsewhere.has(digest) && (await transaction.content(digest)) === undefined) continue;
     const link = await transaction.manifestLink(repo, digest);
     if (link !== undefined) throw outOfReach({ digest }, link.version);
@@ -103,8 +103,8 @@ function refusalFor({ digest, mediaType, size }: Descriptor): Refusal {
 }
 
 /**
- * Reports whether the repository has the blob, as far as reachable nodes know, and whether its bytes can be had. With
- * `isKnown` the bytes need not be within reach.
+ * Reports whether the repository has the blob, as far as reachable nodes know, and whether its bytes are available.
+ * With `isKnown` the bytes need not be reachable.
  */
 export async function hasBlob(
   transaction: Transaction,

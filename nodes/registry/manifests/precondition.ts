@@ -37,7 +37,7 @@ export async function expectPrecondition(
 
 /**
  * Returns the digest that the next write to the reference replaces. A tag may not show it yet, because its manifest is
- * still on its way.
+ * still being fetched.
  */
 export async function digestNow(reader: MetadataReader, { repo, reference }: Named): Promise<Digest | undefined> {
   if (reference.kind === "tag") return (await reader.lastWrittenTo(repo, reference.tag))?.digest;

@@ -28,25 +28,26 @@ import type { Violation } from "../security/gate/violation.ts";
 import type { UpstreamCache } from "../upstreams/upstream-cache.ts";
 
 /**
- * A follower's download counts as a pull only this soon after the push. That keeps a new release until its first pulls at
- * an edge are reported. Later downloads do not count, or each new edge would keep every image for another `keepPulledFor`.
+ * A follower's download counts as a pull only this soon after the push. That protects a new release from retention
+ * until its first pulls at an edge are reported. Later downloads do not count, or each new edge would keep every image
+ * for another `keepPulledFor`.
  */
 const NEW_IMAGE_MS = 60_000;
 
 export type PulledManifest = {
   readonly digest: Digest;
-  /** To be served as it is, without parameters. */
+  /** The exact `Content-Type` to serve, without parameters. */
   readonly mediaType: string;
   readonly bytes: Uint8Array;
   /** The write of the requested tag, or else of the manifest. */
   readonly version: Version;
-  /** Names the write that the requested tag shows. */
+  /** Causal token for the visible write of the requested tag. */
   readonly token: CausalToken | undefined;
   /** The requested tag, and whether it has a later write whose manifest has not arrived. */
   readonly tag: (TagName & { readonly isBehind: boolean; readonly version: Version }) | undefined;
-  /** Says why the upstream has not confirmed the tag. */
+  /** Why the tag could not be revalidated with the upstream. */
   readonly warning?: string;
-  /** Says why a rule that is not enforced would block it. */
+  /** Why a security rule with `enforce: false` would block the manifest. */
   readonly gateWarning?: string;
 };
 
@@ -68,13 +69,13 @@ export type PullManifestDeps = {
 };
 
 type Reader = Puller & {
-  /** The client only manages the image, so this is no pull. Any other HEAD is: runtimes send it for a cached image. */
+  /** A management read, not counted as a pull. Any other HEAD counts: runtimes send it for a cached image. */
   readonly isInspecting?: boolean;
   /** The client is a Meridian that copies the image before anybody pulls it. */
   readonly isFollowing?: boolean;
   /** The client is not given the content, so nothing is fetched ahead. */
   readonly isHead?: boolean;
-  /** `never` reads what the cluster has. `now` checks a tag whatever its age, if the caller may push. */
+  /** `never` skips the upstream. `now` revalidates a tag regardless of its age, if the caller may push. */
   readonly askUpstream?: "never" | "now" | undefined;
 };
 
@@ -86,7 +87,7 @@ export class PullManifest {
   readonly #deps: PullManifestDeps;
 
   readonly #pulled: QueryCache<PulledManifest>;
-  /** Cached manifests for which a pull has awaited signatures and scans. Before that, a pass may mean "not scanned". */
+  /** Upstream manifests whose signatures and scans were awaited. Others may pass the gate only for lack of a scan. */
   readonly #awaited = new WeakSet<PulledManifest>();
 
   constructor(deps: PullManifestDeps) {
@@ -95,7 +96,7 @@ export class PullManifest {
     this.#pulled = new QueryCache(deps.rows, options);
   }
 
-  /** Returns the manifest if that takes no waiting; the same object each time, as long as nothing about it changes. */
+  /** Answers synchronously from memory, if possible. Returns the same object until the manifest's state changes. */
   getCached(repo: RepositoryName, reference: Reference, puller: Reader = {}): PulledManifest | undefined {
     const pulled = this.#pulled.peek(nameOf(repo, reference));
     if (pulled === undefined || !this.#deps.gate.isKnownToPass("manifest", repo, pulled.digest)) return undefined;
@@ -129,10 +130,10 @@ export class PullManifest {
   }
 
   /**
-   * Like `run`, but for a HEAD. Its client is often about to push, and goes on only after a yes or a no. So a manifest
+   * Like `run`, but for a HEAD. Its client is often about to push, and continues only after a 200 or a 404. So a manifest
    * that is known, but whose bytes are out of reach, is reported as unknown, as blobs are.
    * @throws {RegistryError} `MANIFEST_UNKNOWN`, with the detail `known` in that case; `UNAVAILABLE` when a peer has it and
-   *   this node takes no writes, for then it takes no push either.
+   *   this node refuses writes, and so would refuse the push too.
    */
   async head(repo: RepositoryName, reference: Reference, puller: Reader = {}): Promise<PulledManifest> {
     const from = this.#upstreamFor(repo, puller);
@@ -180,13 +181,13 @@ export class PullManifest {
     const doubt = await upstreamCache.evidence.gather(from, found.digest, result === "miss");
     if (isNoted) this.#awaited.add(found);
     try {
-      // No exemption while the upstream fails, or the first layer would tell the caller that the image is unsigned.
+      // No gate exemption during an upstream outage, or the first layer would be refused as "unsigned", misleadingly.
       await gate.expectManifest(repo, found.digest, doubt?.cause instanceof UpstreamError ? {} : puller);
     } catch (cause) {
       throw cause instanceof RegistryError && cause.code === "DENIED" ? (doubt ?? cause) : cause;
     }
     upstreamAccess.noteManifest(rule, result);
-    // The image that the tag still shows must not expire meanwhile.
+    // Record a pull of the tag, so that its old image does not expire while the new one downloads.
     if (arriving !== undefined && reference.kind === "tag" && puller.isInspecting !== true) {
       this.#deps.pulls.record(repo, reference.tag);
     }
@@ -250,7 +251,7 @@ export class PullManifest {
     return await this.#pulled.get(nameOf(repo, reference), async (reader) => await readFrom(reader, repo, reference));
   }
 
-  /** The write behind a manifest that is linked here while its bytes are elsewhere. */
+  /** Returns the write of a tag or manifest whose metadata has replicated here, but not its bytes. */
   async #writeBehind(repo: RepositoryName, reference: Reference): Promise<Version | undefined> {
     const { reader } = this.#deps;
     if (reference.kind === "digest") return (await reader.manifestLink(repo, reference.digest))?.version;
@@ -258,7 +259,7 @@ export class PullManifest {
   }
 }
 
-/** A refresh spends the upstream's allowance, so it is not for every reader. */
+/** A forced revalidation uses up the upstream's rate limit, so it needs push permission. */
 function isRefresh(repo: RepositoryName, { askUpstream, caller }: Reader): boolean {
   if (askUpstream !== "now") return false;
   if (caller === undefined || caller.may("push", repo)) return true;

@@ -48,7 +48,7 @@ export type PushManifestRequest = {
   readonly reference: Reference;
   /** Tags to move besides the reference; either all move or none. */
   readonly tags: readonly Tag[];
-  /** As the client declared it, with or without parameters; `undefined` leaves it to the document. */
+  /** The client's `Content-Type`, with or without parameters. If `undefined`, the manifest's content decides. */
   readonly contentType: string | undefined;
   readonly bytes: Uint8Array;
   readonly precondition: Precondition;
@@ -56,18 +56,18 @@ export type PushManifestRequest = {
 };
 
 type CommittedManifest = CommittedPush & {
-  /** As the manifest spells it; it need not exist. */
+  /** The digest in the manifest's `subject` field. That manifest need not exist. */
   readonly subject: string | undefined;
   /** Why a pull of the manifest may fail. */
   readonly warnings: readonly string[];
 };
 
 export type PushedManifest = CommittedManifest & {
-  /** Says that the write concern was not met, where its rule allows that. */
+  /** A warning that the write concern was not met, if its rule allows degraded writes. */
   readonly degraded: string | undefined;
 };
 
-/** Calls `commit` with the request when its turn has come. */
+/** Waits for a slot in the caller's queue, then calls `commit` with the request. */
 export type QueuedPush = (
   commit: (request: PushManifestRequest) => Promise<CommittedManifest>,
 ) => Promise<CommittedManifest>;
@@ -86,7 +86,7 @@ export type PushManifestDeps = {
   readonly allowSparse: boolean;
 };
 
-/** Children of one index that are asked for at the same time. */
+/** Maximum number of an index's children fetched from peers concurrently. */
 const PROBES_AT_ONCE = 8;
 const CHILD_FRESH_MS = 60_000;
 
@@ -105,7 +105,7 @@ export class PushManifest {
     return await this.runQueued(async (commit) => await commit(request), signal);
   }
 
-  /** Like `run`. Neither the place in the queue nor the manifest's bytes are held while other regions are awaited. */
+  /** Like `run`, but releases the queue slot and the manifest's bytes before it waits for the write concern. */
   async runQueued(push: QueuedPush, signal: AbortSignal): Promise<PushedManifest> {
     const committed = await push(async (request) => await this.commit(request, signal));
     return { ...committed, degraded: await this.#deps.placement.awaitWriteConcern(committed, signal) };
@@ -178,12 +178,12 @@ export class PushManifest {
   async #writeTag(transaction: Transaction, name: TagName, digest: Digest): Promise<void> {
     const key = { kind: "tag", ...name } as const;
     const repeats = repeatedMove(await transaction.register(key), digest);
-    // An earlier release would list every repeat, and show the mark as a part of the actor.
+    // Mark a repeated push only if all members support that: older ones would show the mark as part of the actor.
     const isMarked = repeats !== undefined && outdatedMembers(this.#deps.members, "repeats").length === 0;
     await transaction.set(key, { kind: "tag", digest, ...(isMarked ? { repeats } : {}) }, undefined, true);
   }
 
-  /** An immutable tag that is new here may have been created in another region a moment ago. */
+  /** Looks up locally unknown immutable tags at peers, because another region may just have created them. */
   async askForImmutable(repo: RepositoryName, tags: readonly Tag[]): Promise<void> {
     const { metadata, policy, probeMiss } = this.#deps;
     for (const tag of tags) {
@@ -201,7 +201,7 @@ export class PushManifest {
   async #askForMissing(repo: RepositoryName, manifest: Manifest, signal: AbortSignal): Promise<Elsewhere> {
     const { metadata, askPeers, probeMiss } = this.#deps;
     await expectModestChildren(metadata.reader, { repo, manifest });
-    // A blob whose file is gone loses its row here, so that it counts as missing while the client still has it.
+    // `confirm` drops blobs whose files are lost, so the push is refused while the client can still upload them.
     const named = [...manifest.blobs, ...manifest.others, ...manifest.external.filter(isSupported)];
     await this.#deps.blobs.confirm(named.map(({ digest }) => digest));
     const missing: Digest[] = [];
@@ -232,7 +232,7 @@ export class PushManifest {
   }
 }
 
-/** A tag names bytes by sha256, a digest by whichever algorithm the client chose. */
+/** A push by tag uses sha256. A push by digest is verified with that digest's algorithm. */
 function digestFor(reference: Reference, bytes: Uint8Array): Digest {
   if (reference.kind === "tag") return digestOf(bytes);
   const actual = digestOf(bytes, algorithmOf(reference.digest));
@@ -240,7 +240,7 @@ function digestFor(reference: Reference, bytes: Uint8Array): Digest {
   throw new RegistryError("DIGEST_INVALID", { claimed: reference.digest, actual });
 }
 
-/** Goes by the real sizes, not by those in the index. @throws {RegistryError} `MANIFEST_INVALID` */
+/** Limits the total size of an index's children, by stored sizes. @throws {RegistryError} `MANIFEST_INVALID` */
 async function expectModestChildren(reader: MetadataReader, { repo, manifest }: Omit<Pushed, "digest">): Promise<void> {
   let bytes = 0;
   for (const { digest } of [...manifest.children, ...manifest.others]) {
@@ -253,7 +253,7 @@ async function expectModestChildren(reader: MetadataReader, { repo, manifest }: 
 
 /**
  * Writes the children of an index again. Clients do not send a child that is here already, and a delete on another
- * node, which has not arrived here yet, would break the index. Whoever deletes a manifest has seen it before, so
+ * node, which has not arrived here yet, would break the index. A client can only delete a manifest that it has seen, so
  * children that were pushed a moment ago are left alone, unless retention or a purge may delete them.
  */
 async function renewChildren(
@@ -269,7 +269,7 @@ async function renewChildren(
     const isOld = writtenMs - wallMsOf(link.version.hlc) >= CHILD_FRESH_MS && !manifest.others.includes(child);
     if (!mayExpire && !isOld && (await purgeNoticedAt(transaction.view, child.digest)) === undefined) continue;
     const bytes = await transaction.content(child.digest);
-    // Writing this child again would bring back the layers that were deleted from it, or grant unproven ones.
+    // Rewriting this child would restore its deleted layers, or grant access to unverified upstream blobs.
     if (await lacksBlob(transaction, repo, bytes === undefined ? undefined : readManifest(bytes, link.mediaType))) {
       continue;
     }
@@ -290,15 +290,15 @@ async function lacksBlob(
 }
 
 /**
- * Links layers that are available elsewhere but were pushed all the same, as `docker push` does when it is told to. The
- * manifest alone does not link them in other regions, and must not: that would open blobs of other repositories.
+ * Links foreign (non-distributable) layers that were uploaded anyway, as Docker can be configured to do. The manifest
+ * alone does not link them in other regions, and must not: that would expose blobs of other repositories.
  */
 async function linkExternal(transaction: Transaction, { repo, manifest }: Pushed, elsewhere: Elsewhere): Promise<void> {
   for (const { digest, urls } of manifest.external.filter(isSupported)) {
     if (await hasBlob(transaction, repo, digest, { isKnown: false, elsewhere })) {
       await transaction.set({ kind: "blob", repo, digest }, { kind: "linked" }, undefined, true);
     } else if (urls.length === 0 && (await purgeNoticedAt(transaction.view, digest)) !== undefined) {
-      // The client may have been told that the purged part is here, and a pull could get it nowhere else.
+      // The client may have skipped the upload of this purged layer, and it has no URL for pulls to use.
       if ((await transaction.manifestLink(repo, digest)) === undefined) {
         throw new RegistryError("MANIFEST_BLOB_UNKNOWN", { digest });
       }

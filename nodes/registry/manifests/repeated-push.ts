@@ -1,12 +1,13 @@
 /**
- * Many clients send HEAD for a manifest before they push it, and report success if it is there. They would skip what a push
- * promises: to win over earlier deletes and moves in other regions, to bring back lost layers, to meet the write concern,
- * and to count for retention. After a 404 their PUT does all that.
+ * Many clients send HEAD for a manifest before they push it, and report success if it is there. They would skip what a
+ * push promises: to win over earlier deletes and moves in other regions, to bring back lost layers, to meet the write
+ * concern, and to count for retention. After a 404 their PUT does all that.
  *
- * A certain pusher therefore always gets 404. Any other may only be looking, and `crane copy --no-clobber` takes 404 for a
- * free tag, so it gets 404 only if a part is lost or the write concern is unmet. Otherwise its HEAD is noted in memory, like a
- * pull, and retention asks for these notes before it deletes. The HEAD never writes the tag itself: it does not say which
- * image the client has, and a renewal could win over the push that follows at another node.
+ * A client that is certainly pushing therefore always gets 404. Any other may only be reading, and `crane copy
+ * --no-clobber` takes 404 for an unused tag, so it gets 404 only if a part is lost or the write concern is unmet.
+ * Otherwise its HEAD is recorded in memory, like a pull, and retention queries these records before it deletes. The
+ * HEAD never writes the tag itself: it does not say which image the client has, and rewriting the tag could win over
+ * the push that follows at another node.
  */
 
 import { UNAVAILABLE_RETRY_AFTER_SECONDS } from "../../../shared/limits.ts";
@@ -22,7 +23,7 @@ import type { Images } from "../../storage/images/images.ts";
 import { type AvailabilityDeps, availabilityOf } from "../consistency/availability.ts";
 import type { PulledManifest } from "./pull-manifest.ts";
 
-/** A `possible` pusher sends what some readers send too. A `comparing` one has said that it has this very image. */
+/** Whether a HEAD precedes a push. `possible`: readers send the same. `comparing`: the client has this digest. */
 export type Pusher = "certain" | "possible" | "comparing";
 
 type ManifestHead = { readonly repo: RepositoryName; readonly found: PulledManifest; readonly pusher: Pusher };
@@ -35,9 +36,9 @@ export type RepeatedPushDeps = AvailabilityDeps & {
 };
 
 /**
- * Resolves if the client may take what its HEAD has `found` for pushed.
+ * Resolves if the client may skip the PUT of the manifest that its HEAD has `found`.
  * @throws {RegistryError} `MANIFEST_UNKNOWN` if it has to send the manifest; `UNAVAILABLE` if that would fail, and the
- * client may only be looking for a free tag, which it would then overwrite.
+ * client may only be looking for an unused tag, which it would then overwrite.
  */
 export async function checkRepeatedPush(
   deps: RepeatedPushDeps,
@@ -61,7 +62,7 @@ export async function checkRepeatedPush(
   if (mayExpire(deps, repo, found)) pulls.record(repo, found.tag?.tag ?? found.digest, "push");
 }
 
-/** A comparing pusher can do no harm, so it also sends what was deleted or is only out of reach. */
+/** Whether blobs need a new upload. A `comparing` client has this image, so deleted and unreachable ones count. */
 async function needsRepair(
   deps: RepeatedPushDeps,
   { repo, found, pusher }: ManifestHead,

@@ -62,7 +62,7 @@ export async function rollbackTag(
   const precondition: Precondition =
     from === undefined ? { oneOf: undefined, noneOf: "any" } : { oneOf: [from], noneOf: undefined };
   const push = { repo, contentType: manifest.mediaType, bytes: manifest.bytes, actor };
-  // A push by tag names the bytes by sha256, so a manifest with another digest is pushed by that.
+  // A push by tag uses sha256, so a manifest with another algorithm is pushed by digest.
   const request: PushManifestRequest =
     algorithmOf(target) === "sha256"
       ? { ...push, reference: { kind: "tag", tag }, tags: [], precondition }
@@ -81,7 +81,7 @@ export async function rollbackTag(
   return { from, digest: target, warning: warnings.length === 0 ? undefined : warnings.join("; ") };
 }
 
-/** A refusal after the move has no `Retry-After`, because the same request again would move the tag back. */
+/** Drops `Retry-After` from an error after the commit, because a retry would move the tag back. */
 async function pushRollback(
   deps: RollbackTagDeps,
   request: PushManifestRequest,
@@ -103,7 +103,7 @@ async function pushRollback(
   }
 }
 
-/** Passes over repeated pushes of the current manifest, deletes, and the losers of conflicts. */
+/** Skips repeated pushes of the current manifest, deletes, and the losers of conflicts. */
 function previousTarget(moves: readonly CheckedMove[], current: Digest | undefined): Digest | "gap" | undefined {
   for (const { to, from, outcome, followsGap } of moves) {
     const isEarlier = (digest: Digest | undefined): boolean =>

@@ -46,10 +46,10 @@ import {
 import { isRecorded, overruledBy } from "./overruled-deletes.ts";
 import { type Need, tagsNeeding } from "./tags-needing.ts";
 
-/** One tag is enough to keep a part, and a base layer may have thousands. */
+/** Limits the conflicts recorded per delete: one tag suffices to restore, and a base layer may have thousands. */
 const TAGS_RECORDED_MAX = 16;
 
-/** What the deciding node knows besides its registers. */
+/** The deciding node's view of the cluster, in addition to its stored metadata. */
 export type Knowledge = {
   readonly self: Pick<NodeIdentity, "node" | "origin">;
   readonly policy: Policy;
@@ -151,7 +151,7 @@ async function isPresumedConcurrent(facts: Facts, tombstone: Version, need: Need
   );
 }
 
-/** A delete removes the known tags of its manifest, and is refused for a part of a known immutable tag. */
+/** Whether a deleter that saw the tag would have removed it too or, for an immutable tag, been refused. */
 async function wouldHavePrevented(facts: Facts, { hlc }: Pick<Version, "hlc">, need: Need): Promise<boolean> {
   if (!need.isWinner || need.role === "attachment") return false;
   if (need.role === "root") return true;

@@ -51,7 +51,7 @@ const PAUSE_MS_MIN = 500;
 const PAUSE_MS_MAX = 30_000;
 /** Pending deletes pile up while a member is away, and each run reads them all, so the pause grows with them. */
 const PAUSE_MS_PER_DELETE = 5;
-/** Searches for the bytes of a repair before it is given up. A holder that answers late looks like no holder. */
+/** Attempts to find a repair's bytes before abandoning it. One is not enough, because a holder may time out. */
 const MISSES_MAX = 5;
 
 export type OverruleDeletesDeps = DeletedContentDeps &
@@ -59,7 +59,7 @@ export type OverruleDeletesDeps = DeletedContentDeps &
   MemberSources &
   Pick<Ports, "telemetry"> & { readonly policy: Pick<PolicyView, "current">; readonly workers: Workers };
 
-/** `isDue`: a repair is still owed. `isNeeded`: some tag needs the part, whether or not it overrules the delete. */
+/** `isDue`: a repair is outstanding. `isNeeded`: some tag needs the part, whether or not it overrules the delete. */
 type Judged = { readonly key: PartKey; readonly isDue: boolean; readonly isNeeded: boolean };
 
 export class OverruleDeletes {
@@ -197,7 +197,7 @@ export class OverruleDeletes {
 
   /**
    * A region that the policy bars from the repository (`never`) can delete, so it has to repair too. There the search
-   * names no repository, so that peers tell which blobs they store. No blob is fetched.
+   * names no repository, so that peers report which blobs they store. No blob is fetched.
    */
   #content({ repo }: PartKey): DeletedContent {
     const { askPeers: peers, policy, metadata } = this.#deps;
@@ -230,7 +230,7 @@ export class OverruleDeletes {
     }
   }
 
-  /** Closes the pending deletes that need nothing more, and reports whether no repair is owed. */
+  /** Closes the pending deletes that need nothing more, and reports whether no repair is outstanding. */
   async #closeAll(knowledge: Knowledge): Promise<boolean> {
     const { metadata } = this.#deps;
     let isDone = true;

@@ -1,6 +1,6 @@
 /**
- * Carries out a repair: writes again the manifest, blob or signature tag that an overruled delete took, with all
- * deleted parts below it, or writes nothing. Unlike a push or an undelete, a repair is refused by no policy.
+ * Carries out a repair: writes again the manifest, blob or signature tag that an overruled delete removed, with all
+ * deleted parts below it, or writes nothing. Unlike a push or an undelete, a repair bypasses the policy.
  */
 import { type RegisterValue, type Version, winnerOf } from "../../../shared/crdt/register.ts";
 import { linkValue } from "../../../shared/crdt/sparse.ts";
@@ -33,7 +33,7 @@ export async function planRelink(content: DeletedContent, key: PartKey): Promise
 
 /**
  * Returns the deletes that were undone, that of `top` last. Parts that are not deleted are not written, because such a
- * write could win against a delete that is still on its way.
+ * write could win against a delete that is still replicating.
  */
 export async function relink(transaction: Transaction, top: PartKey, plan: RelinkPlan): Promise<readonly Undone[]> {
   const { repo } = top;

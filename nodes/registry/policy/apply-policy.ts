@@ -140,7 +140,7 @@ export class ApplyPolicy {
   }
 
   /**
-   * Replaces every version that is known here, which settles a conflict. The text in force makes no new version.
+   * Replaces every version that is known here, which resolves a conflict. An unchanged text creates no new version.
    * @throws {RegistryError} as `validate` does; 409 while a member is outdated; 412 when `ifRevision` is not in force.
    */
   async run({ text: written, actor, ifRevision, rollbackOf }: ApplyPolicyRequest): Promise<AppliedPolicy> {
@@ -196,10 +196,10 @@ export class ApplyPolicy {
   }
 }
 
-/** A root that is in force may stay, so that it does not hold up an urgent edit of another section. */
+/** Validates `trustedRoot` only if it has changed, so that it cannot block an urgent edit of another section. */
 async function newRootProblems({ document: { trustedRoot } }: Policy, current: Policy): Promise<readonly Problem[]> {
   if (trustedRoot === undefined || hashOf(trustedRoot) === hashOf(current.document.trustedRoot ?? {})) return [];
-  // Loaded late, so that a node without a keyless rule starts without the library.
+  // Imported lazily, so that a node without a keyless rule starts without the library.
   const { trustedRootProblems } = await import("../../../shared/security/trust-material.ts");
   return trustedRootProblems(trustedRoot);
 }

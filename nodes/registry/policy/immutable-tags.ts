@@ -29,7 +29,7 @@ export async function expectTagWritable(
   throw immutableRefusal(rule, { repo, tag }, `it points to ${current} and cannot be moved`, "push under another tag");
 }
 
-/** A tag whose manifest was deleted is free only once it is certain that the image does not come back. */
+/** Returns the protected digest. A deleted manifest counts while add-wins may still restore it. */
 async function targetToKeep(reader: MetadataReader, { repo, tag }: TagName): Promise<Digest | undefined> {
   const digest = targetOf(winnerOf(await reader.register({ kind: "tag", repo, tag })));
   if (digest === undefined || (await reader.lastWrittenTo(repo, tag)) !== undefined) return digest;
@@ -62,7 +62,7 @@ export async function expectDeletable(
   }
 }
 
-/** Docker shows only the message, so that says everything. */
+/** The message has all the details, because Docker shows nothing else. */
 export function immutableRefusal(
   rule: Rule,
   { repo, tag }: TagName,

@@ -16,9 +16,9 @@ type ListQuotasDeps = {
 };
 
 /**
- * The use of quotas. A total includes repositories that the caller may not see, so it is shown only to those whom a
- * refused push would tell the same.
- * With `repo`, only the quota that it counts against.
+ * Lists quota usage. A total includes repositories that the caller may not see, so it is shown only to callers who may
+ * push under that quota, and would learn it from a refused push anyway.
+ * With `repo`, lists only that repository's quota.
  */
 export async function listQuotas(
   deps: ListQuotasDeps,

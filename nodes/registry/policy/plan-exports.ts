@@ -1,4 +1,4 @@
-/** Tells what the `exports` of a draft would copy. It asks the targets, and so also tries their addresses and logins. */
+/** Dry run of a draft policy's `exports`. It queries the targets, which also tests addresses and credentials. */
 import type { ExportPlanJson } from "../../../shared/api/policies.ts";
 import type { OnRead } from "../../../shared/api/progress.ts";
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
@@ -54,7 +54,7 @@ export class PlanExports {
     const counts = { images: 0, toCopy: 0, bytes: 0, blocked: 0, barred: 0 };
     const plan: ExportPlanJson = { rule: ruleJson(rule), to: rule.to, ...counts };
     const blobs = new Set<Digest>();
-    /** Repositories that have been refused, and "" once the target has failed. */
+    /** Repositories to skip because the target refused them. "" means all, after the target itself has failed. */
     const unasked = new Set<string>();
     const isThere = async (image: Image, references: readonly Reference[]): Promise<boolean> => {
       if (unasked.has("") || unasked.has(image.repo)) return false;

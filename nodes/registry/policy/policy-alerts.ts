@@ -21,7 +21,7 @@ type PolicyAlertsDeps = {
 
 export class PolicyAlerts {
   readonly #deps: PolicyAlertsDeps;
-  /** By the list of grants, which is replaced when one changes. */
+  /** Cached alerts, keyed by the array of grants, which is replaced on every change. */
   readonly #ofGrants = new WeakMap<object, readonly string[]>();
   /** Cached, because finding unsatisfiable rules costs the square of the number of rules. */
   #unsatisfiable: { readonly version: string; readonly rules: readonly UnsatisfiableRule[] } | undefined;

@@ -20,7 +20,7 @@ const SELECTOR = /^v?([0-9]{1,10})(?:@(.+))?$/;
 type PolicyState = {
   readonly revision: string;
   readonly current: PolicyVersion | undefined;
-  /** Concurrent edits with another text. */
+  /** Concurrent edits whose text differs from the current one. */
   readonly conflicts: readonly PolicyVersion[];
 };
 

@@ -1,6 +1,7 @@
 /**
- * Finds what clients have pushed below the prefixes of upstreams. A new prefix is refused for it. What was pushed beyond
- * a cut, or while the policy was on its way, is kept in a pending set of the image feed, so that `status` need not search.
+ * Finds images that clients have pushed under an upstream's prefix. A policy cannot add a prefix that covers any. Those
+ * pushed during a partition, or before the policy had replicated, are tracked in a pending set of the image feed, so
+ * that `status` need not scan.
  */
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { Fingerprint } from "../../../shared/policy/fingerprint.ts";
@@ -60,7 +61,7 @@ export class PushedImages {
     return listed;
   }
 
-  /** Checks only the prefixes that `draft` adds: an image that slipped below one in force must not block every edit. */
+  /** Checks only the prefixes that `draft` adds: a stray image under an existing prefix must not block every edit. */
   async problemsOf(draft: Policy): Promise<readonly Problem[]> {
     const inForce = new Set(this.#deps.policy.current().upstreams.map(({ prefix }) => prefix));
     const added = draft.upstreams.filter(({ prefix }) => !inForce.has(prefix));

@@ -1,7 +1,8 @@
 /**
- * Keeps a ledger for each quota, from the image feed. A ledger belongs to a set of repositories: when an edit changes
- * that set, or the feed has skipped changes, an empty ledger replaces it and a sweep fills that. Correcting the old one
- * would be less work, but its total could be too high meanwhile, and refuse pushes that fit.
+ * Keeps a usage ledger for each quota, from the image feed. A ledger belongs to a set of repositories: when an edit
+ * changes that set, or the feed has skipped changes, an empty ledger replaces it and a sweep (a scan of all manifests)
+ * fills that. Correcting the old one would be less work, but its total could be too high meanwhile, and refuse pushes
+ * that fit.
  */
 import { OneAtATime } from "../../../shared/collections/one-at-a-time.ts";
 import { sha256 } from "../../../shared/encoding/sha256.ts";
@@ -22,7 +23,7 @@ import type { LedgerStore } from "../../storage/quotas/ledger-store.ts";
 import type { QuotaLedger } from "../../storage/quotas/quota-ledger.ts";
 import { batchesOf } from "../../storage/quotas/quota-parts.ts";
 
-/** Pages of a sweep that all requests together wait for, so that a small registry never meets a partial total. */
+/** Sweep pages that requests process inline, in total, so that a small registry never sees a partial total. */
 const HELPED_PAGES_MAX = 4;
 /** A request leaves a longer backlog of changes to the worker. */
 const CATCH_UP_CHANGES_MAX = 4_096;
@@ -113,7 +114,7 @@ export class QuotaTotals {
     }
   }
 
-  /** Reads ahead of the feed, which may be busy with the sweep for another rule. Reports whether it reached the head. */
+  /** Applies the change log directly, as the feed may be sweeping for another rule. Returns true once up to date. */
   async #catchUp(ledger: QuotaLedger): Promise<boolean> {
     const { changeLog } = this.#deps.metadata;
     const { head } = changeLog;
@@ -122,7 +123,7 @@ export class QuotaTotals {
       if (ledger.position >= head) return true;
       if (head - ledger.position > CATCH_UP_CHANGES_MAX) return false;
       const page = await changeLog.read(ledger.position);
-      // The feed removes the changes that it has passed, and deals with a gap.
+      // The feed has overtaken this ledger and may have trimmed the log. The feed also handles gaps in the log.
       if (this.position > ledger.position) continue;
       if (page === undefined) return false;
       const quotas = this.#quotas();
@@ -156,7 +157,7 @@ export class QuotaTotals {
     for (const [ledger, digests] of arrived) await ledger.queue.run(async () => await ledger.measure(digests));
   }
 
-  /** Brings the ledgers in line with the policy and the cursor. */
+  /** Returns the current quotas, first replacing ledgers that are damaged or outdated by the policy or feed epoch. */
   #quotas(): readonly Quota[] {
     const { quotas: rules } = this.#deps.policy.current();
     const { epoch, sweep } = this.#subscription.cursor;
@@ -183,7 +184,7 @@ export class QuotaTotals {
     return this.#store.create(scope);
   }
 
-  /** A rule has the repositories that it matches and no earlier one does. */
+  /** Identifies a rule's set of repositories: those that it matches and no earlier rule does. */
   #scopeOf(rules: readonly QuotaRule[], { number, match }: QuotaRule): string {
     const earlier = rules.slice(0, number - 1).filter((other) => mayOverlap(other.match, match));
     const globs = [match.pattern, ...earlier.map((other) => other.match.pattern).toSorted()];

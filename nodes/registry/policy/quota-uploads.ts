@@ -1,9 +1,9 @@
 /**
  * Counts against a quota the bytes that no manifest names yet: open sessions, finished blobs, and copies of those from
- * other nodes. All go by the bytes that have arrived, and each digest counts once.
+ * other nodes. Only received bytes count, and each digest counts once.
  *
- * Most clients name the digest last. Until then an upload may be a blob that counts already, or the same as another
- * upload that begins with the same bytes, and is given the benefit of that doubt. The check at its end is exact.
+ * Most clients send the digest last. Until then an upload may be a blob that counts already, or the same as another
+ * upload that begins with the same bytes, and is optimistically assumed to be. The check at its end is exact.
  */
 
 import { totalSize } from "../../../shared/collections/total-size.ts";
@@ -15,37 +15,37 @@ import type { UnfinishedSession, Uploads } from "../../storage/uploads/uploads.t
 
 /** Far from the limit, an upload grows by this much between two checks. */
 const STEP_BYTES = 16 * 1024 * 1024;
-/** All open sessions of a quota together, as a multiple of its size. */
+/** Limit on the bytes in a quota's open sessions, as a multiple of the quota. */
 const STAGED_FACTOR_MAX = 2;
-/** So many uploads that begin alike count as one towards that bound: parallel jobs and retries send the same layer. */
+/** Up to this many uploads with equal first bytes count as one: parallel jobs and retries send the same layer. */
 const ALIKE_MAX = 16;
 
-/** Bytes on their way into a repository. They count from their first check until `release`. */
+/** An upload or peer copy in progress. It counts from its first check until `release`. */
 export type Arrival = {
   readonly repo: RepositoryName;
-  /** Of the session, if there is one. */
+  /** The upload session's ID, if there is one. */
   readonly id: string | undefined;
   readonly digest: Digest | undefined;
-  /** The first bytes, as far as they are known. */
+  /** The first bytes, if known. They identify likely duplicates. */
   beginning: string;
   size: number;
-  /** Up to this size it needs no further check. Another check may take that back. */
+  /** The upload needs no further check up to this size. The check of another upload may reset it. */
   allowedBytes: number;
-  /** Whether it fits only if it turns out to be a blob that counts already. */
+  /** Whether the upload fits only if it turns out to duplicate a blob that is already counted. */
   isInDoubt: boolean;
   isWhole: boolean;
 };
 
-/** `stated`: only a client says that it will have this size, so nothing is set aside. */
+/** `stated`: the size is only declared, so nothing is reserved. `whole`: the upload is complete. */
 export type Check = { readonly size: number; readonly stage: "stated" | "growing" | "whole" };
 
-/** One quota, while nothing changes its ledger. */
+/** A view of one quota, valid while its ledger is locked. */
 export type QuotaView = {
   readonly limitBytes: number;
   readonly covers: (repo: RepositoryName) => boolean;
-  /** No less than what manifests use. */
+  /** An upper bound on the bytes that manifests reference. */
   readonly usedBytesMax: number;
-  /** What manifests use, and the sizes of those of the digests that they name. */
+  /** Returns the exact bytes that manifests reference, and the sizes of the `digests` among them. */
   readonly read: (digests: readonly Digest[]) => Promise<Counted>;
 };
 
@@ -71,7 +71,7 @@ export class QuotaUploads {
     this.#deps = deps;
   }
 
-  /** Counts the arrival with the size of `check`, giving up abandoned uploads if it fits only without them. */
+  /** Admits the upload at the size in `check`. Discards abandoned uploads if it fits only without them. */
   async admit(view: QuotaView, arrival: Arrival, check: Check): Promise<Refusal | undefined> {
     const roomBytes = view.limitBytes - view.usedBytesMax - check.size - STEP_BYTES;
     const isFar = this.#nodeBytesMax() <= roomBytes || this.#claimedBytes(view, arrival) <= roomBytes;
@@ -89,7 +89,7 @@ export class QuotaUploads {
     return undefined;
   }
 
-  /** Stops counting the arrival. Its session or its blob, if there is one, counts from now on. */
+  /** Stops counting the upload. Its session or its blob, if there is one, counts from now on. */
   release(arrival: Arrival): void {
     this.#arrivals.delete(arrival);
   }
@@ -101,7 +101,7 @@ export class QuotaUploads {
     return { usedBytes, uploadBytes: usedBytes - counted.usedBytes };
   }
 
-  /** Gives up the abandoned blobs of a quota that is exceeded, as when the images of other nodes have taken their room. */
+  /** Discards the abandoned blobs of an exceeded quota, as when pushes at other nodes have filled it. */
   async giveUpExcess(view: QuotaView): Promise<void> {
     const { unnamed, unfinished } = this.#deps;
     if (view.usedBytesMax + totalSize(this.#pending(view, undefined).blobs) <= view.limitBytes) return;
@@ -110,7 +110,7 @@ export class QuotaUploads {
     unfinished.giveUp(pending.blobs.filter(({ digest }) => unnamed.isAbandoned(digest)));
   }
 
-  /** No less than `#claimedBytes` of any quota, without a look at each unnamed blob, of which a busy node has thousands. */
+  /** A cheap upper bound on any quota's `#claimedBytes`, which would visit thousands of blobs on a busy node. */
   #nodeBytesMax(): number {
     const { unnamed, uploads } = this.#deps;
     let bytes = unnamed.totalBytes + totalSize(uploads.unfinished());
@@ -118,7 +118,7 @@ export class QuotaUploads {
     return bytes;
   }
 
-  /** Adds up what the other uploads of the quota have, and may have without a further check. */
+  /** Sums the bytes that the quota's other uploads have received, or may receive without a further check. */
   #claimedBytes(view: QuotaView, arrival: Arrival): number {
     const { blobs, open } = this.#pending(view, arrival);
     const ahead = this.#othersIn(view, arrival).map(({ allowedBytes, size }) => Math.max(0, allowedBytes - size));
@@ -132,7 +132,7 @@ export class QuotaUploads {
   async #checkExactly(view: QuotaView, arrival: Arrival, { size, stage }: Check): Promise<Refusal | undefined> {
     const { unnamed, unfinished, uploads } = this.#deps;
     const { pending: all, counted } = await this.#read(view, arrival);
-    // The first to finish has the room, and what a client only states is not compared with what others send.
+    // Incomplete uploads count only against a growing one: the first to finish wins, and a declared size ignores them.
     const pending = stage === "growing" ? all : { ...all, open: all.open.filter(({ isWhole }) => isWhole) };
     const own = { ...arrival, size, isWhole: false };
     const refusalWith = (others: Pending): Refusal | undefined => refusalOf(view.limitBytes, counted, others, own);
@@ -174,7 +174,7 @@ export class QuotaUploads {
 
 function refusalOf(limitBytes: number, counted: Counted, others: Pending, own: Open): Refusal | undefined {
   const before = totalsOf(counted, others);
-  // The first bytes of a session from before a restart or the rule are unknown, so any upload may be its repeat.
+  // The first bytes of a session from before a restart or the rule are unknown, so any upload may be its duplicate.
   const open = [...others.open.filter(({ session }) => session?.beginning !== ""), own];
   const { storedBytes, namedBytes, unnamedBytes } = totalsOf(counted, { ...others, open });
   const usedBytes = before.storedBytes + before.namedBytes + before.unnamedBytes;
@@ -183,7 +183,7 @@ function refusalOf(limitBytes: number, counted: Counted, others: Pending, own: O
   const countedMax = own.digest === undefined ? storedBytes : (before.sizes.get(own.digest) ?? 0);
   const fitsAlone =
     own.size <= countedMax || storedBytes + own.size - (own.digest === undefined ? 0 : countedMax) <= limitBytes;
-  // Uploads without a digest may together be as large as all that is stored, and add nothing.
+  // Uploads without a digest may duplicate stored blobs, so only their excess over the stored total counts.
   const addedBytes = namedBytes + Math.max(0, unnamedBytes - storedBytes);
   const isCounted = own.digest !== undefined && own.size <= countedMax;
   if (!isCounted && (!fitsAlone || (addedBytes > 0 && storedBytes + addedBytes > limitBytes))) {

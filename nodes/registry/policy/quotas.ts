@@ -1,6 +1,6 @@
 /**
- * Enforces quotas on manifests and uploads. A push reserves its bytes until its ledger shows them, so concurrent ones at
- * this node cannot overshoot. While a ledger is being built, its total so far is what refuses.
+ * Enforces quotas on manifests and uploads. A push reserves its bytes until its ledger includes them, so concurrent
+ * ones at this node cannot overshoot. While a ledger is being built, its partial total is enforced.
  */
 
 import type { QuotaUsageJson } from "../../../shared/api/policies.ts";
@@ -36,10 +36,10 @@ type Reservation = {
   endPosition: number;
 };
 
-/** Includes reservations. `sizes` has those of the digests asked for that count already. */
+/** `usedBytes` includes reservations. `sizes` has the requested digests that are already counted. */
 type Usage = { readonly usedBytes: number; readonly isBuilt: boolean; readonly sizes: Map<Digest, number> };
 
-/** What peers have said of the blobs that are not here. */
+/** What peers have reported about the blobs that are not stored locally. */
 type Elsewhere = ReadonlyMap<Digest, { readonly size: number; readonly isLinked: boolean }>;
 
 export class QuotaExceededError extends RegistryError {}
@@ -63,7 +63,7 @@ export class Quotas {
   }
 
   /**
-   * Reserves room for a manifest and its blobs; dispose of the result when the push has ended.
+   * Reserves space for a manifest and its blobs; dispose of the result when the push has ended.
    * @throws {RegistryError} `DENIED` when that would exceed the quota. A push that adds nothing always fits.
    *   `MANIFEST_INVALID` when it understates a blob that is only `elsewhere`: this node would count the stated size.
    */
@@ -76,7 +76,7 @@ export class Quotas {
     const admit = async (quota: Quota, isBehind: boolean): Promise<void> => {
       const { ledger, limitBytes } = quota;
       this.#reservations.delete(reservation);
-      // Far from the limit, no row needs to say which parts count already.
+      // Fast path: far from the limit, skip reading which blobs are already counted.
       const reservedMax = this.#reservationsOf(quota).reduce((sum, { bytes }) => sum + bytes, reservation.bytes);
       if (ledger.usedBytes + reservedMax > limitBytes) {
         // This may be a new tag for an image that the ledger has yet to see.
@@ -255,7 +255,7 @@ function crowded({ match }: Quota): RegistryError {
   });
 }
 
-/** Deletes among the changes that are not counted yet may have made room. */
+/** A retryable error, because deletes that are not counted yet may have freed space. */
 function undecided({ match }: Quota): RegistryError {
   return new RegistryError("UNAVAILABLE", undefined, {
     message: `the quota for ${match.pattern} may be exceeded, and this node is still counting recent changes; try again`,

@@ -17,7 +17,7 @@ import type { Metadata } from "../../storage/metadata/metadata.ts";
 const PAGE_NAMES = 1_000;
 const READS_AT_ONCE = 32;
 const SAMPLE_TAGS_MAX = 200;
-/** Each respelling tries several globs on the names of all repositories. */
+/** Limits "did you mean" suggestions, each of which tries several globs on all repository names. */
 const RESPELLINGS_MAX = 20;
 
 type RuleCoverageDeps = Pick<Ports, "clock" | "timers"> & { readonly metadata: Pick<Metadata, "lists"> };
@@ -27,9 +27,9 @@ export type Coverage = { readonly coverage: RuleCoverageJson[]; readonly warning
 type Tally = {
   readonly section: string;
   readonly rule: Rule;
-  /** `immutable` and `never` hold wherever their rule stands. */
+  /** `immutable` and `never` rules apply even if an earlier rule matches. */
   readonly holdsAnywhere: boolean;
-  /** Repositories that its `match` matches, whichever rule they meet. */
+  /** Repositories that the rule's glob matches, including those for which an earlier rule takes precedence. */
   matched: number;
   repositories: number;
   tags: number;
@@ -39,7 +39,7 @@ type Tally = {
 };
 
 type Options = {
-  /** After this time it reads no more tags, and the counts of the rules with `tags` are `partial`. */
+  /** Time limit for reading tags. After it, the counts of rules with `tags` are marked `partial`. */
   readonly tagsMsMax?: number | undefined;
   readonly onRead?: OnRead | undefined;
 };

@@ -59,7 +59,7 @@ export class SignatureGuard {
 
   /**
    * Returns the check for the writing transaction.
-   * @throws {RegistryError} `DENIED`; `UNAVAILABLE` when a signature cannot be verified now. So does the result.
+   * @throws {RegistryError} `DENIED`; `UNAVAILABLE` when a signature cannot be verified now. The check throws the same.
    */
   async prepare(
     repo: RepositoryName,
@@ -158,7 +158,7 @@ async function checkDelete(check: Check, digest: Digest): Promise<void> {
   }
 }
 
-/** Returns the manifests that a signature of `subject` opens, and the indexes that it is a part of. */
+/** Returns the manifests that a signature of `subject` covers, and the indexes that it is a part of. */
 async function relativesOf({ graph }: Check, subject: Digest): Promise<readonly Digest[]> {
   return [...(await manifestsFrom(graph, subject)), ...(await Array.fromAsync(graph.ancestorsOf(subject)))];
 }

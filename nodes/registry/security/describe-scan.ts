@@ -72,7 +72,7 @@ export async function describeScan(
   }
 
   const gated = [digest];
-  // An upstream's index passes before its platforms are here, and while only some of them are blocked.
+  // Check the platforms too: an upstream's index passes the gate unless all its cached platforms are blocked.
   if (await images.isCached(digest)) {
     gated.push(...leaves.filter(({ kind }) => kind === "image").map((leaf) => leaf.digest));
     if (platforms.length === 0 && leaves.some(({ manifest }) => manifest === undefined)) {
@@ -151,7 +151,7 @@ async function findingsOf(
   }
 }
 
-/** Gaps have no status of their own, because released clients refuse one that they do not know. They show the reason. */
+/** Coverage gaps go into `reason` and get no status of their own, because released clients reject unknown ones. */
 function statusOf({ result, failure }: Verdict): Status | undefined {
   if (failure !== undefined) return { status: "failed", reason: `${failure.cause} (on ${failure.node})` };
   if (result === undefined) return undefined;

@@ -1,4 +1,4 @@
-/** Tries the security rules of a draft on the stored images, with the checks of the gate itself. */
+/** Dry run of a draft policy's security rules on the stored images, using the gate's own checks. */
 import type { GatePlanJson } from "../../../shared/api/policies.ts";
 import type { OnRead } from "../../../shared/api/progress.ts";
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
@@ -23,7 +23,7 @@ import { shownTags } from "./search/image-names.ts";
 
 const LISTED_MAX = 1_000;
 const CHECKS_AT_ONCE = 8;
-/** The limit once a check has timed out, so that a cut does not cost the full time for every signature. */
+/** The shorter timeout after one check has timed out, so that a partition does not stall every signature. */
 const HURRIED_MS = 500;
 const SIGNATURES_NOT_FETCHED = violation(
   "unverified",
@@ -42,8 +42,8 @@ type Check = (rules: readonly SecurityRule[]) => Promise<Violation | undefined>;
 type Judged = { readonly outcome: GatePlanJson["images"][number]["outcome"] | "stillBlocked"; readonly reason: string };
 
 /**
- * Looks at the repositories whose rule the draft changes; for the policy in force, at those where it only warns.
- * Returns `undefined` if there are none.
+ * Checks the repositories whose rule the draft changes; for the policy in force, those where it only warns. Returns
+ * `undefined` if there are none.
  */
 export async function planGate(
   deps: PlanGateDeps,

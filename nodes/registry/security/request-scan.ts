@@ -17,7 +17,7 @@ type RequestScanDeps = MemberSources & {
 };
 
 /**
- * Has the layers of an image read again. The request is part of the verdict, so it outlasts cuts and restarts.
+ * Requests a rescan of an image. The request is stored with its verdict, so it survives partitions and restarts.
  * @throws {RegistryError} `UNSUPPORTED` (409) without a scanner, or while a member runs an older release.
  */
 export async function requestScan(
@@ -34,7 +34,7 @@ export async function requestScan(
   const images = new ImageReader(metadata.reader, repo);
   const platforms: ManifestName[] = [];
   for (const leaf of await images.leavesOf(digest)) {
-    // Also without a verdict: one from long ago may be on its way here.
+    // Record the request even for an image without a verdict: an old verdict may still be replicating here.
     const { result, failure } = (await images.verdict(leaf.digest)) ?? {};
     const isImage = leaf.kind === "image" && leaf.manifest?.kind !== "index";
     if (isImage || (result ?? failure) !== undefined) platforms.push({ repo, digest: leaf.digest });

@@ -36,7 +36,7 @@ export type FoundManifest = {
   readonly link: LastLink | undefined;
 };
 
-/** Names in one question to a peer, which has little time to answer. */
+/** Maximum digests or tags per peer request, which has a short timeout. */
 export const NAMES_ASKED_MAX = 128;
 const QUESTIONS_AT_ONCE = 4;
 const ANSWER_MS_MAX = 5_000;
@@ -47,7 +47,7 @@ export class DeletedContent {
   readonly signal: AbortSignal;
   readonly #deps: DeletedContentDeps;
   readonly #linksOfPeers = new Map<Digest, LastLink>();
-  /** Peers that have failed once, or are too old for the question. */
+  /** Peers to skip: they have failed once, or do not support the call. */
   readonly #silent = new Set<string>();
   #unreachable: Promise<readonly string[]> | undefined;
 
@@ -59,8 +59,8 @@ export class DeletedContent {
   }
 
   /**
-   * Returns every removal of a tag, with the manifest that the tag pointed to. A catch-up skips moves of tags, so nodes
-   * may disagree about that manifest. The node that saw the latest move before the removal is right.
+   * Returns every removal of a tag, with the manifest that the tag pointed to. A state transfer skips intermediate tag
+   * moves, so nodes may disagree about that manifest. The node that saw the latest move before the removal is right.
    */
   async tagRemovals(): Promise<readonly TagRemoval[]> {
     const removals = new Map<string, TagRemoval>();
@@ -125,7 +125,7 @@ export class DeletedContent {
     return held;
   }
 
-  /** `pin` is for a restore. A list uses `look`, because its pins would keep collection from ever finishing. */
+  /** A restore uses `pin`. A listing uses `look`, which pins nothing, so that it cannot starve garbage collection. */
   async heldByPeers(digests: readonly Digest[], mode: "look" | "pin"): Promise<ReadonlyMap<Digest, HeldElsewhere>> {
     const { askPeers } = this.#deps;
     const held = new Map<Digest, HeldElsewhere>();

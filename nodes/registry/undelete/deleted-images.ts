@@ -1,7 +1,8 @@
 /**
- * Groups the tombstones of a repository into deleted images, each with the tags and attachments that went with it.
- * Clients delete one manifest at a time, so only the order of the deletes tells what went with an image, and what was
- * removed on purpose before: a retired tag, a revoked signature. Undelete restores the former and leaves the latter.
+ * Groups the tombstones of a repository into deleted images, each with the tags and attachments deleted with it.
+ * Clients delete one manifest at a time, so only the order of the deletes tells what was deleted with an image, and
+ * what was removed on purpose before: a retired tag, a revoked signature. Undelete restores the former and leaves the
+ * latter.
  */
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
 import { type Hlc, wallMsOf } from "../../../shared/crdt/hlc.ts";
@@ -78,7 +79,7 @@ export class DeletedImages {
       .toSorted((left, right) => (cursorOf(left) < cursorOf(right) ? 1 : -1));
   }
 
-  /** Returns the tags that went with a manifest: in one transaction or, by retention, step by step. */
+  /** Returns the tags that were deleted with a manifest: in one transaction or, by retention, step by step. */
   tagsOf(digest: Digest): readonly FormerTag[] {
     const deletion = this.#manifests.get(digest) ?? this.#untagged.get(digest);
     return deletion === undefined ? [] : this.#removedWith(digest, deletion);

@@ -17,7 +17,7 @@ export type FreeTags = { readonly free: readonly FormerTag[]; readonly skippedTa
 type FreeTagsDeps = MemberSources & { readonly policy: Pick<PolicyView, "current"> };
 type Scope = { readonly repo: RepositoryName; readonly isOneOfMany?: boolean };
 
-/** A tag that is back already is in neither list. */
+/** A tag that already points to its former image is in neither list. */
 export async function freeTags(
   deps: FreeTagsDeps,
   reader: MetadataReader,

@@ -1,6 +1,6 @@
 /**
  * Finds every manifest and blob that a deleted image needs, and a node that holds each, or else the part that is
- * missing. Undelete and the repairs of `../overrule/` write what the plan says. `ListDeleted` uses the same plan, so it
+ * missing. Undelete and the repairs of `../overrule/` write what the plan says. `listDeleted` uses the same plan, so it
  * lists only images whose parts undelete can find.
  */
 import { type Version, winnerOf } from "../../../shared/crdt/register.ts";
@@ -71,7 +71,7 @@ export async function planRestore(
   return { kind: "plan", manifests: [...manifests.values()], blobs: holders };
 }
 
-/** A cached manifest can name blobs of other repositories. So can a sparse one, which one without its last link may be. */
+/** Whether the repository had access to the blob. Cached and possibly sparse manifests can reference any digest. */
 async function wasReadable({ reader, repo }: DeletedContent, { link }: FoundManifest, blob: Digest): Promise<boolean> {
   if (link !== undefined && !link.absent.includes(GRANTS_NO_BLOB)) return true;
   const linkState = await linkStateOf(reader, repo, blob);

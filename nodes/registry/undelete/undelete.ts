@@ -44,7 +44,7 @@ export async function undelete(
   return await restoreImage(deps, deleted, { ...image, actor });
 }
 
-/** A tag in use means its present image, unless that image is whole and an earlier one was deleted with the tag. */
+/** Resolves an existing tag to its current image, unless that is intact and an earlier one was deleted with it. */
 async function imageOf(deleted: DeletedImages, tag: Tag): Promise<{ digest: Digest; tag?: FormerTag }> {
   const { reader, repo } = deleted.content;
   const former = deleted.lastRemovalOf(tag);

@@ -1,4 +1,4 @@
-/** What the security rules mean for a manifest and for a blob. */
+/** Evaluates the policy's security rules for a manifest or a blob. */
 import { isSupported } from "../../../../shared/oci/descriptor.ts";
 import type { Digest } from "../../../../shared/oci/digest.ts";
 import type { SecurityRule } from "../../../../shared/policy/sections/security.ts";
@@ -16,7 +16,7 @@ export type CheckContext = SignatureSource & {
 };
 
 type Check = (manifest: Digest) => Promise<Violation | undefined>;
-/** `caches` are the parents of a blob that is a part of nothing else, and otherwise none. */
+/** `caches` lists the blob's parents if they are all build caches, and is empty otherwise. */
 type BlobCheck = { readonly found: Violation | undefined; readonly caches: readonly BuildCache[] };
 type Counted = Pick<BlobCheck, "caches"> & { readonly parents: readonly Labelled[] };
 
@@ -33,7 +33,7 @@ export async function checkManifest(context: CheckContext, digest: Digest): Prom
   return await checkLeaves(context, digest, leaves).catch(unverified);
 }
 
-/** Like `checkManifest`, but also objects to an upstream's index of which only some cached platforms are blocked. */
+/** Like `checkManifest`, but also rejects an upstream's index of which only some cached platforms are blocked. */
 export async function checkWithPlatforms(context: CheckContext, digest: Digest): Promise<Violation | undefined> {
   if (!(await context.images.isCached(digest))) return await checkManifest(context, digest);
   const platforms = (await context.images.leavesOf(digest)).filter(({ kind }) => kind === "image");
@@ -132,7 +132,7 @@ async function checkByParents(context: CheckContext, check: Check, blob: Digest)
   return { found: found ?? checkUnreferenced(context.rules), caches: [] };
 }
 
-/** Takes the parents of a blob that is in no image. */
+/** Selects the parent manifests that decide access to a blob that is in no image. */
 async function countedOf(context: CheckContext, blob: Digest, parents: readonly Labelled[]): Promise<Counted> {
   const caches = parents.flatMap(({ manifest }) => buildCacheOf(manifest) ?? []);
   let isCacheOnly = caches.length > 0 && caches.length === parents.length;
@@ -141,7 +141,7 @@ async function countedOf(context: CheckContext, blob: Digest, parents: readonly 
   return isCacheOnly ? { parents, caches } : { parents: await strictestOf(context, parents), caches: [] };
 }
 
-/** Returns nothing if an image with this foreign layer passes. That opens no blob: its scan may have lacked the layer. */
+/** Empty if an image with this foreign layer passes. That grants no access: its scan may have skipped the layer. */
 async function checkAsForeignLayer(context: CheckContext, blob: Digest): Promise<readonly Violation[]> {
   const violations: Violation[] = [];
   for await (const image of context.images.withForeignLayer(blob)) {

@@ -16,9 +16,9 @@ import type { Timers } from "../../../ports/timers.ts";
 import { type Requirement, SIGNATURE_BYTES_MAX, type SignatureVerifier } from "./signature-verifier.ts";
 import { type Violation, violation } from "./violation.ts";
 
-/** The likely signatures are the first so many, in each of the first so many manifests. */
+/** The "likely" signatures, tried first, are the first this many layers of the first this many manifests. */
 const LIKELY_MAX = 8;
-/** So many are checked even after the deadline, which one that is out of reach can use up. */
+/** Minimum number checked even after the deadline, which one unreachable signature can use up. */
 export const SIGNATURES_ALWAYS_CHECKED = 100;
 const LAYERS_PER_TURN = 250;
 const NAMED_FAULTS_MAX = 3;
@@ -67,7 +67,7 @@ export function signatureLayersIn(manifest: Manifest | undefined): readonly Supp
   return layers.filter(({ mediaType, size }) => isSignatureType(mediaType) && size <= SIGNATURE_BYTES_MAX);
 }
 
-/** Spreads a long list over turns of the event loop, none of them the one that has parsed it. */
+/** Iterates a long list in batches, yielding to the event loop before each batch. */
 export async function* inTurns(
   layers: readonly SupportedDescriptor[],
   timers: Timers,
@@ -78,7 +78,7 @@ export async function* inTurns(
   }
 }
 
-/** What the signatures that were tried have shown. */
+/** Verifies signatures one by one, and collects the failures for the error message. */
 class Search {
   checked = 0;
   provenances = 0;

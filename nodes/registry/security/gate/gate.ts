@@ -1,7 +1,7 @@
 /**
  * Enforces the policy's `security` section on the reads of clients. Each node decides by itself, from replicated
- * metadata. A decision is cached until a row that it was made from changes, or the day (exceptions expire), or
- * that section, or a `never`, which can put a signature out of reach.
+ * metadata. A decision is cached until a row that it was made from changes, or the day (exceptions expire), or that
+ * section, or a `never` rule, which can make a signature unreachable.
  */
 
 import { singleFlight } from "../../../../shared/collections/single-flight.ts";
@@ -54,7 +54,7 @@ export class Gate {
     this.#decisions = new QueryCache(deps.rows, CACHE);
   }
 
-  /** Answers without waiting. After `false`, ask `check`. */
+  /** Answers synchronously from the cache. `false` may mean unknown, so call `check` then. */
   isKnownToPass(part: Part, repo: RepositoryName, digest: Digest): boolean {
     const policy = this.#deps.policy.current();
     if (policy.security.length === 0) return !policy.isUnknown;
@@ -78,7 +78,7 @@ export class Gate {
     return await singleFlight(this.#running, key, () => this.#decide(key, rules, { part, repo, digest }));
   }
 
-  /** Like `check` for a warning, without waiting. Returns `undefined` if that has to be asked. */
+  /** Like `check` for a warning, but synchronous. Returns `undefined` on a cache miss. */
   knownWarning(repo: RepositoryName, digest: Digest): Decision | undefined {
     const policy = this.#deps.policy.current();
     if (!this.#hasWarnings.getOrInsertComputed(policy, hasWarnings)) return PASSED;
@@ -86,7 +86,7 @@ export class Gate {
     return decision ?? (rulesFor("warning", policy, repo).length === 0 ? PASSED : undefined);
   }
 
-  /** Counts a read that goes ahead, and returns what its client is told. */
+  /** Counts a violation of an unenforced rule, and returns the warning for the client. */
   warn(violation: Violation | undefined): string | undefined {
     if (violation === undefined) return undefined;
     this.#deps.telemetry.count("meridian_gate_warnings_total", { reason: violation.reason });
@@ -120,7 +120,7 @@ export class Gate {
         part === "warning" ? WARNING_MS_MAX : SIGNATURE_FETCH_MS_MAX,
         async (signal) => await CHECKS[part]({ ...context, timers, signal }, digest),
       );
-      // No row changes when the holder of a signature comes back.
+      // Do not cache "unverified": no row would invalidate it when the signature's holder is reachable again.
       return found?.reason === "unverified"
         ? undefined
         : { violation: found, manifestsRead: context.images.manifestsRead };

@@ -1,10 +1,11 @@
 /**
- * Applies the gate's decisions to a pull, with the exemptions that depend on who asks. Clients read a manifest to sign,
- * tag or delete it, and its config to put it into an index. Builders read their cache. Nobody is given a layer of a
- * blocked image, except for an administrator in rescue mode, where the policy cannot be changed and nothing can be
+ * Applies the gate's decisions to a pull, with the exemptions that depend on the caller. Clients read a manifest to
+ * sign, tag or delete it, and its config to put it into an index. Builders read their cache. Nobody is given a layer of
+ * a blocked image, except for an administrator in rescue mode, where the policy cannot be changed and nothing can be
  * scanned or signed.
  *
- * Without accounts runtimes have every right too, so there the exemptions leave a part of each blocked image refused.
+ * Without accounts runtimes have every permission too, so there the exemptions leave a part of each blocked image
+ * refused.
  */
 import type { Caller, Right } from "../../../../shared/auth/caller.ts";
 import { type Descriptor, isExternal, isSupported } from "../../../../shared/oci/descriptor.ts";
@@ -38,7 +39,7 @@ export class PullGate {
     this.#deps = deps;
   }
 
-  /** Whether it passes for everybody, as far as is known without waiting. */
+  /** Whether a cached decision allows the read for every caller. */
   isKnownToPass(part: "manifest" | "blob", repo: RepositoryName, digest: Digest): boolean {
     return this.#deps.gate.isKnownToPass(part, repo, digest);
   }
@@ -64,7 +65,7 @@ export class PullGate {
     this.#refuseUnless(hasExemptions ? ["push"] : [], caller, repo, violation);
   }
 
-  /** Goes by the account, because clients pull with a token for one repository. */
+  /** Checks the account instead of the token, because pull tokens are scoped to one repository. */
   #isRescuer(caller: Caller | undefined): boolean {
     return this.#deps.isRescue && caller?.hasAdminAccount() === true;
   }
@@ -100,7 +101,7 @@ export class PullGate {
 
   async #isAnyBlocked(repo: RepositoryName, layers: readonly Descriptor[]): Promise<boolean> {
     for (const layer of layers.filter(isSupported)) {
-      // Refusing a layer that can be had elsewhere stops nobody.
+      // Refusing a foreign layer blocks nothing, because clients can download it from its URL.
       if (!isExternal(layer) && (await this.#deps.gate.check("blob", repo, layer.digest)) !== undefined) return true;
     }
     return false;

@@ -19,7 +19,7 @@ const ENTRY_BYTES = 160;
 const REJECTED_BYTES_MAX = 16 * 1024 * 1024;
 const ACCEPTED_MAX = 20_000;
 
-/** Who has to have signed what. */
+/** Requires that one of `signers` has signed the manifest `subject`. */
 export type Requirement = { readonly repo: RepositoryName; readonly subject: Digest; readonly signers: Signers };
 
 export class SignatureVerifier {
@@ -43,7 +43,7 @@ export class SignatureVerifier {
     const [name, key] = [this.#nameOf(required), this.#keyOf(required, layer)];
     const rejected = this.#rejected.get(key);
     if (rejected !== undefined) return rejected;
-    // Also for an accepted signature, which counts only as long as its bytes can be had.
+    // Read the bytes even for a cached success: a signature counts only while it is available.
     const bytes = await this.#content.bytes(required.repo, layer.digest, SIGNATURE_BYTES_MAX, signal);
     await this.#timers.sleep(0);
     if (this.#accepted.get(name) === key) return { isValid: true };
@@ -54,7 +54,7 @@ export class SignatureVerifier {
     return result;
   }
 
-  /** Returns a test for the signature that has met the requirement before, if one has. */
+  /** Returns a predicate that matches the signature that has met the requirement before, if one has. */
   lastAccepted(required: Requirement): ((layer: SupportedDescriptor) => boolean) | undefined {
     const key = this.#accepted.get(this.#nameOf(required));
     return key === undefined ? undefined : (layer) => this.#keyOf(required, layer) === key;

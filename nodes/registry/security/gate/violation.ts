@@ -22,7 +22,7 @@ export function warningOf({ reason, why }: Violation): string {
   return `the security policy ${reason === "unverified" ? "could not be checked" : "would block this if enforced"}: ${why}`;
 }
 
-/** All that matters is in the message, because clients show nothing else. */
+/** The message has all the details, because clients show nothing else. */
 export function refusalOf({ reason, message }: Violation): RegistryError {
   const hint = "meridian scan IMAGE shows the findings, meridian policy show the rules";
   return new RegistryError(reason === "unverified" ? "UNAVAILABLE" : "DENIED", { reason, hint }, { message });
@@ -32,7 +32,7 @@ export function scanViolation(rule: SecurityRule, verdict: Verdict | undefined, 
   const { result, failure } = verdict ?? {};
   if (result === undefined) {
     const why = failure === undefined ? "the image has not been scanned yet" : `the scan failed: ${failure.cause}`;
-    // What could not be read at all must not fare better than what was read in part.
+    // A failed scan must not pass a rule that would block a partial scan.
     const isBlocked = rule.blocksUnscanned || (rule.blocksUnsupported && failure !== undefined);
     return isBlocked ? violation("unscanned", why) : undefined;
   }

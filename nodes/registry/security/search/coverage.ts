@@ -2,7 +2,7 @@ import type { SearchCoverageJson } from "../../../../shared/api/vulnerabilities.
 import { ENTRY_FLAGS } from "../../../cluster/scanning/index-entries.ts";
 import type { IndexEntry } from "../../../storage/vulnerabilities/index-blocks.ts";
 
-/** Counts the images that a search has looked at, by what may keep it from finding them. */
+/** Counts the images that a vulnerability search covered, and those with a missing, partial or outdated scan. */
 export class Coverage {
   readonly #byFlags = new Map<number, number>();
   #images = 0;

@@ -1,4 +1,4 @@
-/** Finds the images with a vulnerability. The index only proposes them: what is shown comes from their verdicts. */
+/** Finds the images with a vulnerability. The index yields candidates, which are checked against scan results. */
 import type { AffectedImageJson, VulnerabilitiesJson } from "../../../../shared/api/vulnerabilities.ts";
 import { parseDigest } from "../../../../shared/oci/digest.ts";
 import { parseRepositoryName } from "../../../../shared/oci/reference.ts";
@@ -20,7 +20,7 @@ import { Coverage } from "./coverage.ts";
 import { imageNames } from "./image-names.ts";
 
 const SHOWN_FINDINGS_MAX = 10;
-/** A page ends early after this many verdicts that were read in vain. */
+/** A page ends early after this many false positives from the index. */
 const MISSES_MAX = 500;
 const STALE_MS = 10_000;
 
@@ -32,7 +32,7 @@ type SearchDeps = LastPullsDeps & {
 };
 
 export type VulnerabilitySearch = FindingQuery & {
-  /** Other repositories leave no trace in the answer. */
+  /** Filters repositories. Excluded ones affect neither results nor counts. */
   readonly isWanted: (repo: string) => boolean;
   readonly after?: ManifestName | undefined;
   readonly limit: number;
@@ -47,7 +47,7 @@ export class SearchVulnerabilities {
     this.#deps = deps;
   }
 
-  /** Asks no other node. */
+  /** Reads only local metadata. */
   async run(search: VulnerabilitySearch, signal: AbortSignal): Promise<VulnerabilitiesJson> {
     const { metadata, clusterView } = this.#deps;
     const isStale = clusterView.stalenessMs() > STALE_MS;
