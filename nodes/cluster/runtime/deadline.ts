@@ -50,9 +50,5 @@ export async function waitAtMost<T>(
 ): Promise<T | undefined> {
   const timeout = Promise.withResolvers<undefined>();
   const timer = timers.after(limitMs, () => timeout.resolve(undefined));
-  try {
-    return await Promise.race([work, timeout.promise]);
-  } finally {
-    timer.cancel();
-  }
+  return await Promise.race([work, timeout.promise]).finally(() => timer.cancel());
 }

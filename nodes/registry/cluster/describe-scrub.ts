@@ -16,8 +16,8 @@ export type ScrubDescribed = {
 type Deps = { readonly scrubBlobs: Pick<ScrubBlobs, "progress">; readonly blobs: Pick<Blobs, "lost"> };
 
 /** Reports the progress and findings of the scrub, which rehashes this node's stored blobs. */
-export function describeScrub({ scrubBlobs, blobs }: Deps): ScrubDescribed {
+export function describeScrub({ scrubBlobs, blobs: { lost } }: Deps): ScrubDescribed {
   const { startedMs, after, blobs, bytes, corrupt } = scrubBlobs.progress;
   const began = startedMs === 0 ? undefined : startedMs;
-  return { startedMs: began, isUnderWay: after !== undefined, blobs, bytes, corrupt, lost: blobs.lost.size };
+  return { startedMs: began, isUnderWay: after !== undefined, blobs, bytes, corrupt, lost: lost.size };
 }

@@ -34,7 +34,7 @@ type EdgeWaitRequest = WaitRequest & { readonly edges: string };
 type EdgeWaitOutcome = WaitOutcome & { readonly edges: AwaitedEdgeJson[] };
 
 /**
- * Also waits for the regions, which resolve the digest.
+ * Waits for the edges, and for the regions, which resolve the digest.
  * @throws {RegistryError} 400 for a bad glob; `TOOMANYREQUESTS`.
  */
 export async function waitForEdges(
