@@ -133,7 +133,7 @@ test.for([
     edges: "all",
     timeoutMs: 20_000,
   } as const;
-  const outcome = await hub.at("eu-1").run(async ({ waitForEdges }) => await waitForEdges.run(request, SIGNAL));
+  const outcome = await hub.at("eu-1").run(async ({ waitForEdges }) => await waitForEdges(request, SIGNAL));
 
   expect(outcome.edges).toMatchObject([{ reached: isConfirmed }]);
 });
