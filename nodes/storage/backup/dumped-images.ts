@@ -41,7 +41,7 @@ export class DumpedImages {
 
   async lostBlobs(): Promise<ReadonlySet<Digest>> {
     return new Set(
-      await Array.fromAsync(this.reader.view.rows(keys.lostBlobs()), ({ key }) => keys.digestPart(key, 0)),
+      await Array.fromAsync(this.reader.view.rows(keys.LOST_BLOBS.all), ({ key }) => keys.digestPart(key, 0)),
     );
   }
 
@@ -117,7 +117,7 @@ export class DumpedImages {
   /** Yields every manifest that is not deleted, whether or not its bytes have arrived. */
   async *#manifests(): AsyncGenerator<ManifestName & { readonly graph: RepositoryGraph }, void> {
     let current: { readonly repo: RepositoryName; readonly graph: RepositoryGraph } | undefined;
-    for await (const { key, value } of this.reader.view.rows(keys.manifestRegisters())) {
+    for await (const { key, value } of this.reader.view.rows(keys.MANIFESTS.all)) {
       if (winnerOf(decodeRegister(value))?.value.kind !== "manifest") continue;
       const repo = keys.repositoryPart(key, 0);
       if (current?.repo !== repo) current = { repo, graph: new RepositoryGraph(this.reader.view, repo) };
@@ -127,7 +127,7 @@ export class DumpedImages {
 
   /** Yields manifests whose tag has arrived but not their link, as when different nodes took the tag and the push. */
   async *#taggedOnly(): AsyncGenerator<ManifestName, void> {
-    for await (const { key } of this.reader.view.rows(keys.allWaiters())) {
+    for await (const { key } of this.reader.view.rows(keys.WAITERS.all)) {
       const waiter = keys.waiterOf(key);
       if (waiter.kind !== "tags") continue;
       const name = { repo: waiter.repo, digest: keys.digestPart(key, 0) };

@@ -72,11 +72,11 @@ async function* restoredRows(
   blobs: ReadonlyMap<Digest, number>,
 ): AsyncGenerator<KvWrite> {
   // The bytes of open uploads are not in a backup.
-  const uploads = keys.allUploads().from;
+  const uploads = keys.UPLOADS.all.from;
   for await (const row of rows) if (!keys.keyOf(row.key).startsWith(uploads)) yield { kind: "put", ...row };
   for (const [digest, size] of blobs) {
-    yield put(keys.blobRow(digest), encodeBlob({ size, isInline: false }));
-    yield { kind: "delete", key: keys.bytesOf(keys.lostBlobRow(digest)) };
+    yield put(keys.BLOBS.row(digest), encodeBlob({ size, isInline: false }));
+    yield { kind: "delete", key: keys.bytesOf(keys.LOST_BLOBS.row(digest)) };
   }
   // The node may have written more after the backup. This makes it take a new origin, so no op number is used twice.
   yield put(keys.SUSPICION, Buffer.from(RESTORED));

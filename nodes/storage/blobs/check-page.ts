@@ -47,7 +47,7 @@ async function readPage(
 ): Promise<{ digests: readonly Digest[]; bytes: number; isLast: boolean }> {
   const digests: Digest[] = [];
   let bytes = 0;
-  for await (const { key, value } of metadata.reader.view.rows(keys.blobs(after))) {
+  for await (const { key, value } of metadata.reader.view.rows(keys.after(keys.BLOBS.all, after))) {
     const isFull = isDeep
       ? digests.length === PAGE_BLOBS.deep || bytes >= PAGE_HASHED_BYTES
       : digests.length === PAGE_BLOBS.plain;

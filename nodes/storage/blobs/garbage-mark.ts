@@ -10,7 +10,7 @@ import * as keys from "../schema/keys.ts";
 import type { Transaction } from "../writer/transaction.ts";
 
 export async function readMark(view: View, digest: Digest): Promise<GarbageMark | undefined> {
-  const row = await view.get(keys.garbageRow(digest));
+  const row = await view.get(keys.GARBAGE_MARKS.row(digest));
   if (row === undefined) return undefined;
   const reader = new ByteReader(row);
   return { stage: reader.readVarint() === 1 ? "trash" : "grace", sinceMs: reader.readVarint() };
@@ -18,5 +18,5 @@ export async function readMark(view: View, digest: Digest): Promise<GarbageMark 
 
 export function writeMark(transaction: Transaction, digest: Digest, { stage, sinceMs }: GarbageMark): void {
   const row = new ByteWriter().writeVarint(stage === "trash" ? 1 : 0).writeVarint(sinceMs);
-  transaction.putLocal(keys.garbageRow(digest), row.finish());
+  transaction.putLocal(keys.GARBAGE_MARKS.row(digest), row.finish());
 }

@@ -16,7 +16,9 @@ export async function findMountSource(
 
   let repo: RepositoryName | undefined;
   for (let searched = 0; searched < REPOSITORIES_SEARCHED_MAX; searched += 1) {
-    const [row] = await Array.fromAsync(reader.view.rows(keys.blobLinksAfter(repo), { limit: 1 }));
+    const [row] = await Array.fromAsync(
+      reader.view.rows(keys.afterRepository(keys.BLOB_LINKS.all, repo), { limit: 1 }),
+    );
     if (row === undefined) break;
     repo = keys.repositoryPart(row.key, 0);
     if (isEligible(repo) && (await reader.accessTo(repo, digest)) === "granted") return repo;

@@ -83,7 +83,7 @@ export class Pins {
       if ((await this.expiry(digest, holder, transaction.view)) <= untilMs) {
         this.#write(transaction, digest, holder, forMs);
       }
-      transaction.deleteLocal(keys.garbageRow(digest));
+      transaction.deleteLocal(keys.GARBAGE_MARKS.row(digest));
       return true;
     });
     return result;
@@ -111,7 +111,7 @@ export class Pins {
     try {
       await metadata.transact(metadata.self.node, async (transaction) => {
         for (const digest of due) {
-          const row = keys.blobTimeRow(digest, "lease");
+          const row = keys.BLOB_TIMESTAMPS.row(digest, "lease");
           if (await isStored(transaction, digest)) transaction.putLocal(row, this.#endOf(forMs));
           else gone.add(digest);
         }
@@ -125,7 +125,7 @@ export class Pins {
 
   /** Returns 0 without a pin. */
   async expiry(digest: Digest, holder: Holder | "lease", view = this.#deps.metadata.reader.view): Promise<number> {
-    return await readTime(view, keys.blobTimeRow(digest, holder));
+    return await readTime(view, keys.BLOB_TIMESTAMPS.row(digest, holder));
   }
 
   async lastExpiry(digest: Digest, view?: View): Promise<number> {
@@ -134,7 +134,7 @@ export class Pins {
 
   /** To be called in the transaction that removes the blob. */
   forget(transaction: Transaction, digest: Digest): void {
-    for (const time of keys.BLOB_TIMES) transaction.deleteLocal(keys.blobTimeRow(digest, time));
+    for (const time of keys.BLOB_TIMES) transaction.deleteLocal(keys.BLOB_TIMESTAMPS.row(digest, time));
     this.#durableClientPins.delete(digest);
     this.#uses.delete(digest);
   }
@@ -145,7 +145,8 @@ export class Pins {
 
   async lastUse(digest: Digest): Promise<number> {
     return (
-      this.#uses.peek(digest) ?? (await readTime(this.#deps.metadata.reader.view, keys.blobTimeRow(digest, "used")))
+      this.#uses.peek(digest) ??
+      (await readTime(this.#deps.metadata.reader.view, keys.BLOB_TIMESTAMPS.row(digest, "used")))
     );
   }
 
@@ -157,15 +158,15 @@ export class Pins {
       this.#deps.ageClock.saveIn(transaction);
       for (const [digest, usedMs] of this.#uses) {
         if (usedMs < this.#usesSavedMs) break;
-        transaction.putLocal(keys.blobTimeRow(digest, "used"), encodeNumber(usedMs));
+        transaction.putLocal(keys.BLOB_TIMESTAMPS.row(digest, "used"), encodeNumber(usedMs));
       }
     });
     this.#usesSavedMs = startedMs;
   }
 
   #write(transaction: Transaction, digest: Digest, holder: Holder, forMs: number): void {
-    transaction.putLocal(keys.blobTimeRow(digest, holder), this.#endOf(forMs));
-    transaction.deleteLocal(keys.garbageRow(digest));
+    transaction.putLocal(keys.BLOB_TIMESTAMPS.row(digest, holder), this.#endOf(forMs));
+    transaction.deleteLocal(keys.GARBAGE_MARKS.row(digest));
     this.saveTime(transaction);
   }
 

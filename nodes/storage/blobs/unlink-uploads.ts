@@ -8,10 +8,10 @@ const LINKS_AT_ONCE = 1_000;
  * that holds a manifest, because a sparse one depends on these links.
  */
 export async function unlinkUploads(metadata: Metadata): Promise<void> {
-  for await (const _ of metadata.reader.view.rows(keys.allContents(), { limit: 1 })) return;
+  for await (const _ of metadata.reader.view.rows(keys.CONTENTS.all, { limit: 1 })) return;
   for (;;) {
     const { result: count } = await metadata.transact(metadata.self.node, async (transaction) => {
-      const links = await Array.fromAsync(transaction.view.rows(keys.allBlobLinks(), { limit: LINKS_AT_ONCE }));
+      const links = await Array.fromAsync(transaction.view.rows(keys.BLOB_LINKS.all, { limit: LINKS_AT_ONCE }));
       for (const { key } of links) transaction.deleteLocal(keys.keyOf(key));
       return links.length;
     });

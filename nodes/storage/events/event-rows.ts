@@ -70,24 +70,27 @@ export class EventWriter {
   }
 
   remove(seq: number): void {
-    this.#rows.delete(keys.eventRow(seq));
+    this.#rows.delete(keys.EVENTS.row(seq));
   }
 
   /** Stores how far a consumer has got. */
   setPosition(consumer: string, position: number): void {
-    this.#rows.put(keys.eventConsumerRow(consumer), encodeNumber(position));
+    this.#rows.put(keys.EVENT_CURSORS.row(consumer), encodeNumber(position));
   }
 
   /** The rejection is stored in the event's row, so it expires with the event, even under a release that ignores it. */
   async markRejected(seq: number, by: string): Promise<void> {
-    const stored = await this.#rows.get(keys.eventRow(seq));
+    const stored = await this.#rows.get(keys.EVENTS.row(seq));
     if (stored === undefined) return;
     const event = decodeEvent(stored);
     this.#put({ ...event, rejectedBy: [...(event.rejectedBy ?? []), by] });
   }
 
   setRejections(consumer: string, { count, lastMs }: Rejections): void {
-    this.#rows.put(keys.eventRejectionsRow(consumer), new ByteWriter().writeVarint(count).writeVarint(lastMs).finish());
+    this.#rows.put(
+      keys.EVENT_REJECTIONS.row(consumer),
+      new ByteWriter().writeVarint(count).writeVarint(lastMs).finish(),
+    );
   }
 
   setUnreachableRegions(regions: readonly string[]): void {
@@ -96,7 +99,7 @@ export class EventWriter {
 
   /** A push writes its manifest and then its tag. This adds the tag to the preceding `image.pushed` event. */
   #nameTagOfPush(seq: number, { repository, digest, tag }: EventData): void {
-    const written = this.#rows.writtenTo(keys.eventRow(seq));
+    const written = this.#rows.writtenTo(keys.EVENTS.row(seq));
     if (written === undefined || tag === undefined) return;
     const last = decodeEvent(written);
     if (last.type !== "image.pushed" || last.data.repository !== repository || last.data.digest !== digest) return;
@@ -104,6 +107,6 @@ export class EventWriter {
   }
 
   #put(row: EventRow): void {
-    this.#rows.put(keys.eventRow(row.seq), Buffer.from(JSON.stringify(row)));
+    this.#rows.put(keys.EVENTS.row(row.seq), Buffer.from(JSON.stringify(row)));
   }
 }

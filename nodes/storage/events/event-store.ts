@@ -28,7 +28,7 @@ export class EventStore {
   }
 
   async after(position: number, limit = PAGE_EVENTS): Promise<readonly EventRow[]> {
-    return await Array.fromAsync(this.#view.rows(keys.eventsFrom(position + 1), { limit }), ({ value }) =>
+    return await Array.fromAsync(this.#view.rows(keys.EVENTS.from(position + 1), { limit }), ({ value }) =>
       decodeEvent(value),
     );
   }
@@ -51,12 +51,12 @@ export class EventStore {
   }
 
   async rejectionsOf(consumer: string): Promise<Rejections | undefined> {
-    const row = await this.#view.get(keys.eventRejectionsRow(consumer));
+    const row = await this.#view.get(keys.EVENT_REJECTIONS.row(consumer));
     return row === undefined ? undefined : decodeRejections(row);
   }
 
   async positionOf(consumer: string): Promise<number | undefined> {
-    const row = await this.#view.get(keys.eventConsumerRow(consumer));
+    const row = await this.#view.get(keys.EVENT_CURSORS.row(consumer));
     return row === undefined ? undefined : decodeNumber(row);
   }
 }

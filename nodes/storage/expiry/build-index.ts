@@ -8,10 +8,10 @@ import * as keys from "../schema/keys.ts";
 const PAGE_ROWS = 128;
 /** In the order of their keys, so one key says how far a build has got. */
 const STAGES = [
-  { span: keys.allUndeletedTags(), isStale: true },
-  { span: keys.allUndeletedManifests(), isStale: true },
-  { span: keys.manifestRegisters(), isStale: false },
-  { span: keys.tagRegisters(), isStale: false },
+  { span: keys.NON_DELETED_TAGS.all, isStale: true },
+  { span: keys.NON_DELETED_MANIFESTS.all, isStale: true },
+  { span: keys.MANIFESTS.all, isStale: false },
+  { span: keys.TAGS.all, isStale: false },
 ];
 
 /** Processes one page. Returns false if there was nothing left to do. */
@@ -30,7 +30,7 @@ export async function buildIndexPage(metadata: Metadata, kv: Pick<Kv, "entries">
   await metadata.transact(metadata.self.node, async (transaction) => {
     if (stage.isStale) for (const key of page) transaction.deleteLocal(key);
     else await transaction.indexRegisters(page);
-    transaction.putLocal(keys.UNDELETED_STATE, keys.bytesOf(last === undefined ? end : keys.justAfter(last)));
+    transaction.putLocal(keys.NON_DELETED_STATE, keys.bytesOf(last === undefined ? end : keys.justAfter(last)));
   });
   return true;
 }

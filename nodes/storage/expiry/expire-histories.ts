@@ -29,9 +29,9 @@ export type Age = { readonly ageMs: number; readonly beforeMs: number };
 export async function expireHistories(
   metadata: Metadata,
   age: Age,
-  from = keys.allMoves().from,
+  from = keys.MOVES.all.from,
 ): Promise<keys.Key | undefined> {
-  const page = await Array.fromAsync(metadata.reader.view.rows({ ...keys.allMoves(), from }, { limit: PAGE_MOVES }));
+  const page = await Array.fromAsync(metadata.reader.view.rows({ ...keys.MOVES.all, from }, { limit: PAGE_MOVES }));
   const removals = page.filter(({ value }) => {
     const { to, at } = decodeMove(value);
     return to === undefined && wallMsOf(at) < age.beforeMs;
@@ -53,7 +53,7 @@ async function expireHistory(transaction: Transaction, { repo, tag }: TagName, a
   if ((await pendingDelete(view, name)) !== undefined) return;
   const row = await transaction.tagRow(repo, tag);
   const { versions } = row.register;
-  const moves = await Array.fromAsync(view.rows(keys.movesOf(repo, tag)), ({ value }) => decodeMove(value));
+  const moves = await Array.fromAsync(view.rows(keys.MOVES.under(repo, tag)), ({ value }) => decodeMove(value));
   const isRemoved = versions.every(
     (version) => targetOf(version) === undefined && wallMsOf(version.hlc) < age.beforeMs,
   );

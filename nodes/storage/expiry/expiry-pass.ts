@@ -16,7 +16,7 @@ export type ExpiryPass = {
 };
 
 export async function readPass(view: View, name: string): Promise<ExpiryPass | undefined> {
-  const row = await unlessDamaged(view.get(keys.expiryRow(name)));
+  const row = await unlessDamaged(view.get(keys.EXPIRY_PASSES.row(name)));
   if (row === undefined) return undefined;
   const reader = new ByteReader(row);
   const runningMs = reader.readVarint();
@@ -28,5 +28,5 @@ export function putPass(transaction: Transaction, name: string, { runningMs, nex
   const row = new ByteWriter().writeVarint(runningMs);
   for (let field = 0; field < UNUSED_FIELDS; field += 1) row.writeVarint(0);
   if (next !== undefined) row.writeBytes(keys.bytesOf(next));
-  transaction.putLocal(keys.expiryRow(name), row.finish());
+  transaction.putLocal(keys.EXPIRY_PASSES.row(name), row.finish());
 }

@@ -54,7 +54,7 @@ export class ChangeLog {
     for (let at = 0; at < changes.length; at += ROW_CHANGES_MAX) {
       const part = changes.slice(at, at + ROW_CHANGES_MAX);
       parts.set(this.#head + at, part);
-      batch.put(keys.changesRow(this.#head + at + part.length), Buffer.from(JSON.stringify(part)));
+      batch.put(keys.CHANGES.row(this.#head + at + part.length), Buffer.from(JSON.stringify(part)));
     }
     batch.put(keys.FEED_HEAD, encodeNumber(this.#head + changes.length));
     return () => {

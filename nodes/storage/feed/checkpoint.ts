@@ -70,7 +70,7 @@ export async function readCheckpoint(store: View): Promise<Checkpoint> {
 
 export function writeCheckpoint(writer: LocalWriter, checkpoint: Checkpoint, trimmed: readonly number[]): void {
   writer.putLocal(keys.FEED_CURSORS, Buffer.from(JSON.stringify(checkpoint)));
-  for (const end of trimmed) writer.deleteLocal(keys.changesRow(end));
+  for (const end of trimmed) writer.deleteLocal(keys.CHANGES.row(end));
 }
 
 /** Returns the end positions of the oldest log rows between `tail` and `upto`, damaged rows included. */

@@ -43,11 +43,11 @@ export class PendingSet {
   }
 
   add({ repo, digest }: ManifestPosition): void {
-    this.#edits.set(keys.pendingImageRow(this.#subscriber, repo, digest), { isPending: true });
+    this.#edits.set(keys.PENDING_IMAGES.row(this.#subscriber, repo, digest), { isPending: true });
   }
 
   delete({ repo, digest }: ManifestPosition): void {
-    const key = keys.pendingImageRow(this.#subscriber, repo, digest);
+    const key = keys.PENDING_IMAGES.row(this.#subscriber, repo, digest);
     if (this.#storedSize !== 0 || this.#edits.has(key)) this.#edits.set(key, { isPending: false });
   }
 
@@ -56,9 +56,11 @@ export class PendingSet {
     after: ManifestPosition | undefined,
     limit: number,
   ): Promise<{ readonly names: readonly ManifestPosition[]; readonly next: ManifestPosition | undefined }> {
-    const all = keys.pendingImages(this.#subscriber);
+    const all = keys.PENDING_IMAGES.under(this.#subscriber);
     const from =
-      after === undefined ? all.from : keys.justAfter(keys.pendingImageRow(this.#subscriber, after.repo, after.digest));
+      after === undefined
+        ? all.from
+        : keys.justAfter(keys.PENDING_IMAGES.row(this.#subscriber, after.repo, after.digest));
     // Copied first, because a checkpoint during the read moves edits into rows that the read does not see.
     const edits = new Map(this.#edits.entries().filter(([key]) => key >= from));
     const stored = this.#storedSize === 0 ? [] : await Array.fromAsync(this.#storedKeys({ ...all, from }, { limit }));
@@ -102,7 +104,7 @@ export class PendingSet {
 
   async #countRows(): Promise<number> {
     let count = 0;
-    for await (const _ of this.#storedKeys(keys.pendingImages(this.#subscriber))) count += 1;
+    for await (const _ of this.#storedKeys(keys.PENDING_IMAGES.under(this.#subscriber))) count += 1;
     return count;
   }
 

@@ -33,7 +33,7 @@ export async function findBarredDeletes(
 export async function isBarredDelete(reader: MetadataReader, digest: Digest, isBarred: IsBarred): Promise<boolean> {
   if ((await reader.blob(digest)) === undefined || (await reader.contentRow(digest)) !== undefined) return false;
   let isNamed = false;
-  for await (const { key } of reader.view.rows(keys.manifestsNaming(digest))) {
+  for await (const { key } of reader.view.rows(keys.REFERENCES.under(digest))) {
     if (!isBarred(keys.repositoryPart(key, 1))) return false;
     isNamed = true;
   }

@@ -20,7 +20,7 @@ export async function formerRepositories(
 ): Promise<ReadonlyMap<Digest, ReadonlySet<RepositoryName>>> {
   const found = new Map(blobs.map((blob) => [blob, new Set<RepositoryName>()]));
   for (const [blob, repos] of found) {
-    await tableScan.each(keys.manifestsNaming(blob), ({ key }) => repos.add(keys.repositoryPart(key, 1)));
+    await tableScan.each(keys.REFERENCES.under(blob), ({ key }) => repos.add(keys.repositoryPart(key, 1)));
   }
   for await (const { repo, digest } of uploadLinks(tableScan)) found.get(digest)?.add(repo);
   for await (const { repo, digest } of manifestNames(tableScan)) {

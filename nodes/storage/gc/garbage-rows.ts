@@ -11,7 +11,7 @@ import type { Transaction } from "../writer/transaction.ts";
 
 /** Reports whether the digest is still marked as garbage, and no manifest has referenced it since the scan. */
 export async function isStillGarbage({ view }: Transaction, digest: Digest): Promise<boolean> {
-  for await (const { key } of view.rows(keys.manifestsNaming(digest))) {
+  for await (const { key } of view.rows(keys.REFERENCES.under(digest))) {
     if (keys.digestPart(key, 2) !== digest) return false;
   }
   return (await readMark(view, digest)) !== undefined;
@@ -20,7 +20,7 @@ export async function isStillGarbage({ view }: Transaction, digest: Digest): Pro
 export async function dropContent(transaction: Transaction, digest: Digest): Promise<void> {
   const content = await transaction.contentRow(digest);
   if (content === undefined) return;
-  transaction.deleteLocal(keys.contentRow(digest));
+  transaction.deleteLocal(keys.CONTENTS.row(digest));
   if (content.isComplete) return;
   for (const child of readManifest(content.bytes, content.mediaType)?.children ?? []) {
     transaction.deleteLocal(keys.waitRow(child.digest, { kind: "index", digest }));
@@ -29,10 +29,10 @@ export async function dropContent(transaction: Transaction, digest: Digest): Pro
 
 /** Drops the garbage mark, the pins, and the index rows by which a linked blob references itself. */
 export async function dropGarbageRows(transaction: Transaction, pins: Pins, digest: Digest): Promise<void> {
-  for (const { key } of await Array.fromAsync(transaction.view.rows(keys.manifestsNaming(digest)))) {
+  for (const { key } of await Array.fromAsync(transaction.view.rows(keys.REFERENCES.under(digest)))) {
     if (keys.digestPart(key, 2) === digest) transaction.deleteLocal(keys.keyOf(key));
   }
-  transaction.deleteLocal(keys.garbageRow(digest));
+  transaction.deleteLocal(keys.GARBAGE_MARKS.row(digest));
   pins.forget(transaction, digest);
 }
 
@@ -40,10 +40,10 @@ export async function dropGarbageRows(transaction: Transaction, pins: Pins, dige
 export async function dropLastLink(transaction: Transaction, repo: RepositoryName, digest: Digest): Promise<void> {
   const { view } = transaction;
   if ((await transaction.contentRow(digest)) !== undefined) return;
-  transaction.deleteLocal(keys.lastLinkRow(repo, digest));
-  const firstPush = await view.get(keys.firstPushRow(repo, digest));
+  transaction.deleteLocal(keys.LAST_LINKS.row(repo, digest));
+  const firstPush = await view.get(keys.FIRST_PUSHES.row(repo, digest));
   // If the manifest is pushed again, retention only asks whether its first push predates a gap in the tag histories.
   if (firstPush !== undefined && decodeNumber(firstPush) > (await movesCompleteSinceMs(view))) {
-    transaction.deleteLocal(keys.firstPushRow(repo, digest));
+    transaction.deleteLocal(keys.FIRST_PUSHES.row(repo, digest));
   }
 }

@@ -15,17 +15,18 @@ const NOTICE_MS_MIN = 3_600_000;
 
 /** Returns when the last notice came, in this node's running time (`Pins.nowMs`). */
 export async function purgeNoticedAt(view: View, digest: Digest): Promise<number | undefined> {
-  const row = await view.get(keys.purgeNoticeRow(digest));
+  const row = await view.get(keys.PURGE_NOTICES.row(digest));
   return row === undefined ? undefined : decodeNumber(row);
 }
 
 export function writePurgeNotices(transaction: Transaction, pins: Pins, digests: readonly Digest[]): void {
-  for (const digest of digests) transaction.putLocal(keys.purgeNoticeRow(digest), encodeNumber(pins.nowMs()));
+  for (const digest of digests) transaction.putLocal(keys.PURGE_NOTICES.row(digest), encodeNumber(pins.nowMs()));
   pins.saveTime(transaction);
 }
 
 export async function dropExpiredNotice(transaction: Transaction, pins: Pins, digest: Digest): Promise<void> {
   const ageMs = pins.nowMs() - ((await purgeNoticedAt(transaction.view, digest)) ?? 0);
   // The age is negative if the running time has restarted from zero, after damage to its row.
-  if (ageMs < 0 || ageMs > Math.max(pins.remoteMs, NOTICE_MS_MIN)) transaction.deleteLocal(keys.purgeNoticeRow(digest));
+  if (ageMs < 0 || ageMs > Math.max(pins.remoteMs, NOTICE_MS_MIN))
+    transaction.deleteLocal(keys.PURGE_NOTICES.row(digest));
 }

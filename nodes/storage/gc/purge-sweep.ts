@@ -50,7 +50,7 @@ export class PurgeSweep {
     const { blobs, tableScan, onRemoved } = this.#deps;
     const links = new Map((await this.#unreferenced()).map((digest): [Digest, keys.Key[]] => [digest, []]));
     for await (const { repo, digest } of uploadLinks(tableScan)) {
-      links.get(digest)?.push(keys.blobLinkRow(repo, digest));
+      links.get(digest)?.push(keys.BLOB_LINKS.row(repo, digest));
     }
 
     await forEachConcurrently([...links], REMOVALS_AT_ONCE, async ([digest, linkRows]) => {

@@ -42,7 +42,7 @@ export async function findReferences(tableScan: TableScan, purging?: ReadonlySet
     live.add(digest);
     needed.add(digest);
   });
-  await tableScan.each(keys.allContents(), ({ key, value }) => {
+  await tableScan.each(keys.CONTENTS.all, ({ key, value }) => {
     const digest = keys.digestPart(key, 0);
     if (!live.has(digest) && purging?.has(digest) === true) return;
     const content = decodeContent(value);
@@ -51,7 +51,7 @@ export async function findReferences(tableScan: TableScan, purging?: ReadonlySet
       if (!isManifestMediaType(content.mediaType)) needed.add(named, ANY_REPOSITORY);
     }
   });
-  await tableScan.each(keys.allNamers(), ({ key }) => {
+  await tableScan.each(keys.REFERENCES.all, ({ key }) => {
     const [named = "", repo, manifest] = keys.partsOf(key);
     if (!isDigest(named)) return;
     needed.add(named, repo);
@@ -65,7 +65,7 @@ export async function eachLiveManifest(
   tableScan: TableScan,
   visit: (repo: RepositoryName, digest: Digest, absent: readonly Digest[]) => void,
 ): Promise<void> {
-  await tableScan.each(keys.manifestRegisters(), ({ key, value }) => {
+  await tableScan.each(keys.MANIFESTS.all, ({ key, value }) => {
     const name = { kind: "manifest", repo: keys.repositoryPart(key, 0), digest: keys.digestPart(key, 1) } as const;
     const link = registerIn(name, value);
     if (winnerOf(link)?.value.kind === "manifest") visit(name.repo, name.digest, absentPartsOf(link));
@@ -74,7 +74,7 @@ export async function eachLiveManifest(
 
 /** Returns a live manifest whose bytes, or a child's, have not arrived. Such a manifest could reference any blob. */
 export async function findIncomplete(view: View): Promise<Digest | undefined> {
-  for await (const { key } of view.rows(keys.allWaiters())) {
+  for await (const { key } of view.rows(keys.WAITERS.all)) {
     if (keys.waiterOf(key).kind === "repository") return keys.digestPart(key, 0);
   }
   return undefined;

@@ -25,13 +25,13 @@ export async function enqueue(transaction: Transaction, { repo, dueMs }: QueueEn
   if ((await unlessDamaged(transaction.view.get(keys.retentionQueueRow(dueMs, repo)))) !== undefined) return;
   await dequeue(transaction, { repo, dueMs });
   transaction.putLocal(keys.retentionQueueRow(dueMs, repo), new Uint8Array());
-  transaction.putLocal(keys.retentionDueRow(repo), encodeNumber(dueMs));
+  transaction.putLocal(keys.RETENTION_DUE.row(repo), encodeNumber(dueMs));
 }
 
 /** Removes the given entry, and the repository's current entry if that is another. */
 export async function dequeue(transaction: Transaction, { repo, dueMs }: QueueEntry): Promise<void> {
-  const row = await unlessDamaged(transaction.view.get(keys.retentionDueRow(repo)));
+  const row = await unlessDamaged(transaction.view.get(keys.RETENTION_DUE.row(repo)));
   if (row !== undefined) transaction.deleteLocal(keys.retentionQueueRow(decodeNumber(row), repo));
   transaction.deleteLocal(keys.retentionQueueRow(dueMs, repo));
-  transaction.deleteLocal(keys.retentionDueRow(repo));
+  transaction.deleteLocal(keys.RETENTION_DUE.row(repo));
 }

@@ -48,8 +48,8 @@ export class Sweep {
     const references = await findReferences(tableScan);
     this.#barredDeletes = await findBarredDeletes(tableScan, metadata.reader, isBarred);
     await this.#sweepSelfLinks(references);
-    await this.#sweepTable(keys.blobs(undefined), references, (row) => decodeBlob(row).size);
-    await this.#sweepTable(keys.allContents(), references, (row) => decodeContent(row).bytes.length);
+    await this.#sweepTable(keys.BLOBS.all, references, (row) => decodeBlob(row).size);
+    await this.#sweepTable(keys.CONTENTS.all, references, (row) => decodeContent(row).bytes.length);
     if (this.#deps.isDryRun) return;
 
     await this.#unmarkReferenced(references);
@@ -129,7 +129,7 @@ export class Sweep {
 
   async #unmarkReferenced(references: References): Promise<void> {
     await this.#forRows(
-      keys.allGarbage(),
+      keys.GARBAGE_MARKS.all,
       (key) => !this.#isGarbage(keys.digestPart(key, 0), references),
       async ({ key }) => await this.#transact(async (transaction) => transaction.deleteLocal(keys.keyOf(key))),
     );
@@ -143,7 +143,7 @@ export class Sweep {
     const isStale = async (digest: Digest, { view } = metadata.reader): Promise<boolean> =>
       (await readMark(view, digest)) === undefined && (await blobs.pins.lastExpiry(digest, view)) <= stableAtMs;
     await this.#forRows(
-      keys.allBlobLinks(),
+      keys.BLOB_LINKS.all,
       (key) =>
         ![keys.repositoryPart(key, 0), ANY_REPOSITORY].some((scope) => needed.has(keys.digestPart(key, 1), scope)),
       async ({ key }) => {
@@ -160,7 +160,7 @@ export class Sweep {
     const { metadata, stableAtMs } = this.#deps;
     if (stableAtMs === 0) return;
     await this.#forRows(
-      keys.allLastLinks(),
+      keys.LAST_LINKS.all,
       () => true,
       async ({ key }) => {
         const [repo, digest] = [keys.repositoryPart(key, 0), keys.digestPart(key, 1)];
@@ -173,7 +173,7 @@ export class Sweep {
   async #dropExpiredNotices(): Promise<void> {
     const { pins } = this.#deps.blobs;
     await this.#forRows(
-      keys.allPurgeNotices(),
+      keys.PURGE_NOTICES.all,
       () => true,
       async ({ key }) =>
         await this.#transact(

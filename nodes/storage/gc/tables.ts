@@ -9,30 +9,30 @@ import { type ContentRow, decodeBlob, decodeContent } from "../schema/rows.ts";
 type InRepository = { readonly repo: RepositoryName; readonly digest: Digest };
 
 export async function* storedBlobs(tableScan: TableScan): AsyncGenerator<SizedBlob, void> {
-  for await (const page of tableScan.pages(keys.blobs(undefined))) {
+  for await (const page of tableScan.pages(keys.BLOBS.all)) {
     for (const { key, value } of page) yield { digest: keys.digestPart(key, 0), size: decodeBlob(value).size };
   }
 }
 
 /** Includes deleted manifests whose bytes are not collected yet. */
 export async function* storedManifests(tableScan: TableScan): AsyncGenerator<readonly [Digest, ContentRow], void> {
-  for await (const page of tableScan.pages(keys.allContents())) {
+  for await (const page of tableScan.pages(keys.CONTENTS.all)) {
     for (const { key, value } of page) yield [keys.digestPart(key, 0), decodeContent(value)];
   }
 }
 
 /** Yields what was uploaded or mounted at this node. These rows outlive a delete of the blob. */
 export function uploadLinks(tableScan: TableScan): AsyncGenerator<InRepository, void> {
-  return namesIn(tableScan, keys.allBlobLinks());
+  return namesIn(tableScan, keys.BLOB_LINKS.all);
 }
 
 /** Includes deleted manifests. */
 export function manifestNames(tableScan: TableScan): AsyncGenerator<InRepository, void> {
-  return namesIn(tableScan, keys.manifestRegisters());
+  return namesIn(tableScan, keys.MANIFESTS.all);
 }
 
 export function blobRegisterNames(tableScan: TableScan): AsyncGenerator<InRepository, void> {
-  return namesIn(tableScan, keys.blobRegisters());
+  return namesIn(tableScan, keys.BLOB_REGISTERS.all);
 }
 
 async function* namesIn(tableScan: TableScan, span: keys.KeySpan): AsyncGenerator<InRepository, void> {

@@ -29,7 +29,7 @@ export type TagRemoval = Pick<Version, "hlc" | "author"> & {
 export async function lastLink(reader: MetadataReader, { repo, digest }: ManifestName): Promise<LastLink | undefined> {
   const current = await reader.register({ kind: "manifest", repo, digest });
   const isLinked = winnerOf(current)?.value.kind === "manifest";
-  const row = isLinked ? undefined : await reader.view.get(keys.lastLinkRow(repo, digest));
+  const row = isLinked ? undefined : await reader.view.get(keys.LAST_LINKS.row(repo, digest));
   const register = row === undefined ? current : decodeRegister(row);
   const link = winnerOf(register);
   if (link?.value.kind !== "manifest") return undefined;
@@ -39,7 +39,7 @@ export async function lastLink(reader: MetadataReader, { repo, digest }: Manifes
 }
 
 export async function* tagRemovalsIn(reader: MetadataReader, repo: RepositoryName): AsyncGenerator<TagRemoval, void> {
-  for await (const { key, value } of reader.view.rows(keys.tagsOf(repo, undefined))) {
+  for await (const { key, value } of reader.view.rows(keys.TAGS.under(repo))) {
     const { moves, visible } = decodeTagRow(value);
     if (moves > 0 || visible === undefined) yield* await removalsOf(reader, { repo, tag: keys.tagPart(key, 1) });
   }

@@ -78,7 +78,7 @@ export class Images {
   async awaited(): Promise<readonly Image[]> {
     const reader = new MetadataReader(this.#store);
     const images: Image[] = [];
-    for await (const { key } of this.#store.rows(keys.allWaiters())) {
+    for await (const { key } of this.#store.rows(keys.WAITERS.all)) {
       const [digest, waiter] = [keys.digestPart(key, 0), keys.waiterOf(key)];
       if (waiter.kind !== "repository") continue;
       const { repo } = waiter;
@@ -114,7 +114,7 @@ export class Images {
   }
 
   async *manifestsNaming(blob: Digest): AsyncGenerator<ManifestName, void> {
-    for await (const { key } of this.#store.rows(keys.manifestsNaming(blob))) {
+    for await (const { key } of this.#store.rows(keys.REFERENCES.under(blob))) {
       const [repo, digest] = [keys.repositoryPart(key, 1), keys.digestPart(key, 2)];
       if (digest !== blob) yield { repo, digest };
       else for await (const parent of this.graphOf(repo).parentsUnlessRequired(blob)) yield { repo, digest: parent };
@@ -123,7 +123,7 @@ export class Images {
 
   /** Leaves out the images for which this node has recorded `image.resident`. */
   async unannounced<Named extends ManifestName>(images: readonly Named[]): Promise<readonly Named[]> {
-    const rows = await this.#store.getMany(images.map(({ repo, digest }) => keys.announcedRow(repo, digest)));
+    const rows = await this.#store.getMany(images.map(({ repo, digest }) => keys.ANNOUNCED.row(repo, digest)));
     return images.filter((_, index) => rows[index] === undefined);
   }
 
@@ -140,7 +140,7 @@ export class Images {
 
   /** Returns those of the blobs that this node's metadata lists as stored here. */
   async stored(blobs: readonly Digest[]): Promise<ReadonlySet<Digest>> {
-    const rows = await this.#store.getMany(blobs.map((digest) => keys.blobRow(digest)));
+    const rows = await this.#store.getMany(blobs.map((digest) => keys.BLOBS.row(digest)));
     return new Set(blobs.filter((_, index) => rows[index] !== undefined));
   }
 }

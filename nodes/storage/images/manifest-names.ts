@@ -20,22 +20,7 @@ export type ManifestFilter = {
 /** A page may be empty. Only the last has no `next`. */
 export type ManifestPage = { readonly names: readonly ManifestName[]; readonly next: ManifestName | undefined };
 
-type Table = {
-  readonly all: keys.KeySpan;
-  readonly spanOf: (repo: RepositoryName) => keys.KeySpan;
-  readonly rowOf: (name: ManifestName) => keys.Key;
-};
-
-const REGISTERS: Table = {
-  all: keys.manifestRegisters(),
-  spanOf: keys.manifestRegistersIn,
-  rowOf: (name) => keys.registerRow({ kind: "manifest", ...name }),
-};
-const INDEX: Table = {
-  all: keys.allUndeletedManifests(),
-  spanOf: keys.undeletedManifestsIn,
-  rowOf: ({ repo, digest }) => keys.undeletedManifestRow(repo, digest),
-};
+type Table = typeof keys.MANIFESTS;
 
 /** Lists the manifests that are not deleted, in key order. Reads none of an unwanted repository. */
 export async function manifestsAfter(
@@ -44,7 +29,7 @@ export async function manifestsAfter(
   { isWanted, pushedSinceMs = 0, isFromRegisters = false }: ManifestFilter,
 ): Promise<ManifestPage> {
   const read = async (table: Table): Promise<readonly Row[]> => {
-    const start = after === undefined ? "" : keys.justAfter(table.rowOf(after));
+    const start = after === undefined ? "" : keys.justAfter(table.row(after.repo, after.digest));
     const page: Row[] = [];
     for await (const { from, to } of spansFrom(store, table, after?.repo, isWanted)) {
       const span = { from: from < start ? start : from, to };
@@ -53,13 +38,16 @@ export async function manifestsAfter(
     }
     return page;
   };
-  const indexed = isFromRegisters ? undefined : await fromIndex(store, async () => await read(INDEX));
-  const rows = indexed ?? (await read(REGISTERS));
+  const indexed = isFromRegisters
+    ? undefined
+    : await fromIndex(store, async () => await read(keys.NON_DELETED_MANIFESTS));
+  const rows = indexed ?? (await read(keys.MANIFESTS));
   const names = rows.map(nameOf);
   const next = names[PAGE_MANIFESTS - 1];
   if (indexed !== undefined && pushedSinceMs === 0) return { names, next };
 
-  const registers = indexed === undefined ? rows : await Array.fromAsync(rowsAt(store, names.map(REGISTERS.rowOf)));
+  const registerKeys = names.map(({ repo, digest }) => keys.MANIFESTS.row(repo, digest));
+  const registers = indexed === undefined ? rows : await Array.fromAsync(rowsAt(store, registerKeys));
   const isListed = ({ value }: Row): boolean => {
     const register = decodeRegister(value);
     const isRecent = register.versions.some(({ hlc }) => wallMsOf(hlc) >= pushedSinceMs);
@@ -82,9 +70,9 @@ async function* spansFrom(
     yield table.all;
     return;
   }
-  if (first !== undefined) yield table.spanOf(first);
-  for await (const { key } of view.rows(keys.repositories(first))) {
+  if (first !== undefined) yield table.under(first);
+  for await (const { key } of view.rows(keys.after(keys.REPOSITORIES.all, first))) {
     const repo = keys.repositoryPart(key, 0);
-    if (isWanted(repo)) yield table.spanOf(repo);
+    if (isWanted(repo)) yield table.under(repo);
   }
 }

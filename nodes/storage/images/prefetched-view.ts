@@ -31,14 +31,18 @@ export class PrefetchedView implements View {
     const limit = ROWS_PER_MANIFEST_MAX * names.length;
 
     const links = await view.#fetch(names.map((name) => keys.registerRow({ kind: "manifest", ...name })));
-    await view.#fetch(names.filter((_, index) => isSmall(links[index])).map(({ digest }) => keys.contentRow(digest)));
-    const tags = await view.#scan(keys.tagsAt(first.repo, first.digest), keys.tagsAt(last.repo, last.digest), limit);
+    await view.#fetch(names.filter((_, index) => isSmall(links[index])).map(({ digest }) => keys.CONTENTS.row(digest)));
+    const tags = await view.#scan(
+      keys.TAGS_BY_MANIFEST.under(first.repo, first.digest),
+      keys.TAGS_BY_MANIFEST.under(last.repo, last.digest),
+      limit,
+    );
     await view.#fetch(
       tags.map(({ key }) =>
         keys.registerRow({ kind: "tag", repo: keys.repositoryPart(key, 0), tag: keys.tagPart(key, 2) }),
       ),
     );
-    for (const spanOf of [keys.referrersIn, keys.blobRegistersIn]) {
+    for (const spanOf of [keys.REFERRERS.under, keys.BLOB_REGISTERS.under]) {
       await view.#scan(spanOf(first.repo), spanOf(last.repo), limit);
     }
     return view;

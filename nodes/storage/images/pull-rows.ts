@@ -12,13 +12,11 @@ import type { Transaction } from "../writer/transaction.ts";
 
 export type Pull = {
   /** A `push` is one that the client skipped, because its HEAD found the image. A `wait` begins a lease. */
-  readonly kind: keyof typeof ROWS;
+  readonly kind: "pull" | "push" | "wait";
   readonly repo: RepositoryName;
   readonly name: Tag | Digest;
   readonly atMs: number;
 };
-
-const ROWS = { pull: keys.lastPullRow, push: keys.notedPushRow, wait: keys.lastWaitRow };
 
 export type Start = Pick<NodeIdentity, "origin" | "boot" | "nonce">;
 
@@ -35,7 +33,7 @@ export async function readPulls(
   store: Pick<Store, "getMany">,
   wanted: readonly Omit<Pull, "atMs">[],
 ): Promise<readonly number[]> {
-  const rows = await store.getMany(wanted.map(({ kind, repo, name }) => ROWS[kind](repo, name)));
+  const rows = await store.getMany(wanted.map(rowOf));
   return rows.map((row) => (row === undefined ? 0 : decodeNumber(row)));
 }
 
@@ -48,7 +46,7 @@ export async function readRepositoryPulls(
   const pulledMs = new Map<RepositoryName, number>();
   let last: RepositoryName | undefined;
   let read = 0;
-  for await (const rows of store.groups(keys.pullsAfter(after))) {
+  for await (const rows of store.groups(keys.afterRepository(keys.PULLS.all, after))) {
     for (const { key, value } of rows) {
       const repo = keys.repositoryPart(key, 0);
       if (repo !== last && read >= rowsMax) return { pulledMs, next: last };
@@ -63,7 +61,7 @@ export async function readRepositoryPulls(
 
 /** Leaves out the kinds `push` and `wait`. */
 export async function* readAllPulls(view: View): AsyncGenerator<Pull> {
-  for await (const { key, value } of view.rows(keys.pullsAfter(undefined))) {
+  for await (const { key, value } of view.rows(keys.PULLS.all)) {
     const [, name = "", otherKind] = keys.partsOf(key);
     if (otherKind !== undefined) continue;
     const repo = keys.repositoryPart(key, 0);
@@ -73,7 +71,11 @@ export async function* readAllPulls(view: View): AsyncGenerator<Pull> {
 
 export async function putPull(transaction: Transaction, { kind, repo, name, atMs }: Pull): Promise<void> {
   const pulled = isDigest(name) ? await transaction.manifestLink(repo, name) : await transaction.tag(repo, name);
-  if (pulled !== undefined) transaction.putLocal(ROWS[kind](repo, name), encodeNumber(atMs));
+  if (pulled !== undefined) transaction.putLocal(rowOf({ kind, repo, name }), encodeNumber(atMs));
+}
+
+function rowOf({ kind, repo, name }: Omit<Pull, "atMs">): keys.Key {
+  return kind === "pull" ? keys.PULLS.row(repo, name) : keys.OTHER_USES.row(repo, name, kind);
 }
 
 /** A damaged checkpoint counts as none, which errs towards keeping images. */

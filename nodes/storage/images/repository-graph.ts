@@ -152,7 +152,7 @@ export class RepositoryGraph {
 
   /** Returns the parts that a manifest references directly. The manifest may be deleted. */
   async directPartsOf(named: Pick<Linked, "manifest" | "absent">): Promise<readonly Part[]> {
-    const hasBlobRegisters = await this.#hasAny(keys.blobRegistersIn(this.#repo));
+    const hasBlobRegisters = await this.#hasAny(keys.BLOB_REGISTERS.under(this.#repo));
     return await directParts({ reader: this.#reader, repo: this.#repo, hasBlobRegisters }, named);
   }
 
@@ -191,17 +191,15 @@ export class RepositoryGraph {
   }
 
   async referrersOf(digest: Digest): Promise<readonly Digest[]> {
-    if (!(await this.#hasAny(keys.referrersIn(this.#repo)))) return [];
-    return (await this.#rows(keys.referrersOf(this.#repo, digest, undefined))).map(({ key }) =>
-      keys.digestPart(key, 2),
-    );
+    if (!(await this.#hasAny(keys.REFERRERS.under(this.#repo)))) return [];
+    return (await this.#rows(keys.REFERRERS.under(this.#repo, digest))).map(({ key }) => keys.digestPart(key, 2));
   }
 
   /** Returns the tags that resolve to the manifest or may come to, including attachment tags. */
   async tagsOf(digest: Digest): Promise<readonly Tag[]> {
     // Decoded while they are read, because there may be a hundred thousand.
     const tags: Tag[] = [];
-    for await (const { key } of this.#reader.view.rows(keys.tagsAt(this.#repo, digest))) {
+    for await (const { key } of this.#reader.view.rows(keys.TAGS_BY_MANIFEST.under(this.#repo, digest))) {
       tags.push(keys.tagPart(key, 2));
     }
     return tags;
@@ -214,7 +212,7 @@ export class RepositoryGraph {
 
   /** Yields the served manifests that require a blob or a manifest. A base layer has very many: stop early. */
   async *parentsOf(part: Digest): AsyncGenerator<Digest, void> {
-    for await (const { key } of this.#paged(keys.namedBy(part, this.#repo))) {
+    for await (const { key } of this.#paged(keys.REFERENCES.under(part, this.#repo))) {
       const parent = keys.digestPart(key, 2);
       // An explicitly linked blob is indexed as referencing itself.
       if (parent !== part) yield parent;
@@ -250,7 +248,7 @@ export class RepositoryGraph {
 
   /** Yields the register of every manifest that the repository has or had. */
   async *links(): AsyncGenerator<{ readonly digest: Digest; readonly register: Register }, void> {
-    for await (const { key, value } of this.#paged(keys.manifestRegistersIn(this.#repo))) {
+    for await (const { key, value } of this.#paged(keys.MANIFESTS.under(this.#repo))) {
       yield { digest: keys.digestPart(key, 1), register: decodeRegister(value) };
     }
   }

@@ -37,7 +37,7 @@ export async function readTotals(
     }
   }
 
-  const tags = { from: keys.tagsOf(first, undefined).from, to: keys.tagsOf(last, undefined).to };
+  const tags = { from: keys.TAGS.under(first).from, to: keys.TAGS.under(last).to };
   for await (const rows of store.groups(tags)) {
     for (const { key, value } of rows) {
       const { visible } = decodeTagRow(value);

@@ -93,12 +93,12 @@ export function putMark(
   digest: Digest,
   sinceMs: number | undefined,
 ): void {
-  if (sinceMs === undefined) transaction.deleteLocal(keys.untaggedMarkRow(repo, digest));
-  else transaction.putLocal(keys.untaggedMarkRow(repo, digest), encodeNumber(sinceMs));
+  if (sinceMs === undefined) transaction.deleteLocal(keys.UNTAGGED_MARKS.row(repo, digest));
+  else transaction.putLocal(keys.UNTAGGED_MARKS.row(repo, digest), encodeNumber(sinceMs));
 }
 
 export function putFormerTag(transaction: Transaction, repo: RepositoryName, digest: Digest, tag: Tag): void {
-  transaction.putLocal(keys.formerTagRow(repo, digest, tag), new Uint8Array());
+  transaction.putLocal(keys.FORMER_TAGS.row(repo, digest, tag), new Uint8Array());
 }
 
 class RepositoryScan {
@@ -157,7 +157,7 @@ class RepositoryScan {
     const repo = this.#repo;
     const tags: TagFacts[] = [];
     this.gaps.untilMs = await movesCompleteSinceMs(this.#reader.view);
-    for await (const { key, value } of this.#undeleted?.tags ?? this.#reader.view.rows(keys.tagsOf(repo, undefined))) {
+    for await (const { key, value } of this.#undeleted?.tags ?? this.#reader.view.rows(keys.TAGS.under(repo))) {
       this.#signal.throwIfAborted();
       const tag = keys.tagPart(key, 1);
       const row = decodeTagRow(value);
@@ -190,7 +190,7 @@ class RepositoryScan {
 
   async applyMarks(): Promise<ReadonlyMap<Digest, number>> {
     const marks = new Map<Digest, number>();
-    for await (const { key, value } of this.#reader.view.rows(keys.untaggedMarksIn(this.#repo))) {
+    for await (const { key, value } of this.#reader.view.rows(keys.UNTAGGED_MARKS.under(this.#repo))) {
       marks.set(keys.digestPart(key, 1), decodeNumber(value));
     }
     for (const [digest, entry] of this.manifests) {

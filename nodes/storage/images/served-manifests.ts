@@ -22,7 +22,7 @@ export async function* servedManifests(
   first: RepositoryName,
   last = first,
 ): AsyncGenerator<readonly ServedManifest[], void> {
-  const span = { from: keys.manifestRegistersIn(first).from, to: keys.manifestRegistersIn(last).to };
+  const span = { from: keys.MANIFESTS.under(first).from, to: keys.MANIFESTS.under(last).to };
   let batch: Link[] = [];
   let bytes = 0;
   for await (const rows of store.groups(span)) {
@@ -47,7 +47,7 @@ export async function* servedManifests(
 }
 
 async function withContents(store: Store, links: readonly Link[]): Promise<readonly ServedManifest[]> {
-  const rows = await store.getMany(links.map(({ digest }) => keys.contentRow(digest)));
+  const rows = await store.getMany(links.map(({ digest }) => keys.CONTENTS.row(digest)));
   return links.flatMap((link, index) => {
     const row = rows[index];
     const content = row && decodeContent(row);

@@ -23,10 +23,10 @@ export async function storedSizes(
       if (row !== undefined) sizes.set(digest, sizeIn(row));
     }
   };
-  await read(digests, keys.blobRow, (row) => decodeBlob(row).size);
+  await read(digests, keys.BLOBS.row, (row) => decodeBlob(row).size);
   const others = digests.filter((digest) => !sizes.has(digest));
   for (let at = 0; at < others.length; at += MANIFESTS_AT_ONCE) {
-    await read(others.slice(at, at + MANIFESTS_AT_ONCE), keys.contentRow, (row) => decodeContent(row).bytes.length);
+    await read(others.slice(at, at + MANIFESTS_AT_ONCE), keys.CONTENTS.row, (row) => decodeContent(row).bytes.length);
   }
   return sizes;
 }

@@ -23,19 +23,19 @@ export type UndeletedRows = {
 
 /** Returns `undefined` if the repository has no tombstones, or the index is incomplete or differs from the counters. */
 export async function undeletedRows(store: Store, repo: RepositoryName): Promise<UndeletedRows | undefined> {
-  if ((await store.get(keys.lastDeleteRow(repo))) === undefined) return undefined;
+  if ((await store.get(keys.LAST_DELETES.row(repo))) === undefined) return undefined;
   return await fromIndex(store, async () => {
     const counted = await new MetadataReader(store).repositoryRow(repo);
     // Tags are read first: a tag that is removed between the two scans is then listed in its manifest's row.
-    const tags = (await Array.fromAsync(store.groups(keys.undeletedTagsOf(repo, undefined)))).flat();
-    const manifests = (await Array.fromAsync(store.groups(keys.undeletedManifestsIn(repo)))).flat();
-    const lastDelete = await store.get(keys.lastDeleteRow(repo));
+    const tags = (await Array.fromAsync(store.groups(keys.NON_DELETED_TAGS.under(repo)))).flat();
+    const manifests = (await Array.fromAsync(store.groups(keys.NON_DELETED_MANIFESTS.under(repo)))).flat();
+    const lastDelete = await store.get(keys.LAST_DELETES.row(repo));
     const shown = tags.filter(({ value }) => isShownTag(value)).length;
     if (lastDelete === undefined || shown !== counted.tags || manifests.length !== counted.manifests) return undefined;
 
     const removed = manifests.flatMap(({ value }) => removedTagsIn(value) ?? []);
     const names = new Set([...tags.map(({ key }) => keys.tagPart(key, 1)), ...removed]);
-    const tagKeys = [...names].toSorted().map((tag) => keys.registerRow({ kind: "tag", repo, tag }));
+    const tagKeys = [...names].toSorted().map((tag) => keys.TAGS.row(repo, tag));
     return {
       links: linksOf(store, repo, manifests.map(digestIn)),
       tags: rowsAt(store, tagKeys),
@@ -57,7 +57,7 @@ export async function* rowsAt(store: Store, wanted: readonly keys.Key[]): AsyncG
 }
 
 async function* linksOf(store: Store, repo: RepositoryName, digests: readonly Digest[]): Links {
-  const wanted = digests.map((digest) => keys.registerRow({ kind: "manifest", repo, digest }));
+  const wanted = digests.map((digest) => keys.MANIFESTS.row(repo, digest));
   for await (const row of rowsAt(store, wanted)) yield { digest: digestIn(row), register: decodeRegister(row.value) };
 }
 

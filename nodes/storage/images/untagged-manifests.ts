@@ -18,7 +18,7 @@ export async function untaggedManifests(store: Store, repo: RepositoryName): Pro
       for (const child of [...manifest.children, ...manifest.others, ...manifest.external]) reached.add(child.digest);
     }
   }
-  for await (const rows of store.groups(keys.tagsAtAnyIn(repo))) {
+  for await (const rows of store.groups(keys.TAGS_BY_MANIFEST.under(repo))) {
     for (const { key } of rows) reached.add(keys.digestPart(key, 1));
   }
   return [...all.values()].filter(({ digest, subject }) => !reached.has(digest) && !all.has(subject));

@@ -10,7 +10,7 @@ import { writeIfPossible } from "./saved-state.ts";
 
 /** Skips a damaged row: a member or the edge's next report replaces it. */
 export async function readEdgeRecords(kv: Kv, wallMs: number): Promise<readonly EdgeRecord[]> {
-  const { from, to } = keys.allEdges();
+  const { from, to } = keys.EDGES.all;
   const groups = await Array.fromAsync(kv.entries({ from: keys.bytesOf(from), to: keys.bytesOf(to) }));
   return groups.flat().flatMap(({ key, value }) => {
     try {
@@ -26,11 +26,11 @@ export async function readEdgeRecords(kv: Kv, wallMs: number): Promise<readonly 
 
 export function putEdgeRecord(transaction: Transaction, record: EdgeRecord, savedMs: number): void {
   const stored = { savedMs, record: { ...record, answers: [] } };
-  transaction.putLocal(keys.edgeRow(record.id), Buffer.from(JSON.stringify(stored)));
+  transaction.putLocal(keys.EDGES.row(record.id), Buffer.from(JSON.stringify(stored)));
 }
 
 export function deleteEdgeRecord(transaction: Transaction, id: string): void {
-  transaction.deleteLocal(keys.edgeRow(id));
+  transaction.deleteLocal(keys.EDGES.row(id));
 }
 
 /** Returns this edge's instance id: its first origin. Using a later origin would make the hub see a new edge. */

@@ -9,12 +9,12 @@ import type { Metadata } from "./metadata.ts";
 type MarkName = "catching-up" | "solo" | "created" | "left";
 
 export async function readMark({ reader }: Pick<Metadata, "reader">, name: MarkName): Promise<number | undefined> {
-  const row = await unlessDamaged(reader.view.get(keys.savedStateRow(name)));
+  const row = await unlessDamaged(reader.view.get(keys.SAVED_STATES.row(name)));
   return row === undefined ? undefined : decodeNumber(row);
 }
 
 /** `undefined` removes the mark. */
 export function putMark(transaction: Transaction, name: MarkName, value: number | undefined): void {
-  if (value === undefined) transaction.deleteLocal(keys.savedStateRow(name));
-  else transaction.putLocal(keys.savedStateRow(name), encodeNumber(value));
+  if (value === undefined) transaction.deleteLocal(keys.SAVED_STATES.row(name));
+  else transaction.putLocal(keys.SAVED_STATES.row(name), encodeNumber(value));
 }

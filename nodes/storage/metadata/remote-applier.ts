@@ -91,7 +91,7 @@ export class RemoteApplier {
 
   /** Retries the changes that earlier processes could not apply: this release may understand them. */
   async retryUnapplied(): Promise<void> {
-    for (const span of [keys.unappliedOps(), keys.unappliedRegisters()]) {
+    for (const span of [keys.UNAPPLIED_OPS.all, keys.UNAPPLIED_REGISTERS.all]) {
       let some: Unapplied[] = [];
       for await (const held of readUnapplied(this.#deps.state.stored.rows(span))) {
         some.push(held);

@@ -30,7 +30,7 @@ export async function readState<Name extends keyof States>(
   { reader, self }: Pick<Metadata, "reader" | "self">,
   name: Name,
 ): Promise<(States[Name] & { readonly isOfLastProcess: boolean }) | undefined> {
-  const row = await unlessDamaged(reader.view.get(keys.savedStateRow(name)));
+  const row = await unlessDamaged(reader.view.get(keys.SAVED_STATES.row(name)));
   const saved: unknown = row === undefined ? undefined : JSON.parse(bufferOf(row).toString("utf8"));
   if (!isSaved<Name>(saved) || saved.origin !== self.origin) return undefined;
   return { ...saved, isOfLastProcess: saved.boot === self.boot - 1 };
@@ -43,7 +43,7 @@ export async function saveState<Name extends keyof States>(
 ): Promise<void> {
   const { origin, boot } = metadata.self;
   const row = Buffer.from(JSON.stringify({ ...state, origin, boot }));
-  await writeIfPossible(metadata, async (transaction) => transaction.putLocal(keys.savedStateRow(name), row));
+  await writeIfPossible(metadata, async (transaction) => transaction.putLocal(keys.SAVED_STATES.row(name), row));
 }
 
 /** A best-effort write for progress records: does nothing on a fenced (read-only) node or a full disk. */

@@ -19,7 +19,7 @@ export class LedgerStore implements SubscriberRows {
   #saved: string;
   #created = 0;
   /** Where the search for rows without a ledger continues. */
-  #cleanup: { readonly from: keys.Key } | undefined = keys.quotaRows();
+  #cleanup: { readonly from: keys.Key } | undefined = keys.QUOTA_PARTS.all;
 
   private constructor(kv: Kv, rows: Store, nonce: string, saved: string) {
     const summaries: unknown = JSON.parse(saved);
@@ -54,7 +54,7 @@ export class LedgerStore implements SubscriberRows {
   }
 
   keepOnly(ledgers: readonly QuotaLedger[]): void {
-    if (ledgers.length < this.#ledgers.length) this.#cleanup = keys.quotaRows();
+    if (ledgers.length < this.#ledgers.length) this.#cleanup = keys.QUOTA_PARTS.all;
     this.#ledgers = ledgers;
   }
 
@@ -87,8 +87,8 @@ export class LedgerStore implements SubscriberRows {
     const spans = ledgers
       .map(({ id }) => id)
       .toSorted()
-      .map((id) => keys.quotaRows(id));
-    const { to: end } = keys.quotaRows();
+      .map((id) => keys.QUOTA_PARTS.under(id));
+    const { to: end } = keys.QUOTA_PARTS.all;
     const found: keys.Key[] = [];
     let from = start;
     for (const kept of [...spans, { from: end, to: end }]) {

@@ -62,7 +62,7 @@ export class QuotaLedger {
 
   /** Counts a few distinct manifests as they are stored now. */
   async count(names: readonly ManifestName[]): Promise<void> {
-    const rows = names.map(({ repo, digest }) => keys.quotaManifestRow(this.id, repo, digest));
+    const rows = names.map(({ repo, digest }) => keys.QUOTA_MANIFESTS.row(this.id, repo, digest));
     const [before, now] = await Promise.all([this.#read(rows), storedParts(this.#store, names)]);
     const released = before.flatMap((text) => partsIn(text));
     const counts = await this.#countsOf([...released, ...now.flat()].map(({ digest }) => digest));
@@ -108,7 +108,7 @@ export class QuotaLedger {
   ): Promise<readonly { digest: Digest; count: Count; measured: number }[]> {
     const counts = [...(await this.#countsOf(digests))];
     const open = counts.filter(([, { references, measured }]) => references.size > 0 && measured === undefined);
-    const rows = open.length === 0 ? [] : await this.#store.getMany(open.map(([digest]) => keys.blobRow(digest)));
+    const rows = open.length === 0 ? [] : await this.#store.getMany(open.map(([digest]) => keys.BLOBS.row(digest)));
     return open.flatMap(([digest, count], index) => {
       const row = rows[index];
       return row === undefined ? [] : [{ digest, count, measured: decodeBlob(row).size }];
@@ -117,12 +117,12 @@ export class QuotaLedger {
 
   #replace(digest: Digest, before: Count, now: Count): void {
     this.usedBytes += sizeOf(now) - sizeOf(before);
-    if (textOf(now) !== textOf(before)) this.edits.set(keys.quotaPartRow(this.id, digest), textOf(now));
+    if (textOf(now) !== textOf(before)) this.edits.set(keys.QUOTA_PARTS.row(this.id, digest), textOf(now));
   }
 
   async #countsOf(digests: readonly Digest[]): Promise<ReadonlyMap<Digest, Count>> {
     const distinct = [...new Set(digests)];
-    const texts = await this.#read(distinct.map((digest) => keys.quotaPartRow(this.id, digest)));
+    const texts = await this.#read(distinct.map((digest) => keys.QUOTA_PARTS.row(this.id, digest)));
     return new Map(distinct.map((digest, index) => [digest, countIn(texts[index] ?? "")]));
   }
 

@@ -30,7 +30,7 @@ export async function partsOf(
     .filter(isSupported)
     .map(async (blob) => ((await reader.linksBlob(repo, blob.digest)) ? blob : { ...blob, size: 0 }));
   const named = manifest === undefined ? [] : [...manifest.blobs, ...manifest.others, ...(await Promise.all(foreign))];
-  const rows = await store.getMany(named.map((blob) => keys.blobRow(blob.digest)));
+  const rows = await store.getMany(named.map((blob) => keys.BLOBS.row(blob.digest)));
   const blobs = named.map(async (blob, index) => {
     const row = rows[index];
     const real = row === undefined ? undefined : decodeBlob(row).size;

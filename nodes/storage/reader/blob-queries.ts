@@ -25,18 +25,18 @@ export class BlobQueries extends ImageQueries {
 
   /** What is known of a blob that is durable on this node. */
   async blob(digest: Digest): Promise<BlobRow | undefined> {
-    const row = await this.view.get(keys.blobRow(digest));
+    const row = await this.view.get(keys.BLOBS.row(digest));
     return row === undefined ? undefined : decodeBlob(row);
   }
 
   /** Returns the bytes of an inline blob as they were stored. A caller that serves them has to hash them. */
   async blobBytes(digest: Digest): Promise<Uint8Array | undefined> {
-    return await this.view.get(keys.blobBytesRow(digest));
+    return await this.view.get(keys.INLINE_BLOBS.row(digest));
   }
 
   /** Every blob that is durable here, or those after one, in the order of their digests. */
   async *blobs(after?: Digest): AsyncIterable<BlobRow & { readonly digest: Digest }> {
-    for await (const { key, value } of this.view.rows(keys.blobs(after))) {
+    for await (const { key, value } of this.view.rows(keys.after(keys.BLOBS.all, after))) {
       yield { digest: keys.digestPart(key, 0), ...decodeBlob(value) };
     }
   }
@@ -46,7 +46,7 @@ export class BlobQueries extends ImageQueries {
     digest: Digest | undefined,
     onDamaged: (error: DamagedRowError) => void,
   ): Promise<{ readonly digest: Digest; readonly size: number } | undefined> {
-    const span = keys.blobs(digest);
+    const span = keys.after(keys.BLOBS.all, digest);
     try {
       for await (const { key, value } of this.view.rows(span, { limit: 1 })) {
         return { digest: keys.digestPart(key, 0), size: decodeBlob(value).size };
@@ -63,13 +63,13 @@ export class BlobQueries extends ImageQueries {
   /** Lists the blobs that were lost here and have to be fetched again. */
   async lostBlobs(): Promise<readonly Digest[]> {
     const lost: Digest[] = [];
-    for await (const { key } of this.view.rows(keys.lostBlobs())) lost.push(keys.digestPart(key, 0));
+    for await (const { key } of this.view.rows(keys.LOST_BLOBS.all)) lost.push(keys.digestPart(key, 0));
     return lost;
   }
 
   /** Lists the blobs whose removal has begun and not ended. */
   async removedBlobs(): Promise<readonly Digest[]> {
-    return await Array.fromAsync(this.view.rows(keys.removedBlobs()), ({ key }) => keys.digestPart(key, 0));
+    return await Array.fromAsync(this.view.rows(keys.REMOVED_BLOBS.all), ({ key }) => keys.digestPart(key, 0));
   }
 
   /** Returns a repository that references or explicitly links the blob, and has not deleted it since. */
@@ -80,12 +80,12 @@ export class BlobQueries extends ImageQueries {
 
   /** Yields every such repository. Reads one row for each, however many of its manifests reference the blob. */
   async *repositoriesOfBlob(digest: Digest): AsyncGenerator<RepositoryName, void> {
-    for (let span = keys.manifestsNaming(digest); ; ) {
+    for (let span = keys.REFERENCES.under(digest); ; ) {
       const [row] = await Array.fromAsync(this.view.rows(span, { limit: 1 }));
       if (row === undefined) return;
       const repo = keys.repositoryPart(row.key, 1);
       if (await this.linksBlob(repo, digest)) yield repo;
-      span = { from: keys.namedBy(digest, repo).to, to: span.to };
+      span = { from: keys.REFERENCES.under(digest, repo).to, to: span.to };
     }
   }
 
@@ -93,15 +93,15 @@ export class BlobQueries extends ImageQueries {
   async linksBlob(repo: RepositoryName, digest: Digest): Promise<boolean> {
     const mark = winnerOf(await this.register({ kind: "blob", repo, digest }));
     if (mark?.value.kind === "removed") return await this.#isNamedAfter(mark, repo, digest);
-    if ((await this.view.get(keys.blobLinkRow(repo, digest))) !== undefined) return true;
-    for await (const _ of this.view.rows(keys.namedBy(digest, repo), { limit: 1 })) return true;
+    if ((await this.view.get(keys.BLOB_LINKS.row(repo, digest))) !== undefined) return true;
+    for await (const _ of this.view.rows(keys.REFERENCES.under(digest, repo), { limit: 1 })) return true;
     return false;
   }
 
   /** Like `linksBlob`, but also decides whether the repository's readers may get the bytes that the cluster holds. */
   async accessTo(repo: RepositoryName, digest: Digest): Promise<BlobAccess> {
     if (!(await this.linksBlob(repo, digest))) return "none";
-    if ((await this.view.get(keys.blobLinkRow(repo, digest))) !== undefined) return "granted";
+    if ((await this.view.get(keys.BLOB_LINKS.row(repo, digest))) !== undefined) return "granted";
     // Cheapest first: one reference decides for a pushed repository, and the verification mark for most cached ones.
     const isGranted =
       (await this.#isGrantedByNaming(repo, digest, { limit: 1 })) ||
@@ -129,7 +129,7 @@ export class BlobQueries extends ImageQueries {
   /** Reports whether the blob has no verification mark, but is granted by a manifest that release 0.2.0 cached in `repo`. */
   async isCachedWithoutMark(repo: RepositoryName, digest: Digest): Promise<boolean> {
     if (await this.isProven(repo, digest)) return false;
-    for await (const { key } of this.view.rows(keys.namedBy(digest, repo))) {
+    for await (const { key } of this.view.rows(keys.REFERENCES.under(digest, repo))) {
       const register = await this.register({ kind: "manifest", repo, digest: keys.digestPart(key, 2) });
       if (grantsBlobs({ ...register, versions: register.versions.filter(isFromUpstream) })) return true;
     }
@@ -144,7 +144,7 @@ export class BlobQueries extends ImageQueries {
   }
 
   async #isGrantedByNaming(repo: RepositoryName, digest: Digest, options?: RowsOptions): Promise<boolean> {
-    for await (const { key } of this.view.rows(keys.namedBy(digest, repo), options)) {
+    for await (const { key } of this.view.rows(keys.REFERENCES.under(digest, repo), options)) {
       const by = keys.digestPart(key, 2);
       if (by === digest || grantsBlobs(await this.register({ kind: "manifest", repo, digest: by }))) return true;
     }
@@ -153,7 +153,7 @@ export class BlobQueries extends ImageQueries {
 
   async namesBlob(repo: RepositoryName, digest: Digest): Promise<boolean> {
     // One row may be the blob's link to itself.
-    const rows = await Array.fromAsync(this.view.rows(keys.namedBy(digest, repo), { limit: 2 }));
+    const rows = await Array.fromAsync(this.view.rows(keys.REFERENCES.under(digest, repo), { limit: 2 }));
     return rows.some(({ key }) => keys.digestPart(key, 2) !== digest);
   }
 
@@ -186,7 +186,7 @@ export class BlobQueries extends ImageQueries {
 
   /** Yields the versions of the manifests in `repo` that reference the blob, and of the blob's explicit link. */
   async *#namings(repo: RepositoryName, digest: Digest, options?: RowsOptions): AsyncGenerator<Version, void, void> {
-    for await (const { key } of this.view.rows(keys.namedBy(digest, repo), options)) {
+    for await (const { key } of this.view.rows(keys.REFERENCES.under(digest, repo), options)) {
       const by = keys.digestPart(key, 2);
       yield* (await this.register({ kind: by === digest ? "blob" : "manifest", repo, digest: by })).versions;
     }

@@ -47,7 +47,7 @@ export class DatedTags {
   /** Returns the tags that resolve to a manifest, in any order. */
   async of(repo: RepositoryName): Promise<readonly DatedTag[]> {
     const counts = await new MetadataReader(this.#view).repositoryRow(repo);
-    const group = keys.groupOf(keys.tagsOf(repo, undefined).from);
+    const group = keys.groupOf(keys.TAGS.under(repo).from);
     invariant(group !== undefined, "the tags of a repository form a group");
     const tags = this.#read(repo, this.#kept.get(group));
     this.#kept.set(group, { tags, changed: new Set() }, { size: 1 + counts.tags });
@@ -64,7 +64,7 @@ export class DatedTags {
     const wanted = [...(kept?.changed ?? (await this.#lists.tags(repo, { limit: Number.POSITIVE_INFINITY })))];
     for (let at = 0; at < wanted.length; at += TAGS_PER_READ) {
       const tags = wanted.slice(at, at + TAGS_PER_READ);
-      const rows = await this.#view.getMany(tags.map((tag) => keys.registerRow({ kind: "tag", repo, tag })));
+      const rows = await this.#view.getMany(tags.map((tag) => keys.TAGS.row(repo, tag)));
       for (const [index, tag] of tags.entries()) {
         const row = rows[index];
         if (row === undefined) continue;

@@ -70,7 +70,7 @@ export class ImageQueries {
    */
   async listsLack(repo: RepositoryName, isMeant: (origin: Origin) => boolean): Promise<boolean> {
     const isWrittenBy = ({ context }: Register): boolean => context.keys().some(isMeant);
-    for await (const { key } of this.view.rows(keys.allWaiters())) {
+    for await (const { key } of this.view.rows(keys.WAITERS.all)) {
       const waiter = keys.waiterOf(key);
       if (waiter.kind !== "repository" || waiter.repo !== repo) continue;
       const digest = keys.digestPart(key, 0);
@@ -133,7 +133,7 @@ export class ImageQueries {
    * not carry their bytes. Reads every link to a manifest; one that several repositories have is listed once for each.
    */
   async *largeManifests(bytesMin: number): AsyncIterable<{ readonly digest: Digest; readonly size: number }> {
-    for await (const { key, value } of this.view.rows(keys.manifestRegisters())) {
+    for await (const { key, value } of this.view.rows(keys.MANIFESTS.all)) {
       const digest = keys.digestPart(key, 1);
       const link = winnerOf(registerIn(keys.registerOfRow(key), value))?.value;
       const isWanted = link?.kind === "manifest" ? link.size > bytesMin : await this.#isNamed(digest);
@@ -143,14 +143,14 @@ export class ImageQueries {
   }
 
   async #isNamed(digest: Digest): Promise<boolean> {
-    for await (const _ of this.view.rows(keys.manifestsNaming(digest), { limit: 1 })) return true;
+    for await (const _ of this.view.rows(keys.REFERENCES.under(digest), { limit: 1 })) return true;
     return false;
   }
 
   /** Lists the tags whose winning version points to the manifest, whether or not that version is visible yet. */
   async tagsAt(repo: RepositoryName, digest: Digest): Promise<readonly Tag[]> {
     const tags: Tag[] = [];
-    for await (const { key } of this.view.rows(keys.tagsAt(repo, digest))) {
+    for await (const { key } of this.view.rows(keys.TAGS_BY_MANIFEST.under(repo, digest))) {
       const tag = keys.tagPart(key, 2);
       const value = winnerOf((await this.tagRow(repo, tag)).register)?.value;
       if (value?.kind === "tag" && value.digest === digest) tags.push(tag);
@@ -159,7 +159,7 @@ export class ImageQueries {
   }
 
   async repositoryExists(repo: RepositoryName): Promise<boolean> {
-    return (await this.view.get(keys.repositoryRow(repo))) !== undefined;
+    return (await this.view.get(keys.REPOSITORIES.row(repo))) !== undefined;
   }
 
   /** The last moves of a tag, newest first. */
@@ -193,17 +193,17 @@ export class ImageQueries {
   }
 
   async tagRow(repo: RepositoryName, tag: Tag): Promise<TagRow> {
-    const row = await this.view.get(keys.registerRow({ kind: "tag", repo, tag }));
+    const row = await this.view.get(keys.TAGS.row(repo, tag));
     return row === undefined ? EMPTY_TAG : decodeTagRow(row);
   }
 
   async contentRow(digest: Digest): Promise<ContentRow | undefined> {
-    const row = await this.view.get(keys.contentRow(digest));
+    const row = await this.view.get(keys.CONTENTS.row(digest));
     return row === undefined ? undefined : decodeContent(row);
   }
 
   async repositoryRow(repo: RepositoryName): Promise<RepositoryRow> {
-    const row = await this.view.get(keys.repositoryRow(repo));
+    const row = await this.view.get(keys.REPOSITORIES.row(repo));
     return row === undefined ? EMPTY_REPOSITORY : decodeRepository(row);
   }
 }

@@ -26,9 +26,9 @@ export class Lists {
   /** Tags that resolve to a manifest, in byte order. */
   async tags(repo: RepositoryName, { after, limit }: Page): Promise<readonly Tag[]> {
     if (limit <= 0) return [];
-    const undeleted = keys.undeletedTagsOf(repo, after);
+    const undeleted = keys.after(keys.NON_DELETED_TAGS.under(repo), after);
     const indexed = await fromIndex(this.#view, async () => await this.#tagsIn(undeleted, isShownTag, limit));
-    return indexed ?? (await this.#tagsIn(keys.tagsOf(repo, after), showsTag, limit));
+    return indexed ?? (await this.#tagsIn(keys.after(keys.TAGS.under(repo), after), showsTag, limit));
   }
 
   async #tagsIn(span: keys.KeySpan, isShown: (row: Uint8Array) => boolean, limit: number): Promise<readonly Tag[]> {
@@ -43,14 +43,14 @@ export class Lists {
   /** Repositories with at least one manifest, in byte order. */
   async repositories({ after, limit }: Page): Promise<readonly RepositoryName[]> {
     if (limit <= 0) return [];
-    const groups = await Array.fromAsync(this.#view.groups(keys.repositories(after), { limit }));
+    const groups = await Array.fromAsync(this.#view.groups(keys.after(keys.REPOSITORIES.all, after), { limit }));
     return groups.flatMap((rows) => rows.map(({ key }) => keys.repositoryPart(key, 0)));
   }
 
   /** Every manifest of `repo` that has a subject. */
   async allReferrers(repo: RepositoryName): Promise<{ readonly subject: string; readonly digest: Digest }[]> {
     const referrers = [];
-    for await (const rows of this.#view.groups(keys.referrersIn(repo))) {
+    for await (const rows of this.#view.groups(keys.REFERRERS.under(repo))) {
       for (const { key } of rows) referrers.push({ subject: keys.subjectPart(key), digest: keys.digestPart(key, 2) });
     }
     return referrers;
@@ -58,7 +58,7 @@ export class Lists {
 
   /** Like `repositories`, with their numbers of manifests and tags. */
   async countedRepositories({ after, limit }: Page): Promise<readonly CountedRepository[]> {
-    const groups = await Array.fromAsync(this.#view.groups(keys.repositories(after), { limit }));
+    const groups = await Array.fromAsync(this.#view.groups(keys.after(keys.REPOSITORIES.all, after), { limit }));
     return groups.flatMap((rows) =>
       rows.map(({ key, value }) => ({ name: keys.repositoryPart(key, 0), ...decodeRepository(value) })),
     );
@@ -66,7 +66,7 @@ export class Lists {
 
   /** Yields the manifests of `repo` that name `subject`, after `after`, in groups and in byte order of their digests. */
   async *referrers(repo: RepositoryName, subject: string, after?: string): AsyncIterable<readonly Referrer[]> {
-    for await (const rows of this.#view.groups(keys.referrersOf(repo, subject, after))) {
+    for await (const rows of this.#view.groups(keys.after(keys.REFERRERS.under(repo, subject), after))) {
       yield rows.map(({ key, value }) => {
         const { artifactType, descriptor } = decodeReferrer(value);
         return { digest: keys.digestPart(key, 2), artifactType, descriptor };

@@ -46,7 +46,7 @@ export class ManifestVersions {
 
   async of(repo: RepositoryName): Promise<readonly VersionedManifest[]> {
     const counts = await this.#reader.repositoryRow(repo);
-    const group = keys.groupOf(keys.manifestRegistersIn(repo).from);
+    const group = keys.groupOf(keys.MANIFESTS.under(repo).from);
     invariant(group !== undefined, "the manifests of a repository form a group");
     const kept = this.#kept.get(group);
     const manifests = kept === undefined ? this.#readAll(repo) : this.#readChanges(repo, kept);
@@ -62,7 +62,7 @@ export class ManifestVersions {
 
   async #readAll(repo: RepositoryName): Promise<readonly VersionedManifest[]> {
     const manifests: VersionedManifest[] = [];
-    for await (const rows of this.#store.groups(keys.manifestRegistersIn(repo))) {
+    for await (const rows of this.#store.groups(keys.MANIFESTS.under(repo))) {
       for (const { key, value } of rows) {
         manifests.push(...(await this.#unlessDeleted(keys.digestPart(key, 1), decodeRegister(value))));
       }

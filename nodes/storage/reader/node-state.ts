@@ -43,7 +43,7 @@ export class NodeState {
 
   /** Yields every session. Skips damaged rows, and reports them to `onDamaged`. */
   async *uploads(onDamaged: (error: DamagedRowError) => void): AsyncIterable<UploadRow> {
-    for await (const { value } of this.#validRows(keys.allUploads(), onDamaged)) yield decodeUpload(value);
+    for await (const { value } of this.#validRows(keys.UPLOADS.all, onDamaged)) yield decodeUpload(value);
   }
 
   /** Returns the highest reserved gossip incarnation; 0 if the row is absent or damaged. */
@@ -72,7 +72,7 @@ export class NodeState {
 
   /** Yields the last gossip about each member. Damaged rows are reported to `onDamaged`; gossip will replace them. */
   async *members(onDamaged: (error: DamagedRowError) => void): AsyncIterable<MemberNews> {
-    for await (const { value } of this.#validRows(keys.allMembers(), onDamaged)) yield* decodeMemberNews(value);
+    for await (const { value } of this.#validRows(keys.MEMBERS.all, onDamaged)) yield* decodeMemberNews(value);
   }
 
   /** Yields the rows of `all`, except for damaged ones, which are reported to `onDamaged`. */

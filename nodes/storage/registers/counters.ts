@@ -50,7 +50,7 @@ export class Counters {
     const [additions, more] = [this.#additions, this.#sums];
     if (additions.length === 0 && more.stateSum === 0n && more.documentSum === 0n) return;
     const byRepository = Map.groupBy(additions, ({ repo }) => repo);
-    this.#rows.expect([keys.COUNTERS, ...byRepository.keys().map((repo) => keys.repositoryRow(repo))]);
+    this.#rows.expect([keys.COUNTERS, ...byRepository.keys().map((repo) => keys.REPOSITORIES.row(repo))]);
     const row = this.#rows.at(keys.COUNTERS);
     const before = row === undefined ? NO_COUNTERS : decodeCounters(row);
     let { repositories } = before;
@@ -68,7 +68,7 @@ export class Counters {
 
   /** @returns 1 when the repository was created, -1 when it is gone, and 0 otherwise. */
   #writeRepository(repo: RepositoryName, additions: readonly Addition[]): number {
-    const key = keys.repositoryRow(repo);
+    const key = keys.REPOSITORIES.row(repo);
     const row = this.#rows.at(key);
     const after = additions.reduce<RepositoryRow>(
       (sum, { manifests, tags }) => ({ manifests: sum.manifests + manifests, tags: sum.tags + tags }),

@@ -25,13 +25,13 @@ export function recordFirstPush(
 ): void {
   const [earlier, later] = [winnerOf(before), winnerOf(after)];
   if (earlier === undefined || earlier.hlc === later?.hlc) return;
-  const row = keys.firstPushRow(repo, digest);
+  const row = keys.FIRST_PUSHES.row(repo, digest);
   if (rows.at(row) === undefined) rows.put(row, encodeNumber(wallMsOf(earlier.hlc)));
 }
 
 /** Yields the manifests of all stored moves, which may be more than a history shows. */
 export async function* targetsOfMoves(view: View, repo: RepositoryName, tag: Tag): AsyncGenerator<Digest, void> {
-  for await (const { value } of view.rows(keys.movesOf(repo, tag))) {
+  for await (const { value } of view.rows(keys.MOVES.under(repo, tag))) {
     const { to } = decodeMove(value);
     if (to !== undefined) yield to;
   }
@@ -44,9 +44,9 @@ export async function* readPasts(
   digests: readonly Digest[],
 ): AsyncGenerator<Past, void> {
   const limit = digests.length + 1;
-  const first = await Array.fromAsync(view.rows(keys.manifestPastsIn(repo), { limit }), pastIn);
+  const first = await Array.fromAsync(view.rows(keys.FORMER_TAGS.under(repo), { limit }), pastIn);
   if (first.length < limit) return yield* first;
-  for (const digest of digests) yield* await Array.fromAsync(view.rows(keys.manifestPastsIn(repo, digest)), pastIn);
+  for (const digest of digests) yield* await Array.fromAsync(view.rows(keys.FORMER_TAGS.under(repo, digest)), pastIn);
 }
 
 function pastIn({ key, value }: Row): Past {

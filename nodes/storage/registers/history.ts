@@ -82,7 +82,7 @@ function replacedTrimmed(rows: readonly MoveRow[], index: number): boolean {
 /** Returns the moves as they are kept, newest first. */
 export async function readMoves(view: View, { repo, tag }: TagName, row: TagRow): Promise<readonly MoveRow[]> {
   if (row.moves === 0) return impliedBy(row);
-  const stored = view.rows(keys.movesOf(repo, tag), { reverse: true });
+  const stored = view.rows(keys.MOVES.under(repo, tag), { reverse: true });
   return withoutEarlierRepeats(await Array.fromAsync(stored, ({ value }) => decodeMove(value))).slice(0, MOVES_KEPT);
 }
 
@@ -151,12 +151,12 @@ function seenBefore({ versions, context }: Register): Context {
 /** If `moves` exceeds the limit, removes earlier repeats and then the oldest moves. @returns how many are left. */
 export function trimmed(rows: Overlay, { repo, tag }: TagName, moves: number): number {
   if (moves <= MOVES_KEPT + HISTORY_SLACK) return moves;
-  const stored = rows.in(keys.movesOf(repo, tag)).map(({ value }) => decodeMove(value));
+  const stored = rows.in(keys.MOVES.under(repo, tag)).map(({ value }) => decodeMove(value));
   const counted = withoutEarlierRepeats(stored.toReversed());
   const kept = new Set(counted.slice(0, MOVES_KEPT));
   for (const move of stored) if (!kept.has(move)) rows.delete(keys.moveRow(repo, tag, move.at, move.dot));
   for (const { to } of counted.slice(MOVES_KEPT)) {
-    if (to !== undefined) rows.put(keys.formerTagRow(repo, to, tag), new Uint8Array());
+    if (to !== undefined) rows.put(keys.FORMER_TAGS.row(repo, to, tag), new Uint8Array());
   }
   return kept.size;
 }

@@ -137,7 +137,7 @@ export class MergeChange {
     if (!hasDigest(bytes, digest)) throw new MalformedBytesError(`content is not ${digest}`);
 
     const mediaType = this.#mediaTypeOf(digest) ?? linkedAs ?? mediaTypeByShape(bytes) ?? "";
-    this.#rows.put(keys.contentRow(digest), encodeContent({ bytes, mediaType, isComplete: false }));
+    this.#rows.put(keys.CONTENTS.row(digest), encodeContent({ bytes, mediaType, isComplete: false }));
     this.#completeWhatCan(digest);
   }
 
@@ -151,7 +151,7 @@ export class MergeChange {
   }
 
   #repositoriesAwaiting(digest: Digest): readonly RepositoryName[] {
-    const waiters = this.#rows.in(keys.waiters(digest)).map(({ key }) => keys.waiterOf(key));
+    const waiters = this.#rows.in(keys.WAITERS.under(digest)).map(({ key }) => keys.waiterOf(key));
     return waiters.flatMap((waiter) => (waiter.kind === "repository" ? [waiter.repo] : []));
   }
 
@@ -162,7 +162,7 @@ export class MergeChange {
   /** A new write of a link may have other absent parts than the last. */
   #sparseLinkWritten(repo: RepositoryName, digest: Digest): void {
     if (!this.#reader.hasManifest(repo, digest)) return this.#completeWhatCan(digest);
-    for (const part of this.#absentParts(repo, digest)) this.#rows.delete(keys.namedByRow(part, repo, digest));
+    for (const part of this.#absentParts(repo, digest)) this.#rows.delete(keys.REFERENCES.row(part, repo, digest));
     this.#startCounting(repo, digest);
   }
 
@@ -173,9 +173,9 @@ export class MergeChange {
       const content = this.#reader.contentRow(next);
       if (content === undefined || content.isComplete || !this.#hasAllChildren(next)) continue;
 
-      this.#rows.put(keys.contentRow(next), encodeContent({ ...content, isComplete: true }));
+      this.#rows.put(keys.CONTENTS.row(next), encodeContent({ ...content, isComplete: true }));
       this.#forgetCounting();
-      for (const { key } of this.#rows.in(keys.waiters(next))) {
+      for (const { key } of this.#rows.in(keys.WAITERS.under(next))) {
         const waiter = keys.waiterOf(key);
         if (waiter.kind === "tags") continue;
         this.#rows.delete(keys.waitRow(next, waiter));
@@ -200,7 +200,7 @@ export class MergeChange {
   }
 
   #linkWritten(repo: RepositoryName, digest: Digest, before: Register, after: Register): void {
-    this.#rows.put(keys.registerRow({ kind: "manifest", repo, digest }), encodeRegister(after));
+    this.#rows.put(keys.MANIFESTS.row(repo, digest), encodeRegister(after));
     this.#forgetCounting();
     this.#unmarkGarbage(digest);
     const wasLinked = winnerOf(before)?.value.kind === "manifest";
@@ -211,10 +211,10 @@ export class MergeChange {
     if (!isLinked) indexUnlink(this.#rows, repo, digest, winnerOf(after)?.hlc);
     else if (!wasLinked) indexLink(this.#rows, repo, digest, before.versions.length === 0);
     if (wasLinked === isLinked) return;
-    if (!isLinked) this.#rows.delete(keys.untaggedMarkRow(repo, digest));
-    if (!isLinked) this.#rows.delete(keys.lastPullRow(repo, digest));
-    if (!isLinked) this.#rows.delete(keys.notedPushRow(repo, digest));
-    if (!isLinked) this.#rows.delete(keys.lastWaitRow(repo, digest));
+    if (!isLinked) this.#rows.delete(keys.UNTAGGED_MARKS.row(repo, digest));
+    if (!isLinked) this.#rows.delete(keys.PULLS.row(repo, digest));
+    if (!isLinked) this.#rows.delete(keys.OTHER_USES.row(repo, digest, "push"));
+    if (!isLinked) this.#rows.delete(keys.OTHER_USES.row(repo, digest, "wait"));
 
     this.#counters.add({ repo, manifests: isLinked ? 1 : -1, tags: 0 });
     const isComplete = this.#reader.contentRow(digest)?.isComplete === true;
@@ -232,45 +232,45 @@ export class MergeChange {
   #keepLastLink(repo: RepositoryName, digest: Digest, after: Register, merged: readonly Register[]): void {
     if (winnerOf(after)?.value.kind !== "removed") return;
     const link = merged.find((register) => winnerOf(register)?.value.kind === "manifest");
-    if (link !== undefined) this.#rows.put(keys.lastLinkRow(repo, digest), encodeRegister(link));
+    if (link !== undefined) this.#rows.put(keys.LAST_LINKS.row(repo, digest), encodeRegister(link));
   }
 
   /** An explicitly linked blob needs no manifest: it is indexed as if it referenced itself. */
   #blobMarked(repo: RepositoryName, digest: Digest, after: Register): void {
     this.#rows.put(keys.registerRow({ kind: "blob", repo, digest }), encodeRegister(after));
     this.#unmarkGarbage(digest);
-    const own = keys.namedByRow(digest, repo, digest);
+    const own = keys.REFERENCES.row(digest, repo, digest);
     if (winnerOf(after)?.value.kind === "linked") this.#rows.put(own, NO_BYTES);
     else this.#rows.delete(own);
   }
 
   /** Garbage collection relies on this: a surviving mark proves that no reference was added or removed since. */
   #unmarkGarbage(digest: Digest): void {
-    this.#rows.delete(keys.garbageRow(digest));
+    this.#rows.delete(keys.GARBAGE_MARKS.row(digest));
   }
 
   #startCounting(repo: RepositoryName, digest: Digest): void {
     const manifest = this.#manifest(digest);
     const absent = this.#absentParts(repo, digest);
     for (const named of namesOf(manifest)) {
-      if (!absent.includes(named)) this.#rows.put(keys.namedByRow(named, repo, digest), NO_BYTES);
+      if (!absent.includes(named)) this.#rows.put(keys.REFERENCES.row(named, repo, digest), NO_BYTES);
     }
     if (manifest?.subject !== undefined) {
       const size = this.#reader.contentRow(digest)?.bytes.length ?? 0;
       const row = encodeReferrer(referrerRowOf(manifest, digest, size));
-      this.#rows.put(keys.referrerRow(repo, manifest.subject.digest, digest), row);
+      this.#rows.put(keys.REFERRERS.row(repo, manifest.subject.digest, digest), row);
     }
     this.#showTagsWaiting(repo, digest);
   }
 
   #stopCounting(repo: RepositoryName, digest: Digest): void {
-    this.#rows.delete(keys.announcedRow(repo, digest));
+    this.#rows.delete(keys.ANNOUNCED.row(repo, digest));
     const manifest = this.#manifest(digest);
     for (const named of namesOf(manifest)) {
-      this.#rows.delete(keys.namedByRow(named, repo, digest));
+      this.#rows.delete(keys.REFERENCES.row(named, repo, digest));
       this.#unmarkGarbage(named);
     }
-    if (manifest?.subject !== undefined) this.#rows.delete(keys.referrerRow(repo, manifest.subject.digest, digest));
+    if (manifest?.subject !== undefined) this.#rows.delete(keys.REFERRERS.row(repo, manifest.subject.digest, digest));
     this.#showTagsAt(repo, digest);
   }
 
@@ -288,9 +288,9 @@ export class MergeChange {
 
   #showTagsAt(repo: RepositoryName, digest: Digest): void {
     const tags = this.#reader.tagsNaming(repo, digest);
-    this.#rows.expect(tags.map((tag) => keys.registerRow({ kind: "tag", repo, tag })));
+    this.#rows.expect(tags.map((tag) => keys.TAGS.row(repo, tag)));
     for (const tag of tags) {
-      const rowKey = keys.registerRow({ kind: "tag", repo, tag });
+      const rowKey = keys.TAGS.row(repo, tag);
       const row = this.#reader.tagRow(rowKey);
       this.#putTag({ repo, tag }, rowKey, row, row);
     }
@@ -302,8 +302,8 @@ export class MergeChange {
 
     const wasDisputed = isDisputed(before.register);
     const isNowDisputed = isDisputed(after.register);
-    if (isNowDisputed) this.#rows.put(keys.conflictRow(repo, tag), NO_BYTES);
-    else if (wasDisputed) this.#rows.delete(keys.conflictRow(repo, tag));
+    if (isNowDisputed) this.#rows.put(keys.CONFLICTS.row(repo, tag), NO_BYTES);
+    else if (wasDisputed) this.#rows.delete(keys.CONFLICTS.row(repo, tag));
     return isNowDisputed && !wasDisputed;
   }
 
@@ -320,8 +320,8 @@ export class MergeChange {
     this.#rows.put(rowKey, encodeTagRow(row));
     if (visible === undefined || before.visible === undefined) indexTag(this.#rows, { repo, tag }, row, before);
     const more = (visible === undefined ? 0 : 1) - (before.visible === undefined ? 0 : 1);
-    if (more < 0) this.#rows.delete(keys.lastPullRow(repo, tag));
-    if (more < 0) this.#rows.delete(keys.notedPushRow(repo, tag));
+    if (more < 0) this.#rows.delete(keys.PULLS.row(repo, tag));
+    if (more < 0) this.#rows.delete(keys.OTHER_USES.row(repo, tag, "push"));
     if (more !== 0) this.#counters.add({ repo, manifests: 0, tags: more });
   }
 
@@ -331,13 +331,13 @@ export class MergeChange {
     const present = digestsOf(after);
     for (const digest of old) {
       if (present.includes(digest)) continue;
-      this.#rows.delete(keys.tagAtRow(repo, digest, tag));
+      this.#rows.delete(keys.TAGS_BY_MANIFEST.row(repo, digest, tag));
       const waiting = keys.waitRow(digest, { kind: "tags", repo });
       const isAwaited = this.#rows.at(waiting) !== undefined;
       if (isAwaited && this.#reader.tagsNaming(repo, digest).length === 0) this.#rows.delete(waiting);
     }
     for (const digest of present) {
-      if (!old.includes(digest)) this.#rows.put(keys.tagAtRow(repo, digest, tag), NO_BYTES);
+      if (!old.includes(digest)) this.#rows.put(keys.TAGS_BY_MANIFEST.row(repo, digest, tag), NO_BYTES);
     }
   }
 
@@ -366,8 +366,8 @@ export class MergeChange {
   }
 
   #indexLive(key: Uint8Array, before: Register, after: Register): void {
-    for (const { dot } of before.versions) if (!hasDot(after, dot)) this.#rows.delete(keys.liveRow(dot));
-    for (const { dot } of after.versions) if (!hasDot(before, dot)) this.#rows.put(keys.liveRow(dot), key);
+    for (const { dot } of before.versions) if (!hasDot(after, dot)) this.#rows.delete(keys.LIVE_INDEX.row(dot));
+    for (const { dot } of after.versions) if (!hasDot(before, dot)) this.#rows.put(keys.LIVE_INDEX.row(dot), key);
   }
 
   /** Returns `undefined` also for a manifest that this release cannot parse, which then has no references. */
@@ -409,14 +409,14 @@ export function rowsReadFor(changes: readonly KeyedChange[]): readonly keys.Key[
     const { key, register } = change;
     rows.push(rowKey);
     if (key.kind === "blob" || key.kind === "document") continue;
-    if (key.kind === "manifest") rows.push(keys.contentRow(key.digest));
+    if (key.kind === "manifest") rows.push(keys.CONTENTS.row(key.digest));
     const digests = named.getOrInsertComputed(key.repo, () => new Set());
     for (const { value } of register.versions) if (value.kind === "tag") digests.add(value.digest);
   }
   for (const [repo, digests] of named) {
-    rows.push(keys.repositoryRow(repo));
+    rows.push(keys.REPOSITORIES.row(repo));
     for (const digest of digests) {
-      rows.push(keys.registerRow({ kind: "manifest", repo, digest }), keys.contentRow(digest));
+      rows.push(keys.MANIFESTS.row(repo, digest), keys.CONTENTS.row(digest));
     }
   }
   return rows;

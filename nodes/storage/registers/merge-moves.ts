@@ -33,7 +33,7 @@ export function mergeMoves(
   const { context } = row.register;
   const rowOf = ({ at, dot }: MoveRow): keys.Key => keys.moveRow(name.repo, name.tag, at, dot);
   const stored =
-    row.moves === 0 ? [] : rows.in(keys.movesOf(name.repo, name.tag)).map(({ value }) => decodeMove(value));
+    row.moves === 0 ? [] : rows.in(keys.MOVES.under(name.repo, name.tag)).map(({ value }) => decodeMove(value));
   const own = new Map([...impliedBy(row), ...stored].map((move) => [rowOf(move), move]));
   const merged = new Map(own);
   for (const move of theirs) {
@@ -58,7 +58,7 @@ export function mergeMoves(
 
 /** Like `recordMoves`, after a salvage has put back rows that the tag's row does not count. */
 export function recountMoves(rows: Overlay, name: TagName, row: TagRow): number | undefined {
-  const span = keys.movesOf(name.repo, name.tag);
+  const span = keys.MOVES.under(name.repo, name.tag);
   if (rows.in(span).length === row.moves) return undefined;
   for (const move of impliedBy(row)) {
     const key = keys.moveRow(name.repo, name.tag, move.at, move.dot);

@@ -53,25 +53,25 @@ export function isDelete({ value, author }: Version): boolean {
 export function notePending(rows: Overlay, key: PartKey, before: Register, after: Register): void {
   for (const version of after.versions) {
     if (!(isDelete(version) || version.author.actor === REPAIR_ACTOR) || hasDot(before, version.dot)) continue;
-    const row = keys.pendingDeleteRow(key);
+    const row = keys.PENDING_DELETES.row(key);
     if (!isDelete(version) && rows.at(row) !== undefined) continue;
     const clock = isDelete(version) ? rows.at(keys.CLOCK) : undefined;
     rows.put(row, encodePending({ key, arrived: clock === undefined ? hlcOf(0n) : decodeHlc(clock), misses: 0 }));
-    if (isDelete(version) && after.versions.length === 1) rows.delete(keys.ownDeleteRow(key));
+    if (isDelete(version) && after.versions.length === 1) rows.delete(keys.OWN_DELETES.row(key));
   }
 }
 
 /** Call after the delete, in the same transaction. */
 export async function noteOwnDelete(rows: Overlay, key: PartKey, version: Version, seen: VersionVector): Promise<void> {
-  const parents = key.kind === "tag" ? [] : rows.rows(keys.namedBy(key.digest, key.repo), { limit: 1 });
+  const parents = key.kind === "tag" ? [] : rows.rows(keys.REFERENCES.under(key.digest, key.repo), { limit: 1 });
   // Retention never means to delete what a tag needs, so any such tag counts as concurrent with its delete.
   const known = isRetentionDelete(version) ? new VersionVector() : seen;
   const row = new ByteWriter().writeUint64(version.hlc).writeVarint((await Array.fromAsync(parents)).length);
-  rows.put(keys.ownDeleteRow(key), row.writeBytes(encodeVersionVector(known)).finish());
+  rows.put(keys.OWN_DELETES.row(key), row.writeBytes(encodeVersionVector(known)).finish());
 }
 
 export async function ownDelete(view: View, key: PartKey): Promise<OwnDelete | undefined> {
-  const row = await view.get(keys.ownDeleteRow(key));
+  const row = await view.get(keys.OWN_DELETES.row(key));
   if (row === undefined) return undefined;
   const reader = new ByteReader(row);
   const hlc = hlcOf(reader.readUint64());
@@ -79,13 +79,13 @@ export async function ownDelete(view: View, key: PartKey): Promise<OwnDelete | u
 }
 
 export async function pendingDelete(view: View, key: PartKey): Promise<PendingDelete | undefined> {
-  const row = await view.get(keys.pendingDeleteRow(key));
+  const row = await view.get(keys.PENDING_DELETES.row(key));
   return row === undefined ? undefined : decodePending(row);
 }
 
 /** Yields pages, and keeps no scan open between them. */
 export async function* pendingDeletes(view: View): AsyncGenerator<readonly PendingDelete[], void> {
-  for (let span = keys.allPendingDeletes(); ; ) {
+  for (let span = keys.PENDING_DELETES.all; ; ) {
     const rows = await Array.fromAsync(view.rows(span, { limit: PAGE_ROWS }));
     if (rows.length > 0) yield rows.flatMap(({ value }) => decodePending(value) ?? []);
     const last = rows[PAGE_ROWS - 1];
@@ -95,20 +95,20 @@ export async function* pendingDeletes(view: View): AsyncGenerator<readonly Pendi
 }
 
 export function addsPendingDelete(rows: readonly Write[]): boolean {
-  const { from } = keys.allPendingDeletes();
+  const { from } = keys.PENDING_DELETES.all;
   return rows.some(({ key, value }) => value !== undefined && key.startsWith(from));
 }
 
 export function countMiss(writer: LocalWriter, pending: PendingDelete): void {
-  writer.putLocal(keys.pendingDeleteRow(pending.key), encodePending({ ...pending, misses: pending.misses + 1 }));
+  writer.putLocal(keys.PENDING_DELETES.row(pending.key), encodePending({ ...pending, misses: pending.misses + 1 }));
 }
 
 export function dropPending(writer: LocalWriter, key: PartKey): void {
-  writer.deleteLocal(keys.pendingDeleteRow(key));
+  writer.deleteLocal(keys.PENDING_DELETES.row(key));
 }
 
 export function dropOwnDelete(writer: LocalWriter, key: PartKey): void {
-  writer.deleteLocal(keys.ownDeleteRow(key));
+  writer.deleteLocal(keys.OWN_DELETES.row(key));
 }
 
 function encodePending({ key, arrived, misses }: PendingDelete): Uint8Array {

@@ -47,7 +47,7 @@ const NOT_SHOWN = Uint8Array.of(0);
 export const INDEX_COMPLETE = "~";
 
 export async function readIndexState(view: View): Promise<keys.Key> {
-  return keys.keyOf((await unlessDamaged(view.get(keys.UNDELETED_STATE))) ?? NO_BYTES);
+  return keys.keyOf((await unlessDamaged(view.get(keys.NON_DELETED_STATE))) ?? NO_BYTES);
 }
 
 /** Returns `undefined` if the caller has to read the registers. */
@@ -71,9 +71,9 @@ export async function fetchForRemovals(rows: Overlay, tags: readonly TagName[]):
   for (const { repo, tag } of tags) {
     const key = { kind: "tag", repo, tag } as const;
     const { versions } = registerIn(key, await rows.get(keys.registerRow(key)));
-    wanted.push(keys.lastDeleteRow(repo));
+    wanted.push(keys.LAST_DELETES.row(repo));
     for (const digest of versions.flatMap((version) => targetOf(version) ?? [])) {
-      wanted.push(keys.registerRow({ kind: "manifest", repo, digest }), keys.undeletedManifestRow(repo, digest));
+      wanted.push(keys.MANIFESTS.row(repo, digest), keys.NON_DELETED_MANIFESTS.row(repo, digest));
     }
   }
   await rows.fetch(wanted);
@@ -81,25 +81,25 @@ export async function fetchForRemovals(rows: Overlay, tags: readonly TagName[]):
 
 /** Call inside `Overlay.decide`, like all functions below. */
 export function indexLink(rows: Overlay, repo: RepositoryName, digest: Digest, isFirst: boolean): void {
-  rows.put(keys.undeletedManifestRow(repo, digest), isFirst ? NO_BYTES : keys.bytesOf(UNKNOWN_TAGS));
+  rows.put(keys.NON_DELETED_MANIFESTS.row(repo, digest), isFirst ? NO_BYTES : keys.bytesOf(UNKNOWN_TAGS));
 }
 
 export function indexUnlink(rows: Overlay, repo: RepositoryName, digest: Digest, at: Hlc | undefined): void {
-  rows.delete(keys.undeletedManifestRow(repo, digest));
+  rows.delete(keys.NON_DELETED_MANIFESTS.row(repo, digest));
   noteDelete(rows, repo, at);
 }
 
 /** Call after writing the tag's history. `before` avoids reading that history if the tag had never moved. */
 export function indexTag(rows: Overlay, { repo, tag }: TagName, row: TagRow, before?: TagRow): void {
   const { register, visible, moves } = row;
-  const key = keys.undeletedTagRow(repo, tag);
+  const key = keys.NON_DELETED_TAGS.row(repo, tag);
   if (visible !== undefined) return rows.put(key, NO_BYTES);
   if (register.versions.some((version) => targetOf(version) !== undefined)) return rows.put(key, NOT_SHOWN);
 
   const targets = [...new Set(formerTargets(rows, { repo, tag }, row, before))];
-  const links = targets.map((digest) => keys.registerRow({ kind: "manifest", repo, digest }));
-  const entries = targets.map((digest) => keys.undeletedManifestRow(repo, digest));
-  rows.expect([...links, ...entries, keys.lastDeleteRow(repo)]);
+  const links = targets.map((digest) => keys.MANIFESTS.row(repo, digest));
+  const entries = targets.map((digest) => keys.NON_DELETED_MANIFESTS.row(repo, digest));
+  rows.expect([...links, ...entries, keys.LAST_DELETES.row(repo)]);
   for (const entry of entries) noteRemovedTag(rows, entry, tag);
   noteDelete(rows, repo, winnerOf(register)?.hlc);
   // A trimmed history may concern any manifest, and a manifest that has not arrived has no row to list the tag in.
@@ -128,7 +128,7 @@ function formerTargets(rows: Overlay, { repo, tag }: TagName, removed: TagRow, b
       return versions.flatMap((version) => targetOf(version) ?? []);
     }
   }
-  return rows.in(keys.movesOf(repo, tag)).flatMap(({ value }) => decodeMove(value).to ?? []);
+  return rows.in(keys.MOVES.under(repo, tag)).flatMap(({ value }) => decodeMove(value).to ?? []);
 }
 
 function noteRemovedTag(rows: Overlay, entry: keys.Key, tag: Tag): void {
@@ -139,7 +139,7 @@ function noteRemovedTag(rows: Overlay, entry: keys.Key, tag: Tag): void {
 }
 
 function noteDelete(rows: Overlay, repo: RepositoryName, at: Hlc | undefined): void {
-  const last = rows.at(keys.lastDeleteRow(repo));
+  const last = rows.at(keys.LAST_DELETES.row(repo));
   if (at === undefined || (last !== undefined && decodeNumber(last) >= wallMsOf(at))) return;
-  rows.put(keys.lastDeleteRow(repo), encodeNumber(wallMsOf(at)));
+  rows.put(keys.LAST_DELETES.row(repo), encodeNumber(wallMsOf(at)));
 }

@@ -49,11 +49,11 @@ async function tellLoss(remains: Remains, store: Rows, telemetry: Pick<Telemetry
 /** Finds the tags whose own row is unreadable, while another row shows a change of them that the journal lacks. */
 async function lostTags(remains: Remains, store: Rows): Promise<ReadonlySet<string>> {
   const lost = new Set<string>();
-  for (const span of [keys.allUndeletedTags(), keys.allMoves()]) {
+  for (const span of [keys.NON_DELETED_TAGS.all, keys.MOVES.all]) {
     for await (const { key } of validRows(remains, span)) {
       if ((await store.get(key)) !== undefined) continue;
       const [repo, tag] = [keys.repositoryPart(key, 0), keys.tagPart(key, 1)];
-      const row = keys.bytesOf(keys.registerRow({ kind: "tag", repo, tag }));
+      const row = keys.bytesOf(keys.TAGS.row(repo, tag));
       if ((await validRow(remains, row)) === undefined) lost.add(`${repo}:${tag}`);
     }
   }
@@ -67,12 +67,12 @@ async function* missingRows(remains: Remains, store: Rows): AsyncGenerator<KvWri
       if (change !== undefined) yield change;
     }
   }
-  for await (const { key, value } of validRows(remains, keys.allMoves())) {
+  for await (const { key, value } of validRows(remains, keys.MOVES.all)) {
     const tagRow = keys.registerRow({ kind: "tag", repo: keys.repositoryPart(key, 0), tag: keys.tagPart(key, 1) });
     const isMissing = (await store.get(key)) === undefined;
     if (isMissing && (await validRow(remains, keys.bytesOf(tagRow))) !== undefined) yield { kind: "put", key, value };
   }
-  for (const span of [...keys.smallBlobs(), keys.allLastLinks(), keys.allManifestPasts()]) {
+  for (const span of [...keys.smallBlobs(), keys.LAST_LINKS.all, keys.FORMER_TAGS.all]) {
     for await (const { key, value } of validRows(remains, span)) {
       if ((await store.get(key)) === undefined) yield { kind: "put", key, value };
     }
@@ -94,7 +94,7 @@ async function missingChange(
   store: Rows,
 ): Promise<KvWrite | undefined> {
   const key = keys.registerOfRow(row);
-  const contentKey = key.kind === "manifest" ? keys.bytesOf(keys.contentRow(key.digest)) : undefined;
+  const contentKey = key.kind === "manifest" ? keys.bytesOf(keys.CONTENTS.row(key.digest)) : undefined;
   const content = contentKey === undefined ? undefined : await validRow(remains, contentKey);
   const hasContent = contentKey === undefined || content === undefined || (await store.get(contentKey)) !== undefined;
   const present = await store.get(row);

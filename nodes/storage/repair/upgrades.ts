@@ -21,7 +21,7 @@ export const DATA_FORMAT = UPGRADES.length + 1;
 
 /** In format 1 the row of a referrer may be empty, and a list had to read the manifest. */
 async function* describeReferrers(kv: Kv): AsyncGenerator<KvWrite, void> {
-  for await (const { key, value } of validRows(kv, keys.allReferrers())) {
+  for await (const { key, value } of validRows(kv, keys.REFERRERS.all)) {
     if (unseal(key, value).length === 0) yield await describedReferrer(kv, key);
   }
 }
@@ -29,7 +29,7 @@ async function* describeReferrers(kv: Kv): AsyncGenerator<KvWrite, void> {
 /** A referrer whose manifest is lost can't be listed. */
 async function describedReferrer(kv: Kv, key: Uint8Array): Promise<KvWrite> {
   const digest = keys.digestPart(key, 2);
-  const content = await validRow(kv, keys.bytesOf(keys.contentRow(digest)));
+  const content = await validRow(kv, keys.bytesOf(keys.CONTENTS.row(digest)));
   if (content === undefined) return { kind: "delete", key };
   const { bytes, mediaType } = decodeContent(content);
   const row = referrerRowOf(parseManifest(bytes, mediaType), digest, bytes.length);

@@ -70,13 +70,13 @@ export async function scanMissing(stored: Store, have: VersionVector): Promise<S
     const base = isInRing ? await chainAt(stored, { origin, seq: from - 1 }) : NO_BYTES;
     // Peers refuse ops that come without the hash chain before them.
     if (base.length > 0) {
-      rings.push({ origin, from, base, log: stored.rows(keys.logFrom(origin, from)) });
+      rings.push({ origin, from, base, log: stored.rows(keys.OP_LOG.from(origin, from)) });
     } else {
-      live.push({ origin, groups: stored.groups(keys.liveFrom(origin, from)) });
-      unapplied.push(stored.rows(keys.unappliedFrom(origin, from)));
+      live.push({ origin, groups: stored.groups(keys.LIVE_INDEX.from(origin, from)) });
+      unapplied.push(stored.rows(keys.UNAPPLIED_OPS.from(origin, from)));
     }
   }
-  if (live.length > 0) unapplied.push(stored.rows(keys.unappliedRegisters()));
+  if (live.length > 0) unapplied.push(stored.rows(keys.UNAPPLIED_REGISTERS.all));
   return {
     rings,
     live,

@@ -21,7 +21,7 @@ const PAGE_ROWS = 2_000;
 /** Size after which a page ends. Clients' writes wait while the caller merges it. */
 const PAGE_BYTES = 64 * 1024;
 /** Tags are scanned first: a move that is trimmed during the copy is then found among the former tags. */
-const SPANS = [keys.tagRegisters(), keys.allLastLinks(), keys.allManifestPasts()];
+const SPANS = [keys.TAGS.all, keys.LAST_LINKS.all, keys.FORMER_TAGS.all];
 
 type Page = { readonly [Kind in Exclude<keyof HistoriesPage, "next">]: HistoriesPage[Kind][number][] };
 
@@ -44,7 +44,7 @@ export async function readHistoriesPage(view: View, { skipped, from }: Histories
 /** Returns the size that the page has grown by. */
 async function addRow(page: Page, view: View, { key, value }: Row, skipped: VersionVector): Promise<number> {
   const repo = keys.repositoryPart(key, 0);
-  if (keys.keyOf(key) >= keys.tagRegisters().from) {
+  if (keys.keyOf(key) >= keys.TAGS.all.from) {
     const [name, row] = [{ repo, tag: keys.tagPart(key, 1) }, decodeTagRow(value)];
     if (!mayHaveSkipped(row, skipped)) return 0;
     const moves = (await readMoves(view, name, row)).map(encodeMove).toReversed();
@@ -52,7 +52,7 @@ async function addRow(page: Page, view: View, { key, value }: Row, skipped: Vers
     return moves.reduce((sum, { length }) => sum + length, key.length);
   }
   const name = { repo, digest: keys.digestPart(key, 1) };
-  if (keys.keyOf(key) < keys.allLastLinks().to) page.lastLinks.push({ ...name, link: value });
+  if (keys.keyOf(key) < keys.LAST_LINKS.all.to) page.lastLinks.push({ ...name, link: value });
   else if (value.length === 0) page.formerTags.push({ ...name, tag: keys.tagPart(key, 2) });
   else page.firstPushes.push({ ...name, atMs: decodeNumber(value) });
   return key.length + value.length;
@@ -79,23 +79,24 @@ export async function mergeHistoriesPage(rows: Overlay, page: HistoriesPage, lef
     await mergeTags(rows, page.tags, { before: { held, gaps }, after: { held, gaps: left } });
   }
   await mergeLastLinks(rows, page.lastLinks);
-  for (const { repo, digest, tag } of page.formerTags) rows.put(keys.formerTagRow(repo, digest, tag), NO_BYTES);
-  await rows.fetch(page.firstPushes.map(({ repo, digest }) => keys.firstPushRow(repo, digest)));
+  for (const { repo, digest, tag } of page.formerTags) rows.put(keys.FORMER_TAGS.row(repo, digest, tag), NO_BYTES);
+  await rows.fetch(page.firstPushes.map(({ repo, digest }) => keys.FIRST_PUSHES.row(repo, digest)));
   for (const { repo, digest, atMs } of page.firstPushes) {
-    const row = await rows.get(keys.firstPushRow(repo, digest));
-    if (row === undefined || atMs < decodeNumber(row)) rows.put(keys.firstPushRow(repo, digest), encodeNumber(atMs));
+    const row = await rows.get(keys.FIRST_PUSHES.row(repo, digest));
+    if (row === undefined || atMs < decodeNumber(row))
+      rows.put(keys.FIRST_PUSHES.row(repo, digest), encodeNumber(atMs));
   }
   if (page.next.length === 0) putGaps(rows, left);
 }
 
 async function mergeTags(rows: Overlay, tags: HistoriesPage["tags"], coverage: CopyCoverage): Promise<void> {
-  await rows.fetch(tags.map(({ repo, tag }) => keys.registerRow({ kind: "tag", repo, tag })));
+  await rows.fetch(tags.map(({ repo, tag }) => keys.TAGS.row(repo, tag)));
   for (const { moves: encoded, ...name } of tags) {
     const theirs = encoded.map(decodeMove).toReversed();
     await rows.decide(() => {
       if (!changeHistory(rows, name, (row) => mergeMoves(rows, { ...name, row }, theirs, coverage))) return;
       // Without these moves, retention may have recorded too late a time since which the manifest is untagged.
-      for (const { to } of theirs) if (to !== undefined) rows.delete(keys.untaggedMarkRow(name.repo, to));
+      for (const { to } of theirs) if (to !== undefined) rows.delete(keys.UNTAGGED_MARKS.row(name.repo, to));
     });
   }
 }
@@ -104,19 +105,16 @@ async function mergeTags(rows: Overlay, tags: HistoriesPage["tags"], coverage: C
 async function mergeLastLinks(rows: Overlay, links: HistoriesPage["lastLinks"]): Promise<void> {
   const reader = new RowReader(rows);
   await rows.fetch(
-    links.flatMap(({ repo, digest }) => [
-      keys.lastLinkRow(repo, digest),
-      keys.registerRow({ kind: "manifest", repo, digest }),
-    ]),
+    links.flatMap(({ repo, digest }) => [keys.LAST_LINKS.row(repo, digest), keys.MANIFESTS.row(repo, digest)]),
   );
   for (const { repo, digest, link } of links) {
     const theirs = winnerOf(decodeRegister(link));
     await rows.decide(() => {
       const isDeleted = winnerOf(reader.register({ kind: "manifest", repo, digest }))?.value.kind === "removed";
-      const row = rows.at(keys.lastLinkRow(repo, digest));
+      const row = rows.at(keys.LAST_LINKS.row(repo, digest));
       const own = row === undefined ? undefined : winnerOf(decodeRegister(row));
       const isLater = theirs?.value.kind === "manifest" && (own === undefined || own.hlc < theirs.hlc);
-      if (isDeleted && isLater) rows.put(keys.lastLinkRow(repo, digest), link);
+      if (isDeleted && isLater) rows.put(keys.LAST_LINKS.row(repo, digest), link);
     });
   }
 }

@@ -55,7 +55,7 @@ export class EquivocationError extends Error {
 export async function readBatch(view: View, origin: Origin, seq: number): Promise<OpBatch | undefined> {
   const start = { origin, from: seq, base: await chainAt(view, { origin, seq: seq - 1 }) };
   if (start.base.length === 0) return undefined;
-  const rows = view.rows(keys.logFrom(origin, seq), { limit: OP_BATCH_OPS_MAX });
+  const rows = view.rows(keys.OP_LOG.from(origin, seq), { limit: OP_BATCH_OPS_MAX });
   for await (const batch of batchesOf(rows, start)) return batch;
   return undefined;
 }
@@ -63,7 +63,7 @@ export async function readBatch(view: View, origin: Origin, seq: number): Promis
 /** Returns the origin's hash chain after the op; empty when it is not known here. */
 export async function chainAt(view: View, { origin, seq }: Dot): Promise<Uint8Array> {
   if (seq === 0) return genesis(origin);
-  const { upto, chain, logFrom, base } = originIn(await view.get(keys.originRow(origin)));
+  const { upto, chain, logFrom, base } = originIn(await view.get(keys.ORIGINS.row(origin)));
   if (upto === seq) return chain;
   if (seq > upto || seq < logFrom - 1) return NO_BYTES;
   const entry = await entryAt(view, { origin, seq });
@@ -72,9 +72,9 @@ export async function chainAt(view: View, { origin, seq }: Dot): Promise<Uint8Ar
 
 async function entryAt(view: View, dot: Dot): Promise<LogEntry | undefined> {
   // Most callers have stopped where a run ends, which saves them the scan.
-  const row = await view.get(keys.logRow(dot));
+  const row = await view.get(keys.OP_LOG.row(dot));
   if (row !== undefined) return decodeRun(row).at(-1);
-  const [run] = await Array.fromAsync(view.rows(keys.logFrom(dot.origin, dot.seq), { limit: 1 }));
+  const [run] = await Array.fromAsync(view.rows(keys.OP_LOG.from(dot.origin, dot.seq), { limit: 1 }));
   return run === undefined ? undefined : entriesFrom(run, dot.seq)[0];
 }
 
@@ -135,7 +135,7 @@ export class OpLog {
     const { origin, seq } = dot;
     const row = this.#originAt(origin);
     const chain = chainAfter(row.upto === 0 ? genesis(origin) : row.chain, op);
-    this.#rows.put(keys.logRow(dot), encodeRun([{ chain, op }]));
+    this.#rows.put(keys.OP_LOG.row(dot), encodeRun([{ chain, op }]));
     const logFrom = Math.max(row.logFrom, seq - this.#opsMax + 1);
     // Own ops come one by one, so each has a row.
     for (const key of rowsBefore(origin, row, logFrom)) this.#rows.delete(key);
@@ -144,7 +144,7 @@ export class OpLog {
 
   /** A node has all of its own ops, so its origin has no pages of dots (`rows/origins.ts`). */
   #originAt(origin: Origin): HeldOrigin {
-    return { ...originIn(this.#rows.at(keys.originRow(origin))), pages: 0 };
+    return { ...originIn(this.#rows.at(keys.ORIGINS.row(origin))), pages: 0 };
   }
 
   /**
@@ -178,7 +178,7 @@ export class OpLog {
     if (entry.upto > upto) return await this.#restartRing(origin, { ...row, ...entry, chain: NO_BYTES });
     for (let at = 0; at < taken.length; at += RUN_OPS_MAX) {
       const run = taken.slice(at, at + RUN_OPS_MAX);
-      this.#rows.put(keys.logRow({ origin, seq: row.upto + at + run.length }), encodeRun(run));
+      this.#rows.put(keys.OP_LOG.row({ origin, seq: row.upto + at + run.length }), encodeRun(run));
     }
     const last = taken.at(-1)?.chain ?? known;
     putOrigin(this.#rows, origin, await this.#trimmed(origin, { ...row, ...entry, chain: last, base }));
@@ -235,7 +235,7 @@ export class OpLog {
   }
 
   async #restartRing(origin: Origin, row: HeldOrigin): Promise<void> {
-    const before = originIn(await this.#rows.get(keys.originRow(origin)));
+    const before = originIn(await this.#rows.get(keys.ORIGINS.row(origin)));
     await this.#deleteRuns(origin, before, before.upto + 2);
     putOrigin(this.#rows, origin, { ...row, logFrom: row.upto + 1, base: row.chain });
   }
@@ -250,7 +250,10 @@ export class OpLog {
 
   /** Deletes those of `rowsBefore` that exist. */
   async #deleteRuns(origin: Origin, row: OriginRow, logFrom: number): Promise<void> {
-    const old = { from: keys.logRow({ origin, seq: row.logFrom - 1 }), to: keys.logRow({ origin, seq: logFrom - 1 }) };
+    const old = {
+      from: keys.OP_LOG.row({ origin, seq: row.logFrom - 1 }),
+      to: keys.OP_LOG.row({ origin, seq: logFrom - 1 }),
+    };
     const runs = await Array.fromAsync(this.#rows.rows(old), ({ key }) => keys.keyOf(key)).catch((cause: unknown) => {
       if (!(cause instanceof DamagedRowError)) throw cause;
       // A damaged row that is being deleted anyway must not block replication.
@@ -266,7 +269,7 @@ export class OpLog {
  */
 function rowsBefore(origin: Origin, row: OriginRow, logFrom: number): readonly keys.Key[] {
   const first = Math.max(1, row.logFrom - 1);
-  return Array.from({ length: logFrom - 1 - first }, (_, index) => keys.logRow({ origin, seq: first + index }));
+  return Array.from({ length: logFrom - 1 - first }, (_, index) => keys.OP_LOG.row({ origin, seq: first + index }));
 }
 
 function withRingFrom(row: HeldOrigin, logFrom: number): HeldOrigin {

@@ -91,7 +91,7 @@ function readProof(reader: ByteReader): Proof | undefined {
 
 export async function readParked(view: View): Promise<readonly Parked[]> {
   const all: Parked[] = [];
-  for await (const { key, value } of view.rows(keys.parkedOrigins())) {
+  for await (const { key, value } of view.rows(keys.QUARANTINED_ORIGINS.all)) {
     const row = decodeRow(value);
     if (isParked(row)) all.push({ origin: keys.originPart(key, 0), ...row });
   }
@@ -111,27 +111,27 @@ export class Parking {
   }
 
   async get(origin: Origin): Promise<ParkedRow | undefined> {
-    const row = await this.#rows.get(keys.parkedRow(origin));
+    const row = await this.#rows.get(keys.QUARANTINED_ORIGINS.row(origin));
     const decoded = row === undefined ? undefined : decodeRow(row);
     return decoded !== undefined && isParked(decoded) ? decoded : undefined;
   }
 
   /** Reports whether an operator has exempted the origin's timestamps from the skew check for now. */
   async isExempt(origin: Origin, wallMs: number): Promise<boolean> {
-    const row = await this.#rows.get(keys.parkedRow(origin));
+    const row = await this.#rows.get(keys.QUARANTINED_ORIGINS.row(origin));
     const decoded = row === undefined ? undefined : decodeRow(row);
     return decoded?.reason === "pardon" && wallMs < decoded.untilMs;
   }
 
   /** Reports whether an operator has resolved the origin's fork up to this op. */
   async isSettled({ origin, seq }: Dot): Promise<boolean> {
-    const row = await this.#rows.get(keys.parkedRow(origin));
+    const row = await this.#rows.get(keys.QUARANTINED_ORIGINS.row(origin));
     const decoded = row === undefined ? undefined : decodeRow(row);
     return decoded?.reason === "pardon" && decoded.proof !== undefined && seq <= decoded.upto;
   }
 
   put(origin: Origin, row: ParkedRow): void {
-    this.#rows.put(keys.parkedRow(origin), encodeRow(row));
+    this.#rows.put(keys.QUARANTINED_ORIGINS.row(origin), encodeRow(row));
   }
 
   /**
@@ -156,7 +156,7 @@ export class Parking {
       if (upto - parked.at >= PARKED_OPS_MAX) break;
       upto += 1;
       chain = chainAfter(chain, op);
-      this.#rows.put(keys.parkedOpRow({ origin, seq: upto }), op);
+      this.#rows.put(keys.QUARANTINED_OPS.row({ origin, seq: upto }), op);
     }
     const base = parked.base.length === 0 ? told : parked.base;
     if (upto !== parked.upto) this.put(origin, { ...parked, upto, base, chain });
@@ -174,7 +174,7 @@ export class Parking {
     const parked = await this.get(origin);
     if (parked === undefined) return undefined;
     const ops: Uint8Array[] = [];
-    const rows = this.#rows.rows(keys.parkedOps(origin, parked.at), { limit: OP_BATCH_OPS_MAX });
+    const rows = this.#rows.rows(keys.QUARANTINED_OPS.from(origin, parked.at), { limit: OP_BATCH_OPS_MAX });
     for await (const { value } of rows) ops.push(value);
     const { at: from, base } = parked;
     return ops.length === 0 ? undefined : { origin, from, ops, base, chain: ops.reduce(chainAfter, base) };
@@ -184,7 +184,7 @@ export class Parking {
   async mergedUpto(origin: Origin, seq: number, chain: Uint8Array): Promise<void> {
     const parked = await this.get(origin);
     if (parked === undefined) return;
-    for (let at = parked.at; at <= seq; at += 1) this.#rows.delete(keys.parkedOpRow({ origin, seq: at }));
+    for (let at = parked.at; at <= seq; at += 1) this.#rows.delete(keys.QUARANTINED_OPS.row({ origin, seq: at }));
     const kept = seq >= parked.upto ? { upto: seq, chain } : { upto: parked.upto, chain: parked.chain };
     this.put(origin, { ...parked, ...kept, at: Math.max(parked.at, seq + 1), base: chain });
   }
@@ -195,8 +195,8 @@ export class Parking {
     if (parked === undefined) return;
     await this.mergedUpto(origin, parked.upto, parked.chain);
     const exemption = isExempt ? encodeRow({ ...parked, reason: "pardon" }) : undefined;
-    if (exemption === undefined) this.#rows.delete(keys.parkedRow(origin));
-    else this.#rows.put(keys.parkedRow(origin), exemption);
+    if (exemption === undefined) this.#rows.delete(keys.QUARANTINED_ORIGINS.row(origin));
+    else this.#rows.put(keys.QUARANTINED_ORIGINS.row(origin), exemption);
   }
 }
 

@@ -73,7 +73,7 @@ export class SessionClaims {
     if (chain === undefined) return true;
     if (parked === undefined) return false;
     let kept = parked.base;
-    for await (const { key, value } of this.#rows.rows(keys.parkedOps(entry.origin, parked.at))) {
+    for await (const { key, value } of this.#rows.rows(keys.QUARANTINED_OPS.from(entry.origin, parked.at))) {
       if (keys.seqOf(key) > entry.upto) break;
       kept = chainAfter(kept, value);
       const op = this.#readKept(value);

@@ -67,7 +67,7 @@ export class ApplyError extends Error {
 }
 
 function rowOf({ dot, bytes }: Unapplied): keys.Key {
-  return dot === undefined ? keys.unappliedRegisterRow(hash("sha256", bytes, "hex")) : keys.unappliedOpRow(dot);
+  return dot === undefined ? keys.UNAPPLIED_REGISTERS.row(hash("sha256", bytes, "hex")) : keys.UNAPPLIED_OPS.row(dot);
 }
 
 export function unappliedRow(change: Unapplied): { readonly key: keys.Key; readonly value: Uint8Array } {
@@ -117,7 +117,7 @@ export class UnappliedChanges {
   }
 
   includes(dot: Dot): boolean {
-    return this.#held.has(keys.unappliedOpRow(dot));
+    return this.#held.has(keys.UNAPPLIED_OPS.row(dot));
   }
 
   /**

@@ -87,7 +87,7 @@ export class FamilyCache {
 
   /** Returns `undefined` at a damaged row, which may lie outside the span that is requested. */
   async #read(prefix: keys.Key): Promise<Family | undefined> {
-    const scan = this.#below.rows(keys.membersOf(prefix), { limit: FAMILY_ROWS_MAX + 1 });
+    const scan = this.#below.rows(keys.under(prefix), { limit: FAMILY_ROWS_MAX + 1 });
     const rows = await unlessDamaged(Array.fromAsync(scan));
     return rows && familyOf(rows.map(({ key, value }) => [keys.keyOf(key), keys.keyOf(value)]));
   }
@@ -95,7 +95,7 @@ export class FamilyCache {
 
 function familyAround({ from, to }: keys.KeySpan): keys.Key | undefined {
   const prefix = keys.familyOf(from);
-  return prefix !== undefined && to <= keys.membersOf(prefix).to ? prefix : undefined;
+  return prefix !== undefined && to <= keys.under(prefix).to ? prefix : undefined;
 }
 
 function familyOf(members: Members): Family {

@@ -30,15 +30,15 @@ export type HeldOrigin = OriginRow & { readonly pages: number };
 
 /** Reads several rows, so nothing may be written meanwhile. */
 export async function readOrigin(view: View, origin: Origin): Promise<HeldOrigin> {
-  const row = originIn(await view.get(keys.originRow(origin)));
+  const row = originIn(await view.get(keys.ORIGINS.row(origin)));
   const hasPages = (await pagesOf(view, origin)) > 0;
-  return withPages(origin, row, hasPages ? await Array.fromAsync(view.rows(keys.pages(origin))) : []);
+  return withPages(origin, row, hasPages ? await Array.fromAsync(view.rows(keys.DOT_PAGES.under(origin))) : []);
 }
 
 /** Like `readOrigin`, for all known origins. Uses two scans, because there may be thousands. */
 export async function readOrigins(view: View): Promise<readonly (HeldOrigin & { readonly origin: Origin })[]> {
-  const pages = Map.groupBy(await Array.fromAsync(view.rows(keys.allPages())), ({ key }) => keys.originPart(key, 0));
-  return await Array.fromAsync(view.rows(keys.origins()), ({ key, value }) => {
+  const pages = Map.groupBy(await Array.fromAsync(view.rows(keys.DOT_PAGES.all)), ({ key }) => keys.originPart(key, 0));
+  return await Array.fromAsync(view.rows(keys.ORIGINS.all), ({ key, value }) => {
     const origin = keys.originPart(key, 0);
     return { origin, ...withPages(origin, decodeOrigin(value), pages.get(origin) ?? []) };
   });
@@ -57,24 +57,24 @@ export function originIn(row: Uint8Array | undefined): OriginRow {
 }
 
 export function putOrigin(rows: Overlay, origin: Origin, row: HeldOrigin): void {
-  rows.put(keys.originRow(origin), encodeOrigin(row));
+  rows.put(keys.ORIGINS.row(origin), encodeOrigin(row));
   if (row.pages === 0) return;
-  rows.delete(keys.pageCountRow(origin));
-  for (let page = 1; page <= row.pages; page += 1) rows.delete(keys.pageRow(origin, page));
+  rows.delete(keys.DOT_PAGE_COUNTS.row(origin));
+  for (let page = 1; page <= row.pages; page += 1) rows.delete(keys.DOT_PAGES.row({ origin, seq: page }));
 }
 
 /** Adds the dots as a page. @returns false, and writes nothing, when they belong into the origin's row. */
 export async function addPage(rows: Overlay, dots: VectorEntry): Promise<boolean> {
   const { origin } = dots;
-  const row = await rows.get(keys.originRow(origin));
+  const row = await rows.get(keys.ORIGINS.row(origin));
   const page = (await pagesOf(rows, origin)) + 1;
   if (row === undefined || page > PAGES_MAX) return false;
   const head = headIn(row);
   const { upto, beyond } = VersionVector.from([dots, { origin, upto: head, beyond: [] }]).entry(origin);
   if (upto > head) return false;
   if (beyond.length === 0) return true;
-  rows.put(keys.pageCountRow(origin), encodeNumber(page));
-  rows.put(keys.pageRow(origin, page), encodeRanges(beyond));
+  rows.put(keys.DOT_PAGE_COUNTS.row(origin), encodeNumber(page));
+  rows.put(keys.DOT_PAGES.row({ origin, seq: page }), encodeRanges(beyond));
   return true;
 }
 
@@ -88,12 +88,12 @@ export function originsWrittenIn(batch: Overlay): {
       return value === undefined ? [] : [{ origin: keys.originPart(keys.bytesOf(key), 0), value }];
     });
   return {
-    rows: written(keys.origins()).map(({ origin, value }) => ({ origin, ...decodeOrigin(value) })),
-    pages: written(keys.allPages()).map(({ origin, value }) => ({ origin, beyond: decodeRanges(value) })),
+    rows: written(keys.ORIGINS.all).map(({ origin, value }) => ({ origin, ...decodeOrigin(value) })),
+    pages: written(keys.DOT_PAGES.all).map(({ origin, value }) => ({ origin, beyond: decodeRanges(value) })),
   };
 }
 
 async function pagesOf(view: View, origin: Origin): Promise<number> {
-  const row = await view.get(keys.pageCountRow(origin));
+  const row = await view.get(keys.DOT_PAGE_COUNTS.row(origin));
   return row === undefined ? 0 : decodeNumber(row);
 }

@@ -91,7 +91,7 @@ export class RowCache implements Store {
       yieldIfDue,
     );
     try {
-      for await (const { key, value } of below.rows(keys.allWaiters())) {
+      for await (const { key, value } of below.rows(keys.WAITERS.all)) {
         memory.#keepWaiter(keys.keyOf(key), value);
         if (memory.#waiters === undefined) break;
       }
@@ -153,7 +153,7 @@ export class RowCache implements Store {
     if (this.#waiters === undefined || !span.from.startsWith(WAITER)) return this.#families.known(span);
     const group = keys.groupOf(span.from);
     if (group !== undefined && keys.groupOf(span.to) === group) return rowsOf(this.#waiters.get(group) ?? [], span);
-    const all = keys.allWaiters();
+    const all = keys.WAITERS.all;
     const isOfAll = span.from === all.from && span.to === all.to;
     return isOfAll
       ? rowsOf(
@@ -222,7 +222,7 @@ export class RowCache implements Store {
 async function isNew(store: Store): Promise<boolean> {
   try {
     for (const letter of FILTERED) {
-      if ((await Array.fromAsync(store.rows(keys.allOf(letter), { limit: 1 }))).length > 0) return false;
+      if ((await Array.fromAsync(store.rows(keys.under(letter), { limit: 1 }))).length > 0) return false;
     }
     return true;
   } catch (cause) {

@@ -41,13 +41,13 @@ export class RowReader {
   }
 
   contentRow(digest: Digest): ContentRow | undefined {
-    const name = keys.contentRow(digest);
+    const name = keys.CONTENTS.row(digest);
     return this.#contents.of(name, this.#rows.at(name), decodeContent, undefined);
   }
 
   /** Reports for each manifest whether its bytes and those of all manifests below it are here. */
   areComplete(digests: readonly Digest[]): readonly boolean[] {
-    return this.#rows.firstBytesAt(digests.map((digest) => keys.contentRow(digest))).map(isCompleteContent);
+    return this.#rows.firstBytesAt(digests.map((digest) => keys.CONTENTS.row(digest))).map(isCompleteContent);
   }
 
   /** Returns the media type of a manifest that is linked in `repo`, even without its bytes; otherwise `undefined`. */
@@ -62,7 +62,7 @@ export class RowReader {
 
   /** Lists the tags that resolve to the manifest, or may once it has arrived. */
   tagsNaming(repo: RepositoryName, digest: Digest): readonly Tag[] {
-    return this.#rows.in(keys.tagsAt(repo, digest)).map(({ key }) => keys.tagPart(key, 2));
+    return this.#rows.in(keys.TAGS_BY_MANIFEST.under(repo, digest)).map(({ key }) => keys.tagPart(key, 2));
   }
 }
 

@@ -1,68 +1,8 @@
 /**
- * The key space of the metadata store. A key is one letter, then its parts. Parts of text end in a zero byte, which no
- * name, tag or digest can contain, so keys sort by their parts, and the rows of a repository never mix with those of
- * another whose name begins with the same characters. Numbers are eight bytes, big-endian.
- *
- *   what is replicated                            what follows from it on this node
- *   t repo tag            tag register            T repo digest tag       a tag that shows the manifest, or may
- *   m repo digest         manifest register       R repo                  live manifests and tags of a repository
- *   x repo digest         blob register           r blob repo manifest    a manifest that names a blob
- *   M digest              a manifest's bytes      f repo subject digest   referrer descriptor
- *   e collection name     document register       c repo tag hlc o seq    one move of a tag
- *   what is held of each origin                   k repo tag              a tag whose siblings disagree
- *   v origin              vector entry, chain     w digest waiter         what waits for a manifest
- *   q origin seq          a run of the op log
- *   o origin seq          live index: dot → key   what exists on this node alone
- *   I                     name, origin, boot      b digest                a blob that is durable on this node
- *   H                     clock's high water      l repo digest           a blob that was uploaded or mounted
- *   N                     incarnations in use     n node                  what was last heard of a member
- *   C                     counters, state sum     u id                    an upload session
- *                                                 z digest                a lost blob, which has to be fetched again
- *                                                 B digest                the bytes of a small blob
- *                                                 X digest                a blob whose bytes are being removed
- *                                                 a repo digest           since when no tag reaches a manifest
- *                                                 h repo digest           the last link of a deleted manifest
- *   d origin page         dots beyond the head    D origin                how many such pages there are
- *   P origin              why it is parked        p origin seq            an op of a parked origin
- *   y origin seq          an op that was not applied
- *   Y hash                a whole register that was not applied
- *   E                     ceiling of the own closed timestamp
- *   L                     whether the cluster was upgraded from a release without policies
- *   A repo digest         an image that this node has announced as resident
- *   L policy              the last policy that this node could read
- *   Q                     whether accounts are on, and have been caught up with         Q domain  the trust domain
- *   J                     how much of the journal is in this store        S  acknowledged rows may be missing
- *   V seq                 an event                W name                  where the event log and its consumers are
- *   g digest              since when it is garbage        G digest time   pins, lease, last use   K  running time
- *   F digest              when a purge revoked its pins           K jumps   jumps of the wall clock that are doubted
- *   s repo tag|digest     last pull from this node        O pulls   until when the last process stored its pulls
- *   s repo tag|digest push  last push that a client skipped after a HEAD       s repo digest wait  its last lease
- *   i repo digest tag     a former tag that no history shows        O moves   histories may lack moves before this time
- *   i repo digest         first push of a manifest that was written again   O gaps   the ops that such moves are among
- *   j pending register    a delete that a tag may overrule                j own register  what this node knew at its delete
- *   O blobs               the sum of the blob files at the last clean stop
- *   Z                     where the scrubber is                           U  secret that signs the names of uploads
- *   & pass                what a periodic pass leaves for the next start, or a mark of the node
- *   & edge id             the last report of an edge of this hub          O instance   what names this edge at its hub
- *   * time repo           the queue of retention                          & retention repo   its time in that queue
- *
- *   what is not deleted, on this node alone
- *   + repo tag            a tag                                           = repo digest   a manifest, and its removed tags
- *   O undeleted           how far these rows are built                    O deleted repo  time of the last delete
- *   O expiry name         the last pass over histories or the audit log
- *
- *   the image feed, on this node alone
- *   # position            the changes up to a position                    ? subscriber repo digest   a pending manifest
- *   @ head, @ cursors     where the log and its subscribers are           @ boot   the last start that kept the log
- *
- *   quotas, on this node alone
- *   $ ledger digest       size and number of references                   $ ledger repo digest   what a manifest counts with
- *   O quotas              the ledgers and their totals
- *
- *   the vulnerability index, on this node alone
- *   % image               the entries up to this image                    O vulnerabilities   the generation of these rows
+ * The key space of the metadata store: every table is declared here, once. A key is a one-letter prefix, then its parts.
+ * Text parts end in a zero byte, which no name, tag or digest can contain, so keys sort by their parts, and the rows of a
+ * repository never mix with those of another whose name begins alike. Numbers are eight bytes, big-endian.
  */
-
 import { isOrigin, type NodeId, type Origin } from "../../../shared/cluster/identity.ts";
 import type { Hlc } from "../../../shared/crdt/hlc.ts";
 import type { RegisterKey } from "../../../shared/crdt/register.ts";
@@ -82,21 +22,214 @@ export type Key = string;
 export type KeySpan = { readonly from: Key; readonly to: Key };
 
 const NOT_ASCII = /[\u0080-\uffff]/;
+const WORD = 2 ** 32;
 
-/** Builds a key from parts that are ASCII, like every parsed name. */
-function text(letter: string, first?: string, second?: string, third?: string): Key {
-  if (first === undefined) return letter;
-  if (second === undefined) return `${letter}${first}\0`;
-  return third === undefined ? `${letter}${first}\0${second}\0` : `${letter}${first}\0${second}\0${third}\0`;
+// Replicated registers. `registerRow` picks the table by kind.
+
+export const TAGS = table<[RepositoryName, Tag]>("t", 2);
+export const MANIFESTS = table<[RepositoryName, Digest]>("m", 2);
+export const BLOB_REGISTERS = table<[RepositoryName, Digest]>("x", 2);
+const DOCUMENTS = table<[collection: string, name: string]>("e", 2, utf8);
+/** The bytes of manifests. */
+export const CONTENTS = table<[Digest]>("M", 1);
+
+// Indexes that are derived from the registers.
+
+/** The numbers of live manifests and visible tags. */
+export const REPOSITORIES = table<[RepositoryName]>("R", 1);
+/** One row for each manifest that a tag resolves to, or may once that manifest arrives. */
+export const TAGS_BY_MANIFEST = table<[RepositoryName, Digest, Tag]>("T", 3);
+/** The manifests that reference a blob or a child manifest. */
+export const REFERENCES = table<[part: string, repo: RepositoryName, manifest: Digest]>("r", 3, utf8);
+export const REFERRERS = table<[repo: RepositoryName, subject: string, digest: Digest]>("f", 3, utf8);
+/** Tag histories. `moveRow` appends the timestamp and the dot. */
+export const MOVES = table<[RepositoryName, Tag]>("c", 2);
+/** Tags whose concurrent versions disagree. */
+export const CONFLICTS = table<[RepositoryName, Tag]>("k", 2);
+/** What waits for a manifest: see `Waiter`. */
+export const WAITERS = table<[digest: Digest, kind: string, name: string]>("w", 3);
+export const NON_DELETED_TAGS = table<[RepositoryName, Tag]>("+", 2);
+export const NON_DELETED_MANIFESTS = table<[RepositoryName, Digest]>("=", 2);
+/** How far the two tables above have been built. */
+export const NON_DELETED_STATE: Key = "Oundeleted\0";
+export const LAST_DELETES = table<[RepositoryName]>("Odeleted\0", 1);
+export const COUNTERS: Key = "C";
+
+// Replication.
+
+/** The version vector entry and hash chain of each origin. */
+export const ORIGINS = table<[Origin]>("v", 1);
+/** Runs of ops, each under the dot of its last op. */
+export const OP_LOG = tableByDot("q");
+/** Maps the dot of each op that is not superseded to its register's key. */
+export const LIVE_INDEX = tableByDot("o");
+/** Dots beyond an origin's head. `seq` is the page number. */
+export const DOT_PAGES = tableByDot("d");
+export const DOT_PAGE_COUNTS = table<[Origin]>("D", 1);
+export const QUARANTINED_ORIGINS = table<[Origin]>("P", 1);
+export const QUARANTINED_OPS = tableByDot("p");
+export const UNAPPLIED_OPS = tableByDot("y");
+export const UNAPPLIED_REGISTERS = table<[sha256Hex: string]>("Y", 1);
+/** Deletes that a concurrent tag may still override. */
+export const PENDING_DELETES = tableByRegister("jpending\0");
+/** What this node had seen when it made a delete. */
+export const OWN_DELETES = tableByRegister("jown\0");
+/** Tag histories may be missing moves from before this time. */
+export const MOVES_COMPLETE_SINCE: Key = "Omoves\0";
+/** The ranges of ops that may contain those moves. */
+export const HISTORY_GAPS: Key = "Ogaps\0";
+
+// This node. No row from here on is replicated by ops.
+
+/** Node name, origin and boot counter. */
+export const SELF: Key = "I";
+/** High-water mark of the hybrid logical clock. */
+export const CLOCK: Key = "H";
+/** Upper bound of this node's closed timestamp. */
+export const CLOSED_CEILING: Key = "E";
+export const RUNNING_TIME: Key = "K";
+export const CLOCK_JUMPS: Key = "Kjumps\0";
+/** Present when acknowledged rows may be missing. The value says why. */
+export const SUSPICION: Key = "S";
+/** The highest reserved incarnation number. */
+export const INCARNATIONS: Key = "N";
+export const MEMBERS = table<[node: NodeId]>("n", 1);
+/** Whether the cluster was upgraded from a release without policies. */
+export const UPGRADE_STATE: Key = "L";
+export const LAST_READABLE_POLICY: Key = "Lpolicy\0";
+/** Whether accounts are on, and this node has caught up with them. */
+export const ACCOUNTS_PHASE: Key = "Q";
+export const TRUST_DOMAIN: Key = "Qdomain\0";
+/** What a periodic job saves for the next start, or a membership mark. */
+export const SAVED_STATES = table<[name: string]>("&", 1);
+/** At a hub: the last report of each edge. */
+export const EDGES = table<[id: string]>("&edge\0", 1);
+/** At an edge: its id at the hub. */
+export const EDGE_INSTANCE: Key = "Oinstance\0";
+
+// Blobs and uploads.
+
+/** Blobs that are durable on this node. */
+export const BLOBS = table<[Digest]>("b", 1);
+/** The bytes of small blobs. */
+export const INLINE_BLOBS = table<[Digest]>("B", 1);
+/** Blobs that were uploaded or mounted at this node. */
+export const BLOB_LINKS = table<[RepositoryName, Digest]>("l", 2);
+/** Blobs that have to be fetched again. */
+export const LOST_BLOBS = table<[Digest]>("z", 1);
+/** Blobs whose bytes are being removed. */
+export const REMOVED_BLOBS = table<[Digest]>("X", 1);
+/** XOR of the blob files' digests at the last clean stop. */
+export const BLOB_FILE_SUM: Key = "Oblobs\0";
+export const SCRUB: Key = "Z";
+export const UPLOADS = table<[id: string]>("u", 1, utf8);
+export const UPLOAD_SECRET: Key = "U";
+
+// Garbage collection and retention.
+
+export const GARBAGE_MARKS = table<[Digest]>("g", 1);
+export const BLOB_TIMESTAMPS = table<[digest: Digest, time: BlobTime]>("G", 2);
+/** When a purge revoked the digest's pins. */
+export const PURGE_NOTICES = table<[Digest]>("F", 1);
+/** The last link of a deleted manifest, for undelete. */
+export const LAST_LINKS = table<[RepositoryName, Digest]>("h", 2);
+/** Since when no tag reaches a manifest. */
+export const UNTAGGED_MARKS = table<[RepositoryName, Digest]>("a", 2);
+/** Tags that no history shows any more. Scans also return `FIRST_PUSHES`. */
+export const FORMER_TAGS = table<[RepositoryName, Digest, Tag]>("i", 3);
+/** When a manifest that has been written again was first pushed. */
+export const FIRST_PUSHES = table<[RepositoryName, Digest]>("i", 2);
+/** The last pull from this node. Scans also return `OTHER_USES`. */
+export const PULLS = table<[repo: RepositoryName, name: Tag | Digest]>("s", 2);
+/** `push`: the last push that a client skipped after a HEAD. `wait`: the start of the last lease. */
+export const OTHER_USES = table<[repo: RepositoryName, name: Tag | Digest, use: "push" | "wait"]>("s", 3);
+export const PULL_CHECKPOINT: Key = "Opulls\0";
+const RETENTION_QUEUE = table<[dueMs: string, repo: RepositoryName]>("*", 2);
+/** Each repository's time in that queue. */
+export const RETENTION_DUE = table<[RepositoryName]>("&retention\0", 1);
+/** The last pass over the histories or the audit log. */
+export const EXPIRY_PASSES = table<[name: string]>("Oexpiry\0", 1);
+
+// The event log, the image feed and its subscribers.
+
+export const EVENTS = tableByNumber("V");
+export const EVENTS_HEAD: Key = "Whead\0";
+export const EVENT_CURSORS = table<[consumer: string]>("Wconsumer\0", 1);
+export const EVENT_REJECTIONS = table<[consumer: string]>("Wrejections\0", 1);
+export const UNREACHABLE_REGIONS: Key = "Wregions\0";
+/** Images for which this node has recorded `image.resident`. */
+export const ANNOUNCED = table<[RepositoryName, Digest]>("A", 2);
+/** The feed's log. Each row is keyed by the position after its last change. */
+export const CHANGES = tableByNumber("#");
+export const FEED_HEAD: Key = "@head\0";
+/** The last boot that maintained the log. */
+export const FEED_BOOT: Key = "@boot\0";
+export const FEED_CURSORS: Key = "@cursors\0";
+export const PENDING_IMAGES = table<[subscriber: string, repo: RepositoryName, digest: Digest]>("?", 3);
+export const QUOTA_LEDGERS: Key = "Oquotas\0";
+/** Size and reference count of a digest. Scans also return `QUOTA_MANIFESTS`. */
+export const QUOTA_PARTS = table<[ledger: string, digest: Digest]>("$", 2);
+/** The parts with which a manifest was counted. */
+export const QUOTA_MANIFESTS = table<[ledger: string, repo: RepositoryName, digest: Digest]>("$", 3);
+export const VULNERABILITY_BLOCKS = table<[lastName: string]>("%", 1);
+export const VULNERABILITY_GENERATION: Key = "Ovulnerabilities\0";
+
+/** How much of the journal is in this store. In bytes, because it is read below the views. */
+export const JOURNAL_MARK: Uint8Array = bytesOf("J");
+
+/** Spans every row of the store, also in bytes. */
+export const ALL: { readonly from: Uint8Array; readonly to: Uint8Array } = {
+  from: Buffer.alloc(0),
+  to: Buffer.from([0xff]),
+};
+
+/** When a blob's client pin, peer pin and lease expire, and its last use. One row each, so a write needs no read. */
+export const BLOB_TIMES = ["client", "peer", "lease", "used"] as const;
+export type BlobTime = (typeof BLOB_TIMES)[number];
+
+type Table<Parts extends readonly string[]> = {
+  readonly all: KeySpan;
+  readonly row: (...parts: Parts) => Key;
+  /** Spans the rows whose keys begin with these parts. */
+  readonly under: (...leading: Partial<Parts>) => KeySpan;
+};
+
+/**
+ * Arguments beyond `arity` are ignored, so `row` is safe as the callback of `map`. Parsed names are ASCII; a table whose
+ * parts may not be passes `utf8` as `encode`.
+ */
+function table<Parts extends readonly string[]>(
+  prefix: Key,
+  arity: Parts["length"],
+  encode?: (key: string) => Key,
+): Table<Parts> {
+  const row = (...parts: readonly (string | undefined)[]): Key => {
+    let key = prefix;
+    for (let at = 0; at < arity && parts[at] !== undefined; at += 1) key += `${parts[at]}\0`;
+    return encode === undefined ? key : encode(key);
+  };
+  return { all: under(prefix), row, under: (...leading) => under(row(...leading)) };
 }
 
-/** Like `text`, for parts that come from a request and may not be ASCII. */
-function foreign(letter: string, ...parts: readonly string[]): Key {
-  const key = `${letter}${parts.map((part) => `${part}\0`).join("")}`;
+function tableByNumber(prefix: Key) {
+  const row = (seq: number): Key => prefix + number(seq);
+  return { row, from: (seq: number): KeySpan => ({ from: row(seq), to: under(prefix).to }) };
+}
+
+function tableByDot(prefix: Key) {
+  const origins = table<[Origin]>(prefix, 1);
+  const row = ({ origin, seq }: Dot): Key => origins.row(origin) + number(seq);
+  const from = (origin: Origin, seq: number): KeySpan => ({ from: row({ origin, seq }), to: origins.under(origin).to });
+  return { ...origins, row, from };
+}
+
+function tableByRegister(prefix: Key) {
+  return { all: under(prefix), row: (key: RegisterKey): Key => prefix + registerRow(key) };
+}
+
+function utf8(key: string): Key {
   return NOT_ASCII.test(key) ? Buffer.from(key, "utf8").toString("latin1") : key;
 }
-
-const WORD = 2 ** 32;
 
 function number(value: number): Key {
   return words(Math.floor(value / WORD), value % WORD);
@@ -128,9 +261,24 @@ export function keyOf(bytes: Uint8Array): Key {
 }
 
 /** Spans every key that begins with `prefix`, up to the prefix with its last byte (a letter or a zero) plus one. */
-function under(prefix: Key): KeySpan {
+export function under(prefix: Key): KeySpan {
   const last = prefix.length - 1;
   return { from: prefix, to: prefix.slice(0, last) + String.fromCharCode(prefix.charCodeAt(last) + 1) };
+}
+
+/** The first key that can follow `key`. */
+export function justAfter(key: Key): Key {
+  return `${key}\0`;
+}
+
+/** Narrows a table's `all` or `under` to the rows after the one whose last part is `last`, which need not exist. */
+export function after(span: KeySpan, last: string | undefined): KeySpan {
+  return last === undefined ? span : { from: justAfter(`${span.from}${utf8(last)}\0`), to: span.to };
+}
+
+/** Spans the rows of the repositories after `repo`, in a table whose first part is the repository. */
+export function afterRepository(all: KeySpan, repo: RepositoryName | undefined): KeySpan {
+  return repo === undefined ? all : { from: under(`${all.from}${repo}\0`).to, to: all.to };
 }
 
 /** Letters of rows that are scanned by the thousand, and whose keys have no numbers. */
@@ -159,7 +307,7 @@ export function repositoryPart(key: Uint8Array, index: number): RepositoryName {
   return part;
 }
 
-/** The subject in a row of `referrersIn`. It may be a digest that this registry does not support. */
+/** The subject in a row of `REFERRERS`. It may be a digest that this registry does not support. */
 export function subjectPart(key: Uint8Array): string {
   return partAt(key, 1);
 }
@@ -182,77 +330,28 @@ export function originPart(key: Uint8Array, index: number): Origin {
   return part;
 }
 
-const REGISTER_LETTERS: Readonly<Record<RegisterKind, string>> = { tag: "t", manifest: "m", blob: "x", document: "e" };
+/** The number at the end of a log or live key. */
+export function seqOf(key: Uint8Array): number {
+  return Number(bufferOf(key).readBigUInt64BE(key.byteLength - 8));
+}
+
+const REGISTERS: Readonly<Record<RegisterKind, KeySpan>> = {
+  tag: TAGS.all,
+  manifest: MANIFESTS.all,
+  blob: BLOB_REGISTERS.all,
+  document: DOCUMENTS.all,
+};
 const KINDS_BY_LETTER = new Map(
-  Object.values(REGISTER_KINDS).map((entry) => [REGISTER_LETTERS[entry.kind].charCodeAt(0), entry]),
+  Object.values(REGISTER_KINDS).map((entry) => [REGISTERS[entry.kind].from.charCodeAt(0), entry]),
 );
 
-export const SELF: Key = text("I");
-export const CLOCK: Key = text("H");
-export const CLOSED_CEILING: Key = text("E");
-export const INCARNATIONS: Key = text("N");
-export const UPGRADE_STATE: Key = text("L");
-export const COUNTERS: Key = text("C");
-export const SUSPICION: Key = text("S");
-export const RUNNING_TIME: Key = text("K");
-export const CLOCK_JUMPS: Key = text("K", "jumps");
-export const LAST_READABLE_POLICY: Key = text("L", "policy");
-export const PULL_CHECKPOINT: Key = text("O", "pulls");
-export const EDGE_INSTANCE: Key = text("O", "instance");
-export const MOVES_COMPLETE_SINCE: Key = text("O", "moves");
-export const HISTORY_GAPS: Key = text("O", "gaps");
-export const BLOB_FILE_SUM: Key = text("O", "blobs");
-export const QUOTA_LEDGERS: Key = text("O", "quotas");
-export const VULNERABILITY_GENERATION: Key = text("O", "vulnerabilities");
-export const UNDELETED_STATE: Key = text("O", "undeleted");
-export const SCRUB: Key = text("Z");
-export const EVENTS_HEAD: Key = text("W", "head");
-export const UNREACHABLE_REGIONS: Key = text("W", "regions");
-export const ACCOUNTS_PHASE: Key = text("Q");
-export const TRUST_DOMAIN: Key = text("Q", "domain");
-export const FEED_HEAD: Key = text("@", "head");
-export const FEED_BOOT: Key = text("@", "boot");
-export const FEED_CURSORS: Key = text("@", "cursors");
-export const UPLOAD_SECRET: Key = text("U");
-
-/** In bytes, like every key below the views. */
-export const JOURNAL_MARK: Uint8Array = bytesOf(text("J"));
-
-/** Spans every row of the store, also in bytes. */
-export const ALL: { readonly from: Uint8Array; readonly to: Uint8Array } = {
-  from: Buffer.alloc(0),
-  to: Buffer.from([0xff]),
-};
-
 export function registerRow(key: RegisterKey): Key {
-  const build = key.kind === "document" ? foreign : text;
-  return build(REGISTER_LETTERS[key.kind], scopeOf(key), nameInScope(key));
-}
-
-/** Selects documents by name. `after` is exclusive, in the direction of the scan. */
-export type DocumentRange = {
-  readonly prefix?: string;
-  readonly after?: string | undefined;
-  readonly reverse?: boolean;
-};
-
-export function documentsOf(collection: string, { prefix = "", after, reverse = false }: DocumentRange): KeySpan {
-  const { from, to } = under(foreign(REGISTER_LETTERS.document, collection, prefix).slice(0, -1));
-  if (after === undefined) return { from, to };
-  const last = foreign(REGISTER_LETTERS.document, collection, after);
-  return reverse ? { from, to: last < to ? last : to } : { from: last < from ? from : justAfter(last), to };
-}
-
-export function allOf(letter: string): KeySpan {
-  return under(text(letter));
+  if (key.kind === "document") return DOCUMENTS.row(key.collection, key.name);
+  return `${REGISTERS[key.kind].from}${scopeOf(key)}\0${nameInScope(key)}\0`;
 }
 
 export function allRegisters(): readonly KeySpan[] {
-  return Object.values(REGISTER_LETTERS).map((letter) => allOf(letter));
-}
-
-export function manifestRegisters(): KeySpan {
-  return allOf("m");
+  return Object.values(REGISTERS);
 }
 
 export function registerOfRow(key: Uint8Array): RegisterKey {
@@ -262,230 +361,40 @@ export function registerOfRow(key: Uint8Array): RegisterKey {
   return register;
 }
 
-/** The tags of `repo` after `after`, which need not exist. */
-export function tagsOf(repo: RepositoryName, after: string | undefined): KeySpan {
-  const all = under(text("t", repo));
-  return after === undefined ? all : { from: justAfter(foreign("t", repo, after)), to: all.to };
+/** Selects documents by name. `after` is exclusive, in the direction of the scan. */
+export type DocumentRange = {
+  readonly prefix?: string;
+  readonly after?: string | undefined;
+  readonly reverse?: boolean;
+};
+
+export function documentsOf(collection: string, { prefix = "", after: name, reverse = false }: DocumentRange): KeySpan {
+  const { from, to } = under(DOCUMENTS.row(collection, prefix).slice(0, -1));
+  if (name === undefined) return { from, to };
+  const last = DOCUMENTS.row(collection, name);
+  return reverse ? { from, to: last < to ? last : to } : { from: last < from ? from : justAfter(last), to };
 }
 
 /** `prefix` must be ASCII. */
 export function tagsStartingWith(repo: RepositoryName, prefix: string): KeySpan {
-  return under(text("t", repo) + prefix);
+  return under(TAGS.under(repo).from + prefix);
 }
 
-export function manifestRegistersIn(repo: RepositoryName): KeySpan {
-  return under(text("m", repo));
+export function moveRow(repo: RepositoryName, tag: Tag, at: Hlc, dot: Dot): Key {
+  return `${MOVES.row(repo, tag)}${timestamp(at)}${dot.origin}\0${number(dot.seq)}`;
 }
 
-export function tagRegisters(): KeySpan {
-  return allOf("t");
-}
-
-export function undeletedTagRow(repo: RepositoryName, tag: Tag): Key {
-  return text("+", repo, tag);
-}
-
-/** Like `tagsOf`. */
-export function undeletedTagsOf(repo: RepositoryName, after: string | undefined): KeySpan {
-  const all = under(text("+", repo));
-  return after === undefined ? all : { from: justAfter(foreign("+", repo, after)), to: all.to };
-}
-
-export function allUndeletedTags(): KeySpan {
-  return allOf("+");
-}
-
-export function undeletedManifestRow(repo: RepositoryName, digest: Digest): Key {
-  return text("=", repo, digest);
-}
-
-export function undeletedManifestsIn(repo: RepositoryName): KeySpan {
-  return under(text("=", repo));
-}
-
-export function allUndeletedManifests(): KeySpan {
-  return allOf("=");
-}
-
-export function lastDeleteRow(repo: RepositoryName): Key {
-  return text("O", "deleted", repo);
-}
-
-export function expiryRow(name: string): Key {
-  return text("O", "expiry", name);
-}
-
-export function pendingDeleteRow(key: RegisterKey): Key {
-  return text("j", "pending") + registerRow(key);
-}
-
-export function allPendingDeletes(): KeySpan {
-  return under(text("j", "pending"));
-}
-
-export function ownDeleteRow(key: RegisterKey): Key {
-  return text("j", "own") + registerRow(key);
-}
-
-export function lastLinkRow(repo: RepositoryName, digest: Digest): Key {
-  return text("h", repo, digest);
-}
-
-export function allLastLinks(): KeySpan {
-  return allOf("h");
-}
-
-export function untaggedMarkRow(repo: RepositoryName, digest: Digest): Key {
-  return text("a", repo, digest);
-}
-
-export function untaggedMarksIn(repo: RepositoryName): KeySpan {
-  return under(text("a", repo));
-}
-
-export function savedStateRow(pass: string): Key {
-  return text("&", pass);
-}
-
-export function edgeRow(id: string): Key {
-  return text("&", "edge", id);
-}
-
-export function allEdges(): KeySpan {
-  return under(text("&", "edge"));
-}
-
-export function retentionDueRow(repo: RepositoryName): Key {
-  return text("&", "retention", repo);
+/** `last` is the `repo:tag` at which the previous page ended. */
+export function conflicts(last: string | undefined): KeySpan {
+  return after(CONFLICTS.all, last?.replaceAll(":", "\0"));
 }
 
 export function retentionQueueRow(dueMs: number, repo?: RepositoryName): Key {
-  return text("*", String(dueMs).padStart(16, "0"), repo);
+  return RETENTION_QUEUE.under(String(dueMs).padStart(16, "0"), repo).from;
 }
 
 export function retentionQueue(fromMs: number, toMs: number): KeySpan {
   return { from: retentionQueueRow(fromMs), to: retentionQueueRow(toMs) };
-}
-
-export function lastPullRow(repo: RepositoryName, name: Tag | Digest): Key {
-  return text("s", repo, name);
-}
-
-/** The last pulls, noted pushes and waits of the repositories after this one. */
-export function pullsAfter(repo: RepositoryName | undefined): KeySpan {
-  const all = allOf("s");
-  return repo === undefined ? all : { from: under(text("s", repo)).to, to: all.to };
-}
-
-export function notedPushRow(repo: RepositoryName, name: Tag | Digest): Key {
-  return text("s", repo, name, "push");
-}
-
-export function lastWaitRow(repo: RepositoryName, name: Tag | Digest): Key {
-  return text("s", repo, name, "wait");
-}
-
-export function formerTagRow(repo: RepositoryName, digest: Digest, tag: Tag): Key {
-  return text("i", repo, digest, tag);
-}
-
-export function firstPushRow(repo: RepositoryName, digest: Digest): Key {
-  return text("i", repo, digest);
-}
-
-/** Spans the former tags and the first pushes. */
-export function manifestPastsIn(repo: RepositoryName, digest?: Digest): KeySpan {
-  return under(text("i", repo, digest));
-}
-
-export function allManifestPasts(): KeySpan {
-  return allOf("i");
-}
-
-export function blobRegisters(): KeySpan {
-  return allOf("x");
-}
-
-export function blobRegistersIn(repo: RepositoryName): KeySpan {
-  return under(text("x", repo));
-}
-
-export function contentRow(digest: Digest): Key {
-  return text("M", digest);
-}
-
-/** There is one such row for each manifest that a tag shows or may show. */
-export function tagAtRow(repo: RepositoryName, digest: Digest, tag: Tag): Key {
-  return text("T", repo, digest, tag);
-}
-
-export function tagsAt(repo: RepositoryName, digest: Digest): KeySpan {
-  return under(text("T", repo, digest));
-}
-
-export function tagsAtAnyIn(repo: RepositoryName): KeySpan {
-  return under(text("T", repo));
-}
-
-export function repositoryRow(repo: RepositoryName): Key {
-  return text("R", repo);
-}
-
-export function repositories(after: string | undefined): KeySpan {
-  const all = allOf("R");
-  return after === undefined ? all : { from: justAfter(foreign("R", after)), to: all.to };
-}
-
-export function namedByRow(blob: string, repo: RepositoryName, manifest: Digest): Key {
-  return foreign("r", blob, repo, manifest);
-}
-
-export function namedBy(blob: string, repo: RepositoryName): KeySpan {
-  return under(foreign("r", blob, repo));
-}
-
-/** Spans everything that names `blob`, in all repositories. */
-export function manifestsNaming(blob: string): KeySpan {
-  return under(foreign("r", blob));
-}
-
-export function referrerRow(repo: RepositoryName, subject: string, digest: Digest): Key {
-  return foreign("f", repo, subject, digest);
-}
-
-export function allReferrers(): KeySpan {
-  return allOf("f");
-}
-
-export function referrersIn(repo: RepositoryName): KeySpan {
-  return under(text("f", repo));
-}
-
-export function referrersOf(repo: RepositoryName, subject: string, after: string | undefined): KeySpan {
-  const all = under(foreign("f", repo, subject));
-  return after === undefined ? all : { from: justAfter(foreign("f", repo, subject, after)), to: all.to };
-}
-
-export function moveRow(repo: RepositoryName, tag: Tag, at: Hlc, dot: Dot): Key {
-  return text("c", repo, tag) + timestamp(at) + text("", dot.origin) + number(dot.seq);
-}
-
-export function movesOf(repo: RepositoryName, tag: Tag): KeySpan {
-  return under(text("c", repo, tag));
-}
-
-export function allMoves(): KeySpan {
-  return allOf("c");
-}
-
-export function conflictRow(repo: RepositoryName, tag: Tag): Key {
-  return text("k", repo, tag);
-}
-
-/** `after` is the `repo:tag` at which the last page ended. */
-export function conflicts(after: string | undefined): KeySpan {
-  const all = allOf("k");
-  return after === undefined ? all : { from: justAfter(foreign("k", ...after.split(":"))), to: all.to };
 }
 
 /**
@@ -497,7 +406,7 @@ export type Waiter =
   | { readonly kind: "index"; readonly digest: Digest };
 
 export function waitRow(digest: Digest, waiter: Waiter): Key {
-  return text("w", digest, waiter.kind, waiter.kind === "index" ? waiter.digest : waiter.repo);
+  return WAITERS.row(digest, waiter.kind, waiter.kind === "index" ? waiter.digest : waiter.repo);
 }
 
 export function waiterOf(key: Uint8Array): Waiter {
@@ -508,261 +417,25 @@ export function waiterOf(key: Uint8Array): Waiter {
   return { kind, repo: name };
 }
 
-export function waiters(digest: Digest): KeySpan {
-  return under(text("w", digest));
-}
-
-export function allWaiters(): KeySpan {
-  return allOf("w");
-}
-
-export function originRow(origin: Origin): Key {
-  return text("v", origin);
-}
-
-export function origins(): KeySpan {
-  return allOf("v");
-}
-
-export function pageRow(origin: Origin, page: number): Key {
-  return text("d", origin) + number(page);
-}
-
-export function pages(origin: Origin): KeySpan {
-  return under(text("d", origin));
-}
-
-export function allPages(): KeySpan {
-  return allOf("d");
-}
-
-export function pageCountRow(origin: Origin): Key {
-  return text("D", origin);
-}
-
-export function parkedRow(origin: Origin): Key {
-  return text("P", origin);
-}
-
-export function parkedOrigins(): KeySpan {
-  return allOf("P");
-}
-
-export function parkedOpRow(dot: Dot): Key {
-  return text("p", dot.origin) + number(dot.seq);
-}
-
-export function parkedOps(origin: Origin, seq: number): KeySpan {
-  return { from: parkedOpRow({ origin, seq }), to: under(text("p", origin)).to };
-}
-
-export function unappliedOpRow(dot: Dot): Key {
-  return text("y", dot.origin) + number(dot.seq);
-}
-
-export function unappliedOps(): KeySpan {
-  return allOf("y");
-}
-
-export function unappliedFrom(origin: Origin, seq: number): KeySpan {
-  return { from: unappliedOpRow({ origin, seq }), to: under(text("y", origin)).to };
-}
-
 /** Returns the dot of an op; `undefined` for a whole register. */
 export function unappliedDot(key: Uint8Array): Dot | undefined {
-  const isOp = key[0] === "y".charCodeAt(0);
+  const isOp = key[0] === UNAPPLIED_OPS.all.from.charCodeAt(0);
   return isOp ? { origin: originPart(key.subarray(0, -8), 0), seq: seqOf(key) } : undefined;
 }
 
-/** `hash` is the SHA-256 of the register's bytes, in hex. */
-export function unappliedRegisterRow(hash: string): Key {
-  return text("Y", hash);
-}
-
-export function unappliedRegisters(): KeySpan {
-  return allOf("Y");
-}
-
-export function logRow(dot: Dot): Key {
-  return text("q", dot.origin) + number(dot.seq);
-}
-
-export function logFrom(origin: Origin, seq: number): KeySpan {
-  return { from: logRow({ origin, seq }), to: under(text("q", origin)).to };
-}
-
-export function liveRow(dot: Dot): Key {
-  return text("o", dot.origin) + number(dot.seq);
-}
-
-export function liveFrom(origin: Origin, seq: number): KeySpan {
-  return { from: liveRow({ origin, seq }), to: under(text("o", origin)).to };
-}
-
-/** The number at the end of a log or live key. */
-export function seqOf(key: Uint8Array): number {
-  return Number(bufferOf(key).readBigUInt64BE(key.byteLength - 8));
-}
-
-export function blobRow(digest: Digest): Key {
-  return text("b", digest);
-}
-
-/** The blobs after `after` that are durable here. */
-export function blobs(after: Digest | undefined): KeySpan {
-  const all = allOf("b");
-  return after === undefined ? all : { from: justAfter(text("b", after)), to: all.to };
-}
-
-export function blobBytesRow(digest: Digest): Key {
-  return text("B", digest);
-}
-
-/** Spans the blobs that are durable here, the bytes of small ones, and the repositories that were given a blob. */
+/** The tables that a salvage copies to restore inline blobs. */
 export function smallBlobs(): readonly KeySpan[] {
-  return ["b", "B", "l"].map((letter) => allOf(letter));
-}
-
-export function garbageRow(digest: Digest): Key {
-  return text("g", digest);
-}
-
-export function purgeNoticeRow(digest: Digest): Key {
-  return text("F", digest);
-}
-
-export function allPurgeNotices(): KeySpan {
-  return allOf("F");
-}
-
-export function allGarbage(): KeySpan {
-  return allOf("g");
-}
-
-/** The ends of a blob's pins for clients and for peers, and of its lease; and its last use. No row is read to write. */
-export const BLOB_TIMES = ["client", "peer", "lease", "used"] as const;
-export type BlobTime = (typeof BLOB_TIMES)[number];
-
-export function blobTimeRow(digest: Digest, time: BlobTime): Key {
-  return text("G", digest, time);
-}
-
-export function allContents(): KeySpan {
-  return allOf("M");
-}
-
-export function allNamers(): KeySpan {
-  return allOf("r");
-}
-
-export function allBlobLinks(): KeySpan {
-  return allOf("l");
-}
-
-export function lostBlobRow(digest: Digest): Key {
-  return text("z", digest);
-}
-
-export function removedBlobRow(digest: Digest): Key {
-  return text("X", digest);
-}
-
-export function removedBlobs(): KeySpan {
-  return allOf("X");
-}
-
-export function lostBlobs(): KeySpan {
-  return allOf("z");
-}
-
-export function announcedRow(repo: RepositoryName, digest: Digest): Key {
-  return text("A", repo, digest);
-}
-
-export function blobLinkRow(repo: RepositoryName, digest: Digest): Key {
-  return text("l", repo, digest);
-}
-
-/** Spans the links of the repositories after `repo`, or of all. */
-export function blobLinksAfter(repo: RepositoryName | undefined): KeySpan {
-  const all = under(text("l"));
-  return repo === undefined ? all : { from: under(text("l", repo)).to, to: all.to };
-}
-
-export function quotaPartRow(ledger: string, digest: Digest): Key {
-  return text("$", ledger, digest);
-}
-
-export function quotaManifestRow(ledger: string, repo: RepositoryName, digest: Digest): Key {
-  return text("$", ledger, repo, digest);
-}
-
-/** Spans the rows of one ledger, or of all. */
-export function quotaRows(ledger?: string): KeySpan {
-  return under(text("$", ledger));
-}
-
-export function vulnerabilityBlockRow(lastName: string): Key {
-  return text("%", lastName);
+  return [BLOBS.all, INLINE_BLOBS.all, BLOB_LINKS.all];
 }
 
 /** Begins with the block that has the name, or would have it. */
 export function vulnerabilityBlocksFrom(name: string): KeySpan {
-  return { from: vulnerabilityBlockRow(name), to: allOf("%").to };
-}
-
-export function uploadRow(id: string): Key {
-  return foreign("u", id);
-}
-
-export function allUploads(): KeySpan {
-  return allOf("u");
-}
-
-export function eventRow(seq: number): Key {
-  return text("V") + number(seq);
-}
-
-export function eventsFrom(seq: number): KeySpan {
-  return { from: eventRow(seq), to: allOf("V").to };
-}
-
-export function eventRejectionsRow(consumer: string): Key {
-  return text("W", "rejections", consumer);
-}
-
-export function eventConsumerRow(consumer: string): Key {
-  return text("W", "consumer", consumer);
-}
-
-export function changesRow(end: number): Key {
-  return text("#") + number(end);
+  return { from: VULNERABILITY_BLOCKS.row(name), to: VULNERABILITY_BLOCKS.all.to };
 }
 
 /** Spans the rows that end after `start`, and no later than `end`. */
 export function changesBetween(start: number, end: number): KeySpan {
-  return { from: changesRow(start + 1), to: changesRow(end + 1) };
-}
-
-export function pendingImageRow(subscriber: string, repo: RepositoryName, digest: Digest): Key {
-  return text("?", subscriber, repo, digest);
-}
-
-export function pendingImages(subscriber: string): KeySpan {
-  return under(text("?", subscriber));
-}
-
-export function memberRow(node: NodeId): Key {
-  return text("n", node);
-}
-
-export function allMembers(): KeySpan {
-  return allOf("n");
-}
-
-/** The first key that can follow `key`. */
-export function justAfter(key: Key): Key {
-  return `${key}\0`;
+  return { from: CHANGES.row(start + 1), to: CHANGES.row(end + 1) };
 }
 
 /** Letters of the live index and the logs. Their rows are many, and no cached answer depends on a scan of them. */
@@ -790,10 +463,6 @@ export function familyOf(name: Key): Key | undefined {
   if (letter === "t") return name.startsWith("sha256-", first) ? `${name.slice(0, first)}sha256-` : undefined;
   const end = letter === "T" ? name.indexOf("\0", first) + 1 : first;
   return end === 0 ? undefined : name.slice(0, end);
-}
-
-export function membersOf(family: Key): KeySpan {
-  return under(family);
 }
 
 function throughPartAt(name: Key, start: number): string | undefined {

@@ -35,7 +35,7 @@ export class OfferedLinks {
         close();
         for (const link of links) {
           if ((await purgeNoticedAt(transaction.view, link.digest)) !== undefined) continue;
-          transaction.putLocal(keys.blobLinkRow(link.repo, link.digest), NO_BYTES);
+          transaction.putLocal(keys.BLOB_LINKS.row(link.repo, link.digest), NO_BYTES);
         }
       });
     } finally {

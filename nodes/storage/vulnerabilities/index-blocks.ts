@@ -96,12 +96,12 @@ export class IndexBlocks {
 
       const whole = encodeBlock(entries);
       if (Buffer.compare(whole, row?.value ?? Buffer.of()) === 0) continue;
-      rows.set(keys.vulnerabilityBlockRow(bound), undefined);
+      rows.set(keys.VULNERABILITY_BLOCKS.row(bound), undefined);
       const length = Math.ceil(entries.length / Math.ceil(whole.length / BLOCK_BYTES));
       while (entries.length > 0) {
         const block = entries.splice(0, length);
         const last = entries.length === 0 ? undefined : block.at(-1)?.name;
-        rows.set(keys.vulnerabilityBlockRow(last ?? bound), encodeBlock(block));
+        rows.set(keys.VULNERABILITY_BLOCKS.row(last ?? bound), encodeBlock(block));
       }
     }
     if (rows.size > 0) await this.#write(rows);

@@ -172,7 +172,7 @@ export class CommittedState {
     for (const listener of this.#writeListeners) listener(written);
     confirmChanges();
 
-    this.#isParkingWritten ||= batch.writtenIn(keys.parkedOrigins()).length > 0;
+    this.#isParkingWritten ||= batch.writtenIn(keys.QUARANTINED_ORIGINS.all).length > 0;
     for (const { origin, chain } of rows) this.#chains.set(origin, chain);
     const counters = batch.writtenTo(keys.COUNTERS);
     if (counters !== undefined) {

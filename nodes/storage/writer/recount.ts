@@ -32,8 +32,8 @@ export async function recount(stored: View, rows: Overlay): Promise<void> {
     if (cause instanceof DamagedRowError) return;
     throw cause;
   }
-  for await (const { key } of stored.rows(keys.repositories(undefined))) rows.delete(keys.keyOf(key));
-  for (const [repo, row] of counted.rows) rows.put(keys.repositoryRow(repo), encodeRepository(row));
+  for await (const { key } of stored.rows(keys.REPOSITORIES.all)) rows.delete(keys.keyOf(key));
+  for (const [repo, row] of counted.rows) rows.put(keys.REPOSITORIES.row(repo), encodeRepository(row));
   rows.put(keys.COUNTERS, encodeCounters(counted));
 }
 

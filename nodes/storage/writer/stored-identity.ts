@@ -49,8 +49,8 @@ export async function recordStart(
   const rows = new Overlay(stored);
   rows.put(keys.SELF, encodeSelf(self));
   const isResumed = await resumeChangeLog(rows, isOwn ? last.boot : undefined, self.boot);
-  if (last === undefined && !isSuspect) rows.put(keys.UNDELETED_STATE, keys.bytesOf(INDEX_COMPLETE));
-  else if (!isResumed) rows.delete(keys.UNDELETED_STATE);
+  if (last === undefined && !isSuspect) rows.put(keys.NON_DELETED_STATE, keys.bytesOf(INDEX_COMPLETE));
+  else if (!isResumed) rows.delete(keys.NON_DELETED_STATE);
   if (isSuspect) {
     rows.delete(keys.SUSPICION);
     await recount(stored, rows);

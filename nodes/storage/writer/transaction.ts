@@ -147,38 +147,38 @@ export class Transaction extends MetadataReader {
   /** Records that the blob's bytes are durable on the disk, or will be with this transaction if `inline` holds them all. */
   storeBlob(digest: Digest, size: number, inline?: Uint8Array): void {
     const { rows } = this.#deps;
-    rows.put(keys.blobRow(digest), encodeBlob({ size, isInline: inline !== undefined }));
-    if (inline !== undefined) rows.put(keys.blobBytesRow(digest), inline);
-    else if (size <= BLOB_INLINE_BYTES_MAX) rows.delete(keys.blobBytesRow(digest));
+    rows.put(keys.BLOBS.row(digest), encodeBlob({ size, isInline: inline !== undefined }));
+    if (inline !== undefined) rows.put(keys.INLINE_BLOBS.row(digest), inline);
+    else if (size <= BLOB_INLINE_BYTES_MAX) rows.delete(keys.INLINE_BLOBS.row(digest));
   }
 
   /** Records that the blob was here, is lost, and has to be fetched again. */
   loseBlob(digest: Digest): void {
-    this.#deps.rows.delete(keys.blobRow(digest));
-    this.#deps.rows.delete(keys.blobBytesRow(digest));
-    this.#deps.rows.put(keys.lostBlobRow(digest), new Uint8Array());
+    this.#deps.rows.delete(keys.BLOBS.row(digest));
+    this.#deps.rows.delete(keys.INLINE_BLOBS.row(digest));
+    this.#deps.rows.put(keys.LOST_BLOBS.row(digest), new Uint8Array());
   }
 
   /** Removes a blob from the lost ones, because it was recovered or is no longer needed. */
   forgetLostBlob(digest: Digest): void {
-    this.#deps.rows.delete(keys.lostBlobRow(digest));
+    this.#deps.rows.delete(keys.LOST_BLOBS.row(digest));
   }
 
   /** Replaces the rows of a blob by the mark that its bytes have to be removed. For `BlobRemoval` only. */
   removeBlob(digest: Digest): void {
     const { rows } = this.#deps;
-    for (const row of [keys.blobRow, keys.blobBytesRow, keys.lostBlobRow]) rows.delete(row(digest));
-    rows.put(keys.removedBlobRow(digest), new Uint8Array());
+    for (const row of [keys.BLOBS.row, keys.INLINE_BLOBS.row, keys.LOST_BLOBS.row]) rows.delete(row(digest));
+    rows.put(keys.REMOVED_BLOBS.row(digest), new Uint8Array());
   }
 
   forgetRemovedBlob(digest: Digest): void {
-    this.#deps.rows.delete(keys.removedBlobRow(digest));
+    this.#deps.rows.delete(keys.REMOVED_BLOBS.row(digest));
   }
 
   /** Links the blob to the repository. If any node has deleted it there, an op restores it. */
   async linkBlob(repo: RepositoryName, digest: Digest): Promise<void> {
     this.#deps.writeGate.expectAllowed({ kind: "blob", repo, digest }, this.#deps.actor);
-    this.#deps.rows.put(keys.blobLinkRow(repo, digest), new Uint8Array());
+    this.#deps.rows.put(keys.BLOB_LINKS.row(repo, digest), new Uint8Array());
     const mark = winnerOf(await this.register({ kind: "blob", repo, digest }));
     if (mark?.value.kind === "removed") await this.set({ kind: "blob", repo, digest }, { kind: "linked" });
   }
@@ -195,7 +195,7 @@ export class Transaction extends MetadataReader {
   /** Records `image.resident`, and marks the image as announced until it is deleted. */
   async announceResident(repo: RepositoryName, digest: Digest): Promise<void> {
     if ((await this.manifestLink(repo, digest)) === undefined) return;
-    this.#deps.rows.put(keys.announcedRow(repo, digest), new Uint8Array());
+    this.#deps.rows.put(keys.ANNOUNCED.row(repo, digest), new Uint8Array());
     await this.recordEvent("image.resident", { repository: repo, digest });
   }
 
@@ -229,11 +229,11 @@ export class Transaction extends MetadataReader {
   }
 
   putUpload(upload: UploadRow): void {
-    this.#deps.rows.put(keys.uploadRow(upload.id), encodeUpload(upload));
+    this.#deps.rows.put(keys.UPLOADS.row(upload.id), encodeUpload(upload));
   }
 
   dropUpload(id: string): void {
-    this.#deps.rows.delete(keys.uploadRow(id));
+    this.#deps.rows.delete(keys.UPLOADS.row(id));
   }
 
   /** Reserves the incarnations up to `upto`, so that no other process ever uses them. */
@@ -246,11 +246,11 @@ export class Transaction extends MetadataReader {
   }
 
   putMember(news: MemberNews): void {
-    this.#deps.rows.put(keys.memberRow(news.node), encodeMemberNews([news]));
+    this.#deps.rows.put(keys.MEMBERS.row(news.node), encodeMemberNews([news]));
   }
 
   forgetMember(node: NodeId): void {
-    this.#deps.rows.delete(keys.memberRow(node));
+    this.#deps.rows.delete(keys.MEMBERS.row(node));
   }
 
   #tick(): Hlc {

@@ -106,9 +106,9 @@ describe("tombstones", () => {
     await eu.push(app, "v1");
     await restartWith(member, (rows) => {
       rows.put(mark, encodeNumber(0));
-      rows.delete(keys.undeletedTagRow(repo, parseTag("v1")));
-      rows.delete(keys.undeletedManifestRow(repo, parseDigest(app.digest)));
-      rows.put(keys.undeletedTagRow(repo, parseTag("stale")), new Uint8Array());
+      rows.delete(keys.NON_DELETED_TAGS.row(repo, parseTag("v1")));
+      rows.delete(keys.NON_DELETED_MANIFESTS.row(repo, parseDigest(app.digest)));
+      rows.put(keys.NON_DELETED_TAGS.row(repo, parseTag("stale")), new Uint8Array());
     });
 
     expect([await swept(member), await eu.tags()]).toEqual([[app.digest], ["v1"]]);
@@ -121,7 +121,7 @@ describe("tombstones", () => {
     const { cluster, member, pass, eu } = await start();
     for (const image of [app, other]) await eu.push(image, "stable");
     await tagBriefly(eu, "pr-1");
-    await restartWith(member, (rows) => rows.delete(keys.undeletedTagRow(repo, parseTag("stable"))));
+    await restartWith(member, (rows) => rows.delete(keys.NON_DELETED_TAGS.row(repo, parseTag("stable"))));
     await pass(1_000);
 
     await cluster.apply(PREVIEWS);

@@ -1,6 +1,6 @@
 /** What write concern adds to the push of an image with twelve layers, in round trips. */
 import { expect, test } from "vitest";
-import { blobRow, bytesOf } from "../../../nodes/storage/schema/keys.ts";
+import * as keys from "../../../nodes/storage/schema/keys.ts";
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
 import { BLOB_INLINE_BYTES_MAX } from "../../../shared/limits.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
@@ -46,7 +46,7 @@ async function push(config: Buffer, layers: readonly Buffer[], clientBytesPerSec
   const [blobs, startedMs] = [[config, ...layers], world.nowMs];
   await tag(eu, "app:v1", manifestOf(blobs));
   const roundTrips = (world.nowMs - startedMs) / ROUND_TRIP_MS;
-  expect(blobs.filter((one) => us.kv.peek(bytesOf(blobRow(digestOf(one)))) === undefined)).toHaveLength(0);
+  expect(blobs.filter((one) => us.kv.peek(keys.bytesOf(keys.BLOBS.row(digestOf(one)))) === undefined)).toHaveLength(0);
   return { roundTrips, crossings: cluster.wanBytes("eu", "us") / Buffer.concat(blobs).length };
 }
 

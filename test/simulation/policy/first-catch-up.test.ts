@@ -162,5 +162,5 @@ test("a backup of a node that has just joined waits for its first catch-up, so a
   });
 
   expect(rows).toContain(keys.registerRow(V1));
-  expect(rows).not.toContain(keys.savedStateRow("catching-up"));
+  expect(rows).not.toContain(keys.SAVED_STATES.row("catching-up"));
 });

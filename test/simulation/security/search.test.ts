@@ -142,7 +142,7 @@ test("a crash repeats the last changes without a sweep, and a damaged index says
     2,
   );
 
-  member.kv.apply([{ kind: "put", key: keys.bytesOf(keys.vulnerabilityBlockRow("~")), value: Buffer.from("?") }]);
+  member.kv.apply([{ kind: "put", key: keys.bytesOf(keys.VULNERABILITY_BLOCKS.row("~")), value: Buffer.from("?") }]);
   expect(await search(member)).toMatchObject({ images: [], isIndexing: true });
   expect(await search(member)).toMatchObject(whole);
 });

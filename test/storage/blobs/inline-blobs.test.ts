@@ -1,7 +1,7 @@
 /** Small blobs are stored as rows of the metadata store. They must keep every promise that is made for files. */
 import { describe, expect, test } from "vitest";
 
-import { blobBytesRow, blobRow, bytesOf } from "../../../nodes/storage/schema/keys.ts";
+import * as keys from "../../../nodes/storage/schema/keys.ts";
 import { DiskFullError, DurabilityError } from "../../../shared/disk-errors.ts";
 import { BLOB_INLINE_BYTES_MAX, BLOB_INLINE_COPIES, UPLOAD_FREE_BYTES_MIN } from "../../../shared/limits.ts";
 import { type Digest, digestOf } from "../../../shared/oci/digest.ts";
@@ -38,7 +38,7 @@ async function restarted(node: StoredNode): Promise<StoredNode> {
 
 async function isRow(node: StoredNode, digest: Digest): Promise<boolean> {
   const isInline = (await node.metadata.reader.blob(digest))?.isInline === true;
-  const hasBytes = (await node.kv.get(bytesOf(blobBytesRow(digest)))) !== undefined;
+  const hasBytes = (await node.kv.get(keys.bytesOf(keys.INLINE_BLOBS.row(digest)))) !== undefined;
   expect(hasBytes).toBe(isInline);
   return isInline;
 }
@@ -243,8 +243,8 @@ describe("a small blob whose row is damaged or missing", () => {
   const sealed = Buffer.from("not what was written");
 
   test.each([
-    ["damaged", [{ kind: "put", key: bytesOf(blobBytesRow(DIGEST)), value: sealed }]],
-    ["gone", [{ kind: "delete", key: bytesOf(blobBytesRow(DIGEST)) }]],
+    ["damaged", [{ kind: "put", key: keys.bytesOf(keys.INLINE_BLOBS.row(DIGEST)), value: sealed }]],
+    ["gone", [{ kind: "delete", key: keys.bytesOf(keys.INLINE_BLOBS.row(DIGEST)) }]],
   ] as const)("because it is %s is never served, is fetched again, and is restored", async (_, writes) => {
     for (const finder of ["reader", "scrubber"]) {
       const node = await started();
@@ -257,7 +257,8 @@ describe("a small blob whose row is damaged or missing", () => {
 
       expect([...node.blobs.lost]).toEqual([DIGEST]);
       expect(await node.blobs.size(DIGEST)).toBeUndefined();
-      for (const row of [blobRow, blobBytesRow]) expect(await node.kv.get(bytesOf(row(DIGEST)))).toBeUndefined();
+      for (const row of [keys.BLOBS.row, keys.INLINE_BLOBS.row])
+        expect(await node.kv.get(keys.bytesOf(row(DIGEST)))).toBeUndefined();
       await push(node, CONFIG);
       expect(await node.content(DIGEST)).toEqual(CONFIG);
       expect([...node.blobs.lost]).toEqual([]);
@@ -283,7 +284,7 @@ describe("a small blob whose row is damaged or missing", () => {
     for (let delayMs = 0; delayMs < 15; delayMs += 1) {
       const node = await started({ pauseMs: () => 1 });
       await node.world.run(push(node, CONFIG));
-      await node.world.run(node.kv.commit([{ kind: "delete", key: bytesOf(blobBytesRow(DIGEST)) }]));
+      await node.world.run(node.kv.commit([{ kind: "delete", key: keys.bytesOf(keys.INLINE_BLOBS.row(DIGEST)) }]));
       node.kill();
       await node.world.run(node.start());
 
@@ -323,7 +324,7 @@ describe("a small blob whose row is damaged or missing", () => {
     await push(node, CONFIG);
 
     expect(await scrubbed(node, DIGEST)).toEqual(["valid", CONFIG.length]);
-    await node.kv.commit([{ kind: "put", key: bytesOf(blobBytesRow(DIGEST)), value: sealed }]);
+    await node.kv.commit([{ kind: "put", key: keys.bytesOf(keys.INLINE_BLOBS.row(DIGEST)), value: sealed }]);
 
     expect(await scrubbed(node, DIGEST)).toEqual(["corrupt", CONFIG.length]);
     expect(await node.blobs.open(DIGEST)).toBeUndefined();

@@ -12,7 +12,7 @@ async function logged(count: number) {
   const log = await ChangeLog.open(stored);
   const batch = new Overlay(stored);
   for (let index = 0; index < count; index += 1) {
-    batch.put(keys.blobRow(digestOf(Buffer.from(`${index}`))), Uint8Array.of(1));
+    batch.put(keys.BLOBS.row(digestOf(Buffer.from(`${index}`))), Uint8Array.of(1));
   }
   const onDurable = log.append(batch);
   return { log, stored, onDurable, commit: async () => await kv.commit(batch.sealedWrites()) };

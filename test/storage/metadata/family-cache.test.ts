@@ -40,21 +40,21 @@ test("scans and reads through the cache equal those of the store, whatever is wr
   const random = new Prng(1);
   const places = [APP, OTHER].flatMap((repo) => DIGESTS.map((digest) => ({ repo, digest })));
   const rows = places.flatMap(({ repo, digest }) => [
-    ...DIGESTS.flatMap((other) => [keys.namedByRow(digest, repo, other), keys.referrerRow(repo, digest, other)]),
+    ...DIGESTS.flatMap((other) => [keys.REFERENCES.row(digest, repo, other), keys.REFERRERS.row(repo, digest, other)]),
     keys.registerRow({ kind: "blob", repo, digest }),
     ...["sha256", "v1", digest.replace(":", "-")].map((tag) =>
       keys.registerRow({ kind: "tag", repo, tag: parseTag(tag) }),
     ),
   ]);
   const spans = places.flatMap(({ repo, digest }) => [
-    keys.namedBy(digest, repo),
-    keys.manifestsNaming(digest),
-    keys.referrersIn(repo),
-    keys.referrersOf(repo, digest, A),
-    keys.blobRegistersIn(repo),
+    keys.REFERENCES.under(digest, repo),
+    keys.REFERENCES.under(digest),
+    keys.REFERRERS.under(repo),
+    keys.after(keys.REFERRERS.under(repo, digest), A),
+    keys.BLOB_REGISTERS.under(repo),
     keys.tagsStartingWith(repo, "sha256-"),
     keys.tagsStartingWith(repo, digest.replace(":", "-")),
-    keys.tagsOf(repo, parseTag("sha256-0")),
+    keys.after(keys.TAGS.under(repo), parseTag("sha256-0")),
   ]);
 
   for (let step = 0; step < 2_000; step += 1) {
@@ -70,35 +70,35 @@ test("scans and reads through the cache equal those of the store, whatever is wr
 test("a scan that a write overtakes is not kept", async () => {
   const slow = { until: Promise.resolve() };
   const { cache, write, kv } = await open(new SimKv(async () => await slow.until));
-  await write({ key: keys.namedByRow(A, APP, A), value: VALUE });
+  await write({ key: keys.REFERENCES.row(A, APP, A), value: VALUE });
   const { promise, resolve } = Promise.withResolvers<undefined>();
   slow.until = promise;
-  const overtaken = scan(cache, keys.manifestsNaming(A));
+  const overtaken = scan(cache, keys.REFERENCES.under(A));
   await kv.entries({ from: VALUE, to: VALUE })[Symbol.asyncIterator]().next();
   slow.until = Promise.resolve();
 
-  await write({ key: keys.namedByRow(A, APP, B), value: VALUE });
+  await write({ key: keys.REFERENCES.row(A, APP, B), value: VALUE });
   resolve(undefined);
 
   expect(await overtaken).toHaveLength(1);
-  expect(await scan(cache, keys.manifestsNaming(A))).toHaveLength(2);
+  expect(await scan(cache, keys.REFERENCES.under(A))).toHaveLength(2);
 });
 
 test("after a batch with an unknown outcome, the store is asked", async () => {
   const { cache, commit } = await open();
-  const row = { key: keys.namedByRow(A, APP, B), value: VALUE };
-  await scan(cache, keys.manifestsNaming(A));
+  const row = { key: keys.REFERENCES.row(A, APP, B), value: VALUE };
+  await scan(cache, keys.REFERENCES.under(A));
 
   await commit(row);
   cache.forget([row]);
 
-  expect(await scan(cache, keys.manifestsNaming(A))).toHaveLength(1);
+  expect(await scan(cache, keys.REFERENCES.under(A))).toHaveLength(1);
 });
 
 test("a damaged row fails only the scans that cover it", async () => {
   const { kv, cache } = await open();
-  kv.apply([{ kind: "put", key: keys.bytesOf(keys.namedByRow(A, OTHER, B)), value: Buffer.from("not sealed") }]);
+  kv.apply([{ kind: "put", key: keys.bytesOf(keys.REFERENCES.row(A, OTHER, B)), value: Buffer.from("not sealed") }]);
 
-  expect(await scan(cache, keys.namedBy(A, APP))).toEqual([]);
-  await expect(scan(cache, keys.namedBy(A, OTHER))).rejects.toThrow(DamagedRowError);
+  expect(await scan(cache, keys.REFERENCES.under(A, APP))).toEqual([]);
+  await expect(scan(cache, keys.REFERENCES.under(A, OTHER))).rejects.toThrow(DamagedRowError);
 });

@@ -343,7 +343,7 @@ test("a change that would take a counter below zero is held without a trace, and
   const { digest } = imageNamed("one");
   await push(eu, imageNamed("one"));
   await sync(eu, await openMetadata(kv, "us"));
-  const key = keys.bytesOf(keys.repositoryRow(REPO));
+  const key = keys.bytesOf(keys.REPOSITORIES.row(REPO));
   kv.apply([{ kind: "put", key, value: seal(key, encodeRepository({ manifests: 0, tags: 1 })) }]);
   await eu.transact("tester", async (transaction) => {
     await transaction.set({ kind: "manifest", repo: REPO, digest }, { kind: "removed" });

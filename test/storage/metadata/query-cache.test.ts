@@ -8,7 +8,7 @@ import { QueryCache } from "../../../nodes/storage/reader/query-cache.ts";
 import { RowCache } from "../../../nodes/storage/rows/row-cache.ts";
 import { ABSENT, Overlay, StoredView } from "../../../nodes/storage/rows/view.ts";
 import { DamagedRowError } from "../../../nodes/storage/schema/envelope.ts";
-import { bytesOf, CLOCK, contentRow, registerRow } from "../../../nodes/storage/schema/keys.ts";
+import * as keys from "../../../nodes/storage/schema/keys.ts";
 import { NO_BYTES } from "../../../shared/encoding/bytes.ts";
 import { type Digest, digestOf } from "../../../shared/oci/digest.ts";
 import { parseRepositoryName, parseTag } from "../../../shared/oci/reference.ts";
@@ -26,9 +26,9 @@ const OTHER = parseRepositoryName("other/app");
 const BLOB = digestOf(Buffer.from("layer"));
 const [OLD, NEW] = [imageNamed("old"), imageNamed("new")];
 const OF_IMAGES = [
-  { what: "a tag", key: registerRow({ kind: "tag", repo: REPO, tag: LATEST }) },
-  { what: "a manifest", key: registerRow({ kind: "manifest", repo: REPO, digest: OLD.digest }) },
-  { what: "a manifest's bytes", key: contentRow(OLD.digest) },
+  { what: "a tag", key: keys.registerRow({ kind: "tag", repo: REPO, tag: LATEST }) },
+  { what: "a manifest", key: keys.registerRow({ kind: "manifest", repo: REPO, digest: OLD.digest }) },
+  { what: "a manifest's bytes", key: keys.CONTENTS.row(OLD.digest) },
 ];
 
 /** A store that counts its reads, and can be made to answer late. */
@@ -222,7 +222,7 @@ describe("a cached row", () => {
     const memory = await RowCache.open(new StoredView(kv));
     const askedBefore = kv.asked;
 
-    await Promise.all(Array.from({ length: 100 }, async () => await memory.get(contentRow(OLD.digest))));
+    await Promise.all(Array.from({ length: 100 }, async () => await memory.get(keys.CONTENTS.row(OLD.digest))));
 
     expect(kv.asked - askedBefore).toBe(1);
   });
@@ -248,9 +248,9 @@ describe("a cached row", () => {
   });
 
   test("that was damaged at the start is not taken for absent", async () => {
-    const key = contentRow(OLD.digest);
+    const key = keys.CONTENTS.row(OLD.digest);
     const kv = new SimKv();
-    await kv.commit([{ kind: "put", key: bytesOf(key), value: Buffer.from("not sealed") }]);
+    await kv.commit([{ kind: "put", key: keys.bytesOf(key), value: Buffer.from("not sealed") }]);
 
     const memory = await RowCache.open(new StoredView(kv));
 
@@ -261,8 +261,8 @@ describe("a cached row", () => {
     const memory = await RowCache.open(new StoredView(new SimKv()));
     const row = Buffer.alloc(65_536).subarray(100, 120);
 
-    memory.written([{ key: CLOCK, value: row }]);
-    const kept = await memory.get(CLOCK);
+    memory.written([{ key: keys.CLOCK, value: row }]);
+    const kept = await memory.get(keys.CLOCK);
 
     expect(kept).toEqual(row);
     expect(kept?.buffer.byteLength).toBe(row.length);

@@ -6,7 +6,7 @@ import type { Kv, KvWrite } from "../../../nodes/ports/kv.ts";
 import type { PullFrame } from "../../../nodes/ports/peers.ts";
 import type { Metadata } from "../../../nodes/storage/metadata/metadata.ts";
 import { Overlay, StoredView } from "../../../nodes/storage/rows/view.ts";
-import { contentRow, tagsAt } from "../../../nodes/storage/schema/keys.ts";
+import * as keys from "../../../nodes/storage/schema/keys.ts";
 import { VersionVector } from "../../../shared/crdt/version-vector.ts";
 import { DiskFullError } from "../../../shared/disk-errors.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
@@ -199,7 +199,7 @@ describe("a decision that needs rows which are not in memory yet", () => {
     const digest = digestOf(Buffer.from("a manifest"));
     const store = new SimKv();
     const below = new Overlay(new StoredView(store));
-    below.put(contentRow(digest), Buffer.from("stored"));
+    below.put(keys.CONTENTS.row(digest), Buffer.from("stored"));
     await store.commit(below.sealedWrites());
     const rows = new Overlay(new StoredView(store));
     let counted = 0;
@@ -216,7 +216,7 @@ describe("a decision that needs rows which are not in memory yet", () => {
       rows.onUndone(() => {
         counted -= 1;
       });
-      return [rows.at(contentRow(digest)), rows.in(tagsAt(REPO, digest))];
+      return [rows.at(keys.CONTENTS.row(digest)), rows.in(keys.TAGS_BY_MANIFEST.under(REPO, digest))];
     });
 
     expect(read).toEqual([Buffer.from("stored"), []]);

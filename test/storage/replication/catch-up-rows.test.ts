@@ -59,7 +59,7 @@ test.for(["eu", "us"])("a damaged row of the log at %s does not stop its origin 
   for (let round = 0; round < 10; round += 1) {
     await push(eu, IMAGE, tags(3 * round, 3));
     await sync(eu, us);
-    const key = keys.bytesOf(keys.logRow({ origin: eu.self.origin, seq: 4 }));
+    const key = keys.bytesOf(keys.OP_LOG.row({ origin: eu.self.origin, seq: 4 }));
     if (round === 1) kv.apply([{ kind: "put", key, value: Buffer.from("damaged") }]);
   }
 
@@ -119,7 +119,7 @@ describe("a catch-up from the live index", () => {
     const us = await openMetadata(kv, "us");
     await push(eu, IMAGE, tags(0, 3));
     await sync(eu, us);
-    const key = keys.bytesOf(keys.logRow({ origin: eu.self.origin, seq: 4 }));
+    const key = keys.bytesOf(keys.OP_LOG.row({ origin: eu.self.origin, seq: 4 }));
     kv.apply([{ kind: "put", key, value: Buffer.from("damaged") }]);
     await push(eu, IMAGE, tags(3, 30));
 

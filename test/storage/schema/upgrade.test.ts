@@ -6,13 +6,13 @@ import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { type DataDirectory, openDataDirectory } from "../../../nodes/platform/data-directory/data-directory.ts";
 import { readFormat, upgrade } from "../../../nodes/platform/data-directory/format.ts";
 import { seal, unseal } from "../../../nodes/storage/schema/envelope.ts";
-import { bytesOf, contentRow, referrerRow } from "../../../nodes/storage/schema/keys.ts";
+import * as keys from "../../../nodes/storage/schema/keys.ts";
 import { imageNamed, openMetadata, push, REPO, SILENT } from "../../support/fixtures/metadata-fixture.ts";
 import { temporaryFolder } from "../../support/temporary-folder.ts";
 
 const { digest, mediaType, bytes } = imageNamed("subject");
 const REFERRER = imageNamed("signature", { subject: { mediaType, digest, size: bytes.length } });
-const ROW = bytesOf(referrerRow(REPO, digest, REFERRER.digest));
+const ROW = keys.bytesOf(keys.REFERRERS.row(REPO, digest, REFERRER.digest));
 const BACKUP = "format-1.backup";
 
 let root: string;
@@ -118,8 +118,8 @@ describe("a data directory of format 1", () => {
   test("is upgraded although rows are damaged or missing", async () => {
     const { kv, close } = await openAsPresent();
     await kv.commit([
-      { kind: "put", key: bytesOf(referrerRow(REPO, digest, digest)), value: Buffer.from("damaged") },
-      { kind: "delete", key: bytesOf(contentRow(REFERRER.digest)) },
+      { kind: "put", key: keys.bytesOf(keys.REFERRERS.row(REPO, digest, digest)), value: Buffer.from("damaged") },
+      { kind: "delete", key: keys.bytesOf(keys.CONTENTS.row(REFERRER.digest)) },
     ]);
     await close();
 

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 
 import { Prng } from "../../../cluster-sim/prng.ts";
-import { bytesOf, uploadRow } from "../../../nodes/storage/schema/keys.ts";
+import * as keys from "../../../nodes/storage/schema/keys.ts";
 import { nodeOfUpload } from "../../../nodes/storage/uploads/upload-ids.ts";
 import type { UploadStatus } from "../../../nodes/storage/uploads/uploads.ts";
 import { DiskFullError, DurabilityError } from "../../../shared/disk-errors.ts";
@@ -833,7 +833,7 @@ describe("a session whose record is damaged", () => {
     const [first = "", damaged = "", last = ""] = ids;
     for (const id of ids) await append(node, id, body(FIRST));
     await node.kv.commit([
-      { kind: "put", key: bytesOf(uploadRow(damaged)), value: Buffer.from("not what was written") },
+      { kind: "put", key: keys.bytesOf(keys.UPLOADS.row(damaged)), value: Buffer.from("not what was written") },
     ]);
 
     await node.restart();

@@ -123,7 +123,7 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
   {
     name: "leave a settled conflict on the list",
     file: MERGE,
-    correct: "else if (wasDisputed) this.#rows.delete(keys.conflictRow(repo, tag));",
+    correct: "else if (wasDisputed) this.#rows.delete(keys.CONFLICTS.row(repo, tag));",
     wrong: "",
   },
   {

@@ -5,7 +5,7 @@ import { SimTelemetry } from "../../../cluster-sim/ports/sim-telemetry.ts";
 import { World } from "../../../cluster-sim/world.ts";
 import { readRepositoryPulls } from "../../../nodes/storage/images/pull-rows.ts";
 import { Metadata } from "../../../nodes/storage/metadata/metadata.ts";
-import { lastPullRow, notedPushRow } from "../../../nodes/storage/schema/keys.ts";
+import * as keys from "../../../nodes/storage/schema/keys.ts";
 import { encodeNumber } from "../../../nodes/storage/schema/rows.ts";
 import { parseClusterId, parseNodeId, parseRegion } from "../../../shared/cluster/identity.ts";
 import { parseRepositoryName, parseTag } from "../../../shared/oci/reference.ts";
@@ -22,11 +22,11 @@ test("a page of last pulls ends with a whole repository, and a skipped push is n
   const metadata = await world.run(Metadata.open(ports, self));
   const [app, below, pushed] = [parseRepositoryName("app"), parseRepositoryName("app/x"), parseRepositoryName("new")];
   const rows = new Map([
-    [lastPullRow(app, parseTag("a")), 1],
-    [lastPullRow(app, parseTag("b")), 3],
-    [lastPullRow(app, parseTag("c")), 2],
-    [lastPullRow(below, parseTag("a")), 4],
-    [notedPushRow(pushed, parseTag("a")), 5],
+    [keys.PULLS.row(app, parseTag("a")), 1],
+    [keys.PULLS.row(app, parseTag("b")), 3],
+    [keys.PULLS.row(app, parseTag("c")), 2],
+    [keys.PULLS.row(below, parseTag("a")), 4],
+    [keys.OTHER_USES.row(pushed, parseTag("a"), "push"), 5],
   ]);
   await world.run(
     metadata.transact("test", async (transaction) => {

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { SCRUB_START_MS, ScrubBlobs, type ScrubBlobsDeps } from "../../../../nodes/cluster/health/scrub-blobs.ts";
 import { Workers } from "../../../../nodes/cluster/runtime/worker.ts";
-import { blobRow, bytesOf, SCRUB } from "../../../../nodes/storage/schema/keys.ts";
+import * as keys from "../../../../nodes/storage/schema/keys.ts";
 import { DiskFullError } from "../../../../shared/disk-errors.ts";
 import { BLOB_VERIFIED_MS_MAX, SCRUB_ROUND_MS } from "../../../../shared/limits.ts";
 import { type Digest, digestOf, parseDigest } from "../../../../shared/oci/digest.ts";
@@ -181,7 +181,7 @@ describe("the scrubber", () => {
 
   test("starts over when the record of its progress is damaged", async () => {
     const { node } = await nodeWith("a", "b");
-    await node.kv.commit([{ kind: "put", key: bytesOf(SCRUB), value: Buffer.from("not what was written") }]);
+    await node.kv.commit([{ kind: "put", key: keys.bytesOf(keys.SCRUB), value: Buffer.from("not what was written") }]);
     const scrubber = scrubberOf(node);
 
     await node.world.runFor(SCRUB_START_MS + 10_000);
@@ -194,7 +194,9 @@ describe("the scrubber", () => {
   test("continues after a blob whose record is damaged", async () => {
     const { node, digests } = await nodeWith("a", "b", "c");
     const [, second = digestOf(Buffer.of())] = digests;
-    await node.kv.commit([{ kind: "put", key: bytesOf(blobRow(second)), value: Buffer.from("not what was written") }]);
+    await node.kv.commit([
+      { kind: "put", key: keys.bytesOf(keys.BLOBS.row(second)), value: Buffer.from("not what was written") },
+    ]);
     const scrubber = scrubberOf(node);
 
     await node.world.runFor(SCRUB_START_MS + 10_000);
