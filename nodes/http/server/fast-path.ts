@@ -48,7 +48,7 @@ export class FastPath {
   /** Returns whether it has answered. @throws {RegistryError} as the route's handler would. */
   answer(exchange: Exchange, { route, params, target }: Routed, caller: Principal): boolean {
     const { request, response, rawTarget } = exchange;
-    const { headers, socket } = request;
+    const { headers } = request;
     // A response without a socket waits for the one before it on the connection.
     if (route.getCached === undefined || response.socket === null) return false;
     if (rawTarget.includes("?") && !ONLY_NAMESPACE.test(rawTarget)) return false;
@@ -63,7 +63,7 @@ export class FastPath {
     if (sentBytes > bytesMax) return false;
 
     response.writeHead(reply.status, this.#fieldsOf(withNamespace(reply, target)));
-    if ("encrypted" in socket && sentBytes <= HELD_SMALL_BYTES) this.#batch.add(exchange, bytes);
+    if (sentBytes <= HELD_SMALL_BYTES) this.#batch.add(exchange, bytes);
     else {
       response.end(bytes);
       this.#leaveWhenSent(exchange);

@@ -1,6 +1,6 @@
 /**
- * Sends the small TLS responses of one turn of the event loop together, after all of its requests have been read. With
- * many connections that takes about a third less processor time than to alternate between requests and writes.
+ * Sends the small responses of one event-loop iteration together, after all of its requests have been read. With many
+ * connections that takes a quarter to a third less CPU time than alternating between requests and writes.
  *
  * A TLS socket reports a write a turn later, even if the kernel took it at once. Only then can a stalled client be
  * detected.
@@ -25,7 +25,7 @@ export class WriteBatch {
     if (this.#queued.push({ exchange, body }) > 1) return;
     setImmediate(() => {
       this.#write();
-      setImmediate(() => this.#report());
+      if (this.#written.length > 0) setImmediate(() => this.#report());
     });
   }
 
@@ -45,7 +45,8 @@ export class WriteBatch {
   #write(): void {
     for (const { exchange, body } of this.#queued.splice(0)) {
       exchange.response.end(body);
-      this.#written.push(exchange);
+      if (exchange.request.socket.writableLength === 0) this.#onWritten(exchange);
+      else this.#written.push(exchange);
     }
   }
 
