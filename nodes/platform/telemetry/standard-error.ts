@@ -18,6 +18,8 @@ const BUFFERED_LENGTH_MAX = 16 * 1024 * 1024;
 const FLUSH_MS_MAX = 200;
 /** Pipe writes up to this size are atomic (PIPE_BUF), so no line is truncated when the process exits. */
 const PIECE_BYTES = 4096;
+/** A larger backlog is written at once: one piece per event-loop iteration cannot keep up with a busy request log. */
+const BACKLOG_BYTES_MAX = 64 * 1024;
 const ERROR_LINE = '{"level":"error"';
 const POOL_WAIT_MS = 1_000;
 const WRITE_LINES = `process.getBuiltinModule("fs").writeFileSync(${STANDARD_ERROR}, process.getBuiltinModule("worker_threads").workerData)`;
@@ -87,6 +89,7 @@ export class StandardError {
     // End at a newline if possible, so that a worker thread's output does not land inside a line.
     const wholeLines = this.#unwritten.lastIndexOf("\n", PIECE_BYTES - 1) + 1;
     this.#inFlightBytes = wholeLines > 0 ? wholeLines : Math.min(this.#unwritten.length, PIECE_BYTES);
+    if (this.#unwritten.length + this.#lines.length > BACKLOG_BYTES_MAX) this.#inFlightBytes = this.#unwritten.length;
     write(STANDARD_ERROR, this.#unwritten, 0, this.#inFlightBytes, null, (error, written) => {
       this.#inFlightBytes = 0;
       this.#unwritten = this.#unwritten.subarray(error === null ? written : 0);
