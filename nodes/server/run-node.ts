@@ -51,6 +51,7 @@ import { openWebhooks } from "./open-webhooks.ts";
 import { expectUsableAccounts, NO_PEERS } from "./rescue.ts";
 import { StartError } from "./start-error.ts";
 import { stopServing } from "./stop-serving.ts";
+import { canStopParser } from "../http/limits/probe-parser.ts";
 
 /** The watchdog ends the process after this long. Health checks and peers have timed out well before. */
 const EVENT_LOOP_BLOCKED_MS_MAX = 30_000;
@@ -243,6 +244,10 @@ async function openListeners(
   };
   const { listen, limits, trustedProxies, mirrorHosts } = config;
   const { telemetry } = world;
+  if (!(await canStopParser())) {
+    const hint = "run Meridian on Node 26, or behind a proxy that buffers requests";
+    telemetry.log("warn", "this version of Node weakens the limits on floods of requests and chunks", { hint });
+  }
   const outbound = new HttpClient(process.env);
   const http = await listenOr(
     [listen.registry, listen.ops, listen.mirror ?? []].flat().map(formatHostPort).join(" or "),

@@ -8,6 +8,7 @@ import { OPS_CONNECTIONS_MAX } from "../../../../shared/limits.ts";
 import { RawConnection, requestHead } from "../../../support/clients/raw-http.ts";
 import { descriptorOf, digestOf, EMPTY, image } from "../../../support/fixtures/oci-fixtures.ts";
 import { type ListeningNode, listen } from "../listening-node.ts";
+import { canStopParser } from "../../../../nodes/http/limits/probe-parser.ts";
 
 const CROWD = 32;
 const WELCOME = requestHead("GET", "/");
@@ -38,6 +39,11 @@ function uploadIn(chunks: number, chunk: string): string {
   ]);
   return `${head}${`${chunk.length.toString(16)}\r\n${chunk}\r\n`.repeat(chunks)}0\r\n\r\n`;
 }
+
+test("the check at the start passes on this Node, and notices a parser that goes on", async () => {
+  expect(await canStopParser()).toBe(true);
+  expect(await canStopParser((socket) => void socket.destroy())).toBe(false);
+});
 
 describe("pipelined requests", () => {
   test("beyond the limit are not even parsed, and the parser serves the next client", async () => {
