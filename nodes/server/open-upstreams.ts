@@ -1,3 +1,4 @@
+/** Opens the clients for outbound requests: upstream registries, export targets and webhooks. */
 import process from "node:process";
 import { messageOf } from "../../shared/oci/errors.ts";
 import type { RunConfig } from "../node.ts";
@@ -6,6 +7,9 @@ import type { AuthFile } from "../platform/upstreams/auth-file.ts";
 import { type ClosableExportTargets, lazyExportTargets } from "../platform/upstreams/lazy-export-targets.ts";
 import { type ClosableUpstreams, lazyUpstreams } from "../platform/upstreams/lazy-upstreams.ts";
 import { StartError } from "./start-error.ts";
+import type { NodeConfig } from "../../shared/config/config.ts";
+import type { Telemetry } from "../ports/telemetry.ts";
+import type { SendWebhook } from "../ports/webhooks.ts";
 
 type Opened = {
   readonly upstreams: ClosableUpstreams;
@@ -33,4 +37,17 @@ async function openAuthFile(path: string): Promise<AuthFile> {
     throw new StartError({ kind: "usage", what: messageOf(cause), where: undefined, hint });
   }
   return file;
+}
+
+/** Loads the sender only if there is an endpoint. @throws {StartError} */
+export async function openWebhooks({ webhooks }: NodeConfig, { log }: Telemetry): Promise<SendWebhook | undefined> {
+  if (webhooks.length === 0) return undefined;
+  const { openWebhookSender } = await import("../platform/outbound/webhook-sender.ts");
+  try {
+    return await openWebhookSender(webhooks, process.env, log);
+  } catch (cause) {
+    const hint =
+      "a secret file holds a key, as from `openssl rand -hex 32`; an authorization file a line such as `Bearer TOKEN`";
+    throw new StartError({ kind: "usage", what: messageOf(cause), where: "webhooks", hint, cause });
+  }
 }
