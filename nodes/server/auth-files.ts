@@ -32,7 +32,7 @@ export async function loadAuthFiles(
     users,
     problems: [problem],
   } = parseHtpasswd(text);
-  if (problem !== undefined) throw unusable("htpasswdFile", htpasswdFile, problem);
+  if (problem !== undefined) throw unusableFileError("htpasswdFile", htpasswdFile, problem);
   directory.setFiles({ adminPassword, adminFingerprint, htpasswd: users });
 
   // Valid lines are applied despite invalid ones, so that a removed user always loses access.
@@ -80,8 +80,8 @@ export async function loadSso(config: NodeConfig, httpFetch: HttpFetch): Promise
 
 async function readSecret(key: string, file: string): Promise<string> {
   const secret = decodeSecret(await readBytes(key, file));
-  if (secret === undefined) throw unusable(key, file, `it ${NOT_TEXT}`);
-  if (secret === "") throw unusable(key, file, "it is empty");
+  if (secret === undefined) throw unusableFileError(key, file, `it ${NOT_TEXT}`);
+  if (secret === "") throw unusableFileError(key, file, "it is empty");
   return secret;
 }
 
@@ -102,11 +102,11 @@ async function readBytes(key: string, file: string): Promise<Buffer> {
   try {
     return await readSecretFile(file);
   } catch (cause) {
-    throw unusable(key, undefined, messageOf(cause));
+    throw unusableFileError(key, undefined, messageOf(cause));
   }
 }
 
-function unusable(key: string, file: string | undefined, problem: string): StartError {
+function unusableFileError(key: string, file: string | undefined, problem: string): StartError {
   const hint = "correct the file or its path, and start the node again";
   return new StartError({ kind: "usage", what: `cannot use auth.${key}: ${problem}`, where: file, hint });
 }

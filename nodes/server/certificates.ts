@@ -14,7 +14,7 @@ export type Certificates = {
   readonly registry: TlsSource | undefined;
   readonly peer: PeerTls | undefined;
   /** Returns why clients would reject the registry's certificate now; `undefined` while it is valid. */
-  readonly whyRefused: () => string | undefined;
+  readonly invalidReason: () => string | undefined;
   readonly list: () => readonly CertificateJson[];
   readonly close: () => void;
 };
@@ -50,12 +50,12 @@ export async function openCertificates(config: NodeConfig, telemetry: Telemetry)
   };
   if (registry !== undefined) checkSharedName(registry.current());
   registry?.onChange(checkSharedName);
-  const whyRefused = (): string | undefined => {
+  const invalidReason = (): string | undefined => {
     const problem = registry?.whyInvalid();
     return problem === undefined ? undefined : `its certificate ${problem}`;
   };
   const list: Certificates["list"] = () => [...(registry?.list() ?? []), ...(peer?.list() ?? [])];
-  return { registry, list, peer: peer === undefined ? undefined : new PeerTls(peer, telemetry), whyRefused, close };
+  return { registry, list, peer: peer === undefined ? undefined : new PeerTls(peer, telemetry), invalidReason, close };
 }
 
 export function httpTlsOf(

@@ -28,8 +28,8 @@ export async function rescueConfig({ scanner: _unused, ...config }: RunConfig): 
       hint: "fill one with meridian restore, and name it with MERIDIAN_DATA or `data:`",
     });
   }
-  const alone = { join: [], peers: undefined, forceSolo: false, labControlPort: undefined };
-  return { ...config, ...alone, webhooks: [], isRescue: true };
+  const standalone = { join: [], peers: undefined, forceSolo: false, labControlPort: undefined };
+  return { ...config, ...standalone, webhooks: [], isRescue: true };
 }
 
 /** @throws {StartError} when nobody could ever log in: creating accounts needs writes, and replicating them needs peers. */

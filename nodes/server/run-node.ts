@@ -14,6 +14,7 @@ import { PEER_CONNECTIONS_MAX } from "../../shared/limits.ts";
 import { messageOf } from "../../shared/oci/errors.ts";
 import { VERSION } from "../../shared/version.ts";
 import { isReady } from "../cluster/health/health-checks.ts";
+import { canStopParser } from "../http/limits/probe-parser.ts";
 import { startHttp } from "../http/server/server.ts";
 import { createNode, type Node, type RunConfig } from "../node.ts";
 import { type DataDirectory, openDataDirectory } from "../platform/data-directory/data-directory.ts";
@@ -46,11 +47,10 @@ import { startPeerServer } from "../rpc/server/server.ts";
 import { loadAuthFiles, loadSso } from "./auth-files.ts";
 import { type Certificates, httpTlsOf, openCertificates } from "./certificates.ts";
 import { loadJwksFiles } from "./jwks-files.ts";
-import { openUpstreams, openWebhooks } from "./open-upstreams.ts";
+import { openUpstreams, openWebhooks } from "./open-outbound.ts";
 import { expectUsableAccounts, NO_PEERS } from "./rescue.ts";
 import { StartError } from "./start-error.ts";
 import { stopServing } from "./stop-serving.ts";
-import { canStopParser } from "../http/limits/probe-parser.ts";
 
 /** The watchdog ends the process after this long. Health checks and peers have timed out well before. */
 const EVENT_LOOP_BLOCKED_MS_MAX = 30_000;
@@ -71,7 +71,7 @@ export type RunningNode = {
   readonly stop: () => Promise<void>;
 };
 
-type Undo = (() => Promise<void> | void)[];
+type CleanupSteps = (() => Promise<void> | void)[];
 
 /** Another process may bind a free port before this node does, so the start is retried. */
 const FREE_PORT_TRIES_MAX = 5;
@@ -80,13 +80,13 @@ const FREE_PORT_TRIES_MAX = 5;
  * Resolves when the node answers on all its listeners.
  * @throws {StartError} when it cannot start; all its resources are then released.
  */
-export async function runNode(written: RunConfig, log: Log): Promise<RunningNode> {
-  const { others, ...fitted } = await limitsOnThisMachine(written, log);
+export async function runNode(configured: RunConfig, log: Log): Promise<RunningNode> {
+  const { others, ...fitted } = await limitsOnThisMachine(configured, log);
   for (let triesLeft = FREE_PORT_TRIES_MAX - 1; ; triesLeft -= 1) {
     try {
-      return await tryToRun(await withPorts({ ...written, ...fitted }), others, log);
+      return await tryToRun(await withFreePorts({ ...configured, ...fitted }), others, log);
     } catch (cause) {
-      if (triesLeft === 0 || !hasLostPort(written, cause)) throw cause;
+      if (triesLeft === 0 || !lostPortRace(configured, cause)) throw cause;
     }
   }
 }
@@ -113,36 +113,41 @@ async function limitsOnThisMachine({ limits, peers }: NodeConfig, { log }: Log):
 }
 
 async function tryToRun(config: RunConfig, others: OtherConnections, log: Log): Promise<RunningNode> {
-  const undo: Undo = [];
+  const cleanup: CleanupSteps = [];
   try {
-    return await start(config, others, log, undo);
+    return await start(config, others, log, cleanup);
   } catch (cause) {
-    for (const step of undo.toReversed()) await step();
-    if (cause instanceof DiskFullError) throw noSpace(config, cause);
+    for (const step of cleanup.toReversed()) await step();
+    if (cause instanceof DiskFullError) throw diskFullError(config, cause);
     throw cause;
   }
 }
 
-function noSpace({ data }: NodeConfig, cause: Error): StartError {
+function diskFullError({ data }: NodeConfig, cause: Error): StartError {
   const what = `the disk of the data directory is full: ${cause.message}`;
   const hint = "free some space or some inodes, and start it again; nothing was lost";
   return new StartError({ kind: "conflict", what, where: data, hint, cause });
 }
 
-function hasLostPort({ listen }: NodeConfig, cause: unknown): boolean {
-  return Object.values(listen).some(({ port }) => port === 0) && codeOf(innermost(cause)) === "EADDRINUSE";
+function lostPortRace({ listen }: NodeConfig, cause: unknown): boolean {
+  return Object.values(listen).some(({ port }) => port === 0) && codeOf(rootCause(cause)) === "EADDRINUSE";
 }
 
 /** `cleanup` collects the steps to run, in reverse order, if the start fails. */
-async function start(config: RunConfig, others: OtherConnections, log: Log, undo: Undo): Promise<RunningNode> {
+async function start(
+  config: RunConfig,
+  others: OtherConnections,
+  log: Log,
+  cleanup: CleanupSteps,
+): Promise<RunningNode> {
   const metrics = new Metrics();
   const telemetry = telemetryOf(log, metrics);
   const certificates = await openCertificates(config, telemetry);
-  undo.push(certificates.close);
-  const data = await openOr(config.data, openDataDirectory(config.data, telemetry));
-  undo.push(data.close);
-  const store = await openOr(config.data, openBlobStore(config, data.disk, telemetry, config.isRescue));
-  undo.push(store.close);
+  cleanup.push(certificates.close);
+  const data = await explainOpenFailure(config.data, openDataDirectory(config.data, telemetry));
+  cleanup.push(data.close);
+  const store = await explainOpenFailure(config.data, openBlobStore(config, data.disk, telemetry, config.isRescue));
+  cleanup.push(store.close);
   const timers = new SystemTimers();
   const grpc = createGrpc(telemetry, certificates.peer);
   const { upstreams, exportTargets, authFile } = await openUpstreams(config);
@@ -153,7 +158,7 @@ async function start(config: RunConfig, others: OtherConnections, log: Log, undo
     disk: data.disk,
     ...storePorts(store),
     certificates: certificates.list,
-    certificateProblem: config.tls && certificates.whyRefused,
+    certificateProblem: config.tls && certificates.invalidReason,
     kv: data.kv,
     sendWebhook: await openWebhooks(config, telemetry),
     scanner: config.scanner && (await Trivy.open(config.scanner.trivy, config.data, telemetry)),
@@ -165,18 +170,18 @@ async function start(config: RunConfig, others: OtherConnections, log: Log, undo
   };
 
   const node = await createNode(config, advertisedBy(config, config.listen), ports);
-  undo.push(node.stop);
+  cleanup.push(node.stop);
   if (config.isRescue === true) expectUsableAccounts(node, config.data);
   else if (config.follow !== undefined) expectNoMembers(node, config.data);
   const stopAuthFiles = await loadAuthFiles(config, node.operations.accounts, telemetry);
-  undo.push(stopAuthFiles);
+  cleanup.push(stopAuthFiles);
   await loadJwksFiles(config, node);
   authFile?.watch(node.workers);
   const { self } = node;
   const runtime = `node ${process.versions.node}`;
   telemetry.set("meridian_build_info", { version: VERSION, runtime, node: self.node, region: self.region }, 1);
   const world = { clock: systemClock, timers, telemetry };
-  const { http, peers } = await openListeners(node, { config, others, certificates, grpc, metrics, world }, undo);
+  const { http, peers } = await openListeners(node, { config, others, certificates, grpc, metrics, world }, cleanup);
   node.start();
   await data.started();
   const { needsRestart, stop: stopMaintenance } = startMaintenance(data, world, node);
@@ -234,7 +239,7 @@ type ListenerDeps = {
 async function openListeners(
   node: Node,
   { config, others, certificates, grpc, metrics, world }: ListenerDeps,
-  undo: Undo,
+  cleanup: CleanupSteps,
 ) {
   const { self, operations, peerService, health } = node;
   const renderMetrics = async (): Promise<{ contentType: string; text: string }> => {
@@ -248,7 +253,7 @@ async function openListeners(
     telemetry.log("warn", "this version of Node weakens the limits on floods of requests and chunks", { hint });
   }
   const outbound = new HttpClient(process.env);
-  const http = await listenOr(
+  const http = await explainListenFailure(
     [listen.registry, listen.ops, listen.mirror ?? []].flat().map(formatHostPort).join(" or "),
     startHttp({
       httpGet: outbound.get,
@@ -268,10 +273,10 @@ async function openListeners(
       ...httpTlsOf(certificates, node.isEvicted),
     }),
   );
-  undo.push(http.stop);
+  cleanup.push(http.stop);
   if (!hasPeers(config)) return { http, peers: undefined };
   const peer = formatHostPort(listen.peer);
-  const peers = await listenOr(
+  const peers = await explainListenFailure(
     peer,
     startPeerServer({
       listen: peer,
@@ -299,7 +304,7 @@ function startMaintenance(
   watchMetadata({ kv, workers, ...world });
   const stopTrimming = startTrimming({ ...world, onIdle: () => disk.dropSpareBuffers() });
   return {
-    needsRestart: tablesCorrupted({ ...tables, ...world }, signal),
+    needsRestart: waitForTableCorruption({ ...tables, ...world }, signal),
     stop: async () => {
       stopTrimming();
       stopping.abort(new Error("the node is shutting down"));
@@ -308,7 +313,7 @@ function startMaintenance(
 }
 
 /** Resolves when the store's tables are corrupt, else never. Retries a check that fails, such as on EMFILE. */
-async function tablesCorrupted(deps: WatchTablesDeps, signal: AbortSignal): Promise<void> {
+async function waitForTableCorruption(deps: WatchTablesDeps, signal: AbortSignal): Promise<void> {
   for (;;) {
     try {
       await watchTables(deps, signal);
@@ -321,7 +326,7 @@ async function tablesCorrupted(deps: WatchTablesDeps, signal: AbortSignal): Prom
   await Promise.withResolvers<undefined>().promise;
 }
 
-async function openOr<Opened>(path: string, opening: Promise<Opened>): Promise<Opened> {
+async function explainOpenFailure<Opened>(path: string, opening: Promise<Opened>): Promise<Opened> {
   try {
     return await opening;
   } catch (cause) {
@@ -331,13 +336,13 @@ async function openOr<Opened>(path: string, opening: Promise<Opened>): Promise<O
   }
 }
 
-async function listenOr<Listening>(address: string, listening: Promise<Listening>): Promise<Listening> {
+async function explainListenFailure<Listening>(address: string, listening: Promise<Listening>): Promise<Listening> {
   try {
     return await listening;
   } catch (cause) {
     throw new StartError({
       kind: "conflict",
-      what: `cannot listen on ${address}: ${whyNot(cause)}`,
+      what: `cannot listen on ${address}: ${listenFailureReason(cause)}`,
       where: address,
       hint: "stop what listens there, or give this node other addresses with `listen:` (port 0 takes a free one)",
       cause,
@@ -346,12 +351,12 @@ async function listenOr<Listening>(address: string, listening: Promise<Listening
 }
 
 /** Returns the first cause: the errors around it only repeat the address. */
-function innermost(cause: unknown): unknown {
-  return cause instanceof Error && cause.cause !== undefined ? innermost(cause.cause) : cause;
+function rootCause(cause: unknown): unknown {
+  return cause instanceof Error && cause.cause !== undefined ? rootCause(cause.cause) : cause;
 }
 
-function whyNot(wrapped: unknown): string {
-  const cause = innermost(wrapped);
+function listenFailureReason(wrapped: unknown): string {
+  const cause = rootCause(wrapped);
   switch (codeOf(cause)) {
     case "EADDRINUSE":
       return "the port is in use";
@@ -365,20 +370,20 @@ function whyNot(wrapped: unknown): string {
 }
 
 /** Replaces each port 0 by a free port: a node must know the addresses that it advertises before it listens. */
-async function withPorts(config: RunConfig): Promise<RunConfig> {
+async function withFreePorts(config: RunConfig): Promise<RunConfig> {
   const { registry, peer, ops, mirror } = config.listen;
   return {
     ...config,
     listen: {
-      registry: await withPort(registry),
-      peer: await withPort(peer),
-      ops: await withPort(ops),
-      ...(mirror && { mirror: await withPort(mirror) }),
+      registry: await withFreePort(registry),
+      peer: await withFreePort(peer),
+      ops: await withFreePort(ops),
+      ...(mirror && { mirror: await withFreePort(mirror) }),
     },
   };
 }
 
-async function withPort(address: HostPort): Promise<HostPort> {
+async function withFreePort(address: HostPort): Promise<HostPort> {
   if (address.port !== 0) return address;
   const server = createServer();
   server.listen({ host: address.host, port: 0 });

@@ -11,8 +11,8 @@ import type { OpenedBlobStore } from "../platform/data-directory/open-blob-store
 import type { PeerServer } from "../rpc/server/server.ts";
 
 /** The share of the grace period that load balancers get to detect the shutdown. */
-const NOTICE_SHARE = 1 / 4;
-const NOTICE_MS_MAX = 30_000;
+const DEREGISTRATION_SHARE = 1 / 4;
+const DEREGISTRATION_MS_MAX = 30_000;
 /** Time left to short in-flight requests even if a push has used up the grace period. */
 const REQUESTS_MS_MIN = 1_000;
 /** Peers fail over at once; this is for the calls that they have just started. */
@@ -35,9 +35,9 @@ export async function stopServing({ node, http, peers, store }: Serving, graceMs
   const hasPeers = node.operations.clusterView
     .members()
     .some(({ isSelf, reachability }) => !isSelf && reachability === "reachable");
-  if (hasPeers) await sleep(http.noticeLeftMs(Math.min(NOTICE_MS_MAX, graceMs * NOTICE_SHARE)));
+  if (hasPeers) await sleep(http.noticeLeftMs(Math.min(DEREGISTRATION_MS_MAX, graceMs * DEREGISTRATION_SHARE)));
   await node.finishPushes(leftMs());
-  await withinGrace(http.rangesSent());
+  await withinGrace(http.waitForRangedDownloads());
   const requestsMs = Math.max(REQUESTS_MS_MIN, leftMs());
   // A write outlives its client, and would wait beyond the grace period for an S3 bucket that is down.
   using _ = setTimeout(() => store.disconnect?.(), requestsMs);

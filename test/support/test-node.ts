@@ -47,7 +47,7 @@ type Place = {
 };
 
 /** Timeouts and limits for clients; by default, those of production. */
-export type Patience = Pick<HttpDeps, "idleMs" | "headsMs" | "limits">;
+export type Patience = Pick<HttpDeps, "idleMs" | "headersTimeoutMs" | "limits">;
 
 type Running = { readonly stop: () => Promise<void> };
 

@@ -34,7 +34,7 @@ export const CLUSTER_ROUTES: readonly Route[] = [
         watchOutcomes.unlessStuck(operations.unfinished.total()),
       ]);
       const { cluster, node, region } = self;
-      const parked = operations.releaseOrigin.list().map(parkedJson);
+      const parked = operations.releaseOrigin.list().map(quarantinedJson);
       const unapplied = operations.listUnapplied().map(unappliedJson);
       const conflicts = history?.conflicts ?? [];
       const unadmitted = operations.accounts.admission.unadmitted(members.map(({ report }) => report));
@@ -179,7 +179,7 @@ function scrubJson({ startedMs, isUnderWay, blobs, bytes, corrupt, lost }: Scrub
   return { ...since, underWay: isUnderWay, blobs, bytes, rotten: corrupt, lost };
 }
 
-function parkedJson({ origin, reason, sinceMs, at, upto, untilMs, proof }: Parked): ParkedJson {
+function quarantinedJson({ origin, reason, sinceMs, at, upto, untilMs, proof }: Parked): ParkedJson {
   const hex = (chain: Uint8Array): string => Buffer.from(chain).toString("hex");
   const until = reason === "clock" ? new Date(untilMs).toISOString() : undefined;
   const divergence =

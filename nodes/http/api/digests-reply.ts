@@ -5,12 +5,12 @@ import type { Digests } from "../../registry/lists/list-digests.ts";
 import { defined } from "../response/json-fields.ts";
 import { jsonReply, type Reply, streamReply } from "../response/reply.ts";
 
-const PIECE_ENTRIES = 2_000;
+const CHUNK_ENTRIES = 2_000;
 
 export function digestsReply(name: string, { tags, referrers, manifests }: Digests): Reply {
   const tagJson = ({ tag, digest, version }: Digests["tags"][number]): DigestsJson["tags"][number] =>
     manifests === undefined || version === undefined ? { tag, digest } : { tag, digest, version };
-  if (tags.length + referrers.length + (manifests?.length ?? 0) <= PIECE_ENTRIES) {
+  if (tags.length + referrers.length + (manifests?.length ?? 0) <= CHUNK_ENTRIES) {
     return jsonReply(200, {
       name,
       tags: tags.map(tagJson),
@@ -20,20 +20,23 @@ export function digestsReply(name: string, { tags, referrers, manifests }: Diges
   }
   return streamReply({ "Content-Type": "application/json" }, async function* pieces() {
     yield Buffer.from(`{"name":${JSON.stringify(name)},"tags":[`);
-    yield* entriesOf(tags, tagJson);
+    yield* encodeEntries(tags, tagJson);
     yield Buffer.from('],"referrers":[');
-    yield* entriesOf(referrers, (referrer) => referrer);
+    yield* encodeEntries(referrers, (referrer) => referrer);
     if (manifests !== undefined) {
       yield Buffer.from('],"manifests":[');
-      yield* entriesOf(manifests, (manifest) => manifest);
+      yield* encodeEntries(manifests, (manifest) => manifest);
     }
     yield Buffer.from("]}");
   });
 }
 
-async function* entriesOf<Entry>(list: readonly Entry[], jsonOf: (entry: Entry) => object): AsyncGenerator<Uint8Array> {
-  for (let at = 0; at < list.length; at += PIECE_ENTRIES) {
-    const entries = JSON.stringify(list.slice(at, at + PIECE_ENTRIES).map(jsonOf)).slice(1, -1);
+async function* encodeEntries<Entry>(
+  list: readonly Entry[],
+  jsonOf: (entry: Entry) => object,
+): AsyncGenerator<Uint8Array> {
+  for (let at = 0; at < list.length; at += CHUNK_ENTRIES) {
+    const entries = JSON.stringify(list.slice(at, at + CHUNK_ENTRIES).map(jsonOf)).slice(1, -1);
     yield Buffer.from(at === 0 ? entries : `,${entries}`);
     await nextTurn();
   }

@@ -13,7 +13,7 @@ import { streamReply } from "../response/reply.ts";
 import { rawApiRoute } from "./api-route.ts";
 
 /** Longer than the retention of events. */
-const WHOLE_LOG = "365d";
+const SINCE_ALL_EVENTS = "365d";
 const CONTENT_TYPE = "text/event-stream";
 /** `X-Accel-Buffering` keeps nginx from buffering the stream. */
 const HEADERS = { "Content-Type": CONTENT_TYPE, "Cache-Control": "no-store", "X-Accel-Buffering": "no" };
@@ -30,7 +30,7 @@ export const EVENTS_ROUTE: Route = rawApiRoute(EVENTS_API.stream, {
     const isRejectedOnly = query.rejected === "true";
     // Rejected events name webhook endpoints, which only authenticated callers may see.
     if (isRejectedOnly && !caller.isAuthenticated()) throw new UnauthorizedError("rejected events need an account");
-    const { since = isRejectedOnly ? WHOLE_LOG : undefined } = query;
+    const { since = isRejectedOnly ? SINCE_ALL_EVENTS : undefined } = query;
     const agoMs =
       since === undefined ? undefined : (parseDuration(since) ?? refuse("since must be a duration such as 1h"));
     const isWanted = filterOf(caller, query.types?.split(","), query.match);
@@ -41,7 +41,7 @@ export const EVENTS_ROUTE: Route = rawApiRoute(EVENTS_API.stream, {
       isRejectedOnly,
       isFollowing: !isRejectedOnly && query.follow !== "false",
     };
-    return streamReply(HEADERS, (signal) => encoded(operations.events.stream.read(request, signal), caller), {
+    return streamReply(HEADERS, (signal) => encodeEvents(operations.events.stream.read(request, signal), caller), {
       isEndless: true,
     });
   },
@@ -54,16 +54,16 @@ function filterOf(caller: Caller, types: readonly string[] | undefined, match: s
   }
   const problem = match === undefined ? undefined : globProblem(match, "repository");
   if (problem !== undefined) refuse(`match ${problem}`);
-  const isAsked = eventFilter(types, match);
+  const matchesQuery = eventFilter(types, match);
   return (event) => {
     const { repository } = event.data;
     // Check permissions first: the time that the caller's glob takes could leak hidden repository names.
-    return (repository === undefined ? caller.isAuthenticated() : caller.mayList(repository)) && isAsked(event);
+    return (repository === undefined ? caller.isAuthenticated() : caller.mayList(repository)) && matchesQuery(event);
   };
 }
 
 /** Ends the stream when the login becomes invalid, so that the client reconnects instead of missing events. */
-async function* encoded(messages: AsyncIterable<EventMessage>, caller: Principal): AsyncIterable<Uint8Array> {
+async function* encodeEvents(messages: AsyncIterable<EventMessage>, caller: Principal): AsyncIterable<Uint8Array> {
   for await (const { cursor, event } of messages) {
     if (!caller.isValid()) return;
     const fields = event === undefined ? "event: cursor\ndata: {}" : `data: ${JSON.stringify(event)}`;

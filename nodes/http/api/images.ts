@@ -38,7 +38,7 @@ export const IMAGE_ROUTES: readonly Route[] = [
       const { entries, ...page } = await findTags(call, deps, repo);
       const { immutable } = deps.operations.policy.current();
       const rows = entries.map(async (tag) => {
-        const row = await rowOf(deps.operations, { repo, reference: { kind: "tag", tag } }, call.signal);
+        const row = await loadRow(deps.operations, { repo, reference: { kind: "tag", tag } }, call.signal);
         return row && { tag, ...row, isImmutable: firstMatch(immutable, repo, tag) !== undefined };
       });
       return await listJson(call, deps.operations, repo, { rows: await Promise.all(rows), ...page });
@@ -52,7 +52,7 @@ export const IMAGE_ROUTES: readonly Route[] = [
       const page = pageOf(call);
       const { entries, next } = await scans.run(repo, async () => await operations.listUntaggedImages(repo, page));
       const rows = entries.map(
-        async (digest) => await rowOf(operations, { repo, reference: { kind: "digest", digest } }, call.signal),
+        async (digest) => await loadRow(operations, { repo, reference: { kind: "digest", digest } }, call.signal),
       );
       return await listJson(call, operations, repo, { rows: await Promise.all(rows), next, unanswered: [] });
     },
@@ -64,7 +64,7 @@ export const IMAGE_ROUTES: readonly Route[] = [
     handle: async (call, { operations }) => {
       const { repo, reference } = imageOf(call);
       const { version, ...details } = await operations.inspectImage.details(repo, reference, call.signal);
-      return { ...details, ...authorJson(version.hlc, version.author), ...rightsJson(call, operations, repo) };
+      return { ...details, ...authorJson(version.hlc, version.author), ...permissionsJson(call, operations, repo) };
     },
   }),
 ];
@@ -85,7 +85,11 @@ async function findTags(
   return { entries, next: hasMore ? entries.at(-1) : undefined, unanswered: [] };
 }
 
-async function rowOf({ inspectImage, clusterView }: Operations, { repo, reference }: NamedImage, signal: AbortSignal) {
+async function loadRow(
+  { inspectImage, clusterView }: Operations,
+  { repo, reference }: NamedImage,
+  signal: AbortSignal,
+) {
   const [found, replication] = await Promise.all([
     inspectImage.summary(repo, reference, signal),
     clusterView.replication(repo, reference, signal),
@@ -113,13 +117,13 @@ async function listJson<Row extends TaggedDigest>(
   ]);
   return {
     images: images.map((image, at) => ({ ...image, ...lastPullJson(pulls, image), ...defined({ scan: scans[at] }) })),
-    ...rightsJson(call, operations, repo),
+    ...permissionsJson(call, operations, repo),
     ...pullCoverageJson({ ...pulls, unanswered: [...new Set([...pulls.unanswered, ...unanswered])] }),
     ...defined({ next }),
   };
 }
 
-function rightsJson({ caller }: Pick<Call, "caller">, { policy }: Operations, repo: RepositoryName) {
+function permissionsJson({ caller }: Pick<Call, "caller">, { policy }: Operations, repo: RepositoryName) {
   const isCache = prefixAbove(policy.current(), repo) !== undefined;
   return { mayPush: !isCache && caller.may("push", repo), mayDelete: caller.may("delete", repo) };
 }

@@ -13,7 +13,7 @@ export const LAB_ROUTES: readonly Route[] = [
     access: "manage",
     summary: "The faults that the lab has injected; 404 outside a lab",
     handle: async (call, deps) => {
-      const { nodes, links } = await askLab(`${controlUrl(call, deps)}/status`, { signal: call.signal }, LabSchema);
+      const { nodes, links } = await callLab(`${controlUrl(call, deps)}/status`, { signal: call.signal }, LabSchema);
       return {
         nodes: nodes.map(({ name, state }) => ({ name, state })),
         links: links.map(({ source, target, mode, isCut }) => ({ source, target, mode, isCut })),
@@ -26,7 +26,7 @@ export const LAB_ROUTES: readonly Route[] = [
     handle: async (call, deps) => {
       const headers = { "Content-Type": "application/json" };
       const request = { method: "POST", headers, body: JSON.stringify(call.json), signal: call.signal };
-      return await askLab(`${controlUrl(call, deps)}/command`, request, LabDoneSchema);
+      return await callLab(`${controlUrl(call, deps)}/command`, request, LabDoneSchema);
     },
   }),
 ];
@@ -42,7 +42,7 @@ function controlUrl({ headers }: Call, { labControlPort }: HandlerDeps): string 
   return `http://127.0.0.1:${labControlPort}`;
 }
 
-async function askLab<Schema extends TSchema>(
+async function callLab<Schema extends TSchema>(
   url: string,
   request: RequestInit,
   schema: Schema,

@@ -4,7 +4,7 @@ import { isNodeId } from "../../../shared/cluster/identity.ts";
 import { isJsonObject } from "../../../shared/encoding/json.ts";
 import { hostnameOf, isLoopbackHost } from "../../../shared/host-port.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
-import { forwardCommand, misdirected } from "../forward/forward-command.ts";
+import { forwardCommand, misdirectedError } from "../forward/forward-command.ts";
 import { type Call, type HandlerDeps, hostOf, type Route } from "../request/call.ts";
 import { expectMemberActionPermitted } from "../request/read-only.ts";
 import { apiRoute, longApiRoute } from "./api-route.ts";
@@ -38,7 +38,7 @@ export const MEMBER_ROUTES: readonly Route[] = [
       // The caller is authorized already, so a 403 means that this node was evicted and may not know it yet.
       if (reply !== undefined && reply.status !== 403) return reply;
       const message = `${deps.self.node} cannot evict or admit itself, and no other member takes its requests`;
-      throw misdirected(message, "give another node's own address as --server");
+      throw misdirectedError(message, "give another node's own address as --server");
     },
   },
   apiRoute(CLUSTER_API.reviewAdmission, {
@@ -52,15 +52,16 @@ export const MEMBER_ROUTES: readonly Route[] = [
 function needsOtherMember(call: Call, deps: HandlerDeps): boolean {
   const { node, action } = isJsonObject(call.json) ? call.json : {};
   if (node !== deps.self.node || (action !== "evict" && action !== "admit")) return false;
-  const isOwnReturn = action === "admit" && deps.operations.changeMember.find(deps.self.node).status === "left";
-  return !isOwnReturn && !isAddressed(call, deps);
+  const isRejoining = action === "admit" && deps.operations.changeMember.find(deps.self.node).status === "left";
+  return !isRejoining && !targetsThisNode(call, deps);
 }
 
 /** Whether the client addressed this node specifically, rather than through a load balancer. */
-function isAddressed(call: Call, deps: HandlerDeps): boolean {
+function targetsThisNode(call: Call, deps: HandlerDeps): boolean {
   if (call.headers[NODE_HEADER] !== undefined || call.source.forwardedBy !== undefined) return true;
-  const asked = URL.parse(`${call.source.isHttps ? "https" : "http"}://${hostOf(call, deps)}`);
-  if (asked === null) return false;
-  if (isLoopbackHost(hostnameOf(asked)) && Number(asked.port) === deps.registryAddress().port) return true;
-  return deps.operations.locateMember.isOwnHost(asked.host);
+  const requestedUrl = URL.parse(`${call.source.isHttps ? "https" : "http"}://${hostOf(call, deps)}`);
+  if (requestedUrl === null) return false;
+  if (isLoopbackHost(hostnameOf(requestedUrl)) && Number(requestedUrl.port) === deps.registryAddress().port)
+    return true;
+  return deps.operations.locateMember.isOwnHost(requestedUrl.host);
 }

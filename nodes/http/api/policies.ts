@@ -17,7 +17,7 @@ import { authorJson, defined } from "../response/json-fields.ts";
 import { apiRoute, longApiRoute } from "./api-route.ts";
 
 /** Applying a policy streams no progress, so its scan of tags must end before the client times out. */
-const APPLY_TAGS_MS_MAX = 3_000;
+const APPLY_TAG_SCAN_MS_MAX = 3_000;
 
 export const POLICY_ROUTES: readonly Route[] = [
   apiRoute(POLICIES_API.state, {
@@ -135,7 +135,7 @@ async function apply(
   const before = inForce.current();
   const { version, isChanged, removed, policy } = await applyPolicy.run(request);
   const pending = [...(await applyPolicy.awaitMembers(signal))];
-  const { coverage, warnings } = await countRuleCoverage(policy, signal, { tagsMsMax: APPLY_TAGS_MS_MAX });
+  const { coverage, warnings } = await countRuleCoverage(policy, signal, { tagsMsMax: APPLY_TAG_SCAN_MS_MAX });
   const refused = await refusedPulls.warningsOf(before, policy);
   return {
     version,

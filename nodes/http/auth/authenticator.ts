@@ -14,14 +14,14 @@ import type { Outcomes } from "../../protocol/outcomes.ts";
 import { type TokenContext, verifyToken } from "./bearer-token.ts";
 import { LoginThrottle } from "./login-throttle.ts";
 import type { OidcVerifier } from "./oidc.ts";
-import type { Refusal } from "./oidc-refusal.ts";
+import type { OidcRefusal } from "./oidc-refusal.ts";
 import { isSameHash, PasswordHasher } from "./password-hasher.ts";
 import { ANONYMOUS_LOGIN, type Login, Principal, type PrincipalDeps } from "./principal.ts";
 import { verifySession } from "./session-password.ts";
 import { UnauthorizedError } from "./unauthorized-error.ts";
 
 /** An SSO login that has not replicated here by then may be lost with its node. A 401 lets the user log in again. */
-const LOGIN_ARRIVAL_MS_MAX = 5 * 60_000;
+const LOGIN_REPLICATION_MS_MAX = 5 * 60_000;
 
 export type AuthenticatorDeps = PrincipalDeps &
   Pick<Ports, "timers" | "telemetry"> & {
@@ -112,7 +112,7 @@ export class Authenticator {
     if (cached?.isValid() === true) return cached;
     const login = await singleFlight(this.#verifying, key, verify);
     if (login !== undefined && "reason" in login) return login;
-    if (login?.write !== undefined && this.#deps.clock.wallMs() < login.write.atMs + LOGIN_ARRIVAL_MS_MAX) {
+    if (login?.write !== undefined && this.#deps.clock.wallMs() < login.write.atMs + LOGIN_REPLICATION_MS_MAX) {
       await this.#deps.accounts.personLogins.awaitArrival({ ...login, write: login.write });
     }
     const principal = new Principal(this.#deps, login);
@@ -135,14 +135,14 @@ export class Authenticator {
     }
     const candidates = byName.get(name) ?? [];
     const robot = candidates.find(({ kind, hash }) => kind === "robot" && isSameHash(hashSecret(password), hash));
-    if (robot !== undefined) return loginBy(robot);
+    if (robot !== undefined) return toLogin(robot);
 
     // Skip robot, OIDC and SSO credentials: an account may have many, and each would cost a slow hash.
     const passwords = candidates.filter(({ kind }) => kind !== "robot" && kind !== "oidc" && kind !== "sso");
     const login = await this.#throttle.run(client, name, async () => {
       if (passwords.length === 0) await this.hasher.verify(password, undefined, client);
       for (const candidate of passwords) {
-        if (await this.hasher.verify(password, candidate.hash, client)) return loginBy(candidate);
+        if (await this.hasher.verify(password, candidate.hash, client)) return toLogin(candidate);
       }
       return undefined;
     });
@@ -151,7 +151,7 @@ export class Authenticator {
 }
 
 /** Only the refusal of an OIDC token has a reason. */
-type Refused = Refusal | undefined;
+type Refused = OidcRefusal | undefined;
 
 type NameAndPassword = { readonly name: string; readonly password: string };
 
@@ -163,6 +163,6 @@ export function parseBasic(header: string): NameAndPassword {
   return { name: pair.slice(0, colon), password: pair.slice(colon + 1) };
 }
 
-function loginBy({ name, id, expiresMs = Number.POSITIVE_INFINITY }: Credential): Login {
+function toLogin({ name, id, expiresMs = Number.POSITIVE_INFINITY }: Credential): Login {
   return { name, credentialId: id, expiresMs };
 }

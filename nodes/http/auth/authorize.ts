@@ -11,11 +11,11 @@ import { UnauthorizedError } from "./unauthorized-error.ts";
 export function authorize(caller: Principal, access: AccessKind, repo: string | undefined): void {
   if (!isAllowed(caller, access, repo)) {
     if (!caller.isAuthenticated()) throw new UnauthorizedError("authentication required");
-    const lacks =
+    const reason =
       access === "manage"
         ? "is not a cluster administrator"
         : `lacks the right ${access === "team" ? "admin" : access} on ${repo?.slice(0, 255) ?? "any repository"}`;
-    throw new RegistryError("DENIED", undefined, { message: `${caller.name} ${lacks}` });
+    throw new RegistryError("DENIED", undefined, { message: `${caller.name} ${reason}` });
   }
   if (caller.hasScope(access, repo)) return;
   throw new UnauthorizedError("the token was issued for something else", "insufficient_scope");
@@ -38,6 +38,6 @@ function isAllowed(caller: Principal, access: AccessKind, repo: string | undefin
       return caller.hasAdminAccount();
     default:
       invariant(repo !== undefined, "a route that needs a right names its repository");
-      return caller.hasRight(access, repo);
+      return caller.hasPermission(access, repo);
   }
 }

@@ -10,7 +10,7 @@ import { OneAtATime } from "../../../shared/collections/one-at-a-time.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Timers } from "../../ports/timers.ts";
 
-const FAILURES_FREE = 3;
+const FAILURES_BEFORE_BACKOFF = 3;
 const DELAY = { firstMs: 250, maxMs: 4_000 };
 const WAITING_MAX = { name: 8, client: 64, all: 512 } as const;
 
@@ -41,10 +41,10 @@ export class LoginThrottle {
     const key = keyOf(client, name);
     const attempts = this.#attempts.get(key) ?? { failures: 0, queue: new OneAtATime() };
     this.#attempts.set(key, attempts);
-    const ofClient = this.#waiting.filter((other) => other === client).length;
+    const clientAttempts = this.#waiting.filter((other) => other === client).length;
     if (
       attempts.queue.pending >= WAITING_MAX.name ||
-      ofClient >= WAITING_MAX.client ||
+      clientAttempts >= WAITING_MAX.client ||
       this.#waiting.length >= WAITING_MAX.all
     ) {
       attempts.failures = Math.max(attempts.failures, 1);
@@ -57,7 +57,7 @@ export class LoginThrottle {
     this.#waiting.push(client);
     try {
       return await attempts.queue.run(async () => {
-        const excess = attempts.failures - FAILURES_FREE;
+        const excess = attempts.failures - FAILURES_BEFORE_BACKOFF;
         if (excess >= 0) await this.#timers.sleep(backoffMs(DELAY, excess + 1));
         const result = await attempt();
         attempts.failures = result === undefined ? attempts.failures + 1 : 0;

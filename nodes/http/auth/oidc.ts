@@ -18,7 +18,7 @@ import { isTrustworthyUrl } from "../../../shared/auth/trustworthy-url.ts";
 import { messageOf, RegistryError } from "../../../shared/oci/errors.ts";
 import type { Credential } from "../../cluster/accounts/account-directory.ts";
 import type { HttpGet } from "../../ports/http-get.ts";
-import { expired, MALFORMED, mismatchOf, type Refusal, refusalOf, unknownIssuer } from "./oidc-refusal.ts";
+import { expiryRefusal, MALFORMED, mismatchOf, type OidcRefusal, refusalOf, unknownIssuer } from "./oidc-refusal.ts";
 import type { Login } from "./principal.ts";
 
 const FETCH_TIMEOUT_MS = 5_000;
@@ -46,7 +46,7 @@ export class OidcVerifier {
    * account are tried next: a broader rule might grant a more privileged one.
    * @throws {RegistryError} `UNAVAILABLE` when the issuer's keys cannot be fetched.
    */
-  async verify(token: string, credentials: readonly Credential[], nowMs: number): Promise<Login | Refusal> {
+  async verify(token: string, credentials: readonly Credential[], nowMs: number): Promise<Login | OidcRefusal> {
     const claims = claimsOf(token);
     if (claims === undefined) return MALFORMED;
     let closest = unknownIssuer(claims);
@@ -74,12 +74,12 @@ export class OidcVerifier {
     token: string,
     { issuer, audience, keys }: OidcRule,
     nowMs: number,
-  ): Promise<number | Refusal> {
+  ): Promise<number | OidcRefusal> {
     const keySet = keys === undefined ? this.#keysOf(issuer) : createLocalJWKSet({ keys: [...keys] });
     const expected = { issuer, audience, currentDate: new Date(nowMs), clockTolerance: CLOCK_TOLERANCE_SECONDS };
     try {
       const { exp } = (await jwtVerify(token, keySet, expected)).payload;
-      return exp === undefined || exp * 1000 <= nowMs ? expired(exp) : Math.min(exp * 1000, EXPIRES_MS_MAX);
+      return exp === undefined || exp * 1000 <= nowMs ? expiryRefusal(exp) : Math.min(exp * 1000, EXPIRES_MS_MAX);
     } catch (cause) {
       if (cause instanceof errors.JOSEError) return refusalOf(cause, token);
       throw cause;
@@ -91,8 +91,8 @@ export class OidcVerifier {
       try {
         return await (await this.#keySet(issuer))(header, token);
       } catch (cause) {
-        const faultsOfToken = [errors.JWKSNoMatchingKey, errors.JWKSMultipleMatchingKeys, errors.JOSENotSupported];
-        if (faultsOfToken.some((fault) => cause instanceof fault)) throw cause;
+        const tokenErrors = [errors.JWKSNoMatchingKey, errors.JWKSMultipleMatchingKeys, errors.JOSENotSupported];
+        if (tokenErrors.some((fault) => cause instanceof fault)) throw cause;
         const message = `cannot get the keys of ${issuer}: ${messageOf(cause)}`;
         throw new RegistryError("UNAVAILABLE", undefined, { message, retryAfterSeconds: COOLDOWN_MS / 1000, cause });
       }

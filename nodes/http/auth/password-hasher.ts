@@ -16,7 +16,7 @@ const ARGON2_COST = "$argon2id$v=19$m=19456,t=2,p=1$";
 
 export class PasswordHasher {
   readonly #queue = new FairQueue();
-  readonly #thread = new OneAtATime();
+  readonly #threadMutex = new OneAtATime();
   #worker: Worker | undefined;
 
   async hash(password: string, client: string): Promise<string> {
@@ -31,7 +31,7 @@ export class PasswordHasher {
   }
 
   async close(): Promise<void> {
-    await this.#thread.run(async () => {
+    await this.#threadMutex.run(async () => {
       await this.#worker?.terminate();
       this.#worker = undefined;
     });
@@ -48,7 +48,7 @@ export class PasswordHasher {
       this.#worker = worker;
       return String(reply[0]);
     };
-    return await this.#queue.run(client, async () => await this.#thread.run(compute));
+    return await this.#queue.run(client, async () => await this.#threadMutex.run(compute));
   }
 }
 

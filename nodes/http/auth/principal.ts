@@ -61,15 +61,15 @@ export class Principal implements Caller {
   }
 
   may(right: Right, repo: string): boolean {
-    return this.hasScope(right, repo) && this.hasRight(right, repo);
+    return this.hasScope(right, repo) && this.hasPermission(right, repo);
   }
 
   mayList(repo: string): boolean {
-    return this.hasScope("catalog", undefined) && this.hasRight("pull", repo);
+    return this.hasScope("catalog", undefined) && this.hasPermission("pull", repo);
   }
 
   askForScope(right: Right, repo: string, message: string): void {
-    if (this.hasScope(right, repo) || !this.hasRight(right, repo)) return;
+    if (this.hasScope(right, repo) || !this.hasPermission(right, repo)) return;
     throw new UnauthorizedError(message, "insufficient_scope", right);
   }
 
@@ -91,7 +91,7 @@ export class Principal implements Caller {
   }
 
   /** Ignores scopes, so only `authorize` should use it; handlers call `may`. */
-  hasRight(right: Right, repo: string): boolean {
+  hasPermission(right: Right, repo: string): boolean {
     const { phase, directory } = this.#deps.accounts;
     if (phase !== "ready") return phase === "off";
     return directory.current.rights.find(this.isValid() ? this.name : ANONYMOUS, right, repo) !== undefined;

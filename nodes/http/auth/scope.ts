@@ -18,15 +18,15 @@ const CATALOG: Scope = { type: "registry", name: "catalog", actions: ["*"] };
 export function grantScopes(
   requested: readonly string[],
   caller: Pick<Caller, "may">,
-  namesOf = (name: string): readonly string[] => [name],
+  aliasesOf = (name: string): readonly string[] => [name],
 ): Scope[] {
   return requested.flatMap((text) => {
     if (text === formatScope(CATALOG)) return [CATALOG];
-    const [, written = "", list = ""] = /^repository(?:\([a-z]+\))?:([^:]+):([^:]*)$/.exec(text) ?? [];
-    const asked = list.split(",");
-    return namesOf(written).flatMap((name) => {
+    const [, requestedName = "", list = ""] = /^repository(?:\([a-z]+\))?:([^:]+):([^:]*)$/.exec(text) ?? [];
+    const requestedActions = list.split(",");
+    return aliasesOf(requestedName).flatMap((name) => {
       const actions = RIGHTS.filter(
-        (right) => (asked.includes(right) || asked.includes("*")) && caller.may(right, name),
+        (right) => (requestedActions.includes(right) || requestedActions.includes("*")) && caller.may(right, name),
       );
       return actions.length === 0 ? [] : [{ type: "repository", name, actions }];
     });
@@ -34,11 +34,15 @@ export function grantScopes(
 }
 
 /** Returns the scope that a challenge names; `undefined` if the route needs an unscoped token. */
-export function scopeFor(access: AccessKind, repo: string | undefined, also: readonly Right[] = []): Scope | undefined {
+export function scopeFor(
+  access: AccessKind,
+  repo: string | undefined,
+  extraActions: readonly Right[] = [],
+): Scope | undefined {
   if (access === "catalog") return CATALOG;
   if (repo === undefined || !isRepositoryName(repo) || !RIGHTS.some((right) => right === access)) return undefined;
   const actions = access === "push" ? ["pull", "push"] : [access];
-  return { type: "repository", name: repo, actions: [...actions, ...also] };
+  return { type: "repository", name: repo, actions: [...actions, ...extraActions] };
 }
 
 export function isInScope(scopes: readonly Scope[], access: AccessKind, repo: string | undefined): boolean {

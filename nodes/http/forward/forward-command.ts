@@ -16,8 +16,8 @@ import { withOwnRealm } from "../request/challenge.ts";
 import type { Destination } from "../request/forwarder.ts";
 import { type Body, bytesReply, type Reply } from "../response/reply.ts";
 import { HttpError } from "../response/reply-error.ts";
-import { bytesIn, headersIn } from "./read-answer.ts";
-import { untilLoss } from "./until-loss.ts";
+import { abortOnNodeLoss } from "./abort-on-node-loss.ts";
+import { pickHeaders, readBody } from "./read-response.ts";
 
 const REQUEST_HEADERS = ["accept", "last-event-id", "user-agent", NODE_HEADER] as const;
 const REPLY_HEADERS: readonly string[] = [
@@ -29,9 +29,9 @@ const REPLY_HEADERS: readonly string[] = [
   "WWW-Authenticate",
   "X-Accel-Buffering",
 ];
-const REFUSAL_BYTES_MAX = 256 * 1024;
+const ERROR_BODY_BYTES_MAX = 256 * 1024;
 /** Garbage collection may send nothing for a long time. A client disconnect or a lost node aborts earlier. */
-const IDLE_MS = 60 * 60_000;
+const IDLE_TIMEOUT_MS = 60 * 60_000;
 
 /**
  * @returns the answer of the node that the client has named; `undefined` if that is this node, or none.
@@ -44,10 +44,13 @@ export async function forwardToNamedNode(call: Call, route: Route, deps: Handler
   const target = locateMember.reachable().find(({ node }) => node === name);
   if (target !== undefined) return await forwardCommand(call, target, deps);
   if (!call.caller.isAuthenticated()) {
-    throw misdirected("the request cannot be passed on to that node", "log in to see why");
+    throw misdirectedError("the request cannot be passed on to that node", "log in to see why");
   }
-  if (!locateMember.isKnown(name)) throw misdirected("no member has this name", "meridian members lists them");
-  throw misdirected(`${deps.self.node} does not reach ${name}`, `see meridian status, or give ${name}'s own address`);
+  if (!locateMember.isKnown(name)) throw misdirectedError("no member has this name", "meridian members lists them");
+  throw misdirectedError(
+    `${deps.self.node} does not reach ${name}`,
+    `see meridian status, or give ${name}'s own address`,
+  );
 }
 
 /** @throws {RegistryError} `UNAVAILABLE` (421) when `target` cannot be reached, and (502) when it does not answer. */
@@ -55,7 +58,7 @@ export async function forwardCommand(call: Call, target: Destination, deps: Hand
   const { forwarder, self } = deps;
   const { node } = target;
   const failure = (why: string, hint: string): HttpError =>
-    misdirected(`${self.node} cannot pass the request on to ${node}: ${why}`, hint);
+    misdirectedError(`${self.node} cannot pass the request on to ${node}: ${why}`, hint);
   const ownAddressHint = "give each node an advertise.registry that leads to it alone, or use mutual TLS between nodes";
   if (call.source.forwardedBy !== undefined) throw failure("it was passed on already", ownAddressHint);
   if (call.headers.authorization !== undefined && !forwarder.maySendCredentials(target)) {
@@ -63,33 +66,33 @@ export async function forwardCommand(call: Call, target: Destination, deps: Hand
   }
 
   const body = call.json === undefined ? null : Readable.from([Buffer.from(JSON.stringify(call.json))]);
-  const unanswered = (cause: unknown): never => {
+  const throwBadGateway = (cause: unknown): never => {
     call.signal.throwIfAborted();
     // Not 421, which invites another attempt: the node may have acted.
     const message = `${self.node} has passed the request on to ${node}, and got no answer`;
     const hint = `see meridian status, or give ${node}'s own address`;
     throw new RegistryError("UNAVAILABLE", { hint }, { status: 502, message, cause });
   };
-  const options = { headerNames: REQUEST_HEADERS, idleMs: IDLE_MS, body };
-  const answer = await untilLoss(
+  const options = { headerNames: REQUEST_HEADERS, idleMs: IDLE_TIMEOUT_MS, body };
+  const answer = await abortOnNodeLoss(
     call,
     node,
     deps,
     async (request) => await forwarder.send(request, target, options),
-  ).catch(unanswered);
+  ).catch(throwBadGateway);
   // An unsent body is aborted with the client's request, and its `error` event would be unhandled.
   answer.body.on("error", () => undefined);
   if (answer.headers[NODE_HEADER] !== node) {
     answer.body.destroy();
     throw failure("another node answers at its address", ownAddressHint);
   }
-  const [status, headers] = [answer.statusCode, headersIn(answer, REPLY_HEADERS)];
+  const [status, headers] = [answer.statusCode, pickHeaders(answer, REPLY_HEADERS)];
   if (status < 400) return { status, headers, body: bodyOf(answer, call) };
-  const refusal = await bytesIn(answer, REFUSAL_BYTES_MAX).catch(unanswered);
+  const refusal = await readBody(answer, ERROR_BODY_BYTES_MAX).catch(throwBadGateway);
   return withOwnRealm(bytesReply(status, headers, refusal), call, deps);
 }
 
-export function misdirected(message: string, hint: string): HttpError {
+export function misdirectedError(message: string, hint: string): HttpError {
   return new HttpError("UNAVAILABLE", { hint }, { status: 421, message, headers: { Connection: "close" } });
 }
 

@@ -22,7 +22,7 @@ import { withOwnRealm } from "../request/challenge.ts";
 import type { Forwarder } from "../request/forwarder.ts";
 import { MAX_STALENESS, MIN_VERSION } from "../request/meridian-headers.ts";
 import { bytesReply, type Reply } from "../response/reply.ts";
-import { bytesIn, headersIn } from "./read-answer.ts";
+import { pickHeaders, readBody } from "./read-response.ts";
 
 const REQUEST_HEADERS = ["accept", "if-match", "if-none-match", "range", MIN_VERSION, MAX_STALENESS] as const;
 const REPLY_HEADERS: readonly string[] = [
@@ -37,7 +37,7 @@ const REPLY_HEADERS: readonly string[] = [
   "Warning",
   "WWW-Authenticate",
 ];
-const CANNOT_TELL = 503;
+const SERVICE_UNAVAILABLE = 503;
 
 /**
  * Waits until this node can answer the read.
@@ -52,12 +52,12 @@ export async function forwardIfBehind(
   const isRead = call.method === "GET" || call.method === "HEAD";
   if (!isRead) return undefined;
   try {
-    await awaitHere(call, path, deps);
+    await awaitLocalFreshness(call, path, deps);
     return undefined;
   } catch (cause) {
-    const isLate = cause instanceof RegistryError && cause.code === "UNAVAILABLE";
-    if (!isLate || call.source.forwardedBy !== undefined || path.includes("/blobs/")) throw cause;
-    const reply = await firstAnswer(call, deps, budget);
+    const isBehind = cause instanceof RegistryError && cause.code === "UNAVAILABLE";
+    if (!isBehind || call.source.forwardedBy !== undefined || path.includes("/blobs/")) throw cause;
+    const reply = await forwardToFirstAvailable(call, deps, budget);
     telemetry.count("meridian_reads_forwarded_total", { result: reply === undefined ? "unavailable" : "answered" });
     if (reply === undefined) throw cause;
     return withOwnRealm(reply, call, deps);
@@ -65,47 +65,52 @@ export async function forwardIfBehind(
 }
 
 /** @throws {RegistryError} `UNAVAILABLE` when this node can't answer in time. */
-async function awaitHere(call: Call, path: string, { operations }: HandlerDeps): Promise<void> {
+async function awaitLocalFreshness(call: Call, path: string, { operations }: HandlerDeps): Promise<void> {
   const [maxMs, token] = [headerOf(call, MAX_STALENESS), headerOf(call, MIN_VERSION)];
-  if (maxMs !== undefined) await operations.awaitFreshness.run({ maxMs, ...whatIsRead(call, path) }, call.signal);
-  if (token !== undefined) await operations.awaitVersion({ token, ...whatIsRead(call, path) }, call.signal);
+  if (maxMs !== undefined) await operations.awaitFreshness.run({ maxMs, ...readTargetOf(call, path) }, call.signal);
+  if (token !== undefined) await operations.awaitVersion({ token, ...readTargetOf(call, path) }, call.signal);
 }
 
 /**
  * Returns the tag or list that is read, because only these can be out of date: a digest has one content, and content
  * that is not here yet is refused anyway.
  */
-function whatIsRead({ params }: Call, path: string): Read {
+function readTargetOf({ params }: Call, path: string): Read {
   const [repo, reference] = [params.get("name"), params.get("reference")];
   if (repo === undefined || !isRepositoryName(repo) || path.includes("/blobs/")) return { tag: undefined };
   if (reference === undefined) return { tag: undefined, listOf: repo };
   return { tag: isTag(reference) ? { repo, tag: reference } : undefined };
 }
 
-async function firstAnswer(
+async function forwardToFirstAvailable(
   call: Call,
   { operations, forwarder }: HandlerDeps,
   budget: MemoryBudget,
 ): Promise<Reply | undefined> {
-  for (const place of operations.findNodesAhead(headerOf(call, MIN_VERSION))) {
+  for (const destination of operations.findNodesAhead(headerOf(call, MIN_VERSION))) {
     // Try the next node if this one is unreachable or also behind.
-    const reply = await askedOf(place, call, forwarder, budget).catch((cause: unknown) => {
+    const reply = await forwardTo(destination, call, forwarder, budget).catch((cause: unknown) => {
       if (cause instanceof InvariantError) throw cause;
       return undefined;
     });
     call.signal.throwIfAborted();
-    if (reply !== undefined && reply.status !== CANNOT_TELL) return reply;
+    if (reply !== undefined && reply.status !== SERVICE_UNAVAILABLE) return reply;
   }
   return undefined;
 }
 
-async function askedOf(place: ReadPlace, call: Call, forwarder: Forwarder, budget: MemoryBudget): Promise<Reply> {
-  const answer = await forwarder.send(call, place, { headerNames: REQUEST_HEADERS, idleMs: READ_FORWARD_MS_MAX });
-  const headers = { ...headersIn(answer, REPLY_HEADERS), "Meridian-Source": `peer:${place.region}` };
+async function forwardTo(
+  destination: ReadPlace,
+  call: Call,
+  forwarder: Forwarder,
+  budget: MemoryBudget,
+): Promise<Reply> {
+  const answer = await forwarder.send(call, destination, { headerNames: REQUEST_HEADERS, idleMs: READ_FORWARD_MS_MAX });
+  const headers = { ...pickHeaders(answer, REPLY_HEADERS), "Meridian-Source": `peer:${destination.region}` };
   if (call.method === "HEAD") {
     await answer.body.dump();
     const length = Number(answer.headers["content-length"] ?? 0);
     return { status: answer.statusCode, headers, body: { kind: "described", length } };
   }
-  return bytesReply(answer.statusCode, headers, await bytesIn(answer, FORWARDED_READ_BYTES_MAX, budget));
+  return bytesReply(answer.statusCode, headers, await readBody(answer, FORWARDED_READ_BYTES_MAX, budget));
 }

@@ -6,8 +6,8 @@ import type { Call, HandlerDeps } from "../request/call.ts";
 import { withOwnRealm } from "../request/challenge.ts";
 import type { Destination } from "../request/forwarder.ts";
 import { bytesReply, type Reply } from "../response/reply.ts";
-import { bytesIn, headersIn } from "./read-answer.ts";
-import { untilLoss } from "./until-loss.ts";
+import { abortOnNodeLoss } from "./abort-on-node-loss.ts";
+import { pickHeaders, readBody } from "./read-response.ts";
 
 const REQUEST_HEADERS = ["content-type", "content-length", "content-range", "content-encoding"] as const;
 const REPLY_HEADERS: readonly string[] = [
@@ -23,7 +23,7 @@ const REPLY_HEADERS: readonly string[] = [
 /** An answer about an upload is empty or an error document. */
 const REPLY_BYTES_MAX = 64 * 1024;
 /** Exceeds both the client's idle timeout and the time needed to commit a blob. */
-const IDLE_MS = 2 * BODY_IDLE_MS_MAX;
+const IDLE_TIMEOUT_MS = 2 * BODY_IDLE_MS_MAX;
 
 /**
  * Forwards a request to the node that holds the upload session, and returns its answer.
@@ -33,11 +33,11 @@ export async function forwardUpload(call: Call, holder: Destination, deps: Handl
   const body = call.body.isUnread ? Readable.from(call.body.chunks(), { objectMode: false }) : null;
   const headerNames = REQUEST_HEADERS.filter((name) => body !== null || name !== "content-length");
   try {
-    return await untilLoss(call, holder.node, deps, async (request) => {
+    return await abortOnNodeLoss(call, holder.node, deps, async (request) => {
       // The holder may respond before it has read the full body. That response is used, and the rest is not sent.
-      const answer = await deps.forwarder.send(request, holder, { headerNames, idleMs: IDLE_MS, body });
-      const bytes = await bytesIn(answer, REPLY_BYTES_MAX);
-      return withOwnRealm(bytesReply(answer.statusCode, headersIn(answer, REPLY_HEADERS), bytes), call, deps);
+      const answer = await deps.forwarder.send(request, holder, { headerNames, idleMs: IDLE_TIMEOUT_MS, body });
+      const bytes = await readBody(answer, REPLY_BYTES_MAX);
+      return withOwnRealm(bytesReply(answer.statusCode, pickHeaders(answer, REPLY_HEADERS), bytes), call, deps);
     });
   } catch (cause) {
     call.signal.throwIfAborted();

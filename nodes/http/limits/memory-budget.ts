@@ -8,12 +8,12 @@ import { HELD_SMALL_BYTES } from "../../../shared/limits.ts";
 /** Fails a request, which releases its memory. */
 type Evict = () => void;
 
-type Held = { bytes: number; readonly holders: Set<Evict> };
+type Allocation = { bytes: number; readonly holders: Set<Evict> };
 
 export class MemoryBudget {
   readonly #bytesMax: number;
   /** In LRU order: an entry moves to the end when it grows or gains a holder. */
-  readonly #held = new Map<object, Held>();
+  readonly #allocations = new Map<object, Allocation>();
   #bytes = 0;
 
   constructor(bytesMax: number) {
@@ -26,25 +26,25 @@ export class MemoryBudget {
    */
   hold(memory: object, bytes: number, evict: Evict): void {
     if (bytes <= HELD_SMALL_BYTES) return;
-    const held = this.#held.get(memory) ?? { bytes: 0, holders: new Set() };
-    this.#held.delete(memory);
-    this.#held.set(memory, held);
+    const held = this.#allocations.get(memory) ?? { bytes: 0, holders: new Set() };
+    this.#allocations.delete(memory);
+    this.#allocations.set(memory, held);
     held.holders.add(evict);
     this.#bytes += bytes - held.bytes;
     held.bytes = bytes;
-    this.#makeSpace();
+    this.#evictOverBudget();
   }
 
   /** Does nothing for a request that was evicted. */
   release(memory: object, evict: Evict): void {
-    const held = this.#held.get(memory);
+    const held = this.#allocations.get(memory);
     if (held?.holders.delete(evict) !== true || held.holders.size > 0) return;
-    this.#held.delete(memory);
+    this.#allocations.delete(memory);
     this.#bytes -= held.bytes;
   }
 
-  #makeSpace(): void {
-    for (const [oldest, { holders }] of this.#held) {
+  #evictOverBudget(): void {
+    for (const [oldest, { holders }] of this.#allocations) {
       if (this.#bytes <= this.#bytesMax) return;
       for (const evict of holders) {
         this.release(oldest, evict);

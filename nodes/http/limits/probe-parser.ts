@@ -3,12 +3,12 @@ import { createServer } from "node:http";
 import { Duplex } from "node:stream";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { CoalescingRequest } from "../request/coalescing-request.ts";
-import { cutOff } from "./stop-parser.ts";
+import { destroyAndStopParser } from "./stop-parser.ts";
 
 const REQUEST = `PUT / HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n${"1\r\nx\r\n".repeat(64)}0\r\n\r\n`;
 
 /** Parses two requests of one-byte chunks in memory. Returns whether `stop` ends that at the first excess chunk. */
-export async function canStopParser(stop = cutOff): Promise<boolean> {
+export async function canStopParser(stop = destroyAndStopParser): Promise<boolean> {
   let [requests, tinyChunks] = [0, 0];
   const server = createServer({ IncomingMessage: CoalescingRequest }, (request) => {
     requests += 1;

@@ -10,7 +10,7 @@ const PARSER_ERROR = -1;
  * 2,400 requests or 10,000 chunks: two thousand such connections blocked the node for half a minute. There is no public
  * way to stop it, so its callbacks are removed.
  */
-export function cutOff(socket: Socket): void {
+export function destroyAndStopParser(socket: Socket): void {
   if (socket.destroyed) return;
   socket.destroy();
   const parser: unknown = Reflect.get(socket, "parser");

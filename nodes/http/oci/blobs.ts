@@ -17,15 +17,15 @@ import { versionHeader } from "../request/meridian-headers.ts";
 import { allowsRange, entityTagOf, evaluateConditions, preconditionFailed } from "../response/entity-tag.ts";
 import { type Body, emptyReply, type Headers, type Reply, withHeaders } from "../response/reply.ts";
 import { replyToError } from "../response/reply-error.ts";
-import { isInspecting } from "./inspecting.ts";
 import { isOllama, withOllamaLocation } from "./ollama.ts";
+import { isInspecting } from "./read-purpose.ts";
 
 /** A year, because the content of a digest never changes. */
 const CACHE_CONTROL = "max-age=31536000";
 /** Each range of a blob on another node costs a round trip. For more ranges than this, the blob is fetched. */
 const REMOTE_RANGES_MAX = 16;
 /** A smaller range is assumed to come from a lazy-pulling runtime, which a graceful shutdown does not wait for. */
-const PIECE_BYTES_MIN = 128 * 1024;
+const DOWNLOAD_PART_BYTES_MIN = 128 * 1024;
 
 export async function getBlob(call: Call, deps: HandlerDeps): Promise<Reply> {
   const { operations } = deps;
@@ -37,9 +37,11 @@ export async function getBlob(call: Call, deps: HandlerDeps): Promise<Reply> {
   const plan = { isPull: true, signal: call.signal, firstSpan: (size: number) => firstSpanOf(call, digest, size) };
   const options = { caller: call.caller, plan, isPartial, isInspecting: ranges > 0 || isInspecting(call) };
   const opened = await operations.pullBlob.run(repo, digest, call.signal, options);
-  const asked = parseRange(rangeOf(call, digest), opened.size);
-  const blob = isPiece(asked, opened.size) ? withOnClose(opened, deps.rangedDownloads.begin(digest, true)) : opened;
-  const reply = replyWith(blob, asked, digest, call);
+  const requested = parseRange(rangeOf(call, digest), opened.size);
+  const blob = isDownloadPart(requested, opened.size)
+    ? withOnClose(opened, deps.rangedDownloads.begin(digest, true))
+    : opened;
+  const reply = replyWith(blob, requested, digest, call);
   // S3 answers a request for several ranges with the whole object.
   const isServedHere = blob.url === undefined || ranges > 1;
   // A stream closes the blob when it ends; other bodies don't need it any more.
@@ -63,7 +65,11 @@ export function cachedBlob(read: CacheableRead, { operations }: HandlerDeps): Re
   if (isOllama(read) || evaluateConditions(read.headers, digest) !== "proceed") return undefined;
   const bytes = operations.pullBlob.getCached(repo, digest, read.bytesMax, isInspecting(read));
   if (bytes === undefined) return undefined;
-  return { status: 200, headers: { ...headersOf(digest, "local"), ...CONTENT }, body: { kind: "bytes", bytes } };
+  return {
+    status: 200,
+    headers: { ...headersOf(digest, "local"), ...CONTENT_HEADERS },
+    body: { kind: "bytes", bytes },
+  };
 }
 
 export function cachedBlobHead(read: CacheableRead, { operations }: HandlerDeps): Reply | undefined {
@@ -71,11 +77,11 @@ export function cachedBlobHead(read: CacheableRead, { operations }: HandlerDeps)
   const digest = parseDigest(pathParam(read, "digest"));
   if (evaluateConditions(read.headers, digest) !== "proceed") return undefined;
   const seen = operations.headBlob.getCached(repo, digest);
-  return seen === undefined ? undefined : described(seen, digest);
+  return seen === undefined ? undefined : headReply(seen, digest);
 }
 
-function described({ size, source }: BlobSeen, digest: Digest): Reply {
-  const headers = { ...headersOf(digest, source), ...CONTENT };
+function headReply({ size, source }: BlobSeen, digest: Digest): Reply {
+  const headers = { ...headersOf(digest, source), ...CONTENT_HEADERS };
   return { status: 200, headers, body: { kind: "described", length: size } };
 }
 
@@ -89,7 +95,7 @@ export async function headBlob(call: Call, { operations }: HandlerDeps): Promise
     case "not-modified":
       return emptyReply(304, headersOf(digest, seen.source));
     case "proceed":
-      return described(seen, digest);
+      return headReply(seen, digest);
   }
 }
 
@@ -104,7 +110,7 @@ export function blobLocation(repo: string, digest: Digest): string {
   return `/v2/${repo}/blobs/${digest}`;
 }
 
-const CONTENT: Headers = { "Content-Type": OCTET_STREAM, "Content-Disposition": "attachment" };
+const CONTENT_HEADERS: Headers = { "Content-Type": OCTET_STREAM, "Content-Disposition": "attachment" };
 
 function headersOf(digest: Digest, source: string): Headers {
   return {
@@ -122,15 +128,17 @@ function rangeOf(call: Call, digest: Digest): string | undefined {
 
 /** What `replyWith` will read first. */
 function firstSpanOf(call: Call, digest: Digest, size: number): ByteSpan | undefined {
-  const asked = parseRange(rangeOf(call, digest), size);
-  if (asked.kind === "unsatisfiable" || evaluateConditions(call.headers, digest) !== "proceed") return undefined;
-  return asked.kind === "whole" ? { start: 0, end: size } : asked.spans[0];
+  const requested = parseRange(rangeOf(call, digest), size);
+  if (requested.kind === "unsatisfiable" || evaluateConditions(call.headers, digest) !== "proceed") return undefined;
+  return requested.kind === "whole" ? { start: 0, end: size } : requested.spans[0];
 }
 
 /** Reports whether the request looks like one part of a ranged download, with more parts to follow. */
-function isPiece(asked: RequestedRange, size: number): boolean {
-  const [span, ...others] = asked.kind === "partial" ? asked.spans : [];
-  return span !== undefined && others.length === 0 && span.end < size && span.end - span.start >= PIECE_BYTES_MIN;
+function isDownloadPart(requested: RequestedRange, size: number): boolean {
+  const [span, ...others] = requested.kind === "partial" ? requested.spans : [];
+  return (
+    span !== undefined && others.length === 0 && span.end < size && span.end - span.start >= DOWNLOAD_PART_BYTES_MIN
+  );
 }
 
 function withOnClose(blob: PulledBlob, onClose: () => void): PulledBlob {
@@ -141,35 +149,39 @@ function withOnClose(blob: PulledBlob, onClose: () => void): PulledBlob {
   return { ...blob, close };
 }
 
-function replyWith(blob: PulledBlob, asked: RequestedRange, digest: Digest, call: Call): Reply {
+function replyWith(blob: PulledBlob, requested: RequestedRange, digest: Digest, call: Call): Reply {
   const headers = headersOf(digest, blob.source);
   const precondition = evaluateConditions(call.headers, digest);
   if (precondition === "failed") return replyToError(preconditionFailed(digest));
   if (precondition === "not-modified") return emptyReply(304, headers);
 
-  switch (asked.kind) {
+  switch (requested.kind) {
     case "whole":
-      return wholeReply(blob, headers);
+      return fullReply(blob, headers);
     case "unsatisfiable":
-      return withHeaders(replyToError(unsatisfiable(blob.size)), {
+      return withHeaders(replyToError(unsatisfiableRangeError(blob.size)), {
         "Content-Range": formatUnsatisfiedRange(blob.size),
       });
     case "partial": {
-      const [span, ...others] = asked.spans;
+      const [span, ...others] = requested.spans;
       // Each range would cost a transfer of the whole blob. A server may ignore `Range`: RFC 9110, section 14.2.
-      if (others.length > 0 && blob.isStreamed === true) return wholeReply(blob, headers);
-      if (span === undefined || others.length > 0) return multipartReply(blob, asked.spans, headers);
+      if (others.length > 0 && blob.isStreamed === true) return fullReply(blob, headers);
+      if (span === undefined || others.length > 0) return multipartReply(blob, requested.spans, headers);
       const contentRange = { "Content-Range": formatContentRange(span, blob.size) };
-      return { status: 206, headers: { ...headers, ...CONTENT, ...contentRange }, body: spanBody(blob, span) };
+      return { status: 206, headers: { ...headers, ...CONTENT_HEADERS, ...contentRange }, body: spanBody(blob, span) };
     }
   }
 }
 
-function wholeReply(blob: PulledBlob, headers: Headers): Reply {
-  return { status: 200, headers: { ...headers, ...CONTENT }, body: spanBody(blob, { start: 0, end: blob.size }) };
+function fullReply(blob: PulledBlob, headers: Headers): Reply {
+  return {
+    status: 200,
+    headers: { ...headers, ...CONTENT_HEADERS },
+    body: spanBody(blob, { start: 0, end: blob.size }),
+  };
 }
 
-function unsatisfiable(size: number): RegistryError {
+function unsatisfiableRangeError(size: number): RegistryError {
   return new RegistryError("SIZE_INVALID", { size }, { status: 416, message: "the blob has no such range" });
 }
 

@@ -9,7 +9,7 @@ import { stalenessHeaders } from "../request/meridian-headers.ts";
 import { linkToNext, parsePage } from "../request/page.ts";
 import { bytesReply, type Headers, jsonReply, type Reply, withHeaders, withWarning } from "../response/reply.ts";
 import { replyToError } from "../response/reply-error.ts";
-import { isManaging } from "./inspecting.ts";
+import { isManagementLookup } from "./read-purpose.ts";
 
 type Listing = { readonly reply: Reply; readonly warning: string | undefined };
 
@@ -42,15 +42,15 @@ async function withStaleness(list: typeof listTags, call: Call, deps: HandlerDep
 /** Without `n` a page has the maximum length, because many clients read only the first one. */
 async function listTags(repo: RepositoryName, call: Call, { operations }: HandlerDeps): Promise<Listing> {
   const page = parsePage(call.target.query, PAGE_ENTRIES_MAX);
-  const { entries, hasMore, warning } = await operations.listTags(repo, page, isManaging(call));
-  const link = linkAfter(`/v2/${repo}/tags/list`, page.limit, hasMore ? entries.at(-1) : undefined);
+  const { entries, hasMore, warning } = await operations.listTags(repo, page, isManagementLookup(call));
+  const link = nextPageLink(`/v2/${repo}/tags/list`, page.limit, hasMore ? entries.at(-1) : undefined);
   return { reply: jsonReply(200, { name: repo, tags: entries }, link), warning };
 }
 
 export async function getCatalog(call: Call, { operations }: HandlerDeps): Promise<Reply> {
   const page = parsePage(call.target.query, PAGE_ENTRIES_DEFAULT);
   const { entries, hasMore } = await operations.listRepositories(page, call.caller);
-  const link = linkAfter("/v2/_catalog", page.limit, hasMore ? entries.at(-1) : undefined);
+  const link = nextPageLink("/v2/_catalog", page.limit, hasMore ? entries.at(-1) : undefined);
   return jsonReply(200, { repositories: entries }, link);
 }
 
@@ -69,19 +69,19 @@ async function listReferrers(repo: RepositoryName, call: Call, { operations }: H
     artifactTypes,
     after,
     limit,
-    isCacheOnly: isManaging(call),
+    isCacheOnly: isManagementLookup(call),
   });
 
   const filters = artifactTypes.map((type) => ["artifactType", type] as const);
   const headers = {
     ...(artifactTypes.length > 0 ? { "OCI-Filters-Applied": "artifactType" } : {}),
-    ...linkAfter(`/v2/${repo}/referrers/${subject}`, limit, continuesAfter, filters),
+    ...nextPageLink(`/v2/${repo}/referrers/${subject}`, limit, continuesAfter, filters),
   };
-  return { reply: bytesReply(200, { ...headers, "Content-Type": OCI_IMAGE_INDEX }, indexOf(entries)), warning };
+  return { reply: bytesReply(200, { ...headers, "Content-Type": OCI_IMAGE_INDEX }, encodeIndex(entries)), warning };
 }
 
 /** The descriptors are JSON already. */
-function indexOf(referrers: readonly Referrer[]): Uint8Array {
+function encodeIndex(referrers: readonly Referrer[]): Uint8Array {
   const comma = Buffer.from(",");
   const parts: Uint8Array[] = [Buffer.from(`{"schemaVersion":2,"mediaType":"${OCI_IMAGE_INDEX}","manifests":[`)];
   for (const { descriptor } of referrers) {
@@ -105,7 +105,7 @@ export function discover(): Reply {
   });
 }
 
-function linkAfter(
+function nextPageLink(
   path: string,
   limit: number | undefined,
   last: string | undefined,

@@ -27,9 +27,9 @@ import {
   weakDigestsOf,
 } from "../response/entity-tag.ts";
 import { bytesReply, emptyReply, type Reply, withHeaders, withWarning } from "../response/reply.ts";
-import { isKnown, replyToError } from "../response/reply-error.ts";
-import { isFollowing, isInspecting, isManaging } from "./inspecting.ts";
+import { isKnownButUnreachable, replyToError } from "../response/reply-error.ts";
 import { pusherOf } from "./pusher.ts";
+import { isFollowing, isInspecting, isManagementLookup } from "./read-purpose.ts";
 
 /** Serves the bytes and the type as they were pushed, whatever `Accept` says: converting would change the digest. */
 export async function getManifest(call: Call, deps: HandlerDeps): Promise<Reply> {
@@ -48,7 +48,7 @@ export async function headManifest(call: Call, deps: HandlerDeps): Promise<Reply
 async function readManifest(call: Call, { operations }: HandlerDeps, how: "run" | "head"): Promise<Reply> {
   const { pullManifest, checkRepeatedPush, clusterView, policy } = operations;
   const repo = parseRepositoryName(pathParam(call, "name"));
-  const reference = referenceToRead(pathParam(call, "reference"));
+  const reference = parseLookupReference(pathParam(call, "reference"));
   try {
     const isHead = call.method === "HEAD";
     const puller = {
@@ -64,7 +64,7 @@ async function readManifest(call: Call, { operations }: HandlerDeps, how: "run" 
     if (pusher !== undefined) await checkRepeatedPush({ repo, found: pulled, pusher }, call.signal);
     return withWarning(replyWith(pulled, call, clusterView), pulled.warning);
   } catch (error) {
-    const isMiss = error instanceof RegistryError && error.code === "MANIFEST_UNKNOWN" && !isKnown(error);
+    const isMiss = error instanceof RegistryError && error.code === "MANIFEST_UNKNOWN" && !isKnownButUnreachable(error);
     if (!isMiss || reference.kind !== "tag") throw error;
     const stalenessMs = clusterView.stalenessMs({ repo, tag: reference.tag, isBehind: false });
     return withHeaders(replyToError(error), stalenessHeaders(stalenessMs));
@@ -81,7 +81,7 @@ function isLookup({ method, headers }: Call): boolean {
 
 function askUpstream(read: Pick<Call, "headers">): "never" | "now" | undefined {
   if (read.headers["cache-control"]?.toLowerCase().includes("no-cache") === true) return "now";
-  return isManaging(read) ? "never" : undefined;
+  return isManagementLookup(read) ? "never" : undefined;
 }
 
 export function cachedManifestHead(read: CacheableRead, deps: Pick<HandlerDeps, "operations">): Reply | undefined {
@@ -95,7 +95,7 @@ export function cachedManifest(
   head?: CacheableRead,
 ): Reply | undefined {
   const repo = parseRepositoryName(pathParam(read, "name"));
-  const reference = referenceToRead(pathParam(read, "reference"));
+  const reference = parseLookupReference(pathParam(read, "reference"));
   if (head !== undefined && pusherOf(head, { repo, reference, digest: undefined }, operations.policy) !== undefined) {
     return undefined;
   }
@@ -133,7 +133,7 @@ export async function putManifest(call: Call, { operations, largePushes }: Handl
   const precondition = preconditionOf(call);
   expectNoEncoding(call);
 
-  const body = await call.body.gather(MANIFEST_BYTES_MAX);
+  const body = await call.body.buffer(MANIFEST_BYTES_MAX);
   const request = { repo, reference, tags, contentType: call.headers["content-type"], precondition, actor: call.actor };
   const push: QueuedPush = async (commit) => {
     const bytes = await body.take();
@@ -163,7 +163,7 @@ export async function putManifest(call: Call, { operations, largePushes }: Handl
 
 export async function deleteManifest(call: Call, { operations }: HandlerDeps): Promise<Reply> {
   const repo = parseRepositoryName(pathParam(call, "name"));
-  const reference = referenceToRead(pathParam(call, "reference"));
+  const reference = parseLookupReference(pathParam(call, "reference"));
   const precondition = preconditionOf(call);
   const token = await operations.deleteManifest({ repo, reference, precondition, actor: call.actor });
   return emptyReply(202, versionHeader(token));
@@ -174,7 +174,7 @@ function manifestLocation(repo: RepositoryName, digest: string): string {
 }
 
 /** Parses the reference of a read or a delete: text that cannot be a tag is an unknown manifest, not a 400. */
-function referenceToRead(text: string): Reference {
+function parseLookupReference(text: string): Reference {
   if (text.includes(":")) return { kind: "digest", digest: parseDigest(text) };
   if (isTag(text)) return { kind: "tag", tag: text };
   throw new RegistryError("MANIFEST_UNKNOWN", { tag: text.slice(0, 160) });

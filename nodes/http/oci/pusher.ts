@@ -27,30 +27,30 @@ import { upstreamOf } from "../../../shared/policy/sections/upstreams.ts";
 import type { Pusher } from "../../registry/manifests/repeated-push.ts";
 import { isInScope } from "../auth/scope.ts";
 import type { Call } from "../request/call.ts";
-import { CHALLENGED_ONCE, isCrane } from "../request/challenge.ts";
-import { isInspecting } from "./inspecting.ts";
+import { isCrane, SINGLE_CHALLENGE_AGENTS } from "../request/challenge.ts";
+import { isInspecting } from "./read-purpose.ts";
 
 const RESOLVE_ACCEPT = [DOCKER_MANIFEST, DOCKER_MANIFEST_LIST, OCI_IMAGE_MANIFEST, OCI_IMAGE_INDEX, "*/*"].join(", ");
 const PUSH_ACCEPT = /^application\/[^,]+, \*\/\*$/;
 const CONTAINERD_AGENT = /containerd|buildkit|buildx|nerdctl|^docker\//;
 
 /** `digest` is that of the manifest that the HEAD has found, or `undefined` before it is looked up. */
-type Asked = { readonly repo: RepositoryName; readonly reference: Reference; readonly digest: Digest | undefined };
+type HeadTarget = { readonly repo: RepositoryName; readonly reference: Reference; readonly digest: Digest | undefined };
 
 /** Returns `undefined` for a client that only reads. */
 export function pusherOf(
   call: Pick<Call, "headers" | "caller">,
-  asked: Asked,
+  target: HeadTarget,
   policy: Pick<PolicyView, "current">,
 ): Pusher | undefined {
-  const pusher = byRequest(call, asked, policy);
+  const pusher = classifyRequest(call, target, policy);
   // A pull-through cache repository accepts no pushes.
-  return pusher === undefined || upstreamOf(policy.current().upstreams, asked.repo) !== undefined ? undefined : pusher;
+  return pusher === undefined || upstreamOf(policy.current().upstreams, target.repo) !== undefined ? undefined : pusher;
 }
 
-function byRequest(
+function classifyRequest(
   { headers, caller }: Pick<Call, "headers" | "caller">,
-  { repo, reference, digest }: Asked,
+  { repo, reference, digest }: HeadTarget,
   policy: Pick<PolicyView, "current">,
 ): Pusher | undefined {
   const compared = headers["meridian-before-push"];
@@ -62,8 +62,8 @@ function byRequest(
 
   if (PUSH_ACCEPT.test(accept)) return CONTAINERD_AGENT.test(agent) ? "certain" : "possible";
   if (agent.startsWith("oras") && reference.kind === "digest") return "possible";
-  if (CHALLENGED_ONCE.test(agent)) return undefined;
+  if (SINGLE_CHALLENGE_AGENTS.test(agent)) return undefined;
   if (!isCrane(headers)) return scopes === undefined ? undefined : "possible";
-  const hasAskedToPush = scopes !== undefined && caller.login?.isFromCrane === true;
-  return hasAskedToPush && securityRulesFor(policy.current(), repo).length === 0 ? "certain" : "possible";
+  const hasRequestedPushScope = scopes !== undefined && caller.login?.isFromCrane === true;
+  return hasRequestedPushScope && securityRulesFor(policy.current(), repo).length === 0 ? "certain" : "possible";
 }

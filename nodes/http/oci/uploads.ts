@@ -25,20 +25,20 @@ export async function postUpload(call: Call, deps: HandlerDeps): Promise<Reply> 
   const repo = parseRepositoryName(pathParam(call, "name"));
   const algorithm = call.target.query.first("digest-algorithm");
   if (algorithm !== undefined) parseDigestAlgorithm(algorithm);
-  const isWhole = call.target.query.all("digest").length > 0;
+  const isMonolithic = call.target.query.all("digest").length > 0;
   // Skip the mount: it would have to consume the body first, and could then not fall back to uploading it.
-  if (isWhole && call.body.isUnread) return await pushWhole(repo, call, deps);
+  if (isMonolithic && call.body.isUnread) return await pushMonolithic(repo, call, deps);
   await call.body.skip();
   const mounted = await mount(repo, call, deps);
   if (mounted !== undefined) return mounted;
-  if (isWhole) return await pushWhole(repo, call, deps);
+  if (isMonolithic) return await pushMonolithic(repo, call, deps);
 
   const status = await deps.operations.uploads.start(repo, call.actor, call.client);
   return withOllamaLocation(emptyReply(202, headersOf(repo, status)), call, deps);
 }
 
 export async function patchUpload(call: Call, deps: HandlerDeps): Promise<Reply> {
-  return await inSession(call, deps, async ({ repo, id, range }) => {
+  return await withSession(call, deps, async ({ repo, id, range }) => {
     expectNoEncoding(call);
     const { uploads } = deps.operations;
     const status = await uploads.append({
@@ -55,7 +55,7 @@ export async function patchUpload(call: Call, deps: HandlerDeps): Promise<Reply>
 }
 
 export async function putUpload(call: Call, deps: HandlerDeps): Promise<Reply> {
-  return await inSession(call, deps, async ({ repo, id, range }) => {
+  return await withSession(call, deps, async ({ repo, id, range }) => {
     expectNoEncoding(call);
     const digest = digestParameter(call);
     const request = {
@@ -69,19 +69,19 @@ export async function putUpload(call: Call, deps: HandlerDeps): Promise<Reply> {
       actor: call.actor,
       signal: call.signal,
     };
-    return created(repo, await deps.operations.uploads.finish(request));
+    return createdReply(repo, await deps.operations.uploads.finish(request));
   });
 }
 
 export async function getUpload(call: Call, deps: HandlerDeps): Promise<Reply> {
-  return await inSession(call, deps, async ({ repo, id }) => {
+  return await withSession(call, deps, async ({ repo, id }) => {
     const status = await deps.operations.uploads.status(repo, id);
     return emptyReply(204, headersOf(repo, status));
   });
 }
 
 export async function deleteUpload(call: Call, deps: HandlerDeps): Promise<Reply> {
-  return await inSession(call, deps, async ({ repo, id }) => {
+  return await withSession(call, deps, async ({ repo, id }) => {
     await deps.operations.uploads.cancel(repo, id);
     return emptyReply(204);
   });
@@ -94,23 +94,23 @@ type SessionCall = {
   readonly range: () => UploadRange | undefined;
 };
 
-async function inSession(
+async function withSession(
   call: Call,
   deps: HandlerDeps,
-  answer: (session: SessionCall) => Promise<Reply>,
+  handle: (session: SessionCall) => Promise<Reply>,
 ): Promise<Reply> {
   const repo = parseRepositoryName(pathParam(call, "name"));
   const id = pathParam(call, "id");
   if (call.actor !== ANONYMOUS && !isUploadOf(id, call.actor)) throw new RegistryError("BLOB_UPLOAD_UNKNOWN");
-  const place = deps.operations.locateUpload.run(id);
-  if (place.kind === "elsewhere") {
+  const location = deps.operations.locateUpload.run(id);
+  if (location.kind === "elsewhere") {
     if (call.source.forwardedBy !== undefined) throw new RegistryError("BLOB_UPLOAD_UNKNOWN");
     deps.operations.residency.expectAllowed(repo);
-    return withOllamaLocation(await forwardUpload(call, place, deps), call, deps);
+    return withOllamaLocation(await forwardUpload(call, location, deps), call, deps);
   }
 
   try {
-    return withOllamaLocation(await answer({ repo, id, range: () => rangeOf(call) }), call, deps);
+    return withOllamaLocation(await handle({ repo, id, range: () => rangeOf(call) }), call, deps);
   } catch (error) {
     if (!(error instanceof RegistryError) || error.status !== 416) throw error;
     // The client's offset is wrong. The headers give the session's offset, from which it can resume.
@@ -138,10 +138,10 @@ async function mount(repo: RepositoryName, { target, actor, caller, signal }: Ca
   const from = target.query.first("from");
   if (!isDigest(digest) || (from !== undefined && !isRepositoryName(from))) return undefined;
   const mounted = await operations.mountBlob({ repo, digest, from, actor, caller }, signal);
-  return mounted === undefined ? undefined : created(repo, mounted);
+  return mounted === undefined ? undefined : createdReply(repo, mounted);
 }
 
-async function pushWhole(repo: RepositoryName, call: Call, { operations }: HandlerDeps): Promise<Reply> {
+async function pushMonolithic(repo: RepositoryName, call: Call, { operations }: HandlerDeps): Promise<Reply> {
   expectNoEncoding(call);
   const digest = digestParameter(call);
   const request = {
@@ -152,7 +152,7 @@ async function pushWhole(repo: RepositoryName, call: Call, { operations }: Handl
     actor: call.actor,
     client: call.client,
   };
-  return created(repo, await operations.pushBlob(request, call.signal));
+  return createdReply(repo, await operations.pushBlob(request, call.signal));
 }
 
 /** @throws {RegistryError} `DIGEST_INVALID` unless there is exactly one, of a supported algorithm. */
@@ -163,7 +163,7 @@ function digestParameter({ target }: Call): Digest {
   throw new RegistryError("DIGEST_INVALID", undefined, { message });
 }
 
-function created(repo: RepositoryName, { digest, token }: LinkedBlob): Reply {
+function createdReply(repo: RepositoryName, { digest, token }: LinkedBlob): Reply {
   return emptyReply(201, {
     Location: blobLocation(repo, digest),
     "Docker-Content-Digest": digest,

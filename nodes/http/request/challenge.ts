@@ -17,7 +17,7 @@ type RefusedRequest = {
 };
 
 /** Tools that tag, sign or combine images, and fail if one request is challenged twice. */
-export const CHALLENGED_ONCE = /^(?:oras|notation|buildx)\b/;
+export const SINGLE_CHALLENGE_AGENTS = /^(?:oras|notation|buildx)\b/;
 
 /** crane and the other tools on go-containerregistry, which scope each token to one operation. */
 export function isCrane(headers: Call["headers"]): boolean {
@@ -35,8 +35,8 @@ export function challengeHeader(
   deps: HandlerDeps,
 ): Headers {
   const { request, source, route, params } = exchange;
-  const also = right === undefined ? rightsInAdvance(exchange) : [right];
-  const scope = route === undefined ? undefined : scopeFor(route.access, params?.get("name"), also);
+  const extraActions = right === undefined ? preemptivePermissions(exchange) : [right];
+  const scope = route === undefined ? undefined : scopeFor(route.access, params?.get("name"), extraActions);
   const fields = defined({
     realm: realmOf({ headers: request.headers, source }, deps),
     service: deps.self.cluster,
@@ -61,7 +61,7 @@ function realmOf(call: Pick<Call, "headers" | "source">, deps: HandlerDeps): str
 }
 
 /** Permissions needed to read a manifest that the security gate blocks. The token gets only those of its account. */
-function rightsInAdvance({ request, route }: RefusedRequest): readonly Right[] {
+function preemptivePermissions({ request, route }: RefusedRequest): readonly Right[] {
   const isManifestRead = route?.access === "pull" && route.path.endsWith("/manifests/<reference>");
-  return isManifestRead && CHALLENGED_ONCE.test(request.headers["user-agent"] ?? "") ? ["push", "delete"] : [];
+  return isManifestRead && SINGLE_CHALLENGE_AGENTS.test(request.headers["user-agent"] ?? "") ? ["push", "delete"] : [];
 }

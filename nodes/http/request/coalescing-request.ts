@@ -13,15 +13,15 @@ const CHUNK_BYTES_MIN = 128;
 /** While the reader is behind, chunks are joined up to this size. */
 const JOINED_BYTES_MAX = 4 * 1024;
 /** Token bucket: a body earns one chunk for each `CHUNK_BYTES_MIN` bytes, and can save up this many. */
-const CHUNKS_FREE = 16;
+const TINY_CHUNKS_BURST = 16;
 
 export class CoalescingRequest extends IncomingMessage {
   /** Called for each chunk that exceeds the token bucket. */
   onTinyChunk: ((socket: Socket) => void) | undefined;
-  #chunksLeft = CHUNKS_FREE;
+  #chunksLeft = TINY_CHUNKS_BURST;
   /** Joined bytes that are not yet in the stream's buffer. */
   #joined: ByteWriter | undefined;
-  #isWakeDue = false;
+  #isWakeScheduled = false;
 
   override push(chunk: Uint8Array | null): boolean {
     if (chunk !== null) this.#count(chunk);
@@ -29,8 +29,8 @@ export class CoalescingRequest extends IncomingMessage {
     if (chunk !== null && (this.#joined?.length ?? 0) + chunk.length < bytesMax) {
       this.#joined ??= new ByteWriter();
       this.#joined.append(chunk);
-      if (!this.#isWakeDue) setImmediate(() => this.#wake());
-      this.#isWakeDue = true;
+      if (!this.#isWakeScheduled) setImmediate(() => this.#wake());
+      this.#isWakeScheduled = true;
       return true;
     }
     this.#flush();
@@ -44,14 +44,14 @@ export class CoalescingRequest extends IncomingMessage {
   }
 
   #count({ length }: Uint8Array): void {
-    this.#chunksLeft = Math.min(CHUNKS_FREE, this.#chunksLeft + length / CHUNK_BYTES_MIN);
+    this.#chunksLeft = Math.min(TINY_CHUNKS_BURST, this.#chunksLeft + length / CHUNK_BYTES_MIN);
     if (this.#chunksLeft >= 1) this.#chunksLeft -= 1;
     else this.onTinyChunk?.(this.socket);
   }
 
   /** Flushes to an idle reader, since the client may be awaiting a response. A busy reader flushes in `read`. */
   #wake(): void {
-    this.#isWakeDue = false;
+    this.#isWakeScheduled = false;
     if (this.readableLength === 0) this.#flush();
   }
 

@@ -32,8 +32,8 @@ export function validatorOf({
     const problem = firstProblem(schema, value);
     if (problem === undefined) return { value };
     const at = problem.path.join(".");
-    const whole = httpPart === "body" ? "the body" : "the query";
-    const message = `${at === "" ? whole : at} ${problem.message}`;
+    const partName = httpPart === "body" ? "the body" : "the query";
+    const message = `${at === "" ? partName : at} ${problem.message}`;
     return { error: new RegistryError("UNSUPPORTED", { at }, { status: 400, message }) };
   };
 }

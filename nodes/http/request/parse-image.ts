@@ -21,14 +21,14 @@ export async function resolveImage(
   if (upstreams.some(({ prefix }) => prefix.includes(".") && text.startsWith(`${prefix}/`))) {
     return parseImage(`${ANY_HOST}/${text}`, upstreams);
   }
-  const [whole = ""] = text.split(/[:@]/, 1);
-  const isWhole =
-    isRepositoryName(whole) &&
-    /^(?:localhost|[^/]*\.[^/]*)\//.test(whole) &&
-    !whole.startsWith(`${headers.host ?? ""}/`) &&
-    caller.hasRight("pull", whole) &&
-    (await operations.search.exists(whole));
-  return parseImage(isWhole ? `${ANY_HOST}/${text}` : text, upstreams);
+  const [fullName = ""] = text.split(/[:@]/, 1);
+  const isHostPartOfName =
+    isRepositoryName(fullName) &&
+    /^(?:localhost|[^/]*\.[^/]*)\//.test(fullName) &&
+    !fullName.startsWith(`${headers.host ?? ""}/`) &&
+    caller.hasPermission("pull", fullName) &&
+    (await operations.search.exists(fullName));
+  return parseImage(isHostPartOfName ? `${ANY_HOST}/${text}` : text, upstreams);
 }
 
 /** Drops whatever looks like a host. An upstream's image gets the name under which it is cached. */

@@ -8,10 +8,14 @@ import { HttpError } from "../response/reply-error.ts";
 import type { Route } from "./call.ts";
 
 /** Routes that change nothing although they take a POST. */
-const QUERIES: ReadonlySet<string> = new Set(["/token", pathOf(POLICIES_API.test), pathOf(POLICIES_API.planRetention)]);
+const READ_ONLY_POSTS: ReadonlySet<string> = new Set([
+  "/token",
+  pathOf(POLICIES_API.test),
+  pathOf(POLICIES_API.planRetention),
+]);
 
 /** Login and node-maintenance routes, which a read-only node still serves. Any other route counts as a write. */
-const UPKEEP = [
+const MAINTENANCE_PREFIXES = [
   "/sessions",
   "/sso",
   "/logins",
@@ -29,13 +33,13 @@ const UPKEEP = [
 
 const EDGE_WITHOUT_ACCOUNTS = "it is an edge without accounts; set auth to change it";
 
-const IMAGES = ["/v2/", `${API_PREFIX}/repositories/`];
+const IMAGE_PREFIXES = ["/v2/", `${API_PREFIX}/repositories/`];
 
 /** Rejects a write with a status that clients do not retry. @throws {HttpError} 405 */
 export function expectPermitted({ method, path }: Route, restrictions: Operations["restrictions"]): void {
-  if (method === "GET" || method === "HEAD" || QUERIES.has(path)) return;
-  const why = whyRefused(method, `${path}/`, restrictions);
-  if (why !== undefined) throw refusal(why);
+  if (method === "GET" || method === "HEAD" || READ_ONLY_POSTS.has(path)) return;
+  const why = readOnlyReason(method, `${path}/`, restrictions);
+  if (why !== undefined) throw readOnlyError(why);
 }
 
 /**
@@ -44,10 +48,10 @@ export function expectPermitted({ method, path }: Route, restrictions: Operation
  */
 export function expectMemberActionPermitted(action: MemberAction, restrictions: Operations["restrictions"]): void {
   const { hubUrl, hasAccounts } = restrictions;
-  if (hubUrl !== undefined && !hasAccounts && action !== "undrain") throw refusal(EDGE_WITHOUT_ACCOUNTS);
+  if (hubUrl !== undefined && !hasAccounts && action !== "undrain") throw readOnlyError(EDGE_WITHOUT_ACCOUNTS);
 }
 
-function refusal(why: string): HttpError {
+function readOnlyError(why: string): HttpError {
   const message = `this node is read-only: ${why}`;
   return new HttpError("UNSUPPORTED", undefined, { status: 405, message, headers: { Allow: "GET, HEAD" } });
 }
@@ -56,16 +60,16 @@ function refusal(why: string): HttpError {
  * An edge with accounts accepts changes to its own accounts and policy, and deletes of copies that it cannot prune.
  * Without accounts any client could make these, and replace the hub's images by adding an upstream to the policy.
  */
-function whyRefused(method: string, path: string, restrictions: Operations["restrictions"]): string | undefined {
+function readOnlyReason(method: string, path: string, restrictions: Operations["restrictions"]): string | undefined {
   const { isRescue, isReadOnly, hubUrl, hasAccounts } = restrictions;
-  const isAmong = (starts: readonly string[]): boolean => starts.some((start) => path.startsWith(start));
+  const hasPrefix = (starts: readonly string[]): boolean => starts.some((start) => path.startsWith(start));
   if (isRescue) return "it was started with --rescue";
-  if (isAmong(UPKEEP)) return undefined;
-  const isOwnDelete = hasAccounts && method === "DELETE";
-  if (hubUrl !== undefined && isAmong(IMAGES) && !isOwnDelete) {
+  if (hasPrefix(MAINTENANCE_PREFIXES)) return undefined;
+  const isLocalDelete = hasAccounts && method === "DELETE";
+  if (hubUrl !== undefined && hasPrefix(IMAGE_PREFIXES) && !isLocalDelete) {
     return `it is an edge of ${hubUrl}; push and delete there`;
   }
   if (hubUrl !== undefined && !hasAccounts) return EDGE_WITHOUT_ACCOUNTS;
-  if (isAmong([pathOf(EDGES_API.report)])) return undefined;
+  if (hasPrefix([pathOf(EDGES_API.report)])) return undefined;
   return isReadOnly ? "it has readOnly: true; use a node that takes writes" : undefined;
 }

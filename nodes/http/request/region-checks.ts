@@ -8,36 +8,36 @@ const POLLED_MS_MIN = 1_000;
 /** Records responses to `/healthz/region`, so that the node knows whether load balancers and DNS route to it. */
 export class RegionChecks {
   readonly #clock: Clock;
-  #green: { readonly firstMs: number; readonly lastMs: number } | undefined;
-  #redSinceMs: number | undefined;
+  #passing: { readonly firstMs: number; readonly lastMs: number } | undefined;
+  #failingSinceMs: number | undefined;
   #lastMs = 0;
 
   constructor(clock: Clock) {
     this.#clock = clock;
   }
 
-  note(isGreen: boolean): void {
+  record(isPassing: boolean): void {
     const nowMs = this.#clock.monotonicMs();
-    if (isGreen) this.#green = { firstMs: this.#recentGreen()?.firstMs ?? nowMs, lastMs: nowMs };
-    this.#redSinceMs = isGreen ? undefined : (this.#redSinceMs ?? nowMs);
+    if (isPassing) this.#passing = { firstMs: this.#recentPassing()?.firstMs ?? nowMs, lastMs: nowMs };
+    this.#failingSinceMs = isPassing ? undefined : (this.#failingSinceMs ?? nowMs);
     this.#lastMs = nowMs;
   }
 
   /** Whether the last health check failed, recently enough to be in effect. */
-  get isSeenRed(): boolean {
-    return this.#redSinceMs !== undefined && this.#clock.monotonicMs() - this.#lastMs <= INTERVAL_MS_MAX;
+  get isReportedUnhealthy(): boolean {
+    return this.#failingSinceMs !== undefined && this.#clock.monotonicMs() - this.#lastMs <= INTERVAL_MS_MAX;
   }
 
   /** Returns how much of `noticeMs`, a load balancer's time to detect a failing check, is left; 0 if none polls. */
   noticeLeftMs(noticeMs: number): number {
-    const green = this.#recentGreen();
-    if (green === undefined || green.lastMs - green.firstMs < POLLED_MS_MIN) return 0;
+    const passing = this.#recentPassing();
+    if (passing === undefined || passing.lastMs - passing.firstMs < POLLED_MS_MIN) return 0;
     const nowMs = this.#clock.monotonicMs();
-    return Math.max(0, (this.#redSinceMs ?? nowMs) + noticeMs - nowMs);
+    return Math.max(0, (this.#failingSinceMs ?? nowMs) + noticeMs - nowMs);
   }
 
-  #recentGreen(): { readonly firstMs: number; readonly lastMs: number } | undefined {
-    const isRecent = this.#green !== undefined && this.#clock.monotonicMs() - this.#green.lastMs <= INTERVAL_MS_MAX;
-    return isRecent ? this.#green : undefined;
+  #recentPassing(): { readonly firstMs: number; readonly lastMs: number } | undefined {
+    const isRecent = this.#passing !== undefined && this.#clock.monotonicMs() - this.#passing.lastMs <= INTERVAL_MS_MAX;
+    return isRecent ? this.#passing : undefined;
   }
 }

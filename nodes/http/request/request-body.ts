@@ -92,30 +92,30 @@ export class RequestBody {
     this.#begin();
     const { complete, destroyed, readableEnded } = this.#deps.request;
     if (complete && !destroyed && !readableEnded) {
-      yield* this.#localParts();
+      yield* this.#readBuffered();
       return;
     }
 
-    const parts = this.#parts();
+    const parts = this.#iterateChunks();
     const idleTimer = new IdleTimer(this.#deps);
     this.#idleTimer = idleTimer;
-    if (this.#abortReason !== undefined) idleTimer.giveUp(this.#abortReason);
+    if (this.#abortReason !== undefined) idleTimer.abort(this.#abortReason);
     try {
       while (true) {
-        const next = await idleTimer.during(parts.next());
+        const next = await idleTimer.waitFor(parts.next());
         if (next.done === true) break;
         this.#receivedBytes += next.value.length;
-        idleTimer.received(next.value.length);
+        idleTimer.recordProgress(next.value.length);
         yield next.value;
       }
     } catch (cause) {
-      throw cause instanceof RegistryError ? cause : gone(cause);
+      throw cause instanceof RegistryError ? cause : clientGoneError(cause);
     } finally {
       idleTimer.end();
       // On a stalled request `next` never settles, and `return` would wait behind it.
-      if (!idleTimer.isOver) await parts.return?.();
+      if (!idleTimer.isAborted) await parts.return?.();
     }
-    if (!this.#deps.request.complete) throw gone();
+    if (!this.#deps.request.complete) throw clientGoneError();
   }
 
   /**
@@ -124,21 +124,21 @@ export class RequestBody {
    * however short.
    */
   async *borrowedChunks(bytesMin = BODY_PROGRESS_BYTES_MIN): AsyncGenerator<Uint8Array> {
-    let begun: Uint8Array | undefined;
+    let pending: Uint8Array | undefined;
     for await (const chunk of this.chunks()) {
-      const joined = begun === undefined ? chunk : Buffer.concat([begun, chunk]);
-      begun = joined.length < bytesMin ? joined : undefined;
-      if (begun !== undefined) continue;
+      const joined = pending === undefined ? chunk : Buffer.concat([pending, chunk]);
+      pending = joined.length < bytesMin ? joined : undefined;
+      if (pending !== undefined) continue;
       yield joined;
       // Free only a chunk that owns its entire buffer; a smaller one shares it with others.
       if (chunk.length === chunk.buffer.byteLength) freeMemory(chunk.buffer);
     }
-    if (begun !== undefined) yield begun;
+    if (pending !== undefined) yield pending;
   }
 
   /** Returns the whole body. @throws {RegistryError} as `buffer` and `BufferedBody.take` do. */
   async read(bytesMax: number): Promise<Uint8Array> {
-    return await (await this.gather(bytesMax)).take();
+    return await (await this.buffer(bytesMax)).take();
   }
 
   /**
@@ -146,17 +146,17 @@ export class RequestBody {
    * @throws {RegistryError} `SIZE_INVALID` (413) as soon as it is known to exceed `bytesMax`; `TOOMANYREQUESTS` when it
    * is evicted from the budget; else as `chunks`.
    */
-  async gather(bytesMax: number): Promise<BufferedBody> {
-    if ((this.declaredBytes ?? 0) > bytesMax) throw tooLarge(bytesMax);
+  async buffer(bytesMax: number): Promise<BufferedBody> {
+    if ((this.declaredBytes ?? 0) > bytesMax) throw tooLargeError(bytesMax);
     const { budget, loopBudget } = this.#deps;
     const held: { whole: ByteWriter | undefined } = { whole: new ByteWriter() };
     const evict = (): void => {
       held.whole = undefined;
-      this.#idleTimer?.giveUp(evicted());
+      this.#idleTimer?.abort(evictedError());
     };
     try {
       for await (const chunk of this.borrowedChunks(0)) {
-        if (this.#receivedBytes > bytesMax) throw tooLarge(bytesMax);
+        if (this.#receivedBytes > bytesMax) throw tooLargeError(bytesMax);
         if (held.whole !== undefined) budget.hold(held, held.whole.append(chunk).length, evict);
       }
     } catch (cause) {
@@ -166,7 +166,7 @@ export class RequestBody {
     const take = async (): Promise<Uint8Array> => {
       await loopBudget.enter();
       budget.release(held, evict);
-      if (held.whole === undefined) throw evicted();
+      if (held.whole === undefined) throw evictedError();
       return held.whole.finish();
     };
     return { take };
@@ -175,16 +175,16 @@ export class RequestBody {
   /** Makes the current or the next wait for the client fail with `reason`. */
   abort(reason: RegistryError): void {
     this.#abortReason = reason;
-    this.#idleTimer?.giveUp(reason);
+    this.#idleTimer?.abort(reason);
   }
 
   /** Discards the rest of the body, up to a bound of bytes and time. */
   async drain(): Promise<void> {
-    if (this.isComplete || this.#idleTimer?.isOver === true) return;
-    const enough = new AbortController();
-    const discarding = this.#discard().finally(() => enough.abort());
-    await this.#deps.timers.sleep(DRAIN_MS_MAX, enough.signal).catch(ignore);
-    if (enough.signal.aborted) await discarding;
+    if (this.isComplete || this.#idleTimer?.isAborted === true) return;
+    const drained = new AbortController();
+    const discarding = this.#discard().finally(() => drained.abort());
+    await this.#deps.timers.sleep(DRAIN_MS_MAX, drained.signal).catch(ignore);
+    if (drained.signal.aborted) await discarding;
   }
 
   async #discard(): Promise<void> {
@@ -208,7 +208,7 @@ export class RequestBody {
   }
 
   /** Reads a body that has arrived in full without waiting for each chunk, which would cost more than the bytes do. */
-  #localParts(): readonly Uint8Array[] {
+  #readBuffered(): readonly Uint8Array[] {
     const { request } = this.#deps;
     const parts: Uint8Array[] = [];
     for (let part: unknown = request.read(); part instanceof Uint8Array; part = request.read()) {
@@ -219,7 +219,7 @@ export class RequestBody {
   }
 
   /** Keeps the connection open when the caller stops reading early, so that the client can still get an error response. */
-  #parts(): AsyncIterator<Uint8Array> {
+  #iterateChunks(): AsyncIterator<Uint8Array> {
     const parts: AsyncIterable<Uint8Array> = this.#deps.request.iterator({ destroyOnReturn: false });
     return parts[Symbol.asyncIterator]();
   }
@@ -234,41 +234,41 @@ class IdleTimer {
   #timer: Timer;
   /** Time waited since the last progress, excluding the current wait. */
   #waitedMs = 0;
-  #bytesOfStep = 0;
+  #bytesSinceProgress = 0;
   #waitingSinceMs: number | undefined;
   #reject: (error: RegistryError) => void = () => undefined;
-  #refusal: RegistryError | undefined;
+  #abortReason: RegistryError | undefined;
 
   constructor(deps: Pick<RequestBodyDeps, "clock" | "timers" | "idleMs">) {
     this.#deps = deps;
     this.#timer = deps.timers.after(deps.idleMs, () => this.#check());
   }
 
-  get isOver(): boolean {
-    return this.#refusal !== undefined;
+  get isAborted(): boolean {
+    return this.#abortReason !== undefined;
   }
 
   /** Counts the wait for `work` as idle time. @throws {RegistryError} on a timeout or an abort. */
-  async during<T>(answer: Promise<T>): Promise<T> {
+  async waitFor<T>(work: Promise<T>): Promise<T> {
     const { promise, resolve, reject } = Promise.withResolvers<T>();
     this.#reject = reject;
-    if (this.#refusal !== undefined) reject(this.#refusal);
+    if (this.#abortReason !== undefined) reject(this.#abortReason);
     this.#waitingSinceMs = this.#deps.clock.monotonicMs();
-    answer.then(resolve, reject);
+    work.then(resolve, reject);
     const result = await promise;
     this.#waitedMs += this.#waitingNowMs();
     this.#waitingSinceMs = undefined;
     return result;
   }
 
-  received(bytes: number): void {
-    this.#bytesOfStep += bytes;
-    if (this.#bytesOfStep >= BODY_PROGRESS_BYTES_MIN) this.#waitedMs = this.#bytesOfStep = 0;
+  recordProgress(bytes: number): void {
+    this.#bytesSinceProgress += bytes;
+    if (this.#bytesSinceProgress >= BODY_PROGRESS_BYTES_MIN) this.#waitedMs = this.#bytesSinceProgress = 0;
   }
 
   /** Fails the current wait, or else the next. */
-  giveUp(refusal: RegistryError): void {
-    this.#refusal = refusal;
+  abort(refusal: RegistryError): void {
+    this.#abortReason = refusal;
     this.#reject(refusal);
   }
 
@@ -283,7 +283,7 @@ class IdleTimer {
       return;
     }
     const options = { status: 408, message: "the request body stopped arriving" };
-    this.giveUp(new RegistryError("BLOB_UPLOAD_INVALID", undefined, options));
+    this.abort(new RegistryError("BLOB_UPLOAD_INVALID", undefined, options));
   }
 
   #waitingNowMs(): number {
@@ -291,15 +291,15 @@ class IdleTimer {
   }
 }
 
-function gone(cause?: unknown): ClientGoneError {
+function clientGoneError(cause?: unknown): ClientGoneError {
   return new ClientGoneError("the client went away while it was sending", { cause });
 }
 
-function tooLarge(bytesMax: number): RegistryError {
+function tooLargeError(bytesMax: number): RegistryError {
   return new RegistryError("SIZE_INVALID", { bytesMax }, { status: 413, message: `more than ${bytesMax} bytes` });
 }
 
-function evicted(): RegistryError {
+function evictedError(): RegistryError {
   const message = "too many large requests are under way, and this one has waited longest";
   return new RegistryError("TOOMANYREQUESTS", undefined, {
     message,

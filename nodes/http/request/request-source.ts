@@ -76,9 +76,9 @@ export class RequestSources {
     const direct = { address: socket.remoteAddress, isHttps: "encrypted" in socket, forwardedBy };
     if (peer === undefined && !this.isProxy(direct.address)) return direct;
 
-    const [protocol] = listOf(headers["x-forwarded-proto"]);
+    const [protocol] = splitHeader(headers["x-forwarded-proto"]);
     return {
-      address: this.#clientIn(listOf(headers["x-forwarded-for"])) ?? direct.address,
+      address: this.#findClientAddress(splitHeader(headers["x-forwarded-for"])) ?? direct.address,
       isHttps: protocol === undefined ? direct.isHttps : protocol === "https",
       forwardedHost: forwardedHostIn(headers),
       forwardedBy,
@@ -93,7 +93,7 @@ export class RequestSources {
   }
 
   /** Each proxy appends its caller. The last hop that is no trusted proxy may have forged all that precedes it. */
-  #clientIn(hops: readonly string[]): string | undefined {
+  #findClientAddress(hops: readonly string[]): string | undefined {
     let client: string | undefined;
     for (const hop of hops.toReversed()) {
       // Some load balancers append the port.
@@ -111,13 +111,13 @@ export class RequestSources {
  * names the proxy's listener, which behind a port mapping is not what the client dials.
  */
 function forwardedHostIn(headers: IncomingMessage["headers"]): string | undefined {
-  const [host] = listOf(headers["x-forwarded-host"]);
+  const [host] = splitHeader(headers["x-forwarded-host"]);
   if (host === undefined || (parseHostPort(host) ?? parseHostPort(`${host}:0`)) === undefined) return undefined;
   // A proxy may keep the port in `Host` and drop it here, as nginx's `$host` does.
   return headers.host?.toLowerCase().startsWith(`${host}:`) === true ? undefined : host;
 }
 
-function listOf(header: string | readonly string[] | undefined): readonly string[] {
+function splitHeader(header: string | readonly string[] | undefined): readonly string[] {
   return (
     header
       ?.toString()

@@ -40,8 +40,8 @@ export function parseTarget(raw: string): Target {
       { status: 414, message: "request target too long" },
     );
   }
-  if (!raw.startsWith("/")) throw refused("is not a path");
-  if (FORBIDDEN.test(raw)) throw refused("contains a forbidden character");
+  if (!raw.startsWith("/")) throw invalidTargetError("is not a path");
+  if (FORBIDDEN.test(raw)) throw invalidTargetError("contains a forbidden character");
 
   const queryAt = raw.indexOf("?");
   const path = queryAt < 0 ? raw : raw.slice(0, queryAt);
@@ -53,20 +53,21 @@ export function parseTarget(raw: string): Target {
   return { raw, segments: segments.map(decodeSegment), endsInSlash, path, query };
 }
 
-function refused(problem: string): RegistryError {
+function invalidTargetError(problem: string): RegistryError {
   return new RegistryError("NAME_INVALID", undefined, { message: `the request target ${problem}` });
 }
 
 function decodeSegment(raw: string): string {
-  if (raw === "") throw refused("contains an empty segment");
+  if (raw === "") throw invalidTargetError("contains an empty segment");
   const segment = raw.includes("%") ? decodePercent(raw) : raw;
-  if (segment === undefined) throw refused("contains an invalid percent-encoding");
-  if (segment === "." || segment === "..") throw refused("contains a dot segment");
-  if (segment !== raw && holdsSeparator(segment)) throw refused("contains an encoded separator or control character");
+  if (segment === undefined) throw invalidTargetError("contains an invalid percent-encoding");
+  if (segment === "." || segment === "..") throw invalidTargetError("contains a dot segment");
+  if (segment !== raw && containsSeparator(segment))
+    throw invalidTargetError("contains an encoded separator or control character");
   return segment;
 }
 
-function holdsSeparator(segment: string): boolean {
+function containsSeparator(segment: string): boolean {
   if (segment.includes("/") || segment.includes("\\")) return true;
   for (let at = 0; at < segment.length; at += 1) {
     const code = segment.charCodeAt(at);

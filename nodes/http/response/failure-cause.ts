@@ -16,16 +16,16 @@ export function causeOfError(error: unknown): string {
     inner = inner instanceof Error ? inner.cause : undefined;
   }
   const detail = error instanceof RegistryError && error.detail !== undefined ? ` ${JSON.stringify(error.detail)}` : "";
-  return fitForLog(`${messages.join(": ")}${detail}`);
+  return sanitizeForLog(`${messages.join(": ")}${detail}`);
 }
 
 /** A 5xx without a `cause` is a failed health check or a forwarded response, so its body gives the reason. */
 export function causeOfReply({ cause, body }: Reply): string {
   if (cause !== undefined) return cause;
   const text = body.kind === "bytes" ? Buffer.from(body.bytes.subarray(0, LENGTH_MAX)).toString().trim() : "";
-  return text === "" ? "the node to which the request was forwarded has failed it" : fitForLog(text);
+  return text === "" ? "the node to which the request was forwarded has failed it" : sanitizeForLog(text);
 }
 
-function fitForLog(text: string): string {
+function sanitizeForLog(text: string): string {
   return text.slice(0, LENGTH_MAX).replaceAll(URL_SECRETS, "$1$2");
 }

@@ -2,7 +2,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { type OnRead, PROGRESS_TYPE, type ProgressUnit } from "../../../shared/api/progress.ts";
 import { type Reply, streamReply } from "./reply.ts";
-import { isFault, replyToError } from "./reply-error.ts";
+import { isInternalError, replyToError } from "./reply-error.ts";
 
 const PERIOD_MS = 250;
 
@@ -23,7 +23,7 @@ export function progressReply(work: (onRead: OnRead) => Promise<unknown>): Reply
       if (outcome === undefined) continue;
       yield outcome.status === "fulfilled" ? event("result", outcome.value) : errorEvent(outcome.reason);
       // Rethrow an internal error, so that `Responder` logs it.
-      if (outcome.status === "rejected" && isFault(outcome.reason)) throw outcome.reason;
+      if (outcome.status === "rejected" && isInternalError(outcome.reason)) throw outcome.reason;
       return;
     }
   });

@@ -37,7 +37,7 @@ export class HttpError extends RegistryError {
 
 export function replyToError(error: unknown): Reply {
   // This node knows the content but can't read it; another node can.
-  if (error instanceof DamagedRowError) return replyToError(cannotRead(error));
+  if (error instanceof DamagedRowError) return replyToError(damagedCopyError(error));
   if (error instanceof TooManyFilesError) return replyToError(tooManyFiles(error));
   if (!(error instanceof RegistryError)) {
     const document: ErrorDocument = { errors: [{ code: "UNAVAILABLE", message: "internal error" }] };
@@ -46,14 +46,16 @@ export function replyToError(error: unknown): Reply {
   const headers = {
     ...(error instanceof HttpError ? error.headers : {}),
     ...(error.retryAfterSeconds === undefined ? {} : { "Retry-After": String(Math.ceil(error.retryAfterSeconds)) }),
-    ...(isKnown(error) ? { Warning: '299 - "known here, but no node that has it can be reached now"' } : {}),
+    ...(isKnownButUnreachable(error)
+      ? { Warning: '299 - "known here, but no node that has it can be reached now"' }
+      : {}),
   };
   const reply = { ...jsonReply(error.status, errorDocument(error), headers), code: error.code };
   return error.status < 500 ? reply : { ...reply, cause: causeOfError(error) };
 }
 
 /** Whether the error is a HEAD's 404 for content on unreachable nodes. A HEAD has no body that could say so. */
-export function isKnown({ detail }: RegistryError): boolean {
+export function isKnownButUnreachable({ detail }: RegistryError): boolean {
   return typeof detail === "object" && detail !== null && "known" in detail;
 }
 
@@ -63,7 +65,7 @@ export function errorDocument(error: RegistryError): ErrorDocument {
   return { errors: [first, ...error.others.slice(0, ERRORS_TOLD_MAX - 1).map((other) => entryOf(other))] };
 }
 
-function cannotRead(cause: DamagedRowError): RegistryError {
+function damagedCopyError(cause: DamagedRowError): RegistryError {
   const retryAfterSeconds = UNAVAILABLE_RETRY_AFTER_SECONDS;
   return new RegistryError("UNAVAILABLE", undefined, {
     message: "this node's copy is damaged; use another region",
@@ -72,7 +74,7 @@ function cannotRead(cause: DamagedRowError): RegistryError {
   });
 }
 
-export function isFault(error: unknown): boolean {
+export function isInternalError(error: unknown): boolean {
   return !(error instanceof RegistryError);
 }
 

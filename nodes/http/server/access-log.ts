@@ -7,7 +7,7 @@ import { PROBE_PATHS } from "../site/health.ts";
 import type { Exchange } from "./exchange.ts";
 
 /** How a request ended. */
-export type Outcome = {
+export type RequestOutcome = {
   /** The status that was sent, or `CLIENT_GONE`. */
   readonly status: number;
   /** Set if the request failed. */
@@ -41,7 +41,7 @@ export class AccessLog {
     this.#telemetry = telemetry;
   }
 
-  record(exchange: Exchange, outcome: Outcome): void {
+  record(exchange: Exchange, outcome: RequestOutcome): void {
     const { status, receivedBytes, sentBytes, durationMs } = outcome;
     const telemetry = this.#telemetry;
     const route = exchange.route?.path ?? NO_ROUTE;
@@ -59,7 +59,7 @@ export class AccessLog {
 
 function fieldsOf(
   { request, rawTarget, params, caller, source }: Exchange,
-  outcome: Outcome,
+  outcome: RequestOutcome,
   route: string,
 ): LogFields {
   const [path = ""] = rawTarget.split("?", 1);

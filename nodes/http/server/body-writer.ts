@@ -19,10 +19,10 @@ export class BodyWriter {
   readonly #deps: BodyWriterDeps;
   readonly #length: number;
   #sentBytes = 0;
-  #giveUp: (cause: ClientGoneError) => void = () => undefined;
+  #rejectWrite: (cause: ClientGoneError) => void = () => undefined;
   /** After one sendfile failure the rest is written normally: a retry for each chunk would cost more than it saves. */
   #hasSendfileFailed = false;
-  readonly #onAbort = (): void => this.#giveUp(new ClientGoneError(LEFT));
+  readonly #onAbort = (): void => this.#rejectWrite(new ClientGoneError(CLIENT_GONE_MESSAGE));
 
   /** `length` is that of the body, in bytes. */
   constructor(deps: BodyWriterDeps, length: number) {
@@ -43,18 +43,18 @@ export class BodyWriter {
   async send(chunk: Uint8Array): Promise<void> {
     const { response, timers, idleMs, signal } = this.#deps;
     if (chunk.length === 0) return;
-    this.#expectLeft(chunk.length);
+    this.#expectRemaining(chunk.length);
     this.#sentBytes += chunk.length;
-    if (signal.aborted || response.destroyed) throw new ClientGoneError(LEFT);
-    const taken = Promise.withResolvers<undefined>();
-    this.#giveUp = taken.reject;
-    const timer = timers.after(idleMs, () => taken.reject(new ClientGoneError("the client stopped reading")));
+    if (signal.aborted || response.destroyed) throw new ClientGoneError(CLIENT_GONE_MESSAGE);
+    const written = Promise.withResolvers<undefined>();
+    this.#rejectWrite = written.reject;
+    const timer = timers.after(idleMs, () => written.reject(new ClientGoneError("the client stopped reading")));
     response.write(chunk, (error) => {
-      if (error === null || error === undefined) taken.resolve(undefined);
-      else taken.reject(new ClientGoneError(LEFT, { cause: error }));
+      if (error === null || error === undefined) written.resolve(undefined);
+      else written.reject(new ClientGoneError(CLIENT_GONE_MESSAGE, { cause: error }));
     });
     try {
-      await taken.promise;
+      await written.promise;
     } finally {
       timer.cancel();
     }
@@ -63,19 +63,19 @@ export class BodyWriter {
   readonly sendfile: Sendfile = async (file, span) => {
     const { response, idleMs, signal } = this.#deps;
     invariant(response.headersSent, "the head of a response goes out with its first chunk");
-    this.#expectLeft(span.end - span.start);
-    const socket = descriptorOf(response.socket);
+    this.#expectRemaining(span.end - span.start);
+    const socket = fileDescriptorOf(response.socket);
     if (socket === undefined || signal.aborted || this.#hasSendfileFailed) return false;
     const sending = file.sendTo?.(span, { socket, idleMs, signal });
     if (sending === undefined) return false;
-    const isTaken = await sending;
-    if (isTaken === false) throw new ClientGoneError(LEFT);
-    if (isTaken === true) this.#sentBytes += span.end - span.start;
+    const isSent = await sending;
+    if (isSent === false) throw new ClientGoneError(CLIENT_GONE_MESSAGE);
+    if (isSent === true) this.#sentBytes += span.end - span.start;
     else this.#hasSendfileFailed = true;
-    return isTaken === true;
+    return isSent === true;
   };
 
-  #expectLeft(bytes: number): void {
+  #expectRemaining(bytes: number): void {
     invariant(this.#sentBytes + bytes <= this.#length, "a body is no longer than it said");
   }
 
@@ -85,11 +85,11 @@ export class BodyWriter {
 }
 
 /** Returns a socket's file descriptor, which Node does not expose; `undefined` also when bytes have to be encrypted. */
-export function descriptorOf(socket: Socket | null): number | undefined {
+export function fileDescriptorOf(socket: Socket | null): number | undefined {
   if (socket === null || "encrypted" in socket || !("_handle" in socket)) return undefined;
   const { _handle: handle } = socket;
   if (typeof handle !== "object" || handle === null || !("fd" in handle)) return undefined;
   return typeof handle.fd === "number" && handle.fd >= 0 ? handle.fd : undefined;
 }
 
-const LEFT = "the client went away while it was reading";
+const CLIENT_GONE_MESSAGE = "the client went away while it was reading";

@@ -23,7 +23,7 @@ import type { Routed } from "./router.ts";
 /** Paths that the mirror address serves besides pulls. */
 const MIRROR_PATHS: ReadonlySet<string> = new Set(["/v2/", "/token", ...PROBE_PATHS]);
 
-export type Renaming = { readonly asked: string; readonly name: string; readonly namespace: string | undefined };
+export type Renaming = { readonly requested: string; readonly name: string; readonly namespace: string | undefined };
 
 /** @throws {RegistryError} for what the mirror address does not serve. */
 export function canonicalRequest(
@@ -33,16 +33,17 @@ export function canonicalRequest(
 ): Routed & { readonly renaming?: Renaming } {
   const { route, target, params } = routed;
   if (isMirror) expectMirrored(route);
-  const asked = params.get("name");
-  if (asked === undefined) return routed;
+  const requested = params.get("name");
+  if (requested === undefined) return routed;
   const policy = view.current();
   if (policy.upstreams.length === 0 && !isMirror) return routed;
 
   const namespace = route.path.startsWith("/v2/") ? target.query.first("ns") : undefined;
-  const ofHub = namespace === undefined || isMirror ? undefined : upstreamForHost(hubUpstreams.current(), namespace);
-  const name = canonicalName(policy.upstreams, asked, selectUpstream(policy, namespace, isMirror) ?? ofHub);
+  const hubUpstream =
+    namespace === undefined || isMirror ? undefined : upstreamForHost(hubUpstreams.current(), namespace);
+  const name = canonicalName(policy.upstreams, requested, selectUpstream(policy, namespace, isMirror) ?? hubUpstream);
   // Every handler refuses an invalid name.
-  if (name === asked || !isRepositoryName(asked)) return routed;
+  if (name === requested || !isRepositoryName(requested)) return routed;
 
   const renamed = new Map(params).set("name", name);
   const path = route.path.replaceAll(/<(\w+)>/g, (_, word: string) =>
@@ -52,17 +53,17 @@ export function canonicalRequest(
   const pairs = target.raw.slice(target.path.length + 1).split("&");
   const query = pairs.filter((pair) => new Query(pair).first("ns") === undefined).join("&");
   const canonical = { ...parseTarget(query === "" ? path : `${path}?${query}`), query: target.query };
-  return { route, target: canonical, params: renamed, renaming: { asked, name, namespace } };
+  return { route, target: canonical, params: renamed, renaming: { requested, name, namespace } };
 }
 
 /** Turns the links of a reply back to the name that the client uses, and has a token for. */
-export function withAskedName(reply: Reply, renaming: Renaming | undefined): Reply {
+export function withRequestedName(reply: Reply, renaming: Renaming | undefined): Reply {
   if (renaming === undefined) return reply;
-  const { asked, name, namespace } = renaming;
+  const { requested, name, namespace } = renaming;
   const restore = (url: string): string => {
     if (!url.includes(`/v2/${name}/`)) return url;
     const ns = namespace === undefined ? "" : `${url.includes("?") ? "&" : "?"}ns=${encodeURIComponent(namespace)}`;
-    return url.replace(`/v2/${name}/`, `/v2/${asked}/`) + ns;
+    return url.replace(`/v2/${name}/`, `/v2/${requested}/`) + ns;
   };
   const { Link: link, Location: location } = reply.headers;
   if (link !== undefined) return withHeaders(reply, { Link: link.replace(/(?<=^<)[^>]*/, restore) });
@@ -76,8 +77,8 @@ function selectUpstream(policy: Policy, namespace: string | undefined, isMirror:
   expectKnown(policy);
   const selected = namespace === undefined ? upstreams.find(({ isDefault }) => isDefault) : named;
   if (selected !== undefined) return selected;
-  const lacking = namespace === undefined ? "with default: true" : "for the registry that ns names";
-  const message = `this is the mirror address, and the policy has no upstream ${lacking}`;
+  const missing = namespace === undefined ? "with default: true" : "for the registry that ns names";
+  const message = `this is the mirror address, and the policy has no upstream ${missing}`;
   throw new RegistryError("NAME_UNKNOWN", undefined, { message });
 }
 

@@ -25,15 +25,15 @@ export function limitConnections(
   { listener, limits, sources, timers, telemetry }: ConnectionsDeps,
 ): void {
   const connections = new ClientConnections(limits);
-  const show = (): void => telemetry.set("meridian_http_connections", { listener }, connections.open);
+  const updateGauge = (): void => telemetry.set("meridian_http_connections", { listener }, connections.open);
   // Runs before Node's own listener, so that nothing is read from a refused connection.
   server.prependListener("connection", (socket: Socket) => {
     // The peer listener has counted these.
     if (sources.isPeer(socket)) return;
     const admission = connections.admit(socket, sources.isProxy(socket.remoteAddress));
     if (admission === "serve") {
-      show();
-      socket.once("close", show);
+      updateGauge();
+      socket.once("close", updateGauge);
       return;
     }
     telemetry.count("meridian_http_rejected_total", { reason: "connections" });
@@ -78,7 +78,11 @@ export function servePeer(server: Server, sources: RequestSources, socket: TLSSo
 }
 
 /** Gives `server` the connections of a second address. They share its certificate, its limits and its memory. */
-export async function listenAlso(server: Server, { host, port }: HostPort, telemetry: Telemetry): Promise<NetServer> {
+export async function listenOnSecondAddress(
+  server: Server,
+  { host, port }: HostPort,
+  telemetry: Telemetry,
+): Promise<NetServer> {
   const options = { allowHalfOpen: !(server instanceof TlsServer), noDelay: true };
   const second = createServer(options, (socket) => void server.emit("connection", socket));
   await once(second.listen({ host: host === "localhost" ? "127.0.0.1" : host, port }), "listening");

@@ -4,7 +4,7 @@ import type { Caller } from "../../../shared/auth/caller.ts";
 import type { Call, Route } from "../request/call.ts";
 import type { RequestSource } from "../request/request-source.ts";
 import type { Renaming } from "./canonical-request.ts";
-import type { Wire } from "./send-reply.ts";
+import type { ResponseContext } from "./send-reply.ts";
 
 /** One request and its response. The pipeline fills in what it learns. */
 export class Exchange {
@@ -18,7 +18,7 @@ export class Exchange {
   renaming: Renaming | undefined;
   caller: Caller | undefined;
   /** These two are set only if the fast path does not handle the request. */
-  wire: Wire | undefined;
+  responseContext: ResponseContext | undefined;
   call: Call | undefined;
   readonly source: RequestSource;
 

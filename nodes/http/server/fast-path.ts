@@ -17,7 +17,7 @@ import type { Routed } from "./router.ts";
 import { WriteBatch } from "./write-batch.ts";
 
 /** Responses that may be buffered for slow readers. Beyond that, only small responses take the fast path. */
-export const FAST_ANSWERS_HELD_MAX = 16;
+export const UNSENT_RESPONSES_MAX = 16;
 
 /** Request headers that may change the answer, announce a body, or ask for an interim answer. */
 const SLOW_PATH_HEADERS = [
@@ -46,7 +46,7 @@ export class FastPath {
   }
 
   /** Returns whether it has answered. @throws {RegistryError} as the route's handler would. */
-  answer(exchange: Exchange, { route, params, target }: Routed, caller: Principal): boolean {
+  tryRespond(exchange: Exchange, { route, params, target }: Routed, caller: Principal): boolean {
     const { request, response, rawTarget } = exchange;
     const { headers } = request;
     // A response without a socket waits for the one before it on the connection.
@@ -55,7 +55,7 @@ export class FastPath {
     for (const name of SLOW_PATH_HEADERS) if (headers[name] !== undefined) return false;
 
     const { handlerDeps, accessLog, clock } = this.#deps;
-    const bytesMax = this.#unsent.size >= FAST_ANSWERS_HELD_MAX ? HELD_SMALL_BYTES : MEDIUM_BLOB_BYTES_MAX;
+    const bytesMax = this.#unsent.size >= UNSENT_RESPONSES_MAX ? HELD_SMALL_BYTES : MEDIUM_BLOB_BYTES_MAX;
     const reply = route.getCached({ params, headers, caller, bytesMax }, handlerDeps);
     if (reply === undefined) return false;
     const bytes = reply.body.kind === "bytes" && request.method !== "HEAD" ? reply.body.bytes : undefined;
@@ -82,14 +82,14 @@ export class FastPath {
   }
 
   /** Resolves when the kernel has taken all responses; before that Node mistakes their connections for idle. */
-  async flushed(): Promise<void> {
+  async flush(): Promise<void> {
     this.#batch.flush();
     await Promise.all(this.#unsent);
   }
 
   #leaveWhenSent({ request: { socket }, response }: Exchange): void {
     if (socket.writableLength === 0 || response.closed) this.#deps.pipelining.leave(socket);
-    else this.#hold(socket, response);
+    else this.#waitUntilSent(socket, response);
   }
 
   #fieldsOf({ status, headers, body }: Reply): string[] {
@@ -103,21 +103,21 @@ export class FastPath {
    * Delays the connection's next request until the kernel has accepted the response, and disconnects a stalled reader.
    * Only the socket's own timeout can detect one, because it restarts whenever a write makes progress.
    */
-  #hold(socket: Socket, response: ServerResponse): void {
+  #waitUntilSent(socket: Socket, response: ServerResponse): void {
     const { telemetry, idleMs = BODY_IDLE_MS_MAX } = this.#deps;
-    const taken = Promise.withResolvers<undefined>();
-    this.#unsent.add(taken.promise);
-    const giveUp = (): void => {
+    const sent = Promise.withResolvers<undefined>();
+    this.#unsent.add(sent.promise);
+    const onTimeout = (): void => {
       telemetry.log("debug", "a client stopped reading");
       socket.destroy();
     };
-    socket.setTimeout(idleMs, giveUp);
+    socket.setTimeout(idleMs, onTimeout);
     response.once("close", () => {
-      socket.off("timeout", giveUp);
+      socket.off("timeout", onTimeout);
       // Clear the timeout, unless the server has already replaced it with its keep-alive timeout.
       if (socket.timeout === idleMs) socket.setTimeout(0);
-      this.#unsent.delete(taken.promise);
-      taken.resolve(undefined);
+      this.#unsent.delete(sent.promise);
+      sent.resolve(undefined);
       this.#deps.pipelining.leave(socket);
     });
   }

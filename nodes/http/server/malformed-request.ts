@@ -45,26 +45,26 @@ const FAILURES: ReadonlyMap<string, ParseFailure> = new Map([
 type ParseError = { readonly code?: string; readonly rawPacket?: unknown; readonly bytesParsed?: number };
 
 export type MalformedDeps = Pick<Ports, "timers" | "telemetry"> & {
-  readonly pipelining: Pick<Pipelining, "hasBegunToAnswer" | "isAnswerDue">;
+  readonly pipelining: Pick<Pipelining, "isResponding" | "deferUntilResponded">;
 };
 
 /**
  * Refuses a request that is not HTTP. If an answer is already being sent, the connection is closed instead, because the
  * refusal would end up in the middle of that answer.
  */
-export function answerMalformed(error: ParseError, socket: Socket, deps: MalformedDeps): void {
+export function rejectMalformed(error: ParseError, socket: Socket, deps: MalformedDeps): void {
   const { pipelining, timers, telemetry } = deps;
   // Bytes that arrive after the error response cause further parse errors, which need no response.
   if (socket.writableEnded) return;
   const isGone = error.code === "ECONNRESET" || !socket.writable;
-  if (!isGone && pipelining.isAnswerDue(socket, () => answerMalformed(error, socket, deps))) return;
-  if (isGone || pipelining.hasBegunToAnswer(socket)) {
+  if (!isGone && pipelining.deferUntilResponded(socket, () => rejectMalformed(error, socket, deps))) return;
+  if (isGone || pipelining.isResponding(socket)) {
     socket.destroy();
     return;
   }
   const failure = FAILURES.get(error.code ?? "") ?? MALFORMED;
   telemetry.count("meridian_http_rejected_total", { reason: failure.reason });
-  writeRefusal(socket, failure, timers, isHead(error));
+  writeRawError(socket, failure, timers, isHead(error));
 }
 
 /** Node reports only the packet in which parsing failed. Earlier requests in it end with an empty line. */
@@ -74,23 +74,23 @@ function isHead({ rawPacket, bytesParsed }: ParseError): boolean {
   return /^HEAD(?: |$)/.test(requests.at(-1) ?? "");
 }
 
-export function refuseConnect(socket: Socket, deps: Omit<MalformedDeps, "telemetry">): void {
+export function rejectConnectMethod(socket: Socket, deps: Omit<MalformedDeps, "telemetry">): void {
   const { pipelining, timers } = deps;
   // Node no longer listens to this socket, and an `error` event without a listener would end the process.
   if (socket.listenerCount("error") === 0) socket.on("error", () => socket.destroy());
-  if (pipelining.isAnswerDue(socket, () => refuseConnect(socket, deps))) return;
+  if (pipelining.deferUntilResponded(socket, () => rejectConnectMethod(socket, deps))) return;
   const message = "the operation is unsupported";
-  writeRefusal(socket, { status: 405, phrase: "Method Not Allowed", reason: "malformed", message }, timers);
+  writeRawError(socket, { status: 405, phrase: "Method Not Allowed", reason: "malformed", message }, timers);
 }
 
 /** Refuses a connection beyond the limit without reading from it. */
 export function refuseConnection(socket: Socket, timers: Timers): void {
   socket.pause();
   const message = "too many connections";
-  writeRefusal(socket, { status: 429, phrase: "Too Many Requests", reason: "connections", message }, timers);
+  writeRawError(socket, { status: 429, phrase: "Too Many Requests", reason: "connections", message }, timers);
 }
 
-function writeRefusal(
+function writeRawError(
   socket: Socket,
   { status, phrase, message }: ParseFailure,
   timers: Timers,

@@ -13,10 +13,10 @@ import { invariant } from "../../../shared/invariant.ts";
  */
 export const PIPELINED_REQUESTS_MAX = 100;
 /** The same for all connections together. Each takes some kibibytes, and up to 128 with a body. */
-export const PIPELINED_IN_ALL_MAX = 512;
+export const PIPELINED_TOTAL_MAX = 512;
 
 /** Always allowed: even without pipelining, a request may arrive while the node cleans up after the previous one. */
-const ORDINARY_LENGTH = 2;
+const QUEUE_LENGTH_MIN = 2;
 
 type Connection = {
   latest: ServerResponse;
@@ -42,7 +42,7 @@ export class Pipelining {
       waiting: [],
     }));
     const { isBusy, waiting } = connection;
-    const lengthMax = this.#pipelined < PIPELINED_IN_ALL_MAX ? PIPELINED_REQUESTS_MAX : ORDINARY_LENGTH;
+    const lengthMax = this.#pipelined < PIPELINED_TOTAL_MAX ? PIPELINED_REQUESTS_MAX : QUEUE_LENGTH_MIN;
     if (waiting.length + 1 >= lengthMax) return false;
 
     connection.latest = response;
@@ -70,7 +70,7 @@ export class Pipelining {
   }
 
   /** Whether bytes of an unfinished response are on their way through `socket`. */
-  hasBegunToAnswer(socket: Socket): boolean {
+  isResponding(socket: Socket): boolean {
     const connection = this.#connections.get(socket);
     if (connection === undefined || connection.latest.writableFinished) return false;
     return connection.latest.headersSent || connection.waiting.length > 0;
@@ -80,7 +80,7 @@ export class Pipelining {
    * Returns whether a complete request on `socket` still awaits its response, which must precede the error for any
    * malformed bytes after it. If so, `then` runs once after that response, however often this is called meanwhile.
    */
-  isAnswerDue(socket: Socket, then: () => void): boolean {
+  deferUntilResponded(socket: Socket, then: () => void): boolean {
     const response = this.#connections.get(socket)?.latest;
     if (response?.req.complete !== true || response.writableFinished) return false;
     if (!this.#awaited.has(response)) response.once("close", then);

@@ -38,7 +38,7 @@ import { validateHead } from "../request/validate-head.ts";
 import { type Reply, withHeaders } from "../response/reply.ts";
 import { HttpError, replyToError } from "../response/reply-error.ts";
 import { AccessLog } from "./access-log.ts";
-import { canonicalRequest, withAskedName } from "./canonical-request.ts";
+import { canonicalRequest, withRequestedName } from "./canonical-request.ts";
 import { withNamespace } from "./common-headers.ts";
 import { Exchange } from "./exchange.ts";
 import { FastPath } from "./fast-path.ts";
@@ -113,13 +113,14 @@ export class RequestPipeline {
       // Close the connection after an ambiguous request, to prevent request smuggling.
       throw new HttpError("UNSUPPORTED", undefined, { ...problem, headers: { Connection: "close" } });
     }
-    const asked = router.resolve(request, this.#targetOf(exchange.rawTarget));
-    const routed = canonicalRequest(asked, exchange.source, handlerDeps.operations);
+    const requested = router.resolve(request, this.#targetOf(exchange.rawTarget));
+    const routed = canonicalRequest(requested, exchange.source, handlerDeps.operations);
     exchange.renaming = routed.renaming;
     exchange.route = routed.route;
     exchange.params = routed.params;
     const list = routed.route.access === "none" ? routed.target.query.first(FRONT_LIST_PARAMETER) : undefined;
-    if (list !== undefined || request.raw.headers[FRONT_LIST_HEADER] !== undefined) this.#noteFront(request.raw, list);
+    if (list !== undefined || request.raw.headers[FRONT_LIST_HEADER] !== undefined)
+      this.#recordLoadBalancerBackends(request.raw, list);
     return routed;
   }
 
@@ -127,7 +128,7 @@ export class RequestPipeline {
    * Records which nodes a load balancer reports as its backends. With accounts, an anonymous client must not raise an
    * alert, so only a trusted proxy's header counts: proxies replace a client's header, but pass on its query.
    */
-  #noteFront({ headers, socket }: IncomingMessage, inQuery: string | undefined): void {
+  #recordLoadBalancerBackends({ headers, socket }: IncomingMessage, inQuery: string | undefined): void {
     const { listener, sources, handlerDeps } = this.#deps;
     const { accounts, clusterView } = handlerDeps.operations;
     const inHeader = headers[FRONT_LIST_HEADER]?.toString();
@@ -170,7 +171,7 @@ export class RequestPipeline {
     // A repository in the query or the body is known, and authorized, only after parsing.
     if (route.image === undefined) {
       authorize(caller, route.access, params.get("name"));
-      if (!this.responder.isClosing && this.fastPath.answer(exchange, routed, caller)) return;
+      if (!this.responder.isClosing && this.fastPath.tryRespond(exchange, routed, caller)) return;
     }
     expectPermitted(route, this.#deps.handlerDeps.operations.restrictions);
 
@@ -219,7 +220,7 @@ export class RequestPipeline {
       (await forwardToNamedNode(call, route, deps)) ??
       (await forwardIfBehind(call, route, { deps, telemetry }, this.responder.budget));
     const reply = forwarded ?? (await runHandler(route, call, deps));
-    return withNamespace(withAskedName(reply, exchangeOf(request).renaming), call.target);
+    return withNamespace(withRequestedName(reply, exchangeOf(request).renaming), call.target);
   }
 }
 
@@ -233,8 +234,8 @@ async function parseBody(request: FastifyRequest): Promise<unknown> {
   const { route, call } = admittedOf(request);
   if (route.schema?.body === undefined) return undefined;
   // For these routes the body determines the required permission, so it is read before authorization.
-  const isBeforeRights = route.image !== undefined || route.access === "account" || route.access === "team";
-  return await readJson(call, isBeforeRights ? UNAUTHORIZED_BODY_BYTES_MAX : route.bodyBytesMax);
+  const isBeforeAuthorization = route.image !== undefined || route.access === "account" || route.access === "team";
+  return await readJson(call, isBeforeAuthorization ? UNAUTHORIZED_BODY_BYTES_MAX : route.bodyBytesMax);
 }
 
 async function runHandler(route: Route, call: Call, deps: HandlerDeps): Promise<Reply> {

@@ -9,17 +9,17 @@ import { BODY_IDLE_MS_MAX, HELD_BYTES_MAX } from "../../../shared/limits.ts";
 import type { Ports } from "../../ports/ports.ts";
 import { LoopBudget } from "../limits/loop-budget.ts";
 import { MemoryBudget } from "../limits/memory-budget.ts";
-import { cutOff } from "../limits/stop-parser.ts";
+import { destroyAndStopParser } from "../limits/stop-parser.ts";
 import type { HandlerDeps, Listener } from "../request/call.ts";
 import { ClientGoneError, RequestBody } from "../request/request-body.ts";
 import { causeOfError, causeOfReply } from "../response/failure-cause.ts";
 import { emptyReply, type Reply } from "../response/reply.ts";
-import { isFault, replyToError } from "../response/reply-error.ts";
-import { type AccessLog, CLIENT_GONE, type Outcome } from "./access-log.ts";
+import { isInternalError, replyToError } from "../response/reply-error.ts";
+import { type AccessLog, CLIENT_GONE, type RequestOutcome } from "./access-log.ts";
 import { commonHeaders } from "./common-headers.ts";
 import type { Exchange } from "./exchange.ts";
 import type { Pipelining } from "./pipelining.ts";
-import { sendReply, type Wire } from "./send-reply.ts";
+import { type ResponseContext, sendReply } from "./send-reply.ts";
 
 export type ResponderDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
   readonly listener: Listener;
@@ -32,7 +32,7 @@ export type ResponderDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
   readonly heldBytesMax?: number;
 };
 
-type Delivered = Pick<Outcome, "status" | "code" | "cause" | "source" | "sentBytes">;
+type Delivered = Pick<RequestOutcome, "status" | "code" | "cause" | "source" | "sentBytes">;
 
 const EXPECTS_CONTINUE = /\b100-continue\b/i;
 
@@ -41,8 +41,8 @@ export class Responder {
   readonly #deps: ResponderDeps;
   readonly #loopBudget: LoopBudget;
   readonly #inFlight = new Map<Exchange, AbortController>();
-  readonly #endless = new Set<ServerResponse>();
-  #ended: PromiseWithResolvers<undefined> | undefined;
+  readonly #endlessStreams = new Set<ServerResponse>();
+  #idle: PromiseWithResolvers<undefined> | undefined;
   #isClosing = false;
 
   constructor(deps: ResponderDeps) {
@@ -54,7 +54,7 @@ export class Responder {
   /** Whether responses close their connections: DNS or a load balancer can only move a client when it reconnects. */
   get isClosing(): boolean {
     const { operations, regionChecks } = this.#deps.handlerDeps;
-    return this.#isClosing || operations.departures.isLeaving || regionChecks.isSeenRed;
+    return this.#isClosing || operations.departures.isLeaving || regionChecks.isReportedUnhealthy;
   }
 
   get isBusy(): boolean {
@@ -64,7 +64,7 @@ export class Responder {
   /** From now on every response is the last on its connection. */
   close(): void {
     this.#isClosing = true;
-    for (const response of this.#endless) response.destroy();
+    for (const response of this.#endlessStreams) response.destroy();
   }
 
   abortAll(): void {
@@ -74,10 +74,10 @@ export class Responder {
   }
 
   /** Resolves when no request is in flight. */
-  async ended(): Promise<void> {
+  async waitUntilIdle(): Promise<void> {
     if (this.#inFlight.size === 0) return;
-    this.#ended ??= Promise.withResolvers();
-    await this.#ended.promise;
+    this.#idle ??= Promise.withResolvers();
+    await this.#idle.promise;
   }
 
   readonly onTinyChunk = (socket: Socket): void => {
@@ -86,12 +86,12 @@ export class Responder {
 
   disconnect(socket: Socket, reason: "pipeline" | "chunks" | "memory"): void {
     this.#deps.telemetry.count("meridian_http_rejected_total", { reason });
-    cutOff(socket);
+    destroyAndStopParser(socket);
   }
 
   /** Counts the request as in flight until `send` has answered it. */
-  open(exchange: Exchange): Wire {
-    if (exchange.wire !== undefined) return exchange.wire;
+  open(exchange: Exchange): ResponseContext {
+    if (exchange.responseContext !== undefined) return exchange.responseContext;
     const { request, response } = exchange;
     const { clock, timers, idleMs = BODY_IDLE_MS_MAX } = this.#deps;
     const controller = new AbortController();
@@ -106,8 +106,16 @@ export class Responder {
     const limits = { clock, timers, idleMs, budget: this.budget, loopBudget: this.#loopBudget };
     const body = new RequestBody({ request, response, isContinueExpected, ...limits });
     const isLast = (): boolean => this.isClosing;
-    exchange.wire = { method: request.method ?? "", response, body, timers, idleMs, isLast, signal: controller.signal };
-    return exchange.wire;
+    exchange.responseContext = {
+      method: request.method ?? "",
+      response,
+      body,
+      timers,
+      idleMs,
+      isLast,
+      signal: controller.signal,
+    };
+    return exchange.responseContext;
   }
 
   /** Never rejects. `error` is the failure that `reply` renders, if any. */
@@ -115,53 +123,53 @@ export class Responder {
     const { accessLog, pipelining, clock } = this.#deps;
     const { response } = exchange;
     const { socket } = exchange.request;
-    const wire = this.open(exchange);
+    const context = this.open(exchange);
     const { body } = reply;
     const evict = (): void => this.disconnect(socket, "memory");
     if (body.kind === "bytes") this.budget.hold(body.bytes.buffer, body.bytes.length, evict);
-    if (body.kind === "chunked" && body.isEndless) this.#endless.add(response);
+    if (body.kind === "chunked" && body.isEndless) this.#endlessStreams.add(response);
     try {
       // The parser may still be in the middle of this request, whose body would then look unread.
       await Promise.resolve();
-      const delivered = await this.#deliver(exchange, wire, reply, error);
+      const delivered = await this.#deliver(exchange, context, reply, error);
       const durationMs = clock.monotonicMs() - exchange.startedMs;
-      accessLog.record(exchange, { ...delivered, receivedBytes: wire.body.receivedBytes, durationMs });
+      accessLog.record(exchange, { ...delivered, receivedBytes: context.body.receivedBytes, durationMs });
     } catch (cause) {
-      this.#logFault("a request failed", exchange, cause);
+      this.#logError("a request failed", exchange, cause);
       response.destroy();
     } finally {
       if (body.kind === "bytes") this.budget.release(body.bytes.buffer, evict);
-      this.#endless.delete(response);
+      this.#endlessStreams.delete(response);
       this.#inFlight.delete(exchange);
       this.#onInFlightChanged();
       pipelining.leave(socket);
     }
   }
 
-  async #deliver(exchange: Exchange, wire: Wire, reply: Reply, error: unknown): Promise<Delivered> {
-    if (isGone(error, wire)) return await abandon(reply, wire);
-    const isOurFault = error !== undefined && isFault(error);
-    if (isOurFault) this.#logFault("a request failed", exchange, error);
+  async #deliver(exchange: Exchange, context: ResponseContext, reply: Reply, error: unknown): Promise<Delivered> {
+    if (isClientGone(error, context)) return await abandon(reply, context);
+    const isInternal = error !== undefined && isInternalError(error);
+    if (isInternal) this.#logError("a request failed", exchange, error);
     const { status } = reply;
     const source = reply.headers["Meridian-Source"];
     try {
       const headers = { ...commonHeaders(this.#deps.handlerDeps.self, exchange.rawTarget), ...reply.headers };
-      const sentBytes = await sendReply({ ...reply, headers }, wire);
+      const sentBytes = await sendReply({ ...reply, headers }, context);
       const cause = status >= 500 ? causeOfReply(reply) : undefined;
-      return { status, code: isOurFault ? "FAULT" : reply.code, cause, source, sentBytes };
+      return { status, code: isInternal ? "FAULT" : reply.code, cause, source, sentBytes };
     } catch (failure) {
-      if (isGone(failure, wire)) return await abandon(emptyReply(status), wire);
-      if (wire.response.headersSent || error !== undefined) {
-        this.#logFault("a response broke off", exchange, failure);
-        wire.response.destroy();
+      if (isClientGone(failure, context)) return await abandon(emptyReply(status), context);
+      if (context.response.headersSent || error !== undefined) {
+        this.#logError("a response broke off", exchange, failure);
+        context.response.destroy();
         return { status, code: "BROKEN_OFF", cause: causeOfError(failure), source, sentBytes: 0 };
       }
       // The body failed before its first byte, so the client can still get an error.
-      return await this.#deliver(exchange, wire, replyToError(failure), failure);
+      return await this.#deliver(exchange, context, replyToError(failure), failure);
     }
   }
 
-  #logFault(event: string, { route }: Exchange, cause: unknown): void {
+  #logError(event: string, { route }: Exchange, cause: unknown): void {
     this.#deps.telemetry.log("error", event, { route: route?.path, cause });
   }
 
@@ -169,16 +177,16 @@ export class Responder {
     const { telemetry, listener } = this.#deps;
     telemetry.set("meridian_http_in_flight_requests", { listener }, this.#inFlight.size);
     if (this.#inFlight.size > 0) return;
-    this.#ended?.resolve(undefined);
-    this.#ended = undefined;
+    this.#idle?.resolve(undefined);
+    this.#idle = undefined;
   }
 }
 
-function isGone(error: unknown, { signal }: Wire): boolean {
+function isClientGone(error: unknown, { signal }: ResponseContext): boolean {
   return error instanceof ClientGoneError || signal.aborted;
 }
 
-async function abandon({ body }: Reply, { response }: Wire): Promise<Delivered> {
+async function abandon({ body }: Reply, { response }: ResponseContext): Promise<Delivered> {
   response.destroy();
   if (body.kind === "stream") await body.close();
   return { status: CLIENT_GONE, code: undefined, sentBytes: 0 };

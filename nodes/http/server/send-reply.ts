@@ -16,7 +16,7 @@ import type { RequestBody } from "../request/request-body.ts";
 import { type Body, lengthOf, type Reply } from "../response/reply.ts";
 import { BodyWriter, type BodyWriterDeps } from "./body-writer.ts";
 
-export type Wire = BodyWriterDeps & {
+export type ResponseContext = BodyWriterDeps & {
   readonly method: string;
   readonly body: RequestBody;
   /** Whether no further request is wanted on this connection. */
@@ -28,15 +28,15 @@ export type Wire = BodyWriterDeps & {
  * that fails at once can still be answered with an error.
  * @throws what the body threw. When `response.headersSent`, the connection is destroyed; otherwise nothing was sent.
  */
-export async function sendReply(reply: Reply, wire: Wire): Promise<number> {
-  const { response, body } = wire;
-  const writer = hasBody(reply, wire) ? new BodyWriter(wire, lengthOf(reply.body)) : undefined;
+export async function sendReply(reply: Reply, context: ResponseContext): Promise<number> {
+  const { response, body } = context;
+  const writer = hasBody(reply, context) ? new BodyWriter(context, lengthOf(reply.body)) : undefined;
   let chunks: AsyncIterator<Uint8Array> | undefined;
   try {
-    if (writer !== undefined) chunks = chunksOf(reply.body, wire.signal, writer.sendfile);
+    if (writer !== undefined) chunks = chunksOf(reply.body, context.signal, writer.sendfile);
     let chunk = await chunks?.next();
     const isUnread = !body.isComplete;
-    response.writeHead(reply.status, headFields(reply, wire, isUnread || wire.isLast()));
+    response.writeHead(reply.status, headFields(reply, context, isUnread || context.isLast()));
     for (; chunk !== undefined && chunk.done !== true; chunk = await chunks?.next()) await writer?.send(chunk.value);
     invariant(reply.body.kind === "chunked" || writer?.isComplete !== false, "a body is as long as it said");
     if (isUnread) {
@@ -55,7 +55,7 @@ export async function sendReply(reply: Reply, wire: Wire): Promise<number> {
   }
 }
 
-function headFields(reply: Reply, { method }: Wire, isLast: boolean): Record<string, string> {
+function headFields(reply: Reply, { method }: ResponseContext, isLast: boolean): Record<string, string> {
   const length = lengthFor(reply, method);
   return {
     ...reply.headers,
@@ -70,18 +70,18 @@ function lengthFor({ status, body }: Reply, method: string): number | undefined 
   return lengthOf(body);
 }
 
-function hasBody({ status, body }: Reply, { method }: Wire): boolean {
+function hasBody({ status, body }: Reply, { method }: ResponseContext): boolean {
   return method !== "HEAD" && status !== 204 && status !== 304 && body.kind !== "none";
 }
 
 function chunksOf(body: Body, signal: AbortSignal, sendfile: Sendfile): AsyncIterator<Uint8Array> {
-  if (body.kind === "bytes") return inPieces(body.bytes);
+  if (body.kind === "bytes") return splitIntoChunks(body.bytes);
   invariant(body.kind === "stream" || body.kind === "chunked", "only a HEAD describes a body without sending it");
   return body.chunks(signal, sendfile)[Symbol.asyncIterator]();
 }
 
 /** Chunks are as large as disk reads, because the reader's idle timeout applies to each chunk. */
-async function* inPieces(bytes: Uint8Array): AsyncGenerator<Uint8Array> {
+async function* splitIntoChunks(bytes: Uint8Array): AsyncGenerator<Uint8Array> {
   for (let at = 0; at < bytes.length; at += BLOB_READ_CHUNK_BYTES) {
     yield await Promise.resolve(bytes.subarray(at, at + BLOB_READ_CHUNK_BYTES));
   }

@@ -42,8 +42,8 @@ import { ROUTES } from "../routes.ts";
 import { OPS_ROUTES } from "../site/health.ts";
 import { collectOpenApi } from "../site/open-api.ts";
 import type { SsoSettings } from "../sso/settings.ts";
-import { limitConnections, listenAlso, manageTls, servePeer, trackConnections } from "./connections.ts";
-import { answerMalformed, refuseConnect } from "./malformed-request.ts";
+import { limitConnections, listenOnSecondAddress, manageTls, servePeer, trackConnections } from "./connections.ts";
+import { rejectConnectMethod, rejectMalformed } from "./malformed-request.ts";
 import { Pipelining } from "./pipelining.ts";
 import { RequestPipeline } from "./request-pipeline.ts";
 import { Router } from "./router.ts";
@@ -77,7 +77,7 @@ export type HttpDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
   /** Bytes; `HELD_BYTES_MAX` unless a test lowers it. */
   readonly heldBytesMax?: number;
   /** Milliseconds in which a request's head must arrive; `HEADERS_TIMEOUT_MS` unless a test shortens it. */
-  readonly headsMs?: number;
+  readonly headersTimeoutMs?: number;
   /** Default grace period of `stop`; `STOP_GRACE_MS_MAX` unless a test shortens it. */
   readonly stopGraceMs?: number;
 };
@@ -93,16 +93,16 @@ export type Http = {
   /** Returns how much of `noticeMs` a balancer that polls `/healthz/region` still needs to see it fail; 0 without one. */
   readonly noticeLeftMs: (noticeMs: number) => number;
   /** Resolves when the ranged blob downloads that are now in progress have ended. */
-  readonly rangesSent: () => Promise<void>;
+  readonly waitForRangedDownloads: () => Promise<void>;
   /** Takes no more connections, gives in-flight requests `graceMs`, then closes. A second call does nothing. */
   readonly stop: (graceMs?: number) => Promise<void>;
 };
 
-const HEADS_CHECKED_MS = 1_000;
+const HEADERS_CHECK_INTERVAL_MS = 1_000;
 /** How long shutdown keeps idle connections open, because a request may be in transit. */
-const UNUSED_MS = 1_000;
+const IDLE_CONNECTION_GRACE_MS = 1_000;
 
-type Opened = {
+type OpenListener = {
   readonly app: FastifyInstance;
   readonly requestPipeline: RequestPipeline;
   readonly sources: RequestSources;
@@ -111,7 +111,7 @@ type Opened = {
   readonly disconnectAll: () => void;
 };
 
-async function openLogins({ sso, ...deps }: HttpDeps): Promise<Pick<HandlerDeps, "authenticator" | "sso">> {
+async function createAuthentication({ sso, ...deps }: HttpDeps): Promise<Pick<HandlerDeps, "authenticator" | "sso">> {
   const { accounts } = deps.operations;
   const authenticator = new Authenticator({
     ...deps,
@@ -132,7 +132,7 @@ export async function startHttp(deps: HttpDeps): Promise<Http> {
     self: deps.self,
     forwarder: new Forwarder(deps.self.node, deps.mutualTls),
     operations: deps.operations,
-    ...(await openLogins(deps)),
+    ...(await createAuthentication(deps)),
     health: () => (isStopping ? stoppingHealth(deps.health()) : deps.health()),
     regionChecks: new RegionChecks(deps.clock),
     rangedDownloads: new RunningReads(deps.timers.after),
@@ -152,10 +152,12 @@ export async function startHttp(deps: HttpDeps): Promise<Http> {
   registryAddress = registry.address;
   const mirror =
     deps.listen.mirror &&
-    (await listenAlso(registry.app.server, deps.listen.mirror, deps.telemetry).catch(async (cause: unknown) => {
-      await Promise.all([ops.app.close(), registry.app.close()]);
-      throw cause;
-    }));
+    (await listenOnSecondAddress(registry.app.server, deps.listen.mirror, deps.telemetry).catch(
+      async (cause: unknown) => {
+        await Promise.all([ops.app.close(), registry.app.close()]);
+        throw cause;
+      },
+    ));
 
   const announceStop = (): void => {
     isStopping = true;
@@ -168,7 +170,7 @@ export async function startHttp(deps: HttpDeps): Promise<Http> {
     await handlerDeps.forwarder.close();
     await handlerDeps.authenticator.hasher.close();
     // Closed last, so that operators can watch how the node stops.
-    await close(ops, deps.timers, UNUSED_MS);
+    await close(ops, deps.timers, IDLE_CONNECTION_GRACE_MS);
   };
   let stopping: Promise<void> | undefined;
   const stop = async (graceMs = deps.stopGraceMs ?? STOP_GRACE_MS_MAX): Promise<void> => {
@@ -185,7 +187,7 @@ export async function startHttp(deps: HttpDeps): Promise<Http> {
     health,
     announceStop,
     noticeLeftMs,
-    rangesSent: async () => await rangedDownloads.ended(),
+    waitForRangedDownloads: async () => await rangedDownloads.ended(),
     stop,
   };
 }
@@ -195,7 +197,7 @@ async function open(
   { host, port }: HostPort,
   shared: Omit<HandlerDeps, "openApi">,
   deps: HttpDeps,
-): Promise<Opened> {
+): Promise<OpenListener> {
   const { timers, telemetry } = deps;
   const router = new Router(listener === "registry" ? ROUTES : OPS_ROUTES);
   const mirror =
@@ -203,7 +205,7 @@ async function open(
   const sources = new RequestSources(deps.trustedProxies ?? [], deps.mutualTls, mirror);
   const pipelining = new Pipelining();
   const app = createApp(deps, router, (error, socket) =>
-    answerMalformed(error, socket, { pipelining, timers, telemetry }),
+    rejectMalformed(error, socket, { pipelining, timers, telemetry }),
   );
   const handlerDeps = { ...shared, openApi: () => app.swagger() };
   const requestPipeline = new RequestPipeline({ ...deps, listener, router, sources, pipelining, handlerDeps });
@@ -214,7 +216,7 @@ async function open(
     app.server.on(event, (request: IncomingMessage, response: ServerResponse) => app.routing(request, response));
   }
   app.server.on("connect", (_request: IncomingMessage, socket: Socket) =>
-    refuseConnect(socket, { pipelining, timers }),
+    rejectConnectMethod(socket, { pipelining, timers }),
   );
   // For example when file handles run out: the connection is lost, but the listener goes on.
   app.server.on("error", (cause: Error) => telemetry.log("error", "a listener failed", { listener, cause }));
@@ -228,15 +230,15 @@ async function open(
 }
 
 function createApp(
-  { headsMs = HEADERS_TIMEOUT_MS, tls }: Pick<HttpDeps, "headsMs" | "tls">,
+  { headersTimeoutMs = HEADERS_TIMEOUT_MS, tls }: Pick<HttpDeps, "headersTimeoutMs" | "tls">,
   router: Router,
   onMalformed: (error: { readonly code?: string }, socket: Socket) => void,
 ): FastifyInstance {
   const http = {
     IncomingMessage: CoalescingRequest,
     maxHeaderSize: HEADER_BYTES_MAX,
-    headersTimeout: headsMs,
-    connectionsCheckingInterval: HEADS_CHECKED_MS,
+    headersTimeout: headersTimeoutMs,
+    connectionsCheckingInterval: HEADERS_CHECK_INTERVAL_MS,
     highWaterMark: BODY_BUFFERED_BYTES_MAX,
     insecureHTTPParser: false,
     // `RequestPipeline` checks this itself, and answers in the format of this API.
@@ -255,7 +257,7 @@ function createApp(
     forceCloseConnections: "idle",
     return503OnClosing: false,
     trustProxy: false,
-    ...(tls === undefined ? { http } : { https: { ...http, ...tls.current(), handshakeTimeout: headsMs } }),
+    ...(tls === undefined ? { http } : { https: { ...http, ...tls.current(), handshakeTimeout: headersTimeoutMs } }),
     clientErrorHandler: onMalformed,
   });
 }
@@ -264,24 +266,28 @@ function noCompiler(): never {
   throw new InvariantError("the request pipeline sets both schema compilers");
 }
 
-async function close({ app, requestPipeline, disconnectAll }: Opened, timers: Timers, graceMs: number): Promise<void> {
+async function close(
+  { app, requestPipeline, disconnectAll }: OpenListener,
+  timers: Timers,
+  graceMs: number,
+): Promise<void> {
   const { responder, fastPath } = requestPipeline;
   responder.close();
-  const closing = fastPath.flushed().then(async () => await app.close());
-  const answered = async (): Promise<void> => {
-    await fastPath.flushed();
+  const closing = fastPath.flush().then(async () => await app.close());
+  const drainRequests = async (): Promise<void> => {
+    await fastPath.flush();
     // `closing` alone would miss forwarded requests, and wait for clients that only keep a connection open.
     do {
-      await responder.ended();
-      await waitAtMost(timers, UNUSED_MS, closing);
+      await responder.waitUntilIdle();
+      await waitAtMost(timers, IDLE_CONNECTION_GRACE_MS, closing);
     } while (responder.isBusy);
   };
-  await waitAtMost(timers, graceMs, answered());
+  await waitAtMost(timers, graceMs, drainRequests());
   responder.abortAll();
   disconnectAll();
   await closing;
   // Writes go on when their clients are gone. They must finish first, because the store is closed next.
-  await waitAtMost(timers, STOP_GRACE_MS_MAX, responder.ended());
+  await waitAtMost(timers, STOP_GRACE_MS_MAX, responder.waitUntilIdle());
 }
 
 function stoppingHealth(health: Health): Health {

@@ -12,7 +12,7 @@ import { type Call, getAndHead, headerOf, pathParam } from "../request/call.ts";
 import { bytesReply, emptyReply, type Reply } from "../response/reply.ts";
 
 /** The launcher sets the variable when it has built the console outside the package. */
-const FOLDER = process.env["MERIDIAN_CONSOLE_DIR"] ?? fileURLToPath(packageFile("nodes/console/dist"));
+const DIRECTORY = process.env["MERIDIAN_CONSOLE_DIR"] ?? fileURLToPath(packageFile("nodes/console/dist"));
 
 const CONTENT_TYPES = new Map([
   ["index.html", "text/html; charset=utf-8"],
@@ -49,7 +49,7 @@ export async function consoleFile(name: string, call: Call): Promise<Reply | und
   const contentType = CONTENT_TYPES.get(name);
   if (contentType === undefined) return undefined;
   const isGzip = /\bgzip\b(?!\s*;\s*q=0(?!\.0*[1-9]))/.test(headerOf(call, "accept-encoding") ?? "");
-  const bytes = await readFile(join(FOLDER, isGzip ? `${name}.gz` : name)).catch(() => undefined);
+  const bytes = await readFile(join(DIRECTORY, isGzip ? `${name}.gz` : name)).catch(() => undefined);
   if (bytes === undefined) return undefined;
 
   const headers = {

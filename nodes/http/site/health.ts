@@ -17,8 +17,12 @@ import { type Reply, textReply, withHeaders } from "../response/reply.ts";
 export const PROBE_ROUTES: readonly Route[] = [
   ...getAndHead({ path: "/livez", access: "none", handle: livez }),
   ...getAndHead({ path: "/readyz", access: "none", handle: publicReadyz }),
-  ...getAndHead({ path: "/healthz/region", access: "none", handle: (call, deps) => bare(regionHealth(call, deps)) }),
-  { method: "GET", path: REACH_CHECK_PATH, access: "none", handle: reachCheck },
+  ...getAndHead({
+    path: "/healthz/region",
+    access: "none",
+    handle: (call, deps) => withoutReasons(regionHealth(call, deps)),
+  }),
+  { method: "GET", path: REACH_CHECK_PATH, access: "none", handle: reachabilityCheck },
 ];
 
 export const PROBE_PATHS: ReadonlySet<string> = new Set(PROBE_ROUTES.map(({ path }) => path));
@@ -36,7 +40,7 @@ function livez(): Reply {
   return textReply(200, "ok\n");
 }
 
-function reachCheck(_call: Call, { operations, health }: HandlerDeps): Reply {
+function reachabilityCheck(_call: Call, { operations, health }: HandlerDeps): Reply {
   const answer = String(operations.isolation.answer(health()));
   return withHeaders(textReply(200, `${answer}\n`), { [REACHES_MEMBER_HEADER]: answer, "Cache-Control": "no-store" });
 }
@@ -46,33 +50,36 @@ function startupz(_call: Call, deps: HandlerDeps): Reply {
 }
 
 function readyz(call: Call, deps: HandlerDeps): Reply {
-  return checksReply(call, judged(checksOf(deps.health()), allowsReadiness));
+  return checksReply(call, evaluateChecks(checksOf(deps.health()), allowsReadiness));
 }
 
 /** Without accounts, anybody may read the same reasons in the status. */
 function publicReadyz(call: Call, deps: HandlerDeps): Reply {
   const reply = readyz(call, deps);
-  return deps.operations.accounts.phase === "off" ? reply : bare(reply);
+  return deps.operations.accounts.phase === "off" ? reply : withoutReasons(reply);
 }
 
-function bare(reply: Reply): Reply {
+function withoutReasons(reply: Reply): Reply {
   if (reply.status === 200) return textReply(200, "ok\n");
   return { ...textReply(reply.status, "not ready\n"), cause: causeOfReply(reply) };
 }
 
 function servingHealth(call: Call, deps: HandlerDeps): Reply {
   const health = deps.health();
-  return checksReply(call, judged([...checksOf(health), health.catchUp], allowsServing));
+  return checksReply(call, evaluateChecks([...checksOf(health), health.catchUp], allowsServing));
 }
 
-function judged(checks: readonly HealthCheck[], allows: (check: HealthCheck) => boolean): readonly HealthCheck[] {
+function evaluateChecks(
+  checks: readonly HealthCheck[],
+  allows: (check: HealthCheck) => boolean,
+): readonly HealthCheck[] {
   return checks.map((check) => ({ name: check.name, reason: check.reason, isPassing: allows(check) }));
 }
 
 function regionHealth(call: Call, deps: HandlerDeps): Reply {
   const health = deps.health();
   const reply = checksReply(call, [...checksOf(health), ...health.traffic]);
-  deps.regionChecks.note(reply.status === 200);
+  deps.regionChecks.record(reply.status === 200);
   return reply;
 }
 

@@ -76,8 +76,8 @@ async function issue(
   const { upstreams } = operations.policy.current();
   const selected = isMirror === true ? upstreams.find(({ isDefault }) => isDefault) : undefined;
   // Docker asks for the name that it pulls, and containerd also for the one in the challenge.
-  const namesOf = (name: string): readonly string[] => [...new Set([name, canonicalName(upstreams, name, selected)])];
-  const scopes = requested.length === 0 ? undefined : grantScopes(requested, principal, namesOf);
+  const aliasesOf = (name: string): readonly string[] => [...new Set([name, canonicalName(upstreams, name, selected)])];
+  const scopes = requested.length === 0 ? undefined : grantScopes(requested, principal, aliasesOf);
   const lifetimeMs = Math.max(TOKEN_LIFETIME_MS_MIN, Math.min(LIFETIME_MS, login.expiresMs - context.nowMs));
   const isFromCrane = isCrane(headers) ? true : undefined;
   const token = await signToken({ ...login, scopes, isFromCrane, expiresMs: context.nowMs + lifetimeMs }, context);

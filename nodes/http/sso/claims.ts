@@ -12,21 +12,21 @@ const GROUPS_BYTES_MAX = 128 * 1024;
 type Claims = Readonly<Record<string, unknown>>;
 type Rules = Pick<SsoSettings, "groupsClaim" | "require">;
 
-export function labelIn(claims: Claims): string | undefined {
+export function readLabel(claims: Claims): string | undefined {
   const email = claims["email_verified"] === false ? undefined : claims["email"];
   return [email, claims["preferred_username"]].find((text): text is string => typeof text === "string" && text !== "");
 }
 
 /** Whether the userinfo endpoint could add nothing that a login needs. */
-export function isComplete(claims: Claims, { groupsClaim, require = {} }: Rules): boolean {
+export function hasAllNeededClaims(claims: Claims, { groupsClaim, require = {} }: Rules): boolean {
   const required = Object.keys(require).filter((name) => name !== "groups");
   const needed = [groupsClaim, ...required, ...("email" in require ? ["email_verified"] : [])];
-  return labelIn(claims) !== undefined && needed.every((name) => claims[name] !== undefined);
+  return readLabel(claims) !== undefined && needed.every((name) => claims[name] !== undefined);
 }
 
 /** Returns no groups, and the reason, if they cannot be determined. */
-export function groupsIn(claims: Claims, name: string): { readonly groups: string[]; readonly problem?: string } {
-  if (claims[name] === undefined && isLeftOut(claims, name)) {
+export function readGroups(claims: Claims, name: string): { readonly groups: string[]; readonly problem?: string } {
+  if (claims[name] === undefined && isOmittedByProvider(claims, name)) {
     const problem = `the provider left out the claim ${name}, as for a person in too many groups; have it send only the groups of this application`;
     return { groups: [], problem };
   }
@@ -45,7 +45,7 @@ export function groupsIn(claims: Claims, name: string): { readonly groups: strin
 }
 
 /** Returns the keys of `require` that the claims do not meet. */
-export function unmetIn(claims: Claims, groups: readonly string[], { require = {} }: Rules): string[] {
+export function unmetRequirements(claims: Claims, groups: readonly string[], { require = {} }: Rules): string[] {
   // Only a verified email counts, as many providers accept any address. Some send `email_verified` as a string.
   const email = matchesClaim("true", claims["email_verified"]) ? claims["email"] : undefined;
   const confirmed: Claims = { ...claims, email, groups };
@@ -55,7 +55,7 @@ export function unmetIn(claims: Claims, groups: readonly string[], { require = {
 }
 
 /** Sources: OpenID Connect Core 1.0, section 5.6.2; Microsoft Entra ID, "Groups overage claim". */
-function isLeftOut(claims: Claims, name: string): boolean {
+function isOmittedByProvider(claims: Claims, name: string): boolean {
   const elsewhere = claims["_claim_names"];
   return (isJsonObject(elsewhere) && name in elsewhere) || (name === "groups" && claims["hasgroups"] === true);
 }

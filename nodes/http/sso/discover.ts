@@ -12,28 +12,34 @@ const CALL_TIMEOUT_MS = 10_000;
 
 export async function discover(settings: SsoSettings): Promise<openid.Configuration> {
   const issuer = new URL(settings.issuer);
-  const configuration = await openid.discovery(issuer, settings.clientId, {}, authenticationBy(settings.clientSecret), {
-    [openid.customFetch]: fetchFor(settings),
-    execute: [
-      openid.enableNonRepudiationChecks,
-      // oxlint-disable-next-line typescript/no-deprecated -- marked only as a warning; `fetchFor` keeps it to loopback
-      ...(issuer.protocol === "http:" ? [openid.allowInsecureRequests] : []),
-    ],
-  });
+  const configuration = await openid.discovery(
+    issuer,
+    settings.clientId,
+    {},
+    clientAuthentication(settings.clientSecret),
+    {
+      [openid.customFetch]: fetchFor(settings),
+      execute: [
+        openid.enableNonRepudiationChecks,
+        // oxlint-disable-next-line typescript/no-deprecated -- marked only as a warning; `fetchFor` keeps it to loopback
+        ...(issuer.protocol === "http:" ? [openid.allowInsecureRequests] : []),
+      ],
+    },
+  );
   // The library lets Entra's `common` stand for all tenants, whose owners could claim any group.
-  const named = configuration.serverMetadata().issuer;
-  if (URL.parse(named)?.href === issuer.href) return configuration;
-  throw unavailable(settings, `it calls itself ${named}; check auth.sso.issuer`);
+  const reportedIssuer = configuration.serverMetadata().issuer;
+  if (URL.parse(reportedIssuer)?.href === issuer.href) return configuration;
+  throw providerUnavailableError(settings, `it calls itself ${reportedIssuer}; check auth.sso.issuer`);
 }
 
-export function unavailable({ issuer }: SsoSettings, why: string): RegistryError {
+export function providerUnavailableError({ issuer }: SsoSettings, why: string): RegistryError {
   const hint = "try again when the provider works; existing logins and local accounts do not need it";
   const message = `cannot use the provider ${issuer}: ${why}`;
   return new RegistryError("UNAVAILABLE", { hint }, { message, retryAfterSeconds: 5 });
 }
 
 /** Providers disagree on how a secret is encoded in the header, so the body is used where it is offered. */
-function authenticationBy(secret: string | undefined): openid.ClientAuth {
+function clientAuthentication(secret: string | undefined): openid.ClientAuth {
   if (secret === undefined) return openid.None();
   return (server, ...request) => {
     const isPosted = server.token_endpoint_auth_methods_supported?.includes("client_secret_post") === true;
@@ -43,16 +49,16 @@ function authenticationBy(secret: string | undefined): openid.ClientAuth {
 
 function fetchFor(settings: SsoSettings): openid.CustomFetch {
   return async (url, { method, headers, body, redirect }) => {
-    if (!isTrustworthyUrl(url)) throw unavailable(settings, "it names an endpoint without https");
+    if (!isTrustworthyUrl(url)) throw providerUnavailableError(settings, "it names an endpoint without https");
     const form = body instanceof URLSearchParams ? body.toString() : null;
     const answer = await settings
       .httpFetch(url, { method, headers, body: form, redirect, signal: AbortSignal.timeout(CALL_TIMEOUT_MS) })
       .catch((error: unknown) => {
-        throw unavailable(settings, messageOf(error instanceof Error ? (error.cause ?? error) : error));
+        throw providerUnavailableError(settings, messageOf(error instanceof Error ? (error.cause ?? error) : error));
       });
     const { status } = answer;
     if (status >= 500 || status === 429) {
-      throw new ProviderFault(unavailable(settings, `it answered ${status}`), jsonIn(answer.body));
+      throw new ProviderFault(providerUnavailableError(settings, `it answered ${status}`), jsonIn(answer.body));
     }
     const bytes = answer.body.length === 0 ? null : withStandardNames(answer.body);
     return new Response(bytes, { status, headers: answer.headers });

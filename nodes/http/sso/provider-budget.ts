@@ -16,8 +16,8 @@ type Step = keyof typeof CLIENT_RATES;
 
 export class ProviderBudget {
   readonly #clock: Pick<Clock, "monotonicMs">;
-  readonly #ofClients = new LRUCache<string, TokenBucket>({ max: 10_000 });
-  readonly #ofNode = new Map<Step, TokenBucket>();
+  readonly #clientBuckets = new LRUCache<string, TokenBucket>({ max: 10_000 });
+  readonly #nodeBuckets = new Map<Step, TokenBucket>();
 
   constructor(clock: Pick<Clock, "monotonicMs">) {
     this.#clock = clock;
@@ -29,9 +29,9 @@ export class ProviderBudget {
     const rate = CLIENT_RATES[step];
     const nodeRate = { perSecond: rate.perSecond * CLIENTS_PER_NODE, burst: rate.burst * CLIENTS_PER_NODE };
     const key = `${step} ${client}`;
-    const own = this.#ofClients.get(key) ?? new TokenBucket(rate, nowMs);
-    this.#ofClients.set(key, own);
-    const buckets = [own, this.#ofNode.getOrInsertComputed(step, () => new TokenBucket(nodeRate, nowMs))];
+    const own = this.#clientBuckets.get(key) ?? new TokenBucket(rate, nowMs);
+    this.#clientBuckets.set(key, own);
+    const buckets = [own, this.#nodeBuckets.getOrInsertComputed(step, () => new TokenBucket(nodeRate, nowMs))];
 
     const waitMs = Math.max(...buckets.map((bucket) => bucket.readyInMs(1, nowMs)));
     if (waitMs > 0) {

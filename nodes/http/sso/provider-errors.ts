@@ -18,9 +18,9 @@ export class ProviderFault extends Error {
 }
 
 /** The library wraps what the HTTP client throws. */
-export function ownErrorIn(error: unknown): RegistryError | undefined {
+export function findRegistryError(error: unknown): RegistryError | undefined {
   if (error instanceof RegistryError) return error;
-  return error instanceof Error ? ownErrorIn(error.cause) : undefined;
+  return error instanceof Error ? findRegistryError(error.cause) : undefined;
 }
 
 export function errorCodeOf(error: unknown): string | undefined {
@@ -35,8 +35,8 @@ export function isFlowBlocked(error: unknown): boolean {
 }
 
 /** Omits the provider's own description, which unauthenticated callers must not see. */
-export function describe(error: unknown): string {
-  const own = ownErrorIn(error);
+export function describeError(error: unknown): string {
+  const own = findRegistryError(error);
   if (own !== undefined) return own.message;
   const code = errorCodeOf(error);
   if (code !== undefined) return `the provider answered ${/^\w{1,64}$/.test(code) ? code : "with an error"}`;

@@ -6,10 +6,10 @@ import { type Static, Type } from "typebox";
 import { FLOW_REFUSAL } from "../../../shared/api/sso.ts";
 import type { Vouched } from "../../../shared/auth/person.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
-import { groupsIn, isComplete, labelIn, unmetIn } from "./claims.ts";
-import { discover, unavailable } from "./discover.ts";
-import { describe, errorCodeOf, isFlowBlocked, ownErrorIn, reasonOf } from "./provider-errors.ts";
-import { refusal } from "./refusal.ts";
+import { hasAllNeededClaims, readGroups, readLabel, unmetRequirements } from "./claims.ts";
+import { ssoDeniedError } from "./denied-error.ts";
+import { discover, providerUnavailableError } from "./discover.ts";
+import { describeError, errorCodeOf, findRegistryError, isFlowBlocked, reasonOf } from "./provider-errors.ts";
 import type { SsoSettings } from "./settings.ts";
 
 const DISCOVERY_TTL_MS = 3_600_000;
@@ -27,7 +27,7 @@ type BrowserFlow = Static<typeof BROWSER_FLOW>;
 
 type Tokens = openid.TokenEndpointResponse & openid.TokenEndpointResponseHelpers;
 
-export type Answer = {
+export type ProviderIdentity = {
   readonly person: Vouched;
   /** The keys of `auth.sso.require` that the person does not meet. */
   readonly unmet: readonly string[];
@@ -72,10 +72,13 @@ export class Provider {
   }
 
   /** If the provider has refused a scope that the login can do without, the refusal's detail has the next `scopeChoice`. */
-  async finishBrowser({ returnUrl, scopeChoice = 0, ...checks }: BrowserFlow, returnedTo: string): Promise<Answer> {
+  async finishBrowser(
+    { returnUrl, scopeChoice = 0, ...checks }: BrowserFlow,
+    returnedTo: string,
+  ): Promise<ProviderIdentity> {
     const url = URL.parse(returnedTo);
     if (url === null || url.origin + url.pathname !== returnUrl) {
-      throw refusal("the browser returned to another address than it was sent to");
+      throw ssoDeniedError("the browser returned to another address than it was sent to");
     }
     const secrets = [url.searchParams.get("code"), checks.pkceCodeVerifier];
     return await this.#call(async (configuration) => {
@@ -83,16 +86,19 @@ export class Provider {
         if (errorCodeOf(cause) !== "invalid_scope") throw cause;
         this.#logFailure(cause, secrets);
         const hasNext = scopeChoice + 1 < this.#scopeChoices(configuration).length;
-        throw refusal(`${describe(cause)}; check auth.sso.scopes`, hasNext ? { scopeChoice: scopeChoice + 1 } : {});
+        throw ssoDeniedError(
+          `${describeError(cause)}; check auth.sso.scopes`,
+          hasNext ? { scopeChoice: scopeChoice + 1 } : {},
+        );
       });
-      return await this.#answerIn(tokens, configuration, scopeChoice);
+      return await this.#readIdentity(tokens, configuration, scopeChoice);
     }, secrets);
   }
 
   async startDevice(scopeChoice = 0): Promise<openid.DeviceAuthorizationResponse & { readonly scopeChoice: number }> {
     return await this.#call(async (configuration) => {
       if (configuration.serverMetadata().device_authorization_endpoint === undefined) {
-        throw refusal("the provider does not offer the device flow", {
+        throw ssoDeniedError("the provider does not offer the device flow", {
           hint: "upgrade meridian, which then logs in through the console; or get a password on the console's Access page",
         });
       }
@@ -108,12 +114,15 @@ export class Provider {
   }
 
   /** Polls once. Source: RFC 8628, section 3.5. */
-  async pollDevice(deviceCode: string, scopeChoice: number): Promise<Answer | "authorization_pending" | "slow_down"> {
+  async pollDevice(
+    deviceCode: string,
+    scopeChoice: number,
+  ): Promise<ProviderIdentity | "authorization_pending" | "slow_down"> {
     return await this.#call(
       async (configuration) => {
         try {
           const tokens = await openid.genericGrantRequest(configuration, DEVICE_GRANT, { device_code: deviceCode });
-          return await this.#answerIn(tokens, configuration, scopeChoice);
+          return await this.#readIdentity(tokens, configuration, scopeChoice);
         } catch (cause) {
           const code = errorCodeOf(cause);
           if (code === "authorization_pending" || code === "slow_down") return code;
@@ -124,17 +133,21 @@ export class Provider {
     );
   }
 
-  async #answerIn(tokens: Tokens, configuration: openid.Configuration, scopeChoice: number): Promise<Answer> {
+  async #readIdentity(
+    tokens: Tokens,
+    configuration: openid.Configuration,
+    scopeChoice: number,
+  ): Promise<ProviderIdentity> {
     const signed = tokens.claims();
-    if (signed === undefined || signed.sub === "") throw refusal("the provider sent no ID token with a subject");
+    if (signed === undefined || signed.sub === "") throw ssoDeniedError("the provider sent no ID token with a subject");
     const { iss: issuer, sub: subject } = signed;
-    const isAsked =
-      !isComplete(signed, this.#settings) && configuration.serverMetadata().userinfo_endpoint !== undefined;
-    const more = isAsked ? await this.#userInfo(tokens, subject, configuration) : {};
-    const claims = { ...more.claims, ...signed };
-    const { groups, problem = more.problem } = groupsIn(claims, this.#settings.groupsClaim);
-    const person = { issuer, subject, label: labelIn(claims) ?? subject, groups };
-    const unmet = unmetIn(claims, groups, this.#settings);
+    const needsUserInfo =
+      !hasAllNeededClaims(signed, this.#settings) && configuration.serverMetadata().userinfo_endpoint !== undefined;
+    const userInfo = needsUserInfo ? await this.#userInfo(tokens, subject, configuration) : {};
+    const claims = { ...userInfo.claims, ...signed };
+    const { groups, problem = userInfo.problem } = readGroups(claims, this.#settings.groupsClaim);
+    const person = { issuer, subject, label: readLabel(claims) ?? subject, groups };
+    const unmet = unmetRequirements(claims, groups, this.#settings);
     const scope = this.#scopeChoices(configuration)[scopeChoice] ?? "openid";
     const fewerScopes = `the login asked only for the scopes ${scope}; check auth.sso.scopes`;
     return { person, unmet, problem: problem ?? (unmet.length > 0 && scopeChoice > 0 ? fewerScopes : undefined) };
@@ -150,7 +163,7 @@ export class Provider {
       return { claims: await openid.fetchUserInfo(configuration, tokens.access_token, subject) };
     } catch (cause) {
       this.#logFailure(cause, [tokens.access_token]);
-      return { problem: `the provider's userinfo endpoint failed: ${describe(cause)}` };
+      return { problem: `the provider's userinfo endpoint failed: ${describeError(cause)}` };
     }
   }
 
@@ -173,17 +186,23 @@ export class Provider {
     secrets: readonly (string | null)[] = [],
   ): Promise<Result> {
     const configuration = await this.#configuration().catch((cause: unknown) => {
-      throw ownErrorIn(cause) ?? unavailable(this.#settings, `discovery failed: ${describe(cause)}`);
+      throw (
+        findRegistryError(cause) ??
+        providerUnavailableError(this.#settings, `discovery failed: ${describeError(cause)}`)
+      );
     });
     return await call(configuration).catch((cause: unknown) => {
       if (errorCodeOf(cause) !== undefined) this.#logFailure(cause, secrets);
-      throw ownErrorIn(cause) ?? refusal(describe(cause), isFlowBlocked(cause) ? { kind: FLOW_REFUSAL } : {});
+      throw (
+        findRegistryError(cause) ??
+        ssoDeniedError(describeError(cause), isFlowBlocked(cause) ? { kind: FLOW_REFUSAL } : {})
+      );
     });
   }
 
   #logFailure(cause: unknown, secrets: readonly (string | null)[]): void {
     const reason = reasonOf(cause, [this.#settings.clientSecret, ...secrets]);
-    this.#log("warn", "the provider refused a request", { problem: describe(cause), reason });
+    this.#log("warn", "the provider refused a request", { problem: describeError(cause), reason });
   }
 
   async #configuration(): Promise<openid.Configuration> {

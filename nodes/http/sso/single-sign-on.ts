@@ -26,10 +26,10 @@ import type { Authenticator } from "../auth/authenticator.ts";
 import { signToken } from "../auth/bearer-token.ts";
 import { signSession } from "../auth/session-password.ts";
 import { defined } from "../response/json-fields.ts";
-import { type Answer, BROWSER_FLOW, Provider } from "./provider.ts";
+import { ssoDeniedError } from "./denied-error.ts";
+import { decryptFlow, encryptFlow, type FlowContext } from "./encrypted-flow.ts";
+import { BROWSER_FLOW, Provider, type ProviderIdentity } from "./provider.ts";
 import { ProviderBudget } from "./provider-budget.ts";
-import { refusal } from "./refusal.ts";
-import { type FlowContext, openFlow, sealFlow } from "./sealed-flow.ts";
 import type { SsoSettings } from "./settings.ts";
 import { checkCode, newRequest, REQUEST_LIFETIME_MS } from "./terminal-code.ts";
 
@@ -42,8 +42,8 @@ const LABELS = { console: "console", terminal: "meridian login" } as const;
 const DEVICE_FLOW = Type.Object({ deviceCode: Type.String(), scopeChoice: Type.Optional(Type.Integer()) });
 const TERMINAL_FLOW = Type.Object({ request: Type.String() });
 
-type Terms = { readonly label: string; readonly id?: string; readonly expiresMs?: number };
-type Admitted = { readonly login: RecordedLogin; readonly context: FlowContext; readonly warning?: string };
+type LoginOptions = { readonly label: string; readonly id?: string; readonly expiresMs?: number };
+type AcceptedLogin = { readonly login: RecordedLogin; readonly context: FlowContext; readonly warning?: string };
 
 type Deps = Pick<Ports, "clock" | "telemetry"> & { readonly accounts: Accounts; readonly authenticator: Authenticator };
 
@@ -64,19 +64,21 @@ export class SingleSignOn {
   async startBrowser(origin: string, scopeChoice = 0): Promise<BrowserFlowJson> {
     const { consoleOrigins } = this.#settings;
     if (!consoleOrigins.includes(origin)) {
-      throw refusal(`open the console at ${consoleOrigins.join(" or ")}, or add this address to auth.sso.consoleUrls`);
+      throw ssoDeniedError(
+        `open the console at ${consoleOrigins.join(" or ")}, or add this address to auth.sso.consoleUrls`,
+      );
     }
     const { flow, url } = await this.#provider.startBrowser(origin + SSO_RETURN_PATH, scopeChoice);
-    return { flow: await this.#seal(flow, FLOW_MS_MAX), url: url.href };
+    return { flow: await this.#encrypt(flow, FLOW_MS_MAX), url: url.href };
   }
 
-  async finishBrowser(returned: BrowserFlowJson, client: string): Promise<BrowserLoginJson> {
-    const admitted = await this.#finish(returned, client, { label: LABELS.console });
+  async finishBrowser(callback: BrowserFlowJson, client: string): Promise<BrowserLoginJson> {
+    const admitted = await this.#finish(callback, client, { label: LABELS.console });
     return { ...personOf(admitted), token: await signToken(admitted.login, admitted.context) };
   }
 
-  async newPassword(returned: BrowserFlowJson & { readonly label: string }, client: string): Promise<PasswordJson> {
-    return await passwordOf(await this.#finish(returned, client, { label: returned.label }));
+  async newPassword(callback: BrowserFlowJson & { readonly label: string }, client: string): Promise<PasswordJson> {
+    return await passwordOf(await this.#finish(callback, client, { label: callback.label }));
   }
 
   /** Does not contact the provider. `origin` is the address that the terminal knows, which need not be the console's. */
@@ -84,7 +86,7 @@ export class SingleSignOn {
     const { consoleOrigins } = this.#settings;
     const { request, code } = newRequest(this.#context());
     return {
-      flow: await this.#seal({ request }, REQUEST_LIFETIME_MS),
+      flow: await this.#encrypt({ request }, REQUEST_LIFETIME_MS),
       url: `${consoleOrigins.includes(origin) ? origin : consoleOrigins[0]}/#/confirm?request=${request}`,
       userCode: code,
       intervalMs: TERMINAL_POLL_MS,
@@ -99,18 +101,22 @@ export class SingleSignOn {
     return expiresMs;
   }
 
-  async confirmCode(returned: BrowserFlowJson & CodeJson, client: string): Promise<ConfirmedJson> {
-    const terms = { id: confirmationId(returned.request), label: LABELS.terminal, expiresMs: this.checkCode(returned) };
-    const { expires: _, ...person } = personOf(await this.#finish(returned, client, terms));
+  async confirmCode(callback: BrowserFlowJson & CodeJson, client: string): Promise<ConfirmedJson> {
+    const options = {
+      id: confirmationId(callback.request),
+      label: LABELS.terminal,
+      expiresMs: this.checkCode(callback),
+    };
+    const { expires: _, ...person } = personOf(await this.#finish(callback, client, options));
     return person;
   }
 
-  async pollTerminal(sealed: string, client: string): Promise<DevicePolledJson> {
+  async pollTerminal(encrypted: string, client: string): Promise<DevicePolledJson> {
     const { accounts, telemetry } = this.#deps;
     const context = this.#context();
-    const { flow } = await openFlow(sealed, TERMINAL_FLOW, context);
-    const terms = { sessionMs: this.#settings.sessionMs, keyId: keyIdOf(context), label: LABELS.terminal };
-    const login = await accounts.personLogins.collect(flow.request, terms);
+    const { flow } = await decryptFlow(encrypted, TERMINAL_FLOW, context);
+    const options = { sessionMs: this.#settings.sessionMs, keyId: keyIdOf(context), label: LABELS.terminal };
+    const login = await accounts.personLogins.collect(flow.request, options);
     if (login === undefined) return {};
     await accounts.loginReplication.wait(parseCausalToken(login.write.version));
     telemetry.log("info", "a terminal collected its login", { account: login.name, client });
@@ -122,7 +128,7 @@ export class SingleSignOn {
     const started = await this.#provider.startDevice();
     const expiresInMs = Math.min(started.expires_in * 1000, FLOW_MS_MAX);
     return {
-      flow: await this.#seal({ deviceCode: started.device_code, scopeChoice: started.scopeChoice }, expiresInMs),
+      flow: await this.#encrypt({ deviceCode: started.device_code, scopeChoice: started.scopeChoice }, expiresInMs),
       url: started.verification_uri_complete ?? started.verification_uri,
       userCode: started.user_code,
       intervalMs: (started.interval ?? POLL_SECONDS_DEFAULT) * 1000,
@@ -130,10 +136,10 @@ export class SingleSignOn {
     };
   }
 
-  async pollDevice(sealed: string, client: string): Promise<DevicePolledJson> {
-    const { flow, begunMs } = await openFlow(sealed, DEVICE_FLOW, this.#context());
+  async pollDevice(encrypted: string, client: string): Promise<DevicePolledJson> {
+    const { flow, begunMs } = await decryptFlow(encrypted, DEVICE_FLOW, this.#context());
     this.#budget.spend("pollDevice", client);
-    return await this.#attempt(client, async () => {
+    return await this.#withFailureLog(client, async () => {
       const answer = await this.#provider.pollDevice(flow.deviceCode, flow.scopeChoice ?? 0);
       if (typeof answer === "string") return { slowDown: answer === "slow_down" };
       return { login: await passwordOf(await this.#admit(answer, client, { begunMs, label: LABELS.terminal })) };
@@ -141,13 +147,13 @@ export class SingleSignOn {
   }
 
   /** Waits for the key to replicate: it may be new, and another node may finish the login. */
-  async #seal(flow: object, lifetimeMs: number): Promise<string> {
-    const sealed = await sealFlow(flow, lifetimeMs, this.#context());
+  async #encrypt(flow: object, lifetimeMs: number): Promise<string> {
+    const encrypted = await encryptFlow(flow, lifetimeMs, this.#context());
     await this.#deps.accounts.loginReplication.wait();
-    return sealed;
+    return encrypted;
   }
 
-  async #attempt<Result>(client: string, attempt: () => Promise<Result>): Promise<Result> {
+  async #withFailureLog<Result>(client: string, attempt: () => Promise<Result>): Promise<Result> {
     try {
       return await attempt();
     } catch (cause) {
@@ -159,15 +165,23 @@ export class SingleSignOn {
     }
   }
 
-  async #finish({ flow: sealed, url }: BrowserFlowJson, client: string, terms: Terms): Promise<Admitted> {
+  async #finish(
+    { flow: encrypted, url }: BrowserFlowJson,
+    client: string,
+    options: LoginOptions,
+  ): Promise<AcceptedLogin> {
     this.#budget.spend("finishBrowser", client);
-    return await this.#attempt(client, async () => {
-      const { flow, begunMs } = await openFlow(sealed, BROWSER_FLOW, this.#context());
-      return await this.#admit(await this.#provider.finishBrowser(flow, url), client, { ...terms, begunMs });
+    return await this.#withFailureLog(client, async () => {
+      const { flow, begunMs } = await decryptFlow(encrypted, BROWSER_FLOW, this.#context());
+      return await this.#admit(await this.#provider.finishBrowser(flow, url), client, { ...options, begunMs });
     });
   }
 
-  async #admit(answer: Answer, client: string, terms: Terms & { readonly begunMs: number }): Promise<Admitted> {
+  async #admit(
+    answer: ProviderIdentity,
+    client: string,
+    options: LoginOptions & { readonly begunMs: number },
+  ): Promise<AcceptedLogin> {
     const { accounts, telemetry } = this.#deps;
     const { person, unmet, problem } = answer;
     if (unmet.length > 0) {
@@ -175,11 +189,11 @@ export class SingleSignOn {
       if (problem === undefined) await accounts.personLogins.endAllOf(person);
       const why = `${person.label} may not use this registry: auth.sso.require is not met for ${unmet.join(" and ")}`;
       const hint = "log in at the provider with another account, or ask the registry's administrator";
-      throw refusal(problem === undefined ? why : `${why}; ${problem}`, { hint });
+      throw ssoDeniedError(problem === undefined ? why : `${why}; ${problem}`, { hint });
     }
     const context = this.#context();
     const expiresMs = context.nowMs + this.#settings.sessionMs;
-    const login = await accounts.personLogins.start(person, { expiresMs, keyId: keyIdOf(context), ...terms });
+    const login = await accounts.personLogins.start(person, { expiresMs, keyId: keyIdOf(context), ...options });
     await accounts.loginReplication.wait(parseCausalToken(login.write.version));
     telemetry.log("info", "a person logged in", { account: login.name, client, groups: person.groups.length });
     if (problem === undefined || person.groups.length > 0) return { login, context };
@@ -199,11 +213,11 @@ function keyIdOf({ keys: [key] }: FlowContext): string {
   return key.id;
 }
 
-function personOf({ login, warning }: Admitted): Omit<PasswordJson, "password"> {
+function personOf({ login, warning }: AcceptedLogin): Omit<PasswordJson, "password"> {
   return { name: login.name, expires: new Date(login.expiresMs).toISOString(), ...defined({ warning }) };
 }
 
-async function passwordOf(admitted: Admitted): Promise<PasswordJson> {
+async function passwordOf(admitted: AcceptedLogin): Promise<PasswordJson> {
   return { ...personOf(admitted), password: await signSession(admitted.login, admitted.context) };
 }
 

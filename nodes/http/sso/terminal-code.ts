@@ -24,16 +24,16 @@ export function newRequest({ keys: [key], nowMs }: TokenContext): { readonly req
 /** Returns when the request expires. @throws {RegistryError} `DENIED` */
 export function checkCode(request: string, typed: string, { keys, nowMs }: TokenContext): number {
   const code = Buffer.from(typed.toUpperCase().replaceAll(/[\s-]/g, ""));
-  const isRight =
+  const isCorrect =
     code.length === CODE_LENGTH &&
     keys.some(({ secret }) => timingSafeEqual(code, Buffer.from(codeOf(request, secret))));
-  if (!isRight) throw codeRefusal("this is not the code that the terminal shows with this link");
+  if (!isCorrect) throw invalidCodeError("this is not the code that the terminal shows with this link");
   const expiresMs = Number.parseInt(request, 36);
   if (nowMs < expiresMs) return expiresMs;
-  throw codeRefusal("this code has expired; run the command again");
+  throw invalidCodeError("this code has expired; run the command again");
 }
 
-function codeRefusal(message: string): RegistryError {
+function invalidCodeError(message: string): RegistryError {
   return new RegistryError("DENIED", undefined, { message });
 }
 

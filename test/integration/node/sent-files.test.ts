@@ -5,7 +5,7 @@ import { createServer, type Server, type Socket } from "node:net";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
 
-import { descriptorOf } from "../../../nodes/http/server/body-writer.ts";
+import { fileDescriptorOf } from "../../../nodes/http/server/body-writer.ts";
 import { FileDisk } from "../../../nodes/platform/data-directory/file-disk.ts";
 import { SENDFILE_TRANSFERS_MAX } from "../../../nodes/platform/sendfile/file-sender.ts";
 import type { StoredBlob } from "../../../nodes/ports/blob-store.ts";
@@ -64,7 +64,7 @@ describe("a file that is sent by the operating system", needs("linux"), () => {
   }
 
   function outletOf(socket: Socket, outlet: Partial<Outlet> = {}): Outlet {
-    const descriptor = descriptorOf(socket);
+    const descriptor = fileDescriptorOf(socket);
     invariant(descriptor !== undefined, "an open connection has a descriptor");
     return { socket: descriptor, idleMs: PATIENT_MS, signal: new AbortController().signal, ...outlet };
   }

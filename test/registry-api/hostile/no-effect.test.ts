@@ -92,7 +92,7 @@ test("a forwarded chunk of an upload that turns out malformed is not kept", asyn
 });
 
 test("a request whose head is completed after it was refused as too slow changes nothing", async () => {
-  await using impatient = await startTestNode("eu", { headsMs: 200 });
+  await using impatient = await startTestNode("eu", { headersTimeoutMs: 200 });
   await impatient.client.pushManifest("app", "v1", APP, [CONFIG]);
   const socket = connect({ host: "127.0.0.1", port: impatient.port, allowHalfOpen: true });
 

@@ -12,7 +12,7 @@ import { startTestNode, type TestNode } from "../../support/test-node.ts";
 import { test as base } from "../one-node.ts";
 
 const CLIENTS = 100;
-const PATIENCE = { idleMs: 500, headsMs: 500 };
+const PATIENCE = { idleMs: 500, headersTimeoutMs: 500 };
 const GIVEN_UP_WITHIN_MS = 40_000;
 /** Often enough never to be idle, and too seldom ever to finish. */
 const DRIBBLE_MS = 100;

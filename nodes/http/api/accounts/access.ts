@@ -18,7 +18,7 @@ import { authorJson, defined } from "../../response/json-fields.ts";
 import { apiRoute, changeApiRoute } from "../api-route.ts";
 
 /** The 0.1.0 CLI rejects the entire response if a `who` (grantee) exceeds this length, as a group name can. */
-const EARLIER_CLIENT = { userAgent: "meridian/0.1.0", whoLengthMax: 64 };
+const OLD_CLIENT = { userAgent: "meridian/0.1.0", whoLengthMax: 64 };
 
 export const ACCESS_ROUTES: readonly Route[] = [
   apiRoute(ACCOUNTS_API.whoami, {
@@ -37,9 +37,9 @@ export const ACCESS_ROUTES: readonly Route[] = [
     access: "account",
     summary: "The grants that apply to the caller, and those that the caller administers",
     handle: ({ actor, query: { groupsOf }, headers }, deps) => {
-      const rights = rightsOf(deps);
+      const rights = currentPermissions(deps);
       const grants = grantsJson(visibleTo(actor, rights.grants, rights));
-      if (groupsOf === undefined) return { grants: grants.map((grant) => fitWho(grant, headers)) };
+      if (groupsOf === undefined) return { grants: grants.map((grant) => truncateWhoForOldClient(grant, headers)) };
       const shown = new Set(grants.map(({ who }) => who));
       return { grants, groups: rights.groupsOf(groupsOf).filter((group) => shown.has(granteeOf(group))) };
     },
@@ -52,15 +52,15 @@ export const ACCESS_ROUTES: readonly Route[] = [
     handle: ({ query: { who, repository }, caller, headers }, deps) => {
       const repo = parseRepositoryName(repository);
       if (who !== caller.name) authorize(caller, "admin", repo);
-      const granted = rightsOf(deps);
-      if (who !== ANONYMOUS && who !== caller.name) expectKnown(who, caller.name, repo, deps);
+      const granted = currentPermissions(deps);
+      if (who !== ANONYMOUS && who !== caller.name) expectKnownGrantee(who, caller.name, repo, deps);
       const rights = RIGHTS.map((right) => {
         const found = granted.find(who, right, repo);
         if (found === undefined) return { right, allowed: false };
-        const [grant] = grantsJson([fitWho(found, headers)]);
+        const [grant] = grantsJson([truncateWhoForOldClient(found, headers)]);
         return { right, allowed: true, ...defined({ grant, group: groupIn(found.who) }) };
       });
-      return fitWho({ who, repository, rights }, headers);
+      return truncateWhoForOldClient({ who, repository, rights }, headers);
     },
   }),
   changeApiRoute(ACCOUNTS_API.rotateKey, {
@@ -110,15 +110,17 @@ function changeRoute(action: RightsChange["action"], summary: string): Route {
     summary,
     handle: async ({ json, actor, headers }, deps) => {
       const changed = await deps.operations.changeRights({ ...json, action, actor });
-      const rights = rightsOf(deps);
+      const rights = currentPermissions(deps);
       const warning = action === "grant" ? warningFor(json.who, deps) : undefined;
-      const grants = grantsJson(visibleTo(actor, rights.of(json.who), rights)).map((grant) => fitWho(grant, headers));
+      const grants = grantsJson(visibleTo(actor, rights.of(json.who), rights)).map((grant) =>
+        truncateWhoForOldClient(grant, headers),
+      );
       return { changed, grants, ...defined({ warning }) };
     },
   });
 }
 
-function rightsOf({ operations: { accounts } }: HandlerDeps): Rights {
+function currentPermissions({ operations: { accounts } }: HandlerDeps): Rights {
   accounts.expectReady();
   return accounts.directory.current.rights;
 }
@@ -143,7 +145,7 @@ function visibleTo(viewer: string, grants: readonly Grant[], rights: Rights): re
 }
 
 /** Another team's robot gets the same error as a missing account, so that its existence stays hidden. */
-function expectKnown(who: string, viewer: string, repo: string, { operations }: HandlerDeps): void {
+function expectKnownGrantee(who: string, viewer: string, repo: string, { operations }: HandlerDeps): void {
   const { byName, groups, teamRobots } = operations.accounts.directory.current;
   const group = groupIn(who);
   if (group !== undefined) {
@@ -151,8 +153,8 @@ function expectKnown(who: string, viewer: string, repo: string, { operations }: 
     throw unknownGroup(group);
   }
   const within = teamRobots.get(who)?.latest.within;
-  const isSeen = within === undefined || isWithin(repo, within) || operations.manageTeamRobots.manages(viewer, who);
-  if (!byName.has(who) || !isSeen) throw unknownAccount(who);
+  const isVisible = within === undefined || isWithin(repo, within) || operations.manageTeamRobots.manages(viewer, who);
+  if (!byName.has(who) || !isVisible) throw unknownAccount(who);
 }
 
 /** A mistyped group name only causes a warning, because any name could be a group of the SSO provider. */
@@ -163,8 +165,8 @@ function warningFor(who: string, { operations }: HandlerDeps): string | undefine
   return `no local group is called ${name}, so this is for a group of single sign-on, with which nobody has logged in yet`;
 }
 
-function fitWho<Json extends { readonly who: string }>(json: Json, headers: Call["headers"]): Json {
-  const { userAgent, whoLengthMax } = EARLIER_CLIENT;
+function truncateWhoForOldClient<Json extends { readonly who: string }>(json: Json, headers: Call["headers"]): Json {
+  const { userAgent, whoLengthMax } = OLD_CLIENT;
   if (headers["user-agent"] !== userAgent || json.who.length <= whoLengthMax) return json;
   return { ...json, who: `${json.who.slice(0, whoLengthMax - 1).toWellFormed()}…` };
 }

@@ -8,7 +8,7 @@ import { defined } from "../../response/json-fields.ts";
 import type { SingleSignOn } from "../../sso/single-sign-on.ts";
 import { apiRoute, changeApiRoute } from "../api-route.ts";
 
-const FOR_STRANGERS = { access: "none", bodyBytesMax: 32 * 1024 } as const;
+const UNAUTHENTICATED = { access: "none", bodyBytesMax: 32 * 1024 } as const;
 
 export const SSO_ROUTES: readonly Route[] = [
   apiRoute(SSO_API.offer, {
@@ -17,53 +17,53 @@ export const SSO_ROUTES: readonly Route[] = [
     handle: (_call, { sso }) => ({ offered: sso !== undefined }),
   }),
   apiRoute(SSO_API.startBrowser, {
-    ...FOR_STRANGERS,
+    ...UNAUTHENTICATED,
     summary: "Starts the console's login at the provider",
-    handle: async ({ json }, deps) => await (await ssoOf(deps)).startBrowser(json.origin, json.scopeChoice),
+    handle: async ({ json }, deps) => await (await requireSso(deps)).startBrowser(json.origin, json.scopeChoice),
   }),
   apiRoute(SSO_API.finishBrowser, {
-    ...FOR_STRANGERS,
+    ...UNAUTHENTICATED,
     summary: "Exchanges the provider's answer for a bearer token",
-    handle: async ({ json, client }, deps) => await (await ssoOf(deps)).finishBrowser(json, client),
+    handle: async ({ json, client }, deps) => await (await requireSso(deps)).finishBrowser(json, client),
   }),
   apiRoute(SSO_API.newPassword, {
-    ...FOR_STRANGERS,
+    ...UNAUTHENTICATED,
     summary: "Exchanges the provider's answer for a password",
-    handle: async ({ json, client }, deps) => await (await ssoOf(deps)).newPassword(json, client),
+    handle: async ({ json, client }, deps) => await (await requireSso(deps)).newPassword(json, client),
   }),
   apiRoute(SSO_API.startTerminal, {
-    ...FOR_STRANGERS,
+    ...UNAUTHENTICATED,
     summary: "Starts a login that the person confirms in the console",
-    handle: async ({ json }, deps) => await (await ssoOf(deps)).startTerminal(json.origin),
+    handle: async ({ json }, deps) => await (await requireSso(deps)).startTerminal(json.origin),
   }),
   apiRoute(SSO_API.checkCode, {
-    ...FOR_STRANGERS,
+    ...UNAUTHENTICATED,
     summary: "Refuses a code that is mistyped, used or expired",
-    handle: async ({ json }, deps) => ({ expires: new Date((await ssoOf(deps)).checkCode(json)).toISOString() }),
+    handle: async ({ json }, deps) => ({ expires: new Date((await requireSso(deps)).checkCode(json)).toISOString() }),
   }),
   apiRoute(SSO_API.confirmCode, {
-    ...FOR_STRANGERS,
+    ...UNAUTHENTICATED,
     summary: "Gives the login in the provider's answer to the terminal that shows the code",
-    handle: async ({ json, client }, deps) => await (await ssoOf(deps)).confirmCode(json, client),
+    handle: async ({ json, client }, deps) => await (await requireSso(deps)).confirmCode(json, client),
   }),
   apiRoute(SSO_API.pollTerminal, {
-    ...FOR_STRANGERS,
+    ...UNAUTHENTICATED,
     summary: "Returns a password, once, when the person has confirmed in the console",
-    handle: async ({ json, client }, deps) => await (await ssoOf(deps)).pollTerminal(json.flow, client),
+    handle: async ({ json, client }, deps) => await (await requireSso(deps)).pollTerminal(json.flow, client),
   }),
   apiRoute(SSO_API.startDevice, {
     access: "none",
     summary: "Starts a login that the person confirms at the provider, by its device flow",
-    handle: async ({ client }, deps) => await (await ssoOf(deps)).startDevice(client),
+    handle: async ({ client }, deps) => await (await requireSso(deps)).startDevice(client),
   }),
   apiRoute(SSO_API.pollDevice, {
-    ...FOR_STRANGERS,
+    ...UNAUTHENTICATED,
     summary: "Returns a password once the person has confirmed",
-    handle: async ({ json, client }, deps) => await (await ssoOf(deps)).pollDevice(json.flow, client),
+    handle: async ({ json, client }, deps) => await (await requireSso(deps)).pollDevice(json.flow, client),
   }),
   // The secret is in the body: a 401 could not distinguish a revoked login from one that has not replicated here yet.
   apiRoute(SSO_API.logOut, {
-    ...FOR_STRANGERS,
+    ...UNAUTHENTICATED,
     summary: "Ends a login of single sign-on, and its tokens, in all regions",
     handle: async ({ json: { secret } }, { authenticator, operations: { accounts } }) => {
       await accounts.awaitReady();
@@ -101,7 +101,7 @@ export const SSO_ROUTES: readonly Route[] = [
   }),
 ];
 
-async function ssoOf({ sso, self, operations: { accounts } }: HandlerDeps): Promise<SingleSignOn> {
+async function requireSso({ sso, self, operations: { accounts } }: HandlerDeps): Promise<SingleSignOn> {
   if (sso === undefined) {
     const hint = "log in at a node that has auth.sso, or with a name and password";
     throw new RegistryError("UNSUPPORTED", { hint }, { status: 409, message: `${self.node} offers no single sign-on` });

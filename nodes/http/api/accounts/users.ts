@@ -82,7 +82,7 @@ export const USER_ROUTES: readonly Route[] = [
       const name = pathParam(call, "account");
       const { expiresInMs = ROBOT_LIFETIME_MS_DEFAULT, overlapMs = ROBOT_OVERLAP_MS_DEFAULT } = call.json;
       const { token, robot } = newRobotToken(authenticator.tokenContext().nowMs + expiresInMs);
-      const robots = isForTeam(call, name, operations) ? operations.manageTeamRobots : operations.manageAccounts;
+      const robots = targetsTeamRobot(call, name, operations) ? operations.manageTeamRobots : operations.manageAccounts;
       const endsMs = await robots.renew(call.actor, name, { ...robot, overlapMs });
       const overlap = endsMs === undefined ? {} : { overlapEnds: new Date(endsMs).toISOString() };
       return { ...accountJson({ name, ...robot }), token, ...overlap };
@@ -92,7 +92,7 @@ export const USER_ROUTES: readonly Route[] = [
 ];
 
 /** Callers other than cluster administrators can manage only team robots, never cluster-wide accounts. */
-function isForTeam({ caller }: Call, name: string, { accounts }: HandlerDeps["operations"]): boolean {
+function targetsTeamRobot({ caller }: Call, name: string, { accounts }: HandlerDeps["operations"]): boolean {
   return !caller.isClusterAdmin() || accounts.directory.current.teamRobots.has(name);
 }
 
@@ -107,7 +107,7 @@ function removalRoute(kind: StoredAccount["kind"]): Route {
     summary: `Removes a ${kind}, with its grants and tokens`,
     handle: async (call, { operations }) => {
       const name = pathParam(call, "account");
-      await (kind === "robot" && isForTeam(call, name, operations)
+      await (kind === "robot" && targetsTeamRobot(call, name, operations)
         ? operations.manageTeamRobots.remove(call.actor, name)
         : operations.manageAccounts.remove(call.actor, name, kind));
       return { name, kind };

@@ -3,12 +3,12 @@ import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { ITERATION_CHUNKS_MAX, ITERATION_MS_MAX, LoopBudget } from "../../../../nodes/http/limits/loop-budget.ts";
-import { PIPELINED_IN_ALL_MAX, PIPELINED_REQUESTS_MAX } from "../../../../nodes/http/server/pipelining.ts";
+import { canStopParser } from "../../../../nodes/http/limits/probe-parser.ts";
+import { PIPELINED_REQUESTS_MAX, PIPELINED_TOTAL_MAX } from "../../../../nodes/http/server/pipelining.ts";
 import { OPS_CONNECTIONS_MAX } from "../../../../shared/limits.ts";
 import { RawConnection, requestHead } from "../../../support/clients/raw-http.ts";
 import { descriptorOf, digestOf, EMPTY, image } from "../../../support/fixtures/oci-fixtures.ts";
 import { type ListeningNode, listen } from "../listening-node.ts";
-import { canStopParser } from "../../../../nodes/http/limits/probe-parser.ts";
 
 const CROWD = 32;
 const WELCOME = requestHead("GET", "/");
@@ -64,7 +64,7 @@ describe("pipelined requests", () => {
     const waiting = requestHead("POST", "/api/v1/wait", [`Content-Length: ${wait.length}`]) + wait;
     using crowd = new DisposableStack();
 
-    for (let count = 0; count < PIPELINED_IN_ALL_MAX / 64 + 1; count += 1) {
+    for (let count = 0; count < PIPELINED_TOTAL_MAX / 64 + 1; count += 1) {
       crowd.use(await sent(node.port, waiting + WELCOME.repeat(65)));
     }
 

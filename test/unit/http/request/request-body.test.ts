@@ -193,7 +193,7 @@ describe("a body", () => {
       const { body, sends, ends } = clientIn(world, {}, budget);
       sends(60_000);
       ends();
-      return await body.gather(60_000);
+      return await body.buffer(60_000);
     };
 
     const [first, second] = [await gathered(), await gathered()];

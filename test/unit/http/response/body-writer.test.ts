@@ -14,8 +14,8 @@ import { LoopBudget } from "../../../../nodes/http/limits/loop-budget.ts";
 import { MemoryBudget } from "../../../../nodes/http/limits/memory-budget.ts";
 import { RequestBody } from "../../../../nodes/http/request/request-body.ts";
 import type { Body } from "../../../../nodes/http/response/reply.ts";
-import { descriptorOf } from "../../../../nodes/http/server/body-writer.ts";
-import { sendReply, type Wire } from "../../../../nodes/http/server/send-reply.ts";
+import { fileDescriptorOf } from "../../../../nodes/http/server/body-writer.ts";
+import { type ResponseContext, sendReply } from "../../../../nodes/http/server/send-reply.ts";
 import { systemClock } from "../../../../nodes/platform/system/system-clock.ts";
 import { codeOf } from "../../../../nodes/platform/system/system-error.ts";
 import { SystemTimers } from "../../../../nodes/platform/system/system-timers.ts";
@@ -56,7 +56,7 @@ async function inCapitals({ start, end }: ByteSpan, { socket }: Outlet): Promise
   return true;
 }
 
-function wireOf(request: IncomingMessage, response: ServerResponse): Wire {
+function wireOf(request: IncomingMessage, response: ServerResponse): ResponseContext {
   const deps = {
     request,
     response,
@@ -144,5 +144,5 @@ test("bytes in memory reach a slow client complete", needs("linux"), async () =>
 });
 
 test("an encrypted connection exposes no file descriptor, because writing to it would bypass the encryption", () => {
-  expect(descriptorOf(new TLSSocket(new Socket()))).toBeUndefined();
+  expect(fileDescriptorOf(new TLSSocket(new Socket()))).toBeUndefined();
 });

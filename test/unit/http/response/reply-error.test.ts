@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 
 import type { Reply } from "../../../../nodes/http/response/reply.ts";
-import { isFault, replyToError } from "../../../../nodes/http/response/reply-error.ts";
+import { isInternalError, replyToError } from "../../../../nodes/http/response/reply-error.ts";
 import { DamagedRowError } from "../../../../nodes/storage/schema/envelope.ts";
 import { InvariantError } from "../../../../shared/invariant.ts";
 import { ERRORS_TOLD_MAX } from "../../../../shared/limits.ts";
@@ -40,7 +40,7 @@ describe("an error", () => {
     const damaged = new DamagedRowError(Buffer.from("t"), "its checksum differs");
 
     expect(told(replyToError(damaged))).toMatchObject({ status: 503, headers: { "Retry-After": "5" } });
-    expect(isFault(damaged)).toBe(true);
+    expect(isInternalError(damaged)).toBe(true);
   });
 
   test("that is temporary says when to retry, in whole seconds", () => {

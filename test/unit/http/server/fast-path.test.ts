@@ -4,7 +4,7 @@ import { connect, type Socket } from "node:net";
 import { setTimeout as delay } from "node:timers/promises";
 import { connect as connectTls } from "node:tls";
 import { describe, expect, test } from "vitest";
-import { FAST_ANSWERS_HELD_MAX } from "../../../../nodes/http/server/fast-path.ts";
+import { UNSENT_RESPONSES_MAX } from "../../../../nodes/http/server/fast-path.ts";
 import { digestOf } from "../../../../shared/oci/digest.ts";
 import { OCI_IMAGE_MANIFEST } from "../../../../shared/oci/media-types.ts";
 import { narrow } from "../../../support/clients/narrow-socket.ts";
@@ -298,7 +298,7 @@ test("only a few stalled clients are served a medium blob from memory", needs("l
   stack.use(new AnsweringSockets((socket) => narrow(socket, 32 * KIB)));
   opened = 0;
 
-  for (let count = 0; count < FAST_ANSWERS_HELD_MAX + 3; count += 1) {
+  for (let count = 0; count < UNSENT_RESPONSES_MAX + 3; count += 1) {
     const still = stack.use(await RawConnection.open(node.port));
     await still.write(requestHead("GET", blob));
     // The head alone.
@@ -306,7 +306,7 @@ test("only a few stalled clients are served a medium blob from memory", needs("l
   }
 
   expect(opened).toBe(3);
-  expect(node.telemetry.read("meridian_blob_source_total", { source: "local" })).toBe(2 + FAST_ANSWERS_HELD_MAX + 3);
+  expect(node.telemetry.read("meridian_blob_source_total", { source: "local" })).toBe(2 + UNSENT_RESPONSES_MAX + 3);
 });
 
 test("an answer that is still buffered when the node stops is sent to the end", async () => {
@@ -335,7 +335,7 @@ describe("over TLS", () => {
     await using node = await listen({ tls: SELF_SIGNED });
     const small = await node.push("team/app", SMALL);
     const medium = await node.push("team/app", Buffer.alloc(32 * KIB));
-    const targets = [...Array.from({ length: 2 * FAST_ANSWERS_HELD_MAX }, () => small), medium];
+    const targets = [...Array.from({ length: 2 * UNSENT_RESPONSES_MAX }, () => small), medium];
     using stack = new DisposableStack();
     const readers = await Array.fromAsync(targets, async (target) => {
       const connection = stack.use(await RawConnection.open(node.port, CERTIFICATE));

@@ -1,15 +1,15 @@
 /** Opens the clients for outbound requests: upstream registries, export targets and webhooks. */
 import process from "node:process";
+import type { NodeConfig } from "../../shared/config/config.ts";
 import { messageOf } from "../../shared/oci/errors.ts";
 import type { RunConfig } from "../node.ts";
 import { systemClock } from "../platform/system/system-clock.ts";
 import type { AuthFile } from "../platform/upstreams/auth-file.ts";
 import { type ClosableExportTargets, lazyExportTargets } from "../platform/upstreams/lazy-export-targets.ts";
 import { type ClosableUpstreams, lazyUpstreams } from "../platform/upstreams/lazy-upstreams.ts";
-import { StartError } from "./start-error.ts";
-import type { NodeConfig } from "../../shared/config/config.ts";
 import type { Telemetry } from "../ports/telemetry.ts";
 import type { SendWebhook } from "../ports/webhooks.ts";
+import { StartError } from "./start-error.ts";
 
 type Opened = {
   readonly upstreams: ClosableUpstreams;

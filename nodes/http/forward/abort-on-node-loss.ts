@@ -2,7 +2,7 @@ import type { NodeId } from "../../../shared/cluster/identity.ts";
 import type { Call, HandlerDeps } from "../request/call.ts";
 
 /** Runs `forward`, and aborts it if `node` stays unreachable: a hung node never closes its connections. */
-export async function untilLoss<Answer>(
+export async function abortOnNodeLoss<Answer>(
   call: Call,
   node: NodeId,
   { operations }: HandlerDeps,

@@ -3,7 +3,7 @@ import type { Call } from "../request/call.ts";
 /** Whether a read must not count as a pull. An external Trivy scan would otherwise mark every image as in use. */
 export function isInspecting({ headers }: Pick<Call, "headers">): boolean {
   return (
-    isManaging({ headers }) ||
+    isManagementLookup({ headers }) ||
     headers["meridian-purpose"] === "read" ||
     headers["user-agent"]?.startsWith("trivy/") === true
   );
@@ -14,6 +14,6 @@ export function isFollowing({ headers }: Pick<Call, "headers">): boolean {
 }
 
 /** Whether a CLI command such as `rm` is looking up stored content, which must not trigger an upstream fetch. */
-export function isManaging({ headers }: Pick<Call, "headers">): boolean {
+export function isManagementLookup({ headers }: Pick<Call, "headers">): boolean {
   return headers["meridian-purpose"] === "inspect";
 }

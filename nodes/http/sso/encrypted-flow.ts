@@ -10,7 +10,7 @@ import { Check } from "typebox/schema";
 import { FLOW_REFUSAL } from "../../../shared/api/sso.ts";
 import { invariant } from "../../../shared/invariant.ts";
 import type { TokenContext } from "../auth/bearer-token.ts";
-import { refusal } from "./refusal.ts";
+import { ssoDeniedError } from "./denied-error.ts";
 import type { SsoSettings } from "./settings.ts";
 
 const HEADER = { alg: "dir", enc: "A128CBC-HS256" } as const;
@@ -18,7 +18,7 @@ const HEADER = { alg: "dir", enc: "A128CBC-HS256" } as const;
 /** The state is bound to issuer and client, so that a node never sends the code to a different provider. */
 export type FlowContext = TokenContext & Pick<SsoSettings, "issuer" | "clientId">;
 
-export async function sealFlow(flow: object, lifetimeMs: number, context: FlowContext): Promise<string> {
+export async function encryptFlow(flow: object, lifetimeMs: number, context: FlowContext): Promise<string> {
   const [key] = context.keys;
   invariant(key !== undefined, "a ready node has a signing key");
   return await new EncryptJWT({ flow, begunMs: context.nowMs })
@@ -26,22 +26,22 @@ export async function sealFlow(flow: object, lifetimeMs: number, context: FlowCo
     .setIssuer(context.issuer)
     .setAudience(context.clientId)
     .setExpirationTime(new Date(context.nowMs + lifetimeMs))
-    .encrypt(sealingKey(key.secret));
+    .encrypt(deriveKey(key.secret));
 }
 
 /** @throws {RegistryError} `DENIED` */
-export async function openFlow<Schema extends TSchema>(
-  sealed: string,
+export async function decryptFlow<Schema extends TSchema>(
+  encrypted: string,
   schema: Schema,
   { keys, issuer, clientId, nowMs }: FlowContext,
 ): Promise<{ readonly flow: Static<Schema>; readonly begunMs: number }> {
   const keyOf = ({ kid }: { readonly kid?: string }): Uint8Array => {
     const key = keys.find(({ id }) => id === kid);
     if (key === undefined) throw new errors.JWKSNoMatchingKey();
-    return sealingKey(key.secret);
+    return deriveKey(key.secret);
   };
   try {
-    const { payload } = await jwtDecrypt(sealed, keyOf, {
+    const { payload } = await jwtDecrypt(encrypted, keyOf, {
       issuer,
       audience: clientId,
       currentDate: new Date(nowMs),
@@ -53,9 +53,9 @@ export async function openFlow<Schema extends TSchema>(
   } catch (cause) {
     if (!(cause instanceof errors.JOSEError)) throw cause;
   }
-  throw refusal("this login took too long, or was not started here", { kind: FLOW_REFUSAL });
+  throw ssoDeniedError("this login took too long, or was not started here", { kind: FLOW_REFUSAL });
 }
 
-function sealingKey(secret: string): Uint8Array {
+function deriveKey(secret: string): Uint8Array {
   return new Uint8Array(hkdfSync("sha256", secret, "", "meridian sso flow", 32));
 }

@@ -3,7 +3,7 @@ import type { Dispatcher } from "undici";
 import type { MemoryBudget } from "../limits/memory-budget.ts";
 import type { Headers } from "../response/reply.ts";
 
-export function headersIn({ headers }: Dispatcher.ResponseData, names: readonly string[]): Headers {
+export function pickHeaders({ headers }: Dispatcher.ResponseData, names: readonly string[]): Headers {
   return Object.fromEntries(
     names.flatMap((name) => {
       const value = headers[name.toLowerCase()];
@@ -13,7 +13,7 @@ export function headersIn({ headers }: Dispatcher.ResponseData, names: readonly 
 }
 
 /** Reads the whole body. Rejects when it is longer than `bytesMax`, or is evicted from `budget`. */
-export async function bytesIn(
+export async function readBody(
   { body }: Dispatcher.ResponseData,
   bytesMax: number,
   budget?: MemoryBudget,
