@@ -60,7 +60,7 @@ export const CELLS: readonly Cell[] = [
   push("64M", 64 * MIB, 4, 8),
   push("256M", 256 * MIB, 1, 2),
   push("256M", 256 * MIB, 4, 4),
-  ...both((connections): Cell => {
+  ...each([1, 8, 64], (connections): Cell => {
     const name = `push-10K-c${connections}`;
     return { kind: "push", name, size: 10 * KIB, connections, pushes: 6_000, target: { ratio: 2.5 } };
   }),
@@ -107,6 +107,7 @@ export const CELLS: readonly Cell[] = [
   ...[
     ...both((connections) => ({ ...manifest("GET", connections), target: { ratio: 2 } })),
     blob("4K", 4 * KIB, 64, { ratio: 1.5 }),
+    blob("1M", MIB, 8, { ratio: 1.1 }),
     ...each([1, 8], (connections) => blob("16M", 16 * MIB, connections, { ratio: 1 })),
   ].map((cell): Cell => ({ ...cell, name: `TLS-${cell.name}`, security: "tls" })),
 ];
