@@ -8,5 +8,9 @@
 
 /** Frees `memory` now. Every view of it is empty from then on, so the caller has to know them all. */
 export function freeMemory(memory: ArrayBufferLike): void {
-  if (memory instanceof ArrayBuffer && !memory.detached) memory.transfer(0);
+  try {
+    if (memory instanceof ArrayBuffer && !memory.detached) memory.transfer(0);
+  } catch {
+    // Node may forbid detaching its buffers. The garbage collector then frees them.
+  }
 }
