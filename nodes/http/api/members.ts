@@ -61,7 +61,8 @@ function targetsThisNode(call: Call, deps: HandlerDeps): boolean {
   if (call.headers[NODE_HEADER] !== undefined || call.source.forwardedBy !== undefined) return true;
   const requestedUrl = URL.parse(`${call.source.isHttps ? "https" : "http"}://${hostOf(call, deps)}`);
   if (requestedUrl === null) return false;
-  if (isLoopbackHost(hostnameOf(requestedUrl)) && Number(requestedUrl.port) === deps.registryAddress().port)
+  if (isLoopbackHost(hostnameOf(requestedUrl)) && Number(requestedUrl.port) === deps.registryAddress().port) {
     return true;
+  }
   return deps.operations.locateMember.isOwnHost(requestedUrl.host);
 }

@@ -27,8 +27,9 @@ export function unknownIssuer({ iss }: JWTPayload): OidcRefusal {
 export function mismatchOf({ audience, claims }: OidcRule, payload: JWTPayload): OidcRefusal | undefined {
   const audiences = [payload.aud].flat();
   const reasons = claimMismatches(claims, payload, "");
-  if (!audiences.includes(audience))
+  if (!audiences.includes(audience)) {
     reasons.unshift(`the audience is ${formatClaim(audiences[0])}, not ${quoted(audience)}`);
+  }
   const [reason] = reasons;
   const mismatchRatio = reasons.length / (Object.keys(claims).length + 1);
   return reason === undefined ? undefined : { reason, distance: UNKNOWN_KEY + mismatchRatio };

@@ -90,7 +90,7 @@ export async function deleteUpload(call: Call, deps: HandlerDeps): Promise<Reply
 type SessionCall = {
   readonly repo: RepositoryName;
   readonly id: string;
-  /** Parses `Content-Range`. @throws {RegistryError} `BLOB_UPLOAD_INVALID` when it is no valid range. */
+  /** Parses `Content-Range`. @throws {RegistryError} `BLOB_UPLOAD_INVALID` when it is not a valid range. */
   readonly range: () => UploadRange | undefined;
 };
 

@@ -92,7 +92,7 @@ export class RequestSources {
     throw new RegistryError("DENIED", { node }, { message: `${node} was evicted from the cluster` });
   }
 
-  /** Each proxy appends its caller. The last hop that is no trusted proxy may have forged all that precedes it. */
+  /** Each proxy appends its caller. The last hop that is not a trusted proxy may have forged all that precedes it. */
   #findClientAddress(hops: readonly string[]): string | undefined {
     let client: string | undefined;
     for (const hop of hops.toReversed()) {

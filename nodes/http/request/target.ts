@@ -62,8 +62,9 @@ function decodeSegment(raw: string): string {
   const segment = raw.includes("%") ? decodePercent(raw) : raw;
   if (segment === undefined) throw invalidTargetError("contains an invalid percent-encoding");
   if (segment === "." || segment === "..") throw invalidTargetError("contains a dot segment");
-  if (segment !== raw && containsSeparator(segment))
+  if (segment !== raw && containsSeparator(segment)) {
     throw invalidTargetError("contains an encoded separator or control character");
+  }
   return segment;
 }
 

@@ -7,7 +7,7 @@ const ERRORS_MAX = 6;
 /** The credentials and the query of a URL, which may be signed. */
 const URL_SECRETS = /(https?:\/\/)(?:[^\s/@]*@)?([^\s?"]*)(?:\?[^\s"]*)?/g;
 
-/** Returns the messages from the outermost error to the innermost, and the detail of a refusal. */
+/** Returns the messages from the outermost error to the innermost, and the detail of a `RegistryError`. */
 export function causeOfError(error: unknown): string {
   const messages: string[] = [];
   for (let inner = error, count = 0; inner !== undefined && count < ERRORS_MAX; count += 1) {

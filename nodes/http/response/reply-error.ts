@@ -25,7 +25,7 @@ type ErrorEntry = { readonly code: RegistryErrorCode; readonly message: string; 
 
 export type ErrorDocument = { readonly errors: readonly ErrorEntry[] };
 
-/** A refusal whose response needs headers of its own. */
+/** An error whose response needs headers of its own. */
 export class HttpError extends RegistryError {
   readonly headers: Headers;
 

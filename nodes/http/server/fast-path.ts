@@ -19,7 +19,7 @@ import { WriteBatch } from "./write-batch.ts";
 /** Responses that may be buffered for slow readers. Beyond that, only small responses take the fast path. */
 export const UNSENT_RESPONSES_MAX = 16;
 
-/** Request headers that may change the answer, announce a body, or ask for an interim answer. */
+/** Request headers that may change the response, announce a body, or ask for `100 Continue`. */
 const SLOW_PATH_HEADERS = [
   "content-length",
   "transfer-encoding",

@@ -49,8 +49,8 @@ export type MalformedDeps = Pick<Ports, "timers" | "telemetry"> & {
 };
 
 /**
- * Refuses a request that is not HTTP. If an answer is already being sent, the connection is closed instead, because the
- * refusal would end up in the middle of that answer.
+ * Rejects a request that is not valid HTTP. If a response is already being sent, the connection is closed instead,
+ * because the error would end up in the middle of that response.
  */
 export function rejectMalformed(error: ParseError, socket: Socket, deps: MalformedDeps): void {
   const { pipelining, timers, telemetry } = deps;
@@ -105,7 +105,7 @@ function writeRawError(
     "Connection: close",
   ].join("\r\n");
   socket.end(`${head}\r\n\r\n${omitsBody ? "" : body}`);
-  // Closing at once would reset the connection while the client still sends, and the refusal would be lost.
+  // Closing at once would reset the connection while the client still sends, and the response would be lost.
   const timer = timers.after(DRAIN_MS_MAX, () => socket.destroy());
   socket.once("close", () => timer.cancel());
 }

@@ -119,8 +119,9 @@ export class RequestPipeline {
     exchange.route = routed.route;
     exchange.params = routed.params;
     const list = routed.route.access === "none" ? routed.target.query.first(FRONT_LIST_PARAMETER) : undefined;
-    if (list !== undefined || request.raw.headers[FRONT_LIST_HEADER] !== undefined)
+    if (list !== undefined || request.raw.headers[FRONT_LIST_HEADER] !== undefined) {
       this.#recordLoadBalancerBackends(request.raw, list);
+    }
     return routed;
   }
 

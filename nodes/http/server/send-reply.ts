@@ -1,13 +1,13 @@
 /**
- * Writes every answer that the fast path does not. The length is set here, when the status is final: an error, a 304 or
- * a HEAD that carried the length of what it did not send would desynchronize the connection.
+ * Writes every response that the fast path does not. The length is set here, when the status is final: an error, a 304
+ * or a HEAD that carried the length of what it did not send would desynchronize the connection.
  *
  *   GET and others     Content-Length if known, 0 when there is nothing; 204 and 304 have none (RFC 9110, 8.6)
  *   HEAD               the length that GET would carry; none for an error
  *
  * A body that fails half-way ends in a destroyed connection, never in a clean end: the client must not mistake a
  * partial body for a complete one. A request whose body nobody read is answered first, then drained for a moment, then
- * closed; closing at once would reset the connection, and the answer would be lost.
+ * closed; closing at once would reset the connection, and the response would be lost.
  */
 import { invariant } from "../../../shared/invariant.ts";
 import { BLOB_READ_CHUNK_BYTES } from "../../../shared/limits.ts";

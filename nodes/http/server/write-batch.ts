@@ -2,8 +2,8 @@
  * Sends the small responses of one event-loop iteration together, after all of its requests have been read. With many
  * connections that takes a quarter to a third less CPU time than alternating between requests and writes.
  *
- * A TLS socket reports a write a turn later, even if the kernel took it at once. Only then can a stalled client be
- * detected.
+ * A TLS socket reports a write an iteration later, even if the kernel took it at once. Only then can a stalled client
+ * be detected.
  */
 import type { Socket } from "node:net";
 import type { Exchange } from "./exchange.ts";
