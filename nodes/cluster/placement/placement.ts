@@ -19,6 +19,7 @@ import { CopyQueue } from "./copy-queue.ts";
 import { DiskBudget } from "./disk-budget.ts";
 import { HoldImage } from "./hold-image.ts";
 import { KeepPromises } from "./keep-promises.ts";
+import { endDeferral } from "./mark-platform.ts";
 import { MetConcerns } from "./met-concerns.ts";
 import { PlacementMap } from "./placement-map.ts";
 import { Reconciler } from "./reconciler.ts";
@@ -95,6 +96,11 @@ export class Placement {
   async attachmentsOf({ repo, digest }: ManifestName, signal: AbortSignal): Promise<readonly Attachment[]> {
     const parts = await Array.fromAsync(this.images.graphOf(repo).partsOf(digest));
     return (await coveredAttachments(this.#deps, repo, parts, signal)).covered;
+  }
+
+  /** Starts to place an image that only a HEAD has cached. Does nothing for any other. */
+  async endDeferral(image: ManifestName): Promise<void> {
+    await endDeferral(this.#deps.metadata, image);
   }
 
   /** Makes a region fetch an image and its attachments, within the bandwidth limits. Returns whether it succeeded. */

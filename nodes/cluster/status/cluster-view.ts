@@ -62,7 +62,7 @@ export type ClusterViewDeps = Pick<Ports, "clock" | "timers" | "certificates"> &
   readonly isolation: Pick<WatchIsolation, "checks">;
   readonly pushes: Pick<ActivePushes, "repositories">;
   readonly watchDisk: Pick<WatchDisk, "shortage" | "space">;
-  readonly placement: Pick<Placement, "images" | "map" | "fill" | "attachmentsOf" | "report">;
+  readonly placement: Pick<Placement, "images" | "map" | "fill" | "endDeferral" | "attachmentsOf" | "report">;
   readonly policy: Pick<PolicyView, "current">;
   readonly events: Pick<Events, "webhooks">;
   readonly lateEvents: Pick<LateEvents, "list">;

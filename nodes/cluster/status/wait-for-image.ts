@@ -34,7 +34,7 @@ export type WaitOutcome = PlacedReplication & { readonly isReached: boolean };
 
 export type WaitDeps = Pick<Ports, "clock" | "timers"> & {
   readonly poll: (reference: Reference, signal: AbortSignal) => Promise<PlacedReplication>;
-  readonly placement: Pick<Placement, "fill" | "attachmentsOf">;
+  readonly placement: Pick<Placement, "fill" | "endDeferral" | "attachmentsOf">;
 };
 
 /**
@@ -63,6 +63,8 @@ export async function waitForImage(deps: WaitDeps, request: WaitRequest, signal:
         return { ...state, unconfirmed: state.unconfirmed.filter(({ region }) => awaited.has(region)), isReached };
       }
 
+      if (level === "pullable" && state.digest !== undefined)
+        await placement.endDeferral({ repo, digest: state.digest });
       for (const { region, partsMissing } of level === "resident" ? awaitedRegions(state, request) : []) {
         if (state.digest === undefined || partsMissing === 0 || filling.has(region)) continue;
         filling.add(region);

@@ -45,7 +45,7 @@ export function answersIn(listed: ReadonlySet<Tag>, subject: Digest): readonly A
 }
 
 export async function wasAbsent(reader: MetadataReader, repo: RepositoryName, place: Place): Promise<boolean> {
-  return (await absentFor(reader, repo, place.subject)).has(place.where);
+  return (await readRecord(reader, repo, place.subject)).absent.has(place.where);
 }
 
 /**
@@ -61,8 +61,8 @@ export async function noteAnswers(
   if (due.length === 0) return;
   try {
     await metadata.transact(UPSTREAM_ACTOR_PREFIX + upstreamName(rule), async (transaction) => {
-      for (const { digest, absent } of await changesFor(transaction, repo, answers)) {
-        await transaction.putDocument(ABSENT_ATTACHMENTS, formatManifestName({ repo, digest }), { absent });
+      for (const { digest, record } of await changesFor(transaction, repo, answers)) {
+        await transaction.putDocument(ABSENT_ATTACHMENTS, formatManifestName({ repo, digest }), record);
       }
     });
   } catch (cause) {
@@ -71,21 +71,24 @@ export async function noteAnswers(
 }
 
 async function changesFor(reader: MetadataReader, repo: RepositoryName, answers: readonly Answer[]) {
-  const changes: { readonly digest: Digest; readonly absent: string[]; readonly hasEnded: boolean }[] = [];
+  const changes = [];
   for (const [digest, own] of Map.groupBy(answers, ({ subject }) => subject)) {
-    const before = await absentFor(reader, repo, digest);
+    const { absent: before, appeared } = await readRecord(reader, repo, digest);
     const after = new Set(before);
     for (const { where, isAbsent } of own) after[isAbsent ? "add" : "delete"](where);
     const hasEnded = !before.isSubsetOf(after);
     const isDue = hasEnded || (after.size > before.size && (await reader.manifestLink(repo, digest)) !== undefined);
-    if (isDue) changes.push({ digest, absent: [...after], hasEnded });
+    const record = { absent: [...after], appeared: [...appeared.union(before).difference(after)] };
+    if (isDue) changes.push({ digest, record, hasEnded });
   }
   return changes;
 }
 
-/** Of concurrent versions all must agree, because another node may have seen the attachment. */
-async function absentFor(reader: MetadataReader, repo: RepositoryName, digest: Digest): Promise<ReadonlySet<string>> {
+/** Merges concurrent versions, because a load balancer spreads one client's lookups over several nodes. */
+async function readRecord(reader: MetadataReader, repo: RepositoryName, digest: Digest) {
   const { versions } = await reader.document(ABSENT_ATTACHMENTS, formatManifestName({ repo, digest }));
-  const [first, ...others] = versions.map(({ value }) => new Set(value?.absent));
-  return others.reduce((common, one) => common.intersection(one), first ?? new Set<string>());
+  const appeared = new Set(versions.flatMap(({ value }) => value?.appeared ?? []));
+  const isDeleted = versions.some(({ value }) => value === undefined);
+  const absent = new Set(isDeleted ? [] : versions.flatMap(({ value }) => value?.absent ?? []));
+  return { absent: absent.difference(appeared), appeared };
 }

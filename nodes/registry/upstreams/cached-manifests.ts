@@ -10,7 +10,7 @@ import { wallMsOf } from "../../../shared/crdt/hlc.ts";
 import { isFromUpstream, type Version } from "../../../shared/crdt/register.ts";
 import { type Digest, isDigest } from "../../../shared/oci/digest.ts";
 import type { RegistryError } from "../../../shared/oci/errors.ts";
-import type { Reference, Tag } from "../../../shared/oci/reference.ts";
+import { isTag, type Reference, type Tag } from "../../../shared/oci/reference.ts";
 import type { Policy } from "../../../shared/policy/policy.ts";
 import { followRuleOf, type UpstreamRepository, upstreamName } from "../../../shared/policy/sections/upstreams.ts";
 import { EMPTY_JSON } from "../../../shared/security/content-kind.ts";
@@ -304,6 +304,11 @@ export class CachedManifests {
     const isHeld = await this.#isHeld(from, reference);
     if (!isHeld && (await this.#fetchDigest(from, successor.next, signal)) === "absent") throw lacking(successor.next);
     const { reader } = this.#deps.metadata;
+    // Clients that looked up the old image's signature need an answer for the new one in an outage too.
+    const signature = `${successor.next.replace(":", "-")}.sig`;
+    if (isTag(signature) && (await wasAbsent(reader, from.repo, { subject: successor.old, where: ".sig" }))) {
+      await this.#fetchTag(from, signature, signal, {});
+    }
     const images = new ImageReader(reader, from.repo);
     const kept = new Set((await images.manifest(successor.old))?.blobs.map(({ digest }) => digest));
     const blobs: SizedBlob[] = [];

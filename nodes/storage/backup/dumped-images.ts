@@ -6,6 +6,7 @@ import { VersionVector } from "../../../shared/crdt/version-vector.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
 import type { Part } from "../images/direct-parts.ts";
+import { isDeferred } from "../images/platform-use.ts";
 import { type ManifestName, RepositoryGraph } from "../images/repository-graph.ts";
 import { MetadataReader } from "../reader/metadata-reader.ts";
 import { readOrigins } from "../rows/origins.ts";
@@ -50,7 +51,8 @@ export class DumpedImages {
     const images: IncompleteImage[] = [];
     for await (const { repo, digest, graph } of this.#manifests()) {
       const lacks = await this.#lacking(graph, { repo, digest }, files);
-      if (lacks.length === 0) continue;
+      // The cluster keeps no layers for an image that only a HEAD has cached.
+      if (lacks.length === 0 || (await isDeferred(this.reader, repo, digest))) continue;
       const tags = await this.reader.tagsAt(repo, digest);
       // An untagged child is covered by the entry of its index.
       if (tags.length > 0 || !(await isChild(graph, digest))) images.push({ repository: repo, digest, tags, lacks });

@@ -93,3 +93,29 @@ test("a gate does not go by an earlier absence", async () => {
   expect(await pull(eu, signatureTag(digest))).toMatch(LACKED);
   expect(await pull(eu)).toMatch(/^503 /);
 });
+
+test("absences that two nodes record at once both count", async () => {
+  const { world, upstream, eu, us, publish } = await cachingRegions();
+  const prefix = publish("1").replace(":", "-");
+  for (const member of [eu, us]) await pull(member);
+  const lookUp = async ({ node }: Member, suffix: string) =>
+    await node.operations.pullManifest.run(REPO, parseReference(prefix + suffix));
+  await eu.run(async () => await Promise.allSettled([lookUp(eu, ".sig"), lookUp(us, ".att")]));
+  upstream.kill();
+  await world.runFor(TTL_MS);
+
+  for (const suffix of [".sig", ".att"]) expect(await pull(eu, prefix + suffix)).toMatch(LACKED);
+});
+
+test("a tag whose clients look for a signature moves with the answer for its new image", async () => {
+  const { world, upstream, eu, publish } = await cachingRegions();
+  const old = publish("1");
+  for (const name of ["v1", signatureTag(old)]) await pull(eu, name);
+  const next = publish("2");
+  await world.runFor(TTL_MS);
+  await pull(eu);
+  await world.runFor(TTL_MS);
+  upstream.kill();
+
+  expect(await pull(eu, signatureTag(next))).toMatch(LACKED);
+});

@@ -1,5 +1,7 @@
 /** Update watchers ask for tags by HEAD, and never pull. */
 import { expect, test } from "vitest";
+import { DumpedImages } from "../../../nodes/storage/backup/dumped-images.ts";
+import { StoredView } from "../../../nodes/storage/rows/view.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { parseReference } from "../../../shared/oci/reference.ts";
 import { type Member, manifestOf, SIGNAL } from "../../support/simulated/blob-cluster.ts";
@@ -65,3 +67,26 @@ test.for(["GET", "layer", "wait", "follow"])(
     expect(BLOBS.map((bytes) => cluster.holders(bytes))).toEqual([TWO, TWO]);
   },
 );
+
+test("a wait makes an image pullable that only a HEAD has cached", async () => {
+  const eu = (await startCache(TWO)).cluster.at("eu-1");
+  await head(eu);
+  const request = { repo: APP, reference: V1, regions: "all", level: "pullable", timeoutMs: 20_000 } as const;
+
+  expect(await eu.run(async ({ clusterView }) => await clusterView.wait(request, SIGNAL))).toMatchObject({
+    isReached: true,
+  });
+});
+
+test("a backup misses the layers of a cached image only after a GET", async () => {
+  const { cluster, hub } = await startCache(["eu-1"]);
+  const eu = cluster.at("eu-1");
+  const incomplete = async () =>
+    await eu.run(async () => await new DumpedImages(new StoredView(eu.kv)).incomplete(new Set()));
+  await head(eu);
+  hub.kill();
+  expect(await incomplete()).toEqual([]);
+
+  await pullManifest(eu, DIGEST);
+  expect(await incomplete()).toMatchObject([{ digest: DIGEST }]);
+});
