@@ -29,13 +29,13 @@ export function formatDuration(durationMs: number): string {
   if (ms < 9_950) return `${Number((ms / 1000).toFixed(1))}s`;
   const seconds = Math.round(ms / 1000);
   if (seconds < 60) return `${seconds}s`;
-  if (seconds < 3600) return pair(seconds, 60, "m", "s");
+  if (seconds < 3600) return formatTwoUnits(seconds, 60, "m", "s");
   const minutes = Math.round(seconds / 60);
-  if (minutes < 24 * 60) return pair(minutes, 60, "h", "m");
-  return pair(Math.round(minutes / 60), 24, "d", "h");
+  if (minutes < 24 * 60) return formatTwoUnits(minutes, 60, "h", "m");
+  return formatTwoUnits(Math.round(minutes / 60), 24, "d", "h");
 }
 
-function pair(count: number, perLarger: number, larger: string, smaller: string): string {
+function formatTwoUnits(count: number, perLarger: number, larger: string, smaller: string): string {
   const rest = count % perLarger;
   const whole = `${Math.floor(count / perLarger)}${larger}`;
   return rest === 0 ? whole : `${whole}${rest}${smaller}`;
@@ -61,7 +61,7 @@ export function formatAge(ageMs: number): string {
 }
 
 /** `1 tag`, `12,000 tags` */
-export function counted(count: number, noun: string): string {
+export function pluralize(count: number, noun: string): string {
   return `${count.toLocaleString("en")} ${count === 1 ? noun : `${noun.replace(/(?<=[^aeiou])y$/, "ie")}s`}`;
 }
 

@@ -34,7 +34,7 @@ export const MEDIA_TYPE_LENGTH_MAX = 255;
 /**
  * Maximum number of errors in one response: a person reads them, and a small request must not cause a large response.
  */
-export const ERRORS_TOLD_MAX = 20;
+export const ERRORS_LISTED_MAX = 20;
 
 /**
  * Maximum length of a repository name, as in the CNCF reference library. Clients apply the same number to host and name
@@ -63,9 +63,9 @@ export const REFERRERS_PAGE_BYTES_MAX = 4 * MIB;
 export const REFERRERS_SKIPPED_BYTES_MAX = 4 * REFERRERS_PAGE_BYTES_MAX;
 
 /** Memory for buffering incoming manifests and unsent responses: sixteen of the largest. */
-export const HELD_BYTES_MAX = 16 * MANIFEST_BYTES_MAX;
+export const BUFFERED_BYTES_MAX = 16 * MANIFEST_BYTES_MAX;
 /** Buffers up to this size do not count against that limit, and are never evicted. */
-export const HELD_SMALL_BYTES = 16 * KIB;
+export const BUFFERED_SMALL_BYTES = 16 * KIB;
 
 /** Maximum size of a request body of the management API. */
 export const API_BODY_BYTES_MAX = MIB;
@@ -108,7 +108,7 @@ export const COMMIT_SPACE_BYTES = 8 * MIB;
  * Free space that must be left beside a checkpoint of the journal, for the batches that come in meanwhile. With less,
  * the checkpoint is aborted.
  */
-export const CHECKPOINT_LEAVES_BYTES = 2 * COMMIT_SPACE_BYTES;
+export const CHECKPOINT_HEADROOM_BYTES = 2 * COMMIT_SPACE_BYTES;
 /** Free inodes below which a file system counts as full: a batch may have to create a file, and LevelDB three. */
 export const FREE_FILES_MIN = 4;
 /** Bytes that a node writes before it reads the free space again. */
@@ -257,7 +257,7 @@ export const BLOB_VERIFIED_MS_MAX = 30 * 24 * 60 * 60 * 1000;
 export const SCRUB_ROUND_MS = 25 * 24 * 60 * 60 * 1000;
 /** How late a pause of the scrubber must end to show that the machine is busy, and how much longer it then lasts. */
 export const SCRUB_LATE_MS = 50;
-export const SCRUB_BEHIND_MS = 250;
+export const SCRUB_BACKOFF_MS = 250;
 /** Transactions that may share one synced batch. */
 export const TRANSACTIONS_PER_COMMIT_MAX = 256;
 /** Ops kept per origin, at least, for cheap catch-up; a node that is further behind is served from the live index. */
@@ -277,7 +277,7 @@ export const CLOCK_OFFSET_REFUSED_MS = 500;
  */
 export const CLOCK_EARLIEST_MS = 1_735_689_600_000;
 /** How far an origin's clock may be ahead. Later ops are quarantined until the local clock catches up. */
-export const CLOCK_PARKED_MS = 60_000;
+export const CLOCK_QUARANTINE_MS = 60_000;
 
 /**
  * Maximum number of changes that are kept although this version can't apply them. A batch with more is refused, and its
@@ -311,19 +311,19 @@ export const MEMBER_LABEL_LENGTH_MAX = 63;
 /** Maximum length of an advertised URL or `host:port`. */
 export const MEMBER_ADDRESS_LENGTH_MAX = 512;
 /** Maximum number of blobs that a node queues to take over from a leaving node. */
-export const KEPT_WAITING_MAX = 10_000;
+export const HANDOVER_QUEUE_MAX = 10_000;
 /** Membership updates that are piggybacked on one probe, acknowledgement or push. */
-export const NEWS_PER_MESSAGE_MAX = 6;
+export const UPDATES_PER_MESSAGE_MAX = 6;
 /**
  * Maximum number of origins in a version vector. Each data directory that ever wrote is one, for ever. With their hash
  * chains this many fill 6 MiB of a message.
  */
 export const VECTOR_ORIGINS_MAX = 100_000;
 /** Ranges that one vector in a message may name: about 1.5 MiB, in messages of 8 MiB. */
-export const VECTOR_RANGES_TOLD_MAX = 250_000;
+export const VECTOR_RANGES_SENT_MAX = 250_000;
 /**
  * Nearest peers that are asked before a miss becomes a 404. Peers of the own region are asked as well, up to
- * `HOLDERS_ASKED_MAX` in all.
+ * `HOLDERS_QUERIED_MAX` in all.
  */
 export const MISS_PROBE_PEERS = 2;
 export const MISS_PROBE_TIMEOUT_MS = 2_000;
@@ -339,23 +339,23 @@ export const READ_FORWARD_MS_MAX = 5_000;
 /** Maximum size of a forwarded response: a manifest, or a page of any list. */
 export const FORWARDED_READ_BYTES_MAX = 8 * MIB;
 /** Anti-entropy hashes repositories into this many lanes (buckets), each with a checksum that two nodes compare. */
-export const AUDIT_LANES = 4_096;
-export const AUDIT_LANES_PER_GROUP = 64;
-export const AUDIT_GROUPS = AUDIT_LANES / AUDIT_LANES_PER_GROUP;
+export const ANTI_ENTROPY_LANES = 4_096;
+export const ANTI_ENTROPY_LANES_PER_GROUP = 64;
+export const ANTI_ENTROPY_GROUPS = ANTI_ENTROPY_LANES / ANTI_ENTROPY_LANES_PER_GROUP;
 /** Interval between anti-entropy rounds, each with a random peer. */
-export const AUDIT_PERIOD_MS = 60_000;
+export const ANTI_ENTROPY_PERIOD_MS = 60_000;
 /**
  * Registers read between two pauses while the sums are computed. A million take about half a minute. A request
  * may wait for one step, about a millisecond, each time that it asks the store.
  */
-export const AUDIT_SCAN_STEP = 100;
-export const AUDIT_SCAN_PAUSE_MS = 2;
+export const ANTI_ENTROPY_SCAN_STEP = 100;
+export const ANTI_ENTROPY_SCAN_PAUSE_MS = 2;
 /** Timeout of one comparison, which takes two round trips. */
-export const AUDIT_TIMEOUT_MS = 5_000;
+export const ANTI_ENTROPY_TIMEOUT_MS = 5_000;
 /** Registers of one lane whose fingerprints one request may name: 16 bytes each, in one message. */
-export const AUDIT_LANE_REGISTERS_MAX = 250_000;
+export const LANE_REGISTERS_MAX = 250_000;
 /** Maximum number of differing registers that the response to a verification names. */
-export const VERIFY_DIFFERENCES_TOLD_MAX = 100;
+export const VERIFY_DIFFERENCES_MAX = 100;
 export const VERIFY_TIMEOUT_MS_DEFAULT = 10_000;
 export const VERIFY_TIMEOUT_MS_MAX = 5 * 60 * 1000;
 
@@ -363,15 +363,15 @@ export const VERIFY_TIMEOUT_MS_MAX = 5 * 60 * 1000;
 export const WAIT_LEASE_MS = 15 * 60 * 1000;
 
 /** Digests that one request between nodes may name. */
-export const DIGESTS_ASKED_MAX = 1_000;
-export const HOLDERS_TOLD_MAX = 16;
+export const DIGESTS_PER_CALL_MAX = 1_000;
+export const HOLDERS_LISTED_MAX = 16;
 /** Background copies up to this size travel in batches. Larger ones fill a long link with a few streams. */
 export const BATCHED_BLOB_BYTES_MAX = 4 * MIB;
 export const BATCH_BLOBS_MAX = 256;
 export const UNAVAILABLE_RETRY_AFTER_SECONDS = 5;
 
 /** Peers asked at once who holds a blob; the next nearest are asked only when none of these does. */
-export const HOLDERS_ASKED_MAX = 16;
+export const HOLDERS_QUERIED_MAX = 16;
 export const HOLDER_SEARCH_TIMEOUT_MS = 2_000;
 /** Stall timeout for the last remaining holder. One chunk takes this long at 11 KB/s. */
 export const BLOB_FETCH_LAST_STALL_MS = 25_000;
@@ -410,8 +410,8 @@ invariant(
 invariant(RESERVE_BYTES < UPLOAD_FREE_BYTES_MIN, "uploads end before the reserve is needed");
 invariant(READ_FORWARD_MS_MAX > 2 * VERSION_WAIT_MS_MAX, "a node that is asked to answer has the time to wait itself");
 invariant(FORWARDED_READ_BYTES_MAX >= 2 * REFERRERS_PAGE_BYTES_MAX, "whatever a read answers can be passed on");
-invariant(Number.isInteger(AUDIT_GROUPS), "every audit lane belongs to one group");
-invariant(AUDIT_LANE_REGISTERS_MAX * 16 < RPC_MESSAGE_BYTES_MAX, "the fingerprints of a lane fit in a message");
+invariant(Number.isInteger(ANTI_ENTROPY_GROUPS), "every audit lane belongs to one group");
+invariant(LANE_REGISTERS_MAX * 16 < RPC_MESSAGE_BYTES_MAX, "the fingerprints of a lane fit in a message");
 invariant(MANIFEST_BYTES_MAX * 2 < MANIFEST_MEMORY_BYTES_MAX, "the largest manifest does not push out all others");
 invariant(MEDIUM_BLOB_BYTES_MAX * 8 < BLOB_MEMORY_BYTES_MAX, "a blob of medium size does not push out all others");
 invariant(PEERS_MAX < MEMBERS_MAX, "there is room to remember who left");

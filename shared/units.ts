@@ -38,7 +38,7 @@ export function parseSize(text: string): number | undefined {
   if (text.length > LENGTH_MAX) return undefined;
   const [, count, name] = SIZE.exec(text) ?? [];
   const unit = SIZE_UNITS.get(name ?? "");
-  return unit === undefined ? undefined : safe(Number(count) * unit);
+  return unit === undefined ? undefined : toSafeInteger(Number(count) * unit);
 }
 
 /**
@@ -57,10 +57,10 @@ export function parseDuration(text: string): number | undefined {
     sumMs += Number(count) * unitMs;
     at += part.length;
   }
-  return safe(sumMs);
+  return toSafeInteger(sumMs);
 }
 
-function safe(value: number): number | undefined {
+function toSafeInteger(value: number): number | undefined {
   const rounded = Math.round(value);
   return Number.isSafeInteger(rounded) ? rounded : undefined;
 }

@@ -332,7 +332,7 @@ test("signatures are compared in constant time (Harbor CVE-2023-20902, GO-2023-2
   expect(breachesOfSecrecy(sources)).toEqual([]);
 });
 
-test("commands catch by isExplained, because a test for CliError misses what the registry client throws", () => {
+test("commands catch by isUserError, because a test for CliError misses what the registry client throws", () => {
   const testing = sources.filter(
     ({ path, scan }) => path.startsWith("nodes/") && scan.code.includes("instanceof CliError"),
   );

@@ -1,5 +1,5 @@
 /** Remembers who was put into the one group of the scenario, what it was granted, and what ended either. */
-import type { Rights } from "../../shared/auth/rights.ts";
+import type { Permissions } from "../../shared/auth/permissions.ts";
 import type { Dot, VersionVector } from "../../shared/crdt/version-vector.ts";
 
 export const GROUP = "team";
@@ -21,7 +21,12 @@ export class GroupOracle {
   readonly granted: (Span & { readonly repo: string })[] = [];
   readonly removals: Span[] = [];
 
-  check(rights: Rights, held: VersionVector, holderOf: (name: string) => object | undefined, examine: Examine): void {
+  check(
+    rights: Permissions,
+    held: VersionVector,
+    holderOf: (name: string) => object | undefined,
+    examine: Examine,
+  ): void {
     const removals = this.removals.filter(({ last }) => held.includes(last));
     const isOfRemovedGroup = (change: Span): boolean => removals.some((removal) => !this.#mayKnow(change, removal));
 

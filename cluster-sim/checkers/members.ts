@@ -7,7 +7,7 @@
  * `membership/` measures how often living nodes are declared dead in large fleets over long times.
  */
 import type { NodeId } from "../../shared/cluster/identity.ts";
-import { isEvicted, type MemberNews, type MemberStatus } from "../../shared/cluster/member.ts";
+import { isEvicted, type MemberStatus, type MemberUpdate } from "../../shared/cluster/member.ts";
 import type { Fault } from "../faults/faults.ts";
 import type { NodeHost } from "../host/node-host.ts";
 import type { Findings } from "../model/findings.ts";
@@ -125,6 +125,6 @@ async function believedBy({ node }: NodeHost): Promise<ReadonlyMap<NodeId, Membe
   return new Map(news.map((one) => [one.node, statusOf(one)]));
 }
 
-function statusOf(news: MemberNews): MemberStatus {
+function statusOf(news: MemberUpdate): MemberStatus {
   return isEvicted(news) ? "evicted" : news.standing;
 }

@@ -5,7 +5,7 @@
  */
 
 import type { Node } from "../../nodes/node.ts";
-import { isBelievedAlive, isOfCluster } from "../../shared/cluster/member.ts";
+import { isBelievedAlive, isInCluster } from "../../shared/cluster/member.ts";
 import { isCovered, type RegisterKey } from "../../shared/crdt/register.ts";
 import { type Digest, digestOf } from "../../shared/oci/digest.ts";
 import type { RepositoryName, TagName } from "../../shared/oci/reference.ts";
@@ -116,7 +116,7 @@ export class Reports {
     // Not "all", which also waits for seeds that have moved away.
     const members = await node.operations.describeCluster(signal);
     const known = members.flatMap(({ region, status }) =>
-      status !== undefined && isOfCluster(status) ? (region ?? []) : [],
+      status !== undefined && isInCluster(status) ? (region ?? []) : [],
     );
     const asking = oracle.tagKeys().map(async (key) => {
       const value = oracle.shown(key)?.value;

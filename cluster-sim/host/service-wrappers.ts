@@ -5,7 +5,7 @@
  */
 import type { OpBatch, PeerService, PullFrame } from "../../nodes/ports/peers.ts";
 import type { Origin } from "../../shared/cluster/identity.ts";
-import { mapped } from "../../shared/collections/mapped.ts";
+import { mapAsync } from "../../shared/collections/map-async.ts";
 import { decodeOp, encodeChange } from "../../shared/crdt/change.ts";
 import { type Hlc, hlcAt, hlcOf } from "../../shared/crdt/hlc.ts";
 
@@ -31,17 +31,17 @@ export function lying(service: PeerService, lieNow: () => Lie | undefined): Peer
     return {
       ...calls,
       replicate: (acks, signal) =>
-        mapped(calls.replicate(acks, signal), (frame) =>
+        mapAsync(calls.replicate(acks, signal), (frame) =>
           frame.kind === "ops" ? { ...frame, batch: twisted(frame.batch) } : frame,
         ),
-      readUpload: (...read) => mapped(calls.readUpload(...read), (chunk) => twistedBytes(chunk, lieNow())),
+      readUpload: (...read) => mapAsync(calls.readUpload(...read), (chunk) => twistedBytes(chunk, lieNow())),
       pull: (have, signal) =>
-        mapped(calls.pull(have, signal), (frame) => {
+        mapAsync(calls.pull(have, signal), (frame) => {
           if (frame.kind === "live" && lieNow() === "claims") return { ...frame, changes: [] };
           return frame.kind === "ops" ? { ...frame, batch: twisted(frame.batch) } : frame;
         }),
-      readBatch: (...read) => mapped(calls.readBatch(...read), (chunk) => twistedBytes(chunk, lieNow())),
-      readBlob: (...read) => mapped(calls.readBlob(...read), (chunk) => twistedBytes(chunk, lieNow())),
+      readBatch: (...read) => mapAsync(calls.readBatch(...read), (chunk) => twistedBytes(chunk, lieNow())),
+      readBlob: (...read) => mapAsync(calls.readBlob(...read), (chunk) => twistedBytes(chunk, lieNow())),
     };
   };
 }
@@ -61,11 +61,11 @@ export function observed(
     const replicate: typeof calls.replicate = (frames, signal) => {
       // A heartbeat speaks for all wanted origins that are not lost, so it counts only when the node's own is the only one.
       let isOwn = false;
-      const asked = mapped(frames, (frame) => {
+      const asked = mapAsync(frames, (frame) => {
         if (frame.kind === "want") isOwn = frame.wanted.length === 1 && frame.wanted[0]?.origin === origin();
         return frame;
       });
-      return mapped(calls.replicate(asked, signal), (frame) => {
+      return mapAsync(calls.replicate(asked, signal), (frame) => {
         if (frame.kind === "heads") onPromised(frame.closed);
         if (frame.kind === "lost") isOwn = false;
         const agoMs = frame.kind === "heads" || (frame.kind === "heartbeat" && isOwn) ? frame.closedAgoMs : undefined;

@@ -21,7 +21,7 @@ import { Swim } from "../../nodes/protocol/membership/swim.ts";
 import type { SwimEffect, SwimInput } from "../../nodes/protocol/membership/swim-io.ts";
 import type { NodeId } from "../../shared/cluster/identity.ts";
 import { parseNodeId, parseOrigin, parseRegion } from "../../shared/cluster/identity.ts";
-import type { MemberDescription, MemberNews, MemberStatus } from "../../shared/cluster/member.ts";
+import type { MemberDescription, MemberStatus, MemberUpdate } from "../../shared/cluster/member.ts";
 import { unreachable } from "../../shared/invariant.ts";
 import { latencyMsBetween, REGION_NAMES } from "../network/regions.ts";
 import { Prng } from "../prng.ts";
@@ -60,7 +60,7 @@ type Resident = {
   /** When the next event is due that wakes `swim`, or finds that it is too early; infinite when there is none. */
   ringsAtMs: number;
   /** Sends the reply to the probe that `swim` is being asked, which it gives within the same step. */
-  reply: (news: readonly MemberNews[]) => void;
+  reply: (news: readonly MemberUpdate[]) => void;
 };
 
 const RESERVE_MS = 5;
@@ -207,11 +207,11 @@ export class Fleet {
   #callProbe(
     caller: Resident,
     target: Resident,
-    { timeoutMs, news }: { readonly timeoutMs: number; readonly news: readonly MemberNews[] },
-    answer: (news: readonly MemberNews[] | undefined) => void,
+    { timeoutMs, news }: { readonly timeoutMs: number; readonly news: readonly MemberUpdate[] },
+    answer: (news: readonly MemberUpdate[] | undefined) => void,
   ): void {
     let isOver = false;
-    const end = (said: readonly MemberNews[] | undefined): void => {
+    const end = (said: readonly MemberUpdate[] | undefined): void => {
       if (isOver) return;
       isOver = true;
       answer(said);
@@ -332,6 +332,6 @@ function placeOf(index: number): {
   return { index, name, description };
 }
 
-function introduced(node: NodeId, description: MemberDescription): MemberNews {
+function introduced(node: NodeId, description: MemberDescription): MemberUpdate {
   return { node, incarnation: 1, standing: "alive", accusers: [], evictions: 0, description };
 }

@@ -8,7 +8,7 @@
  */
 import type { RecoveryReport } from "../../nodes/node.ts";
 import type { NodeInfo, PeerService, PullFrame } from "../../nodes/ports/peers.ts";
-import { mapped } from "../../shared/collections/mapped.ts";
+import { mapAsync } from "../../shared/collections/map-async.ts";
 
 /** Probes by the message that a node logs. */
 const LOGGED = {
@@ -129,11 +129,11 @@ export class Probes {
       const calls = service(caller);
       const pull = (have: Parameters<typeof calls.pull>[0], signal: AbortSignal): AsyncIterable<PullFrame> =>
         this.#watched(
-          mapped(calls.pull(have, signal), (frame) => this.#framed(frame)),
+          mapAsync(calls.pull(have, signal), (frame) => this.#framed(frame)),
           [caller.node, holder.self.node],
         );
       const replicate: typeof calls.replicate = (acks, signal) =>
-        mapped(calls.replicate(acks, signal), (frame) => {
+        mapAsync(calls.replicate(acks, signal), (frame) => {
           if (frame.kind === "ops" && frame.batch.origin !== holder.self.origin) this.hit("an op passed on by a relay");
           return frame;
         });

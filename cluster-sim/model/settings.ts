@@ -5,7 +5,7 @@
  */
 import type { NodeId } from "../../shared/cluster/identity.ts";
 import { parseNodeId } from "../../shared/cluster/identity.ts";
-import { AUDIT_PERIOD_MS, BLOB_INLINE_BYTES_MAX } from "../../shared/limits.ts";
+import { ANTI_ENTROPY_PERIOD_MS, BLOB_INLINE_BYTES_MAX } from "../../shared/limits.ts";
 import { REGION_NAMES, type RegionName } from "../network/regions.ts";
 import type { Prng } from "../prng.ts";
 import type { AccountStep } from "./account-step.ts";
@@ -198,7 +198,7 @@ const FIXED: { readonly [scenario in Scenario]?: Partial<Settings> } = {
     // The checkers read the store of an edge that is down, and every op of its large batches.
     isJournaled: false,
     opLogOpsMax: 20_000,
-    auditPeriodMs: AUDIT_PERIOD_MS,
+    auditPeriodMs: ANTI_ENTROPY_PERIOD_MS,
   },
   policies: { operatorMs: 400, repos: 2, releaseMs: 700 },
   retries: {
@@ -291,7 +291,7 @@ export function drawSettings(prng: Prng, scenario: Scenario, safetyMs: number): 
     bytesPerSecond: prng.pick([0, 0, 0, 125_000]),
     blobInlineBytesMax: prng.pick([0, 0, BLOB_INLINE_BYTES_MAX]),
     isUpgraded: prng.branch("upgraded").chance(UPGRADED_SHARE),
-    auditPeriodMs: prng.branch("audit").pick([500, 5_000, AUDIT_PERIOD_MS]),
+    auditPeriodMs: prng.branch("audit").pick([500, 5_000, ANTI_ENTROPY_PERIOD_MS]),
   };
   if (scenario === "promotions") return { ...drawn, ...drawBuilds(prng.branch("builds"), safetyMs) };
   if (scenario === "garbage") return { ...drawn, ...drawGarbage(prng.branch("garbage"), drawn) };

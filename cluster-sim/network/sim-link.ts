@@ -3,7 +3,7 @@
 import { type CallClient, findSignal } from "../../nodes/codec/call-kinds.ts";
 import { createStubs } from "../../nodes/codec/call-table.ts";
 import type { PeerLink } from "../../nodes/ports/peers.ts";
-import { mapped } from "../../shared/collections/mapped.ts";
+import { mapAsync } from "../../shared/collections/map-async.ts";
 import type { Ask, Question } from "./sim-call.ts";
 
 /**
@@ -37,7 +37,7 @@ export function linkOver({ ask, stream, tcpProbe, close }: Connections): PeerLin
         route,
         (calls, _, remote) => {
           const results = call.handlerOf(calls)(...call.decodeRequest(call.encodeRequest(args), remote));
-          return mapped(results, (result) => call.decodeResponse(call.encodeResponse(result), args));
+          return mapAsync(results, (result) => call.decodeResponse(call.encodeResponse(result), args));
         },
         findSignal(args),
         nothing(),
@@ -58,9 +58,9 @@ export function linkOver({ ask, stream, tcpProbe, close }: Connections): PeerLin
       stream(
         { plane: "metadata" },
         (calls, sent, remote) =>
-          mapped(call.handlerOf(calls)(sent, remote), (result) => call.decodeResponse(call.encodeResponse(result))),
+          mapAsync(call.handlerOf(calls)(sent, remote), (result) => call.decodeResponse(call.encodeResponse(result))),
         signal,
-        mapped(frames, (frame) => call.decodeRequest(call.encodeRequest(frame))),
+        mapAsync(frames, (frame) => call.decodeRequest(call.encodeRequest(frame))),
       ),
   });
   return { ...stubs, tcpProbe, close };

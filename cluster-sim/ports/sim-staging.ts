@@ -1,5 +1,5 @@
 import type { Staging, StagingName } from "../../nodes/ports/staging.ts";
-import { OneAtATime } from "../../shared/collections/one-at-a-time.ts";
+import { Mutex } from "../../shared/collections/mutex.ts";
 import { DiskFullError, DurabilityError } from "../../shared/disk-errors.ts";
 import { invariant } from "../../shared/invariant.ts";
 import type { ByteSpan } from "../../shared/oci/byte-range.ts";
@@ -36,7 +36,7 @@ export class SimStaging implements Staging {
   readonly name: StagingName;
   readonly #file: SimFile;
   readonly #diskState: DiskState;
-  readonly #turns = new OneAtATime();
+  readonly #turns = new Mutex();
   #state: State = "open";
 
   constructor(name: StagingName, file: SimFile, diskState: DiskState) {

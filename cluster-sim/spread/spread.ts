@@ -16,7 +16,7 @@ import type {
   SubscriberFrame,
 } from "../../nodes/ports/peers.ts";
 import { type NodeId, parseNodeId } from "../../shared/cluster/identity.ts";
-import { mapped } from "../../shared/collections/mapped.ts";
+import { mapAsync } from "../../shared/collections/map-async.ts";
 import { decodeOp, dotOf } from "../../shared/crdt/change.ts";
 import { encodeVersionVector } from "../../shared/crdt/version-vector.ts";
 import { unreachable } from "../../shared/invariant.ts";
@@ -298,10 +298,11 @@ class Tally {
             this.lagRows += report.lag.length;
             return report;
           },
-          replicate: (frames, signal) => mapped(link.replicate(mapped(frames, this.#asked), signal), this.#published),
+          replicate: (frames, signal) =>
+            mapAsync(link.replicate(mapAsync(frames, this.#asked), signal), this.#published),
           pull: (have, signal) => {
             this.bytes += FRAME_BYTES + encodeVersionVector(have).length;
-            return mapped(link.pull(have, signal), this.#pulled);
+            return mapAsync(link.pull(have, signal), this.#pulled);
           },
         };
       },

@@ -5,14 +5,14 @@ import { isNodeId } from "../../shared/cluster/identity.ts";
 import { formatDuration } from "../../shared/format.ts";
 import { invariant } from "../../shared/invariant.ts";
 import { parseDuration } from "../../shared/units.ts";
-import { FORMATS, type Format } from "./terminal/output.ts";
+import { FORMATS, type OutputFormat } from "./terminal/output.ts";
 
 /** The default idle timeout, which `--timeout` overrides. */
 export const IDLE_MS_DEFAULT = 60_000;
 
-export type OutputOptions = { readonly format: Format; readonly quiet?: true };
-export type WireOptions = { readonly plainHttp?: true; readonly caFile?: string; readonly timeout: number };
-export type ServerOptions = OutputOptions & WireOptions & { readonly server?: string; readonly node?: string };
+export type OutputOptions = { readonly format: OutputFormat; readonly quiet?: true };
+export type HttpOptions = { readonly plainHttp?: true; readonly caFile?: string; readonly timeout: number };
+export type ServerOptions = OutputOptions & HttpOptions & { readonly server?: string; readonly node?: string };
 
 export function withOutputOptions(command: Command): Command {
   return command
@@ -28,7 +28,7 @@ export function caFileOption(): Option {
   return new Option("--ca-file <file>", "also trust the authorities in this PEM file; else MERIDIAN_CA_FILE");
 }
 
-export function withWireOptions(command: Command, idleMs = IDLE_MS_DEFAULT): Command {
+export function withHttpOptions(command: Command, idleMs = IDLE_MS_DEFAULT): Command {
   return command
     .addOption(plainHttpOption())
     .addOption(caFileOption())

@@ -4,8 +4,8 @@ import { messageOf } from "../../shared/oci/errors.ts";
 import { nearestTo } from "../../shared/yaml/nearest.ts";
 import { COMMANDS, type CommandEntry } from "./commands.ts";
 import { COMPLETE_COMMAND, completions } from "./complete.ts";
-import { EXIT, type ExitCode, type Explained, exitCodeOf, isExplained, usageError } from "./terminal/cli-error.ts";
-import { isColourful, type Session, variable } from "./terminal/session.ts";
+import { EXIT, type ExitCode, exitCodeOf, isUserError, type UserError, usageError } from "./terminal/cli-error.ts";
+import { getEnv, isColourful, type Session } from "./terminal/session.ts";
 import { safeText } from "./terminal/table.ts";
 
 /** Runs the command in `typed`, which does not include the program's own name. Never rejects. */
@@ -19,7 +19,7 @@ export async function runCli(typed: readonly string[], session: Session): Promis
     await program.parseAsync(words, { from: "user" });
     return EXIT.done;
   } catch (cause) {
-    return explain(cause, entry?.name, session);
+    return reportError(cause, entry?.name, session);
   }
 }
 
@@ -89,7 +89,7 @@ function refuseUnknown(program: Command, words: readonly string[]): void {
   );
 }
 
-function explain(cause: unknown, command: string | undefined, session: Session): ExitCode {
+function reportError(cause: unknown, command: string | undefined, session: Session): ExitCode {
   if (cause instanceof CommanderError) {
     return cause.exitCode === 0 ? EXIT.done : EXIT.usage;
   }
@@ -98,17 +98,17 @@ function explain(cause: unknown, command: string | undefined, session: Session):
     return EXIT.interrupted;
   }
   const name = command === undefined ? "meridian" : `meridian ${command}`;
-  if (isExplained(cause)) {
+  if (isUserError(cause)) {
     session.err.write(errorText(name, cause, session));
     return exitCodeOf(cause);
   }
-  session.err.write(mistakeText(name, cause, session));
+  session.err.write(bugText(name, cause, session));
   return EXIT.failed;
 }
 
 /** What happened, where, what to try. */
-function errorText(name: string, { message, where, hint }: Explained, session: Session): string {
-  const lines = [`${emphasised(`${name}:`, session)} ${safeLines(message)}`];
+function errorText(name: string, { message, where, hint }: UserError, session: Session): string {
+  const lines = [`${highlight(`${name}:`, session)} ${safeLines(message)}`];
   if (where !== undefined) lines.push(`  where: ${safeText(where)}`);
   lines.push(`  try:   ${safeText(hint)}`);
   return `${lines.join("\n")}\n`;
@@ -118,16 +118,16 @@ function safeLines(text: string): string {
   return text.split("\n").map(safeText).join("\n");
 }
 
-function mistakeText(name: string, cause: unknown, session: Session): string {
-  const isDebugging = variable(session.environment, "MERIDIAN_DEBUG") !== undefined;
+function bugText(name: string, cause: unknown, session: Session): string {
+  const isDebugging = getEnv(session.environment, "MERIDIAN_DEBUG") !== undefined;
   const stack = cause instanceof Error ? (cause.stack ?? cause.message) : String(cause);
   const what = messageOf(cause);
-  const lines = [`${emphasised(`${name}:`, session)} ${isDebugging ? stack : safeLines(what)}`];
+  const lines = [`${highlight(`${name}:`, session)} ${isDebugging ? stack : safeLines(what)}`];
   lines.push("  where: inside meridian itself; this is a bug");
   if (!isDebugging) lines.push("  try:   run it again with MERIDIAN_DEBUG=1, and report what it prints");
   return `${lines.join("\n")}\n`;
 }
 
-function emphasised(text: string, session: Session): string {
+function highlight(text: string, session: Session): string {
   return isColourful(session.err, session.environment) ? `\u001b[31m${text}\u001b[0m` : text;
 }

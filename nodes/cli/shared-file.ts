@@ -9,7 +9,7 @@ import { CliError, EXIT } from "./terminal/cli-error.ts";
 const LOCK_STALE_MS = 20_000;
 const LOCK_POLL_MS = 20;
 
-export function draftPath(path: string): string {
+export function tempPathOf(path: string): string {
   return `${path}.${randomUUID().slice(0, 8)}.partial`;
 }
 
@@ -19,12 +19,12 @@ export async function replaceFile(
   content: string | Uint8Array | AsyncIterable<Uint8Array>,
   mode = 0o644,
 ): Promise<void> {
-  const draft = draftPath(path);
+  const tempPath = tempPathOf(path);
   try {
-    await writeFile(draft, content, { flag: "wx", mode });
-    await rename(draft, path);
+    await writeFile(tempPath, content, { flag: "wx", mode });
+    await rename(tempPath, path);
   } catch (cause) {
-    await rm(draft, { force: true });
+    await rm(tempPath, { force: true });
     throw cause;
   }
 }

@@ -1,6 +1,6 @@
 import { OriginInUseError } from "../../shared/cluster/peer-error.ts";
 import { supports } from "../../shared/cluster/protocol-features.ts";
-import { DIGESTS_ASKED_MAX } from "../../shared/limits.ts";
+import { DIGESTS_PER_CALL_MAX } from "../../shared/limits.ts";
 import { RegistryError } from "../../shared/oci/errors.ts";
 import type { NodeInfo, PeerCalls, PeerService } from "../ports/peers.ts";
 import { NAME_KEPT_MS } from "../protocol/reachability/reachability.ts";
@@ -98,7 +98,7 @@ function callsFor(deps: PeerServiceDeps, caller: NodeInfo): PeerCalls {
     // While leaving, this node serves blobs but confirms none for a repository: its links are not handed over.
     have: async (repo, digests, _, pinMs) => {
       // Check the files for a push or fetch, which relies on the answer. A census does not, and lists too many.
-      if (pinMs !== undefined || digests.length === 1) await deps.blobs.confirm(digests.slice(0, DIGESTS_ASKED_MAX));
+      if (pinMs !== undefined || digests.length === 1) await deps.blobs.confirm(digests.slice(0, DIGESTS_PER_CALL_MAX));
       const found = await serveBlobs.have(caller.region, isStaying(metadata) ? repo : undefined, digests);
       if (repo !== undefined && pinMs !== undefined) {
         for (const { digest, isLinked } of found) if (isLinked) deps.pushes.noteFound(repo, digest);
@@ -106,7 +106,7 @@ function callsFor(deps: PeerServiceDeps, caller: NodeInfo): PeerCalls {
       return await pinFound(deps, found, pinMs);
     },
     keep: async (digests, _, pinMs) =>
-      await pinKept(deps, await placement.keepPromises.promise(caller, digests.slice(0, DIGESTS_ASKED_MAX)), pinMs),
+      await pinKept(deps, await placement.keepPromises.promise(caller, digests.slice(0, DIGESTS_PER_CALL_MAX)), pinMs),
     offer: async (offers) => await Promise.resolve(deps.acceptOffers.run(caller, offers)),
     readUpload: (upload, signal) => deps.offerUploads.read(caller, upload, signal),
     settle: async (members) => await settle(deps, members),

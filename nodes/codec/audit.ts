@@ -11,7 +11,7 @@ import type { AuditLaneRequest, AuditLaneRequest__Output } from "../../proto/gen
 import type { AuditRequest, AuditRequest__Output } from "../../proto/gen/meridian/v1/AuditRequest.ts";
 import { decodeVersionVector, encodeVersionVector } from "../../shared/crdt/version-vector.ts";
 import { unreachable } from "../../shared/invariant.ts";
-import { AUDIT_GROUPS, AUDIT_LANES } from "../../shared/limits.ts";
+import { ANTI_ENTROPY_GROUPS, ANTI_ENTROPY_LANES } from "../../shared/limits.ts";
 import type { AuditAnswer, AuditQuestion, LaneFrame } from "../ports/peers.ts";
 import { MalformedMessageError, present } from "./fields.ts";
 import { pack, unpack } from "./pack.ts";
@@ -30,7 +30,7 @@ export function auditRequestFromMessage({ root, groups, isRoutine }: AuditReques
     if (sum === undefined || others.length > 0) throw new MalformedMessageError("an audit compares one total");
     return { kind: "groups", root: sum, ...(isRoutine ? { isRoutine } : {}) };
   }
-  const areKnown = groups.length <= AUDIT_GROUPS && groups.every((group) => group < AUDIT_GROUPS);
+  const areKnown = groups.length <= ANTI_ENTROPY_GROUPS && groups.every((group) => group < ANTI_ENTROPY_GROUPS);
   if (!areKnown) throw new MalformedMessageError("an audit asks for groups of lanes that there are, each once");
   return { kind: "lanes", groups };
 }
@@ -40,7 +40,8 @@ export function auditAnswerToMessage({ isReady, held, sums }: AuditAnswer): Audi
 }
 
 export function auditAnswerFromMessage({ isReady, held, sums }: AuditAnswer__Output): AuditAnswer {
-  if (sums.length > AUDIT_LANES * SUM_BYTES) throw new MalformedMessageError("an audit tells more sums than lanes");
+  if (sums.length > ANTI_ENTROPY_LANES * SUM_BYTES)
+    throw new MalformedMessageError("an audit tells more sums than lanes");
   return { isReady, held: decodeVersionVector(held), sums: sumsFromBytes(sums) };
 }
 
@@ -51,7 +52,7 @@ export function auditLaneRequestToMessage(lane: number, known: readonly bigint[]
 }
 
 export function auditLaneRequestFromMessage({ lane, known }: AuditLaneRequest__Output): AskedLane {
-  if (lane >= AUDIT_LANES) throw new MalformedMessageError("an audit asks for a lane that there is");
+  if (lane >= ANTI_ENTROPY_LANES) throw new MalformedMessageError("an audit asks for a lane that there is");
   return [lane, sumsFromBytes(known)];
 }
 

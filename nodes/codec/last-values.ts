@@ -2,7 +2,7 @@
 import type { LastValuesAnswer, LastValuesAnswer__Output } from "../../proto/gen/meridian/v1/LastValuesAnswer.ts";
 import type { LastValuesRequest, LastValuesRequest__Output } from "../../proto/gen/meridian/v1/LastValuesRequest.ts";
 import { hlcOf } from "../../shared/crdt/hlc.ts";
-import { DIGESTS_ASKED_MAX } from "../../shared/limits.ts";
+import { DIGESTS_PER_CALL_MAX } from "../../shared/limits.ts";
 import { isRepositoryName, isTag, type Tag } from "../../shared/oci/reference.ts";
 import type { LastValues, LastValuesQuestion } from "../ports/last-values.ts";
 import { MalformedMessageError, parsedDigest } from "./fields.ts";
@@ -17,7 +17,8 @@ export function lastValuesQuestionFromMessage({
   tags,
 }: LastValuesRequest__Output): LastValuesQuestion {
   if (!isRepositoryName(repo)) throw new MalformedMessageError("a request names no repository");
-  if (digests.length + tags.length > DIGESTS_ASKED_MAX) throw new MalformedMessageError("a request has too many names");
+  if (digests.length + tags.length > DIGESTS_PER_CALL_MAX)
+    throw new MalformedMessageError("a request has too many names");
   return { repo, digests: digests.map(parsedDigest), tags: tags.map(parsedTag) };
 }
 

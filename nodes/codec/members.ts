@@ -9,8 +9,8 @@ import type {
 import type { ProbeForRequest__Output } from "../../proto/gen/meridian/v1/ProbeForRequest.ts";
 import type { ProbeRequest, ProbeRequest__Output } from "../../proto/gen/meridian/v1/ProbeRequest.ts";
 import { isNodeId, type NodeId } from "../../shared/cluster/identity.ts";
-import type { MemberNews } from "../../shared/cluster/member.ts";
-import { decodeMemberNews, encodeMemberNews } from "../../shared/cluster/member-news.ts";
+import type { MemberUpdate } from "../../shared/cluster/member.ts";
+import { decodeMemberUpdates, encodeMemberUpdates } from "../../shared/cluster/member-updates.ts";
 import { MEMBER_ADDRESS_LENGTH_MAX } from "../../shared/limits.ts";
 import type { MembersCompared, Probe, ProbeAnswer, ProbeFor } from "../ports/peers.ts";
 import { bytes, MalformedMessageError, milliseconds } from "./fields.ts";
@@ -46,11 +46,11 @@ export function probeForFromMessage({ target, address, withinMs }: ProbeForReque
   return { target: nodeFrom(target), address, withinMs };
 }
 
-export function membersToldToMessage(news: readonly MemberNews[]): MembersTold {
+export function membersToldToMessage(news: readonly MemberUpdate[]): MembersTold {
   return { news: newsToBytes(news) };
 }
 
-export function membersToldFromMessage({ news }: MembersTold__Output): readonly MemberNews[] {
+export function membersToldFromMessage({ news }: MembersTold__Output): readonly MemberUpdate[] {
   return newsFromBytes(news);
 }
 
@@ -63,21 +63,24 @@ export function comparedFromMessage({ digest, news }: CompareRequest__Output): M
   return { digest: bytes(digest), news: newsFromBytes(news) };
 }
 
-export function compareAnswerToMessage(news: readonly MemberNews[] | undefined): CompareAnswer {
+export function compareAnswerToMessage(news: readonly MemberUpdate[] | undefined): CompareAnswer {
   return news === undefined ? { isEqual: true } : { isEqual: false, news: newsToBytes(news) };
 }
 
-export function compareAnswerFromMessage({ isEqual, news }: CompareAnswer__Output): readonly MemberNews[] | undefined {
+export function compareAnswerFromMessage({
+  isEqual,
+  news,
+}: CompareAnswer__Output): readonly MemberUpdate[] | undefined {
   return isEqual ? undefined : newsFromBytes(news);
 }
 
 /** An empty list, which most messages have, takes no bytes. */
-function newsToBytes(news: readonly MemberNews[]): Uint8Array {
-  return news.length === 0 ? new Uint8Array() : encodeMemberNews(news);
+function newsToBytes(news: readonly MemberUpdate[]): Uint8Array {
+  return news.length === 0 ? new Uint8Array() : encodeMemberUpdates(news);
 }
 
-function newsFromBytes(buffer: Buffer): readonly MemberNews[] {
-  return buffer.length === 0 ? [] : decodeMemberNews(bytes(buffer));
+function newsFromBytes(buffer: Buffer): readonly MemberUpdate[] {
+  return buffer.length === 0 ? [] : decodeMemberUpdates(bytes(buffer));
 }
 
 function nodeFrom(text: string): NodeId {

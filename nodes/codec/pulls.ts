@@ -5,7 +5,7 @@ import type {
   RepositoryPullsAnswer,
   RepositoryPullsAnswer__Output,
 } from "../../proto/gen/meridian/v1/RepositoryPullsAnswer.ts";
-import { DIGESTS_ASKED_MAX } from "../../shared/limits.ts";
+import { DIGESTS_PER_CALL_MAX } from "../../shared/limits.ts";
 import type { Digest } from "../../shared/oci/digest.ts";
 import { isRepositoryName, isTag, type RepositoryName, type Tag } from "../../shared/oci/reference.ts";
 import type { PullTimes, RepositoryPullTimes } from "../ports/peers.ts";
@@ -15,7 +15,7 @@ type AskedPulls = [repo: RepositoryName, names: readonly (Tag | Digest)[]];
 
 export function lastPullsRequestFromMessage({ repository: repo, references }: LastPullsRequest__Output): AskedPulls {
   if (!isRepositoryName(repo)) throw new MalformedMessageError("a request names no repository");
-  if (references.length > DIGESTS_ASKED_MAX) throw new MalformedMessageError("a request names too many images");
+  if (references.length > DIGESTS_PER_CALL_MAX) throw new MalformedMessageError("a request names too many images");
   return [repo, references.map((name) => (isTag(name) ? name : parsedDigest(name)))];
 }
 

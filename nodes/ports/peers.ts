@@ -16,7 +16,7 @@ import type { SyncReport } from "../../shared/api/sync.ts";
 import type { UpstreamReport } from "../../shared/api/upstreams.ts";
 import type { DomainReport } from "../../shared/auth/trust-domain.ts";
 import type { NodeId, NodeIdentity, Origin, Region } from "../../shared/cluster/identity.ts";
-import type { MemberNews } from "../../shared/cluster/member.ts";
+import type { MemberUpdate } from "../../shared/cluster/member.ts";
 import type { PurgeAnswer, PurgeStep } from "../../shared/cluster/purge-step.ts";
 import type { CausalToken } from "../../shared/crdt/causal-token.ts";
 import type { Hlc } from "../../shared/crdt/hlc.ts";
@@ -373,13 +373,13 @@ export type Probe = {
   /** Name of the node that is meant; another one at the address refuses. */
   readonly target: NodeId;
   readonly sentWallMs: number;
-  readonly news: readonly MemberNews[];
+  readonly news: readonly MemberUpdate[];
 };
 
 export type ProbeAnswer = {
   readonly receivedWallMs: number;
   readonly answeredWallMs: number;
-  readonly news: readonly MemberNews[];
+  readonly news: readonly MemberUpdate[];
 };
 
 export type ProbeFor = { readonly target: NodeId; readonly address: PeerAddress; readonly withinMs: number };
@@ -388,7 +388,7 @@ export type MembersCompared = {
   /** A 16-byte hash of the caller's member list. */
   readonly digest: Uint8Array;
   /** The caller's own entry. */
-  readonly news: readonly MemberNews[];
+  readonly news: readonly MemberUpdate[];
 };
 
 /**
@@ -400,12 +400,12 @@ export type PeerCalls = {
   readonly probe: (probe: Probe, signal: AbortSignal) => Promise<ProbeAnswer>;
   /** Asks the callee to probe a third node; resolves with whether it was reached. */
   readonly probeFor: (request: ProbeFor, signal: AbortSignal) => Promise<boolean>;
-  readonly tellMembers: (news: readonly MemberNews[], signal: AbortSignal) => Promise<void>;
+  readonly tellMembers: (news: readonly MemberUpdate[], signal: AbortSignal) => Promise<void>;
   /** Returns the callee's member list, or `undefined` when the caller's is the same. */
   readonly compareMembers: (
     compared: MembersCompared,
     signal: AbortSignal,
-  ) => Promise<readonly MemberNews[] | undefined>;
+  ) => Promise<readonly MemberUpdate[] | undefined>;
   /** Ends when either side ends or `signal` aborts. */
   readonly replicate: (acks: AsyncIterable<SubscriberFrame>, signal: AbortSignal) => AsyncIterable<PublisherFrame>;
   /** Returns everything that the callee holds and `have` does not include. */
@@ -426,7 +426,7 @@ export type PeerCalls = {
     signal: AbortSignal,
     lease?: Lease,
   ) => Promise<ImageState>;
-  /** Returns when clients last pulled each of at most `DIGESTS_ASKED_MAX` names from the callee. Since protocol 3. */
+  /** Returns when clients last pulled each of at most `DIGESTS_PER_CALL_MAX` names from the callee. Since protocol 3. */
   readonly lastPulls: (
     repo: RepositoryName,
     names: readonly (Tag | Digest)[],

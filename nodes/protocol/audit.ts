@@ -19,7 +19,7 @@
 
 import type { VersionVector } from "../../shared/crdt/version-vector.ts";
 import { unreachable } from "../../shared/invariant.ts";
-import { AUDIT_PERIOD_MS } from "../../shared/limits.ts";
+import { ANTI_ENTROPY_PERIOD_MS } from "../../shared/limits.ts";
 import type { Machine } from "./machine.ts";
 
 /** Delay before a difference is checked again: the missing op may be in flight. */
@@ -94,7 +94,7 @@ export class Audit implements Machine<AuditInput, AuditEffect> {
   #suspicion: Suspicion | undefined;
 
   /** Compares with one peer every `periodMs`. A difference is checked again sooner, after `AUDIT_RECHECK_MS`. */
-  constructor(periodMs = AUDIT_PERIOD_MS) {
+  constructor(periodMs = ANTI_ENTROPY_PERIOD_MS) {
     this.#periodMs = periodMs;
     this.#recheckMs = Math.min(AUDIT_RECHECK_MS, periodMs);
   }

@@ -7,7 +7,7 @@
  */
 import HashRing from "hashring";
 import type { NodeId, NodeIdentity, Region } from "../../shared/cluster/identity.ts";
-import { type ClusterMember, isBelievedAlive, isOfCluster } from "../../shared/cluster/member.ts";
+import { type ClusterMember, isBelievedAlive, isInCluster } from "../../shared/cluster/member.ts";
 import { supports } from "../../shared/cluster/protocol-features.ts";
 import { unreachable } from "../../shared/invariant.ts";
 import { type Digest, digestOf } from "../../shared/oci/digest.ts";
@@ -41,7 +41,7 @@ export class Ring {
 
   constructor(members: readonly RingMember[]) {
     const storing = members
-      .filter(({ status, labels }) => isOfCluster(status) && labels.role === "full")
+      .filter(({ status, labels }) => isInCluster(status) && labels.role === "full")
       .toSorted((left, right) => (left.node < right.node ? -1 : 1));
     const live = storing.filter(({ status }) => isBelievedAlive(status));
     this.#members = Map.groupBy(storing, ({ region }) => region);

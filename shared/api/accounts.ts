@@ -1,6 +1,6 @@
 import { type Static, Type } from "typebox";
 import { ACCOUNT_NAME_RULE, isAccountName } from "../auth/account.ts";
-import { RIGHTS } from "../auth/caller.ts";
+import { PERMISSIONS } from "../auth/caller.ts";
 import { repositoryGlobField } from "../glob/glob.ts";
 import { checkedString } from "../yaml/fields.ts";
 import { PATHS } from "./endpoint.ts";
@@ -89,7 +89,7 @@ export type SessionJson = Static<typeof SessionSchema>;
 
 const GrantSchema = Type.Object({
   who: WHO,
-  rights: Type.Array(Type.Enum(RIGHTS)),
+  rights: Type.Array(Type.Enum(PERMISSIONS)),
   match: Type.String({ description: "Glob on the repository name." }),
 });
 export type GrantJson = Static<typeof GrantSchema>;
@@ -100,16 +100,18 @@ export const GrantsSchema = Type.Object({
     Type.Array(Type.String(), { description: "Those in `grants` that the account `groupsOf` is in." }),
   ),
 });
-export const ChangeRightsSchema = Type.Object(
+export const ChangePermissionsSchema = Type.Object(
   {
     who: WHO,
-    rights: Type.Array(Type.Enum(RIGHTS), { minItems: 1, maxItems: RIGHTS.length }),
+    rights: Type.Array(Type.Enum(PERMISSIONS), { minItems: 1, maxItems: PERMISSIONS.length }),
     match: repositoryGlobField(),
   },
   CLOSED,
 );
-export const RightsChangedSchema = Type.Object({
-  changed: Type.Array(Type.Enum(RIGHTS), { description: "The rights that were not granted, or not revoked, before." }),
+export const PermissionsChangedSchema = Type.Object({
+  changed: Type.Array(Type.Enum(PERMISSIONS), {
+    description: "The rights that were not granted, or not revoked, before.",
+  }),
   grants: Type.Array(GrantSchema, {
     description: "The grants that now apply to the account, as far as the caller may see them.",
   }),
@@ -121,7 +123,7 @@ export const AccessTestSchema = Type.Object({
   ...AccessTestQuerySchema.properties,
   rights: Type.Array(
     Type.Object({
-      right: Type.Enum(RIGHTS),
+      right: Type.Enum(PERMISSIONS),
       allowed: Type.Boolean(),
       grant: Type.Optional(GrantSchema),
       group: Type.Optional(Type.String({ description: "The group through which the grant applies." })),
@@ -141,7 +143,7 @@ export const WhoAmISchema = Type.Object({
   groups: Type.Optional(Type.Array(Type.String(), { description: "The caller's groups, if it has any." })),
   grants: Type.Array(GrantSchema),
 });
-export type Identity = Static<typeof WhoAmISchema>;
+export type WhoAmIJson = Static<typeof WhoAmISchema>;
 
 const AuditQuerySchema = Type.Object({
   ...PageQuerySchema.properties,
@@ -169,8 +171,8 @@ export const AuditLogSchema = Type.Object({
 export const ACCOUNTS_API = {
   whoami: { method: "GET", path: PATHS.whoami, response: WhoAmISchema },
   grants: { method: "GET", path: "/access", query: GrantsQuerySchema, response: GrantsSchema },
-  grant: { method: "POST", path: "/access/grant", body: ChangeRightsSchema, response: RightsChangedSchema },
-  revoke: { method: "POST", path: "/access/revoke", body: ChangeRightsSchema, response: RightsChangedSchema },
+  grant: { method: "POST", path: "/access/grant", body: ChangePermissionsSchema, response: PermissionsChangedSchema },
+  revoke: { method: "POST", path: "/access/revoke", body: ChangePermissionsSchema, response: PermissionsChangedSchema },
   testAccess: { method: "GET", path: "/access/test", query: AccessTestQuerySchema, response: AccessTestSchema },
   rotateKey: { method: "POST", path: "/access/rotate-key", response: RotatedKeySchema },
   audit: { method: "GET", path: "/audit", query: AuditQuerySchema, response: AuditLogSchema },

@@ -106,11 +106,11 @@ export const MemberSchema = Type.Object({
 });
 export type MemberJson = Static<typeof MemberSchema>;
 
-const PARKED_REASONS = ["clock", "equivocation"] as const;
+const QUARANTINE_REASONS = ["clock", "equivocation"] as const;
 
-const ParkedSchema = Type.Object({
+const QuarantinedSchema = Type.Object({
   origin: Type.String({ description: "ID of the data directory whose changes are held back." }),
-  reason: Type.Enum(PARKED_REASONS, {
+  reason: Type.Enum(QUARANTINE_REASONS, {
     description: "clock: its clock is far ahead; equivocation: it sent two different histories under the same numbers.",
   }),
   since: Type.String({ description: "Since when." }),
@@ -121,7 +121,7 @@ const ParkedSchema = Type.Object({
   ),
   proof: Type.Optional(Type.String({ description: "Where the two histories diverge." })),
 });
-export type ParkedJson = Static<typeof ParkedSchema>;
+export type QuarantinedJson = Static<typeof QuarantinedSchema>;
 
 const UNAPPLIED_REASONS = ["unknown", "unreadable", "failed"] as const;
 
@@ -155,7 +155,7 @@ export const MEMBER_ACTIONS = ["evict", "admit", "leave", "drain", "undrain"] as
 export type MemberAction = (typeof MEMBER_ACTIONS)[number];
 
 /** The error for a leave request that either node is too old to forward. Released nodes send this exact text. */
-export const ASK_THE_NODE = "only a node itself can leave; send this request to the node that is to leave";
+export const LEAVE_NOT_FORWARDED = "only a node itself can leave; send this request to the node that is to leave";
 
 export const MemberChangeSchema = Type.Object(
   {
@@ -196,7 +196,7 @@ export const ClusterSchema = Type.Object({
   shared: Type.Optional(Type.String({ description: "Its `advertise.shared`: the URL that clients type." })),
   members: Type.Array(MemberSchema, { description: "The answering node first." }),
   parked: Type.Optional(
-    Type.Array(ParkedSchema, { description: "Origins whose changes the answering node holds back." }),
+    Type.Array(QuarantinedSchema, { description: "Origins whose changes the answering node holds back." }),
   ),
   expiringRobots: Type.Optional(
     Type.Array(ExpiringRobotSchema, {

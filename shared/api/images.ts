@@ -38,7 +38,7 @@ const SUMMARY_FIELDS = {
   platforms: Type.Array(Type.String(), { description: "Such as linux/amd64. Empty if unknown." }),
 };
 
-const RIGHTS_FIELDS = {
+const PERMISSION_FIELDS = {
   mayPush: Type.Boolean({ description: "Whether the caller may move the repository's tags." }),
   mayDelete: Type.Optional(Type.Boolean({ description: "Whether the caller has the right to delete there." })),
 };
@@ -71,7 +71,7 @@ const TaggedImageSchema = Type.Object({
 });
 export type ListedImageJson = Static<typeof ListedImageSchema> & Partial<Static<typeof TaggedImageSchema>>;
 
-const LIST_FIELDS = { ...RIGHTS_FIELDS, ...PullCoverageSchema.properties, next: NEXT_PAGE };
+const LIST_FIELDS = { ...PERMISSION_FIELDS, ...PullCoverageSchema.properties, next: NEXT_PAGE };
 
 export const TaggedImagesSchema = Type.Object({ images: Type.Array(TaggedImageSchema), ...LIST_FIELDS });
 
@@ -81,7 +81,7 @@ export const UntaggedImagesSchema = Type.Object({
 });
 
 const PART_FIELDS = { digest: Type.String(), mediaType: Type.String(), sizeBytes: count("As stored.") };
-const TEXTS = Type.Record(Type.String(), Type.String());
+const STRING_MAP = Type.Record(Type.String(), Type.String());
 
 const AttachmentSchema = Type.Object({
   ...PART_FIELDS,
@@ -97,8 +97,8 @@ export const ImageDetailsSchema = Type.Object({
   ...AUTHOR_FIELDS,
   tags: Type.Array(Type.String(), { description: "The first 100 that point to it." }),
   subject: Type.Optional(Type.String({ description: "The manifest that it is attached to." })),
-  annotations: TEXTS,
-  labels: TEXTS,
+  annotations: STRING_MAP,
+  labels: STRING_MAP,
   configProblem: Type.Optional(Type.String({ description: "Why platform, labels and commands are missing." })),
   layers: Type.Array(
     Type.Object({ ...PART_FIELDS, title: Type.Optional(Type.String({ description: "Its command or file name." })) }),
@@ -107,7 +107,7 @@ export const ImageDetailsSchema = Type.Object({
     description: "The first 100 entries of an index, each with the size of its blobs.",
   }),
   attachments: Type.Array(AttachmentSchema, { description: "The first 100 referrers and cosign tags." }),
-  ...RIGHTS_FIELDS,
+  ...PERMISSION_FIELDS,
 });
 export type ImageDetailsJson = Static<typeof ImageDetailsSchema>;
 

@@ -1,7 +1,7 @@
 /** Reads the parts of a node's report that travel as JSON. A text that does not fit its schema gives `undefined`. */
 import { Type } from "typebox";
 import { Check } from "typebox/schema";
-import { jsonIn } from "../encoding/json-in.ts";
+import { tryParseJson } from "../encoding/try-parse-json.ts";
 import { type CertificateJson, CertificateSchema } from "./cluster.ts";
 import { type SyncReport, SyncReportsSchema } from "./sync.ts";
 import { type UpstreamReport, UpstreamReportsSchema } from "./upstreams.ts";
@@ -9,16 +9,16 @@ import { type UpstreamReport, UpstreamReportsSchema } from "./upstreams.ts";
 const CERTIFICATES = Type.Array(CertificateSchema);
 
 export function parseUpstreamReports(json: string): readonly UpstreamReport[] | undefined {
-  const reports = jsonIn(Buffer.from(json));
+  const reports = tryParseJson(Buffer.from(json));
   return Check(UpstreamReportsSchema, reports) ? reports : undefined;
 }
 
 export function parseSyncReports(json: string): readonly SyncReport[] | undefined {
-  const reports = jsonIn(Buffer.from(json));
+  const reports = tryParseJson(Buffer.from(json));
   return Check(SyncReportsSchema, reports) ? reports : undefined;
 }
 
 export function parseCertificates(json: string): readonly CertificateJson[] | undefined {
-  const certificates = jsonIn(Buffer.from(json));
+  const certificates = tryParseJson(Buffer.from(json));
   return Check(CERTIFICATES, certificates) ? certificates : undefined;
 }

@@ -1,6 +1,6 @@
 import { type Static, Type } from "typebox";
 import { AUTHOR_FIELDS, NEXT_PAGE, PageQuerySchema } from "./fields.ts";
-import { DeletedSchema } from "./overruled-delete.ts";
+import { DeletedSchema } from "./overridden-delete.ts";
 
 export const MOVE_OUTCOMES = ["current", "replaced", "conflict-lost"] as const;
 

@@ -2,7 +2,7 @@
 
 import { type Static, Type } from "typebox";
 import { defineCollection } from "../crdt/document.ts";
-import { ANONYMOUS, RIGHTS } from "./caller.ts";
+import { ANONYMOUS, PERMISSIONS } from "./caller.ts";
 import { STORED_OIDC } from "./oidc-rule.ts";
 
 /** The first user, who always has every permission. */
@@ -34,7 +34,7 @@ export const ACCOUNTS = defineCollection("auth/accounts", ACCOUNT);
 
 const GRANT = Type.Object({
   who: Type.String(),
-  right: Type.Enum(RIGHTS),
+  right: Type.Enum(PERMISSIONS),
   match: Type.String(),
   after: Type.Optional(SEEN_REMOVALS),
   /** The grantee is an identity provider's account or group. A local one of the same name does not get the grant. */

@@ -1,6 +1,6 @@
 /** Permissions on a repository. `admin` includes the others, and lets its holder grant and revoke there. */
-export const RIGHTS = ["pull", "push", "delete", "admin"] as const;
-export type Right = (typeof RIGHTS)[number];
+export const PERMISSIONS = ["pull", "push", "delete", "admin"] as const;
+export type Permission = (typeof PERMISSIONS)[number];
 
 /** The name of a caller without credentials. */
 export const ANONYMOUS = "anonymous";
@@ -15,9 +15,9 @@ export type Caller = {
   /** Like `isClusterAdmin`, whatever the token is limited to. It must not decide access by itself. */
   readonly hasAdminAccount: () => boolean;
   /** Whether the account has the permission, and the token's scope includes it. */
-  readonly may: (right: Right, repo: string) => boolean;
+  readonly may: (right: Permission, repo: string) => boolean;
   /** Whether lists show the repository: the account may pull it, and the token's scope includes the catalog. */
   readonly mayList: (repo: string) => boolean;
   /** @throws {RegistryError} `UNAUTHORIZED` if the account has the permission, but the token's scope omits it. */
-  readonly askForScope: (right: Right, repo: string, message: string) => void;
+  readonly requireScope: (right: Permission, repo: string, message: string) => void;
 };

@@ -20,7 +20,7 @@ type KeySet = { readonly keys: readonly IssuerKey[]; readonly problems: readonly
  * @throws {Error} if it is not a key set. Messages never quote the file: a wrong file may hold a secret.
  */
 export function parseJwks(bytes: Uint8Array): KeySet {
-  const read = listIn(bytes).map((key, index) => publicKeyOf(key, index + 1));
+  const read = parseKeyList(bytes).map((key, index) => publicKeyOf(key, index + 1));
   const keys = read.filter((key) => typeof key === "object");
   const problems = read.filter((key) => typeof key === "string").slice(0, KEYS_MAX);
   if (keys.length === 0) problems.push("it holds no key for signatures");
@@ -28,7 +28,7 @@ export function parseJwks(bytes: Uint8Array): KeySet {
   return { keys: keys.slice(0, KEYS_MAX), problems };
 }
 
-function listIn(bytes: Uint8Array): readonly unknown[] {
+function parseKeyList(bytes: Uint8Array): readonly unknown[] {
   const json = unlessInvalid(() => parseJson(Buffer.from(decodeText(bytes)), DEPTH_MAX));
   if (json === undefined) throw new Error("it is not JSON");
   const keys = isJsonObject(json) ? json["keys"] : undefined;

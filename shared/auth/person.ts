@@ -42,7 +42,7 @@ export type Person = Static<typeof PERSON>;
 /** By the person's name. */
 export const PEOPLE = defineCollection("auth/people", PERSON);
 
-export type Vouched = Pick<Person, "issuer" | "subject" | "groups"> & { readonly label: string };
+export type VerifiedClaims = Pick<Person, "issuer" | "subject" | "groups"> & { readonly label: string };
 
 /**
  * A confirmed device code is stored as a login that has no credentials. The CLI revokes that entry when it fetches its

@@ -29,7 +29,7 @@ export function firstHashOf({ hash, firstHash = hash }: StoredAccount): string {
 }
 
 /** Returns the old tokens that survive a renewal. Extends none, and drops expired ones in case a clock is slow. */
-export function overlapping(
+export function tokensInOverlap(
   tokens: readonly AccountSecret[],
   nowMs: number,
   overlapMs: number,

@@ -1,5 +1,5 @@
 /** Operations that clients depend on, each with its text for "cannot …". Each key also names a health check. */
-const DOING = {
+const DESCRIPTIONS = {
   "commit-metadata": "commit metadata",
   "read-metadata": "read metadata",
   "store-layer": "store a layer",
@@ -8,18 +8,18 @@ const DOING = {
   "accept-token": "accept another node's token",
 } as const;
 
-export type CheckedOperation = keyof typeof DOING;
+export type CheckedOperation = keyof typeof DESCRIPTIONS;
 
 /** A fenced node performs none of these operations, and pulls do not need them. */
 export const WRITING_OPERATIONS: readonly CheckedOperation[] = ["commit-metadata", "store-layer", "apply-changes"];
 
 function isChecked(operation: string): operation is CheckedOperation {
-  return Object.hasOwn(DOING, operation);
+  return Object.hasOwn(DESCRIPTIONS, operation);
 }
 
-export const CHECKED_OPERATIONS: readonly CheckedOperation[] = Object.keys(DOING).filter(isChecked);
+export const CHECKED_OPERATIONS: readonly CheckedOperation[] = Object.keys(DESCRIPTIONS).filter(isChecked);
 
 /** Returns "cannot …". A later release may report operations that this one does not know. */
-export function cannot(operation: string): string {
-  return `cannot ${isChecked(operation) ? DOING[operation] : operation}`;
+export function cannotText(operation: string): string {
+  return `cannot ${isChecked(operation) ? DESCRIPTIONS[operation] : operation}`;
 }

@@ -24,7 +24,7 @@ export type MemberStatus = (typeof MEMBER_STATUSES)[number];
  * Reports whether the node may still write, so that others wait for what it wrote. They wait for dead nodes as well,
  * because nobody knows what those wrote last.
  */
-export function isOfCluster(status: MemberStatus): boolean {
+export function isInCluster(status: MemberStatus): boolean {
   return status !== "left" && status !== "evicted";
 }
 
@@ -67,7 +67,7 @@ export type MemberDescription = {
 };
 
 /** A gossip update about one member, which may be the sender. */
-export type MemberNews = {
+export type MemberUpdate = {
   readonly node: NodeId;
   /** Version of what the node says about itself; only the node itself raises it. */
   readonly incarnation: number;
@@ -100,12 +100,12 @@ export type ClusterMember = NodeIdentity & {
   readonly sinceMs: number;
 };
 
-export function isEvicted({ evictions }: Pick<MemberNews, "evictions">): boolean {
+export function isEvicted({ evictions }: Pick<MemberUpdate, "evictions">): boolean {
   return evictions % 2 === 1;
 }
 
 /** Counters rise in small steps, so no correct one gets this high. Up to here, the clock is not consulted. */
-const COUNTED_HONESTLY_MAX = 2 ** 32;
+const COUNTER_TRUSTED_MAX = 2 ** 32;
 
 /**
  * Whether an update's counters are plausible at `wallMs`. A false claim is refuted with a higher number, so a higher
@@ -113,14 +113,14 @@ const COUNTED_HONESTLY_MAX = 2 ** 32;
  * fixed limit itself, and could climb past a relative one in steps until the victim rejects the claim that it has to
  * refute. Clock skew delays a refutation by the same amount.
  */
-export function isCredible({ incarnation, evictions }: MemberNews, wallMs: number): boolean {
-  return Math.max(incarnation, evictions) <= Math.max(COUNTED_HONESTLY_MAX, wallMs);
+export function isCredible({ incarnation, evictions }: MemberUpdate, wallMs: number): boolean {
+  return Math.max(incarnation, evictions) <= Math.max(COUNTER_TRUSTED_MAX, wallMs);
 }
 
 /** Compares two updates about one node: negative if `left` is older, and 0 if neither is newer. */
-export function compareNews(
-  left: Pick<MemberNews, "incarnation" | "standing">,
-  right: Pick<MemberNews, "incarnation" | "standing">,
+export function compareUpdates(
+  left: Pick<MemberUpdate, "incarnation" | "standing">,
+  right: Pick<MemberUpdate, "incarnation" | "standing">,
 ): number {
   if (left.incarnation !== right.incarnation) return left.incarnation - right.incarnation;
   return MEMBER_STANDINGS.indexOf(left.standing) - MEMBER_STANDINGS.indexOf(right.standing);

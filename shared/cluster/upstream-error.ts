@@ -22,7 +22,7 @@ export class UpstreamError extends Error {
 const BLOCKED = "blocked by the security policy of ";
 
 /** An upstream Meridian's security gate denied the pull. Marked in the message, as peers get only that and `kind`. */
-export function blockedAt(server: string, why: string): UpstreamError {
+export function blockedError(server: string, why: string): UpstreamError {
   return new UpstreamError("denied", `${BLOCKED}${server}: ${why}`);
 }
 

@@ -9,7 +9,7 @@
  */
 import { invariant } from "../invariant.ts";
 
-export type Entry<Item> = {
+export type TimerEntry<Item> = {
   readonly dueMs: number;
   /** Number of entries that were added before; of two due at the same time, the one added first comes first. */
   readonly order: number;
@@ -19,7 +19,7 @@ export type Entry<Item> = {
 };
 
 export class TimerQueue<Item> {
-  readonly #heap: Entry<Item>[] = [];
+  readonly #heap: TimerEntry<Item>[] = [];
   #added = 0;
 
   get size(): number {
@@ -27,31 +27,31 @@ export class TimerQueue<Item> {
   }
 
   /** The entry that is due first. It stays until it is removed. */
-  get first(): Entry<Item> | undefined {
+  get first(): TimerEntry<Item> | undefined {
     return this.#heap[0];
   }
 
-  add(dueMs: number, item: Item): Entry<Item> {
+  add(dueMs: number, item: Item): TimerEntry<Item> {
     invariant(Number.isFinite(dueMs), "an entry is due at a moment");
     const entry = { dueMs, order: this.#added, item, place: this.#heap.length };
     this.#added += 1;
     this.#heap.push(entry);
-    this.#rise(entry);
+    this.#siftUp(entry);
     return entry;
   }
 
   /** Removes the entry and returns whether it was still there. */
-  remove(entry: Entry<Item>): boolean {
+  remove(entry: TimerEntry<Item>): boolean {
     if (this.#heap[entry.place] !== entry) return false;
     const last = this.#heap.pop();
     if (last === undefined || last === entry) return true;
     this.#put(last, entry.place);
-    this.#rise(last);
-    this.#sink(last);
+    this.#siftUp(last);
+    this.#siftDown(last);
     return true;
   }
 
-  #rise(entry: Entry<Item>): void {
+  #siftUp(entry: TimerEntry<Item>): void {
     while (entry.place > 0) {
       const parent = this.#heap[(entry.place - 1) >>> 1];
       if (parent === undefined || !isBefore(entry, parent)) return;
@@ -61,7 +61,7 @@ export class TimerQueue<Item> {
     }
   }
 
-  #sink(entry: Entry<Item>): void {
+  #siftDown(entry: TimerEntry<Item>): void {
     for (;;) {
       const left = this.#heap[2 * entry.place + 1];
       const right = this.#heap[2 * entry.place + 2];
@@ -73,13 +73,13 @@ export class TimerQueue<Item> {
     }
   }
 
-  #put(entry: Entry<Item>, place: number): void {
+  #put(entry: TimerEntry<Item>, place: number): void {
     this.#heap[place] = entry;
     entry.place = place;
   }
 }
 
-function isBefore<Item>(left: Entry<Item>, right: Entry<Item>): boolean {
+function isBefore<Item>(left: TimerEntry<Item>, right: TimerEntry<Item>): boolean {
   if (left.dueMs !== right.dueMs) return left.dueMs < right.dueMs;
   return left.order < right.order;
 }

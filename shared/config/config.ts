@@ -40,7 +40,7 @@ export function configJsonSchema(): JsonObject {
  * Returns the configuration as a file would state it, with every key filled in. Parsing it gives the same
  * configuration.
  */
-export function writtenConfig(config: NodeConfig): JsonObject {
+export function serializeConfig(config: NodeConfig): JsonObject {
   // The round trip drops keys whose value is `undefined`.
   const written: unknown = JSON.parse(JSON.stringify({ ...config, ...SECTIONS.write?.(config) }));
   invariant(isJsonObject(written), "an object survives JSON");
@@ -53,8 +53,9 @@ export function advertisedBy(
   bound: { readonly registry: HostPort; readonly peer: HostPort },
 ): { readonly registry: string; readonly peer: string } {
   return {
-    registry: config.advertise.registry ?? `${registryScheme(config)}://${formatHostPort(reachable(bound.registry))}`,
-    peer: config.advertise.peer ?? formatHostPort(reachable(bound.peer)),
+    registry:
+      config.advertise.registry ?? `${registryScheme(config)}://${formatHostPort(wildcardToLoopback(bound.registry))}`,
+    peer: config.advertise.peer ?? formatHostPort(wildcardToLoopback(bound.peer)),
   };
 }
 
@@ -66,7 +67,7 @@ export function registryScheme({ tls }: NodeConfig): "http" | "https" {
  * Replaces a wildcard address by loopback. A node that listens on all addresses and advertises none joins no others
  * (see `unreachableProblems`), so only this machine needs to reach it.
  */
-function reachable({ host, port }: HostPort): HostPort {
+function wildcardToLoopback({ host, port }: HostPort): HostPort {
   if (!isWildcardHost(host)) return { host, port };
   return { host: host === "::" ? "::1" : "127.0.0.1", port };
 }

@@ -49,7 +49,7 @@ export function opOf(key: RegisterKey, version: Version, seen: Context, content?
 }
 
 /** Returns a manifest's bytes if they are small enough to be sent inline with its register. */
-export function travelling(content: Uint8Array | undefined): Uint8Array | undefined {
+export function inlineContent(content: Uint8Array | undefined): Uint8Array | undefined {
   return content !== undefined && content.length <= MANIFEST_INLINE_BYTES_MAX ? content : undefined;
 }
 
@@ -111,7 +111,7 @@ export function decodeChange(bytes: Uint8Array): Change {
   const register = readRegister(reader);
   const content = readContent(reader);
   reader.expectEnd();
-  if (!register.versions.every(({ value }) => fits(value, key))) {
+  if (!register.versions.every(({ value }) => fitsKey(value, key))) {
     throw new MalformedBytesError("a value does not fit its key");
   }
   if (content !== undefined && key.kind !== "manifest") throw new MalformedBytesError("only a manifest has content");
@@ -282,7 +282,7 @@ function readContent(reader: ByteReader): Uint8Array | undefined {
   }
 }
 
-function fits(value: RegisterValue, key: RegisterKey): boolean {
+function fitsKey(value: RegisterValue, key: RegisterKey): boolean {
   return value.kind === "removed" || value.kind === REGISTER_KINDS[key.kind].valueKind;
 }
 

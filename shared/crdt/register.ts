@@ -95,7 +95,7 @@ export function joinContexts(left: Context, right: Context): Context {
 export function mergeRegisters(left: Register, right: Register): Register {
   if (left === EMPTY_REGISTER) return right;
   const kept = [
-    ...left.versions.filter((version) => survives(version, right)).map((version) => greaterTwin(version, right)),
+    ...left.versions.filter((version) => survives(version, right)).map((version) => greaterWithSameDot(version, right)),
     ...right.versions.filter((version) => survives(version, left) && !hasDot(left, version.dot)),
   ];
   const merged = { versions: kept.toSorted(byDot), context: joinContexts(left.context, right.context) };
@@ -124,7 +124,7 @@ export function versionAt({ versions }: Register, dot: Dot): Version | undefined
   return undefined;
 }
 
-function greaterTwin(version: Version, other: Register): Version {
+function greaterWithSameDot(version: Version, other: Register): Version {
   const twin = versionAt(other, version.dot);
   return twin === undefined || !isGreater(twin, version) ? version : twin;
 }
@@ -214,7 +214,7 @@ export function isFromUpstream({ author }: Pick<Version, "author">): boolean {
  * Whether a tag's concurrent versions have different targets. Without a client's push among them there is no conflict,
  * because the next check of the upstream resolves the tag.
  */
-export function isDisputed({ versions }: Register): boolean {
+export function hasConflict({ versions }: Register): boolean {
   return (
     versions.length > 1 &&
     versions.some((version) => version.value.kind === "tag" && !isFromUpstream(version)) &&

@@ -7,7 +7,7 @@ import { MANIFEST_INLINE_BYTES_MAX, OP_BATCH_BYTES_MAX } from "../limits.ts";
 import type { Digest } from "../oci/digest.ts";
 import { RegistryError } from "../oci/errors.ts";
 import type { Register, RegisterValue } from "./register.ts";
-import { GRANTS_NO_BLOB } from "./upstream-proof.ts";
+import { GRANTS_NO_BLOB } from "./upstream-verification.ts";
 
 /** An op with this many digests and an inline manifest still fits in a batch. */
 export const ABSENT_PARTS_MAX = 200;
@@ -21,7 +21,7 @@ const OP_ENVELOPE_BYTES = 4_096;
 export function linkValue(
   { mediaType, size }: { readonly mediaType: string; readonly size: number },
   absent: readonly Digest[],
-  absentMax = roomFor(absent, size),
+  absentMax = absentPartsLimit(absent, size),
 ): RegisterValue {
   if (absent.length > absentMax) {
     const message = `manifest invalid: ${absent.length} of its parts are absent, and at most ${absentMax} may be`;
@@ -30,7 +30,7 @@ export function linkValue(
   return { kind: "manifest", mediaType, size, ...(absent.length === 0 ? {} : { absent }) };
 }
 
-function roomFor(absent: readonly Digest[], manifestBytes: number): number {
+function absentPartsLimit(absent: readonly Digest[], manifestBytes: number): number {
   const inlineBytes = manifestBytes > MANIFEST_INLINE_BYTES_MAX ? 0 : manifestBytes;
   const digestBytes = absent.reduce((longest, { length }) => Math.max(longest, length), 0) + 1;
   return Math.floor((OP_BATCH_BYTES_MAX - OP_ENVELOPE_BYTES - inlineBytes) / digestBytes);

@@ -9,7 +9,7 @@ import { isOrigin, type Origin } from "../cluster/identity.ts";
 import { ByteReader, ByteWriter, MalformedBytesError } from "../encoding/bytes.ts";
 import { sha256 } from "../encoding/sha256.ts";
 import { invariant } from "../invariant.ts";
-import { VECTOR_ORIGINS_MAX, VECTOR_RANGES_TOLD_MAX } from "../limits.ts";
+import { VECTOR_ORIGINS_MAX, VECTOR_RANGES_SENT_MAX } from "../limits.ts";
 
 /**
  * Maximum number of ranges in a version vector, over all origins: what an interrupted catch-up session may leave
@@ -44,7 +44,7 @@ export class VersionVector {
 
   static from(entries: Iterable<VectorEntry>): VersionVector {
     const vector = new VersionVector();
-    for (const entry of entries) vector.#take(entry);
+    for (const entry of entries) vector.#mergeEntry(entry);
     return vector;
   }
 
@@ -98,34 +98,34 @@ export class VersionVector {
 
   addRange(origin: Origin, range: SeqRange): void {
     invariant(range.from >= 1 && range.from <= range.to, "a range runs upwards from 1 or more");
-    const progress = this.#of(origin);
+    const progress = this.#progressOf(origin);
     insert(progress.beyond, range);
-    settle(progress);
+    advanceHead(progress);
   }
 
   /** Records that everything of `origin` up to `upto` is held; a lower number changes nothing. */
   advance(origin: Origin, upto: number): void {
-    const progress = this.#of(origin);
+    const progress = this.#progressOf(origin);
     progress.upto = Math.max(progress.upto, upto);
-    settle(progress);
+    advanceHead(progress);
   }
 
   merge(other: VersionVector): void {
-    for (const [origin, { upto, beyond }] of other.#progress) this.#take({ origin, upto, beyond });
+    for (const [origin, { upto, beyond }] of other.#progress) this.#mergeEntry({ origin, upto, beyond });
   }
 
   /**
    * Returns a copy that fits into a message: with at most `rangesMax` ranges beyond the heads, the last ones of each
    * origin. A peer may send again what the copy leaves out.
    */
-  tellable(rangesMax: number = VECTOR_RANGES_TOLD_MAX): VersionVector {
+  truncated(rangesMax: number = VECTOR_RANGES_SENT_MAX): VersionVector {
     let left = rangesMax;
-    const told = this.entries().map(({ origin, upto, beyond }) => {
+    const entries = this.entries().map(({ origin, upto, beyond }) => {
       const part = beyond.slice(Math.max(0, beyond.length - left));
       left -= part.length;
       return { origin, upto, beyond: part };
     });
-    return VersionVector.from(told);
+    return VersionVector.from(entries);
   }
 
   /** Returns a copy, with only the last `rangesMax` ranges beyond each head. */
@@ -153,14 +153,14 @@ export class VersionVector {
     return this.covers(other) && other.covers(this);
   }
 
-  #take({ origin, upto, beyond }: VectorEntry): void {
+  #mergeEntry({ origin, upto, beyond }: VectorEntry): void {
     this.advance(origin, upto);
     if (beyond.length === 0) return;
-    const progress = this.#of(origin);
+    const progress = this.#progressOf(origin);
     if (beyond.length < progress.beyond.length / MERGED_SHARE) {
       for (const range of beyond) insert(progress.beyond, range);
-    } else progress.beyond = merged(progress.beyond, beyond);
-    settle(progress);
+    } else progress.beyond = mergeRanges(progress.beyond, beyond);
+    advanceHead(progress);
   }
 
   #includesRange(origin: Origin, { from, to }: SeqRange): boolean {
@@ -171,7 +171,7 @@ export class VersionVector {
     return held !== undefined && held.from <= Math.max(from, progress.upto + 1);
   }
 
-  #of(origin: Origin): Progress {
+  #progressOf(origin: Origin): Progress {
     const known = this.#progress.get(origin);
     if (known !== undefined) return known;
     const fresh: Progress = { upto: 0, beyond: [] };
@@ -200,7 +200,7 @@ function indexFrom(ranges: readonly SeqRange[], seq: number): number {
  * Merges two long lists of ranges. Sorting them together takes about linear time, because each is already in order; a
  * binary search for the place of each range would take longer.
  */
-function merged(left: readonly SeqRange[], right: readonly SeqRange[]): SeqRange[] {
+function mergeRanges(left: readonly SeqRange[], right: readonly SeqRange[]): SeqRange[] {
   const ranges: SeqRange[] = [];
   for (const range of [...left, ...right].toSorted((one, other) => one.from - other.from)) append(ranges, range);
   return ranges;
@@ -231,7 +231,7 @@ function insert(ranges: SeqRange[], range: SeqRange): void {
 
 /** Returns what is left of an entry without `holes`, which may be in any order and overlap. */
 export function entryWithout({ origin, upto, beyond }: VectorEntry, holes: readonly SeqRange[]): VectorEntry {
-  const gaps = merged([], holes);
+  const gaps = mergeRanges([], holes);
   const left = new VersionVector();
   let index = 0;
   for (const { from, to } of upto === 0 ? beyond : [{ from: 1, to: upto }, ...beyond]) {
@@ -248,7 +248,7 @@ export function entryWithout({ origin, upto, beyond }: VectorEntry, holes: reado
 }
 
 /** Moves `upto` past every range that it touches, and removes those ranges. */
-function settle(progress: Progress): void {
+function advanceHead(progress: Progress): void {
   let settled = 0;
   for (
     let next = progress.beyond[0];

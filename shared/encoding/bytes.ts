@@ -72,7 +72,7 @@ export class ByteWriter {
 
   /** A lone surrogate, which UTF-8 cannot encode, becomes U+FFFD. */
   writeString(text: string): this {
-    if (text.length <= SHORT_TEXT_MAX && this.#wroteAscii(text)) return this;
+    if (text.length <= SHORT_TEXT_MAX && this.#tryWriteAscii(text)) return this;
     this.writeVarint(Buffer.byteLength(text));
     this.#reserve(text.length * 3);
     this.#length += this.#buffer.write(text, this.#length);
@@ -88,7 +88,7 @@ export class ByteWriter {
   }
 
   /** Writes `text` and returns true if it is all ASCII, one byte for each character; otherwise writes nothing. */
-  #wroteAscii(text: string): boolean {
+  #tryWriteAscii(text: string): boolean {
     this.#reserve(1 + text.length);
     const buffer = this.#buffer;
     const start = this.#length + 1;

@@ -31,7 +31,7 @@ const FNV_PRIME = 0x01000193;
  * `valuesMax` values.
  */
 export function parseJson(bytes: Uint8Array, depthMax: number, valuesMax = Number.POSITIVE_INFINITY): unknown {
-  expectWithin(bytes, depthMax, valuesMax);
+  checkLimits(bytes, depthMax, valuesMax);
   return JSON.parse(decodeUtf8(bytes));
 }
 
@@ -44,7 +44,7 @@ function decodeUtf8(bytes: Uint8Array): string {
 }
 
 /** Counts brackets and commas outside strings, without recursion; exact up to the first byte that is not JSON. */
-function expectWithin(bytes: Uint8Array, depthMax: number, valuesMax: number): void {
+function checkLimits(bytes: Uint8Array, depthMax: number, valuesMax: number): void {
   let depth = 0;
   let values = 0;
   for (let at = 0; at < bytes.length; at += 1) {

@@ -54,7 +54,7 @@ function faultOf(pattern: string, kind: GlobKind): Fault | undefined {
 function faultOfPositive(glob: string, kind: GlobKind): Fault | undefined {
   const fault = classFault(glob, kind) ?? punctuationFault(glob);
   if (fault !== undefined) return fault;
-  const alternatives = expand(kind === "tag" ? glob : glob.replaceAll(NONEMPTY_GLOBSTAR, NONEMPTY));
+  const alternatives = expandBraces(kind === "tag" ? glob : glob.replaceAll(NONEMPTY_GLOBSTAR, NONEMPTY));
   if (alternatives === undefined) return { why: `its braces make more than ${ALTERNATIVES_MAX} alternatives` };
   return deadAlternative(glob, alternatives, kind) ?? (kind === "tag" ? undefined : globstarFault(glob, alternatives));
 }
@@ -103,7 +103,7 @@ function regexFault(glob: string): Fault {
 }
 
 /** Expands balanced braces; `undefined` if that gives too many alternatives. */
-export function expand(glob: string): readonly string[] | undefined {
+export function expandBraces(glob: string): readonly string[] | undefined {
   const open: { readonly before: readonly string[]; readonly choices: string[] }[] = [];
   let current = [""];
   for (const [part] of glob.matchAll(/[{},]|[^{},]+/g)) {
@@ -141,7 +141,7 @@ function globstarFault(glob: string, alternatives: readonly string[]): Fault | u
   }
   // Across a brace, picomatch lets `/**/*` match no component, and two stars do not make `**`.
   // Here a space marks such a brace, and `+` a single star.
-  const spaced = expand(glob.replaceAll(/\/\*\*\/(?=[{},])/g, "/**/ ").replaceAll(/(?<!\*)\*(?!\*)/g, "+")) ?? [];
+  const spaced = expandBraces(glob.replaceAll(/\/\*\*\/(?=[{},])/g, "/**/ ").replaceAll(/(?<!\*)\*(?!\*)/g, "+")) ?? [];
   if (spaced.some((one) => / [+*]+(?:\/\*\*)*(?:$|\/ )|\+\+/.test(one))) {
     return { why: "an alternative that is only a star cannot follow another star" };
   }

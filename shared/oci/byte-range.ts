@@ -32,11 +32,11 @@ export function parseRange(header: string | undefined, size: number): RequestedR
   const items = list.split(",", RANGES_PER_REQUEST_MAX + 1).map((item) => item.trim());
   if (items.length > RANGES_PER_REQUEST_MAX) return { kind: "whole" };
 
-  const asked = items.filter((item) => item !== "").map((item) => spanOf(item, size));
-  if (asked.length === 0 || asked.includes("garbage")) return { kind: "whole" };
-  if (asked.includes("backwards")) return { kind: "unsatisfiable" };
+  const requested = items.filter((item) => item !== "").map((item) => spanOf(item, size));
+  if (requested.length === 0 || requested.includes("garbage")) return { kind: "whole" };
+  if (requested.includes("backwards")) return { kind: "unsatisfiable" };
 
-  const spans = asked.filter((span) => typeof span !== "string");
+  const spans = requested.filter((span) => typeof span !== "string");
   if (spans.length === 0) return { kind: "unsatisfiable" };
   const bytes = spans.reduce((sum, { start, end }) => sum + (end - start), 0);
   return bytes > size ? { kind: "whole" } : { kind: "partial", spans };

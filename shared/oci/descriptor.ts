@@ -46,7 +46,7 @@ export type SupportedDescriptor = Descriptor & { readonly digest: Digest };
 const FIELDS = new FieldNames(["mediaType", "digest", "size", "urls", "artifactType", "annotations", "platform"]);
 
 /** Maximum length of a key quoted in an error; the key itself may have four megabytes. */
-const KEY_TOLD_LENGTH_MAX = 80;
+const QUOTED_KEY_LENGTH_MAX = 80;
 
 /**
  * Grammar of any digest. Source: image-spec descriptor.md, "Digests". No separator is a letter or a digit, so a text
@@ -125,7 +125,7 @@ export function parseAnnotations(value: unknown, at: string): Annotations | unde
   if (!isJsonObject(value)) throw new MalformedFieldError(at, "is not an object");
   if (isAnnotations(value)) return value;
   const key = Object.keys(value).find((name) => typeof value[name] !== "string") ?? "";
-  throw new MalformedFieldError(`${at}[${JSON.stringify(key.slice(0, KEY_TOLD_LENGTH_MAX))}]`, "is not a string");
+  throw new MalformedFieldError(`${at}[${JSON.stringify(key.slice(0, QUOTED_KEY_LENGTH_MAX))}]`, "is not a string");
 }
 
 function isAnnotations(value: JsonObject): value is Annotations {

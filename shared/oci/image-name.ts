@@ -31,14 +31,14 @@ const TAG_DEFAULT = parseTag("latest");
 export function parseImageName(text: string): ImageName {
   if (text.length > NAME_LENGTH_MAX) throw new ImageNameError(`a name has at most ${NAME_LENGTH_MAX} characters`);
   const scheme = /^[a-z+.-]+:\/\//i.exec(text)?.[0];
-  if (scheme !== undefined) throw new ImageNameError(`${told(text)}: leave out ${scheme}, write HOST:PORT/NAME`);
+  if (scheme !== undefined) throw new ImageNameError(`${quote(text)}: leave out ${scheme}, write HOST:PORT/NAME`);
 
   const [named, digest] = splitDigest(text);
   const slash = named.indexOf("/");
   const host = named.slice(0, Math.max(0, slash));
   const registry = isLikeHost(host) ? host : undefined;
   if (registry !== undefined && !isHost(registry)) {
-    throw new ImageNameError(`${told(registry)} is not HOST or HOST:PORT`);
+    throw new ImageNameError(`${quote(registry)} is not HOST or HOST:PORT`);
   }
 
   const rest = registry === undefined ? named : named.slice(slash + 1);
@@ -47,7 +47,7 @@ export function parseImageName(text: string): ImageName {
   const tag = repo === rest ? undefined : rest.slice(colon + 1);
   if (!isRepositoryName(repo)) throw new ImageNameError(repositoryProblem(repo));
   if (tag !== undefined && !isTag(tag)) {
-    throw new ImageNameError(`${told(tag)} is not a tag: at most 128 letters, digits, _ . or -`);
+    throw new ImageNameError(`${quote(tag)} is not a tag: at most 128 letters, digits, _ . or -`);
   }
   return { registry, repo, tag, digest };
 }
@@ -73,7 +73,7 @@ function splitDigest(text: string): readonly [string, Digest | undefined] {
   if (at === -1) return [text, undefined];
   const digest = text.slice(at + 1);
   if (isDigest(digest)) return [text.slice(0, at), digest];
-  throw new ImageNameError(`${told(digest)} is not a digest: sha256: and 64 digits of 0-9a-f`);
+  throw new ImageNameError(`${quote(digest)} is not a digest: sha256: and 64 digits of 0-9a-f`);
 }
 
 function isLikeHost(text: string): boolean {
@@ -87,10 +87,10 @@ function isHost(text: string): boolean {
 function repositoryProblem(repo: string): string {
   const lower = repo.toLowerCase();
   if (repo === "") return "the repository is missing: write HOST:PORT/NAME";
-  if (lower !== repo && isRepositoryName(lower)) return `${told(repo)} must be in lower case: ${lower}`;
-  return `${told(repo)} is not a repository name: lower-case words, joined by . _ __ or -, in parts with / between`;
+  if (lower !== repo && isRepositoryName(lower)) return `${quote(repo)} must be in lower case: ${lower}`;
+  return `${quote(repo)} is not a repository name: lower-case words, joined by . _ __ or -, in parts with / between`;
 }
 
-function told(text: string): string {
+function quote(text: string): string {
   return JSON.stringify(text.slice(0, 120));
 }

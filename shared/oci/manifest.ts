@@ -50,7 +50,7 @@ import {
 } from "./media-types.ts";
 
 /** What the registry must know of a manifest to accept, replicate and find it. No list names a digest twice. */
-type Needs = {
+type ManifestFields = {
   /** Served as `Content-Type`, without parameters. */
   readonly mediaType: string;
   /** Config and layers, which must exist as blobs before the manifest is accepted. */
@@ -75,21 +75,21 @@ type Needs = {
   readonly annotations: Annotations | undefined;
 };
 
-export type ImageManifest = Needs & {
+export type ImageManifest = ManifestFields & {
   readonly kind: "image";
   readonly config: Descriptor;
   /** Layers as the manifest lists them, repeats included. */
   readonly layers: readonly Descriptor[];
 };
 
-export type IndexManifest = Needs & {
+export type IndexManifest = ManifestFields & {
   readonly kind: "index";
   /** Entries as the manifest lists them, repeats included. */
   readonly entries: readonly Descriptor[];
 };
 
 /** JSON of a type that this registry does not know: it needs nothing, and its descriptors count as `external`. */
-export type OpaqueManifest = Needs & { readonly kind: "opaque" };
+export type OpaqueManifest = ManifestFields & { readonly kind: "opaque" };
 
 export type Manifest = ImageManifest | IndexManifest | OpaqueManifest;
 
@@ -128,7 +128,7 @@ export function parseManifest(bytes: Uint8Array, contentType: string | undefined
     refuseAmbiguousType(document, mediaType);
     if (isImageMediaType(mediaType)) return readImage(document, mediaType);
     if (isIndexMediaType(mediaType)) return readIndex(document, mediaType);
-    return { kind: "opaque", mediaType, ...NEEDS_NOTHING, external: descriptorsIn(document) };
+    return { kind: "opaque", mediaType, ...NO_PARTS, external: descriptorsIn(document) };
   } catch (cause) {
     if (!(cause instanceof MalformedFieldError)) throw cause;
     const message = `manifest invalid: ${cause.message}`;
@@ -140,7 +140,7 @@ export function parseManifest(bytes: Uint8Array, contentType: string | undefined
  * Limits the distinct fields of a new manifest, before it is parsed. Stored manifests may have more.
  * @throws {RegistryError} `MANIFEST_INVALID`
  */
-export function expectFewFields(bytes: Uint8Array): void {
+export function checkFieldCount(bytes: Uint8Array): void {
   if (bytes.length <= MANIFEST_JSON_FIELDS_MAX || !hasMoreFields(bytes, MANIFEST_JSON_FIELDS_MAX)) return;
   const message = `manifest invalid: it has more than ${MANIFEST_JSON_FIELDS_MAX} different fields and annotations`;
   throw new RegistryError("MANIFEST_INVALID", { fieldsMax: MANIFEST_JSON_FIELDS_MAX }, { message });
@@ -166,7 +166,7 @@ export function mediaTypeByShape(bytes: Uint8Array): string | undefined {
   });
 }
 
-const NEEDS_NOTHING = {
+const NO_PARTS = {
   blobs: [],
   children: [],
   others: [],
@@ -187,12 +187,12 @@ const FIELDS = new FieldNames([
 ]);
 
 function parseDocument(bytes: Uint8Array): JsonObject {
-  const document = parseWhole(bytes);
+  const document = parseBoundedJson(bytes);
   if (!isJsonObject(document)) throw new MalformedFieldError("the document", "is not a JSON object");
   return document;
 }
 
-function parseWhole(bytes: Uint8Array): unknown {
+function parseBoundedJson(bytes: Uint8Array): unknown {
   try {
     return parseJson(bytes, MANIFEST_JSON_DEPTH_MAX, MANIFEST_JSON_VALUES_MAX);
   } catch (cause) {
@@ -203,19 +203,19 @@ function parseWhole(bytes: Uint8Array): unknown {
 
 /** Returns the media type on which header and document agree. */
 function mediaTypeOf(document: JsonObject, contentType: string | undefined): string {
-  const said = contentType === undefined ? "" : canonicalMediaType(withoutParameters(contentType));
-  const inside = canonicalMediaType(parseType(document["mediaType"], "mediaType") ?? "");
-  if (said !== "" && inside !== "" && said !== inside) {
+  const fromHeader = contentType === undefined ? "" : canonicalMediaType(withoutParameters(contentType));
+  const fromBody = canonicalMediaType(parseType(document["mediaType"], "mediaType") ?? "");
+  if (fromHeader !== "" && fromBody !== "" && fromHeader !== fromBody) {
     throw new MalformedFieldError(
       "mediaType",
-      `is ${JSON.stringify(inside)}, but Content-Type says ${JSON.stringify(said.slice(0, 255))}`,
+      `is ${JSON.stringify(fromBody)}, but Content-Type says ${JSON.stringify(fromHeader.slice(0, 255))}`,
     );
   }
 
-  const mediaType = said === "" ? inside : said;
+  const mediaType = fromHeader === "" ? fromBody : fromHeader;
   if (mediaType === "") throw new MalformedFieldError("mediaType", "is missing, and so is Content-Type");
   if (!isMediaType(mediaType)) throw new MalformedFieldError("mediaType", "is not a media type");
-  if (inside === "" && isDockerManifestMediaType(mediaType)) {
+  if (fromBody === "" && isDockerManifestMediaType(mediaType)) {
     throw new MalformedFieldError("mediaType", "is missing; Docker's manifests carry it");
   }
   return mediaType;
@@ -249,11 +249,11 @@ function refuseAmbiguousType(document: JsonObject, mediaType: string): void {
 function readImage(document: JsonObject, mediaType: string): ImageManifest {
   if (isPresent(document, "manifests")) throw new MalformedFieldError("manifests", "has no place in an image");
   const layerValues = listAt(document, "layers");
-  refuseCrowd(layerValues.length + 1);
+  checkDescriptorCount(layerValues.length + 1);
   const config = parseDescriptor(document["config"], "config");
   const layers = layerValues.map((value, index) => parseDescriptor(value, `layers[${index}]`));
   const parts = [config, ...layers];
-  const about = readAbout(document, mediaType);
+  const common = readCommonFields(document, mediaType);
   return {
     kind: "image",
     mediaType,
@@ -263,8 +263,8 @@ function readImage(document: JsonObject, mediaType: string): ImageManifest {
     children: [],
     others: [],
     external: distinct(parts.filter(isExternal)),
-    ...about,
-    artifactType: about.artifactType ?? config.mediaType,
+    ...common,
+    artifactType: common.artifactType ?? config.mediaType,
   };
 }
 
@@ -272,7 +272,7 @@ function readIndex(document: JsonObject, mediaType: string): IndexManifest {
   if (isPresent(document, "layers")) throw new MalformedFieldError("layers", "has no place in an index");
   if (isPresent(document, "config")) throw new MalformedFieldError("config", "has no place in an index");
   const entryValues = listAt(document, "manifests");
-  refuseCrowd(entryValues.length);
+  checkDescriptorCount(entryValues.length);
   const entries = entryValues.map((value, index) => parseDescriptor(value, `manifests[${index}]`));
   const held = entries.filter((entry) => !isExternal(entry)).filter(isSupported);
   return {
@@ -283,7 +283,7 @@ function readIndex(document: JsonObject, mediaType: string): IndexManifest {
     children: distinct(held.filter((entry) => isManifestMediaType(canonicalMediaType(entry.mediaType)))),
     others: distinct(held.filter((entry) => !isManifestMediaType(canonicalMediaType(entry.mediaType)))),
     external: distinct(entries.filter(isExternal)),
-    ...readAbout(document, mediaType),
+    ...readCommonFields(document, mediaType),
   };
 }
 
@@ -303,10 +303,13 @@ function descriptorsIn(document: JsonObject): readonly Descriptor[] {
 }
 
 /** Reads the fields that images and indexes have in common. Docker's formats have no subject. */
-function readAbout(document: JsonObject, mediaType: string): Pick<Needs, "subject" | "artifactType" | "annotations"> {
-  const isAbout = isPresent(document, "subject") && !isDockerManifestMediaType(mediaType);
+function readCommonFields(
+  document: JsonObject,
+  mediaType: string,
+): Pick<ManifestFields, "subject" | "artifactType" | "annotations"> {
+  const hasSubject = isPresent(document, "subject") && !isDockerManifestMediaType(mediaType);
   return {
-    subject: isAbout ? parseDescriptor(document["subject"], "subject") : undefined,
+    subject: hasSubject ? parseDescriptor(document["subject"], "subject") : undefined,
     artifactType: parseType(document["artifactType"], "artifactType"),
     annotations: parseAnnotations(document["annotations"], "annotations"),
   };
@@ -321,7 +324,7 @@ function listAt(document: JsonObject, field: string): readonly unknown[] {
   return value;
 }
 
-function refuseCrowd(descriptors: number): void {
+function checkDescriptorCount(descriptors: number): void {
   if (descriptors <= MANIFEST_DESCRIPTORS_MAX) return;
   throw new MalformedFieldError(
     "the document",

@@ -37,8 +37,8 @@ export function explainPolicy(
     copies: rule.copies,
     minRegions,
     writeConcern: rule.writeConcern,
-    otherRules: [...Object.entries(others), ...exports.map((met) => ["exports", met] as const)].flatMap(
-      ([section, met]) => (met === undefined ? [] : [{ section, rule: ruleJson(met) }]),
+    otherRules: [...Object.entries(others), ...exports.map((matched) => ["exports", matched] as const)].flatMap(
+      ([section, matched]) => (matched === undefined ? [] : [{ section, rule: ruleJson(matched) }]),
     ),
     ...(cached === undefined ? {} : { upstream: explainUpstream(cached) }),
   };

@@ -1,6 +1,6 @@
 /** Sentences of a plan that the command line and the console share. */
 import type { ExportPlanJson, PolicyPlanJson, RetentionPlanJson, RuleCoverageJson } from "../api/policies.ts";
-import { counted, formatDuration, formatSize } from "../format.ts";
+import { formatDuration, formatSize, pluralize } from "../format.ts";
 import { NOT_MEASURED } from "../status/throughput.ts";
 
 type OfKeptImages = NonNullable<RetentionPlanJson["rules"][number]["ofKeptImages"]>;
@@ -8,7 +8,7 @@ type OfKeptImages = NonNullable<RetentionPlanJson["rules"][number]["ofKeptImages
 /** Completes a sentence that begins with the rule. */
 export function describeTakenTags({ tags, first: { name, tag, keptAs }, byKeepLast }: OfKeptImages): string {
   const remedy = byKeepLast ? "; keepLast counts tags, and keepImages keeps an image with all its tags" : "";
-  return `takes ${counted(tags, "tag")} from images that stay, such as ${name}:${tag}, which is also ${keptAs}${remedy}`;
+  return `takes ${pluralize(tags, "tag")} from images that stay, such as ${name}:${tag}, which is also ${keptAs}${remedy}`;
 }
 
 export function describeClockJump({ byMs, until }: NonNullable<RetentionPlanJson["clockJump"]>): string {
@@ -17,15 +17,15 @@ export function describeClockJump({ byMs, until }: NonNullable<RetentionPlanJson
 
 /** Completes a sentence that begins with the rule. */
 export function describeCoverage({ repositories, tags, partial }: RuleCoverageJson): string {
-  const ofTags = tags === undefined ? "" : `${counted(tags, "tag")} in `;
-  const amount = `${partial === true ? "at least " : ""}${ofTags}${counted(repositories, "repository")}`;
+  const ofTags = tags === undefined ? "" : `${pluralize(tags, "tag")} in `;
+  const amount = `${partial === true ? "at least " : ""}${ofTags}${pluralize(repositories, "repository")}`;
   return `covers ${amount}`;
 }
 
 /** Completes a sentence that begins with the rule. */
 export function describeExport({ to, images, toCopy, bytes, blocked, barred, problem }: ExportPlanJson): string {
   return [
-    `would copy ${toCopy} of ${counted(images, "image")} to ${to}${toCopy === 0 ? "" : `, at most ${formatSize(bytes)}`}`,
+    `would copy ${toCopy} of ${pluralize(images, "image")} to ${to}${toCopy === 0 ? "" : `, at most ${formatSize(bytes)}`}`,
     ...(blocked === 0 ? [] : [`a security rule holds back ${blocked}`]),
     ...(barred === 0 ? [] : [`a never rule holds back ${barred}, unless you set overrideNever`]),
     ...(problem === undefined ? [] : [problem]),

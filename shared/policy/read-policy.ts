@@ -10,7 +10,7 @@ import { exportProblems } from "./export-checks.ts";
 import type { Policy } from "./policy.ts";
 import { POLICY_SCHEMA, parsePolicy } from "./policy.ts";
 import { refusedGlobs } from "./refused-globs.ts";
-import { type PolicyPast, regionProblems } from "./region-checks.ts";
+import { type PolicyContext, regionProblems } from "./region-checks.ts";
 import type { BandwidthRule } from "./sections/bandwidth.ts";
 import type { ReplicationRule } from "./sections/replication.ts";
 import { hasNever, OTHER_REGIONS } from "./sections/replication.ts";
@@ -23,7 +23,7 @@ const POLICY_BYTES_MAX = 100 * 1024;
 const EXPANDED_SIZE_MAX = 16 * POLICY_BYTES_MAX;
 
 /** `regions` are those that have members. Mistakes are in the order of their lines. */
-export function readPolicy(source: string, regions: readonly Region[], past: PolicyPast = {}): YamlResult<Policy> {
+export function readPolicy(source: string, regions: readonly Region[], past: PolicyContext = {}): YamlResult<Policy> {
   const { isStored = false } = past;
   if (Buffer.byteLength(source) > POLICY_BYTES_MAX) {
     return invalid([{ line: undefined, message: `the policy is larger than ${formatSize(POLICY_BYTES_MAX)}` }]);

@@ -12,7 +12,7 @@ import { modeInRule, OTHER_REGIONS, type ReplicationRule } from "./sections/repl
 import { describeUnsatisfiable } from "./unsatisfiable-rules.ts";
 
 /** What a policy is checked against, besides the regions that have members. */
-export type PolicyPast = {
+export type PolicyContext = {
   /** Regions whose last member has left or was evicted. */
   readonly formerRegions?: readonly string[] | undefined;
   /** The current policy. An edit may keep its settings, even if the regions have changed since. */
@@ -21,8 +21,12 @@ export type PolicyPast = {
   readonly isStored?: boolean;
 };
 
-export function* regionProblems(policy: Policy, regions: readonly Region[], past: PolicyPast): Generator<Problem> {
-  const { formerRegions = [], inForce, isStored = false } = past;
+export function* regionProblems(
+  policy: Policy,
+  regions: readonly Region[],
+  context: PolicyContext,
+): Generator<Problem> {
+  const { formerRegions = [], inForce, isStored = false } = context;
   const real = [...regions, ...formerRegions];
   const known = new Set([OTHER_REGIONS, ...real, ...(inForce === undefined ? [] : namedRegions(inForce))]);
   const barred = new Set(
@@ -48,7 +52,7 @@ export function* regionProblems(policy: Policy, regions: readonly Region[], past
   for (const [at, rule] of policy.replication.entries()) {
     const path = ["replication", at];
     for (const name of rule.regions.keys()) yield* check(name, [...path, "regions", name], rule);
-    if (!isNoWorse(rule, inForce, regions)) yield* shortage(rule, path, regions);
+    if (!isNoWorse(rule, inForce, regions)) yield* shortfallProblems(rule, path, regions);
   }
   for (const [at, rule] of policy.bandwidth.entries()) {
     for (const end of ["from", "to"] as const) yield* check(rule[end], ["bandwidth", at, end]);
@@ -86,7 +90,7 @@ function likelyRegion(name: string, regions: readonly string[]): string | undefi
 }
 
 /** A region that the rule itself names counts even without members. */
-function shortage(rule: ReplicationRule, path: KeyPath, regions: readonly Region[]): readonly Problem[] {
+function shortfallProblems(rule: ReplicationRule, path: KeyPath, regions: readonly Region[]): readonly Problem[] {
   const named = [...rule.regions.keys()].filter((name) => name !== OTHER_REGIONS);
   const allowed = allowedBy(rule, [...new Set([...regions, ...named])]);
   if (allowed.length === 0) return [{ path: [...path, "regions"], message: "must allow at least one region" }];
@@ -97,11 +101,11 @@ function shortage(rule: ReplicationRule, path: KeyPath, regions: readonly Region
 
 /** Whether the current rule for the same images already falls short by at least as many regions. */
 function isNoWorse(rule: ReplicationRule, inForce: Policy | undefined, regions: readonly Region[]): boolean {
-  const lacking = (one: ReplicationRule): number => one.writeConcern.regions - allowedBy(one, regions).length;
+  const shortfall = (one: ReplicationRule): number => one.writeConcern.regions - allowedBy(one, regions).length;
   const old = inForce?.replication.find(
     ({ match, tags }) => match.pattern === rule.match.pattern && tags?.pattern === rule.tags?.pattern,
   );
-  return old !== undefined && lacking(rule) <= lacking(old);
+  return old !== undefined && shortfall(rule) <= shortfall(old);
 }
 
 function allowedBy<Name extends string>(rule: ReplicationRule, regions: readonly Name[]): readonly Name[] {

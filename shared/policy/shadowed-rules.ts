@@ -5,7 +5,7 @@
 import type { PolicyWarningJson } from "../api/policies.ts";
 import { covers, mayOverlap } from "../glob/compare.ts";
 import { compileGlob, type Glob } from "../glob/glob.ts";
-import { expand } from "../glob/syntax.ts";
+import { expandBraces } from "../glob/syntax.ts";
 import type { Policy } from "./policy.ts";
 import { formatRule, IMAGE_SECTIONS, parseRule, type Rule, ruleJson } from "./rule.ts";
 import { type BandwidthRule, minutesOf } from "./sections/bandwidth.ts";
@@ -93,7 +93,7 @@ function coversStars(outer: Glob, { pattern }: Glob): boolean {
 }
 
 function alternativesOf(glob: Glob): readonly Glob[] {
-  const patterns = glob.pattern.startsWith("!") ? undefined : expand(glob.pattern);
+  const patterns = glob.pattern.startsWith("!") ? undefined : expandBraces(glob.pattern);
   return patterns === undefined || patterns.length > ALTERNATIVES_MAX || patterns.includes("")
     ? [glob]
     : patterns.map(compileGlob);

@@ -19,7 +19,7 @@ export function unsatisfiableRules(policy: Policy, regions: readonly Region[]): 
   const scopes = new Map([...policy.replication, ...policy.neverRules].map(({ match }) => [match.pattern, match]));
   return [...scopes.values()].flatMap((scope) => {
     const allowed = regionsAllowedFor(policy, scope, regions);
-    return rulesMetBy(policy, scope)
+    return applicableRules(policy, scope)
       .filter(({ writeConcern }) => writeConcern.regions > allowed.length)
       .filter(
         ({ match }) =>
@@ -56,7 +56,7 @@ function regionsAllowedFor({ neverRules }: Policy, scope: Glob, regions: readonl
 }
 
 /** No image gets past the first matching rule without `tags`. */
-function rulesMetBy({ replication }: Policy, scope: Glob): readonly ReplicationRule[] {
+function applicableRules({ replication }: Policy, scope: Glob): readonly ReplicationRule[] {
   const matching = replication.filter(({ match }) => covers(match, scope));
   const last = matching.findIndex(({ tags }) => tags === undefined);
   return last < 0 ? matching : matching.slice(0, last + 1);

@@ -17,7 +17,7 @@ import { Type } from "typebox";
 import { sha256 } from "../encoding/sha256.ts";
 import { messageOf } from "../oci/errors.ts";
 import { readSmallJson } from "./read-json.ts";
-import type { Identity, Signers } from "./signers.ts";
+import type { SignerIdentity, Signers } from "./signers.ts";
 import { type Trust, trustOf } from "./trust-material.ts";
 import type { TrustedRoot } from "./trusted-root.ts";
 
@@ -62,18 +62,18 @@ export function keylessFault(signature: KeylessSignature, { identities, trustedR
   const named = identities.filter(({ identity }) => identity.matches(signer.identity));
   const issued = named.filter(({ issuer }) => issuer === signer.issuer);
   if (issued.length === 0) {
-    const who = `${shown(signer.identity)} at ${shown(signer.issuer)}`;
+    const who = `${sanitize(signer.identity)} at ${sanitize(signer.issuer)}`;
     return `is by another ${named.length === 0 ? "identity" : "issuer"} (${who})`;
   }
   const source = signer.repository;
   const isFromTrusted = issued.some(
     ({ repository }) => repository === undefined || (source !== undefined && repository.matches(source)),
   );
-  return isFromTrusted ? undefined : `is from another repository (${shown(source ?? "its certificate names none")})`;
+  return isFromTrusted ? undefined : `is from another repository (${sanitize(source ?? "its certificate names none")})`;
 }
 
 /** Returns the verified signer, or the reason why verification failed. */
-function verifiedSigner(signature: KeylessSignature, root: TrustedRoot): Identity | string {
+function verifiedSigner(signature: KeylessSignature, root: TrustedRoot): SignerIdentity | string {
   try {
     const trust = trustOf(root);
     const bundle = bundleFromJSON(signature.format === "bundle" ? signature.bundle : bundleOf(signature));
@@ -90,7 +90,7 @@ function verifiedSigner(signature: KeylessSignature, root: TrustedRoot): Identit
     return repository === undefined ? { identity, issuer } : { identity, issuer, repository };
   } catch (cause) {
     // The library's parsers throw errors of any class.
-    return cause instanceof VerificationError ? faultOf(cause) : `is malformed (${shown(messageOf(cause))})`;
+    return cause instanceof VerificationError ? faultOf(cause) : `is malformed (${sanitize(messageOf(cause))})`;
   }
 }
 
@@ -172,7 +172,7 @@ function bundleOf({ payload, signature, certificate, logEntry }: KeylessSignatur
 }
 
 function faultOf(error: VerificationError): string {
-  const detail = shown(messageOf(error.cause instanceof VerificationError ? error.cause : error));
+  const detail = sanitize(messageOf(error.cause instanceof VerificationError ? error.cause : error));
   if (error.code === "CERTIFICATE_ERROR") return `has a certificate that trustedRoot does not vouch for (${detail})`;
   if (error.code === "TIMESTAMP_ERROR") return `has no trusted time (${detail})`;
   if (error.code.startsWith("TLOG")) return `has a log entry that does not verify (${detail})`;
@@ -180,6 +180,6 @@ function faultOf(error: VerificationError): string {
 }
 
 /** The text comes from a pusher, and goes to terminals and into a header. */
-function shown(text: string): string {
+function sanitize(text: string): string {
   return text.slice(0, SHOWN_LENGTH_MAX).replaceAll(/[^ -~]|["\\]/g, "?");
 }

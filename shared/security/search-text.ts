@@ -1,7 +1,7 @@
 /** Texts about a vulnerability search, shared by the CLI and the console. */
 
 import type { AffectedImageJson, ListedFinding, VulnerabilitiesJson } from "../api/vulnerabilities.ts";
-import { counted } from "../format.ts";
+import { pluralize } from "../format.ts";
 
 const SHORTCOMINGS = [
   ["unscanned", "not scanned"],
@@ -12,19 +12,19 @@ const SHORTCOMINGS = [
 ] as const;
 
 /** Lists why images may be missing from the answer. */
-export function searchDoubts({ coverage, isIndexing, isStale }: VulnerabilitiesJson): readonly string[] {
+export function searchWarnings({ coverage, isIndexing, isStale }: VulnerabilitiesJson): readonly string[] {
   return [
     ...(isIndexing ? ["this node is still indexing, so images may be missing"] : []),
     ...(isStale ? ["this node is behind other members, so their latest pushes and scans may be missing"] : []),
     ...SHORTCOMINGS.flatMap(([key, text]) =>
       coverage === undefined || coverage[key] === 0
         ? []
-        : `${coverage[key]} of ${counted(coverage.images, "image")}: ${text}`,
+        : `${coverage[key]} of ${pluralize(coverage.images, "image")}: ${text}`,
     ),
   ];
 }
 
-export function pullDoubts({ pullsCompleteSince, pullsMissingFrom }: VulnerabilitiesJson): readonly string[] {
+export function pullWarnings({ pullsCompleteSince, pullsMissingFrom }: VulnerabilitiesJson): readonly string[] {
   return [
     ...(pullsMissingFrom === undefined ? [] : [`pulls at ${pullsMissingFrom.join(", ")} are missing`]),
     ...(pullsCompleteSince === undefined ? [] : [`pulls before ${pullsCompleteSince} may be missing`]),
@@ -35,7 +35,7 @@ export function searchedText({ coverage }: VulnerabilitiesJson): string {
   if (coverage === undefined) return "";
   const { images, unscanned, databaseBuiltAt } = coverage;
   const database = databaseBuiltAt === undefined ? "" : `; newest database: ${databaseBuiltAt}`;
-  return `searched ${counted(images - unscanned, "scanned image")} that you may pull${database}`;
+  return `searched ${pluralize(images - unscanned, "scanned image")} that you may pull${database}`;
 }
 
 /** Returns NAME:TAG for each tag that leads to the image; without any, NAME@DIGEST of its indexes or of itself. */

@@ -11,7 +11,7 @@ import type { TrustedRoot } from "./trusted-root.ts";
 const PUBLIC_KEY_PEM = /^\s*-----BEGIN PUBLIC KEY-----([A-Za-z0-9+/=\s]+)-----END PUBLIC KEY-----\s*$/;
 
 /** Who made a keyless signature, as its certificate says. */
-export type Identity = { readonly issuer: string; readonly identity: string; readonly repository?: string };
+export type SignerIdentity = { readonly issuer: string; readonly identity: string; readonly repository?: string };
 
 export type TrustedIdentity = {
   readonly issuer: string;
@@ -38,12 +38,15 @@ const IDENTITY = closedObject({
 
 /** One schema with two types: for a union, the reader could not say which key of a mapping is wrong. */
 export const SIGNER = Type.Refine(
-  Type.Unsafe<string | Identity>({ ...IDENTITY, type: ["string", "object"] }),
+  Type.Unsafe<string | SignerIdentity>({ ...IDENTITY, type: ["string", "object"] }),
   (signer) => typeof signer !== "string" || parsePublicKey(signer) !== undefined,
   () => "must be one ECDSA, RSA or Ed25519 public key in PEM, such as the content of cosign.pub",
 );
 
-export function parseSigners(written: readonly (string | Identity)[], trustedRoot: TrustedRoot | undefined): Signers {
+export function parseSigners(
+  written: readonly (string | SignerIdentity)[],
+  trustedRoot: TrustedRoot | undefined,
+): Signers {
   const identities = written.filter((signer) => typeof signer !== "string");
   return {
     keys: written.filter((signer) => typeof signer === "string").map((pem) => validated(parsePublicKey(pem))),

@@ -15,9 +15,9 @@ export function gapsIn(report: TrivyReport): readonly ScanGap[] {
 
   const { Family, Name = "", EOSL = false } = Metadata.OS;
   const system = Family === "none" ? "the image's system" : `${Family} ${Name}`.trim().slice(0, SYSTEM_LENGTH_MAX);
-  const judged = Results.find(({ Class }) => Class === "os-pkgs");
-  if (judged === undefined) return unsupported(`the scanner has no advisories for ${system}`);
-  if ((judged.Packages ?? []).length === 0) return unsupported(`${system} has no list of installed packages`);
+  const osResult = Results.find(({ Class }) => Class === "os-pkgs");
+  if (osResult === undefined) return unsupported(`the scanner has no advisories for ${system}`);
+  if ((osResult.Packages ?? []).length === 0) return unsupported(`${system} has no list of installed packages`);
   return EOSL ? [{ kind: "expired", message: `${system} has reached its end of life and gets no advisories` }] : [];
 }
 
@@ -42,10 +42,10 @@ function inventoryOf(report: TrivyReport): string {
 
 function identityOf(one: TrivyPackage): string {
   // An SBOM has the release as a part of the version.
-  const joined = (version = "", release = ""): string => (release === "" ? version : `${version}-${release}`);
+  const fullVersion = (version = "", release = ""): string => (release === "" ? version : `${version}-${release}`);
   return JSON.stringify([
-    [one.Name, one.Epoch, joined(one.Version, one.Release)],
-    [one.SrcName, one.SrcEpoch, joined(one.SrcVersion, one.SrcRelease)],
+    [one.Name, one.Epoch, fullVersion(one.Version, one.Release)],
+    [one.SrcName, one.SrcEpoch, fullVersion(one.SrcVersion, one.SrcRelease)],
     [one.Arch, one.Modularitylabel, one.Repository?.Class === "third-party"],
   ]);
 }

@@ -12,7 +12,7 @@ const VALID_FOR = Type.Optional(Type.Object({ start: Type.Optional(TIME), end: T
 
 const CERTIFICATE = Type.Object({ rawBytes: checkedString(isCertificate, "a certificate in base64") });
 
-const AUTHORITY = Type.Object({
+const CA = Type.Object({
   certChain: Type.Object({ certificates: Type.Array(CERTIFICATE, { minItems: 1 }) }),
   validFor: VALID_FOR,
 });
@@ -28,10 +28,10 @@ const LOG = Type.Object({
 
 export const TRUSTED_ROOT = Type.Object(
   {
-    certificateAuthorities: Type.Array(AUTHORITY, { minItems: 1 }),
+    certificateAuthorities: Type.Array(CA, { minItems: 1 }),
     tlogs: Type.Array(LOG, { minItems: 1 }),
     ctlogs: Type.Optional(Type.Array(LOG)),
-    timestampAuthorities: Type.Optional(Type.Array(AUTHORITY)),
+    timestampAuthorities: Type.Optional(Type.Array(CA)),
   },
   { description: "The content of Sigstore's trusted_root.json, for keyless signatures." },
 );

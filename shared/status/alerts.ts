@@ -7,7 +7,7 @@ import type { ConflictsJson } from "../api/repositories.ts";
 import type { Alert } from "./alert.ts";
 import { certificateAlerts, type HeldCertificate } from "./certificates.ts";
 import { edgeAlerts } from "./edges.ts";
-import { frontAlerts } from "./front-alerts.ts";
+import { balancerAlerts } from "./front-alerts.ts";
 import { conflictAlerts, copyAlerts } from "./image-alerts.ts";
 import { memberAlerts } from "./member-alerts.ts";
 import { changeAlerts, policyAlerts, robotAlerts, workAlerts } from "./node-alerts.ts";
@@ -21,21 +21,21 @@ export type ClusterFacts = {
   /** `undefined` if the node did not list them. */
   readonly conflicts: ConflictsJson | undefined;
   /** The certificates that the client saw when it connected, which may be a proxy's. */
-  readonly met?: readonly HeldCertificate[];
+  readonly observed?: readonly HeldCertificate[];
 };
 
 /** Returns the critical alerts first. */
-export function alertsOf({ cluster, lag, conflicts, met = [] }: ClusterFacts): readonly Alert[] {
+export function alertsOf({ cluster, lag, conflicts, observed: met = [] }: ClusterFacts): readonly Alert[] {
   const held = cluster.members.flatMap(({ node = "", certificates = [] }) =>
     certificates.map((one) => ({ ...one, holder: node })),
   );
-  const ofProxy = met.filter(
+  const proxyCertificates = met.filter(
     (one) => !held.some(({ subject, expires }) => subject === one.subject && expires === one.expires),
   );
   return [
     ...memberAlerts(cluster, lag),
-    ...certificateAlerts([...held, ...ofProxy]),
-    ...frontAlerts(cluster.members),
+    ...certificateAlerts([...held, ...proxyCertificates]),
+    ...balancerAlerts(cluster.members),
     ...copyAlerts(cluster.copies),
     ...conflictAlerts(conflicts),
     ...changeAlerts(cluster),

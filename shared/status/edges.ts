@@ -1,6 +1,6 @@
 import type { ClusterJson } from "../api/cluster.ts";
 import type { EdgeJson } from "../api/edges.ts";
-import { counted } from "../format.ts";
+import { pluralize } from "../format.ts";
 import { type Alert, warning } from "./alert.ts";
 
 const EDGES_NAMED_MAX = 10;
@@ -21,7 +21,7 @@ export function edgeAlerts({ unhealthyEdges = [] }: ClusterJson): readonly Alert
       state === "silent"
         ? ["stopped reporting", "meridian edges shows since when, and meridian edges rm NAME removes a closed site"]
         : ["cannot copy images", "meridian edges shows why"];
-    return warning(`edges-${state}`, `${counted(count, "edge")} ${what}: ${namesOfEdges(names, count)}`, { advice });
+    return warning(`edges-${state}`, `${pluralize(count, "edge")} ${what}: ${namesOfEdges(names, count)}`, { advice });
   });
 }
 

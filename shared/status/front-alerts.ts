@@ -2,7 +2,7 @@ import type { MemberJson } from "../api/cluster.ts";
 import { type Alert, warning } from "./alert.ts";
 
 /** One alert per outdated load balancer configuration, however many nodes report it. */
-export function* frontAlerts(members: readonly MemberJson[]): Iterable<Alert> {
+export function* balancerAlerts(members: readonly MemberJson[]): Iterable<Alert> {
   const entries = members.flatMap(({ unlisted = [] }) => unlisted);
   for (const missing of Map.groupBy(entries, ({ program, region }) => `${program} ${region}`).values()) {
     const [{ node, program, region } = {}] = missing;

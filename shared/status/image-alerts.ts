@@ -1,7 +1,7 @@
 /** Alerts about the copies of images, and about tags that need a decision. */
 import type { CopiesJson, ImageCopiesJson } from "../api/copies.ts";
 import type { ConflictsJson } from "../api/repositories.ts";
-import { counted } from "../format.ts";
+import { pluralize } from "../format.ts";
 import { type Alert, critical, warning } from "./alert.ts";
 
 export function* copyAlerts(copies: CopiesJson | undefined): Iterable<Alert> {
@@ -14,10 +14,10 @@ export function* copyAlerts(copies: CopiesJson | undefined): Iterable<Alert> {
     imageCount,
   });
   if (unavailable > 0) {
-    yield critical("unavailable", `${counted(unavailable, "image")} unavailable`, listed("unavailable", unavailable));
+    yield critical("unavailable", `${pluralize(unavailable, "image")} unavailable`, listed("unavailable", unavailable));
   }
   if (underReplicated > 0) {
-    const summary = `${counted(underReplicated, "image")} with too few copies`;
+    const summary = `${pluralize(underReplicated, "image")} with too few copies`;
     yield warning("under-replicated", summary, listed("under-replicated", underReplicated));
   }
   for (const { node, reason } of copies.paused) {
@@ -50,12 +50,12 @@ export function* conflictAlerts(page: ConflictsJson | undefined): Iterable<Alert
   // The API lists overridden deletes after the last conflict.
   const over = next === undefined ? "" : "more than ";
   if (conflicts.length > 0) {
-    const summary = `${overruledDeletes.length === 0 ? over : ""}${counted(conflicts.length, "tag conflict")}`;
+    const summary = `${overruledDeletes.length === 0 ? over : ""}${pluralize(conflicts.length, "tag conflict")}`;
     const advice = "push again, or roll back, to choose which of the concurrent pushes stays";
     yield warning("tag-conflicts", summary, { advice, images: imagesOf(conflicts) });
   }
   if (overruledDeletes.length === 0) return;
-  yield warning("overruled-deletes", `${over}${counted(overruledDeletes.length, "overruled delete")}`, {
+  yield warning("overruled-deletes", `${over}${pluralize(overruledDeletes.length, "overruled delete")}`, {
     cause: "these images were tagged while another node deleted them, and stay",
     advice: "push the tag again, or delete it",
     images: imagesOf(overruledDeletes),

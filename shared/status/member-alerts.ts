@@ -1,8 +1,8 @@
 /** Alerts about the members, from what each reports and from the links between them. */
 import type { ClusterJson, LagJson, MemberJson } from "../api/cluster.ts";
-import { cannot } from "../cluster/checked-operations.ts";
+import { cannotText } from "../cluster/checked-operations.ts";
 import { FIRST_PROTOCOL_WITH } from "../cluster/protocol-features.ts";
-import { counted, formatDuration } from "../format.ts";
+import { formatDuration, pluralize } from "../format.ts";
 import { type Alert, critical, warning } from "./alert.ts";
 import { RESIDENT_EVENTS_WORKER } from "./late-events.ts";
 import { hasReported, isGone, nameOf } from "./members.ts";
@@ -27,19 +27,21 @@ export function* memberAlerts(cluster: ClusterJson, lag: LagJson["entries"]): It
   }
   if (stranded === undefined || stranded.count === 0) return;
   const images = stranded.images.map((image) => ({ image }));
-  const summary = `${counted(stranded.count, "image")} stranded on ${self} until it is admitted`;
+  const summary = `${pluralize(stranded.count, "image")} stranded on ${self} until it is admitted`;
   yield critical("stranded", summary, { node: self, images, imageCount: stranded.count });
 }
 
 /** The alert for a `join` address that never responded. A stale or mistyped address raises it until it is removed. */
-export function neverAnswered(address: string): Alert {
+export function neverAnsweredAlert(address: string): Alert {
   const advice = "if there is no node there any more, remove it from `join` on the node you asked";
   return warning("never-answered", `${address} has never answered, so its region is not known`, { advice });
 }
 
 function* linkAlerts(member: MemberJson, self: string, lag: LagJson["entries"]): Iterable<Alert> {
   const { node, tooOld } = member;
-  const cutOff = lag.flatMap(({ source, target, reachable }) => (source === node && reachable === false ? target : []));
+  const partitioned = lag.flatMap(({ source, target, reachable }) =>
+    source === node && reachable === false ? target : [],
+  );
   if (tooOld !== undefined) {
     const needs = tooOld.protocolNeeded > FIRST_PROTOCOL_WITH.documents ? "policy needs" : "accounts need";
     yield critical("too-old", `${tooOld.node} is too old`, {
@@ -47,7 +49,7 @@ function* linkAlerts(member: MemberJson, self: string, lag: LagJson["entries"]):
       cause: `it speaks peer protocol ${tooOld.protocol}, and the cluster's ${needs} ${tooOld.protocolNeeded}`,
       advice: "the others exchange nothing with it, but it still answers clients: stop it, and upgrade it",
     });
-  } else if (node === undefined) yield neverAnswered(member.address);
+  } else if (node === undefined) yield neverAnsweredAlert(member.address);
   else if (isGone(member)) {
     const how = member.status === "evicted" ? "was evicted from" : "has left";
     const advice = `to take it back, run meridian members admit ${node} against another node`;
@@ -58,8 +60,8 @@ function* linkAlerts(member: MemberJson, self: string, lag: LagJson["entries"]):
   } else if (!hasReported(member)) {
     const advice = `meridian status --node ${node} waits longer for it`;
     yield warning("no-report", `${node} did not report its state in time`, { node, advice });
-  } else if (cutOff.length > 0) {
-    yield warning("partitioned", `${node} cannot be reached by ${cutOff.join(", ")}`, { node });
+  } else if (partitioned.length > 0) {
+    yield warning("partitioned", `${node} cannot be reached by ${partitioned.join(", ")}`, { node });
   }
 }
 
@@ -68,9 +70,9 @@ function* reportAlerts({ node, writeRefusal: cause, failing = [], drained }: Mem
   if (cause !== undefined) yield critical("refuses-pushes", `${node} refuses pushes`, { node, cause });
   for (const { operation, reason, needsRestart } of failing) {
     // Skip the failure if the alert above already reports it.
-    if (cause === `it ${cannot(operation)}: ${reason}`) continue;
+    if (cause === `it ${cannotText(operation)}: ${reason}`) continue;
     const restart = needsRestart ? { advice: "remove that cause; it needs a restart" } : {};
-    yield critical("operation-failing", `${node} ${cannot(operation)}`, { node, cause: reason, ...restart });
+    yield critical("operation-failing", `${node} ${cannotText(operation)}`, { node, cause: reason, ...restart });
   }
   const advice = `meridian members undrain ${node} sends it traffic again`;
   if (drained === true) yield warning("drained", `${node} is drained`, { node, advice });
@@ -83,7 +85,7 @@ function* eventAlerts({ node, webhooks = [], lateEvents = [] }: MemberJson, whos
     if (failures > 0) yield warning("webhook-failing", `${name} fails`, { node, cause });
     if (rejected === 0) continue;
     const advice = `to see which, run meridian events --rejected --node ${node}`;
-    yield warning("webhook-rejected", `${name} rejected ${counted(rejected, "event")}`, { node, advice });
+    yield warning("webhook-rejected", `${name} rejected ${pluralize(rejected, "event")}`, { node, advice });
   }
   for (const { worker, delayMs } of lateEvents) {
     const webhook = webhooks.find((_, index) => worker === `webhook-${index + 1}`);

@@ -1,6 +1,6 @@
 /** How `status`, `members` and the console name a member and its state. */
 import type { MemberJson } from "../api/cluster.ts";
-import { isOfCluster } from "../cluster/member.ts";
+import { isInCluster } from "../cluster/member.ts";
 
 export function nameOf({ node, address }: MemberJson): string {
   return node ?? address;
@@ -8,7 +8,7 @@ export function nameOf({ node, address }: MemberJson): string {
 
 /** Whether the member has left or was evicted. */
 export function isGone({ status }: MemberJson): boolean {
-  return status !== undefined && !isOfCluster(status);
+  return status !== undefined && !isInCluster(status);
 }
 
 /** Without its report, nothing is known of a member's health. */

@@ -1,7 +1,7 @@
 /** Alerts about what only the answering node reports: its changes, policy, background work and robots. */
 import type { ClusterJson } from "../api/cluster.ts";
 import type { WorkerJson } from "../api/workers.ts";
-import { counted } from "../format.ts";
+import { pluralize } from "../format.ts";
 import { type Alert, critical, warning } from "./alert.ts";
 
 /** Fewer consecutive failures raise no alert, because a retry may succeed. */
@@ -67,7 +67,7 @@ export function* workAlerts({ node, workers = [], webhooks = [], scrub, gc }: Cl
   }
   if (scrub !== undefined && scrub.lost > 0) {
     const advice = "the node fetches them as soon as it reaches one that has them";
-    yield warning("blobs-lost", `${counted(scrub.lost, "blob")} missing or corrupt on ${node}`, { node, advice });
+    yield warning("blobs-lost", `${pluralize(scrub.lost, "blob")} missing or corrupt on ${node}`, { node, advice });
   }
   if (gc?.state !== "waiting") return;
   const advice = "garbage accumulates until a cycle completes; meridian gc run starts one";

@@ -46,7 +46,7 @@ export function readYaml<Schema extends TSchema>(
 
 /** The first half of `readYaml`, for a caller that changes the value before it is validated. */
 export function parseYaml(source: Uint8Array | string, sizeMax = Number.POSITIVE_INFINITY): YamlResult<unknown> {
-  if (source.length > YAML_BYTES_MAX) return refused(`the file is larger than ${formatSize(YAML_BYTES_MAX)}`);
+  if (source.length > YAML_BYTES_MAX) return invalidFile(`the file is larger than ${formatSize(YAML_BYTES_MAX)}`);
   const text = decodeText(source);
   const unreadable = findSourceMistake(text);
   if (unreadable !== undefined) return { kind: "invalid", mistakes: [unreadable] };
@@ -81,7 +81,7 @@ export function parseYaml(source: Uint8Array | string, sizeMax = Number.POSITIVE
     return { kind: "valid", value: document.toJS({ maxAliasCount: ALIASES_MAX }), text, locate };
   } catch (cause) {
     // Too many aliases, and a merge of something that is no mapping, are found only while the values are built.
-    return refused(cause instanceof ReferenceError ? TOO_MANY_ALIASES : messageOf(cause));
+    return invalidFile(cause instanceof ReferenceError ? TOO_MANY_ALIASES : messageOf(cause));
   }
 }
 
@@ -93,7 +93,7 @@ function refusedTag(name: string, collection: "map" | "seq"): CollectionTag {
   };
 }
 
-function refused(message: string): YamlResult<never> {
+function invalidFile(message: string): YamlResult<never> {
   return { kind: "invalid", mistakes: [{ line: undefined, message }] };
 }
 

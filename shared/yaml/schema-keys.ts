@@ -1,10 +1,10 @@
 /** Navigates the mappings of a JSON Schema. */
 import { IsAdditionalProperties, IsPatternProperties, IsProperties, type XSchema } from "typebox/schema";
 
-export type Leaf = { readonly path: readonly string[]; readonly schema: object };
+export type SchemaLeaf = { readonly path: readonly string[]; readonly schema: object };
 
 /** Lists every key whose value is not itself a mapping of known keys. */
-export function leavesOf(schema: XSchema, path: readonly string[] = []): readonly Leaf[] {
+export function leavesOf(schema: XSchema, path: readonly string[] = []): readonly SchemaLeaf[] {
   if (typeof schema === "boolean") return [];
   if (!IsProperties(schema)) return [{ path, schema }];
   return Object.entries(schema.properties).flatMap(([key, inner]) => leavesOf(inner, [...path, key]));

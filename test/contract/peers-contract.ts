@@ -2,7 +2,7 @@ import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import type { NodeInfo, PeerCalls, PeerLink, PeerService, SubscriberFrame } from "../../nodes/ports/peers.ts";
 import type { UpstreamAnswer, UpstreamQuestion } from "../../nodes/ports/upstream-questions.ts";
 import { parseClusterId, parseNodeId, parseOrigin } from "../../shared/cluster/identity.ts";
-import { digestOfMembers } from "../../shared/cluster/member-news.ts";
+import { digestOfMembers } from "../../shared/cluster/member-updates.ts";
 import { OriginInUseError, type PeerError } from "../../shared/cluster/peer-error.ts";
 import { UpstreamError } from "../../shared/cluster/upstream-error.ts";
 import { encodeCausalToken } from "../../shared/crdt/causal-token.ts";

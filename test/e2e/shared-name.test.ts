@@ -4,7 +4,7 @@ import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import { type Lab, type LabNode, startLab } from "../../cluster-sim/lab/lab.ts";
-import { jsonIn } from "../../shared/encoding/json-in.ts";
+import { tryParseJson } from "../../shared/encoding/try-parse-json.ts";
 import { ADMIN_PASSWORD, basic } from "../integration/accounts/secured-node.ts";
 import { SsoProvider } from "../integration/accounts/sso-provider.ts";
 import { type } from "../support/clients/cli-session.ts";
@@ -63,7 +63,7 @@ async function send(line: string, authorization?: string, body?: object | string
 
 function field({ statusCode, body }: TlsReply, ...path: readonly string[]): string {
   expect(statusCode, body.toString()).toBeLessThan(300);
-  return String(path.reduce((json, name) => (isRecord(json) ? json[name] : undefined), jsonIn(body)));
+  return String(path.reduce((json, name) => (isRecord(json) ? json[name] : undefined), tryParseJson(body)));
 }
 
 async function bearerFor(credentials: string): Promise<string> {
@@ -153,7 +153,10 @@ test("an upload or a command for a node that hangs is refused once that node is 
     send(`GET ${front.url}/api/v1/cluster`, ADMIN, undefined, { "meridian-node": "eu-1" }),
   ]);
 
-  expect([statusCode, jsonIn(body)]).toMatchObject([503, { errors: [{ detail: { holders: [{ node: "eu-1" }] } }] }]);
+  expect([statusCode, tryParseJson(body)]).toMatchObject([
+    503,
+    { errors: [{ detail: { holders: [{ node: "eu-1" }] } }] },
+  ]);
   expect(command.statusCode).toBe(502);
 }, 60_000);
 

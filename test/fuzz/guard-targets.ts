@@ -3,8 +3,8 @@ import { deepEqual, equal, ok } from "node:assert/strict";
 import { createHmac, createPrivateKey, createPublicKey, generateKeyPairSync, sign, timingSafeEqual } from "node:crypto";
 import { verifyToken } from "../../nodes/http/auth/bearer-token.ts";
 import { formatScope, grantScopes } from "../../nodes/http/auth/scope.ts";
-import type { Right } from "../../shared/auth/caller.ts";
-import { Rights } from "../../shared/auth/rights.ts";
+import type { Permission } from "../../shared/auth/caller.ts";
+import { Permissions } from "../../shared/auth/permissions.ts";
 import { parseRegion } from "../../shared/cluster/identity.ts";
 import { compileGlob, isWellFormedGlob } from "../../shared/glob/glob.ts";
 import { globProblem } from "../../shared/glob/syntax.ts";
@@ -83,8 +83,8 @@ function runPolicy(input: Buffer): void {
   deepEqual(storedTextOf(forOlder.text, forOlder.value.document), { text: forOlder.text });
 }
 
-const GRANTED = new Rights([{ who: "ada", right: "pull", match: "{a,b}/**" }], []);
-const CALLER = { may: (right: Right, repo: string) => GRANTED.find("ada", right, repo) !== undefined };
+const GRANTED = new Permissions([{ who: "ada", right: "pull", match: "{a,b}/**" }], []);
+const CALLER = { may: (right: Permission, repo: string) => GRANTED.find("ada", right, repo) !== undefined };
 const SCOPE_WORDS = [
   "repository:",
   "repository(plugin):",

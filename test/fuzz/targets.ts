@@ -6,8 +6,8 @@
 import { parsePage } from "../../nodes/http/request/page.ts";
 import { parseTarget } from "../../nodes/http/request/target.ts";
 import { parseEntityTags } from "../../nodes/http/response/entity-tag.ts";
-import { decodeMemberNews, encodeMemberNews } from "../../shared/cluster/member-news.ts";
-import { parseNodeConfig, writtenConfig } from "../../shared/config/config.ts";
+import { decodeMemberUpdates, encodeMemberUpdates } from "../../shared/cluster/member-updates.ts";
+import { parseNodeConfig, serializeConfig } from "../../shared/config/config.ts";
 import { applyEnvironment } from "../../shared/config/environment.ts";
 import { encodeCausalToken, parseCausalToken } from "../../shared/crdt/causal-token.ts";
 import {
@@ -25,7 +25,7 @@ import { parseJson } from "../../shared/encoding/json.ts";
 import { formatDuration, formatSize } from "../../shared/format.ts";
 import { formatHostPort, parseHostPort } from "../../shared/host-port.ts";
 import {
-  ERRORS_TOLD_MAX,
+  ERRORS_LISTED_MAX,
   MANIFEST_DESCRIPTORS_MAX,
   MANIFEST_JSON_DEPTH_MAX,
   PAGE_ENTRIES_MAX,
@@ -215,7 +215,10 @@ export const FUZZ_TARGETS: readonly FuzzTarget[] = [
         for (const problem of parsed.problems) locate(problem);
         return;
       }
-      expectSame("a configuration", parseNodeConfig(writtenConfig(parsed.config)), { ...parsed, warnings: undefined });
+      expectSame("a configuration", parseNodeConfig(serializeConfig(parsed.config)), {
+        ...parsed,
+        warnings: undefined,
+      });
     },
     4_096,
   ),
@@ -240,7 +243,8 @@ export const FUZZ_TARGETS: readonly FuzzTarget[] = [
       const manifest = refusedOr(() => parseManifest(input, undefined));
       if (manifest === undefined) return;
       const named = manifest.blobs.length + manifest.children.length + manifest.others.length;
-      if (named > MANIFEST_DESCRIPTORS_MAX + ERRORS_TOLD_MAX) throw new Error("more descriptors than anybody can walk");
+      if (named > MANIFEST_DESCRIPTORS_MAX + ERRORS_LISTED_MAX)
+        throw new Error("more descriptors than anybody can walk");
       // Parsing it again under the media type that it was accepted as must give the same.
       expectSame("a manifest", parseManifest(input, manifest.mediaType), manifest);
     },
@@ -266,9 +270,9 @@ export const FUZZ_TARGETS: readonly FuzzTarget[] = [
     if (vector !== undefined) expectBytes("a vector", encodeVersionVector(vector), input);
   }),
   ofBytes("member-news", (input) => {
-    const news = refusedOr(() => decodeMemberNews(input));
+    const news = refusedOr(() => decodeMemberUpdates(input));
     // The bytes may differ, because the fields of a later version are skipped.
-    if (news !== undefined) expectSame("news of members", decodeMemberNews(encodeMemberNews(news)), news);
+    if (news !== undefined) expectSame("news of members", decodeMemberUpdates(encodeMemberUpdates(news)), news);
   }),
   ...GUARD_TARGETS,
   ...WIRE_TARGETS,

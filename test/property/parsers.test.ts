@@ -2,7 +2,7 @@
 
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { parseNodeConfig, writtenConfig } from "../../shared/config/config.ts";
+import { parseNodeConfig, serializeConfig } from "../../shared/config/config.ts";
 import { applyEnvironment } from "../../shared/config/environment.ts";
 import { parseJson } from "../../shared/encoding/json.ts";
 import { formatDuration, formatSize } from "../../shared/format.ts";
@@ -321,7 +321,7 @@ describe("a configuration", () => {
       fc.property(fc.oneof(plausible, fc.jsonValue()), (value) => {
         const parsed = parseNodeConfig(value);
 
-        if (parsed.kind === "valid") expect(parseNodeConfig(writtenConfig(parsed.config))).toEqual(parsed);
+        if (parsed.kind === "valid") expect(parseNodeConfig(serializeConfig(parsed.config))).toEqual(parsed);
         else expect(parsed.problems.length).toBeGreaterThan(0);
       }),
       { numRuns: 1000 },

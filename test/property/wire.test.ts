@@ -3,8 +3,8 @@ import * as fc from "fast-check";
 import { expect, test } from "vitest";
 
 import { parseNodeId } from "../../shared/cluster/identity.ts";
-import { MEMBER_ROLES, MEMBER_STANDINGS, type MemberNews } from "../../shared/cluster/member.ts";
-import { decodeMemberNews, encodeMemberNews } from "../../shared/cluster/member-news.ts";
+import { MEMBER_ROLES, MEMBER_STANDINGS, type MemberUpdate } from "../../shared/cluster/member.ts";
+import { decodeMemberUpdates, encodeMemberUpdates } from "../../shared/cluster/member-updates.ts";
 import { WIRE_TARGETS } from "../fuzz/wire-targets.ts";
 import { describedAs } from "../support/fixtures/members.ts";
 import { keptInputs } from "../support/fuzz/corpus.ts";
@@ -29,7 +29,7 @@ const description = fc
     features: fc.array(text, { maxLength: 3 }),
   })
   .map((fields) => describedAs("eu", fields));
-const news: fc.Arbitrary<MemberNews> = fc.record({
+const news: fc.Arbitrary<MemberUpdate> = fc.record({
   node,
   incarnation: fc.maxSafeNat(),
   standing: fc.constantFrom(...MEMBER_STANDINGS),
@@ -41,7 +41,7 @@ const news: fc.Arbitrary<MemberNews> = fc.record({
 test("any news of members is unchanged after encoding and decoding", () => {
   fc.assert(
     fc.property(fc.array(news), (told) => {
-      expect(decodeMemberNews(encodeMemberNews(told))).toEqual(told);
+      expect(decodeMemberUpdates(encodeMemberUpdates(told))).toEqual(told);
     }),
   );
 });

@@ -1,7 +1,7 @@
 import { BlobStoreUnavailableError, DiskFullError, DurabilityError } from "../../../shared/disk-errors.ts";
 import { MalformedBytesError } from "../../../shared/encoding/bytes.ts";
 import { DataDirectoryError } from "../../platform/files/data-directory-error.ts";
-import { ContentMismatchError } from "../images/verified.ts";
+import { ContentMismatchError } from "../images/verify-stream.ts";
 import { CliError, EXIT } from "../terminal/cli-error.ts";
 import { fileFailure } from "../terminal/file-failure.ts";
 
@@ -15,9 +15,9 @@ const FAILURES = [
 ] as const;
 
 /** Turns a failure of a backup or restore in `directory` into one that a person can act on. */
-export function backupFailure(cause: unknown, folder: string): unknown {
+export function backupFailure(cause: unknown, directory: string): unknown {
   for (const [kind, exitCode, hint] of FAILURES) {
-    if (cause instanceof kind) return new CliError({ exitCode, what: cause.message, where: folder, hint, cause });
+    if (cause instanceof kind) return new CliError({ exitCode, what: cause.message, where: directory, hint, cause });
   }
-  return fileFailure(cause, cause instanceof Error && "path" in cause ? String(cause.path) : folder);
+  return fileFailure(cause, cause instanceof Error && "path" in cause ? String(cause.path) : directory);
 }

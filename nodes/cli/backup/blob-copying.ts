@@ -1,6 +1,6 @@
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
-import type { Progress } from "../terminal/progress.ts";
+import type { TransferProgress } from "../terminal/progress.ts";
 
 const BLOBS_IN_FLIGHT = 4;
 const LABEL_LENGTH = 19;
@@ -10,8 +10,8 @@ export async function forEachBlob(digests: Iterable<Digest>, copy: (digest: Dige
 }
 
 /** Passes the bytes of a blob on, and shows their progress. */
-export async function* tracked(
-  progress: Progress,
+export async function* withProgress(
+  progress: TransferProgress,
   { digest, size }: { readonly digest: Digest; readonly size: number },
   chunks: AsyncIterable<Uint8Array>,
 ): AsyncGenerator<Uint8Array, void> {

@@ -4,7 +4,7 @@
  * keeps no state, so repeated runs do not weaken it.
  */
 import type { IncompleteImage } from "../../storage/backup/dumped-images.ts";
-import type { BackupFolder, OpenSnapshot } from "./backup-folder.ts";
+import type { BackupDirectory, OpenSnapshot } from "./backup-directory.ts";
 import { barredIn, nameOf } from "./snapshot-gaps.ts";
 
 /** A snapshot that stays although `--keep` does not cover it. */
@@ -26,36 +26,36 @@ const FORGOTTEN: Loss = {
   detail: "it has changes that the node no longer knows, as after a wipe or a restore, or in another cluster",
 };
 
-export async function pruneSnapshots(folder: BackupFolder, keep: number, signal: AbortSignal): Promise<Pruned> {
+export async function pruneSnapshots(directory: BackupDirectory, keep: number, signal: AbortSignal): Promise<Pruned> {
   const [kept, removed]: [string[], string[]] = [[], []];
   const retained: Retained[] = [];
-  for (const name of (await folder.names()).toReversed()) {
+  for (const name of (await directory.names()).toReversed()) {
     signal.throwIfAborted();
-    const snapshot = await folder.openIfIntact(name);
+    const snapshot = await directory.openIfIntact(name);
     if (snapshot === undefined) {
       retained.push({ snapshot: name, ...DAMAGED });
     } else if (kept.length < keep) {
       kept.push(name);
     } else {
-      const loss = await lossWithout(folder, snapshot, kept);
+      const loss = await lossWithout(directory, snapshot, kept);
       (loss === undefined ? removed : kept).push(name);
       if (loss !== undefined) retained.push({ snapshot: name, ...loss });
     }
   }
-  await folder.removeSnapshots(removed);
-  if (retained.every(({ reason }) => reason !== "damaged")) await folder.removeUnusedBlobs();
+  await directory.removeSnapshots(removed);
+  if (retained.every(({ reason }) => reason !== "damaged")) await directory.removeUnusedBlobs();
   return { removed, retained };
 }
 
 /** Returns `undefined` if one of `kept` replaces `earlier`, and else why the first of them does not. */
 async function lossWithout(
-  folder: BackupFolder,
+  directory: BackupDirectory,
   earlier: OpenSnapshot,
   kept: readonly string[],
 ): Promise<Loss | undefined> {
   const losses: Loss[] = [];
   for (const name of kept) {
-    const loss = await lossBetween(earlier, await folder.open(name));
+    const loss = await lossBetween(earlier, await directory.open(name));
     if (loss === undefined) return undefined;
     losses.push(loss);
   }

@@ -14,20 +14,27 @@ import type { StagingArea } from "../../ports/staging.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import { loadDump } from "../../storage/backup/metadata-dump.ts";
 import { CliError, EXIT } from "../terminal/cli-error.ts";
-import type { Progress } from "../terminal/progress.ts";
-import { type BackupFolder, chunksOf, damaged, faultOf, type OpenSnapshot, sizeOf } from "./backup-folder.ts";
-import { forEachBlob, tracked } from "./blob-copying.ts";
+import type { TransferProgress } from "../terminal/progress.ts";
+import {
+  type BackupDirectory,
+  chunksOf,
+  damagedError,
+  faultOf,
+  type OpenSnapshot,
+  sizeOf,
+} from "./backup-directory.ts";
+import { forEachBlob, withProgress } from "./blob-copying.ts";
 import { type Gaps, gapsOf } from "./snapshot-gaps.ts";
 
-const WITHOUT_BLOB = "add --partial to restore the other images, or use another copy";
+const DAMAGED_BLOB_HINT = "add --partial to restore the other images, or use another copy";
 const NO_TELEMETRY: Telemetry = { log() {}, count() {}, set() {}, observe() {} };
 
 type RestoreRun = {
-  readonly folder: BackupFolder;
+  readonly folder: BackupDirectory;
   readonly target: BlobStoreConfig;
   /** Leaves out damaged blobs instead of failing. */
   readonly isPartial: boolean;
-  readonly progress: Progress;
+  readonly progress: TransferProgress;
   readonly signal: AbortSignal;
 };
 
@@ -55,10 +62,10 @@ export async function restoreBackup(run: RestoreRun, chosen: string | undefined)
   const name = await findSnapshot(folder, chosen);
   const snapshot = await folder.open(name);
 
-  const hadBlobsFolder = (await listIfExists(join(data, "blobs"))) !== undefined;
+  const hadBlobsDirectory = (await listIfExists(join(data, "blobs"))) !== undefined;
   await markTarget(data);
-  const sizes = await fill(run, name, snapshot).catch(async (cause: unknown) => {
-    const made = [...(await contentsOf(data)), ...(hadBlobsFolder ? [] : ["blobs"])];
+  const sizes = await restoreContents(run, name, snapshot).catch(async (cause: unknown) => {
+    const made = [...(await contentsOf(data)), ...(hadBlobsDirectory ? [] : ["blobs"])];
     for (const entry of made) {
       if (entry !== RESTORE_MARKER) await rm(join(data, entry), { recursive: true, force: true });
     }
@@ -84,7 +91,7 @@ export async function restoreBackup(run: RestoreRun, chosen: string | undefined)
   };
 }
 
-async function findSnapshot(folder: BackupFolder, chosen: string | undefined): Promise<string> {
+async function findSnapshot(folder: BackupDirectory, chosen: string | undefined): Promise<string> {
   const names = await folder.names();
   const name = chosen ?? names.at(-1);
   if (name !== undefined && names.includes(name)) return name;
@@ -116,7 +123,11 @@ async function contentsOf(data: string): Promise<readonly string[]> {
 }
 
 /** Returns the sizes of the restored blobs. */
-async function fill(run: RestoreRun, name: string, snapshot: OpenSnapshot): Promise<ReadonlyMap<Digest, number>> {
+async function restoreContents(
+  run: RestoreRun,
+  name: string,
+  snapshot: OpenSnapshot,
+): Promise<ReadonlyMap<Digest, number>> {
   const { folder, target } = run;
   await using cleanup = new AsyncDisposableStack();
   const { disk, kv, close } = await openDataDirectory(target.data, NO_TELEMETRY, "restore");
@@ -146,15 +157,15 @@ async function restoreBlob(
 ): Promise<number> {
   const path = folder.blobPath(digest);
   const size = await sizeOf(path);
-  if (size === undefined) throw damaged(path, `the blob ${digest} is missing`, WITHOUT_BLOB);
+  if (size === undefined) throw damagedError(path, `the blob ${digest} is missing`, DAMAGED_BLOB_HINT);
   const staging = await disk.stage(randomUUID());
   try {
-    for await (const chunk of tracked(progress, { digest, size }, chunksOf(path))) {
+    for await (const chunk of withProgress(progress, { digest, size }, chunksOf(path))) {
       signal.throwIfAborted();
       await staging.append(chunk);
     }
     const actual = await staging.digest(algorithmOf(digest));
-    if (actual !== digest) throw damaged(path, `the blob ${digest} does not match its digest`, WITHOUT_BLOB);
+    if (actual !== digest) throw damagedError(path, `the blob ${digest} does not match its digest`, DAMAGED_BLOB_HINT);
     await store.put(digest, staging);
     return size;
   } finally {

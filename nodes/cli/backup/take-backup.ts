@@ -5,12 +5,12 @@ import { BACKUP_LEASE_MS, BACKUPS_API, type BackupJson } from "../../../shared/a
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { codeOf } from "../../platform/system/system-error.ts";
 import type { DumpedImages } from "../../storage/backup/dumped-images.ts";
-import { verified } from "../images/verified.ts";
+import { verifyStream } from "../images/verify-stream.ts";
 import type { ManagementClient } from "../remote/management-client.ts";
 import { CliError, EXIT, hasExitCode, unlessFailing } from "../terminal/cli-error.ts";
-import type { Progress } from "../terminal/progress.ts";
-import { type BackupFolder, faultOf, sizeOf } from "./backup-folder.ts";
-import { forEachBlob, tracked } from "./blob-copying.ts";
+import type { TransferProgress } from "../terminal/progress.ts";
+import { type BackupDirectory, faultOf, sizeOf } from "./backup-directory.ts";
+import { forEachBlob, withProgress } from "./blob-copying.ts";
 import { type Pruned, pruneSnapshots } from "./prune-snapshots.ts";
 import { absentBlobs, type Gaps, gapsOf } from "./snapshot-gaps.ts";
 
@@ -20,12 +20,12 @@ const END_WITHIN_MS = 2_000;
 export type BackupChoices = { readonly all?: true; readonly verify?: boolean; readonly keep?: number };
 type BackupRun = BackupChoices & {
   readonly client: ManagementClient;
-  readonly folder: BackupFolder;
-  readonly progress: Progress;
+  readonly folder: BackupDirectory;
+  readonly progress: TransferProgress;
   readonly signal: AbortSignal;
 };
 
-type Written = Gaps & {
+type WrittenSnapshot = Gaps & {
   readonly snapshot: string;
   readonly node: string;
   readonly blobs: number;
@@ -39,18 +39,18 @@ type Written = Gaps & {
   /** Earlier snapshots with changes that the node has since lost, as by a wipe. */
   readonly forgotten: readonly string[];
 };
-export type BackupResult = Written & Pruned;
+export type BackupResult = WrittenSnapshot & Pruned;
 
 export async function takeBackup(run: BackupRun): Promise<BackupResult> {
   const { folder, keep, signal } = run;
   await using cleanup = new AsyncDisposableStack();
   // Safe at any node: the lease of a backup that was started at the wrong one expires.
-  const source = await (await clientForFolder(run)).request(BACKUPS_API.begin, { isHarmless: true }, signal);
+  const source = await (await clientForSourceNode(run)).request(BACKUPS_API.begin, { isHarmless: true }, signal);
   const client = run.client.at(source.node);
   cleanup.use(holdLease(client, source.id, signal));
   folder.expectReadable(source);
   await folder.create();
-  cleanup.defer(await lockFolder(folder.root));
+  cleanup.defer(await lockDirectory(folder.root));
   await expectSameNode(folder, source);
 
   const written = await writeSnapshot({ ...run, client }, source);
@@ -58,7 +58,7 @@ export async function takeBackup(run: BackupRun): Promise<BackupResult> {
   return { ...written, ...pruned };
 }
 
-async function writeSnapshot(run: BackupRun, source: BackupJson): Promise<Written> {
+async function writeSnapshot(run: BackupRun, source: BackupJson): Promise<WrittenSnapshot> {
   const { folder, all = false } = run;
   const caughtUp = all ? await catchUp(run, source.id) : undefined;
   const name = await folder.nextName(Date.now());
@@ -68,7 +68,7 @@ async function writeSnapshot(run: BackupRun, source: BackupJson): Promise<Writte
   const second = isMarkMissing ? await copyState(run, source.id, name) : undefined;
   const { region, metadata, images, elsewhere, fetched, missing, files, gaps } = second ?? first;
 
-  const forgotten = await forgottenBy(folder, images);
+  const forgotten = await snapshotsWithLostChanges(folder, images);
   const facts = { all, forgotten, ...caughtUp, ...(region === undefined ? {} : { region }) };
   await folder.commit(name, { source, metadata, fetched: [...fetched], missing, ...facts });
   return {
@@ -110,7 +110,7 @@ async function catchUp({ client, signal }: BackupRun, id: string): Promise<{ beh
 }
 
 /** Compares only the previous snapshot and those in its `forgotten` list, because it supersedes all others. */
-async function forgottenBy(folder: BackupFolder, images: DumpedImages): Promise<string[]> {
+async function snapshotsWithLostChanges(folder: BackupDirectory, images: DumpedImages): Promise<string[]> {
   const previous = (await folder.names()).at(-1);
   if (previous === undefined) return [];
   const forgotten: string[] = [];
@@ -161,7 +161,7 @@ async function copyBlob(
   try {
     const response = await client.stream(BACKUPS_API.blob, { params: { id, digest } }, signal);
     const blob = { digest, size: Number(response.header("content-length")) };
-    await folder.writeBlob(digest, tracked(progress, blob, verified(blob, response.body)));
+    await folder.writeBlob(digest, withProgress(progress, blob, verifyStream(blob, response.body)));
     return blob.size;
   } catch (cause) {
     if (hasExitCode(cause, EXIT.notFound)) return undefined;
@@ -184,7 +184,7 @@ function holdLease(client: ManagementClient, id: string, signal: AbortSignal): A
 }
 
 /** Excludes concurrent runs, because one run's pruning would remove the blobs that another has just copied. */
-async function lockFolder(root: string): Promise<() => Promise<void>> {
+async function lockDirectory(root: string): Promise<() => Promise<void>> {
   try {
     return await lock(root, { lockfilePath: join(root, ".lock") });
   } catch (cause) {
@@ -195,7 +195,7 @@ async function lockFolder(root: string): Promise<() => Promise<void>> {
 }
 
 /** Behind a load balancer, addresses the node that the directory's earlier snapshots came from. */
-async function clientForFolder({ client, folder, signal }: BackupRun): Promise<ManagementClient> {
+async function clientForSourceNode({ client, folder, signal }: BackupRun): Promise<ManagementClient> {
   const before = client.node === undefined ? await lastSource(folder) : undefined;
   if (before === undefined) return client;
   const { cluster, members } = await client.cluster(signal);
@@ -204,13 +204,13 @@ async function clientForFolder({ client, folder, signal }: BackupRun): Promise<M
   return isMember && !isOneNode ? client.at(before.node) : client;
 }
 
-async function lastSource(folder: BackupFolder): Promise<BackupJson | undefined> {
+async function lastSource(folder: BackupDirectory): Promise<BackupJson | undefined> {
   let source: BackupJson | undefined;
   for (const name of (await folder.names()).toReversed()) source ??= (await folder.describe(name))?.source;
   return source;
 }
 
-async function expectSameNode(folder: BackupFolder, { cluster, node }: BackupJson): Promise<void> {
+async function expectSameNode(folder: BackupDirectory, { cluster, node }: BackupJson): Promise<void> {
   const before = await lastSource(folder);
   if (before === undefined || (before.cluster === cluster && before.node === node)) return;
   throw new CliError({

@@ -1,14 +1,14 @@
 /** The summary of image copies that `status` and `verify` print before their alerts. */
 
 import type { CopiesJson } from "../../../shared/api/copies.ts";
-import { counted, formatSize } from "../../../shared/format.ts";
+import { formatSize, pluralize } from "../../../shared/format.ts";
 import { safeText } from "../terminal/table.ts";
 
 /** Empty for an older node, which counts no copies. */
 export function copiesText(copies: CopiesJson | undefined): string {
   if (copies === undefined) return "";
   const { blobs = 0, bytes = 0 } = copies.awaitingRemoval ?? {};
-  const removal = `awaiting removal from never regions: ${counted(blobs, "blob")} (${formatSize(bytes)})\n`;
+  const removal = `awaiting removal from never regions: ${pluralize(blobs, "blob")} (${formatSize(bytes)})\n`;
   return `\ncopies: ${safeText(summaryOf(copies))}\n${blobs === 0 ? "" : removal}`;
 }
 
@@ -25,7 +25,7 @@ function summaryOf({
   return [
     underReplicated + unavailable === 0
       ? "every image has enough"
-      : `${counted(underReplicated, "image")} with too few copies, ${unavailable} with none`,
+      : `${pluralize(underReplicated, "image")} with too few copies, ${unavailable} with none`,
     ...(awaitingUpstream === 0 ? [] : [`${awaitingUpstream} still to come from an upstream`]),
     ...(pendingBytes === 0 ? [] : [`${formatSize(pendingBytes)} still to copy`]),
     ...(unreachable.length === 0 ? [] : [`not counting ${unreachable.join(", ")}`]),

@@ -10,7 +10,7 @@ import { configWarnings } from "../../../shared/config/warnings.ts";
 import { describeProblem, formatMistake, type Problem } from "../../../shared/yaml/problem.ts";
 import { parseYaml, type YamlDocument } from "../../../shared/yaml/read-yaml.ts";
 import { CliError, EXIT } from "../terminal/cli-error.ts";
-import { type Session, variable } from "../terminal/session.ts";
+import { getEnv, type Session } from "../terminal/session.ts";
 import { readYamlSource } from "./read-source.ts";
 
 type ConfigFile = YamlDocument<unknown> & { readonly path: string };
@@ -32,13 +32,13 @@ export async function loadConfig(
   environment: Session["environment"],
   flags: readonly Flag[] = [],
 ): Promise<LoadedConfig> {
-  const path = named ?? variable(environment, "MERIDIAN_CONFIG");
+  const path = named ?? getEnv(environment, "MERIDIAN_CONFIG");
   const file = path === undefined ? undefined : await readConfigFile(path);
   const given = flags.filter(({ value }) => value !== undefined);
   const overrides = Object.fromEntries(given.map((flag) => [flag.variable, flag.value]));
   const applied = applyEnvironment(file?.value, { ...environment, ...overrides });
   const sourceOf = (name: string): string => given.find((flag) => flag.variable === name)?.name ?? name;
-  const parsed = parseNodeConfig(expandHome(applied.value, () => variable(environment, "HOME") ?? homedir()));
+  const parsed = parseNodeConfig(expandHome(applied.value, () => getEnv(environment, "HOME") ?? homedir()));
   if (parsed.kind === "invalid") {
     const sources = new Map(applied.variables.entries().map(([key, name]) => [key, sourceOf(name)]));
     const lines = parsed.problems.map((problem) => problemLine(problem, file, sources));

@@ -18,6 +18,6 @@ export function expectNoDataBeside(configFile: string, data: string): void {
   });
 }
 
-function hasData(folder: string): boolean {
-  return ["format.json", "blobs"].some((name) => existsSync(join(folder, name)));
+function hasData(directory: string): boolean {
+  return ["format.json", "blobs"].some((name) => existsSync(join(directory, name)));
 }

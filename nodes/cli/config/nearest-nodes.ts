@@ -2,7 +2,7 @@
 import { InvalidArgumentError } from "commander";
 import type { ClusterJson, LagJson, MemberJson } from "../../../shared/api/cluster.ts";
 import { isRegion } from "../../../shared/cluster/identity.ts";
-import { isOfCluster } from "../../../shared/cluster/member.ts";
+import { isInCluster } from "../../../shared/cluster/member.ts";
 import { CliError, EXIT } from "../terminal/cli-error.ts";
 import { warn } from "../terminal/output.ts";
 import type { Session } from "../terminal/session.ts";
@@ -21,7 +21,7 @@ export type Distances = { readonly cluster: ClusterJson; readonly lag: LagJson }
 /** Nodes that are down or drained are included, because the files outlive an outage. */
 export function nodeAddresses({ members }: ClusterJson, session: Session): readonly NodeAddress[] {
   return members
-    .filter(({ status }) => status === undefined || isOfCluster(status))
+    .filter(({ status }) => status === undefined || isInCluster(status))
     .flatMap((member) => addressOf(member, session) ?? []);
 }
 
@@ -74,13 +74,13 @@ export function nearestFirst(
     const hint = `use one of ${[...regions.keys()].join(", ")}`;
     throw new CliError({ exitCode: EXIT.notFound, what: `no node is in region ${region}`, where: "--region", hint });
   }
-  const asked = measured.cluster.region;
+  const serverRegion = measured.cluster.region;
   const known = distancesFrom(region, measured);
   const isKnown = [...regions.keys()].every((other) => known.has(other));
-  if (!isKnown && region !== asked && regions.size > 2) {
-    warn(session, `not all distances from ${region} are known; fallbacks are ordered by distance from ${asked}`);
+  if (!isKnown && region !== serverRegion && regions.size > 2) {
+    warn(session, `not all distances from ${region} are known; fallbacks are ordered by distance from ${serverRegion}`);
   }
-  const distances = isKnown ? known : new Map([...distancesFrom(asked, measured), [region, -2]]);
+  const distances = isKnown ? known : new Map([...distancesFrom(serverRegion, measured), [region, -2]]);
   const distance = (other: string): number => distances.get(other) ?? Number.MAX_SAFE_INTEGER;
   return [...regions].toSorted(([left], [right]) => distance(left) - distance(right)).flatMap(([, own]) => own);
 }

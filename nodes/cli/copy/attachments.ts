@@ -10,7 +10,7 @@ import type { ImageReader } from "../images/image.ts";
 import { closureOf, manifestIn } from "../images/transfer.ts";
 import { EXIT, unlessFailing } from "../terminal/cli-error.ts";
 
-export type Attachment = { readonly digest: Digest; readonly tag?: Tag };
+export type AttachmentRef = { readonly digest: Digest; readonly tag?: Tag };
 
 /** Whether a `sha256-…` tag is a referrers index. Mirroring tools use such tags too, for indexes without subjects. */
 export async function isReferrersList(tag: Tag, image: ImageReader, signal: AbortSignal): Promise<boolean> {
@@ -32,8 +32,8 @@ export async function attachmentsOf(
   image: ImageReader,
   findTag: (tag: Tag) => Promise<ManifestContent | undefined>,
   signal: AbortSignal,
-): Promise<readonly Attachment[]> {
-  const attachments: Attachment[] = [];
+): Promise<readonly AttachmentRef[]> {
+  const attachments: AttachmentRef[] = [];
   await forEachAbortable((await closureOf(image, signal)).manifests, signal, async ({ digest: subject }, limit) => {
     for (const digest of await listReferrers(source, subject, findTag, limit)) attachments.push({ digest });
     for (const tag of COSIGN_SUFFIXES.map((suffix) => referrersTag(subject, suffix))) {

@@ -9,22 +9,22 @@ import { imageIn } from "../remote/registry-image.ts";
 import {
   CliError,
   EXIT,
-  type Explained,
   exitCodeOf,
-  isExplained,
+  isUserError,
+  type UserError,
   unlessFailing,
   usageError,
 } from "../terminal/cli-error.ts";
 import { note, printResult, warn } from "../terminal/output.ts";
 import type { Session } from "../terminal/session.ts";
 import { renewNewerTags } from "./renew-newer-tags.ts";
-import { type CopiedTag, concernsOneImage, type RepositoryCopy } from "./repository-copy.ts";
-import { builtMsOf, type DatedTag, oldestFirst } from "./tag-order.ts";
+import { type CopiedTag, isPerImageError, type RepositoryCopy } from "./repository-copy.ts";
+import { type BuiltTag, builtMsOf, oldestFirst } from "./tag-order.ts";
 
 const NAMES_MAX = 10;
 
-type ReadTag = DatedTag & { readonly tag: Tag; readonly image: ImageReader };
-type Failure = { readonly source: string; readonly error: Explained };
+type ReadTag = BuiltTag & { readonly tag: Tag; readonly image: ImageReader };
+type Failure = { readonly source: string; readonly error: UserError };
 
 export class AllTagsCopy {
   readonly #options: OutputOptions;
@@ -36,7 +36,7 @@ export class AllTagsCopy {
   readonly #referrersUnknown: string[] = [];
   /** What a rate limit has kept this run from checking or copying. */
   readonly #left = { tags: new Set<string>(), repositories: new Set<string>() };
-  #limit: RateLimitError | undefined;
+  #rateLimit: RateLimitError | undefined;
 
   constructor(options: OutputOptions, session: Session) {
     this.#options = options;
@@ -55,7 +55,7 @@ export class AllTagsCopy {
       const source = `${name}:${tag}`;
       const outcome = await this.#attempt(source, async () => {
         const copied = await repository.copyTag(tag, image);
-        const target = imageIn(repository.target, { tag }).told;
+        const target = imageIn(repository.target, { tag }).fullName;
         this.#images.push({ source, target, ...copied });
         note(this.#session, this.#options.quiet, `tag ${at + 1}/${dated.length}  ${target}  ${copied.outcome}`);
       });
@@ -82,11 +82,11 @@ export class AllTagsCopy {
   ): Promise<{
     readonly dated: readonly ReadTag[];
     readonly left: Set<string>;
-    readonly fatal: Explained | undefined;
+    readonly fatal: UserError | undefined;
   }> {
     const { signal } = this.#session;
     const read = new Map<string, ReadTag>();
-    let fatal: Explained | undefined;
+    let fatal: UserError | undefined;
     const left = new Set(tags);
     const byName = oldestFirst(tags.map((tag) => ({ tag, builtMs: undefined }))).map(({ tag }) => tag);
     try {
@@ -102,14 +102,14 @@ export class AllTagsCopy {
         if (outcome === "failed") left.delete(tag);
       }
     } catch (cause) {
-      if (!isExplained(cause)) throw cause;
+      if (!isUserError(cause)) throw cause;
       fatal = cause;
     }
     // Tags of equal rank, such as 1 and 01, must have the same order in every run.
     return { dated: byName.flatMap((tag) => read.get(tag) ?? []), left, fatal };
   }
 
-  async #keepOwnTags(repository: RepositoryCopy, tags: readonly string[], dated: readonly DatedTag[]): Promise<void> {
+  async #keepOwnTags(repository: RepositoryCopy, tags: readonly string[], dated: readonly BuiltTag[]): Promise<void> {
     const { target } = repository;
     // Names such as `latest` and those of signatures sort last, whatever their age.
     const ordered = oldestFirst(dated);
@@ -123,7 +123,8 @@ export class AllTagsCopy {
 
   /** Runs `step`, which lists and copies the repository `name`, unless a rate limit has been reached. */
   async attemptRepository(name: string, step: () => Promise<void>): Promise<void> {
-    if (this.#limit !== undefined || (await this.#attempt(name, step)) === "limited") this.#left.repositories.add(name);
+    if (this.#rateLimit !== undefined || (await this.#attempt(name, step)) === "limited")
+      this.#left.repositories.add(name);
   }
 
   /** Records a failure of `step`. @throws when a registry cannot be reached, since every other step would fail too. */
@@ -133,11 +134,11 @@ export class AllTagsCopy {
       return "done";
     } catch (error) {
       if (error instanceof RateLimitError) {
-        this.#limit ??= error;
+        this.#rateLimit ??= error;
         this.#failures.push({ source, error });
         return "limited";
       }
-      if (!concernsOneImage(error)) throw error;
+      if (!isPerImageError(error)) throw error;
       this.#failures.push({ source, error });
       warn(this.#session, `${source} failed: ${error.message}`);
       return "failed";
@@ -145,7 +146,7 @@ export class AllTagsCopy {
   }
 
   /** Says what to expect of another run after a rate limit. */
-  #outlook(): string {
+  #retryHint(): string {
     const hasCopied = this.#referrers.copied > 0 || this.#images.some(({ outcome }) => outcome !== "skipped");
     const next = hasCopied
       ? "The same command then goes on with the tags that the target lacks"
@@ -168,7 +169,7 @@ export class AllTagsCopy {
     const summary = Object.entries(totals)
       .map(([outcome, total]) => `${total} ${outcome}`)
       .join(", ");
-    const limit = this.#limit;
+    const limit = this.#rateLimit;
     const left = { tags: [...this.#left.tags], repositories: [...this.#left.repositories] };
     const stopped = limit === undefined ? {} : { left, retryAfterMs: limit.waitMs };
     const unknown = this.#referrersUnknown;
@@ -179,7 +180,7 @@ export class AllTagsCopy {
       text: `tags: ${summary}; referrers: ${this.#referrers.copied} copied\n`,
     });
 
-    if (limit !== undefined) throw stoppedAt(limit, left, this.#outlook());
+    if (limit !== undefined) throw rateLimitFailure(limit, left, this.#retryHint());
     const [first] = this.#failures;
     if (first === undefined) return;
     const { message, hint } = first.error;
@@ -193,24 +194,24 @@ export class AllTagsCopy {
   }
 }
 
-function stoppedAt(
+function rateLimitFailure(
   { message, where, hint }: RateLimitError,
   left: Readonly<Record<string, readonly string[]>>,
-  outlook: string,
+  retryHint: string,
 ): CliError {
   const lines = Object.entries(left)
     .filter(([, names]) => names.length > 0)
-    .map(([kind, names]) => `  ${kind} left: ${safeText(someOf(names))}`);
+    .map(([kind, names]) => `  ${kind} left: ${safeText(abbreviateList(names))}`);
   const what = [`stopped at a rate limit: ${message}`, ...lines].join("\n");
   return new CliError({
     exitCode: EXIT.failed,
     what,
     where,
-    hint: `${hint}. ${outlook}`,
+    hint: `${hint}. ${retryHint}`,
   });
 }
 
-function someOf(names: readonly string[]): string {
+function abbreviateList(names: readonly string[]): string {
   const more = names.length > NAMES_MAX ? ` and ${names.length - NAMES_MAX} more` : "";
   return `${names.slice(0, NAMES_MAX).join(", ")}${more}`;
 }
@@ -219,7 +220,7 @@ function warnOfOvertaken(session: Session, repo: string, tags: readonly string[]
   if (tags.length === 0) return;
   warn(
     session,
-    `a keepLast rule would delete the other tags of ${repo} before the copied ones: ${someOf(tags)}. Push those again that are newer`,
+    `a keepLast rule would delete the other tags of ${repo} before the copied ones: ${abbreviateList(tags)}. Push those again that are newer`,
   );
 }
 

@@ -5,10 +5,10 @@ import type { Repository } from "../../platform/registry-client/referrers.ts";
 import { byTag } from "../../platform/registry-client/registry-client.ts";
 import { imageIn, readFromRegistry } from "../remote/registry-image.ts";
 import { EXIT, unlessFailing } from "../terminal/cli-error.ts";
-import { builtMsOf, type DatedTag, oldestFirst } from "./tag-order.ts";
+import { type BuiltTag, builtMsOf, oldestFirst } from "./tag-order.ts";
 
 /** A tag of the target as it was before the copy. */
-export type OwnTag = { readonly tag: Tag; readonly digest: Digest; readonly pushedMs: number };
+export type TargetTag = { readonly tag: Tag; readonly digest: Digest; readonly pushedMs: number };
 
 /**
  * Pushes again the first of `own` that is newer than `newestCopied`, and all that were pushed after it, so that their
@@ -16,8 +16,8 @@ export type OwnTag = { readonly tag: Tag; readonly digest: Digest; readonly push
  */
 export async function renewNewerTags(
   target: Repository,
-  own: readonly OwnTag[],
-  newestCopied: DatedTag,
+  own: readonly TargetTag[],
+  newestCopied: BuiltTag,
   signal: AbortSignal,
 ): Promise<readonly Tag[]> {
   const { client, repo } = target;

@@ -12,12 +12,12 @@ import { forPlatform } from "../images/platform.ts";
 import { closureOf, manifestIn, type Transferred, transferImage } from "../images/transfer.ts";
 import { imageIn, type RegistryImage, readFromRegistry, writeToRegistry } from "../remote/registry-image.ts";
 import { readTagStates } from "../remote/tag-states.ts";
-import { EXIT, type Explained, exitCodeOf, isExplained, unlessFailing } from "../terminal/cli-error.ts";
+import { EXIT, exitCodeOf, isUserError, type UserError, unlessFailing } from "../terminal/cli-error.ts";
 import { warn } from "../terminal/output.ts";
 import { createProgress } from "../terminal/progress.ts";
 import type { Session } from "../terminal/session.ts";
-import { type Attachment, isReferrersList } from "./attachments.ts";
-import type { OwnTag } from "./renew-newer-tags.ts";
+import { type AttachmentRef, isReferrersList } from "./attachments.ts";
+import type { TargetTag } from "./renew-newer-tags.ts";
 import { SourceImages } from "./source-images.ts";
 
 export type CopySettings = {
@@ -34,8 +34,8 @@ export type CopiedTag = { readonly digest: Digest; readonly outcome: "copied" | 
 export type ReferrerCounts = { readonly copied: number; readonly left: number; readonly unknown?: readonly string[] };
 
 /** False for timeouts, connection errors and rate limits, after which the next image would fail too. */
-export function concernsOneImage(cause: unknown): cause is Explained {
-  if (!isExplained(cause) || exitCodeOf(cause) === EXIT.timedOut) return false;
+export function isPerImageError(cause: unknown): cause is UserError {
+  if (!isUserError(cause) || exitCodeOf(cause) === EXIT.timedOut) return false;
   return !(cause instanceof UnreachableError || cause instanceof RateLimitError);
 }
 
@@ -51,7 +51,7 @@ export class RepositoryCopy {
   readonly #copied = new Set<Digest>();
   readonly #left = new Set<Digest>();
   /** The target's tags before the copy, and when the tag that was handled last was pushed. */
-  #before: ReadonlyMap<string, OwnTag> | undefined;
+  #before: ReadonlyMap<string, TargetTag> | undefined;
   #previousMs = 0;
   #hasWarnedOfAttachments = false;
 
@@ -82,7 +82,7 @@ export class RepositoryCopy {
   }
 
   /** The target's other tags, which retention now ranks as older than the copied ones. */
-  overtakenBy(copied: readonly string[]): readonly OwnTag[] {
+  overtakenBy(copied: readonly string[]): readonly TargetTag[] {
     if (this.#previousMs !== Infinity) return [];
     const written = new Set(copied);
     return [...(this.#before?.values() ?? [])].filter(({ tag }) => !written.has(tag) && !isCosignTag(tag));
@@ -96,16 +96,19 @@ export class RepositoryCopy {
 
   /** Prefetches the manifests for `copyTag`, so that this tag can be copied even if a later one hits a rate limit. */
   async readTag(tag: Tag): Promise<ImageReader> {
-    const whole = await this.#images.byTag(tag);
+    const original = await this.#images.byTag(tag);
     try {
       const { signal } = this.#session;
-      if (await isReferrersList(tag, whole, signal)) await this.#readAttachments(manifestIn(whole.root).children);
-      else await this.#readParts(isCosignTag(tag) ? whole : await forPlatform(whole, this.#settings.platform, signal));
+      if (await isReferrersList(tag, original, signal)) await this.#readAttachments(manifestIn(original.root).children);
+      else
+        await this.#readParts(
+          isCosignTag(tag) ? original : await forPlatform(original, this.#settings.platform, signal),
+        );
     } catch (cause) {
       // `copyTag` reports per-image errors later, after it has copied what it can.
-      if (!concernsOneImage(cause)) throw cause;
+      if (!isPerImageError(cause)) throw cause;
     }
-    return whole;
+    return original;
   }
 
   async #readParts(image: ImageReader): Promise<void> {
@@ -115,7 +118,7 @@ export class RepositoryCopy {
     else await closureOf(image, this.#session.signal);
   }
 
-  async #readAttachments(attachments: readonly Attachment[]): Promise<void> {
+  async #readAttachments(attachments: readonly AttachmentRef[]): Promise<void> {
     for (const { digest } of attachments) {
       const attachment = await unlessFailing([EXIT.notFound], this.#images.byDigest(digest));
       if (attachment !== undefined) await this.#readParts(attachment);
@@ -125,11 +128,11 @@ export class RepositoryCopy {
   /**
    * Copies a tag unless the target has it, and any new attachments in either case. Call it for the oldest tag first.
    */
-  async copyTag(tag: Tag, whole: ImageReader): Promise<CopiedTag> {
+  async copyTag(tag: Tag, original: ImageReader): Promise<CopiedTag> {
     const { signal } = this.#session;
-    const { digest } = whole.root;
-    const manifest = manifestIn(whole.root);
-    if (await isReferrersList(tag, whole, signal)) {
+    const { digest } = original.root;
+    const manifest = manifestIn(original.root);
+    if (await isReferrersList(tag, original, signal)) {
       // The target keeps its own list, which may have other entries too.
       const before = this.#copied.size;
       for (const child of [...manifest.children, ...manifest.others]) {
@@ -137,7 +140,7 @@ export class RepositoryCopy {
       }
       return { digest, outcome: this.#copied.size > before ? "copied" : "skipped" };
     }
-    const image = isCosignTag(tag) ? whole : await forPlatform(whole, this.#settings.platform, signal);
+    const image = isCosignTag(tag) ? original : await forPlatform(original, this.#settings.platform, signal);
     return { digest: image.root.digest, outcome: await this.#copyIfMissing(image, tag) };
   }
 
@@ -158,7 +161,8 @@ export class RepositoryCopy {
     if (existing === digest && !this.target.client.isMeridian) {
       await listAsReferrer(this.target, image.root, this.#session.signal);
     }
-    if (external > 0) warn(this.#session, `${name.told}: parts left out, which the source does not hold: ${external}`);
+    if (external > 0)
+      warn(this.#session, `${name.fullName}: parts left out, which the source does not hold: ${external}`);
     if (isOrdered) {
       if (isSkipped) await this.#keepOrder(image, tag);
       else this.#previousMs = Infinity;
@@ -169,7 +173,7 @@ export class RepositoryCopy {
   }
 
   /** Reads the target's push times. Empty if a proxy forwards only /v2/; then only this run's pushes are ordered. */
-  async #readPushes(): Promise<ReadonlyMap<string, OwnTag>> {
+  async #readPushes(): Promise<ReadonlyMap<string, TargetTag>> {
     if (!this.target.client.isMeridian) return new Map();
     const states = await unlessFailing([EXIT.notFound, EXIT.denied], readTagStates(this.target, this.#session.signal));
     return new Map(
@@ -205,7 +209,7 @@ export class RepositoryCopy {
     } else if (!this.#hasWarnedOfAttachments) {
       // The image has been copied; a registry that cannot list attachments does not turn that into a failure.
       await this.#countLeft(image).catch((cause: unknown) => {
-        if (!isExplained(cause)) throw cause;
+        if (!isUserError(cause)) throw cause;
         this.#warnOfAttachments(cause.message);
       });
     }
@@ -227,10 +231,10 @@ export class RepositoryCopy {
     }
   }
 
-  async #copyAttachment({ digest, tag }: Attachment): Promise<void> {
+  async #copyAttachment({ digest, tag }: AttachmentRef): Promise<void> {
     const name = imageIn(this.source, { digest });
     const attachment = await unlessFailing([EXIT.notFound], this.#images.byDigest(digest));
-    if (attachment === undefined) warn(this.#session, `${name.told} is listed as a referrer, but has been deleted`);
+    if (attachment === undefined) warn(this.#session, `${name.fullName} is listed as a referrer, but has been deleted`);
     else if ((await this.#copyIfMissing(attachment, tag)) !== "skipped") this.#copied.add(digest);
   }
 
@@ -238,12 +242,15 @@ export class RepositoryCopy {
     if (tag === undefined || !isCosignTag(tag)) return false;
     const name = imageIn(this.target, { tag });
     if (keepsEntries((await readFromRegistry(name, this.#session.signal, "inspect")).root, root)) return false;
-    warn(this.#session, `${name.told} is kept: it has entries that the source lacks. Remove that tag to replace it`);
+    warn(
+      this.#session,
+      `${name.fullName} is kept: it has entries that the source lacks. Remove that tag to replace it`,
+    );
     return true;
   }
 
   async #digestAtTarget(
-    { digest, tag }: Attachment,
+    { digest, tag }: AttachmentRef,
     why?: { readonly beforePush: Digest },
   ): Promise<Digest | "withheld" | undefined> {
     const { client, repo } = this.target;

@@ -10,7 +10,7 @@ import { byDigest, byTag } from "../../platform/registry-client/registry-client.
 import type { ImageReader } from "../images/image.ts";
 import { readerOf } from "../remote/registry-image.ts";
 import { EXIT, hasExitCode, unlessFailing } from "../terminal/cli-error.ts";
-import { type Attachment, attachmentsOf } from "./attachments.ts";
+import { type AttachmentRef, attachmentsOf } from "./attachments.ts";
 import { rebuildReferrersList } from "./rebuild-referrers-list.ts";
 
 /** Errors with which a target may withhold a manifest, as for a security gate. Harbor's maps to `conflict`. */
@@ -21,7 +21,7 @@ export class SourceImages {
   readonly #target: Repository;
   readonly #signal: AbortSignal;
   readonly #manifests = new Map<Digest, Promise<ManifestContent>>();
-  readonly #attachments = new Map<Digest, Promise<readonly Attachment[]>>();
+  readonly #attachments = new Map<Digest, Promise<readonly AttachmentRef[]>>();
 
   constructor(source: Repository, target: Repository, signal: AbortSignal) {
     this.#source = source;
@@ -32,20 +32,20 @@ export class SourceImages {
   async byTag(tag: Tag): Promise<ImageReader> {
     const { client, repo } = this.#source;
     // Skip the HEAD without a rate limit. If it is denied, the GET gives a better error, because it has a body.
-    const found = this.#isSourceFree
+    const found = this.#isSourceUnmetered
       ? undefined
       : await unlessFailing([EXIT.denied], client.find(repo, byTag(tag), this.#signal, "read"));
-    return this.#readerOf(await this.#tagged(tag, found?.digest));
+    return this.#readerOf(await this.#manifestByTag(tag, found?.digest));
   }
 
   async byDigest(digest: Digest): Promise<ImageReader> {
     return this.#readerOf(await this.#manifest(digest));
   }
 
-  async attachmentsOf(image: ImageReader): Promise<readonly Attachment[]> {
+  async attachmentsOf(image: ImageReader): Promise<readonly AttachmentRef[]> {
     const findTag = async (tag: Tag): Promise<ManifestContent | undefined> => {
       const found = await this.#source.client.find(this.#source.repo, byTag(tag), this.#signal, "read");
-      return found === undefined ? undefined : await this.#tagged(tag, found.digest);
+      return found === undefined ? undefined : await this.#manifestByTag(tag, found.digest);
     };
     return await this.#attachments.getOrInsertComputed(
       image.root.digest,
@@ -53,7 +53,7 @@ export class SourceImages {
     );
   }
 
-  get #isSourceFree(): boolean {
+  get #isSourceUnmetered(): boolean {
     return this.#source.client.isMeridian && !this.#source.client.isMetered;
   }
 
@@ -61,12 +61,12 @@ export class SourceImages {
     return readerOf(this.#source, root, async ({ digest }) => await this.#manifest(digest));
   }
 
-  async #tagged(tag: Tag, digest: Digest | undefined): Promise<ManifestContent> {
+  async #manifestByTag(tag: Tag, digest: Digest | undefined): Promise<ManifestContent> {
     const held =
       digest === undefined
         ? undefined
         : ((await this.#manifests.get(digest)) ??
-          (await this.#atTarget(digest)) ??
+          (await this.#readAtTarget(digest)) ??
           (await this.#rebuiltList(tag, digest)));
     const content = held ?? (await this.#source.client.manifest(this.#source.repo, byTag(tag), this.#signal, "read"));
     this.#manifests.set(content.digest, Promise.resolve(content));
@@ -78,12 +78,12 @@ export class SourceImages {
     return await this.#manifests.getOrInsertComputed(
       digest,
       async () =>
-        (await this.#atTarget(digest)) ?? (await client.manifest(repo, byDigest(digest), this.#signal, "read")),
+        (await this.#readAtTarget(digest)) ?? (await client.manifest(repo, byDigest(digest), this.#signal, "read")),
     );
   }
 
-  async #atTarget(digest: Digest): Promise<ManifestContent | undefined> {
-    if (this.#isSourceFree) return undefined;
+  async #readAtTarget(digest: Digest): Promise<ManifestContent | undefined> {
+    if (this.#isSourceUnmetered) return undefined;
     const { client, repo } = this.#target;
     const found = await unlessFailing(UNREADABLE, client.find(repo, byDigest(digest), this.#signal)).catch(
       (cause: unknown) => {

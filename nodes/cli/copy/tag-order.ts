@@ -4,7 +4,7 @@
  */
 import { buffer } from "node:stream/consumers";
 import { isJsonObject } from "../../../shared/encoding/json.ts";
-import { jsonIn } from "../../../shared/encoding/json-in.ts";
+import { tryParseJson } from "../../../shared/encoding/try-parse-json.ts";
 import { INDEX_DEPTH_MAX, MANIFEST_BYTES_MAX } from "../../../shared/limits.ts";
 import { isSupported } from "../../../shared/oci/descriptor.ts";
 import { isImageConfigMediaType } from "../../../shared/oci/media-types.ts";
@@ -16,10 +16,10 @@ const BUILT_MS_MIN = Date.UTC(2010, 0);
 const PRERELEASE = /(?<=\d)[-._]?(?:alpha|beta|rc|pre|preview|dev|snapshot)(?![a-z]).*/i;
 const NUMERIC = new Intl.Collator("en", { numeric: true });
 
-export type DatedTag = { readonly tag: string; readonly builtMs: number | undefined };
+export type BuiltTag = { readonly tag: string; readonly builtMs: number | undefined };
 
 /** Sorts by version, then reorders the dated tags by date among their own positions. */
-export function oldestFirst<Dated extends DatedTag>(tags: readonly Dated[]): readonly Dated[] {
+export function oldestFirst<Dated extends BuiltTag>(tags: readonly Dated[]): readonly Dated[] {
   const byVersion = tags.toSorted((left, right) => compareVersions(left.tag, right.tag));
   const byDate = byVersion
     .filter(({ builtMs }) => builtMs !== undefined)
@@ -53,7 +53,7 @@ export async function builtMsOf(image: ImageReader, signal: AbortSignal, depth =
     const { config } = manifest;
     const isReadable =
       isSupported(config) && isImageConfigMediaType(config.mediaType) && config.size <= MANIFEST_BYTES_MAX;
-    const json = isReadable ? jsonIn(await buffer(image.blob(config, signal))) : undefined;
+    const json = isReadable ? tryParseJson(await buffer(image.blob(config, signal))) : undefined;
     if (isJsonObject(json) && typeof json["created"] === "string") times.push(Date.parse(json["created"]));
   }
   const real = times.filter((atMs) => atMs >= BUILT_MS_MIN);

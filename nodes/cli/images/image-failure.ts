@@ -1,6 +1,6 @@
 import { CliError, EXIT } from "../terminal/cli-error.ts";
 
-export function damaged(where: string, what: string, cause?: unknown): CliError {
+export function damagedError(where: string, what: string, cause?: unknown): CliError {
   return new CliError({
     exitCode: EXIT.failed,
     what,

@@ -1,6 +1,6 @@
 /** Picks the image for one platform out of an index. */
 import { buffer } from "node:stream/consumers";
-import { jsonIn } from "../../../shared/encoding/json-in.ts";
+import { tryParseJson } from "../../../shared/encoding/try-parse-json.ts";
 import { INDEX_DEPTH_MAX, MANIFEST_BYTES_MAX } from "../../../shared/limits.ts";
 import { formatPlatform, isRunnable, isSupported, type Platform, platformOf } from "../../../shared/oci/descriptor.ts";
 import { isImageConfigMediaType, isImageMediaType } from "../../../shared/oci/media-types.ts";
@@ -52,7 +52,7 @@ export async function configuredPlatform(reader: ImageReader, signal: AbortSigna
   if (!isSupported(config) || !isImageConfigMediaType(config.mediaType) || config.size > MANIFEST_BYTES_MAX) {
     return undefined;
   }
-  const platform = platformOf(jsonIn(await buffer(reader.blob(config, signal))));
+  const platform = platformOf(tryParseJson(await buffer(reader.blob(config, signal))));
   return platform?.architecture === "" ? undefined : platform;
 }
 

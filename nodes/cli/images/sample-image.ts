@@ -29,11 +29,13 @@ export async function sampleImage(name: string, paddingBytes = 0): Promise<Image
   invariant(paddingBytes >= 0 && paddingBytes <= SAMPLE_BYTES_MAX, "a sample's size is bounded");
   const sample = new Sample();
   const shared =
-    paddingBytes === 0 ? [] : [await sample.addLayer("padding.bin", paddingBytes, () => noise(name, paddingBytes))];
+    paddingBytes === 0
+      ? []
+      : [await sample.addLayer("padding.bin", paddingBytes, () => pseudorandomBytes(name, paddingBytes))];
   const entries = [];
   for (const platform of PLATFORMS) {
     const text = Buffer.from(`Hello from ${name} on ${platform.os}/${platform.architecture}.\n`);
-    const layers = [await sample.addLayer("hello.txt", text.length, () => one(text)), ...shared];
+    const layers = [await sample.addLayer("hello.txt", text.length, () => singleChunk(text)), ...shared];
     const config = sample.addConfig(name, platform, layers);
     const manifest = { schemaVersion: 2, mediaType: OCI_IMAGE_MANIFEST, config, layers };
     entries.push({ ...sample.addManifest(OCI_IMAGE_MANIFEST, manifest), platform });
@@ -50,7 +52,7 @@ class Sample {
     const header = tarHeader(path, size);
     // Zeros up to the next block, and the two empty blocks that end an archive.
     const tail = Buffer.alloc((Math.ceil(size / BLOCK_BYTES) + 2) * BLOCK_BYTES - size);
-    const blob = { size: header.length + size + tail.length, open: () => framed(header, open(), tail) };
+    const blob = { size: header.length + size + tail.length, open: () => concatChunks(header, open(), tail) };
     const hasher = createHash("sha256");
     for await (const chunk of blob.open()) hasher.update(chunk);
     const digest = digestFromHex("sha256", hasher.digest("hex"));
@@ -72,7 +74,7 @@ class Sample {
       history: layers.map(() => ({ created: EPOCH, created_by: `meridian sample ${name}` })),
     });
     const digest = digestOf(bytes);
-    this.#blobs.set(digest, { size: bytes.length, open: () => one(bytes) });
+    this.#blobs.set(digest, { size: bytes.length, open: () => singleChunk(bytes) });
     return { mediaType: OCI_IMAGE_CONFIG, digest, size: bytes.length };
   }
 
@@ -108,10 +110,10 @@ class Sample {
 /** Only for short names and sizes under 8 GiB. tar-stream pads numbers differently, which would change the digests. */
 export function tarHeader(path: string, size: number): Buffer {
   const block = Buffer.alloc(BLOCK_BYTES);
-  const [nobody, octalSize] = ["0000000", size.toString(8).padStart(11, "0")];
+  const [rootId, octalSize] = ["0000000", size.toString(8).padStart(11, "0")];
   block.write(path);
   // Mode, owner, group, size and time.
-  block.write(["0000644", nobody, nobody, octalSize, "00000000000"].join("\0"), 100);
+  block.write(["0000644", rootId, rootId, octalSize, "00000000000"].join("\0"), 100);
   block.write("0", 156);
   block.write("ustar\x0000", 257);
   block.write("0000000\x000000000", 329);
@@ -123,11 +125,11 @@ function encode(document: unknown): Uint8Array {
   return Buffer.from(JSON.stringify(document));
 }
 
-async function* one(bytes: Uint8Array): AsyncGenerator<Uint8Array> {
+async function* singleChunk(bytes: Uint8Array): AsyncGenerator<Uint8Array> {
   yield await Promise.resolve(bytes);
 }
 
-async function* framed(
+async function* concatChunks(
   head: Uint8Array,
   body: AsyncIterable<Uint8Array>,
   tail: Uint8Array,
@@ -138,7 +140,7 @@ async function* framed(
 }
 
 /** Yields encrypted zeros, which can't be compressed or deduplicated and are always the same for one name. */
-async function* noise(name: string, size: number): AsyncGenerator<Uint8Array> {
+async function* pseudorandomBytes(name: string, size: number): AsyncGenerator<Uint8Array> {
   const key = hash("sha256", name, "buffer").subarray(0, 16);
   const cipher = createCipheriv("aes-128-ctr", key, Buffer.alloc(16));
   const zeros = Buffer.alloc(CHUNK_BYTES);

@@ -8,14 +8,16 @@ import { SAMPLE_BYTES_MAX } from "./sample-image.ts";
 export const STANDARD_INPUT = "-";
 const KINDS = ["oci", "oci-archive", "docker-archive"] as const;
 
-export type FilePlace = {
+export type FileLocation = {
   readonly kind: (typeof KINDS)[number];
   readonly path: string;
   /** Picks one image of several, or names the one that is written. */
   readonly reference: string | undefined;
 };
 
-export type SourceName = FilePlace | { readonly kind: "sample"; readonly name: string; readonly paddingBytes: number };
+export type SourceName =
+  | FileLocation
+  | { readonly kind: "sample"; readonly name: string; readonly paddingBytes: number };
 
 const SAMPLE_NAME = /^[a-z0-9](?:[a-z0-9-]{0,62}[a-z0-9])?$/;
 const FORMS = "oci:DIR, docker-archive:FILE or sample:NAME";
@@ -23,8 +25,8 @@ const FORMS = "oci:DIR, docker-archive:FILE or sample:NAME";
 /** @throws {CliError} usage */
 export function parseSourceName(text: string): SourceName {
   if (text.startsWith("sample:")) return parseSample(text.slice("sample:".length));
-  const place = parsePlace(text);
-  if (place !== undefined) return place;
+  const location = parseLocation(text);
+  if (location !== undefined) return location;
   const bare = splitReference(text);
   if (bare.path === STANDARD_INPUT) return { kind: "docker-archive", ...bare };
   if (existsSync(bare.path)) return { kind: statSync(bare.path).isDirectory() ? "oci" : "docker-archive", ...bare };
@@ -32,13 +34,13 @@ export function parseSourceName(text: string): SourceName {
 }
 
 /** @throws {CliError} usage */
-export function parseTargetName(text: string): FilePlace {
-  const place = parsePlace(text);
-  if (place !== undefined && place.path !== STANDARD_INPUT) return place;
+export function parseTargetName(text: string): FileLocation {
+  const location = parseLocation(text);
+  if (location !== undefined && location.path !== STANDARD_INPUT) return location;
   throw usage(text, "is not a place to write an image to", "write oci:DIR or docker-archive:FILE, or oci-archive:FILE");
 }
 
-function parsePlace(text: string): FilePlace | undefined {
+function parseLocation(text: string): FileLocation | undefined {
   const kind = KINDS.find((prefix) => text.startsWith(`${prefix}:`) && text !== `${prefix}:`);
   return kind === undefined ? undefined : { kind, ...splitReference(text.slice(kind.length + 1)) };
 }

@@ -13,10 +13,10 @@ import type { ManifestContent } from "../../platform/registry-client/content.ts"
 import { UnreachableError } from "../../platform/registry-client/http/network-failure.ts";
 import { forEachAbortable } from "../concurrently.ts";
 import { CliError, EXIT } from "../terminal/cli-error.ts";
-import type { Progress, ProgressItem } from "../terminal/progress.ts";
+import type { ProgressItem, TransferProgress } from "../terminal/progress.ts";
 import type { ImageReader, ImageWriter } from "./image.ts";
-import { damaged } from "./image-failure.ts";
-import { ContentMismatchError, verified } from "./verified.ts";
+import { damagedError } from "./image-failure.ts";
+import { ContentMismatchError, verifyStream } from "./verify-stream.ts";
 
 const LABEL_DIGITS = 12;
 
@@ -40,7 +40,7 @@ type Closure = {
 export async function transferImage(
   reader: ImageReader,
   writer: ImageWriter,
-  progress: Progress,
+  progress: TransferProgress,
   signal: AbortSignal,
 ): Promise<Transferred> {
   try {
@@ -55,7 +55,7 @@ export async function transferImage(
     return { manifests: closure.manifests.length, blobs: blobs.length, bytes, external: closure.external.size };
   } catch (cause) {
     await writer.discard();
-    if (cause instanceof ContentMismatchError) throw damaged(reader.root.digest, cause.message, cause);
+    if (cause instanceof ContentMismatchError) throw damagedError(reader.root.digest, cause.message, cause);
     throw cause;
   } finally {
     progress.end();
@@ -68,7 +68,7 @@ export function manifestIn({ bytes, mediaType, digest }: ManifestContent): Manif
     return parseManifest(bytes, mediaType === "" ? undefined : mediaType);
   } catch (cause) {
     if (!(cause instanceof RegistryError)) throw cause;
-    throw damaged(digest, cause.message, cause);
+    throw damagedError(digest, cause.message, cause);
   }
 }
 
@@ -79,40 +79,40 @@ export async function closureOf(reader: ImageReader, signal: AbortSignal): Promi
   return closure;
 }
 
-type Collecting = {
+type Traversal = {
   readonly reader: ImageReader;
   readonly closure: Closure;
   readonly signal: AbortSignal;
   readonly seen: Set<string>;
 };
 
-async function collect(content: ManifestContent, collecting: Collecting, depth: number): Promise<void> {
-  const { reader, closure, signal, seen } = collecting;
+async function collect(content: ManifestContent, traversal: Traversal, depth: number): Promise<void> {
+  const { reader, closure, signal, seen } = traversal;
   if (seen.has(content.digest)) return;
   seen.add(content.digest);
-  if (depth > INDEX_DEPTH_MAX) throw tooDeep(content);
+  if (depth > INDEX_DEPTH_MAX) throw tooDeepError(content);
   const manifest = manifestIn(content);
-  for (const child of manifest.children) await collect(await reader.manifest(child, signal), collecting, depth + 1);
+  for (const child of manifest.children) await collect(await reader.manifest(child, signal), traversal, depth + 1);
   for (const blob of manifest.blobs) closure.blobs.set(blob.digest, blob);
   // An entry of an unknown type is a manifest if it was pushed as one, else a blob, such as a layer of a build cache.
   const isManifest = async (part: SupportedDescriptor): Promise<boolean> =>
     manifest.kind !== "image" && (await reader.holdsAsManifest?.(part, signal)) === true;
   for (const part of manifest.others) {
-    if (await isManifest(part)) await collect(await reader.manifest(part, signal), collecting, depth + 1);
+    if (await isManifest(part)) await collect(await reader.manifest(part, signal), traversal, depth + 1);
     else closure.blobs.set(part.digest, part);
   }
   // A foreign layer need not be at the source, but one that is there may be nowhere else.
   for (const part of manifest.external) {
     const isHeld = isSupported(part) && (await reader.has?.(part, signal)) === true;
     if (isSupported(part) && (isManifestMediaType(part.mediaType) ? isHeld : await isManifest(part))) {
-      await collect(await reader.manifest(part, signal), collecting, depth + 1);
+      await collect(await reader.manifest(part, signal), traversal, depth + 1);
     } else if (isHeld) closure.blobs.set(part.digest, part);
     else closure.external.add(part.digest);
   }
   closure.manifests.push(content);
 }
 
-type Transports = { readonly reader: ImageReader; readonly writer: ImageWriter; readonly progress: Progress };
+type Transports = { readonly reader: ImageReader; readonly writer: ImageWriter; readonly progress: TransferProgress };
 
 async function copyBlob(
   descriptor: SupportedDescriptor,
@@ -122,7 +122,7 @@ async function copyBlob(
   const item = progress.start(labelOf(descriptor), descriptor.size);
   const open = (): AsyncIterable<Uint8Array> => {
     item.restart();
-    return counted(readVerified(reader, descriptor, signal), item);
+    return withProgress(readVerified(reader, descriptor, signal), item);
   };
   item.finish(await writer.putBlob({ descriptor, open }, signal));
 }
@@ -134,7 +134,7 @@ async function* readVerified(
 ): AsyncGenerator<Uint8Array> {
   let resumes = 0;
   try {
-    yield* verified(
+    yield* verifyStream(
       descriptor,
       reader.blob(descriptor, signal, () => {
         resumes += 1;
@@ -154,14 +154,14 @@ function labelOf({ digest, mediaType }: SupportedDescriptor): string {
   return `${kind} ${digest.slice(start, start + LABEL_DIGITS)}`;
 }
 
-async function* counted(chunks: AsyncIterable<Uint8Array>, item: ProgressItem): AsyncGenerator<Uint8Array> {
+async function* withProgress(chunks: AsyncIterable<Uint8Array>, item: ProgressItem): AsyncGenerator<Uint8Array> {
   for await (const chunk of chunks) {
     yield chunk;
     item.advance(chunk.length);
   }
 }
 
-function tooDeep({ digest }: ManifestContent): CliError {
+function tooDeepError({ digest }: ManifestContent): CliError {
   return new CliError({
     exitCode: EXIT.failed,
     what: `indexes are nested more than ${INDEX_DEPTH_MAX} deep`,

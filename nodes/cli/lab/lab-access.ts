@@ -10,7 +10,7 @@ import type { HttpClientOptions } from "../../platform/registry-client/client.ts
 import { CA_NAME, certificatePaths, saveCertificate, tlsConfigOf } from "../../platform/tls/certificate-directory.ts";
 import { readMaterial } from "../../platform/tls/certificate-files.ts";
 
-const AUTHORITY_DAYS = 3650;
+const CA_DAYS = 3650;
 const NODE_DAYS = 365;
 
 export class LabAccess {
@@ -43,15 +43,15 @@ export class LabAccess {
   /** Issues the node's certificate, and returns its configuration for TLS, mutual TLS and accounts. */
   async secure(node: string): Promise<object> {
     const { createCa, issueNodeCertificate } = await import("../../platform/tls/ca.ts");
-    const folder = this.#certificates;
-    if (!existsSync(this.caFile)) await saveCertificate(folder, CA_NAME, await createCa(AUTHORITY_DAYS));
+    const directory = this.#certificates;
+    if (!existsSync(this.caFile)) await saveCertificate(directory, CA_NAME, await createCa(CA_DAYS));
     if (!this.isSecure) await writeFile(this.passwordFile, `${randomBytes(12).toString("hex")}\n`, { mode: 0o600 });
-    const authority = await readMaterial(certificatePaths(folder, CA_NAME));
+    const ca = await readMaterial(certificatePaths(directory, CA_NAME));
     await saveCertificate(
-      folder,
+      directory,
       node,
-      await issueNodeCertificate(authority, { node, hosts: ["127.0.0.1", "localhost"], days: NODE_DAYS }),
+      await issueNodeCertificate(ca, { node, hosts: ["127.0.0.1", "localhost"], days: NODE_DAYS }),
     );
-    return { ...tlsConfigOf(folder, node), auth: { adminPasswordFile: this.passwordFile } };
+    return { ...tlsConfigOf(directory, node), auth: { adminPasswordFile: this.passwordFile } };
   }
 }

@@ -37,7 +37,7 @@ export function bannerText({
   const network = Object.entries(WAN).map(([pair, ms]) => `${pair.replace("-", "⇄")} ${ms} ms`);
   return [
     ...nodeLines(nodes, access),
-    ...frontLines(fronts, access),
+    ...balancerLines(fronts, access),
     "",
     consoleLine(nodes, access),
     `  network  ${latency === "wan" ? network.join(", ") : "no latency"}`,
@@ -63,7 +63,7 @@ export function detachedText({
   const program = programName();
   return [
     ...nodeLines(nodes, access),
-    ...frontLines(fronts, access),
+    ...balancerLines(fronts, access),
     "",
     consoleLine(nodes, access),
     "",
@@ -92,9 +92,10 @@ function nodeLines(nodes: readonly Node[], access: LabAccess): readonly string[]
   );
 }
 
-function frontLines(fronts: readonly FrontStatus[], access: LabAccess): readonly string[] {
+function balancerLines(fronts: readonly FrontStatus[], access: LabAccess): readonly string[] {
   const lines = fronts.map(
-    (front) => `  clients in ${front.region.padEnd(4)} ${access.urlOf(front.address).origin} → ${leadsToText(front)}`,
+    (balancer) =>
+      `  clients in ${balancer.region.padEnd(4)} ${access.urlOf(balancer.address).origin} → ${leadsToText(balancer)}`,
   );
   return lines.length === 0 ? [] : ["", ...lines];
 }

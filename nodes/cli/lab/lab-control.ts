@@ -11,8 +11,8 @@ import { CliError, EXIT } from "../terminal/cli-error.ts";
 import type { Session } from "../terminal/session.ts";
 
 /** Long enough for a restart, which is answered only when the node is ready. */
-const ANSWER_MS_MAX = 60_000;
-const ANSWER_BYTES_MAX = 1024 * 1024;
+const TIMEOUT_MS = 60_000;
+const RESPONSE_BYTES_MAX = 1024 * 1024;
 const DOWN_MS_MAX = 60_000;
 const POLL_MS = 50;
 const GONE_POLLS_MAX = 20;
@@ -20,14 +20,14 @@ const GONE_POLLS_MAX = 20;
 export async function findLab(session: Session): Promise<LabControl | undefined> {
   const state = await readLabState(session.environment);
   if (state === undefined) return undefined;
-  if (state.control === "") throw starting(state);
+  if (state.control === "") throw startingError(state);
   return new LabControl(state, session);
 }
 
 export class LabControl {
   readonly #state: LabState;
   readonly #session: Session;
-  readonly #http = new RegistryHttpClient({ idleMs: ANSWER_MS_MAX });
+  readonly #http = new RegistryHttpClient({ idleMs: TIMEOUT_MS });
 
   constructor(state: LabState, session: Session) {
     this.#state = state;
@@ -43,15 +43,15 @@ export class LabControl {
   }
 
   async status(signal: AbortSignal): Promise<LabStatus> {
-    const value = await this.#ask({ method: "GET", url: this.#url("status") }, signal);
+    const value = await this.#send({ method: "GET", url: this.#url("status") }, signal);
     if (isLabStatus(value)) return value;
-    throw strange(this.#url("status"));
+    throw badResponseError(this.#url("status"));
   }
 
   async takeRequests(signal: AbortSignal): Promise<RequestPage> {
     const value = await this.#post("requests", {}, signal);
     if (isRequestPage(value)) return value;
-    throw strange(this.#url("requests"));
+    throw badResponseError(this.#url("requests"));
   }
 
   /** Sends load through the load balancers of exactly these regions, too. Starts the load balancers if needed. */
@@ -64,7 +64,7 @@ export class LabControl {
     const value = await this.#post("command", { words }, signal);
     const done = isJsonObject(value) ? value["done"] : undefined;
     if (typeof done === "string") return done;
-    throw strange(this.#url("command"));
+    throw badResponseError(this.#url("command"));
   }
 
   /** Resolves when the lab's process is gone. */
@@ -72,7 +72,7 @@ export class LabControl {
     await this.#post("down", {}, signal);
     const endMs = performance.now() + DOWN_MS_MAX;
     while ((await readLabState(this.#session.environment))?.pid === this.pid) {
-      if (performance.now() > endMs) throw stuck(this.pid);
+      if (performance.now() > endMs) throw stopTimeoutError(this.pid);
       await sleep(POLL_MS, undefined, { signal });
     }
     // The lab has released everything by now; only its process may still be about to end.
@@ -84,20 +84,20 @@ export class LabControl {
   async #post(path: string, document: object, signal: AbortSignal): Promise<unknown> {
     const body = { kind: "bytes", bytes: Buffer.from(JSON.stringify(document)) } as const;
     const headers = { "content-type": "application/json" };
-    return await this.#ask({ method: "POST", url: this.#url(path), headers, body }, signal);
+    return await this.#send({ method: "POST", url: this.#url(path), headers, body }, signal);
   }
 
-  async #ask(request: HttpRequest, signal: AbortSignal): Promise<unknown> {
-    const answer = await this.#http.send(request, signal);
-    const value: unknown = JSON.parse(Buffer.from(await answer.bytes(ANSWER_BYTES_MAX)).toString("utf8"));
-    if (answer.status < 300) return value;
+  async #send(request: HttpRequest, signal: AbortSignal): Promise<unknown> {
+    const response = await this.#http.send(request, signal);
+    const value: unknown = JSON.parse(Buffer.from(await response.bytes(RESPONSE_BYTES_MAX)).toString("utf8"));
+    if (response.status < 300) return value;
     const error = isJsonObject(value) ? value["error"] : undefined;
     throw new CliError({
-      exitCode: answer.status === 400 ? EXIT.usage : EXIT.failed,
-      what: typeof error === "string" ? error : `the lab answered ${answer.status}`,
+      exitCode: response.status === 400 ? EXIT.usage : EXIT.failed,
+      what: typeof error === "string" ? error : `the lab answered ${response.status}`,
       where: undefined,
       hint:
-        answer.status === 400
+        response.status === 400
           ? "meridian lab --help lists the commands"
           : "meridian lab status shows where the logs are",
     });
@@ -119,7 +119,7 @@ function isRequestPage(value: unknown): value is RequestPage {
   return isJsonObject(value) && isJsonArray(value["records"]);
 }
 
-function strange(url: URL): CliError {
+function badResponseError(url: URL): CliError {
   return new CliError({
     exitCode: EXIT.failed,
     what: "the lab sent an answer that this version does not understand",
@@ -128,7 +128,7 @@ function strange(url: URL): CliError {
   });
 }
 
-function starting({ pid }: LabState): CliError {
+function startingError({ pid }: LabState): CliError {
   return new CliError({
     exitCode: EXIT.conflict,
     what: `process ${pid} is already starting a lab`,
@@ -137,7 +137,7 @@ function starting({ pid }: LabState): CliError {
   });
 }
 
-function stuck(pid: number): CliError {
+function stopTimeoutError(pid: number): CliError {
   return new CliError({
     exitCode: EXIT.timedOut,
     what: `the lab (process ${pid}) did not stop within a minute`,

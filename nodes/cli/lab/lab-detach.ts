@@ -25,18 +25,19 @@ export async function startDetachedLab(options: UpOptions, session: Session): Pr
     stdio: ["ignore", "ignore", "ignore", "ipc"],
   });
   session.signal.addEventListener("abort", () => child.kill("SIGTERM"));
-  const told = await firstWord(child);
-  if (!isJsonObject(told) || told["ready"] !== true) throw notStarted(isJsonObject(told) ? told["failed"] : undefined);
+  const message = await firstMessage(child);
+  if (!isJsonObject(message) || message["ready"] !== true)
+    throw startError(isJsonObject(message) ? message["failed"] : undefined);
   if (child.connected) child.disconnect();
   child.unref();
 
   const status = await (await findLab(session))?.status(session.signal);
-  if (status === undefined) throw notStarted("it was stopped again at once");
+  if (status === undefined) throw startError("it was stopped again at once");
   await printResult(session, options.format, { value: status, text: detachedText(status) });
 }
 
 /** Returns the first message of the process; `undefined` when it ends without one. */
-async function firstWord(child: ChildProcess): Promise<unknown> {
+async function firstMessage(child: ChildProcess): Promise<unknown> {
   return await new Promise((resolve, reject) => {
     child.once("message", resolve);
     child.once("exit", () => resolve(undefined));
@@ -44,7 +45,7 @@ async function firstWord(child: ChildProcess): Promise<unknown> {
   });
 }
 
-function notStarted(reason: unknown): CliError {
+function startError(reason: unknown): CliError {
   return new CliError({
     exitCode: EXIT.failed,
     what: `the lab did not start: ${typeof reason === "string" ? reason : "its process exited"}`,

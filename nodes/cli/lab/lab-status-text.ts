@@ -18,7 +18,7 @@ const LINK_COLUMNS: readonly Column[] = [
   { title: "BANDWIDTH", align: "right" },
   { title: "STATE" },
 ];
-const FRONT_COLUMNS: readonly Column[] = [{ title: "CLIENTS IN" }, { title: "ADDRESS" }, { title: "LEADS TO" }];
+const BALANCER_COLUMNS: readonly Column[] = [{ title: "CLIENTS IN" }, { title: "ADDRESS" }, { title: "LEADS TO" }];
 
 type Link = LabStatus["links"][number];
 
@@ -38,13 +38,13 @@ export function labStatusText({ nodes, links, fronts = [], load }: LabStatus): s
     link.bytesPerSecond === undefined ? "" : `${formatSize(link.bytesPerSecond)}/s`,
     stateOf(link),
   ]);
-  const frontRows = fronts.map((front) => [front.region, front.address, leadsToText(front)]);
-  const frontText = frontRows.length === 0 ? "" : `${formatTable(FRONT_COLUMNS, frontRows)}\n`;
+  const balancerRows = fronts.map((balancer) => [balancer.region, balancer.address, leadsToText(balancer)]);
+  const balancerText = balancerRows.length === 0 ? "" : `${formatTable(BALANCER_COLUMNS, balancerRows)}\n`;
   const loadText =
     load.acknowledged === 0
       ? ""
       : `\nload: acknowledged ${load.acknowledged}, everywhere ${load.everywhere}, lost ${load.lost}\n`;
-  return `${formatTable(NODE_COLUMNS, nodeRows)}\n${frontText}${formatTable(LINK_COLUMNS, linkRows)}${loadText}`;
+  return `${formatTable(NODE_COLUMNS, nodeRows)}\n${balancerText}${formatTable(LINK_COLUMNS, linkRows)}${loadText}`;
 }
 
 export function leadsToText({ leadsTo, health }: FrontStatus): string {

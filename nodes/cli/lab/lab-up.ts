@@ -14,7 +14,7 @@ import { NodeStartError } from "../../../cluster-sim/lab/start-failure.ts";
 import { claimLab, LabRunsError, removeLabState, writeLabState } from "../../../cluster-sim/lab/state-file.ts";
 import { LAB_NODES_MAX, parseTopology } from "../../../cluster-sim/lab/topology.ts";
 import { lagText } from "../commands/cluster/lag.ts";
-import { askFacts, statusText } from "../commands/cluster/status.ts";
+import { fetchFacts, statusText } from "../commands/cluster/status.ts";
 import type { ManagementClient } from "../remote/management-client.ts";
 import { CliError, EXIT, usageError } from "../terminal/cli-error.ts";
 import { note, printResult } from "../terminal/output.ts";
@@ -26,12 +26,12 @@ import { createLoadClient } from "./load-client.ts";
 import type { UpOptions } from "./up-options.ts";
 
 const PORT_BASE_MAX = 50_000;
-const TELL_LOAD_MS = 2_000;
+const LOAD_REPORT_MS = 2_000;
 const CATCH_UP_MS_MAX = 20_000;
-const LOOK_IDLE_MS = 5_000;
+const QUERY_TIMEOUT_MS = 5_000;
 
 /** Resolves when the lab has ended. Reports a failure to the parent process, too, if that waits for the lab. */
-export async function holdLab(options: UpOptions, session: Session): Promise<void> {
+export async function labUp(options: UpOptions, session: Session): Promise<void> {
   const isDetached = options.background === true;
   try {
     const wanted = labOptions(options);
@@ -95,16 +95,16 @@ async function runSession(lab: Lab, load: Load, { options, session, control, end
     onInterrupt: () => process.kill(process.pid, "SIGINT"),
     signal: ended,
   });
-  let toldLast = "";
-  const telling = setInterval(() => {
-    const told = load.summary();
-    if (load.rateOf("push") > 0 && told !== toldLast) prompt.say(told);
-    toldLast = told;
-  }, TELL_LOAD_MS);
+  let lastSummary = "";
+  const reporter = setInterval(() => {
+    const summary = load.summary();
+    if (load.rateOf("push") > 0 && summary !== lastSummary) prompt.say(summary);
+    lastSummary = summary;
+  }, LOAD_REPORT_MS);
   try {
     await prompt.ended;
   } finally {
-    clearInterval(telling);
+    clearInterval(reporter);
   }
 }
 
@@ -126,28 +126,28 @@ function bannerOf(lab: Lab, control: Control, { latency, keep }: UpOptions): str
 async function performLine(words: readonly string[], lab: Lab, load: Load): Promise<string> {
   switch (words[0]) {
     case "status":
-      return await askCluster(lab, load);
+      return await clusterStatus(lab, load);
     case "lag":
-      return (await askAny(lab, async (client, signal) => lagText(await client.lag(signal)))).trimEnd();
+      return (await queryAnyNode(lab, async (client, signal) => lagText(await client.lag(signal)))).trimEnd();
     default:
       return await performLabCommand(parseLabCommand(words), lab, load);
   }
 }
 
-async function askCluster(lab: Lab, load: Load): Promise<string> {
-  const cluster = await askAny(lab, async (client, signal) => statusText(await askFacts(client, signal)));
+async function clusterStatus(lab: Lab, load: Load): Promise<string> {
+  const cluster = await queryAnyNode(lab, async (client, signal) => statusText(await fetchFacts(client, signal)));
   return `${labStatusText(statusOfLab(lab, load))}\n${cluster}`.trimEnd();
 }
 
 /** Sends the query to the first running node. */
-async function askAny(
+async function queryAnyNode(
   lab: Lab,
-  ask: (client: ManagementClient, signal: AbortSignal) => Promise<string>,
+  query: (client: ManagementClient, signal: AbortSignal) => Promise<string>,
 ): Promise<string> {
   const node = lab.nodes.find(({ pid, state }) => pid() !== undefined && state() === "up");
   if (node === undefined) return "no node is running; restart one";
   const client = createLoadClient(new LabAccess(lab.dataDirectory));
-  return await ask(client.management(node.registry), AbortSignal.timeout(LOOK_IDLE_MS));
+  return await query(client.management(node.registry), AbortSignal.timeout(QUERY_TIMEOUT_MS));
 }
 
 async function claim(session: Session): Promise<void> {

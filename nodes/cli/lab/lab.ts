@@ -23,7 +23,7 @@ export function define(program: Command, session: Session): void {
   defineDown(lab, session);
   defineStatus(lab, session);
   defineDrill(lab, session);
-  for (const entry of WORDS) defineWord(lab, session, entry);
+  for (const entry of SUBCOMMANDS) defineSubcommand(lab, session, entry);
 }
 
 function defineUp(lab: Command, session: Session): void {
@@ -53,7 +53,7 @@ function defineUp(lab: Command, session: Session): void {
         const { startDetachedLab } = await import("./lab-detach.ts");
         await startDetachedLab(options, session);
       } else {
-        const { holdLab } = await import("./lab-up.ts");
+        const { labUp: holdLab } = await import("./lab-up.ts");
         await holdLab(options, session);
       }
     });
@@ -117,7 +117,7 @@ A drill:
     });
 }
 
-type Word = {
+type LabSubcommand = {
   readonly verb: string;
   readonly form: string;
   readonly summary: string;
@@ -125,7 +125,7 @@ type Word = {
   readonly example: readonly [command: string, what: string];
 };
 
-const WORDS: readonly Word[] = [
+const SUBCOMMANDS: readonly LabSubcommand[] = [
   {
     verb: "cut",
     form: "<node> <others...>",
@@ -222,7 +222,11 @@ const WORDS: readonly Word[] = [
   },
 ];
 
-function defineWord(lab: Command, session: Session, { verb, form, summary, flags = [], example }: Word): void {
+function defineSubcommand(
+  lab: Command,
+  session: Session,
+  { verb, form, summary, flags = [], example }: LabSubcommand,
+): void {
   const command = withOutputOptions(lab.command(`${verb} ${form}`)).description(summary);
   for (const [flag, what] of flags) command.option(flag, what);
   command.addHelpText("after", examples([example])).action(async () => {

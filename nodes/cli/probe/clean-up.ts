@@ -1,25 +1,25 @@
 /** Removes what a probe has stored, but not tags or images that other clients have created from it. */
 import { TAGS_API } from "../../../shared/api/tags.ts";
-import { counted } from "../../../shared/format.ts";
+import { pluralize } from "../../../shared/format.ts";
 import { addressOf } from "../../platform/registry-client/address.ts";
 import type { HttpSender } from "../../platform/registry-client/client.ts";
 import type { HttpRequest } from "../../platform/registry-client/http/message.ts";
 import { failureOf } from "../../platform/registry-client/http/response-failure.ts";
 import { ManagementClient } from "../remote/management-client.ts";
-import { EXIT, type Explained, hasExitCode, isExplained } from "../terminal/cli-error.ts";
+import { EXIT, hasExitCode, isUserError, type UserError } from "../terminal/cli-error.ts";
 import type { ProbeImage } from "./probe-image.ts";
 
 /** Something that could not be removed. `command` removes it, and is absent if it expires automatically. */
-export type Leftover = { readonly what: string; readonly cause: Explained; readonly command?: string };
+export type Leftover = { readonly what: string; readonly cause: UserError; readonly command?: string };
 
 export async function cleanUp(image: ProbeImage, http: HttpSender, signal: AbortSignal): Promise<readonly Leftover[]> {
   const stored = image.isManifestSent ? await removeImage(image, http, signal) : await removeBlobs(image, http, signal);
-  const refusals = await Promise.all(
-    [...image.openUploads].map(async (session) => await refusalOf(image.cancelUpload(http, session, signal))),
+  const errors = await Promise.all(
+    [...image.openUploads].map(async (session) => await errorOf(image.cancelUpload(http, session, signal))),
   );
-  const cause = refusals.find((refusal) => refusal !== undefined);
+  const cause = errors.find((error) => error !== undefined);
   if (cause === undefined) return stored;
-  return [...stored, { what: `${counted(image.openUploads.size, "open upload")}, to expire`, cause }];
+  return [...stored, { what: `${pluralize(image.openUploads.size, "open upload")}, to expire`, cause }];
 }
 
 /** The blobs are left to garbage collection: a node that was away may bring the manifest back, which then needs them. */
@@ -29,23 +29,23 @@ async function removeImage(image: ProbeImage, http: HttpSender, signal: AbortSig
   const exact = `${name}@${manifest.digest}`;
   // Unlike a DELETE by digest, this fails if the image has other tags, and first catches up with other nodes.
   const call = { params: { name: place.repo, digest: manifest.digest }, json: { tags: [tag] } };
-  const cause = await refusalOf(new ManagementClient(place.base, http).request(TAGS_API.deleteImage, call, signal));
+  const cause = await errorOf(new ManagementClient(place.base, http).request(TAGS_API.deleteImage, call, signal));
   if (cause === undefined) return [];
 
-  const isHopeless = hasExitCode(cause, EXIT.denied, EXIT.timedOut);
-  const ofTag = isHopeless
+  const wouldFailAgain = hasExitCode(cause, EXIT.denied, EXIT.timedOut);
+  const tagError = wouldFailAgain
     ? cause
-    : await refusalOf(remove(image, http, { path: `manifests/${tag}`, ifMatch: manifest.digest }, signal));
-  if (ofTag !== undefined) return [{ what: `${name}:${tag}`, cause: ofTag, command: `meridian rm ${exact}` }];
+    : await errorOf(remove(image, http, { path: `manifests/${tag}`, ifMatch: manifest.digest }, signal));
+  if (tagError !== undefined) return [{ what: `${name}:${tag}`, cause: tagError, command: `meridian rm ${exact}` }];
   const isThere = !hasExitCode(cause, EXIT.notFound) || !cause.message.includes("MANIFEST_UNKNOWN");
   return isThere ? [{ what: `${exact}, without the probe's tag`, cause, command: `meridian rm ${exact}` }] : [];
 }
 
 async function removeBlobs(image: ProbeImage, http: HttpSender, signal: AbortSignal): Promise<readonly Leftover[]> {
   for (const digest of image.storedBlobs) {
-    const cause = await refusalOf(remove(image, http, { path: `blobs/${digest}` }, signal));
+    const cause = await errorOf(remove(image, http, { path: `blobs/${digest}` }, signal));
     if (cause !== undefined) {
-      const what = `${counted(image.storedBlobs.size, "blob")} without a manifest, for garbage collection`;
+      const what = `${pluralize(image.storedBlobs.size, "blob")} without a manifest, for garbage collection`;
       return [{ what, cause }];
     }
     image.storedBlobs.delete(digest);
@@ -72,12 +72,12 @@ async function remove(
 }
 
 /** Resolves with the reason for which `action` failed, or with `undefined` if it succeeded. */
-export async function refusalOf(action: Promise<unknown>): Promise<Explained | undefined> {
+export async function errorOf(action: Promise<unknown>): Promise<UserError | undefined> {
   try {
     await action;
     return undefined;
   } catch (cause) {
-    if (isExplained(cause)) return cause;
+    if (isUserError(cause)) return cause;
     throw cause;
   }
 }

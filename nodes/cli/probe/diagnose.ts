@@ -26,25 +26,27 @@ export const DROPPED_AUTHORIZATION = {
   hint: "let the proxy pass Authorization on, for /token too",
 };
 
-type Mistake = { readonly what: string; readonly hint: string; readonly kind?: FailureKind };
+type Diagnosis = { readonly what: string; readonly hint: string; readonly kind?: FailureKind };
 
 /** @throws {RemoteError} unless the response came from a node, or from the blob store that a node redirected to. */
 export async function expectFromNode(request: HttpRequest, response: HttpResponse): Promise<void> {
   const isElsewhere = response.url.origin !== request.url.origin;
   const isBlobRead = request.method === "GET" && /\/blobs\/[^/]+[:%][^/]+$/.test(request.url.pathname);
   if (isElsewhere ? isBlobRead : isFromMeridian(response)) return;
-  const described = await describeAnswer(response);
-  const mistake = isElsewhere ? redirection(request, response) : foreignAnswer(request, response, described);
-  throw errorOf(mistake, request, response);
+  const described = await describeResponse(response);
+  const diagnosis = isElsewhere
+    ? diagnoseRedirect(request, response)
+    : diagnoseProxyResponse(request, response, described);
+  throw errorOf(diagnosis, request, response);
 }
 
 /** @throws {RemoteError} when a node's 401 shows that the proxy has changed it, or the request. */
-export function expectSoundChallenge(request: HttpRequest, response: HttpResponse, hasCredentials: boolean): void {
+export function checkChallenge(request: HttpRequest, response: HttpResponse, hasCredentials: boolean): void {
   if (response.status !== 401 || !isFromMeridian(response)) return;
-  const mistake = inChallenge(request, response, hasCredentials);
-  if (mistake === undefined) return;
+  const diagnosis = diagnoseChallenge(request, response, hasCredentials);
+  if (diagnosis === undefined) return;
   response.discard();
-  throw errorOf(mistake, request, response);
+  throw errorOf(diagnosis, request, response);
 }
 
 /** @throws {RemoteError} unless an upload's `Location` has the same origin as the request. */
@@ -56,17 +58,17 @@ export function expectOwnLocation(request: HttpRequest, response: HttpResponse):
   const what =
     target === null
       ? "the proxy drops the Location header of an upload"
-      : `Location has the wrong ${listed(wrongParts(target, url))}: it names ${target.origin}, not ${url.origin}`;
+      : `Location has the wrong ${joinWords(wrongParts(target, url))}: it names ${target.origin}, not ${url.origin}`;
   const hint = "a node names only a path there, so let the proxy leave the header alone; in nginx, proxy_redirect off";
   throw errorOf({ what, hint }, request, response);
 }
 
-function errorOf({ what, hint, kind = "failed" }: Mistake, request: HttpRequest, { status }: HttpResponse) {
+function errorOf({ what, hint, kind = "failed" }: Diagnosis, request: HttpRequest, { status }: HttpResponse) {
   return new RemoteError({ kind, what, where: `${request.method} ${displayUrl(request.url)}`, hint, status });
 }
 
 /** Reads or discards the body. Returns, for example, `404 from nginx, with the HTML page "404 Not Found"`. */
-async function describeAnswer(response: HttpResponse): Promise<string> {
+async function describeResponse(response: HttpResponse): Promise<string> {
   const server = response.header("server");
   const head = `${response.status}${server === undefined ? "" : ` from ${server}`}`;
   if (!isWebPage(response)) {
@@ -78,14 +80,18 @@ async function describeAnswer(response: HttpResponse): Promise<string> {
   return `${head}, with ${title === undefined ? "an HTML page" : `the HTML page "${title}"`}`;
 }
 
-function redirection({ url }: HttpRequest, response: HttpResponse): Mistake {
+function diagnoseRedirect({ url }: HttpRequest, response: HttpResponse): Diagnosis {
   return {
     what: `${url.pathname} is redirected to ${response.url.origin}`,
     hint: `let the proxy forward every path to the nodes, or probe ${response.url.origin} if clients use that`,
   };
 }
 
-function foreignAnswer({ url, method, body }: HttpRequest, response: HttpResponse, described: string): Mistake {
+function diagnoseProxyResponse(
+  { url, method, body }: HttpRequest,
+  response: HttpResponse,
+  described: string,
+): Diagnosis {
   const { status, header } = response;
   if (status === 413) {
     const bytes = body?.kind === "stream" ? body.length : (body?.bytes.length ?? 0);
@@ -132,11 +138,11 @@ function foreignAnswer({ url, method, body }: HttpRequest, response: HttpRespons
   };
 }
 
-function inChallenge(
+function diagnoseChallenge(
   { url, headers }: HttpRequest,
   response: HttpResponse,
   hasCredentials: boolean,
-): Mistake | undefined {
+): Diagnosis | undefined {
   if (url.pathname === "/token") return undefined;
   const header = response.header("www-authenticate") ?? "";
   const challenge = parseChallenge(header);
@@ -152,7 +158,7 @@ function inChallenge(
   return DROPPED_AUTHORIZATION;
 }
 
-function wrongRealm(text: string, realm: URL | null, url: URL): Mistake {
+function wrongRealm(text: string, realm: URL | null, url: URL): Diagnosis {
   const parts = realm === null ? ["host"] : wrongParts(realm, url);
   const hints = [
     ...(parts.includes("scheme")
@@ -163,7 +169,7 @@ function wrongRealm(text: string, realm: URL | null, url: URL): Mistake {
       : ["let the proxy pass Host on with its port; in nginx, proxy_set_header Host $http_host"]),
   ];
   return {
-    what: `the login's realm has the wrong ${listed(parts)}: it is ${text}, not ${url.origin}/token`,
+    what: `the login's realm has the wrong ${joinWords(parts)}: it is ${text}, not ${url.origin}/token`,
     hint: hints.join("; "),
   };
 }
@@ -176,6 +182,6 @@ function wrongParts(actual: URL, expected: URL): readonly string[] {
   ];
 }
 
-function listed(words: readonly string[]): string {
+function joinWords(words: readonly string[]): string {
   return words.join(" and ").replace(/ and (?=.* and )/, ", ");
 }

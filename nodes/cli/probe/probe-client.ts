@@ -6,12 +6,12 @@ import { Authenticator } from "../../platform/registry-client/auth/authenticator
 import type { Credentials } from "../../platform/registry-client/auth/credentials.ts";
 import type { HttpSender } from "../../platform/registry-client/client.ts";
 import type { HttpRequest, HttpResponse } from "../../platform/registry-client/http/message.ts";
-import { expectFromNode, expectSoundChallenge } from "./diagnose.ts";
+import { checkChallenge, expectFromNode } from "./diagnose.ts";
 
 /** How long a write may continue after Ctrl-C. An aborted one could take effect after the clean-up. */
 const WRITE_GRACE_MS = 2_000;
 
-export type Responder = { readonly node: string; readonly region: string };
+export type RespondingNode = { readonly node: string; readonly region: string };
 
 export type Access = {
   /** Must not handle authentication challenges or reuse connections. */
@@ -22,16 +22,16 @@ export type Access = {
 export class ProbeClient implements HttpSender {
   readonly mayResume = false;
   readonly #access: Access;
-  readonly #onAnswer: (responder: Responder) => void;
+  readonly #onAnswer: (responder: RespondingNode) => void;
   readonly #authenticator: Authenticator;
 
-  constructor(access: Access, onAnswer: (responder: Responder) => void) {
+  constructor(access: Access, onAnswer: (responder: RespondingNode) => void) {
     this.#access = access;
     this.#onAnswer = onAnswer;
     this.#authenticator = new Authenticator({
       send: async (request, signal) => {
         const response = await this.sendWithoutLogin(request, signal);
-        expectSoundChallenge(request, response, access.credentials !== undefined);
+        checkChallenge(request, response, access.credentials !== undefined);
         return response;
       },
       credentials: async () => await Promise.resolve(access.credentials),
@@ -63,7 +63,7 @@ export class ProbeClient implements HttpSender {
   }
 }
 
-export function responderOf({ header }: HttpResponse): Responder | undefined {
+export function responderOf({ header }: HttpResponse): RespondingNode | undefined {
   const node = header("meridian-node");
   return node === undefined ? undefined : { node, region: header("meridian-region") ?? "" };
 }

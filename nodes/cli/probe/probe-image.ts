@@ -19,18 +19,18 @@ import { RemoteError } from "../../platform/registry-client/remote-error.ts";
 import type { ImageReader } from "../images/image.ts";
 import { sampleImage } from "../images/sample-image.ts";
 import { manifestIn } from "../images/transfer.ts";
-import { ContentMismatchError, verified } from "../images/verified.ts";
+import { ContentMismatchError, verifyStream } from "../images/verify-stream.ts";
 import { expectOwnLocation } from "./diagnose.ts";
 
 const RANGE = { first: 500, last: 599 };
 const UNCHANGED_HINT = "let the proxy neither cache nor change answers";
 
-export type Place = { readonly base: URL; readonly repo: RepositoryName };
+export type ProbeTarget = { readonly base: URL; readonly repo: RepositoryName };
 type Parts = Readonly<Record<"config" | "smallLayer" | "largeLayer", SupportedDescriptor>>;
 type Finish = { readonly session: URL; readonly blob: SupportedDescriptor; readonly isSent?: boolean };
 
 export class ProbeImage {
-  readonly place: Place;
+  readonly place: ProbeTarget;
   readonly tag: Tag;
   readonly manifest: ManifestContent;
   readonly parts: Parts;
@@ -41,7 +41,7 @@ export class ProbeImage {
   /** Manifest pushes that were sent and not rejected with a 4xx. */
   #manifestPushes = 0;
 
-  private constructor(place: Place, tag: Tag, sample: ImageReader, manifest: ManifestContent) {
+  private constructor(place: ProbeTarget, tag: Tag, sample: ImageReader, manifest: ManifestContent) {
     const [config, smallLayer, largeLayer] = manifestIn(manifest).blobs;
     invariant(config !== undefined && smallLayer !== undefined && largeLayer !== undefined, "a sample has three blobs");
     this.place = place;
@@ -51,7 +51,7 @@ export class ProbeImage {
     this.#sample = sample;
   }
 
-  static async create(place: Place, layerBytes: number, signal: AbortSignal): Promise<ProbeImage> {
+  static async create(place: ProbeTarget, layerBytes: number, signal: AbortSignal): Promise<ProbeImage> {
     const tag = parseTag(`meridian-probe-${randomBytes(8).toString("hex")}`);
     const sample = await sampleImage(tag, layerBytes);
     const [platform] = manifestIn(sample.root).children;
@@ -64,7 +64,7 @@ export class ProbeImage {
     return this.#manifestPushes > 0;
   }
 
-  async uploadWhole(http: HttpSender, blob: SupportedDescriptor, signal: AbortSignal): Promise<void> {
+  async uploadMonolithic(http: HttpSender, blob: SupportedDescriptor, signal: AbortSignal): Promise<void> {
     await this.finishUpload(http, { session: await this.startUpload(http, signal), blob }, signal);
   }
 
@@ -132,10 +132,10 @@ export class ProbeImage {
     if (response.status === 200) {
       response.discard();
       const what = "the proxy drops the Range header: the whole blob came back, so a broken pull cannot resume";
-      throw changed(url, what, "let the proxy pass Range on");
+      throw alteredError(url, what, "let the proxy pass Range on");
     }
     const expected = (await buffer(this.#sample.blob(smallLayer, signal))).subarray(RANGE.first, RANGE.last + 1);
-    if (!expected.equals(await response.bytes(smallLayer.size))) throw changed(url, "the range has other bytes");
+    if (!expected.equals(await response.bytes(smallLayer.size))) throw alteredError(url, "the range has other bytes");
   }
 
   /** Pulls the manifest by its tag, and then `blobs`. Checks every digest. */
@@ -144,14 +144,17 @@ export class ProbeImage {
     const client = new RegistryClient(base, http, { explainsMisses: false });
     const { digest } = await client.manifest(repo, byTag(this.tag), signal, "pull");
     if (digest !== this.manifest.digest) {
-      throw changed(this.urlOf(`manifests/${this.tag}`), `the tag names ${digest}, which the probe has not pushed`);
+      throw alteredError(
+        this.urlOf(`manifests/${this.tag}`),
+        `the tag names ${digest}, which the probe has not pushed`,
+      );
     }
     for (const blob of blobs) {
       try {
-        for await (const _ of verified(blob, client.blob(repo, blob, signal))) signal.throwIfAborted();
+        for await (const _ of verifyStream(blob, client.blob(repo, blob, signal))) signal.throwIfAborted();
       } catch (cause) {
         throw cause instanceof ContentMismatchError
-          ? changed(this.urlOf(`blobs/${blob.digest}`), cause.message)
+          ? alteredError(this.urlOf(`blobs/${blob.digest}`), cause.message)
           : cause;
       }
     }
@@ -168,6 +171,6 @@ export class ProbeImage {
   }
 }
 
-function changed(url: URL, what: string, hint = UNCHANGED_HINT): RemoteError {
+function alteredError(url: URL, what: string, hint = UNCHANGED_HINT): RemoteError {
   return new RemoteError({ kind: "failed", what, where: `GET ${displayUrl(url)}`, hint });
 }

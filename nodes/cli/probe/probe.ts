@@ -1,5 +1,5 @@
 import { type Command, InvalidArgumentError, Option } from "commander";
-import { counted, formatDuration, formatSize } from "../../../shared/format.ts";
+import { formatDuration, formatSize, pluralize } from "../../../shared/format.ts";
 import { alertSentence } from "../../../shared/status/alert.ts";
 import { certificateAlerts } from "../../../shared/status/certificates.ts";
 import { parseSize } from "../../../shared/units.ts";
@@ -9,13 +9,13 @@ import { SAMPLE_BYTES_MAX } from "../images/sample-image.ts";
 import {
   durationOf,
   examples,
+  type HttpOptions,
   type OutputOptions,
-  type WireOptions,
+  withHttpOptions,
   withOutputOptions,
-  withWireOptions,
 } from "../options.ts";
-import { httpClientFor, type WireSetting } from "../remote/connect.ts";
-import { MetCertificates } from "../remote/met-certificates.ts";
+import { type HttpSettings, httpClientFor } from "../remote/connect.ts";
+import { ObservedCertificates } from "../remote/observed-certificates.ts";
 import { findImage } from "../remote/registry-image.ts";
 import { CliError, EXIT, exitCodeOf, usageError } from "../terminal/cli-error.ts";
 import { note, printResult, warn } from "../terminal/output.ts";
@@ -24,11 +24,11 @@ import type { Access } from "./probe-client.ts";
 import { ProbeImage } from "./probe-image.ts";
 import { stepText } from "./report.ts";
 import { Steps } from "./steps.ts";
-import { Watch, type Watched, watchedText } from "./watch.ts";
+import { Watch, type WatchResult, watchedText } from "./watch.ts";
 
 /** Durations are in ms, and the size in bytes. */
 type ProbeOptions = OutputOptions &
-  WireOptions & { readonly watch?: number; readonly wait: number; readonly size: number };
+  HttpOptions & { readonly watch?: number; readonly wait: number; readonly size: number };
 
 /** Short, because a watch ends only when its requests at a hung node have failed. */
 const IDLE_MS = 15_000;
@@ -37,7 +37,7 @@ const WAIT_MS = 30_000;
 const LAYER_BYTES = 2 * 1024 * 1024;
 
 export function define(program: Command, session: Session): void {
-  withWireOptions(withOutputOptions(program.command("probe").argument("<repository>", "HOST/REPOSITORY")), IDLE_MS)
+  withHttpOptions(withOutputOptions(program.command("probe").argument("<repository>", "HOST/REPOSITORY")), IDLE_MS)
     .description(
       "Try a name as a client would: TLS, login, uploads, a range, a manifest, its arrival in each region and a pull. Names the node that answered, and the mistakes of proxies and certificates. It pushes one image under a random tag and removes it again, so use a repository of its own.",
     )
@@ -80,8 +80,8 @@ async function probe(text: string, options: ProbeOptions, session: Session): Pro
     const what = "a probe makes a tag of its own, and takes no tag or digest";
     throw usageError(what, `meridian probe ${name}`);
   }
-  const met = new MetCertificates();
-  const access = await accessTo(host, { ...options, onCertificate: met.onCertificate }, session);
+  const observed = new ObservedCertificates();
+  const access = await accessTo(host, { ...options, onCertificate: observed.onCertificate }, session);
   const image = await ProbeImage.create({ base: client.base, repo }, options.size, session.signal);
   // People read the lines as they come; a program gets one document at the end.
   const show = (lines: string): void =>
@@ -94,7 +94,7 @@ async function probe(text: string, options: ProbeOptions, session: Session): Pro
     onStep: (step) => show(stepText(step)),
   });
 
-  let watched: Watched | undefined;
+  let watched: WatchResult | undefined;
   try {
     await steps.examine(session.signal);
     if (options.watch !== undefined && steps.hasSucceeded("pull") && !session.signal.aborted) {
@@ -111,7 +111,7 @@ async function probe(text: string, options: ProbeOptions, session: Session): Pro
 
   const failure = failureOf(name, steps, watched);
   const passed = failure === undefined && !session.signal.aborted;
-  const warnings = Array.from(certificateAlerts(met.list()), alertSentence);
+  const warnings = Array.from(certificateAlerts(observed.list()), alertSentence);
   for (const warning of warnings) warn(session, warning);
   const value = { name, tag: image.tag, passed, warnings, steps: steps.done, watch: watched };
   await printResult(session, options.format, { value, text: "" });
@@ -121,7 +121,7 @@ async function probe(text: string, options: ProbeOptions, session: Session): Pro
   if (failure !== undefined) throw failure;
 }
 
-async function accessTo(host: string, options: WireSetting, session: Session): Promise<Access> {
+async function accessTo(host: string, options: HttpSettings, session: Session): Promise<Access> {
   const http = httpClientFor({ ...options, closesConnections: true }, session, "none");
   const credentials = await findCredentials(host, session).catch((cause: unknown) => {
     // A locked keychain must not stop the probe of a registry that needs no login.
@@ -133,7 +133,7 @@ async function accessTo(host: string, options: WireSetting, session: Session): P
 }
 
 /** Returns the first failure, which decides the exit code. */
-function failureOf(name: string, { done, failures }: Steps, watched: Watched | undefined): CliError | undefined {
+function failureOf(name: string, { done, failures }: Steps, watched: WatchResult | undefined): CliError | undefined {
   const [cause] = failures;
   const step = done.find(({ result }) => result === (cause === undefined ? "not examined" : "failed"));
   if (step !== undefined) {
@@ -148,7 +148,7 @@ function failureOf(name: string, { done, failures }: Steps, watched: Watched | u
   if (failed === 0) return undefined;
   return new CliError({
     exitCode: EXIT.failed,
-    what: `${counted(failed, "request")} failed during the watch`,
+    what: `${pluralize(failed, "request")} failed during the watch`,
     where: name,
     hint: "a drain should fail none; after the loss of a node, more frequent health checks shorten the time to move",
   });

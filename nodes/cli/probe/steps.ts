@@ -14,10 +14,10 @@ import { ManagementClient } from "../remote/management-client.ts";
 import {
   CliError,
   EXIT,
-  type Explained,
   exitCodeOf,
   hasExitCode,
-  isExplained,
+  isUserError,
+  type UserError,
   unlessFailing,
 } from "../terminal/cli-error.ts";
 import { awaitArrival } from "./arrival.ts";
@@ -29,7 +29,7 @@ import type { Step, StepName } from "./report.ts";
 
 type Outcome = Pick<Step, "result" | "detail" | "hint">;
 /** Runs one step. A string means that it passed, and describes what it observed. */
-type Examine = (signal: AbortSignal) => Promise<string | Outcome>;
+type RunStep = (signal: AbortSignal) => Promise<string | Outcome>;
 
 export type StepsDeps = {
   readonly access: Access;
@@ -42,7 +42,7 @@ export type StepsDeps = {
 
 export class Steps {
   readonly done: Step[] = [];
-  readonly failures: Explained[] = [];
+  readonly failures: UserError[] = [];
   readonly #deps: StepsDeps;
   readonly #base: URL;
   readonly #client: ProbeClient;
@@ -56,7 +56,7 @@ export class Steps {
 
   /** Runs all steps but the clean-up. After an abort the remaining ones are not examined. */
   async examine(signal: AbortSignal): Promise<void> {
-    const plan: readonly (readonly [step: StepName, needs: readonly StepName[], examine: Examine])[] = [
+    const plan: readonly (readonly [step: StepName, needs: readonly StepName[], examine: RunStep])[] = [
       ["tls", [], this.#tls],
       ["node", ["tls"], this.#node],
       ["login", ["node"], this.#login],
@@ -71,9 +71,9 @@ export class Steps {
       ["health", ["node"], this.#health],
     ];
     for (const [step, needs, examine] of plan) {
-      const lacking = needs.find((need) => !this.hasSucceeded(need));
-      const unexamined = async () => await Promise.resolve(notExamined(`needs the step ${lacking}`));
-      await this.#run(step, lacking === undefined ? examine : unexamined, signal);
+      const unmet = needs.find((need) => !this.hasSucceeded(need));
+      const unexamined = async () => await Promise.resolve(notExamined(`needs the step ${unmet}`));
+      await this.#run(step, unmet === undefined ? examine : unexamined, signal);
     }
   }
 
@@ -86,7 +86,7 @@ export class Steps {
     return this.done.some(({ step, result }) => step === name && (result === "passed" || result === "not used"));
   }
 
-  async #run(name: StepName, examine: Examine, signal: AbortSignal): Promise<void> {
+  async #run(name: StepName, examine: RunStep, signal: AbortSignal): Promise<void> {
     this.#nodes.clear();
     const startedMs = performance.now();
     const outcome = await this.#outcomeOf(examine, signal);
@@ -95,20 +95,20 @@ export class Steps {
     this.#deps.onStep(step);
   }
 
-  async #outcomeOf(examine: Examine, signal: AbortSignal): Promise<Outcome & Pick<Step, "where">> {
+  async #outcomeOf(examine: RunStep, signal: AbortSignal): Promise<Outcome & Pick<Step, "where">> {
     try {
       signal.throwIfAborted();
       const outcome = await examine(signal);
       return typeof outcome === "string" ? { result: "passed", detail: outcome } : outcome;
     } catch (cause) {
       if (signal.aborted) return notExamined("interrupted");
-      if (!isExplained(cause)) throw cause;
+      if (!isUserError(cause)) throw cause;
       this.failures.push(cause);
       return { result: "failed", detail: cause.message, where: cause.where, hint: cause.hint };
     }
   }
 
-  readonly #tls: Examine = async (signal) => {
+  readonly #tls: RunStep = async (signal) => {
     const { host, hostname, protocol } = this.#base;
     if (protocol === "https:") {
       // Any response is a pass, because the TLS handshake fails for a bad certificate.
@@ -120,7 +120,7 @@ export class Steps {
     return { result: "not used", detail: `${host} is asked in plain HTTP` };
   };
 
-  readonly #node: Examine = async (signal) => {
+  readonly #node: RunStep = async (signal) => {
     const response = await this.#get("/v2/", signal).catch(async (cause: unknown) => {
       const { protocol, hostname, port, host, origin } = this.#base;
       if (protocol === "https:" || !hasExitCode(cause, EXIT.failed, EXIT.unreachable)) throw cause;
@@ -147,7 +147,7 @@ export class Steps {
     return `${node} in region ${region} answers`;
   };
 
-  readonly #login: Examine = async (signal) => {
+  readonly #login: RunStep = async (signal) => {
     const challenge = await this.#get("/v2/", signal);
     challenge.discard();
     if (challenge.status === 200) return { result: "not used", detail: "accounts are off" };
@@ -157,23 +157,23 @@ export class Steps {
       return { result: "not used", detail: "no login is stored, so the probe is anonymous" };
     }
     // If a proxy drops the credentials, the node issues an anonymous token, which passes the ping. So check the name.
-    const asked = new ManagementClient(this.#base, this.#client).request(ACCOUNTS_API.whoami, {}, signal);
-    const { name = credentials.username } = (await unlessFailing([EXIT.failed, EXIT.unreachable], asked)) ?? {};
+    const whoami = new ManagementClient(this.#base, this.#client).request(ACCOUNTS_API.whoami, {}, signal);
+    const { name = credentials.username } = (await unlessFailing([EXIT.failed, EXIT.unreachable], whoami)) ?? {};
     if (name !== ANONYMOUS) return `as ${name}`;
     throw new CliError({ exitCode: EXIT.failed, where: `GET ${this.#base.origin}/token`, ...DROPPED_AUTHORIZATION });
   };
 
-  readonly #chunkedUpload: Examine = async (signal) => {
+  readonly #chunkedUpload: RunStep = async (signal) => {
     const { image } = this.#deps;
     await image.uploadInChunks(this.#client, image.parts.smallLayer, signal);
     return `${formatSize(image.parts.smallLayer.size)} in two chunks`;
   };
 
-  readonly #wholeUpload: Examine = async (signal) => {
+  readonly #wholeUpload: RunStep = async (signal) => {
     const { image } = this.#deps;
     const { config, largeLayer } = image.parts;
-    await image.uploadWhole(this.#client, config, signal);
-    await image.uploadWhole(this.#client, largeLayer, signal).catch((cause: unknown) => {
+    await image.uploadMonolithic(this.#client, config, signal);
+    await image.uploadMonolithic(this.#client, largeLayer, signal).catch((cause: unknown) => {
       // A proxy that refuses a body without reading it resets the connection, and its 413 is lost.
       if (!(cause instanceof UnreachableError && isConnectionReset(cause.cause))) throw cause;
       const what = `the connection was closed during an upload of ${formatSize(largeLayer.size)}, after a small one had passed: the proxy probably limits bodies`;
@@ -182,12 +182,12 @@ export class Steps {
     return `${formatSize(largeLayer.size)} in one request`;
   };
 
-  readonly #range: Examine = async (signal) => {
+  readonly #range: RunStep = async (signal) => {
     await this.#deps.image.readRange(this.#client, signal);
     return "a part of a layer";
   };
 
-  readonly #manifest: Examine = async (signal) => {
+  readonly #manifest: RunStep = async (signal) => {
     await this.#deps.image.pushManifest(this.#client, signal).catch((cause: unknown) => {
       if (!hasExitCode(cause, EXIT.timedOut)) throw cause;
       const hint = "a write concern may be waiting for a region: see meridian status, or wait longer with --timeout";
@@ -196,24 +196,24 @@ export class Steps {
     return `pushed as ${this.#deps.image.tag}`;
   };
 
-  readonly #api: Examine = async (signal) => {
+  readonly #api: RunStep = async (signal) => {
     (await this.#get(pathOf(ACCOUNTS_API.whoami), signal)).discard();
     return "/api/v1 is forwarded";
   };
 
-  readonly #regions: Examine = async (signal) => {
+  readonly #regions: RunStep = async (signal) => {
     const { image, waitMs } = this.#deps;
     const client = new ManagementClient(this.#base, this.#client);
     return await awaitArrival(client, { image: `${ANY_HOST}/${image.place.repo}:${image.tag}`, waitMs }, signal);
   };
 
-  readonly #pull: Examine = async (signal) => {
+  readonly #pull: RunStep = async (signal) => {
     const { image } = this.#deps;
     await image.pull(this.#client, Object.values(image.parts), signal);
     return "the manifest and its blobs have the right digests";
   };
 
-  readonly #health: Examine = async (signal) => {
+  readonly #health: RunStep = async (signal) => {
     const response = await this.#get(HEALTH_PATH, signal);
     response.discard();
     const node = responderOf(response)?.node;
@@ -229,7 +229,7 @@ export class Steps {
     });
   };
 
-  readonly #cleanUp: Examine = async (signal) => {
+  readonly #cleanUp: RunStep = async (signal) => {
     const { image } = this.#deps;
     if (image.openUploads.size + image.storedBlobs.size === 0) {
       return { result: "not used", detail: "nothing was stored" };

@@ -4,15 +4,15 @@
  * A load balancer may send each request to a different node, so a change of node is not yet a failover. A failover has
  * happened when a node gets no more requests.
  */
-import type { Responder } from "./probe-client.ts";
+import type { RespondingNode } from "./probe-client.ts";
 
 /** A node is out of rotation after this many consecutive responses from others, per active node. */
-const ANSWERS_PER_TURN = 16;
+const MISSED_RESPONSES_MAX = 16;
 /** The first failed attempt may start up to this long after a failed node's last response. */
-const NOTICE_MS = 1_000;
+const DETECTION_MS = 1_000;
 
 export type Operation = "push" | "pull";
-export type Attempt = {
+export type ProbeAttempt = {
   readonly operation: Operation;
   readonly startedMs: number;
   readonly endedMs: number;
@@ -23,7 +23,7 @@ export type Attempt = {
 /** `tookMs` runs until a push and a pull have succeeded again, and is absent if they never did. */
 export type Interruption = { readonly atMs: number; readonly tookMs: number | undefined; readonly failed: number };
 
-export type Move = {
+export type Failover = {
   readonly from: string;
   readonly to: string;
   /** Time of the first response after the last one from `from`. */
@@ -38,14 +38,14 @@ type Count = { readonly total: number; readonly failed: number };
 export type Summary = {
   readonly pushes: Count;
   readonly pulls: Count;
-  readonly nodes: readonly (Responder & { readonly answers: number })[];
+  readonly nodes: readonly (RespondingNode & { readonly answers: number })[];
   readonly failures: readonly { readonly cause: string; readonly count: number }[];
   readonly interruptions: readonly Interruption[];
-  readonly moves: readonly Move[];
+  readonly moves: readonly Failover[];
 };
 
 /** A stretch of time in which one node kept answering. */
-type Stay = {
+type ActivePeriod = {
   readonly node: string;
   /** Number of answers of other nodes since its last one, and the first of them. */
   missed: number;
@@ -55,38 +55,38 @@ type Stay = {
 };
 
 export class Timeline {
-  readonly #attempts: Attempt[] = [];
-  readonly #current = new Map<string, Stay>();
-  readonly #ended: Stay[] = [];
-  readonly #nodes = new Map<string, Responder & { answers: number }>();
+  readonly #attempts: ProbeAttempt[] = [];
+  readonly #current = new Map<string, ActivePeriod>();
+  readonly #ended: ActivePeriod[] = [];
+  readonly #nodes = new Map<string, RespondingNode & { answers: number }>();
 
   /** Records a response, and returns a line for each node that has entered or left the rotation. */
-  answered(responder: Responder, atMs: number): readonly string[] {
+  recordResponse(responder: RespondingNode, atMs: number): readonly string[] {
     const { node, region } = responder;
     this.#nodes.getOrInsert(node, { ...responder, answers: 0 }).answers += 1;
     const lines = this.#current.has(node) ? [] : [`${node} in region ${region} answers`];
     const redSinceMs = this.#current.get(node)?.redSinceMs;
     this.#current.set(node, { node, missed: 0, next: undefined, lastMs: atMs, redSinceMs });
-    for (const stay of this.#current.values().filter((one) => one.node !== node)) {
-      stay.missed += 1;
-      stay.next ??= { node, atMs };
-      if (stay.missed < ANSWERS_PER_TURN * this.#current.size) continue;
-      this.#current.delete(stay.node);
-      this.#ended.push(stay);
-      lines.push(`${stay.node} no longer answers`);
+    for (const period of this.#current.values().filter((one) => one.node !== node)) {
+      period.missed += 1;
+      period.next ??= { node, atMs };
+      if (period.missed < MISSED_RESPONSES_MAX * this.#current.size) continue;
+      this.#current.delete(period.node);
+      this.#ended.push(period);
+      lines.push(`${period.node} no longer answers`);
     }
     return lines;
   }
 
   /** Records the health check of a node that has just responded. Returns a line if its health has changed. */
-  checked(node: string, isGreen: boolean, atMs: number): readonly string[] {
-    const stay = this.#current.get(node);
-    if (stay === undefined || isGreen === (stay.redSinceMs === undefined)) return [];
-    stay.redSinceMs = isGreen ? undefined : atMs;
+  recordHealth(node: string, isGreen: boolean, atMs: number): readonly string[] {
+    const period = this.#current.get(node);
+    if (period === undefined || isGreen === (period.redSinceMs === undefined)) return [];
+    period.redSinceMs = isGreen ? undefined : atMs;
     return [`the health check of ${node} is ${isGreen ? "green" : "red"}`];
   }
 
-  attempted(attempt: Attempt): void {
+  recordAttempt(attempt: ProbeAttempt): void {
     this.#attempts.push(attempt);
   }
 
@@ -95,7 +95,7 @@ export class Timeline {
     // Use a lower threshold at the end of the watch; a node in rotation would still have responded by then.
     const leaving = this.#current
       .values()
-      .filter(({ missed }) => missed >= (ANSWERS_PER_TURN * this.#current.size) / 4);
+      .filter(({ missed }) => missed >= (MISSED_RESPONSES_MAX * this.#current.size) / 4);
     const causes = Map.groupBy(
       this.#attempts.flatMap(({ cause }) => cause ?? []),
       (cause) => cause,
@@ -106,7 +106,7 @@ export class Timeline {
       nodes: [...this.#nodes.values()],
       failures: [...causes].map(([cause, all]) => ({ cause, count: all.length })),
       interruptions,
-      moves: [...this.#ended, ...leaving].flatMap((stay) => moveOf(stay, interruptions) ?? []),
+      moves: [...this.#ended, ...leaving].flatMap((period) => failoverOf(period, interruptions) ?? []),
     };
   }
 
@@ -117,7 +117,7 @@ export class Timeline {
 }
 
 /** Orders attempts by start time, because one at a hung node fails long after later ones have succeeded. */
-function interruptionsIn(attempts: readonly Attempt[]): readonly Interruption[] {
+function interruptionsIn(attempts: readonly ProbeAttempt[]): readonly Interruption[] {
   const interruptions: Interruption[] = [];
   let open: { atMs: number; failed: number } | undefined;
   const served = new Map<Operation, number>();
@@ -130,7 +130,7 @@ function interruptionsIn(attempts: readonly Attempt[]): readonly Interruption[] 
     }
     const servedMs = served.size === 2 ? Math.max(...served.values()) : Infinity;
     // Merge nearby failures: while a dead node is still in rotation, some attempts succeed.
-    if (open !== undefined && startedMs > servedMs + 2 * NOTICE_MS) {
+    if (open !== undefined && startedMs > servedMs + 2 * DETECTION_MS) {
       interruptions.push({ ...open, tookMs: servedMs - open.atMs });
       open = undefined;
     }
@@ -144,15 +144,18 @@ function interruptionsIn(attempts: readonly Attempt[]): readonly Interruption[] 
   ];
 }
 
-function moveOf({ node, next, lastMs, redSinceMs }: Stay, interruptions: readonly Interruption[]): Move | undefined {
+function failoverOf(
+  { node, next, lastMs, redSinceMs }: ActivePeriod,
+  interruptions: readonly Interruption[],
+): Failover | undefined {
   if (next === undefined) return undefined;
   const move = { from: node, to: next.node, atMs: next.atMs };
-  const met = interruptions.find(
-    ({ atMs, tookMs = Infinity }) => atMs <= next.atMs + NOTICE_MS && atMs + tookMs >= lastMs,
+  const outage = interruptions.find(
+    ({ atMs, tookMs = Infinity }) => atMs <= next.atMs + DETECTION_MS && atMs + tookMs >= lastMs,
   );
-  const sinceMs = Math.min(redSinceMs ?? Infinity, met?.atMs ?? Infinity);
+  const sinceMs = Math.min(redSinceMs ?? Infinity, outage?.atMs ?? Infinity);
   if (sinceMs === Infinity) return { ...move, after: undefined, tookMs: undefined };
-  const untilMs = Math.max(next.atMs, met === undefined ? 0 : met.atMs + (met.tookMs ?? Infinity));
+  const untilMs = Math.max(next.atMs, outage === undefined ? 0 : outage.atMs + (outage.tookMs ?? Infinity));
   const after = sinceMs === redSinceMs ? "red check" : "failed request";
   return { ...move, after, tookMs: untilMs === Infinity ? undefined : untilMs - sinceMs };
 }

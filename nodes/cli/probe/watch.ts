@@ -5,13 +5,13 @@
  */
 import { setMaxListeners } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";
-import { counted, formatDuration } from "../../../shared/format.ts";
+import { formatDuration, pluralize } from "../../../shared/format.ts";
 import { safeText } from "../terminal/table.ts";
-import { refusalOf } from "./clean-up.ts";
+import { errorOf } from "./clean-up.ts";
 import { HEALTH_PATH } from "./diagnose.ts";
 import { type Access, ProbeClient, responderOf } from "./probe-client.ts";
 import type { ProbeImage } from "./probe-image.ts";
-import { type Move, type Operation, type Summary, Timeline } from "./timeline.ts";
+import { type Failover, type Operation, type Summary, Timeline } from "./timeline.ts";
 
 const PERIOD_MS = 500;
 /** Minimum interval between two printings of the same error. */
@@ -22,7 +22,7 @@ export type WatchDeps = {
   readonly image: ProbeImage;
   readonly onLine: (line: string) => void;
 };
-export type Watched = Summary & {
+export type WatchResult = Summary & {
   readonly durationMs: number;
   /** Attempts that Ctrl-C aborted. They count as neither failed nor successful, but may have been at a hung node. */
   readonly brokenOff: { readonly count: number; readonly longestMs: number };
@@ -41,7 +41,7 @@ export class Watch {
   }
 
   /** Resolves when the time is over or `interrupt` aborts, and the last attempts have ended. */
-  async run(forMs: number, interrupt: AbortSignal): Promise<Watched> {
+  async run(forMs: number, interrupt: AbortSignal): Promise<WatchResult> {
     const broken = new AbortController();
     const signal = AbortSignal.any([interrupt, broken.signal]);
     setMaxListeners(0, signal);
@@ -76,7 +76,7 @@ export class Watch {
     });
     // Open uploads count against the client's limit, and would make later pushes fail too.
     if (session !== undefined && image.openUploads.has(session)) {
-      await refusalOf(image.cancelUpload(this.#client(), session, signal));
+      await errorOf(image.cancelUpload(this.#client(), session, signal));
     }
   }
 
@@ -87,22 +87,24 @@ export class Watch {
 
   /** Polls the health check, the only sign of a drain. Its errors are ignored, because real clients do not call it. */
   async #check(signal: AbortSignal): Promise<void> {
-    const ask = async (): Promise<void> => {
+    const poll = async (): Promise<void> => {
       const url = new URL(HEALTH_PATH, this.#deps.image.place.base);
       const response = await this.#client().sendWithoutLogin({ method: "GET", url }, signal);
       response.discard();
-      this.#print(this.#timeline.checked(responderOf(response)?.node ?? "", response.status !== 503, this.#nowMs()));
+      this.#print(
+        this.#timeline.recordHealth(responderOf(response)?.node ?? "", response.status !== 503, this.#nowMs()),
+      );
     };
-    await refusalOf(ask());
+    await errorOf(poll());
   }
 
   async #attempt(operation: Operation, act: (client: ProbeClient) => Promise<void>): Promise<void> {
     const begun = { operation, startedMs: this.#nowMs() };
     this.#open.add(begun);
-    const cause = (await refusalOf(act(this.#client())))?.message;
+    const cause = (await errorOf(act(this.#client())))?.message;
     const endedMs = this.#nowMs();
     this.#open.delete(begun);
-    this.#timeline.attempted({ ...begun, endedMs, cause });
+    this.#timeline.recordAttempt({ ...begun, endedMs, cause });
     if (cause === undefined || endedMs < (this.#printedMs.get(cause) ?? -Infinity) + REPEAT_MS) return;
     this.#printedMs.set(cause, endedMs);
     this.#print([`a ${operation} failed: ${cause}`]);
@@ -110,7 +112,7 @@ export class Watch {
 
   #client(): ProbeClient {
     return new ProbeClient(this.#deps.access, (responder) =>
-      this.#print(this.#timeline.answered(responder, this.#nowMs())),
+      this.#print(this.#timeline.recordResponse(responder, this.#nowMs())),
     );
   }
 
@@ -123,9 +125,17 @@ export class Watch {
   }
 }
 
-export function watchedText({ durationMs, pushes, pulls, failures, interruptions, moves, brokenOff }: Watched): string {
+export function watchedText({
+  durationMs,
+  pushes,
+  pulls,
+  failures,
+  interruptions,
+  moves,
+  brokenOff,
+}: WatchResult): string {
   const lines = [
-    `in ${formatDuration(durationMs)}, ${pushes.failed} of ${pushes.total} pushes and ${pulls.failed} of ${counted(pulls.total, "pull")} failed`,
+    `in ${formatDuration(durationMs)}, ${pushes.failed} of ${pushes.total} pushes and ${pulls.failed} of ${pluralize(pulls.total, "pull")} failed`,
     ...failures.map(({ cause, count }) => `  ${count} × ${cause}`),
     ...(brokenOff.count === 0
       ? []
@@ -134,12 +144,12 @@ export function watchedText({ durationMs, pushes, pulls, failures, interruptions
       const end = tookMs === undefined ? "until the end" : `for ${formatDuration(tookMs)}`;
       return `at ${formatDuration(atMs)}, requests failed ${end}`;
     }),
-    ...(moves.length === 0 ? ["clients did not move"] : moves.map(moveText)),
+    ...(moves.length === 0 ? ["clients did not move"] : moves.map(failoverText)),
   ];
   return lines.map((line) => `${safeText(line)}\n`).join("");
 }
 
-function moveText({ from, to, atMs, after, tookMs }: Move): string {
+function failoverText({ from, to, atMs, after, tookMs }: Failover): string {
   const head = `at ${formatDuration(atMs)}, clients moved from ${from} to ${to}`;
   if (after === undefined) return `${head}, with no red check or failed request before`;
   return tookMs === undefined

@@ -8,35 +8,35 @@ import type { Credentials } from "../../platform/registry-client/auth/credential
 import { findCredentials } from "../../platform/registry-client/auth/docker-config.ts";
 import { type HttpClientOptions, RegistryHttpClient } from "../../platform/registry-client/client.ts";
 import { codeOf } from "../../platform/system/system-error.ts";
-import type { WireOptions } from "../options.ts";
+import type { HttpOptions } from "../options.ts";
 import { CliError, EXIT } from "../terminal/cli-error.ts";
 import { fileFailure } from "../terminal/file-failure.ts";
 import { note, warn } from "../terminal/output.ts";
-import { type Session, variable } from "../terminal/session.ts";
+import { getEnv, type Session } from "../terminal/session.ts";
 import { safeText } from "../terminal/table.ts";
 import { defaultServer, parseServer } from "./server-address.ts";
 
-export type WireSetting = WireOptions &
+export type HttpSettings = HttpOptions &
   Pick<HttpClientOptions, "onCertificate"> & { readonly quiet?: true; readonly closesConnections?: true };
 
 /** Creates a client that logs in with the user's stored credentials, or with `credentials` if they are given. */
 export function httpClientFor(
-  wire: WireSetting,
+  options: HttpSettings,
   session: Session,
   credentials?: Credentials | "none",
 ): RegistryHttpClient {
-  const caFile = caFileOf(wire, session);
+  const caFile = caFileOf(options, session);
   return new RegistryHttpClient({
-    idleMs: wire.timeout,
-    closesConnections: wire.closesConnections === true,
+    idleMs: options.timeout,
+    closesConnections: options.closesConnections === true,
     ca: caFile === undefined ? undefined : readCertificates(caFile),
     environment: session.environment,
-    onCertificate: wire.onCertificate,
+    onCertificate: options.onCertificate,
     ...(credentials === "none"
       ? {}
       : { credentials: async (host: string) => credentials ?? (await findCredentials(host, session)) }),
     onWarning: (text) => warn(session, text),
-    onNotice: (line) => note(session, wire.quiet, safeText(line)),
+    onNotice: (line) => note(session, options.quiet, safeText(line)),
   });
 }
 
@@ -44,12 +44,12 @@ export function httpClientFor(
  * Returns the URL of the server at `address`, or of the default server. Loopback means plain HTTP, unless the user has
  * named a certificate authority and the port speaks TLS.
  */
-export async function resolveServer(address: string | undefined, wire: WireOptions, session: Session): Promise<URL> {
+export async function resolveServer(address: string | undefined, options: HttpOptions, session: Session): Promise<URL> {
   const text = address ?? (await defaultServer(session.environment));
-  const url = parseServer(text, wire.plainHttp);
-  const isSchemeOpen = !/^https?:\/\//i.test(text) && wire.plainHttp !== true && isLoopbackHost(hostnameOf(url));
-  if (isSchemeOpen && caFileOf(wire, session) !== undefined) {
-    const signal = AbortSignal.any([session.signal, AbortSignal.timeout(wire.timeout)]);
+  const url = parseServer(text, options.plainHttp);
+  const mayBeTls = !/^https?:\/\//i.test(text) && options.plainHttp !== true && isLoopbackHost(hostnameOf(url));
+  if (mayBeTls && caFileOf(options, session) !== undefined) {
+    const signal = AbortSignal.any([session.signal, AbortSignal.timeout(options.timeout)]);
     if (await speaksTls(url, signal)) url.protocol = "https:";
   }
   return url;
@@ -68,8 +68,8 @@ export async function speaksTls(url: URL, signal: AbortSignal): Promise<boolean>
   }
 }
 
-function caFileOf({ caFile }: WireOptions, session: Session): string | undefined {
-  return caFile ?? variable(session.environment, "MERIDIAN_CA_FILE");
+function caFileOf({ caFile }: HttpOptions, session: Session): string | undefined {
+  return caFile ?? getEnv(session.environment, "MERIDIAN_CA_FILE");
 }
 
 function readCertificates(path: string): string {

@@ -1,7 +1,7 @@
 import { createParser, type EventSourceMessage } from "eventsource-parser";
 import { PROGRESS_TYPE, PROGRESS_UNITS } from "../../../shared/api/progress.ts";
 import { isJsonObject } from "../../../shared/encoding/json.ts";
-import { jsonIn } from "../../../shared/encoding/json-in.ts";
+import { tryParseJson } from "../../../shared/encoding/try-parse-json.ts";
 import { type HttpResponse, protocolFailure } from "../../platform/registry-client/http/message.ts";
 
 /**
@@ -25,7 +25,7 @@ export async function followProgress(
     for (const { event, data } of events.splice(0)) {
       eventBytes = 0;
       if (event === "result") return { ...response, bytes: async () => Buffer.from(data) };
-      const fields = jsonIn(Buffer.from(data));
+      const fields = tryParseJson(Buffer.from(data));
       if (!isJsonObject(fields)) continue;
       if (event === "error") {
         const { status, body = {} } = fields;

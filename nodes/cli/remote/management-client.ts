@@ -18,8 +18,8 @@ import {
   type ResponseOf,
 } from "../../../shared/api/endpoint.ts";
 import { PROGRESS_TYPE } from "../../../shared/api/progress.ts";
-import { jsonIn } from "../../../shared/encoding/json-in.ts";
 import type { HttpSender } from "../../platform/registry-client/client.ts";
+import { tryParseJson } from "../../../shared/encoding/try-parse-json.ts";
 import { displayUrl, type HttpRequest, type HttpResponse } from "../../platform/registry-client/http/message.ts";
 import { failureOf } from "../../platform/registry-client/http/response-failure.ts";
 import { CliError, EXIT } from "../terminal/cli-error.ts";
@@ -27,7 +27,7 @@ import type { CountLine } from "../terminal/progress.ts";
 import { safeText } from "../terminal/table.ts";
 import { followProgress } from "./follow-progress.ts";
 
-const ANSWER_BYTES_MAX = 16 * 1024 * 1024;
+const RESPONSE_BYTES_MAX = 16 * 1024 * 1024;
 const MISDIRECTED = 421;
 const NODES_TRIED_MAX = 10;
 
@@ -72,9 +72,9 @@ export class ManagementClient {
   ): Promise<ResponseOf<Of>> {
     const schema: Of["response"] = endpoint.response;
     const response = await this.stream<Of>(endpoint, call, signal);
-    const value = jsonIn(await response.bytes(ANSWER_BYTES_MAX));
+    const value = tryParseJson(await response.bytes(RESPONSE_BYTES_MAX));
     if (Check(schema, value)) return value;
-    throw notUnderstood(response.url);
+    throw badResponseError(response.url);
   }
 
   /** Makes a call and returns its 2xx response, whose body the caller reads or discards. @throws {Explained} */
@@ -100,7 +100,9 @@ export class ManagementClient {
     };
     const sent = await this.#send(request, isHarmless ?? endpoint.method === "GET", signal);
     const response =
-      progress === undefined ? sent : await followProgress(sent, ANSWER_BYTES_MAX, progress.show).finally(progress.end);
+      progress === undefined
+        ? sent
+        : await followProgress(sent, RESPONSE_BYTES_MAX, progress.show).finally(progress.end);
     if (response.status >= 300) throw await failureOf(request, response);
     return response;
   }
@@ -112,8 +114,8 @@ export class ManagementClient {
     for (let attempt = 1; ; attempt += 1) {
       const response = await this.#http.send(attempt === 1 ? request : again, signal);
       const { status } = response;
-      const answerer = response.header(NODE_HEADER) ?? this.node;
-      const isFromOther = this.node !== undefined && answerer !== this.node && (status < 300 || status === 404);
+      const responder = response.header(NODE_HEADER) ?? this.node;
+      const isFromOther = this.node !== undefined && responder !== this.node && (status < 300 || status === 404);
       if (status !== MISDIRECTED && !isFromOther) return response;
       const hasActed = status < 300 && !isHarmless;
       const isLast = hasActed || attempt >= NODES_TRIED_MAX;
@@ -122,7 +124,7 @@ export class ManagementClient {
       if (isLast) {
         throw new CliError({
           exitCode: EXIT.unreachable,
-          what: `${safeText(answerer ?? "")} has ${hasActed ? "carried out" : "answered"} the request in place of ${this.node}`,
+          what: `${safeText(responder ?? "")} has ${hasActed ? "carried out" : "answered"} the request in place of ${this.node}`,
           where: displayUrl(request.url),
           hint: `upgrade it, so that it passes requests on; or give ${this.node}'s own address as --server`,
         });
@@ -139,17 +141,17 @@ export class ManagementClient {
   }
 
   async changeMember(
-    asked: MemberChangeRequestJson,
+    change: MemberChangeRequestJson,
     signal: AbortSignal,
     options: CallOptions = {},
   ): Promise<MemberChangedJson> {
     // Do not retry a leave: the node has already tried for a minute before it fails.
-    const once = asked.action === "leave" ? { attemptsMax: 1 } : {};
-    return await this.request(CLUSTER_API.changeMember, { json: asked, ...once, ...options }, signal);
+    const once = change.action === "leave" ? { attemptsMax: 1 } : {};
+    return await this.request(CLUSTER_API.changeMember, { json: change, ...once, ...options }, signal);
   }
 }
 
-function notUnderstood(url: URL): CliError {
+function badResponseError(url: URL): CliError {
   return new CliError({
     exitCode: EXIT.failed,
     what: `${url.host} sent an answer that this version does not understand`,

@@ -17,7 +17,7 @@ import { byDigest, byTag, RegistryClient } from "../../platform/registry-client/
 import type { ImageReader, ImageWriter } from "../images/image.ts";
 import { CliError, EXIT } from "../terminal/cli-error.ts";
 import type { Session } from "../terminal/session.ts";
-import { httpClientFor, resolveServer, type WireSetting } from "./connect.ts";
+import { type HttpSettings, httpClientFor, resolveServer } from "./connect.ts";
 
 export type RegistryImage = {
   readonly client: RegistryClient;
@@ -29,7 +29,7 @@ export type RegistryImage = {
   readonly hasReference: boolean;
   readonly name: ImageName;
   /** The full name, for messages: `host/repo:tag`, `host/repo@digest`, or both. */
-  readonly told: string;
+  readonly fullName: string;
 };
 
 export const SHORT_DIGEST = /^(.*)@((?:sha256:|sha512:)?[0-9a-f]{7,63})$/;
@@ -38,13 +38,13 @@ const WITH_URL = /^(https?:\/\/[^/]+)\/?(.*)$/i;
 /** @throws {CliError} usage, when `text` names no image. */
 export async function findImage(
   text: string,
-  wire: WireSetting,
+  options: HttpSettings,
   session: Session,
-  http = httpClientFor(wire, session),
+  http = httpClientFor(options, session),
 ): Promise<RegistryImage> {
   const [, named = text, shortDigest] = SHORT_DIGEST.exec(text) ?? [];
   const typed = parseName(named);
-  const base = await resolveServer(typed.registry, wire, session);
+  const base = await resolveServer(typed.registry, options, session);
   const isOfficial = isDockerHub(base.host) && !typed.repo.includes("/");
   const repo = isOfficial ? parseRepositoryName(`library/${typed.repo}`) : typed.repo;
   let { digest } = typed;
@@ -63,7 +63,7 @@ export function imageIn(
   const reference = referenceOf(typed);
   const name = { ...typed, tag: reference.kind === "tag" ? reference.tag : tag };
   const hasReference = tag !== undefined || digest !== undefined;
-  return { client, host: client.host, repo, reference, hasReference, name, told: formatImageName(name) };
+  return { client, host: client.host, repo, reference, hasReference, name, fullName: formatImageName(name) };
 }
 
 /** Adds the port to a host without a dot, which would otherwise be parsed as part of the repository name. */
@@ -129,7 +129,7 @@ export function writeToRegistry({
     putManifest: async (content, signal) =>
       await putManifest({ client, repo }, byDigest(content.digest), content, signal),
     name: async (root, signal) => {
-      if (reference.kind === "digest" && reference.digest !== root.digest) throw otherDigest(name, root.digest);
+      if (reference.kind === "digest" && reference.digest !== root.digest) throw digestMismatchError(name, root.digest);
       await putManifest({ client, repo }, tag === undefined ? reference : byTag(tag), root, signal);
     },
     discard: async () => await Promise.resolve(),
@@ -154,7 +154,7 @@ function parseName(text: string): ImageName {
   }
 }
 
-function otherDigest(name: ImageName, actual: Digest): CliError {
+function digestMismatchError(name: ImageName, actual: Digest): CliError {
   return new CliError({
     exitCode: EXIT.conflict,
     what: `the image has the digest ${actual}, not the one you gave`,

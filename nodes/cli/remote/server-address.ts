@@ -3,13 +3,13 @@ import { parseHostPort } from "../../../shared/host-port.ts";
 import { DOCKER_HUB, isDockerHub } from "../../../shared/oci/docker-hub.ts";
 import { baseOf } from "../../platform/registry-client/address.ts";
 import { CliError, EXIT } from "../terminal/cli-error.ts";
-import { type Session, variable } from "../terminal/session.ts";
+import { getEnv, type Session } from "../terminal/session.ts";
 
 const SERVER_DEFAULT = "127.0.0.1:5000";
 
 /** Returns `MERIDIAN_SERVER`, else the first live node of a running lab, else the default address. */
 export async function defaultServer(environment: Session["environment"]): Promise<string> {
-  const text = variable(environment, "MERIDIAN_SERVER");
+  const text = getEnv(environment, "MERIDIAN_SERVER");
   if (text !== undefined) return text;
   const { defaultRegistry } = await import("../../../cluster-sim/lab/state-file.ts");
   return (await defaultRegistry(environment)) ?? SERVER_DEFAULT;

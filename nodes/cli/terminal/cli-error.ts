@@ -48,19 +48,19 @@ export function usageError(what: string, hint: string): CliError {
   return new CliError({ exitCode: EXIT.usage, what, where: undefined, hint });
 }
 
-export type Explained = CliError | RemoteError;
+export type UserError = CliError | RemoteError;
 
 /** Whether the user can act on the error. Anything else that a command throws is a bug. */
-export function isExplained(cause: unknown): cause is Explained {
+export function isUserError(cause: unknown): cause is UserError {
   return cause instanceof RemoteError || cause instanceof CliError;
 }
 
-export function exitCodeOf(error: Explained): ExitCode {
+export function exitCodeOf(error: UserError): ExitCode {
   return error instanceof RemoteError ? EXIT[error.kind] : error.exitCode;
 }
 
-export function hasExitCode(cause: unknown, ...exitCodes: readonly ExitCode[]): cause is Explained {
-  return isExplained(cause) && exitCodes.includes(exitCodeOf(cause));
+export function hasExitCode(cause: unknown, ...exitCodes: readonly ExitCode[]): cause is UserError {
+  return isUserError(cause) && exitCodes.includes(exitCodeOf(cause));
 }
 
 /** Resolves with `undefined` when `action` fails with one of `exitCodes`. */

@@ -4,7 +4,7 @@ import type { Session } from "./session.ts";
 import { safeText } from "./table.ts";
 
 export const FORMATS = ["table", "json", "yaml"] as const;
-export type Format = (typeof FORMATS)[number];
+export type OutputFormat = (typeof FORMATS)[number];
 
 export type Result = {
   /** For programs: plain JSON, its keys stable. */
@@ -13,25 +13,25 @@ export type Result = {
   readonly text: string;
 };
 
-export async function printResult(session: Session, format: Format, { value, text }: Result): Promise<void> {
-  session.out.write(await formatted(format, value, text));
+export async function printResult(session: Session, format: OutputFormat, { value, text }: Result): Promise<void> {
+  session.out.write(await formatResult(format, value, text));
 }
 
 /** Prints one of a stream of results: JSON on a single line, YAML as a document of its own. */
-export async function printRecord(session: Session, format: Format, { value, text }: Result): Promise<void> {
-  if (format === "json") session.out.write(escaped(`${JSON.stringify(value)}\n`));
-  else session.out.write(`${format === "yaml" ? "---\n" : ""}${await formatted(format, value, text)}`);
+export async function printRecord(session: Session, format: OutputFormat, { value, text }: Result): Promise<void> {
+  if (format === "json") session.out.write(escapeControls(`${JSON.stringify(value)}\n`));
+  else session.out.write(`${format === "yaml" ? "---\n" : ""}${await formatResult(format, value, text)}`);
 }
 
-async function formatted(format: Format, value: unknown, text: string): Promise<string> {
+async function formatResult(format: OutputFormat, value: unknown, text: string): Promise<string> {
   switch (format) {
     case "table":
       return text;
     case "json":
-      return escaped(`${JSON.stringify(value, undefined, 2)}\n`);
+      return escapeControls(`${JSON.stringify(value, undefined, 2)}\n`);
     case "yaml": {
       const { stringify } = await import("yaml");
-      return escaped(stringify(value));
+      return escapeControls(stringify(value));
     }
     default:
       return unreachable(format);
@@ -39,7 +39,7 @@ async function formatted(format: Format, value: unknown, text: string): Promise<
 }
 
 /** Escapes the control characters that a terminal obeys, and that JSON and YAML leave in a quoted string. */
-function escaped(text: string): string {
+function escapeControls(text: string): string {
   return text.replaceAll(/[\u007f-\u009f]/g, (control) => `\\u00${control.charCodeAt(0).toString(16)}`);
 }
 

@@ -1,7 +1,7 @@
 /** Reads a password: all of standard input with `--password-stdin`, else from the terminal without echo. */
 import { buffer } from "node:stream/consumers";
 import { decodeSecret, describeHiddenCharacters, NOT_TEXT } from "../../platform/files/secret-file.ts";
-import { type CliError, EXIT, type Explained, hasExitCode, usageError } from "./cli-error.ts";
+import { type CliError, EXIT, hasExitCode, type UserError, usageError } from "./cli-error.ts";
 import { warn } from "./output.ts";
 import { askLine, isInteractive } from "./prompt.ts";
 import type { Session } from "./session.ts";
@@ -28,7 +28,7 @@ export async function readAcceptedPassword(
   const bytes = await readInput(session, isFromStdin);
   const decoded = decodeSecret(bytes);
   const literal = new TextDecoder().decode(bytes).replace(/\r?\n$/, "");
-  let denial: Explained | undefined;
+  let denial: UserError | undefined;
   for (const password of new Set([decoded ?? literal, literal])) {
     if (password === "") continue;
     try {

@@ -19,19 +19,19 @@ export type ProgressItem = {
   readonly finish: (how: string) => void;
 };
 
-export type Progress = {
+export type TransferProgress = {
   readonly start: (label: string, totalBytes: number) => ProgressItem;
   /** Removes the bar. */
   readonly end: () => void;
 };
 
-export function createProgress(session: Session, isQuiet: boolean | undefined): Progress {
+export function createProgress(session: Session, isQuiet: boolean | undefined): TransferProgress {
   if (isQuiet === true) return SILENT_PROGRESS;
   return session.err.isTerminal ? new BarProgress(session) : new LineProgress(session);
 }
 
 /** Prints nothing. */
-export const SILENT_PROGRESS: Progress = {
+export const SILENT_PROGRESS: TransferProgress = {
   start: () => ({ advance: () => undefined, restart: () => undefined, finish: () => undefined }),
   end: () => undefined,
 };
@@ -55,7 +55,7 @@ function finishedLine(label: string, totalBytes: number, how: string, startedMs:
   return `${safeText(label)}  ${formatSize(totalBytes)}  ${how}  ${took}\n`;
 }
 
-class LineProgress implements Progress {
+class LineProgress implements TransferProgress {
   readonly #session: Session;
 
   constructor(session: Session) {
@@ -76,7 +76,7 @@ class LineProgress implements Progress {
 
 type Running = { readonly label: string; readonly totalBytes: number; doneBytes: number };
 
-class BarProgress implements Progress {
+class BarProgress implements TransferProgress {
   readonly #session: Session;
   readonly #running = new Set<Running>();
   readonly #startedMs = performance.now();

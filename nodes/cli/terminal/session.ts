@@ -21,13 +21,13 @@ export type Session = {
 };
 
 /** Returns the value of a variable. An empty one counts as not set: scripts write `NAME=` to take a value away. */
-export function variable(environment: Session["environment"], name: string): string | undefined {
+export function getEnv(environment: Session["environment"], name: string): string | undefined {
   const value = environment[name];
   return value === "" ? undefined : value;
 }
 
 /** Reports whether to use colour: only on a terminal, and not when the user has turned it off (no-color.org). */
 export function isColourful(sink: Sink, environment: Session["environment"]): boolean {
-  if (variable(environment, "NO_COLOR") !== undefined) return false;
+  if (getEnv(environment, "NO_COLOR") !== undefined) return false;
   return sink.isTerminal && environment["TERM"] !== "dumb";
 }

@@ -22,8 +22,9 @@ import { groupIn } from "../../../shared/auth/group.ts";
 import { GROUP_MEMBERS, GROUPS, type GroupMember, identityOf } from "../../../shared/auth/local-group.ts";
 import { type IssuerKey, type OidcRule, rulesIn, storedOidc } from "../../../shared/auth/oidc-rule.ts";
 import { passwordFileId, passwordFileRecord } from "../../../shared/auth/password-file.ts";
+import { Permissions } from "../../../shared/auth/permissions.ts";
 import { mergePerson, PEOPLE, type Person } from "../../../shared/auth/person.ts";
-import { overflowOf, publishable } from "../../../shared/auth/publishable-providers.ts";
+import { sizeProblem, trimToFit } from "../../../shared/auth/publishable-providers.ts";
 import {
   REMOVALS,
   RETIRED_CREDENTIALS,
@@ -31,7 +32,6 @@ import {
   seenRemovals,
   valuesInForce,
 } from "../../../shared/auth/removal.ts";
-import { Rights } from "../../../shared/auth/rights.ts";
 import { secretsOf } from "../../../shared/auth/robot-tokens.ts";
 import { hashSecret } from "../../../shared/auth/secret-hash.ts";
 import { type StoredTeamRobot, TEAM_ROBOTS, type TeamRobot, teamRobotIn } from "../../../shared/auth/team-robot.ts";
@@ -73,7 +73,7 @@ export type Credential = {
 export type AccountSnapshot = {
   readonly credentials: readonly Credential[];
   readonly byName: ReadonlyMap<string, readonly Credential[]>;
-  readonly rights: Rights;
+  readonly rights: Permissions;
   readonly groups: ReadonlyMap<string, Group>;
   /** By name. A team's robot is left out if another account has its name. */
   readonly teamRobots: ReadonlyMap<string, TeamRobot>;
@@ -162,7 +162,7 @@ export class AccountDirectory {
 
   /** Why this node's providers are too large to publish; `undefined` if they fit. */
   get overflow(): string | undefined {
-    return overflowOf(this.#ownProviders());
+    return sizeProblem(this.#ownProviders());
   }
 
   /** This node's latest write to keys, accounts or permissions since it started, excluding SSO logins. */
@@ -178,7 +178,7 @@ export class AccountDirectory {
   /** Returns the providers that this node has to publish; `undefined` if the published ones are up to date. */
   unpublishedProviders(): Providers | undefined {
     const published = this.#views.providers.get(this.#deps.metadata.self.node)?.value ?? { htpasswd: [], oidc: [] };
-    const own = publishable(this.#ownProviders(), published);
+    const own = trimToFit(this.#ownProviders(), published);
     return JSON.stringify(own) === JSON.stringify(published) ? undefined : own;
   }
 
@@ -344,7 +344,7 @@ export class AccountDirectory {
     return {
       credentials,
       byName,
-      rights: new Rights(granted, admins, groupsByMember(local, byName)),
+      rights: new Permissions(granted, admins, groupsByMember(local, byName)),
       get groups() {
         groups ??= allGroups(local, { credentials, grants: granted });
         return groups;

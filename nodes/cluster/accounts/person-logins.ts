@@ -10,7 +10,7 @@ import {
   type PersonLogin,
   personIdOf,
   prunePerson,
-  type Vouched,
+  type VerifiedClaims,
 } from "../../../shared/auth/person.ts";
 import { personName } from "../../../shared/auth/person-name.ts";
 import { REMOVALS, type Removal, seenRemovals } from "../../../shared/auth/removal.ts";
@@ -61,7 +61,7 @@ export class PersonLogins {
   }
 
   /** Records a login durably. A person keeps the name from their first login. @throws {RegistryError} `DENIED` */
-  async start({ label, ...vouched }: Vouched, { begunMs, ...terms }: LoginOptions): Promise<RecordedLogin> {
+  async start({ label, ...vouched }: VerifiedClaims, { begunMs, ...terms }: LoginOptions): Promise<RecordedLogin> {
     const { metadata, directory, auditLog, clock, random } = this.#deps;
     const personId = personIdOf(vouched);
     const name =
@@ -145,7 +145,7 @@ export class PersonLogins {
   }
 
   /** Ends the logins of somebody who may no longer log in. Writes nothing for a person who has none. */
-  async endAllOf(vouched: Vouched): Promise<void> {
+  async endAllOf(vouched: VerifiedClaims): Promise<void> {
     const personId = personIdOf(vouched);
     for (const [name, { logins }] of this.#deps.directory.current.people) {
       if (!name.endsWith(personId) || logins.every(({ isEnded }) => isEnded === true)) continue;

@@ -125,7 +125,7 @@ export class Admission {
     const by = enforcement.domain;
     await this.#inspect(untrusted, signal, async ({ own, theirs }) => {
       await this.#expectAdminPasswordKept({ own, theirs });
-      const held = Buffer.from(encodeVersionVector(opsOf(theirs).tellable())).toString("base64");
+      const held = Buffer.from(encodeVersionVector(opsOf(theirs).truncated())).toString("base64");
       const admitted = {
         by,
         from: theirs.nodeInfo.domain ?? "",

@@ -4,7 +4,7 @@ import type { AcceptedChange } from "../../../shared/api/admission.ts";
 import { AUDIT_ENTRIES_COMPARED, AUDIT_LOG } from "../../../shared/auth/account.ts";
 import { type Admitted, admittedOps, type DomainReport, INSPECTING } from "../../../shared/auth/trust-domain.ts";
 import type { NodeId } from "../../../shared/cluster/identity.ts";
-import type { MemberNews } from "../../../shared/cluster/member.ts";
+import type { MemberUpdate } from "../../../shared/cluster/member.ts";
 import { PeerError } from "../../../shared/cluster/peer-error.ts";
 import type { NodeConfig } from "../../../shared/config/sections.ts";
 import { VersionVector } from "../../../shared/crdt/version-vector.ts";
@@ -28,7 +28,7 @@ export type InspectorDeps = Pick<Ports, "peers" | "timers"> & {
 export type Side = Pick<NodeReport, "nodeInfo" | "held" | "parked" | "domainReport"> & {
   readonly pull: (have: VersionVector) => AsyncIterable<PullFrame>;
   /** Present only for an untrusted node of an older release. */
-  readonly members?: readonly MemberNews[] | undefined;
+  readonly members?: readonly MemberUpdate[] | undefined;
 };
 export type Sides = { readonly own: Side; readonly theirs: Side };
 export type UntrustedEndpoint = { readonly node: NodeId; readonly address: PeerAddress };
@@ -141,7 +141,7 @@ export async function* changesMissingFrom(
     );
   }
   if (!known.covers(source.parked)) yield { action: "unknown", subject: "changes that the node itself holds back" };
-  if (!known.covers(source.held)) yield* changesIn(source.pull(known.tellable()), known);
+  if (!known.covers(source.held)) yield* changesIn(source.pull(known.truncated()), known);
 }
 
 async function partyOf(side: Side, other: Side): Promise<Party> {

@@ -1,6 +1,6 @@
 import { decodeChange } from "../../../shared/crdt/change.ts";
 import { unreachable } from "../../../shared/invariant.ts";
-import { AUDIT_PERIOD_MS, AUDIT_SCAN_PAUSE_MS, AUDIT_TIMEOUT_MS } from "../../../shared/limits.ts";
+import { ANTI_ENTROPY_PERIOD_MS, ANTI_ENTROPY_SCAN_PAUSE_MS, ANTI_ENTROPY_TIMEOUT_MS } from "../../../shared/limits.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { AuditAnswer, AuditQuestion, LaneFrame } from "../../ports/peers.ts";
 import type { Ports } from "../../ports/ports.ts";
@@ -26,9 +26,9 @@ export type AntiEntropyDeps = Pick<Ports, "clock" | "timers" | "random" | "telem
   readonly metadata: Metadata;
   readonly directory: Pick<PeerDirectory, "reachable">;
   readonly workers: Pick<Workers, "add" | "signal">;
-  /** `AUDIT_PERIOD_MS` unless a simulation chooses another. */
+  /** `ANTI_ENTROPY_PERIOD_MS` unless a simulation chooses another. */
   readonly periodMs?: number | undefined;
-  /** `AUDIT_LANE_REGISTERS_MAX` unless a simulation chooses another. */
+  /** `LANE_REGISTERS_MAX` unless a simulation chooses another. */
   readonly laneRegistersMax?: number | undefined;
 };
 
@@ -49,7 +49,7 @@ export class AntiEntropy {
   #isLaneBeingRead = false;
 
   private constructor(deps: AntiEntropyDeps) {
-    const { periodMs = AUDIT_PERIOD_MS } = deps;
+    const { periodMs = ANTI_ENTROPY_PERIOD_MS } = deps;
     this.#deps = deps;
     this.#state = new StateSums(deps.metadata, deps.laneRegistersMax);
     this.#audit = new Audit(periodMs);
@@ -96,7 +96,7 @@ export class AntiEntropy {
 
   /** Yields to other work between two steps of a long scan. @throws when the node stops. */
   readonly pause = async (): Promise<void> => {
-    await this.#deps.timers.sleep(AUDIT_SCAN_PAUSE_MS, this.#deps.workers.signal);
+    await this.#deps.timers.sleep(ANTI_ENTROPY_SCAN_PAUSE_MS, this.#deps.workers.signal);
   };
 
   /** Answers `PeerCalls.audit`. If the checksums are not ready, starts computing them and says so. */
@@ -181,7 +181,7 @@ export class AntiEntropy {
 
   async #compare(peer: string): Promise<void> {
     const { workers, telemetry } = this.#deps;
-    const options = { timeoutMs: AUDIT_TIMEOUT_MS, signal: workers.signal };
+    const options = { timeoutMs: ANTI_ENTROPY_TIMEOUT_MS, signal: workers.signal };
     const compare: PeerCall<Observation | undefined> = async (link, limit) =>
       await compareState(this.#state, link, limit, { isRoutine: true });
     let observation: Observation | undefined;

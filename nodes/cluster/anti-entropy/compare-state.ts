@@ -1,6 +1,6 @@
 import { decodeChange, encodeKey } from "../../../shared/crdt/change.ts";
 import { EMPTY_REGISTER, type Register, type RegisterKey } from "../../../shared/crdt/register.ts";
-import { AUDIT_GROUPS, AUDIT_LANES_PER_GROUP, VERIFY_DIFFERENCES_TOLD_MAX } from "../../../shared/limits.ts";
+import { ANTI_ENTROPY_GROUPS, ANTI_ENTROPY_LANES_PER_GROUP, VERIFY_DIFFERENCES_MAX } from "../../../shared/limits.ts";
 import type { PeerCalls } from "../../ports/peers.ts";
 import type { LaneSums, Observation } from "../../protocol/audit.ts";
 import type { RegisterRow } from "../../storage/metadata/replication-source.ts";
@@ -24,7 +24,7 @@ export async function compareState(
   const own = state.sums();
   if (!totals.isReady || own === undefined) return undefined;
   const equal: Observation = { ownHeld: own.held, peerHeld: totals.held, lanes: new Map() };
-  if (totals.sums.length !== AUDIT_GROUPS) return equal;
+  if (totals.sums.length !== ANTI_ENTROPY_GROUPS) return equal;
 
   const groups = own.lanes.groups().flatMap((sum, group) => (sum === totals.sums[group] ? [] : [group]));
   if (groups.length === 0) return equal;
@@ -35,9 +35,9 @@ export async function compareState(
   const lanes = new Map<number, LaneSums>();
   for (const [at, group] of groups.entries()) {
     for (const [index, sum] of now.lanes.lanesOf(group).entries()) {
-      const peerSum = below.sums[at * AUDIT_LANES_PER_GROUP + index];
+      const peerSum = below.sums[at * ANTI_ENTROPY_LANES_PER_GROUP + index];
       if (peerSum !== undefined && peerSum !== sum) {
-        lanes.set(group * AUDIT_LANES_PER_GROUP + index, { own: sum, peer: peerSum });
+        lanes.set(group * ANTI_ENTROPY_LANES_PER_GROUP + index, { own: sum, peer: peerSum });
       }
     }
   }
@@ -55,8 +55,8 @@ export type LaneDeps = {
 
 /**
  * Returns the registers of one lane that differ between this node and the peer, in the order of the keys. Stops reading
- * as soon as there are more than `VERIFY_DIFFERENCES_TOLD_MAX`, whatever the peer sends.
- * `isWhole` is false for a lane of more than `AUDIT_LANE_REGISTERS_MAX` registers: some that only this node has may be
+ * as soon as there are more than `VERIFY_DIFFERENCES_MAX`, whatever the peer sends.
+ * `isWhole` is false for a lane of more than `LANE_REGISTERS_MAX` registers: some that only this node has may be
  * left out.
  */
 export async function differencesIn(
@@ -71,7 +71,7 @@ export async function differencesIn(
     if (frame.kind === "changes") {
       const sent = frame.changes.map((bytes) => decodeChange(bytes));
       for (const row of isWhole ? sent : await state.differing(sent)) there.set(nameOf(row.key), row);
-      if (there.size > VERIFY_DIFFERENCES_TOLD_MAX) break;
+      if (there.size > VERIFY_DIFFERENCES_MAX) break;
       continue;
     }
     for (const fingerprint of frame.fingerprints) {

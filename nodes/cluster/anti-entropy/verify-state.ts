@@ -1,6 +1,6 @@
 import type { NodeId, Region } from "../../../shared/cluster/identity.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
-import { AUDIT_TIMEOUT_MS, VERIFY_DIFFERENCES_TOLD_MAX } from "../../../shared/limits.ts";
+import { ANTI_ENTROPY_TIMEOUT_MS, VERIFY_DIFFERENCES_MAX } from "../../../shared/limits.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { PeerLink } from "../../ports/peers.ts";
 import type { Ports } from "../../ports/ports.ts";
@@ -33,7 +33,7 @@ export type NodeVerified = {
   readonly node: NodeId;
   readonly region: Region;
   readonly verdict: Comparison;
-  /** At most `VERIFY_DIFFERENCES_TOLD_MAX`. */
+  /** At most `VERIFY_DIFFERENCES_MAX`. */
   readonly differences: readonly StateDifference[];
   readonly hasMore: boolean;
 };
@@ -74,7 +74,7 @@ export class VerifyState {
     let first: Observation | undefined;
     while (true) {
       const compare = async (limit: AbortSignal) => await compareState(audit.state, link, limit);
-      const now = await within(timers, AUDIT_TIMEOUT_MS, compare, signal);
+      const now = await within(timers, ANTI_ENTROPY_TIMEOUT_MS, compare, signal);
       if (now?.lanes.size === 0) return decided("equal");
       if (now === undefined && isOld && (await this.#hasEqualHash(link, signal))) return decided("equal");
       const lanes = first === undefined || now === undefined ? [] : unexplained(first, now);
@@ -92,7 +92,12 @@ export class VerifyState {
     // That hash is a stored counter and misses a lost row, so without documents, wait for the checksums.
     const hasDocuments = metadata.stateHash() !== metadata.stateHash({ withDocuments: false });
     if (!hasDocuments) return false;
-    const { stateHash } = await within(timers, AUDIT_TIMEOUT_MS, async (limit) => await link.report(limit), signal);
+    const { stateHash } = await within(
+      timers,
+      ANTI_ENTROPY_TIMEOUT_MS,
+      async (limit) => await link.report(limit),
+      signal,
+    );
     return stateHash === metadata.stateHash({ withDocuments: false });
   }
 
@@ -107,7 +112,7 @@ export class VerifyState {
         const { named, isWhole } = await differencesIn(lane, deps, link, signal);
         found.push(...named);
         const isCutShort =
-          found.length > VERIFY_DIFFERENCES_TOLD_MAX || (lane !== lanes.at(-1) && clock.monotonicMs() >= endMs);
+          found.length > VERIFY_DIFFERENCES_MAX || (lane !== lanes.at(-1) && clock.monotonicMs() >= endMs);
         hasMore ||= !isWhole || isCutShort;
         if (isCutShort) break;
       }
@@ -116,7 +121,7 @@ export class VerifyState {
       // One node cannot read the lane now, usually because it is reading another. The verdict still stands.
       hasMore = true;
     }
-    return { verdict: "different", differences: found.slice(0, VERIFY_DIFFERENCES_TOLD_MAX), hasMore };
+    return { verdict: "different", differences: found.slice(0, VERIFY_DIFFERENCES_MAX), hasMore };
   }
 }
 

@@ -5,7 +5,7 @@
  * A count runs in steps. The background worker and API requests both advance it, under one mutex.
  */
 import { NO_LABELS } from "../../../shared/api/metrics.ts";
-import { OneAtATime } from "../../../shared/collections/one-at-a-time.ts";
+import { Mutex } from "../../../shared/collections/mutex.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import type { PeerDirectory } from "../membership/peer-directory.ts";
@@ -44,7 +44,7 @@ export class Census {
   readonly #deps: CensusDeps;
   readonly #images: CountImages;
   readonly #changed = new Notifier();
-  readonly #turns = new OneAtATime();
+  readonly #turns = new Mutex();
   #begun = 0;
   #running: Count | undefined;
   #last: (Count & { readonly result: CensusResult }) | undefined;

@@ -7,7 +7,7 @@ import type { GcAction, GcCycle, GcReport, GcState, GcWhy } from "../../../share
 import { NO_LABELS } from "../../../shared/api/metrics.ts";
 import type { OnRead } from "../../../shared/api/progress.ts";
 import type { PurgeAnswer, PurgeStep } from "../../../shared/cluster/purge-step.ts";
-import { OneAtATime } from "../../../shared/collections/one-at-a-time.ts";
+import { Mutex } from "../../../shared/collections/mutex.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { messageOf } from "../../../shared/oci/errors.ts";
@@ -41,7 +41,7 @@ export class Collector {
   #freedBytes = 0;
 
   constructor(deps: GcDeps) {
-    const passes = new OneAtATime();
+    const passes = new Mutex();
     const shared: PassDeps = { ...deps, passes, onFreed: (...freed) => this.#countFreed(...freed) };
     this.#deps = { ...shared, evictor: new Evictor(shared) };
     this.#purgeSteps = new PurgeSteps(shared);

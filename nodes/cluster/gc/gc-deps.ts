@@ -1,5 +1,5 @@
 import type { UnfinishedUploadsJson } from "../../../shared/api/gc.ts";
-import type { OneAtATime } from "../../../shared/collections/one-at-a-time.ts";
+import type { Mutex } from "../../../shared/collections/mutex.ts";
 import type { NodeConfig } from "../../../shared/config/config.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
@@ -42,7 +42,7 @@ export type GcDeps = Pick<Ports, "kv" | "disk" | "clock" | "timers" | "telemetry
 /** What cycles, evictions and purges share. */
 export type PassDeps = GcDeps & {
   /** Cycles, evictions and purges must not overlap. */
-  readonly passes: OneAtATime;
+  readonly passes: Mutex;
   readonly onFreed: (digest: Digest, bytes: number, reason: "garbage" | "cache" | "never") => void;
 };
 

@@ -17,7 +17,7 @@
 import {
   BLOB_READ_CHUNK_BYTES,
   BLOB_VERIFIED_MS_MAX,
-  SCRUB_BEHIND_MS,
+  SCRUB_BACKOFF_MS,
   SCRUB_LATE_MS,
   SCRUB_ROUND_MS,
 } from "../../../shared/limits.ts";
@@ -145,7 +145,7 @@ export class ScrubBlobs {
     const dueMs = clock.monotonicMs() + pauseMs;
     await timers.sleep(pauseMs, signal);
     const isBusy = clock.monotonicMs() - dueMs > SCRUB_LATE_MS;
-    if (isBusy && !this.#isLate()) await timers.sleep(SCRUB_BEHIND_MS, signal);
+    if (isBusy && !this.#isLate()) await timers.sleep(SCRUB_BACKOFF_MS, signal);
   }
 
   /** Returns the rate that ends the round before the next one is due, estimated from the part that is done. */

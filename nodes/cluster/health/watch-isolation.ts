@@ -9,7 +9,7 @@
  */
 
 import type { NodeId } from "../../../shared/cluster/identity.ts";
-import { isOfCluster } from "../../../shared/cluster/member.ts";
+import { isInCluster } from "../../../shared/cluster/member.ts";
 import type { AskRegistry, RegistryAnswer } from "../../ports/ask-registry.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
@@ -92,7 +92,7 @@ export class WatchIsolation {
     if (this.#reachesMember()) return [];
     const { membership, metadata } = this.#deps;
     const region = membership.members().filter((member) => member.region === metadata.self.region);
-    const others = region.flatMap(({ isSelf, status, registry }) => (isSelf || !isOfCluster(status) ? [] : registry));
+    const others = region.flatMap(({ isSelf, status, registry }) => (isSelf || !isInCluster(status) ? [] : registry));
     return [
       ...others,
       ...region.flatMap(({ isSelf, registry }) => (isSelf && others.includes(registry) ? registry : [])),

@@ -3,7 +3,7 @@ import type { FailingOperationJson } from "../../../shared/api/cluster.ts";
 import {
   CHECKED_OPERATIONS,
   type CheckedOperation,
-  cannot,
+  cannotText,
   WRITING_OPERATIONS,
 } from "../../../shared/cluster/checked-operations.ts";
 import { BlobStoreUnavailableError, DiskFullError, TooManyFilesError } from "../../../shared/disk-errors.ts";
@@ -160,5 +160,5 @@ export class WatchOutcomes {
 }
 
 function sentenceOf(failing: Failing | undefined): string | undefined {
-  return failing && `it ${cannot(failing.operation)}: ${failing.reason}`;
+  return failing && `it ${cannotText(failing.operation)}: ${failing.reason}`;
 }

@@ -1,5 +1,5 @@
 /** One subscriber's cursor in the image feed, and the worker that advances it. */
-import { OneAtATime } from "../../../shared/collections/one-at-a-time.ts";
+import { Mutex } from "../../../shared/collections/mutex.ts";
 import { changedScope, matcherOf, mergeScopes, type RepositoryScope } from "../../../shared/policy/fingerprint.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { ChangeLog } from "../../storage/feed/change-log.ts";
@@ -37,7 +37,7 @@ export class Subscription implements Worker {
   readonly pending: PendingSet;
   readonly #deps: SubscriptionDeps;
   readonly #subscriber: Subscriber;
-  readonly #steps = new OneAtATime();
+  readonly #steps = new Mutex();
   readonly #woken = new Notifier();
   #cursor: Cursor;
   #isSweepPageOpen = false;

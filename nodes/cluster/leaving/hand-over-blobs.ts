@@ -13,7 +13,7 @@
  */
 
 import type { NodeId, Region } from "../../../shared/cluster/identity.ts";
-import { DIGESTS_ASKED_MAX, KEPT_WAITING_MAX, MANIFEST_INLINE_BYTES_MAX } from "../../../shared/limits.ts";
+import { DIGESTS_PER_CALL_MAX, HANDOVER_QUEUE_MAX, MANIFEST_INLINE_BYTES_MAX } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { BlobFound } from "../../ports/peers.ts";
 import type { Ports } from "../../ports/ports.ts";
@@ -69,11 +69,11 @@ export class HandOverBlobs {
     await this.#dropUnreadable();
     await this.#deps.rules.trace(signal);
     const pending = [...this.#pending.values()];
-    for (let at = 0; at < pending.length && !signal.aborted; at += DIGESTS_ASKED_MAX) {
-      await this.#offerBatch(pending.slice(at, at + DIGESTS_ASKED_MAX), signal);
+    for (let at = 0; at < pending.length && !signal.aborted; at += DIGESTS_PER_CALL_MAX) {
+      await this.#offerBatch(pending.slice(at, at + DIGESTS_PER_CALL_MAX), signal);
     }
     // Bound memory: promised blobs are dropped, and no more are pending than a peer can queue.
-    while (!this.#isScanComplete && this.#pending.size < KEPT_WAITING_MAX && !signal.aborted) {
+    while (!this.#isScanComplete && this.#pending.size < HANDOVER_QUEUE_MAX && !signal.aborted) {
       const { done, value: batch } = await this.#batches.next();
       this.#isScanComplete = done === true;
       if (batch === undefined) continue;
@@ -227,7 +227,7 @@ async function* batchesOf(all: AsyncIterable<LocalBlob>): AsyncGenerator<readonl
   let batch: LocalBlob[] = [];
   for await (const one of all) {
     batch.push(one);
-    if (batch.length < DIGESTS_ASKED_MAX) continue;
+    if (batch.length < DIGESTS_PER_CALL_MAX) continue;
     yield batch;
     batch = [];
   }

@@ -8,7 +8,7 @@
 import type { NodeId, Origin, Region } from "../../../shared/cluster/identity.ts";
 import { type ClusterMember, isBelievedAlive } from "../../../shared/cluster/member.ts";
 import type { VersionVector } from "../../../shared/crdt/version-vector.ts";
-import { counted, formatSize } from "../../../shared/format.ts";
+import { formatSize, pluralize } from "../../../shared/format.ts";
 import { UNAVAILABLE_RETRY_AFTER_SECONDS } from "../../../shared/limits.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import { describeUnsatisfiable, writeConcernLost } from "../../../shared/policy/unsatisfiable-rules.ts";
@@ -199,7 +199,7 @@ export class LeaveCluster {
       const { blobs, bytes } = handOver.pending;
       const away = this.#unreachableMembers();
       const note = away.length === 0 ? "" : ` (${away.join(", ")} cannot be reached)`;
-      return `not yet verified on any other node: ${counted(blobs, "blob")}, ${formatSize(bytes)}${note}`;
+      return `not yet verified on any other node: ${pluralize(blobs, "blob")}, ${formatSize(bytes)}${note}`;
     }
     // Peers do not know of a delete in a failed batch, and still need a large manifest that the delete may have hidden.
     const isInDoubt = this.#deps.metadata.failedBatch()?.hasDeletes === true;

@@ -1,4 +1,4 @@
-import { DIGESTS_ASKED_MAX } from "../../../shared/limits.ts";
+import { DIGESTS_PER_CALL_MAX } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { BlobFound } from "../../ports/peers.ts";
@@ -27,8 +27,8 @@ export async function askHave(
   signal: AbortSignal,
 ): Promise<{ readonly found: readonly BlobFound[]; readonly failure?: NoAnswer }> {
   const found: BlobFound[] = [];
-  for (let at = 0; at < digests.length; at += DIGESTS_ASKED_MAX) {
-    const batch = digests.slice(at, at + DIGESTS_ASKED_MAX);
+  for (let at = 0; at < digests.length; at += DIGESTS_PER_CALL_MAX) {
+    const batch = digests.slice(at, at + DIGESTS_PER_CALL_MAX);
     const ask: PeerCall<readonly BlobFound[]> = async (link, limit) => await link.have(repo, batch, limit, pinMs);
     const { answer, failure } = await askPeer({ timers }, peer, { timeoutMs, signal }, ask);
     if (failure !== undefined) return { found, failure };

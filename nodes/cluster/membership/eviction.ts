@@ -1,7 +1,7 @@
 /** Evicts other members, and blocks writes while this node is evicted. */
 
 import type { NodeId } from "../../../shared/cluster/identity.ts";
-import { isEvicted, isOfCluster } from "../../../shared/cluster/member.ts";
+import { isEvicted, isInCluster } from "../../../shared/cluster/member.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Swim } from "../../protocol/membership/swim.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
@@ -50,5 +50,5 @@ function evictionMessage(self: NodeId, swim: Swim): string | undefined {
 
 function hasOtherMembers(swim: Swim): boolean {
   const [, ...others] = swim.members();
-  return others.some(({ status }) => isOfCluster(status));
+  return others.some(({ status }) => isInCluster(status));
 }

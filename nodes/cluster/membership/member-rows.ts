@@ -4,7 +4,7 @@
  */
 
 import type { NodeId } from "../../../shared/cluster/identity.ts";
-import type { MemberNews } from "../../../shared/cluster/member.ts";
+import type { MemberUpdate } from "../../../shared/cluster/member.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
@@ -16,7 +16,7 @@ export type MemberRowsDeps = {
   readonly telemetry: Telemetry;
   /** Runs the background writes, so that the owner of `tasks` can wait for them. */
   readonly tasks: Tasks;
-  readonly newsOf: (node: NodeId) => MemberNews | undefined;
+  readonly newsOf: (node: NodeId) => MemberUpdate | undefined;
 };
 
 export class MemberRows {

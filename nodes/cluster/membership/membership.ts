@@ -1,7 +1,7 @@
 /** The list of the cluster's members, as the rest of the node reads and changes it. `swim-driver.ts` keeps it current. */
 
 import type { NodeId } from "../../../shared/cluster/identity.ts";
-import type { ClusterMember, MemberDescription, MemberLabels, MemberNews } from "../../../shared/cluster/member.ts";
+import type { ClusterMember, MemberDescription, MemberLabels, MemberUpdate } from "../../../shared/cluster/member.ts";
 import type { PeerAddress } from "../../ports/peers.ts";
 import type { MemberView } from "../../protocol/membership/member-table.ts";
 import { INCARNATIONS_RESERVED } from "../../protocol/membership/own-status.ts";
@@ -135,7 +135,7 @@ export class Membership {
     metadata.writeGate.lift("leaving");
   }
 
-  receiveGossip(by: NodeId, news: readonly MemberNews[]): void {
+  receiveGossip(by: NodeId, news: readonly MemberUpdate[]): void {
     this.driver.dispatch({ kind: "told", by, news, nowMs: this.#deps.clock.monotonicMs() });
   }
 

@@ -1,5 +1,5 @@
 import type { Region } from "../../../shared/cluster/identity.ts";
-import { HOLDERS_ASKED_MAX, MISS_PROBE_PEERS } from "../../../shared/limits.ts";
+import { HOLDERS_QUERIED_MAX, MISS_PROBE_PEERS } from "../../../shared/limits.ts";
 
 /**
  * Returns the peers to query before answering a client with "not found": the nearest, and all in this region. Behind a
@@ -11,5 +11,5 @@ export function nearPeers<Peer extends { readonly nodeInfo: { readonly region: R
 ): readonly Peer[] {
   return reachable
     .filter(({ nodeInfo }, index) => index < MISS_PROBE_PEERS || nodeInfo.region === region)
-    .slice(0, HOLDERS_ASKED_MAX);
+    .slice(0, HOLDERS_QUERIED_MAX);
 }

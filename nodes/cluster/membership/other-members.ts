@@ -1,5 +1,5 @@
 import type { NodeId, NodeIdentity } from "../../../shared/cluster/identity.ts";
-import { isOfCluster } from "../../../shared/cluster/member.ts";
+import { isInCluster } from "../../../shared/cluster/member.ts";
 import type { Membership } from "./membership.ts";
 import type { PeerDirectory } from "./peer-directory.ts";
 
@@ -22,6 +22,6 @@ export function otherMembers(
 
 /** Returns the nodes that have left the cluster or were evicted. */
 export function formerMembers(membership: Pick<Membership, "members">): ReadonlySet<NodeId> {
-  const gone = membership.members().filter(({ status }) => !isOfCluster(status));
+  const gone = membership.members().filter(({ status }) => !isInCluster(status));
   return new Set(gone.map(({ node }) => node));
 }

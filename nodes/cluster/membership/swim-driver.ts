@@ -4,7 +4,7 @@
  */
 
 import type { NodeId } from "../../../shared/cluster/identity.ts";
-import { isCredible, isOfCluster, type MemberNews, type MemberStatus } from "../../../shared/cluster/member.ts";
+import { isCredible, isInCluster, type MemberStatus, type MemberUpdate } from "../../../shared/cluster/member.ts";
 import { PeerError } from "../../../shared/cluster/peer-error.ts";
 import { unreachable } from "../../../shared/invariant.ts";
 import { PEERS_MAX } from "../../../shared/limits.ts";
@@ -66,7 +66,7 @@ export class SwimDriver {
   readonly #tasks = new Tasks();
   readonly #stopping = new AbortController();
   readonly #sampleListeners = new Set<(sample: ProbeSample) => void>();
-  readonly #replies = new Map<number, (news: readonly MemberNews[]) => void>();
+  readonly #replies = new Map<number, (news: readonly MemberUpdate[]) => void>();
   readonly #links = new Map<NodeId, Peer>();
   readonly #needMemberList = new Set<NodeId>();
   readonly #rows: MemberRows;
@@ -121,7 +121,7 @@ export class SwimDriver {
     }
     this.#calls += 1;
     const callNumber = this.#calls;
-    const reply = Promise.withResolvers<readonly MemberNews[]>();
+    const reply = Promise.withResolvers<readonly MemberUpdate[]>();
     this.#replies.set(callNumber, reply.resolve);
     this.dispatch({ kind: "asked", callNumber, by, news, nowMs: this.#nowMs() });
     if (this.#stopping.signal.aborted) reply.resolve([]);
@@ -140,7 +140,7 @@ export class SwimDriver {
   }
 
   /** Merges the caller's gossip. Returns the full member list, or `undefined` if the caller's digest matches. */
-  compare(by: NodeId, { digest, news }: MembersCompared): readonly MemberNews[] | undefined {
+  compare(by: NodeId, { digest, news }: MembersCompared): readonly MemberUpdate[] | undefined {
     this.dispatch({ kind: "told", by, news, nowMs: this.#nowMs() });
     return Buffer.from(this.#swim.digest()).equals(digest) ? undefined : this.#swim.everything();
   }
@@ -251,7 +251,7 @@ export class SwimDriver {
    * not replicate from it. One that lists it is enough, since the others get its ops from there. `theirs` is
    * `undefined` when the peer has the same list as this node.
    */
-  #blockWritesWhileUnlisted(theirs: readonly MemberNews[] | undefined): void {
+  #blockWritesWhileUnlisted(theirs: readonly MemberUpdate[] | undefined): void {
     const { writeGate } = this.#deps.metadata;
     const own = this.#deps.ownInfo().node;
     this.#isListed ||= theirs === undefined || theirs.some(({ node }) => node === own);
@@ -303,7 +303,7 @@ export class SwimDriver {
   #dialMembers(): void {
     const { directory, routes } = this.#deps;
     const [, ...others] = this.#swim.members();
-    const wanted = others.filter(({ status }) => isOfCluster(status));
+    const wanted = others.filter(({ status }) => isInCluster(status));
     directory.setMemberAddresses(wanted.map(({ node, description }) => routes.get(node) ?? description.advertise.peer));
   }
 

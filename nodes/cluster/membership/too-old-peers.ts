@@ -4,7 +4,7 @@
  * older release is still described there by what the newer one said. Every node handshakes with every member, so
  * nothing is stored or gossiped.
  */
-import { refuserIn } from "../../../shared/cluster/no-common-protocol.ts";
+import { parseNoCommonProtocol } from "../../../shared/cluster/no-common-protocol.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { PeerAddress } from "../../ports/peers.ts";
 
@@ -29,7 +29,7 @@ export class TooOldPeers {
 
   /** Records a refused handshake, whatever its reason. */
   recordRefusal(address: PeerAddress, message: string): void {
-    const refuser = refuserIn(message);
+    const refuser = parseNoCommonProtocol(message);
     if (refuser === undefined) return this.forget(address);
     this.#refusals.set(address, {
       node: refuser.node,

@@ -6,7 +6,7 @@
 
 import { supports } from "../../../shared/cluster/protocol-features.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
-import { KEPT_WAITING_MAX } from "../../../shared/limits.ts";
+import { HANDOVER_QUEUE_MAX } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import { isRestricted } from "../../../shared/policy/evaluate.ts";
@@ -102,7 +102,7 @@ export class KeepPromises {
     const { queue, blobs, policy } = this.#deps;
     const key = `keep ${digest}`;
     // A lost blob has a job of its own, which pauses between its attempts.
-    if (queue.backlogOf("keep") >= KEPT_WAITING_MAX || queue.has(key) || blobs.lost.has(digest)) return;
+    if (queue.backlogOf("keep") >= HANDOVER_QUEUE_MAX || queue.has(key) || blobs.lost.has(digest)) return;
     const askedUnder = policy.current();
     // A new policy ends the job. The leaving node asks again if the blob may still come here.
     const run = async (signal: AbortSignal): Promise<boolean> => {

@@ -6,7 +6,7 @@
 
 import { LRUCache } from "lru-cache";
 import type { Origin, Region } from "../../../shared/cluster/identity.ts";
-import { isOfCluster } from "../../../shared/cluster/member.ts";
+import { isInCluster } from "../../../shared/cluster/member.ts";
 import { encodeCausalToken, parseCausalToken } from "../../../shared/crdt/causal-token.ts";
 import type { Version } from "../../../shared/crdt/register.ts";
 import type { Dot } from "../../../shared/crdt/version-vector.ts";
@@ -120,7 +120,7 @@ export class MetConcerns {
   }
 
   #currentOrigins(): ReadonlySet<Origin> {
-    const members = this.#deps.membership.members().filter(({ status }) => isOfCluster(status));
+    const members = this.#deps.membership.members().filter(({ status }) => isInCluster(status));
     return new Set(members.map(({ origin }) => origin));
   }
 }

@@ -7,7 +7,7 @@
  */
 
 import { NO_LABELS } from "../../../shared/api/metrics.ts";
-import { isBelievedAlive, isOfCluster } from "../../../shared/cluster/member.ts";
+import { isBelievedAlive, isInCluster } from "../../../shared/cluster/member.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
 import { upstreamOf } from "../../../shared/policy/sections/upstreams.ts";
@@ -98,7 +98,7 @@ export class Reconciler {
     const { map, directory, membership, policy } = this.#deps;
     // Even a single node has to fetch the layers of the images that it caches.
     if (policy.current().upstreams.length > 0) return map.fingerprint;
-    const others = membership.members().filter(({ isSelf, status }) => !isSelf && isOfCluster(status));
+    const others = membership.members().filter(({ isSelf, status }) => !isSelf && isInCluster(status));
     if (!map.isEnforced || others.length + directory.reachable().length === 0) return "off";
     // While all other members are dead there is nobody to copy from, and their return restores the same ring.
     return others.length > 0 && !others.some(({ status }) => isBelievedAlive(status)) ? "paused" : map.fingerprint;

@@ -1,7 +1,7 @@
 import type { NodeId, Region } from "../../../shared/cluster/identity.ts";
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
-import { DIGESTS_ASKED_MAX } from "../../../shared/limits.ts";
+import { DIGESTS_PER_CALL_MAX } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { HoldRequest } from "../../ports/peers.ts";
 import type { Timers } from "../../ports/timers.ts";
@@ -61,7 +61,7 @@ async function holdIn(
   while (remaining.size > 0) {
     const nodes = new Map(nodesIn(deps, region).filter(([node]) => !failed.has(node)));
     if (nodes.size === 0 || signal.aborted) return false;
-    const shares = Map.groupBy(remaining.values().take(DIGESTS_ASKED_MAX), (digest) => {
+    const shares = Map.groupBy(remaining.values().take(DIGESTS_PER_CALL_MAX), (digest) => {
       const preferred = [...(local.has(digest) ? [self.node] : []), ...map.ring.nodesFor(region, digest)];
       return [...preferred, ...nodes.keys()].find((node) => nodes.has(node));
     });

@@ -1,7 +1,7 @@
 /** Asks every member when its clients last pulled tags and manifests. */
 
 import type { NodeId } from "../../../shared/cluster/identity.ts";
-import { CLOCK_PARKED_MS, DIGESTS_ASKED_MAX } from "../../../shared/limits.ts";
+import { CLOCK_QUARANTINE_MS, DIGESTS_PER_CALL_MAX } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
 import type { PeerCalls } from "../../ports/peers.ts";
@@ -38,8 +38,8 @@ export async function askLastPulls(
   const merged = new MergedPulls<Tag | Digest>();
   const ask = async (node: Pick<PeerCalls, "lastPulls">): Promise<{ readonly behindMs: number }> => {
     let behindMs = 0;
-    for (let at = 0; at < names.length; at += DIGESTS_ASKED_MAX) {
-      const page = names.slice(at, at + DIGESTS_ASKED_MAX);
+    for (let at = 0; at < names.length; at += DIGESTS_PER_CALL_MAX) {
+      const page = names.slice(at, at + DIGESTS_PER_CALL_MAX);
       const askedMs = clock.wallMs();
       const answer = await within(
         timers,
@@ -56,7 +56,7 @@ export async function askLastPulls(
 
   const { answers, unanswered } = await askMembers(deps, { needs: "lastPulls", signal }, ask);
   await ask(pulls);
-  const behind = [...answers].flatMap(([node, { behindMs }]) => (behindMs > CLOCK_PARKED_MS ? node : []));
+  const behind = [...answers].flatMap(([node, { behindMs }]) => (behindMs > CLOCK_QUARANTINE_MS ? node : []));
   const aheadOf = 2 * behind.length >= answers.size + unanswered.size + 1 ? behind.toSorted() : [];
   const tooOld = [...unanswered].flatMap(([node, { reason }]) => (reason === "too-old" ? node : []));
   const { pulledMs, pushedMs, waitedMs, completeSinceMs } = merged;

@@ -9,7 +9,7 @@
  */
 
 import { descendsFrom, TRACED_STARTS } from "../../../shared/cluster/identity.ts";
-import { isOfCluster } from "../../../shared/cluster/member.ts";
+import { isInCluster } from "../../../shared/cluster/member.ts";
 import { supports } from "../../../shared/cluster/protocol-features.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
@@ -186,7 +186,7 @@ export class PullRecorder {
    */
   #checkMembers(): void {
     const { membership, metadata } = this.#deps;
-    const others = membership.members().filter(({ status, isSelf }) => !isSelf && isOfCluster(status));
+    const others = membership.members().filter(({ status, isSelf }) => !isSelf && isInCluster(status));
     const starts = [metadata.self, ...others];
     const byOrigin = new Map(others.map((member) => [member.origin, member]));
     const continues = (known: Start): boolean => {

@@ -132,7 +132,7 @@ export class CopyHistories {
 
 /** Answers `PeerCalls.historyCoverage`. Unapplied ops are in no history, so with any, no coverage is claimed. */
 export async function historyCoverage(metadata: Metadata): Promise<HistoryCoverage> {
-  const applied = metadata.unapplied.size === 0 ? metadata.versionVector().tellable() : new VersionVector();
+  const applied = metadata.unapplied.size === 0 ? metadata.versionVector().truncated() : new VersionVector();
   return { applied, gaps: await readGaps(metadata.reader.view) };
 }
 

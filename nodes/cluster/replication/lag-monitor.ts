@@ -1,5 +1,5 @@
 import type { NodeId, Region } from "../../../shared/cluster/identity.ts";
-import { isOfCluster } from "../../../shared/cluster/member.ts";
+import { isInCluster } from "../../../shared/cluster/member.ts";
 import { decodeOp } from "../../../shared/crdt/change.ts";
 import { wallMsOf } from "../../../shared/crdt/hlc.ts";
 import type { Version } from "../../../shared/crdt/register.ts";
@@ -67,7 +67,7 @@ export class LagMonitor {
     const nowMs = this.#deps.clock.monotonicMs();
     if (nowMs - this.#staleness.atMs >= STALENESS_KEPT_MS) {
       const members = this.#deps.membership.members();
-      const others = members.filter(({ isSelf, status }) => !isSelf && isOfCluster(status));
+      const others = members.filter(({ isSelf, status }) => !isSelf && isInCluster(status));
       const ages = others.map(({ origin }) => this.#machine.closedAgoMs(origin, nowMs) ?? Number.POSITIVE_INFINITY);
       // The first peer gossips all other members, unless it is new itself. So expect one member for each seed.
       const seeds = this.#deps.directory.seeds();

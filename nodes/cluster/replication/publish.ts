@@ -1,7 +1,7 @@
 import type { NodeId, Origin, Region } from "../../../shared/cluster/identity.ts";
 import { type VectorEntry, VersionVector, vectorHash } from "../../../shared/crdt/version-vector.ts";
 import { InvariantError, unreachable } from "../../../shared/invariant.ts";
-import { OP_CREDIT_BYTES, VECTOR_RANGES_TOLD_MAX } from "../../../shared/limits.ts";
+import { OP_CREDIT_BYTES, VECTOR_RANGES_SENT_MAX } from "../../../shared/limits.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { NodeInfo, OpBatch, PublisherFrame, SubscriberFrame } from "../../ports/peers.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
@@ -252,7 +252,7 @@ export class Publish {
     // Read the watermark before `held`, which must include every op that the watermark covers.
     const promise = { closedAgoMs: metadata.closedAgoMs(), closed: metadata.closedHlc() };
     const own = metadata.versionVector(this.#rangesMax()).entry(metadata.self.origin);
-    const held = VersionVector.from([...this.#untold(stream), own]).tellable(this.#rangesMax());
+    const held = VersionVector.from([...this.#untold(stream), own]).truncated(this.#rangesMax());
     stream.told.merge(held);
     // Read at the same moment as `held`.
     const chains = held.entries().flatMap(({ origin }) => {
@@ -272,7 +272,7 @@ export class Publish {
 
   #rangesMax(): number {
     const isInSession = this.#deps.clock.monotonicMs() - this.#committedAtMs < SESSION_PAUSE_MS;
-    return isInSession ? RANGES_TOLD_IN_SESSION_MAX : VECTOR_RANGES_TOLD_MAX;
+    return isInSession ? RANGES_TOLD_IN_SESSION_MAX : VECTOR_RANGES_SENT_MAX;
   }
 
   /** Returns the follower's next batch, or `lost` if it needs a catch-up session. Serves the origins round-robin. */

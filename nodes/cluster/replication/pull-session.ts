@@ -65,7 +65,7 @@ export class PullSession {
     let isComplete = false;
     let askedAtMs = clock.monotonicMs();
     try {
-      for await (const frame of this.#member.link.pull(this.#deps.metadata.versionVector().tellable(), signal)) {
+      for await (const frame of this.#member.link.pull(this.#deps.metadata.versionVector().truncated(), signal)) {
         if (signal.aborted) break;
         idleTimeout.pause();
         const isTrickling = this.#notePace(frame, clock.monotonicMs() - askedAtMs);

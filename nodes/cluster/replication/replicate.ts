@@ -1,5 +1,5 @@
 import type { Origin, Region } from "../../../shared/cluster/identity.ts";
-import { isBelievedAlive, isOfCluster } from "../../../shared/cluster/member.ts";
+import { isBelievedAlive, isInCluster } from "../../../shared/cluster/member.ts";
 import { VersionVector, vectorHash } from "../../../shared/crdt/version-vector.ts";
 import { unreachable } from "../../../shared/invariant.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
@@ -218,7 +218,7 @@ export class Replicate {
   /** Forgets nodes' former addresses. Each one slows every change, and a container gets a new one at each start. */
   #forgetFormer(reachable: ReadonlyMap<string, ReachablePeer>, nowMs: number): void {
     if (this.#peers.size === reachable.size) return;
-    const members = this.#deps.membership.members().filter(({ status }) => isOfCluster(status));
+    const members = this.#deps.membership.members().filter(({ status }) => isInCluster(status));
     const awaited = new Set(members.map(({ node }) => node));
     for (const { nodeInfo } of reachable.values()) awaited.delete(nodeInfo.node);
     for (const [peer, { nodeInfo }] of this.#peers) {

@@ -1,6 +1,6 @@
 /** Deletes what retention found expired, unless it has changed since. */
 
-import { isDisputed, sameDot, winnerOf } from "../../../shared/crdt/register.ts";
+import { hasConflict, sameDot, winnerOf } from "../../../shared/crdt/register.ts";
 import type { VersionVector } from "../../../shared/crdt/version-vector.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { Expired } from "../../protocol/retention.ts";
@@ -23,7 +23,7 @@ export async function deleteExpired(
   const key = { kind: "tag", repo, tag: expired.tag } as const;
   const register = await transaction.register(key);
   const winner = winnerOf(register);
-  if (winner === undefined || !sameDot(winner.dot, expired.dot) || isDisputed(register)) return false;
+  if (winner === undefined || !sameDot(winner.dot, expired.dot) || hasConflict(register)) return false;
   await transaction.set(key, { kind: "removed" });
   return true;
 }
@@ -41,7 +41,7 @@ async function deleteManifest(
 
   const tags = await graph.tagsOf(digest);
   for (const tag of tags) {
-    if (subjectOfTag(tag) === undefined || isDisputed(await transaction.register({ kind: "tag", repo, tag }))) {
+    if (subjectOfTag(tag) === undefined || hasConflict(await transaction.register({ kind: "tag", repo, tag }))) {
       return false;
     }
   }

@@ -1,5 +1,5 @@
 /** Tracks which repositories retention has to scan. It decides only when a scan happens, never what is deleted. */
-import { isOfCluster } from "../../../shared/cluster/member.ts";
+import { isInCluster } from "../../../shared/cluster/member.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import { type Fingerprint, fingerprintOf, type SectionFingerprint } from "../../../shared/policy/fingerprint.ts";
 import type { Policy, PolicyView } from "../../../shared/policy/policy.ts";
@@ -92,7 +92,7 @@ export class DueRepositories {
     const policy = this.#deps.policy.current();
     if (expiryRules(policy).length === 0) return "off";
     // Treat all members as alive: nothing is deleted while one is down, so a restart need not change any owner.
-    const members = this.#deps.membership.members().filter(({ status }) => isOfCluster(status));
+    const members = this.#deps.membership.members().filter(({ status }) => isInCluster(status));
     const ring = new Ring(
       members.map(({ node, region, labels, protocol }) => ({ node, region, labels, protocol, status: "alive" })),
     );

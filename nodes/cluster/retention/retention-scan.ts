@@ -2,7 +2,7 @@
 
 import type { RetentionPlanJson } from "../../../shared/api/policies.ts";
 import type { OnRead } from "../../../shared/api/progress.ts";
-import { mappedAhead } from "../../../shared/collections/mapped-ahead.ts";
+import { mapAhead } from "../../../shared/collections/map-ahead.ts";
 import { wallMsOf } from "../../../shared/crdt/hlc.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { Policy } from "../../../shared/policy/policy.ts";
@@ -176,7 +176,7 @@ export async function planRetention(
   );
   const deletes: RetentionPlanJson["deletes"] = [];
   const scan = async (repo: RepositoryName) => await scanRepository(deps, policy, repo, { signal });
-  const scans = mappedAhead(repositoriesWithRetention(deps.metadata, policy), PLANNED_AT_ONCE, scan);
+  const scans = mapAhead(repositoriesWithRetention(deps.metadata, policy), PLANNED_AT_ONCE, scan);
   for await (const { repo, expired, unreachable, pulls, atMs, tags = [] } of scans) {
     onRead?.("repositories", 1);
     waitingFor ??= whyIncomplete(pulls);

@@ -10,7 +10,7 @@
 
 import type { RetentionPlanJson } from "../../../shared/api/policies.ts";
 import type { OnRead } from "../../../shared/api/progress.ts";
-import { OneAtATime } from "../../../shared/collections/one-at-a-time.ts";
+import { Mutex } from "../../../shared/collections/mutex.ts";
 import { RETENTION_ACTOR_PREFIX } from "../../../shared/crdt/register.ts";
 import { VersionVector } from "../../../shared/crdt/version-vector.ts";
 import { ACTOR_LENGTH_MAX } from "../../../shared/limits.ts";
@@ -86,7 +86,7 @@ export class Retention {
   readonly #deps: RetentionDeps;
   readonly #ring: () => Ring;
   readonly #due: DueRepositories;
-  readonly #runs = new OneAtATime();
+  readonly #runs = new Mutex();
   #scanMs = 0;
   #waitingFor: string | undefined;
 

@@ -3,7 +3,7 @@
  * While their lists differ two may scan, which only wastes work.
  */
 import type { NodeId } from "../../../shared/cluster/identity.ts";
-import { type ClusterMember, isOfCluster } from "../../../shared/cluster/member.ts";
+import { type ClusterMember, isInCluster } from "../../../shared/cluster/member.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import { isNever } from "../../../shared/policy/evaluate.ts";
@@ -13,7 +13,7 @@ import { ownersOf } from "../../protocol/placement.ts";
 export const SCANNER_FEATURE = "scanner";
 
 export function hasScanner({ status, features, labels }: ClusterMember): boolean {
-  return isOfCluster(status) && features.includes(SCANNER_FEATURE) && labels.role !== "witness";
+  return isInCluster(status) && features.includes(SCANNER_FEATURE) && labels.role !== "witness";
 }
 
 /** Returns the members that have a scanner and may hold the repository's layers, dead or alive. */

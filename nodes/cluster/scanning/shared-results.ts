@@ -5,7 +5,7 @@
  */
 import { winnerOf } from "../../../shared/crdt/register.ts";
 import { absentPartsOf } from "../../../shared/crdt/sparse.ts";
-import { grantsBlobs } from "../../../shared/crdt/upstream-proof.ts";
+import { grantsBlobs } from "../../../shared/crdt/upstream-verification.ts";
 import { readManifest } from "../../../shared/oci/manifest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import { mayBeImage } from "../../../shared/security/content-kind.ts";

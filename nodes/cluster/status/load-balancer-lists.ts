@@ -3,13 +3,13 @@
  * names from the member list are stored, so a client can neither inject text nor exhaust memory.
  */
 import type { UnlistedJson } from "../../../shared/api/cluster.ts";
-import { addressHash, type FrontProgram, parseFrontList } from "../../../shared/cluster/front-list.ts";
-import { isOfCluster, READ_ONLY_FEATURE } from "../../../shared/cluster/member.ts";
+import { addressHash, type BalancerProgram, parseBackendList } from "../../../shared/cluster/backend-list.ts";
+import { isInCluster, READ_ONLY_FEATURE } from "../../../shared/cluster/member.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { Membership } from "../membership/membership.ts";
 
 /** How long a load balancer counts as in use after it sent its list. nginx sends it only with client requests. */
-export const IN_USE_MS: Readonly<Record<FrontProgram, number>> = { haproxy: 10_000, gdnsd: 10_000, nginx: 60_000 };
+export const IN_USE_MS: Readonly<Record<BalancerProgram, number>> = { haproxy: 10_000, gdnsd: 10_000, nginx: 60_000 };
 /** Each list is compared with the members once in this time, since nginx sends it with every request. */
 const PERIOD_MS = 1_000;
 const LISTS_PER_PERIOD_MAX = 64;
@@ -34,7 +34,7 @@ export class LoadBalancerLists {
       this.#periodEndMs = nowMs + PERIOD_MS;
     }
     if (this.#compared.has(text) || this.#compared.size >= LISTS_PER_PERIOD_MAX) return;
-    const list = parseFrontList(text);
+    const list = parseBackendList(text);
     if (list === undefined) return;
     this.#compared.add(text);
 
@@ -44,7 +44,7 @@ export class LoadBalancerLists {
     for (const { node, region: own, status, registry, features } of members) {
       const isInScope = regions.length === 0 || regions.includes(own);
       // nginx would send pushes to a read-only node, so its configuration leaves those out.
-      if (!isInScope || !isOfCluster(status) || (program === "nginx" && features.includes(READ_ONLY_FEATURE))) continue;
+      if (!isInScope || !isInCluster(status) || (program === "nginx" && features.includes(READ_ONLY_FEATURE))) continue;
       const url = URL.parse(registry);
       if (url === null || addresses.includes(addressHash(url))) continue;
       const entry = { node, program, region };

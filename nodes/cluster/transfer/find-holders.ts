@@ -1,5 +1,5 @@
 /** The search for the holders of blobs. A peer that fails to answer counts as one that holds none, so nothing rejects. */
-import { HOLDER_SEARCH_TIMEOUT_MS, HOLDERS_ASKED_MAX } from "../../../shared/limits.ts";
+import { HOLDER_SEARCH_TIMEOUT_MS, HOLDERS_QUERIED_MAX } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { BlobFound } from "../../ports/peers.ts";
@@ -45,7 +45,7 @@ export async function findHolders(
   timers: Timers,
   signal: AbortSignal,
 ): Promise<SearchResult> {
-  const { repo, askedAtOnce = HOLDERS_ASKED_MAX, needsLink = false, onFound } = question;
+  const { repo, askedAtOnce = HOLDERS_QUERIED_MAX, needsLink = false, onFound } = question;
   const peers = [...question.peers];
   const missing = new Set(question.digests);
   const found = new Map<Digest, BlobFound>();

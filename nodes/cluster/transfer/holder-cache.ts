@@ -1,7 +1,7 @@
 /** Searches for all blobs of an image while its manifest is sent, so that their transfers need not ask one by one. */
 import { LRUCache } from "lru-cache";
 import type { NodeId } from "../../../shared/cluster/identity.ts";
-import { HOLDERS_ASKED_MAX } from "../../../shared/limits.ts";
+import { HOLDERS_QUERIED_MAX } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { BlobFound } from "../../ports/peers.ts";
@@ -53,7 +53,7 @@ export class HolderCache {
     const { directory, fetchers } = this.#deps;
     const peers = directory.reachable().length;
     // "No holder" means nothing if some peers are left out.
-    if (peers === 0 || peers > HOLDERS_ASKED_MAX) return;
+    if (peers === 0 || peers > HOLDERS_QUERIED_MAX) return;
     for (const [digest, entry] of this.#search(repo, digests.slice(0, NEW_BLOBS_MAX), signal)) {
       entry.fetcher = fetchers.agreeOnNew(repo, digest, signal);
     }
@@ -107,7 +107,7 @@ export class HolderCache {
         entry?.onHolder?.();
       }
     };
-    const peers = directory.reachable().slice(0, HOLDERS_ASKED_MAX);
+    const peers = directory.reachable().slice(0, HOLDERS_QUERIED_MAX);
     const answered = findHolders({ repo, digests, peers, onFound }, timers, signal).then(ignore);
     for (const digest of digests) {
       const { promise, resolve } = Promise.withResolvers<BlobFound>();

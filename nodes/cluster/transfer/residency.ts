@@ -3,7 +3,7 @@
  * blob is barred from a region only if every repository that has it is.
  */
 import type { Region } from "../../../shared/cluster/identity.ts";
-import { isOfCluster } from "../../../shared/cluster/member.ts";
+import { isInCluster } from "../../../shared/cluster/member.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
@@ -36,7 +36,7 @@ export class Residency {
     const { metadata, membership, policy } = this.#deps;
     expectKnown(policy.current());
     const { region } = metadata.self;
-    const known = membership.members().flatMap((member) => (isOfCluster(member.status) ? [member.region] : []));
+    const known = membership.members().flatMap((member) => (isInCluster(member.status) ? [member.region] : []));
     const regions = allowedRegions(policy.current(), repo, [...new Set(known)].toSorted());
     const instead = regions.length === 0 ? "no region serves it" : `it is served in ${regions.join(", ")}`;
     const message = `the replication policy does not allow ${repo} in region ${region}; ${instead}`;

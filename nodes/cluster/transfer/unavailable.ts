@@ -1,6 +1,6 @@
 import type { NodeIdentity } from "../../../shared/cluster/identity.ts";
 import type { Author } from "../../../shared/crdt/register.ts";
-import { HOLDERS_TOLD_MAX, UNAVAILABLE_RETRY_AFTER_SECONDS } from "../../../shared/limits.ts";
+import { HOLDERS_LISTED_MAX, UNAVAILABLE_RETRY_AFTER_SECONDS } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { BlobFetchEffect } from "../../protocol/blob-fetch.ts";
@@ -23,7 +23,7 @@ export function blobUnavailable(
 ): RegistryError {
   const holders = authors
     .filter(({ node }) => node !== self.node)
-    .slice(0, HOLDERS_TOLD_MAX)
+    .slice(0, HOLDERS_LISTED_MAX)
     .map(({ node, region }) => ({ node, region, reachable: directory.peer(node)?.reachability === "reachable" }));
   const detail = { digest, holders };
   // A node that can't be reached may have it, even if nobody knows that it does.

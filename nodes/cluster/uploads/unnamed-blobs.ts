@@ -3,7 +3,7 @@
  * names yet. Most leave the list within a second, so it is kept in memory and a push writes nothing for it. The rest
  * are saved periodically. A blob that is missing from the list is ordinary garbage.
  */
-import { OneAtATime } from "../../../shared/collections/one-at-a-time.ts";
+import { Mutex } from "../../../shared/collections/mutex.ts";
 import { type Digest, isDigest } from "../../../shared/oci/digest.ts";
 import { readManifest } from "../../../shared/oci/manifest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
@@ -35,7 +35,7 @@ export class UnnamedBlobs {
   readonly pushes: Pushes;
   readonly #deps: UnnamedBlobsDeps;
   readonly #blobs = new Map<Digest, UnnamedBlob>();
-  readonly #updates = new OneAtATime();
+  readonly #updates = new Mutex();
   /** New blobs and manifests that `update` has yet to match against each other. */
   readonly #newBlobs = new Set<UnnamedBlob>();
   readonly #newManifests = new Set<ManifestName>();

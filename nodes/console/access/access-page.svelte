@@ -1,5 +1,5 @@
 <script lang="ts">
-  import type { Identity } from "../../../shared/api/accounts.ts";
+  import type { WhoAmIJson } from "../../../shared/api/accounts.ts";
   import Card from "../ui/card.svelte";
   import Copy from "../ui/copy.svelte";
   import Heading from "../ui/heading.svelte";
@@ -10,7 +10,7 @@
   import Robots from "./robots.svelte";
   import Users from "./users.svelte";
 
-  const { me }: { me: Identity } = $props();
+  const { me }: { me: WhoAmIJson } = $props();
   const globs = $derived([
     ...new Set(me.grants.flatMap(({ rights, match }) => (rights.includes("admin") ? match : []))),
   ]);

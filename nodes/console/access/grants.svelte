@@ -1,6 +1,6 @@
 <script lang="ts">
   import { ACCOUNTS_API, type GrantJson } from "../../../shared/api/accounts.ts";
-  import type { Right } from "../../../shared/auth/caller.ts";
+  import type { Permission } from "../../../shared/auth/caller.ts";
   import { call } from "../api/http.ts";
   import { Action } from "../state/action.svelte.ts";
   import { Query } from "../state/query.svelte.ts";
@@ -9,7 +9,7 @@
   import Loaded from "../ui/loaded.svelte";
   import Problem from "../ui/problem.svelte";
 
-  const RIGHTS: readonly Right[] = ["pull", "push", "delete", "admin"];
+  const PERMISSIONS: readonly Permission[] = ["pull", "push", "delete", "admin"];
   const BLANK: GrantJson = { who: "", match: "", rights: ["pull"] };
 
   const { mayGrant }: { mayGrant: boolean } = $props();
@@ -87,7 +87,7 @@
           >Repositories <input bind:value={draft.match} required placeholder="team/**" autocapitalize="none"></label
         >
         <fieldset class="row" aria-label="Rights">
-          {#each RIGHTS as right (right)}
+          {#each PERMISSIONS as right (right)}
             <label class="row"
               ><input type="checkbox" value={right} required={draft.rights.length === 0} bind:group={draft.rights}>
               {right}</label

@@ -1,4 +1,4 @@
-import { ACCOUNTS_API, type Identity } from "../../../shared/api/accounts.ts";
+import { ACCOUNTS_API, type WhoAmIJson } from "../../../shared/api/accounts.ts";
 import { apiErrorOf, call, jsonOf, send, TOKEN_KEY } from "./http.ts";
 
 /** The login. Only its token is stored, never the password. */
@@ -7,7 +7,7 @@ class Session {
   #wasLoggedIn = false;
 
   /** Returns who the node takes us for. Without a valid token, that is `anonymous`, who needs a token too. */
-  async identify(): Promise<Identity> {
+  async identify(): Promise<WhoAmIJson> {
     const sent = localStorage.getItem(TOKEN_KEY);
     const identity = await call(ACCOUNTS_API.whoami, {}).catch(async (cause: unknown) => {
       if (apiErrorOf(cause).status !== 401) throw cause;
@@ -36,7 +36,7 @@ class Session {
 
 export const session = new Session();
 
-export function isGuest({ accounts, name }: Identity): boolean {
+export function isGuest({ accounts, name }: WhoAmIJson): boolean {
   return accounts && name === "anonymous";
 }
 

@@ -1,6 +1,6 @@
 <script lang="ts">
   import { REPLICATION_API } from "../../../shared/api/replication.ts";
-  import { counted, spacedSize } from "../../../shared/format.ts";
+  import { pluralize, spacedSize } from "../../../shared/format.ts";
   import { call } from "../api/http.ts";
   import Level, { LEVELS } from "../repositories/level.svelte";
   import { Query } from "../state/query.svelte.ts";
@@ -17,7 +17,7 @@
       {#if copies?.state === "unavailable"}
         <p class="note bad">A layer is on no reachable node.</p>
       {:else if copies?.state === "under-replicated"}
-        <p class="note warn">Too few copies: the policy asks for {counted(copies.minRegions, "region")}.</p>
+        <p class="note warn">Too few copies: the policy asks for {pluralize(copies.minRegions, "region")}.</p>
       {/if}
       <ul class="list">
         {#each regions as { region, level, mode, target, bytesMissing, why } (region)}

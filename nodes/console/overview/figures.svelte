@@ -1,6 +1,6 @@
 <script lang="ts">
   import type { ClusterJson } from "../../../shared/api/cluster.ts";
-  import { counted, spacedDuration, spacedSize } from "../../../shared/format.ts";
+  import { pluralize, spacedDuration, spacedSize } from "../../../shared/format.ts";
   import { amongReachable, isActive, type LagEntry, regionsOf, sum, worstLagMs } from "./topology.ts";
 
   const { cluster, lag }: { cluster: ClusterJson; lag: readonly LagEntry[] } = $props();
@@ -10,7 +10,7 @@
   const isIsolated = $derived(reachable === 1 && members.length > 1);
   const lagDetail = $derived.by(() => {
     if (isIsolated) return "no other node reachable";
-    return reachable < members.length ? "of reachable nodes" : `${counted(sum(lag, "pendingOps"), "change")} waiting`;
+    return reachable < members.length ? "of reachable nodes" : `${pluralize(sum(lag, "pendingOps"), "change")} waiting`;
   });
   const self = $derived(cluster.members[0]);
   const bytes = $derived(cluster.copies?.pendingBytes);
@@ -27,12 +27,12 @@
   {@render figure(
     "Nodes reachable",
     `${reachable} of ${members.length}`,
-    `in ${counted(regionsOf(members).length, "region")}`,
+    `in ${pluralize(regionsOf(members).length, "region")}`,
   )}
   {@render figure(
     "Repositories",
     self?.repositories?.toLocaleString("en") ?? "–",
-    `with ${counted(self?.tags ?? 0, "tag")}`,
+    `with ${pluralize(self?.tags ?? 0, "tag")}`,
   )}
   {@render figure("Worst metadata lag", isIsolated ? "–" : spacedDuration(worstLagMs(measured)), lagDetail)}
   {@render figure("Under way", bytes === undefined ? "–" : spacedSize(bytes), "of layers to copy")}

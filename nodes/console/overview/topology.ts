@@ -2,7 +2,7 @@
 
 import type { LagJson, MemberJson } from "../../../shared/api/cluster.ts";
 import type { LabJson } from "../../../shared/api/lab.ts";
-import { counted, spacedDuration, spacedSize } from "../../../shared/format.ts";
+import { pluralize, spacedDuration, spacedSize } from "../../../shared/format.ts";
 import { hasReported, isGone, nameOf } from "../../../shared/status/members.ts";
 import { NOT_MEASURED, throughputBetween } from "../../../shared/status/throughput.ts";
 import type { Tone } from "../ui/format.ts";
@@ -49,7 +49,7 @@ export function stateOfLag({ reachable, pendingOps, pendingBytes = 0, lagMs = 0 
   if (pendingOps === 0 && pendingBytes > 0) return { label: spacedSize(pendingBytes), tone: "info" };
   if (pendingOps === 0) return { label: "in sync", tone: "good" };
   return {
-    label: lagMs > 0 ? spacedDuration(lagMs) : counted(pendingOps, "change"),
+    label: lagMs > 0 ? spacedDuration(lagMs) : pluralize(pendingOps, "change"),
     tone: lagMs < LAG_WARNING_MS ? "info" : "warn",
   };
 }
@@ -132,7 +132,7 @@ function stateOfLink(entries: readonly LagEntry[], lab: LabJson | undefined): St
 
 function backlogOf(entries: readonly LagEntry[]): string {
   const [bytes, changes, lagMs] = [sum(entries, "pendingBytes"), sum(entries, "pendingOps"), worstLagMs(entries)];
-  const behind = lagMs > 0 ? spacedDuration(lagMs) : counted(changes, "change");
+  const behind = lagMs > 0 ? spacedDuration(lagMs) : pluralize(changes, "change");
   return [...(bytes > 0 ? [`${spacedSize(bytes)} to copy`] : []), ...(changes > 0 ? [`${behind} behind`] : [])].join(
     "\n",
   );

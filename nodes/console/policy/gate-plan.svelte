@@ -1,6 +1,6 @@
 <script lang="ts">
   import type { GatePlanJson } from "../../../shared/api/policies.ts";
-  import { counted } from "../../../shared/format.ts";
+  import { pluralize } from "../../../shared/format.ts";
   import { shorten } from "../ui/format.ts";
 
   const OPEN_IMAGES_MAX = 10;
@@ -11,7 +11,7 @@
   ] as const;
 
   const { plan }: { plan: GatePlanJson } = $props();
-  const all = $derived(counted(plan.examined, "image"));
+  const all = $derived(pluralize(plan.examined, "image"));
   const groups = $derived(
     GROUPS.map((group) => ({ ...group, listed: plan.images.filter(({ outcome }) => outcome === group.outcome) })),
   );
@@ -32,5 +32,5 @@
   </details>
 {/each}
 {#if plan.stillBlocked > 0}
-  <p class="footer">Security would go on blocking {counted(plan.stillBlocked, "image")}.</p>
+  <p class="footer">Security would go on blocking {pluralize(plan.stillBlocked, "image")}.</p>
 {/if}

@@ -1,7 +1,7 @@
 <script lang="ts">
   import type { Snippet } from "svelte";
   import type { PolicyPlanJson } from "../../../shared/api/policies.ts";
-  import { counted, spacedDuration, spacedSize } from "../../../shared/format.ts";
+  import { pluralize, spacedDuration, spacedSize } from "../../../shared/format.ts";
   import {
     describeClockJump,
     describeCoverage,
@@ -27,7 +27,7 @@
   } = $derived(plan);
 </script>
 
-<Card title="Plan" hint="for {counted(plan.images, "image")}">
+<Card title="Plan" hint="for {pluralize(plan.images, "image")}">
   {#if unreachable.length > 0}
     <p class="note warn">It leaves out {unreachable.join(", ")}, which did not answer.</p>
   {/if}
@@ -47,13 +47,13 @@
         {const { region, images, bytes, diskBytes, durationMs, blobsToRemove, bytesToRemove } = $derived(one)}
         <tr>
           <td><strong>{region}</strong></td>
-          <td data-label="Would fetch">{images > 0 ? `${counted(images, "image")}, ${spacedSize(bytes)}` : "–"}</td>
+          <td data-label="Would fetch">{images > 0 ? `${pluralize(images, "image")}, ${spacedSize(bytes)}` : "–"}</td>
           <td data-label="Needs on disk">{diskBytes > 0 ? spacedSize(diskBytes) : "–"}</td>
           <td data-label="Takes at least">{durationMs ? spacedDuration(durationMs) : "–"}</td>
           <td data-label="Estimated time">{describeEstimate(one, spacedDuration) || "–"}</td>
           <td data-label="Would remove">
             <span class={{ "badge bad": blobsToRemove > 0 }}
-              >{blobsToRemove > 0 ? `${counted(blobsToRemove, "blob")}, ${spacedSize(bytesToRemove)}` : "–"}</span
+              >{blobsToRemove > 0 ? `${pluralize(blobsToRemove, "blob")}, ${spacedSize(bytesToRemove)}` : "–"}</span
             >
           </td>
         </tr>
@@ -97,8 +97,8 @@
   {/each}
   {#each retention.rules as { rule, tags, manifests, manifestsLater, ofKeptImages, pausedUntil }}
     <p class={["footer", { "note bad": tags + manifests + manifestsLater > 0 }]}>
-      Retention of <code>{rule.match}</code> would delete {counted(tags, "tag")} and
-      {counted(manifests, "manifest")} now, and {counted(manifestsLater, "manifest")} later.
+      Retention of <code>{rule.match}</code> would delete {pluralize(tags, "tag")} and
+      {pluralize(manifests, "manifest")} now, and {pluralize(manifestsLater, "manifest")} later.
       {#if ofKeptImages}
         It {describeTakenTags(ofKeptImages)}.
       {/if}

@@ -1,5 +1,5 @@
 <script lang="ts">
-  import { counted } from "../../../shared/format.ts";
+  import { pluralize } from "../../../shared/format.ts";
   import Dialog from "../ui/dialog.svelte";
   import { shorten } from "../ui/format.ts";
   import { type Deletion, shortIndexes, unsignedText } from "./deletion.svelte.ts";
@@ -19,13 +19,13 @@
       <p>
         Only the tag <strong>{tag}</strong> goes, in every region. The image <code>{shorten(digest)}</code> stays
         {tags.length > 1
-          ? `with ${counted(tags.length - 1, "other tag")}`
+          ? `with ${pluralize(tags.length - 1, "other tag")}`
           : "without a tag, unless retention removes it"}.
       </p>
     {:else}
       <p>
         The image <code>{shorten(digest)}</code> goes in every region{tags.length > 0
-          ? `, with ${counted(tags.length, "tag")}:`
+          ? `, with ${pluralize(tags.length, "tag")}:`
           : ". It has no tag."}
         <strong>{tags.join(", ")}</strong>
       </p>

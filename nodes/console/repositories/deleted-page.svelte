@@ -1,6 +1,6 @@
 <script lang="ts">
   import { DELETED_API } from "../../../shared/api/deleted.ts";
-  import { counted } from "../../../shared/format.ts";
+  import { pluralize } from "../../../shared/format.ts";
   import { apiErrorOf, call } from "../api/http.ts";
   import { Action } from "../state/action.svelte.ts";
   import { address } from "../state/address.svelte.ts";
@@ -37,7 +37,7 @@
       restored += answer.images.length;
       last = answer.next;
     } while (last !== undefined);
-    return `Restored ${counted(restored, "image")}`;
+    return `Restored ${pluralize(restored, "image")}`;
   }
 
   async function restoreAll(): Promise<string> {

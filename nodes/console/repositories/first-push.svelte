@@ -1,9 +1,9 @@
 <script lang="ts">
-  import type { Identity } from "../../../shared/api/accounts.ts";
+  import type { WhoAmIJson } from "../../../shared/api/accounts.ts";
   import { isGuest } from "../api/session.svelte.ts";
   import Copy from "../ui/copy.svelte";
 
-  const { me }: { me: Identity } = $props();
+  const { me }: { me: WhoAmIJson } = $props();
   const image = `${location.host}/hello:v1`;
   const WAYS = [
     {

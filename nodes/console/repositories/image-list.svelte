@@ -1,6 +1,6 @@
 <script lang="ts">
   import { IMAGES_API, type ListedImageJson } from "../../../shared/api/images.ts";
-  import { counted } from "../../../shared/format.ts";
+  import { pluralize } from "../../../shared/format.ts";
   import { call } from "../api/http.ts";
   import { address } from "../state/address.svelte.ts";
   import { Query } from "../state/query.svelte.ts";
@@ -59,7 +59,7 @@
               disabled={selection.action.isBusy}
               onclick={() => (selection.isAsking = true)}
             >
-              Delete {counted(selection.images.size, noun)}
+              Delete {pluralize(selection.images.size, noun)}
             </button>
           {/if}
         </div>

@@ -1,7 +1,7 @@
 <script lang="ts">
-  import type { Identity } from "../../../shared/api/accounts.ts";
+  import type { WhoAmIJson } from "../../../shared/api/accounts.ts";
   import { CATALOG_API } from "../../../shared/api/catalog.ts";
-  import { counted, spacedSize } from "../../../shared/format.ts";
+  import { pluralize, spacedSize } from "../../../shared/format.ts";
   import { call } from "../api/http.ts";
   import { refreshQueries } from "../api/refresh.ts";
   import { address } from "../state/address.svelte.ts";
@@ -18,7 +18,7 @@
   import SearchBox from "./search-box.svelte";
   import SortHeading from "./sort-heading.svelte";
 
-  const { me }: { me: Identity } = $props();
+  const { me }: { me: WhoAmIJson } = $props();
   const prefix = $derived(address.parameter("prefix"));
   const mayGroup = $derived(prefix === "" && address.list.text === "");
   const isGrouped = $derived(mayGroup && address.parameter("grouped") !== "false");
@@ -79,7 +79,7 @@
           </tbody>
         </table>
         <p class="footer muted small">
-          {counted(total.repositories, "repository")}{total.sizeBytes === undefined
+          {pluralize(total.repositories, "repository")}{total.sizeBytes === undefined
             ? ""
             : `, ${spacedSize(total.sizeBytes)}`}. A layer counts once in each repository that has it.
         </p>

@@ -1,6 +1,6 @@
 <script lang="ts">
   import type { CatalogEntryJson, CatalogJson } from "../../../shared/api/catalog.ts";
-  import { counted, spacedSize } from "../../../shared/format.ts";
+  import { pluralize, spacedSize } from "../../../shared/format.ts";
   import { address } from "../state/address.svelte.ts";
   import { linkTo } from "../state/route.ts";
   import Icon from "../ui/icon.svelte";
@@ -19,7 +19,7 @@
       <Icon name={group ? "group" : "repository"} /><strong>{name}</strong>
     </a>
     <p class="muted small count">
-      {group ? counted(group.repositories, "repository") : counted(tags, "tag")}
+      {group ? pluralize(group.repositories, "repository") : pluralize(tags, "tag")}
     </p>
   </td>
   <td class="contents">
@@ -27,7 +27,7 @@
       {#each shown as one (one)}
         <a class="badge" title={one} href={linkTo(group ? one : `${name}:${one}`)}>{one}</a>
       {:else}
-        {counted(entry.manifests, "manifest")}
+        {pluralize(entry.manifests, "manifest")}
       {/each}
       {#if more > 0}
         <span class="nowrap">and {more.toLocaleString("en")} more</span>

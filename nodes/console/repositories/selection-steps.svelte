@@ -1,5 +1,5 @@
 <script lang="ts">
-  import { counted } from "../../../shared/format.ts";
+  import { pluralize } from "../../../shared/format.ts";
   import Dialog from "../ui/dialog.svelte";
   import { shorten, shortenTag } from "../ui/format.ts";
   import type { Selection } from "./selection.svelte.ts";
@@ -7,7 +7,7 @@
   type Props = { name: string; selection: Selection; noun: "tag" | "image"; mayPush: boolean };
 
   const { name, selection, noun, mayPush }: Props = $props();
-  const chosen = $derived(counted(selection.images.size, noun));
+  const chosen = $derived(pluralize(selection.images.size, noun));
   const immutable = $derived([...selection.images.values()].filter(({ isImmutable }) => isImmutable).length);
   const attaching = $derived([...selection.images.keys()].filter((tag) => shortenTag(tag) !== tag).length);
   const short = (reference: string) => shortenTag(shorten(reference));
@@ -28,11 +28,11 @@
         : "They go in every region, and whoever pulls them by digest will fail. The platforms of an index stay, and are listed here next."}
     </p>
     {#if immutable > 0}
-      <p class="note warn">{counted(immutable, "immutable tag")} will stay.</p>
+      <p class="note warn">{pluralize(immutable, "immutable tag")} will stay.</p>
     {/if}
     {#if attaching > 0}
       <p class="note warn">
-        This includes {counted(attaching, "tag")} by which an image has its signature or another attachment. Under a
+        This includes {pluralize(attaching, "tag")} by which an image has its signature or another attachment. Under a
         signature gate, pulls of an image that loses its signature fail.
       </p>
     {/if}
@@ -51,7 +51,7 @@
     <div class="note stack tight {refused.length > 0 ? "warn" : "info"}" role="status" tabindex="-1" {@attach focus}>
       <div class="row">
         <strong class="grow">
-          Deleted {counted(deleted.length, noun)}{refused.length > 0 ? `; ${refused.length} refused:` : "."}
+          Deleted {pluralize(deleted.length, noun)}{refused.length > 0 ? `; ${refused.length} refused:` : "."}
         </strong>
         {#if mayPush && deleted.length > 0}
           <button type="button" aria-busy={selection.action.isBusy} onclick={() => selection.undo(name)}>Undo</button>

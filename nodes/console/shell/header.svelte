@@ -1,5 +1,5 @@
 <script lang="ts">
-  import type { Identity } from "../../../shared/api/accounts.ts";
+  import type { WhoAmIJson } from "../../../shared/api/accounts.ts";
   import { isGuest } from "../api/session.svelte.ts";
   import logo from "../logo.svg";
   import { address } from "../state/address.svelte.ts";
@@ -9,7 +9,7 @@
 
   const THEME_KEY = "meridian.theme";
 
-  const { me, dataState }: { me: Identity | undefined; dataState: DataState | undefined } = $props();
+  const { me, dataState }: { me: WhoAmIJson | undefined; dataState: DataState | undefined } = $props();
   const isMember = $derived(me !== undefined && !isGuest(me));
   const section = $derived(address.path.split("/")[1] ?? "");
   const tabs = $derived([

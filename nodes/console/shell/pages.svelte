@@ -1,5 +1,5 @@
 <script lang="ts">
-  import type { Identity } from "../../../shared/api/accounts.ts";
+  import type { WhoAmIJson } from "../../../shared/api/accounts.ts";
   import AccessPage from "../access/access-page.svelte";
   import ConfirmPage from "../access/confirm-page.svelte";
   import { EventFeed } from "../api/event-feed.svelte.ts";
@@ -21,7 +21,7 @@
   import VulnerabilitiesPage from "../vulnerabilities/vulnerabilities-page.svelte";
   import Login from "./login.svelte";
 
-  const { me }: { me: Identity } = $props();
+  const { me }: { me: WhoAmIJson } = $props();
   // Derived, so that the overview does not reload with each new copy of `me`.
   const isAdmin = $derived(me.admin);
   const isMember = $derived(!isGuest(me));

@@ -1,7 +1,7 @@
 <script lang="ts">
   import type { InputOf } from "../../../shared/api/endpoint.ts";
   import { VULNERABILITIES_API } from "../../../shared/api/vulnerabilities.ts";
-  import { fixOf, pullDoubts, searchDoubts, searchedText } from "../../../shared/security/search-text.ts";
+  import { fixOf, pullWarnings, searchedText, searchWarnings } from "../../../shared/security/search-text.ts";
   import { call } from "../api/http.ts";
   import Pager from "../repositories/pager.svelte";
   import { Query } from "../state/query.svelte.ts";
@@ -22,7 +22,7 @@
 <Card title="Affected images" hint={found.value ? searchedText(found.value) : ""}>
   <Loaded query={found}>
     {#snippet children(page)}
-      {#each [...searchDoubts(page), ...pullDoubts(page)] as doubt (doubt)}
+      {#each [...searchWarnings(page), ...pullWarnings(page)] as doubt (doubt)}
         <p class="note warn doubt">{doubt}.</p>
       {/each}
       {#if page.images.length > 0}
@@ -60,7 +60,7 @@
                   {#if image.lastPulled}
                     <Time at={image.lastPulled} />
                   {:else}
-                    {pullDoubts(page).length > 0 ? "unknown" : "never"}
+                    {pullWarnings(page).length > 0 ? "unknown" : "never"}
                   {/if}
                 </td>
               </tr>
@@ -69,7 +69,7 @@
         </table>
       {:else if page.next || !page.coverage}
         <p class="empty"><strong>None on this page</strong>Other pages may have some.</p>
-      {:else if searchDoubts(page).length > 0}
+      {:else if searchWarnings(page).length > 0}
         <p class="empty"><strong>None found, but it cannot be ruled out</strong>Not all images could be searched.</p>
       {:else if page.coverage.images === 0}
         <p class="empty"><strong>Nothing to search</strong>These repositories have no image that you may pull.</p>

@@ -1,6 +1,6 @@
 <script lang="ts">
   import type { AffectedImageJson } from "../../../shared/api/vulnerabilities.ts";
-  import { counted } from "../../../shared/format.ts";
+  import { pluralize } from "../../../shared/format.ts";
   import { namesOf } from "../../../shared/security/search-text.ts";
   import { linkTo } from "../state/route.ts";
   import { shorten } from "../ui/format.ts";
@@ -15,7 +15,7 @@
 <p class="muted small">{image.platform} <code>{shorten(image.digest)}</code></p>
 {#if others.length > 0}
   <details class="small" bind:open={isOpen}>
-    <summary class="muted">{counted(others.length, first.includes("@") ? "more name" : "more tag")}</summary>
+    <summary class="muted">{pluralize(others.length, first.includes("@") ? "more name" : "more tag")}</summary>
     {#if isOpen}
       <div class="row">
         {#each others as name (name)}

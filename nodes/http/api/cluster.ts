@@ -1,7 +1,7 @@
 import {
   CLUSTER_API,
   type MemberJson,
-  type ParkedJson,
+  type QuarantinedJson,
   type ScrubJson,
   type UnappliedJson,
 } from "../../../shared/api/cluster.ts";
@@ -179,7 +179,7 @@ function scrubJson({ startedMs, isUnderWay, blobs, bytes, corrupt, lost }: Scrub
   return { ...since, underWay: isUnderWay, blobs, bytes, rotten: corrupt, lost };
 }
 
-function quarantinedJson({ origin, reason, sinceMs, at, upto, untilMs, proof }: Parked): ParkedJson {
+function quarantinedJson({ origin, reason, sinceMs, at, upto, untilMs, proof }: Parked): QuarantinedJson {
   const hex = (chain: Uint8Array): string => Buffer.from(chain).toString("hex");
   const until = reason === "clock" ? new Date(untilMs).toISOString() : undefined;
   const divergence =

@@ -6,7 +6,7 @@
 import { LRUCache } from "lru-cache";
 import { hashSecret } from "../../../shared/auth/secret-hash.ts";
 import { backoffMs } from "../../../shared/backoff.ts";
-import { OneAtATime } from "../../../shared/collections/one-at-a-time.ts";
+import { Mutex } from "../../../shared/collections/mutex.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Timers } from "../../ports/timers.ts";
 
@@ -14,7 +14,7 @@ const FAILURES_BEFORE_BACKOFF = 3;
 const DELAY = { firstMs: 250, maxMs: 4_000 };
 const WAITING_MAX = { name: 8, client: 64, all: 512 } as const;
 
-type Attempts = { failures: number; readonly queue: OneAtATime };
+type Attempts = { failures: number; readonly queue: Mutex };
 
 export class LoginThrottle {
   readonly #timers: Timers;
@@ -39,7 +39,7 @@ export class LoginThrottle {
     attempt: () => Promise<Result | undefined>,
   ): Promise<Result | undefined> {
     const key = keyOf(client, name);
-    const attempts = this.#attempts.get(key) ?? { failures: 0, queue: new OneAtATime() };
+    const attempts = this.#attempts.get(key) ?? { failures: 0, queue: new Mutex() };
     this.#attempts.set(key, attempts);
     const clientAttempts = this.#waiting.filter((other) => other === client).length;
     if (

@@ -14,7 +14,7 @@ import { LRUCache } from "lru-cache";
 import { Type } from "typebox";
 import { Check } from "typebox/schema";
 import { type OidcRule, sessionMsOf } from "../../../shared/auth/oidc-rule.ts";
-import { isTrustworthyUrl } from "../../../shared/auth/trustworthy-url.ts";
+import { isSecureUrl } from "../../../shared/auth/secure-url.ts";
 import { messageOf, RegistryError } from "../../../shared/oci/errors.ts";
 import type { Credential } from "../../cluster/accounts/account-directory.ts";
 import type { HttpGet } from "../../ports/http-get.ts";
@@ -138,7 +138,7 @@ async function discover(httpGet: HttpGet, issuer: string): Promise<JWTVerifyGetK
   }
   if (response.status >= 300) throw new Error(`discovery answered ${response.status}`);
   const document: unknown = JSON.parse(new TextDecoder().decode(response.body));
-  if (!Check(DISCOVERY, document) || document.issuer !== issuer || !isTrustworthyUrl(document.jwks_uri)) {
+  if (!Check(DISCOVERY, document) || document.issuer !== issuer || !isSecureUrl(document.jwks_uri)) {
     throw new Error("its discovery document names another issuer, or no https address for its keys");
   }
   return createRemoteJWKSet(new URL(document.jwks_uri), {

@@ -8,7 +8,7 @@ import { once } from "node:events";
 import { Worker } from "node:worker_threads";
 import { hashSecret } from "../../../shared/auth/secret-hash.ts";
 import { FairQueue } from "../../../shared/collections/fair-queue.ts";
-import { OneAtATime } from "../../../shared/collections/one-at-a-time.ts";
+import { Mutex } from "../../../shared/collections/mutex.ts";
 import { threadFile } from "../../../shared/package-files.ts";
 
 /** 19 MiB and two passes. Source: OWASP, "Password Storage Cheat Sheet". */
@@ -16,7 +16,7 @@ const ARGON2_COST = "$argon2id$v=19$m=19456,t=2,p=1$";
 
 export class PasswordHasher {
   readonly #queue = new FairQueue();
-  readonly #threadMutex = new OneAtATime();
+  readonly #threadMutex = new Mutex();
   #worker: Worker | undefined;
 
   async hash(password: string, client: string): Promise<string> {

@@ -1,5 +1,5 @@
 import type { AccessKind } from "../../../shared/api/access.ts";
-import { ANONYMOUS, type Caller, type Right } from "../../../shared/auth/caller.ts";
+import { ANONYMOUS, type Caller, type Permission } from "../../../shared/auth/caller.ts";
 import type { LoginWrite } from "../../cluster/accounts/person-logins.ts";
 import type { Accounts } from "../../cluster/accounts.ts";
 import type { Clock } from "../../ports/clock.ts";
@@ -60,7 +60,7 @@ export class Principal implements Caller {
     return this.hasScope("manage", undefined) && this.hasAdminAccount();
   }
 
-  may(right: Right, repo: string): boolean {
+  may(right: Permission, repo: string): boolean {
     return this.hasScope(right, repo) && this.hasPermission(right, repo);
   }
 
@@ -68,7 +68,7 @@ export class Principal implements Caller {
     return this.hasScope("catalog", undefined) && this.hasPermission("pull", repo);
   }
 
-  askForScope(right: Right, repo: string, message: string): void {
+  requireScope(right: Permission, repo: string, message: string): void {
     if (this.hasScope(right, repo) || !this.hasPermission(right, repo)) return;
     throw new UnauthorizedError(message, "insufficient_scope", right);
   }
@@ -91,7 +91,7 @@ export class Principal implements Caller {
   }
 
   /** Ignores scopes, so only `authorize` should use it; handlers call `may`. */
-  hasPermission(right: Right, repo: string): boolean {
+  hasPermission(right: Permission, repo: string): boolean {
     const { phase, directory } = this.#deps.accounts;
     if (phase !== "ready") return phase === "off";
     return directory.current.rights.find(this.isValid() ? this.name : ANONYMOUS, right, repo) !== undefined;

@@ -2,7 +2,7 @@
 
 import { type Static, Type } from "typebox";
 import type { AccessKind } from "../../../shared/api/access.ts";
-import { type Caller, RIGHTS, type Right } from "../../../shared/auth/caller.ts";
+import { type Caller, PERMISSIONS, type Permission } from "../../../shared/auth/caller.ts";
 import { isRepositoryName } from "../../../shared/oci/reference.ts";
 
 export const ScopeSchema = Type.Object({
@@ -25,7 +25,7 @@ export function grantScopes(
     const [, requestedName = "", list = ""] = /^repository(?:\([a-z]+\))?:([^:]+):([^:]*)$/.exec(text) ?? [];
     const requestedActions = list.split(",");
     return aliasesOf(requestedName).flatMap((name) => {
-      const actions = RIGHTS.filter(
+      const actions = PERMISSIONS.filter(
         (right) => (requestedActions.includes(right) || requestedActions.includes("*")) && caller.may(right, name),
       );
       return actions.length === 0 ? [] : [{ type: "repository", name, actions }];
@@ -37,10 +37,10 @@ export function grantScopes(
 export function scopeFor(
   access: AccessKind,
   repo: string | undefined,
-  extraActions: readonly Right[] = [],
+  extraActions: readonly Permission[] = [],
 ): Scope | undefined {
   if (access === "catalog") return CATALOG;
-  if (repo === undefined || !isRepositoryName(repo) || !RIGHTS.some((right) => right === access)) return undefined;
+  if (repo === undefined || !isRepositoryName(repo) || !PERMISSIONS.some((right) => right === access)) return undefined;
   const actions = access === "push" ? ["pull", "push"] : [access];
   return { type: "repository", name: repo, actions: [...actions, ...extraActions] };
 }

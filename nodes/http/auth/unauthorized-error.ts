@@ -1,4 +1,4 @@
-import type { Right } from "../../../shared/auth/caller.ts";
+import type { Permission } from "../../../shared/auth/caller.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 
 type Reason = "invalid_token" | "insufficient_scope";
@@ -7,9 +7,9 @@ type Reason = "invalid_token" | "insufficient_scope";
 export class UnauthorizedError extends RegistryError {
   readonly reason: Reason | undefined;
   /** A permission to add to the challenge's scope, besides what the route needs. */
-  readonly right: Right | undefined;
+  readonly right: Permission | undefined;
 
-  constructor(message: string, reason?: Reason, right?: Right) {
+  constructor(message: string, reason?: Reason, right?: Permission) {
     super("UNAUTHORIZED", undefined, { message });
     this.reason = reason;
     this.right = right;

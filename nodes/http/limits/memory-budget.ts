@@ -3,7 +3,7 @@
  * there may be thousands. Over budget, the least recently active buffer is evicted. Rejecting the newest instead would
  * let a dozen stalled clients lock out all others.
  */
-import { HELD_SMALL_BYTES } from "../../../shared/limits.ts";
+import { BUFFERED_SMALL_BYTES } from "../../../shared/limits.ts";
 
 /** Fails a request, which releases its memory. */
 type Evict = () => void;
@@ -25,7 +25,7 @@ export class MemoryBudget {
    * counted. May evict any request, including this one.
    */
   hold(memory: object, bytes: number, evict: Evict): void {
-    if (bytes <= HELD_SMALL_BYTES) return;
+    if (bytes <= BUFFERED_SMALL_BYTES) return;
     const held = this.#allocations.get(memory) ?? { bytes: 0, holders: new Set() };
     this.#allocations.delete(memory);
     this.#allocations.set(memory, held);

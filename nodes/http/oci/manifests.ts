@@ -1,7 +1,7 @@
-import { HELD_SMALL_BYTES, MANIFEST_BYTES_MAX, TAG_PARAMETERS_MAX } from "../../../shared/limits.ts";
+import { BUFFERED_SMALL_BYTES, MANIFEST_BYTES_MAX, TAG_PARAMETERS_MAX } from "../../../shared/limits.ts";
 import { isDigest, parseDigest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
-import { expectFewFields } from "../../../shared/oci/manifest.ts";
+import { checkFieldCount } from "../../../shared/oci/manifest.ts";
 import {
   isTag,
   parseReference,
@@ -139,11 +139,11 @@ export async function putManifest(call: Call, { operations, largePushes }: Handl
     const bytes = await body.take();
     // Authorize again: a client can delay its body until after its permissions were revoked.
     authorize(call.caller, "push", repo);
-    expectFewFields(bytes);
+    checkFieldCount(bytes);
     return await commit({ ...request, bytes });
   };
   // Parsed manifests cannot be evicted from memory, so only a few large ones are parsed at a time.
-  const isLarge = call.body.receivedBytes > HELD_SMALL_BYTES;
+  const isLarge = call.body.receivedBytes > BUFFERED_SMALL_BYTES;
   const queued: QueuedPush = isLarge
     ? async (commit) => await largePushes.run(repo, async () => await push(commit))
     : push;

@@ -1,7 +1,7 @@
 /** Tells a client how to get a token. Sources: distribution, "Token Authentication Specification"; RFC 6750, section 3. */
 
 import type { IncomingMessage } from "node:http";
-import type { Right } from "../../../shared/auth/caller.ts";
+import type { Permission } from "../../../shared/auth/caller.ts";
 import { formatScope, scopeFor } from "../auth/scope.ts";
 import type { UnauthorizedError } from "../auth/unauthorized-error.ts";
 import { defined } from "../response/json-fields.ts";
@@ -61,7 +61,7 @@ function realmOf(call: Pick<Call, "headers" | "source">, deps: HandlerDeps): str
 }
 
 /** Permissions needed to read a manifest that the security gate blocks. The token gets only those of its account. */
-function preemptivePermissions({ request, route }: RefusedRequest): readonly Right[] {
+function preemptivePermissions({ request, route }: RefusedRequest): readonly Permission[] {
   const isManifestRead = route?.access === "pull" && route.path.endsWith("/manifests/<reference>");
   return isManifestRead && SINGLE_CHALLENGE_AGENTS.test(request.headers["user-agent"] ?? "") ? ["push", "delete"] : [];
 }

@@ -8,10 +8,10 @@
  */
 
 import { TooManyFilesError } from "../../../shared/disk-errors.ts";
-import { ERRORS_TOLD_MAX, UNAVAILABLE_RETRY_AFTER_SECONDS } from "../../../shared/limits.ts";
+import { ERRORS_LISTED_MAX, UNAVAILABLE_RETRY_AFTER_SECONDS } from "../../../shared/limits.ts";
 import {
+  type ErrorEntry,
   REGISTRY_ERRORS,
-  type Refusal,
   RegistryError,
   type RegistryErrorCode,
   type RegistryErrorOptions,
@@ -62,7 +62,7 @@ export function isKnownButUnreachable({ detail }: RegistryError): boolean {
 /** Lists the error and those attached to it, up to a limit that prevents response amplification. */
 export function errorDocument(error: RegistryError): ErrorDocument {
   const first = entryOf({ code: error.code, detail: error.detail }, error.message);
-  return { errors: [first, ...error.others.slice(0, ERRORS_TOLD_MAX - 1).map((other) => entryOf(other))] };
+  return { errors: [first, ...error.others.slice(0, ERRORS_LISTED_MAX - 1).map((other) => entryOf(other))] };
 }
 
 function damagedCopyError(cause: DamagedRowError): RegistryError {
@@ -78,6 +78,6 @@ export function isInternalError(error: unknown): boolean {
   return !(error instanceof RegistryError);
 }
 
-function entryOf({ code, detail }: Refusal, message: string = REGISTRY_ERRORS[code].message): ErrorEntry {
+function entryOf({ code, detail }: ErrorEntry, message: string = REGISTRY_ERRORS[code].message): ErrorEntry {
   return detail === undefined ? { code, message } : { code, message, detail };
 }

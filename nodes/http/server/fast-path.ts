@@ -6,7 +6,7 @@
 
 import type { ServerResponse } from "node:http";
 import type { Socket } from "node:net";
-import { BODY_IDLE_MS_MAX, HELD_SMALL_BYTES, MEDIUM_BLOB_BYTES_MAX } from "../../../shared/limits.ts";
+import { BODY_IDLE_MS_MAX, BUFFERED_SMALL_BYTES, MEDIUM_BLOB_BYTES_MAX } from "../../../shared/limits.ts";
 import type { Principal } from "../auth/principal.ts";
 import { MAX_STALENESS, MIN_VERSION } from "../request/meridian-headers.ts";
 import { lengthOf, type Reply } from "../response/reply.ts";
@@ -55,7 +55,7 @@ export class FastPath {
     for (const name of SLOW_PATH_HEADERS) if (headers[name] !== undefined) return false;
 
     const { handlerDeps, accessLog, clock } = this.#deps;
-    const bytesMax = this.#unsent.size >= UNSENT_RESPONSES_MAX ? HELD_SMALL_BYTES : MEDIUM_BLOB_BYTES_MAX;
+    const bytesMax = this.#unsent.size >= UNSENT_RESPONSES_MAX ? BUFFERED_SMALL_BYTES : MEDIUM_BLOB_BYTES_MAX;
     const reply = route.getCached({ params, headers, caller, bytesMax }, handlerDeps);
     if (reply === undefined) return false;
     const bytes = reply.body.kind === "bytes" && request.method !== "HEAD" ? reply.body.bytes : undefined;
@@ -63,7 +63,7 @@ export class FastPath {
     if (sentBytes > bytesMax) return false;
 
     response.writeHead(reply.status, this.#fieldsOf(withNamespace(reply, target)));
-    if (sentBytes <= HELD_SMALL_BYTES) this.#batch.add(exchange, bytes);
+    if (sentBytes <= BUFFERED_SMALL_BYTES) this.#batch.add(exchange, bytes);
     else {
       response.end(bytes);
       this.#leaveWhenSent(exchange);

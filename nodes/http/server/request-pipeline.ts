@@ -14,7 +14,7 @@ import type { IncomingMessage } from "node:http";
 import type { FastifyInstance, FastifyReply, FastifyRequest } from "fastify";
 import { pathOf } from "../../../shared/api/endpoint.ts";
 import { POLICIES_API } from "../../../shared/api/policies.ts";
-import { FRONT_LIST_HEADER, FRONT_LIST_PARAMETER } from "../../../shared/cluster/front-list.ts";
+import { BACKEND_LIST_HEADER, BACKEND_LIST_PARAMETER } from "../../../shared/cluster/backend-list.ts";
 import { clientOf } from "../../../shared/collections/client-connections.ts";
 import { invariant } from "../../../shared/invariant.ts";
 import { asError } from "../../../shared/oci/errors.ts";
@@ -118,8 +118,8 @@ export class RequestPipeline {
     exchange.renaming = routed.renaming;
     exchange.route = routed.route;
     exchange.params = routed.params;
-    const list = routed.route.access === "none" ? routed.target.query.first(FRONT_LIST_PARAMETER) : undefined;
-    if (list !== undefined || request.raw.headers[FRONT_LIST_HEADER] !== undefined) {
+    const list = routed.route.access === "none" ? routed.target.query.first(BACKEND_LIST_PARAMETER) : undefined;
+    if (list !== undefined || request.raw.headers[BACKEND_LIST_HEADER] !== undefined) {
       this.#recordLoadBalancerBackends(request.raw, list);
     }
     return routed;
@@ -132,7 +132,7 @@ export class RequestPipeline {
   #recordLoadBalancerBackends({ headers, socket }: IncomingMessage, inQuery: string | undefined): void {
     const { listener, sources, handlerDeps } = this.#deps;
     const { accounts, clusterView } = handlerDeps.operations;
-    const inHeader = headers[FRONT_LIST_HEADER]?.toString();
+    const inHeader = headers[BACKEND_LIST_HEADER]?.toString();
     const isOpen = listener === "ops" || accounts.phase === "off";
     const list = isOpen ? (inHeader ?? inQuery) : inHeader;
     if (list !== undefined && (isOpen || sources.isProxy(socket.remoteAddress))) clusterView.loadBalancers.record(list);

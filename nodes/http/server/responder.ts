@@ -5,7 +5,7 @@
 
 import type { ServerResponse } from "node:http";
 import type { Socket } from "node:net";
-import { BODY_IDLE_MS_MAX, HELD_BYTES_MAX } from "../../../shared/limits.ts";
+import { BODY_IDLE_MS_MAX, BUFFERED_BYTES_MAX } from "../../../shared/limits.ts";
 import type { Ports } from "../../ports/ports.ts";
 import { LoopBudget } from "../limits/loop-budget.ts";
 import { MemoryBudget } from "../limits/memory-budget.ts";
@@ -28,7 +28,7 @@ export type ResponderDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
   readonly handlerDeps: HandlerDeps;
   /** How long a body or a reader may be idle; `BODY_IDLE_MS_MAX` unless a test shortens it. */
   readonly idleMs?: number;
-  /** Memory that may be buffered for slow clients; `HELD_BYTES_MAX` unless a test lowers it. */
+  /** Memory that may be buffered for slow clients; `BUFFERED_BYTES_MAX` unless a test lowers it. */
   readonly heldBytesMax?: number;
 };
 
@@ -47,7 +47,7 @@ export class Responder {
 
   constructor(deps: ResponderDeps) {
     this.#deps = deps;
-    this.budget = new MemoryBudget(deps.heldBytesMax ?? HELD_BYTES_MAX);
+    this.budget = new MemoryBudget(deps.heldBytesMax ?? BUFFERED_BYTES_MAX);
     this.#loopBudget = new LoopBudget(deps.clock);
   }
 

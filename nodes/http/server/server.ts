@@ -74,7 +74,7 @@ export type HttpDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
   readonly opsConnections?: number;
   /** Milliseconds after which a stalled upload or download times out; `BODY_IDLE_MS_MAX` unless a test shortens it. */
   readonly idleMs?: number;
-  /** Bytes; `HELD_BYTES_MAX` unless a test lowers it. */
+  /** Bytes; `BUFFERED_BYTES_MAX` unless a test lowers it. */
   readonly heldBytesMax?: number;
   /** Milliseconds in which a request's head must arrive; `HEADERS_TIMEOUT_MS` unless a test shortens it. */
   readonly headersTimeoutMs?: number;

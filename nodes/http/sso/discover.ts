@@ -1,9 +1,9 @@
 /** Connects openid-client to the provider, through the node's own HTTP client. */
 
 import * as openid from "openid-client";
-import { isTrustworthyUrl } from "../../../shared/auth/trustworthy-url.ts";
+import { isSecureUrl } from "../../../shared/auth/secure-url.ts";
 import { isJsonObject } from "../../../shared/encoding/json.ts";
-import { jsonIn } from "../../../shared/encoding/json-in.ts";
+import { tryParseJson } from "../../../shared/encoding/try-parse-json.ts";
 import { messageOf, RegistryError } from "../../../shared/oci/errors.ts";
 import { ProviderFault } from "./provider-errors.ts";
 import type { SsoSettings } from "./settings.ts";
@@ -49,7 +49,7 @@ function clientAuthentication(secret: string | undefined): openid.ClientAuth {
 
 function fetchFor(settings: SsoSettings): openid.CustomFetch {
   return async (url, { method, headers, body, redirect }) => {
-    if (!isTrustworthyUrl(url)) throw providerUnavailableError(settings, "it names an endpoint without https");
+    if (!isSecureUrl(url)) throw providerUnavailableError(settings, "it names an endpoint without https");
     const form = body instanceof URLSearchParams ? body.toString() : null;
     const answer = await settings
       .httpFetch(url, { method, headers, body: form, redirect, signal: AbortSignal.timeout(CALL_TIMEOUT_MS) })
@@ -58,7 +58,7 @@ function fetchFor(settings: SsoSettings): openid.CustomFetch {
       });
     const { status } = answer;
     if (status >= 500 || status === 429) {
-      throw new ProviderFault(providerUnavailableError(settings, `it answered ${status}`), jsonIn(answer.body));
+      throw new ProviderFault(providerUnavailableError(settings, `it answered ${status}`), tryParseJson(answer.body));
     }
     const bytes = answer.body.length === 0 ? null : withStandardNames(answer.body);
     return new Response(bytes, { status, headers: answer.headers });
@@ -67,7 +67,7 @@ function fetchFor(settings: SsoSettings): openid.CustomFetch {
 
 /** Google's device flow says `verification_url` where RFC 8628 has `verification_uri`. */
 function withStandardNames(body: Uint8Array<ArrayBuffer>): Uint8Array<ArrayBuffer> | string {
-  const json = jsonIn(body);
+  const json = tryParseJson(body);
   if (!isJsonObject(json) || json["verification_url"] === undefined) return body;
   return JSON.stringify({ verification_uri: json["verification_url"], ...json });
 }

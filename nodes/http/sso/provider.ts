@@ -4,7 +4,7 @@ import { LRUCache } from "lru-cache";
 import * as openid from "openid-client";
 import { type Static, Type } from "typebox";
 import { FLOW_REFUSAL } from "../../../shared/api/sso.ts";
-import type { Vouched } from "../../../shared/auth/person.ts";
+import type { VerifiedClaims } from "../../../shared/auth/person.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import { hasAllNeededClaims, readGroups, readLabel, unmetRequirements } from "./claims.ts";
 import { ssoDeniedError } from "./denied-error.ts";
@@ -28,7 +28,7 @@ type BrowserFlow = Static<typeof BROWSER_FLOW>;
 type Tokens = openid.TokenEndpointResponse & openid.TokenEndpointResponseHelpers;
 
 export type ProviderIdentity = {
-  readonly person: Vouched;
+  readonly person: VerifiedClaims;
   /** The keys of `auth.sso.require` that the person does not meet. */
   readonly unmet: readonly string[];
   /** Why some claims could not be read. Groups from those claims are then missing. */

@@ -4,7 +4,7 @@
  * Subject" and "Deleting Manifests".
  */
 import { isJsonArray, isJsonObject, type JsonObject } from "../../../shared/encoding/json.ts";
-import { jsonIn } from "../../../shared/encoding/json-in.ts";
+import { tryParseJson } from "../../../shared/encoding/try-parse-json.ts";
 import { algorithmOf, type Digest, digestOf, hexOf, isDigest } from "../../../shared/oci/digest.ts";
 import { readManifest, referrerDescriptorOf } from "../../../shared/oci/manifest.ts";
 import { OCI_IMAGE_INDEX } from "../../../shared/oci/media-types.ts";
@@ -101,7 +101,7 @@ export async function removeManifest(
 export function entriesOf(index: ManifestContent | undefined, subject: Digest): readonly JsonObject[] | undefined {
   if (index === undefined) return [];
   if (index.digest === subject) return undefined;
-  const document = jsonIn(index.bytes);
+  const document = tryParseJson(index.bytes);
   if (index.mediaType !== OCI_IMAGE_INDEX || !isJsonObject(document)) return undefined;
   return isJsonArray(document["manifests"]) ? document["manifests"].filter(isJsonObject) : [];
 }

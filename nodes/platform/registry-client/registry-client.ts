@@ -1,7 +1,7 @@
 /** Client of the OCI distribution API. Source: distribution-spec 1.1 and its main branch. */
 
 import { isJsonArray, isJsonObject, type JsonObject } from "../../../shared/encoding/json.ts";
-import { jsonIn } from "../../../shared/encoding/json-in.ts";
+import { tryParseJson } from "../../../shared/encoding/try-parse-json.ts";
 import { MANIFEST_BYTES_MAX, MANIFEST_JSON_VALUES_MAX } from "../../../shared/limits.ts";
 import type { ByteSpan } from "../../../shared/oci/byte-range.ts";
 import type { SupportedDescriptor } from "../../../shared/oci/descriptor.ts";
@@ -188,7 +188,7 @@ export class RegistryClient {
     if (claimed !== undefined && claimed !== digest) {
       throw protocolFailure(url, `the manifest's bytes are not ${claimed}`);
     }
-    if (!isJsonObject(jsonIn(bytes, MANIFEST_JSON_VALUES_MAX))) {
+    if (!isJsonObject(tryParseJson(bytes, MANIFEST_JSON_VALUES_MAX))) {
       throw protocolFailure(url, "the answer is not a manifest");
     }
     return { digest, mediaType, bytes };
@@ -304,7 +304,7 @@ export class RegistryClient {
       [200, 404],
       signal,
     );
-    const body = jsonIn(await response.bytes(MANIFEST_BYTES_MAX), MANIFEST_JSON_VALUES_MAX);
+    const body = tryParseJson(await response.bytes(MANIFEST_BYTES_MAX), MANIFEST_JSON_VALUES_MAX);
     const errors = isJsonObject(body) ? body["errors"] : undefined;
     return isJsonArray(errors) && errors.some((error) => isJsonObject(error) && error["code"] === "NAME_UNKNOWN");
   }

@@ -6,7 +6,7 @@
  * keeping the bytes of purged images. The price is one download per hot layer after a restart.
  */
 import { NO_LABELS } from "../../../shared/api/metrics.ts";
-import { OneAtATime } from "../../../shared/collections/one-at-a-time.ts";
+import { Mutex } from "../../../shared/collections/mutex.ts";
 import { totalSize } from "../../../shared/collections/total-size.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { StoredBlob } from "../../ports/blob-store.ts";
@@ -40,7 +40,7 @@ export class FileCache implements DiskCache {
   readonly #copies = new Map<Digest, CachedCopy>();
   /** Evicted copies whose files are not removed yet. */
   readonly #dropped = new Set<CachedCopy>();
-  readonly #mutex = new OneAtATime();
+  readonly #mutex = new Mutex();
   #bytesMax: number;
 
   constructor(deps: FileCacheDeps) {

@@ -7,7 +7,7 @@
  */
 import { createHash, type Hash } from "node:crypto";
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { OneAtATime } from "../../../shared/collections/one-at-a-time.ts";
+import { Mutex } from "../../../shared/collections/mutex.ts";
 import type { ByteSpan } from "../../../shared/oci/byte-range.ts";
 import { algorithmOf, type Digest, hexOf } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
@@ -19,7 +19,7 @@ export class PartChecksums {
   readonly #source: ObjectSource;
   readonly #digest: Digest;
   readonly #blobHash: Hash;
-  readonly #mutex = new OneAtATime();
+  readonly #mutex = new Mutex();
 
   constructor(source: ObjectSource, digest: Digest) {
     this.#source = source;

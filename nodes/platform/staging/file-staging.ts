@@ -7,7 +7,7 @@
  */
 
 import { rename, rm } from "node:fs/promises";
-import { OneAtATime } from "../../../shared/collections/one-at-a-time.ts";
+import { Mutex } from "../../../shared/collections/mutex.ts";
 import { DurabilityError } from "../../../shared/disk-errors.ts";
 import { invariant } from "../../../shared/invariant.ts";
 import type { ByteSpan } from "../../../shared/oci/byte-range.ts";
@@ -40,7 +40,7 @@ export class FileStaging implements Staging {
   readonly #directories: BlobDirectories;
   readonly #file: SharedFile;
   readonly #onEnd: () => void;
-  readonly #mutex = new OneAtATime();
+  readonly #mutex = new Mutex();
   readonly #received: ReceivedBytes;
   readonly #incoming: Incoming = {
     copyRecent: (target, at) => this.#received.copyRecent(target, at),

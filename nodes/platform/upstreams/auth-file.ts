@@ -6,8 +6,8 @@ import { isDeepStrictEqual } from "node:util";
 import { LRUCache } from "lru-cache";
 import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import { isJsonObject, type JsonObject } from "../../../shared/encoding/json.ts";
-import { jsonIn } from "../../../shared/encoding/json-in.ts";
 import { decodeText } from "../../../shared/encoding/text.ts";
+import { tryParseJson } from "../../../shared/encoding/try-parse-json.ts";
 import { messageOf } from "../../../shared/oci/errors.ts";
 import type { Workers } from "../../cluster/runtime/worker.ts";
 import type { Clock } from "../../ports/clock.ts";
@@ -134,7 +134,7 @@ async function readChecked(path: string): Promise<JsonObject> {
   const text = decodeText(bytes);
   const broken = (what: string, line: number): Error =>
     new Error(`cannot use upstreamAuthFile: ${path} ${what} (line ${line})`);
-  const config = jsonIn(Buffer.from(text.trim()));
+  const config = tryParseJson(Buffer.from(text.trim()));
   if (!isJsonObject(config)) throw broken("is not a JSON object", config === undefined ? lineOfSyntaxError(text) : 1);
   const problem = problemOf(config);
   if (problem !== undefined) throw broken(problem.what, lineOfKey(text, problem.keys));

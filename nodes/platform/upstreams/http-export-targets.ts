@@ -1,7 +1,7 @@
 /** The `ExportTargets` port on the registry client, with the same credentials and link-local blocking as upstreams. */
 import { LRUCache } from "lru-cache";
 import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
-import { OneAtATime } from "../../../shared/collections/one-at-a-time.ts";
+import { Mutex } from "../../../shared/collections/mutex.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { Reference, RepositoryName } from "../../../shared/oci/reference.ts";
 import type { ExportedBlob, ExportTarget, ExportTargets } from "../../ports/export-targets.ts";
@@ -41,7 +41,7 @@ export class HttpExportTargets implements ExportTargets {
   /** By registry and blob, a repository from which it can be mounted. */
   readonly #locations = new LRUCache<string, RepositoryName>({ max: LOCATIONS_MAX });
   /** Serialises the read-modify-write of referrers fallback tags, per repository. */
-  readonly #listEdits = new LRUCache<string, OneAtATime>({ max: LOCATIONS_MAX, memoMethod: () => new OneAtATime() });
+  readonly #listEdits = new LRUCache<string, Mutex>({ max: LOCATIONS_MAX, memoMethod: () => new Mutex() });
   readonly #bodyLimits = new LRUCache<string, BodyLimit>({
     max: SESSIONS_MAX,
     ttl: BODY_LIMIT_TTL_MS,

@@ -8,7 +8,7 @@ import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import type { HubUpstream } from "../../../shared/crdt/hub-upstreams.ts";
 import { isListedVersion, type ListedVersion } from "../../../shared/crdt/listed-version.ts";
 import { isJsonArray, isJsonObject, type JsonObject } from "../../../shared/encoding/json.ts";
-import { jsonIn } from "../../../shared/encoding/json-in.ts";
+import { tryParseJson } from "../../../shared/encoding/try-parse-json.ts";
 import { PAGE_ENTRIES_MAX } from "../../../shared/limits.ts";
 import { type Digest, isDigest } from "../../../shared/oci/digest.ts";
 import { isRepositoryName, isTag, type RepositoryName, type Tag } from "../../../shared/oci/reference.ts";
@@ -104,7 +104,7 @@ export class MeridianApi {
     const decoder = new TextDecoder();
     for await (const chunk of response.body) {
       parser.feed(decoder.decode(chunk, { stream: true }));
-      for (const text of texts.splice(0)) yield parseChange(jsonIn(Buffer.from(text), EVENT_VALUES_MAX), project);
+      for (const text of texts.splice(0)) yield parseChange(tryParseJson(Buffer.from(text), EVENT_VALUES_MAX), project);
     }
   }
 

@@ -4,8 +4,8 @@
  * that it can refute the suspicion.
  */
 import type { NodeId } from "../../../shared/cluster/identity.ts";
-import { isEvicted, type MemberNews } from "../../../shared/cluster/member.ts";
-import { NEWS_PER_MESSAGE_MAX } from "../../../shared/limits.ts";
+import { isEvicted, type MemberUpdate } from "../../../shared/cluster/member.ts";
+import { UPDATES_PER_MESSAGE_MAX } from "../../../shared/limits.ts";
 import type { SeededRandom } from "../seeded-random.ts";
 import { isTalkedTo, type MemberTable, newsOf, type Subject, statusOf } from "./member-table.ts";
 import type { OwnStatus } from "./own-status.ts";
@@ -58,7 +58,7 @@ export class Gossip {
   }
 
   /** Sends only `news` to three random nodes. */
-  told(news: readonly MemberNews[], nowMs: number): readonly SwimEffect[] {
+  told(news: readonly MemberUpdate[], nowMs: number): readonly SwimEffect[] {
     const hearing = this.#chance.draw(this.#hearing(nowMs), GOSSIP_PEERS);
     return hearing.map(({ node }) => ({ kind: "tell", target: node, news }));
   }
@@ -67,11 +67,11 @@ export class Gossip {
    * Returns the updates to piggyback on a message to `target`: first any suspicion of the target, so that it can refute
    * it, then updates about others.
    */
-  newsFor(target: NodeId): readonly MemberNews[] {
+  newsFor(target: NodeId): readonly MemberUpdate[] {
     const subject = this.#table.get(target);
     const isAccused = subject !== undefined && statusOf(subject) !== "alive";
     const news = isAccused ? [newsOf(subject, false)] : [];
-    for (const node of this.#rumours.take(NEWS_PER_MESSAGE_MAX - news.length)) {
+    for (const node of this.#rumours.take(UPDATES_PER_MESSAGE_MAX - news.length)) {
       const rumour = node === target ? undefined : this.#rumourOf(node);
       if (rumour !== undefined) news.push(rumour);
     }
@@ -79,7 +79,7 @@ export class Gossip {
   }
 
   /** Returns a node's update. Only a live node's includes its description: the receiver probably knows a dead one. */
-  #rumourOf(node: NodeId): MemberNews | undefined {
+  #rumourOf(node: NodeId): MemberUpdate | undefined {
     if (node === this.#own.node) return this.#own.news();
     const subject = this.#table.get(node);
     return subject === undefined ? undefined : newsOf(subject, subject.standing === "alive");

@@ -8,12 +8,12 @@
  */
 import type { NodeId, Region } from "../../../shared/cluster/identity.ts";
 import {
-  compareNews,
+  compareUpdates,
   isEvicted,
   type MemberDescription,
-  type MemberNews,
   type MemberStanding,
   type MemberStatus,
+  type MemberUpdate,
 } from "../../../shared/cluster/member.ts";
 import { MEMBER_ACCUSERS_MAX, MEMBERS_MAX, PEERS_MAX } from "../../../shared/limits.ts";
 import { CONFIRMATIONS, STALL_MS, suspicionMs, TCP_PROBE_PERIOD_MS } from "./suspicion.ts";
@@ -88,7 +88,7 @@ export class MemberTable {
     return this.#members;
   }
 
-  hasSpaceFor(news: MemberNews): boolean {
+  hasSpaceFor(news: MemberUpdate): boolean {
     return this.size + 1 < MEMBERS_MAX && (!isMember(news) || this.#members <= PEERS_MAX);
   }
 
@@ -109,7 +109,7 @@ export class MemberTable {
     this.#recount();
   }
 
-  add(node: NodeId, description: MemberDescription, { incarnation, evictions }: MemberNews, nowMs: number): Subject {
+  add(node: NodeId, description: MemberDescription, { incarnation, evictions }: MemberUpdate, nowMs: number): Subject {
     const subject: Subject = {
       node,
       description,
@@ -153,7 +153,7 @@ export class MemberTable {
 
   /** Records an accusation. @returns whether it is new and worth passing on. */
   accuse(subject: Subject, accuser: NodeId, incarnation: number, nowMs: number): boolean {
-    const order = compareNews({ incarnation, standing: "suspect" }, subject);
+    const order = compareUpdates({ incarnation, standing: "suspect" }, subject);
     if (order < 0 || accuser === subject.node) return false;
     if (order > 0) {
       subject.incarnation = incarnation;
@@ -261,7 +261,7 @@ export function isTalkedTo(subject: Pick<Subject, "standing" | "evictions">): bo
   return isMember(subject) && subject.standing !== "dead";
 }
 
-export function newsOf(subject: Subject, isDescribed: boolean): MemberNews {
+export function newsOf(subject: Subject, isDescribed: boolean): MemberUpdate {
   const { node, incarnation, standing, accusers, evictions, description } = subject;
   return { node, incarnation, standing, accusers, evictions, description: isDescribed ? description : undefined };
 }

@@ -7,7 +7,7 @@
  * crash only wastes some.
  */
 import type { NodeId } from "../../../shared/cluster/identity.ts";
-import type { MemberDescription, MemberNews } from "../../../shared/cluster/member.ts";
+import type { MemberDescription, MemberUpdate } from "../../../shared/cluster/member.ts";
 import { type MemberView, statusOf } from "./member-table.ts";
 import { type LocalHealth, PROBE_PERIOD_MS } from "./suspicion.ts";
 import type { SwimEffect } from "./swim-io.ts";
@@ -55,7 +55,7 @@ export class OwnStatus {
     return this.#hasLeft;
   }
 
-  news(): MemberNews {
+  news(): MemberUpdate {
     const standing = this.#hasLeft ? "left" : "alive";
     return {
       node: this.node,
@@ -88,7 +88,7 @@ export class OwnStatus {
   }
 
   /** Processes gossip about this node, and refutes it if it is wrong. */
-  hear({ incarnation, standing, evictions, description }: MemberNews, nowMs: number): OwnEffects {
+  hear({ incarnation, standing, evictions, description }: MemberUpdate, nowMs: number): OwnEffects {
     const effects = this.#hearOfDecision(evictions);
     if (this.#hasLeft || incarnation < this.#incarnation) return effects;
     if (standing !== "alive") {

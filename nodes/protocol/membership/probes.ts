@@ -5,7 +5,7 @@
  * missing report counts against this node's own health (Lifeguard's nack).
  */
 import type { NodeId, Region } from "../../../shared/cluster/identity.ts";
-import type { MemberNews } from "../../../shared/cluster/member.ts";
+import type { MemberUpdate } from "../../../shared/cluster/member.ts";
 import type { SeededRandom } from "../seeded-random.ts";
 import { isTalkedTo, type MemberTable, type Subject } from "./member-table.ts";
 import { INDIRECT_PROBES, type LocalHealth, PROBE_PERIOD_MS, probeTimeoutMs } from "./suspicion.ts";
@@ -67,7 +67,7 @@ export class Probes {
    * Begins a probe. It replaces an earlier one of the same target, whose outcome would describe the link as it was
    * before.
    */
-  begin({ node, description }: Subject, news: readonly MemberNews[], nowMs: number): SwimEffect {
+  begin({ node, description }: Subject, news: readonly MemberUpdate[], nowMs: number): SwimEffect {
     for (const { number, target } of this.#underWay.values()) if (target === node) this.#underWay.delete(number);
     this.#last += 1;
     const timeoutMs = this.#health.stretched(PROBE_PERIOD_MS);

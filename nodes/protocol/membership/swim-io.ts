@@ -1,6 +1,6 @@
 /** Inputs and effects of the machine in `swim.ts`. */
 import type { NodeId, Origin } from "../../../shared/cluster/identity.ts";
-import type { MemberDescription, MemberNews, MemberStatus } from "../../../shared/cluster/member.ts";
+import type { MemberDescription, MemberStatus, MemberUpdate } from "../../../shared/cluster/member.ts";
 
 /** Times are from one monotonic clock. */
 export type SwimInput =
@@ -10,7 +10,7 @@ export type SwimInput =
       readonly kind: "answered";
       readonly probeNumber: number;
       readonly by: NodeId;
-      readonly news: readonly MemberNews[];
+      readonly news: readonly MemberUpdate[];
       readonly roundTripMs: number;
       readonly nowMs: number;
     }
@@ -23,15 +23,15 @@ export type SwimInput =
       readonly kind: "asked";
       readonly callNumber: number;
       readonly by: NodeId;
-      readonly news: readonly MemberNews[];
+      readonly news: readonly MemberUpdate[];
       readonly nowMs: number;
     }
-  | { readonly kind: "told"; readonly by: NodeId; readonly news: readonly MemberNews[]; readonly nowMs: number }
+  | { readonly kind: "told"; readonly by: NodeId; readonly news: readonly MemberUpdate[]; readonly nowMs: number }
   /** The peer's full member list; `undefined` when it equals the local one. */
   | {
       readonly kind: "compared";
       readonly by: NodeId;
-      readonly news: readonly MemberNews[] | undefined;
+      readonly news: readonly MemberUpdate[] | undefined;
       readonly nowMs: number;
     }
   /** The host of a suspect accepted a connection. */
@@ -64,7 +64,7 @@ export type SwimEffect =
       readonly target: NodeId;
       readonly address: string;
       readonly timeoutMs: number;
-      readonly news: readonly MemberNews[];
+      readonly news: readonly MemberUpdate[];
     }
   /** Ask the helper to probe the target for up to `withinMs`; `helped` follows when it answers. */
   | {
@@ -78,15 +78,15 @@ export type SwimEffect =
    * Find out whether the target's host accepts connections, whatever its process does; `opened` follows when it does.
    */
   | { readonly kind: "tcpProbe"; readonly target: NodeId }
-  | { readonly kind: "reply"; readonly callNumber: number; readonly news: readonly MemberNews[] }
+  | { readonly kind: "reply"; readonly callNumber: number; readonly news: readonly MemberUpdate[] }
   /** Send membership updates. No input follows. */
-  | { readonly kind: "tell"; readonly target: NodeId; readonly news: readonly MemberNews[] }
+  | { readonly kind: "tell"; readonly target: NodeId; readonly news: readonly MemberUpdate[] }
   /** Compare member lists with the target; `compared` follows when it answers. */
   | {
       readonly kind: "compare";
       readonly target: NodeId;
       readonly digest: Uint8Array;
-      readonly news: readonly MemberNews[];
+      readonly news: readonly MemberUpdate[];
     }
   /** Durably reserve incarnations up to `upto`, then feed `reserved`. */
   | { readonly kind: "reserve"; readonly upto: number }

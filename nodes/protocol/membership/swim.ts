@@ -24,10 +24,10 @@
  * nack, for the rule that a death learned by comparing is only a suspicion, and for what not to do over a WAN.
  */
 import type { NodeId } from "../../../shared/cluster/identity.ts";
-import { compareNews, isEvicted, type MemberNews, type MemberStatus } from "../../../shared/cluster/member.ts";
-import { digestOfMembers } from "../../../shared/cluster/member-news.ts";
+import { compareUpdates, isEvicted, type MemberStatus, type MemberUpdate } from "../../../shared/cluster/member.ts";
+import { digestOfMembers } from "../../../shared/cluster/member-updates.ts";
 import { unreachable } from "../../../shared/invariant.ts";
-import { NEWS_PER_MESSAGE_MAX } from "../../../shared/limits.ts";
+import { UPDATES_PER_MESSAGE_MAX } from "../../../shared/limits.ts";
 import type { Machine } from "../machine.ts";
 import { SeededRandom } from "../seeded-random.ts";
 import { Gossip } from "./gossip.ts";
@@ -45,7 +45,7 @@ const HEARTBEAT_MS = 500;
  * Maximum number of updates in a message for them to be gossiped on. A longer list comes from a healed partition or a
  * new node, and the others get it by comparing member lists.
  */
-const RUMOURS_AT_ONCE_MAX = NEWS_PER_MESSAGE_MAX;
+const RUMOURS_AT_ONCE_MAX = UPDATES_PER_MESSAGE_MAX;
 
 export class Swim implements Machine<SwimInput, SwimEffect> {
   readonly #own: OwnStatus;
@@ -65,7 +65,7 @@ export class Swim implements Machine<SwimInput, SwimEffect> {
   #effects: SwimEffect[] = [];
 
   /** `retained` is the member list from when it last stopped; `seed` is 32 random bits. */
-  constructor(self: SwimSelf, retained: readonly MemberNews[], seed: number, nowMs: number) {
+  constructor(self: SwimSelf, retained: readonly MemberUpdate[], seed: number, nowMs: number) {
     const { region } = self.description;
     this.#own = new OwnStatus(self, this.#health, nowMs);
     this.#table = new MemberTable({ node: self.node, region });
@@ -89,11 +89,11 @@ export class Swim implements Machine<SwimInput, SwimEffect> {
   }
 
   /** The full member list, to send to a peer or to store. */
-  everything(): readonly MemberNews[] {
+  everything(): readonly MemberUpdate[] {
     return [this.#own.news(), ...this.#table.all().map((subject) => newsOf(subject, true))];
   }
 
-  newsOf(node: NodeId): MemberNews | undefined {
+  newsOf(node: NodeId): MemberUpdate | undefined {
     if (node === this.#own.node) return this.#own.news();
     const subject = this.#table.get(node);
     return subject === undefined ? undefined : newsOf(subject, true);
@@ -273,8 +273,8 @@ export class Swim implements Machine<SwimInput, SwimEffect> {
   }
 
   /** Sends `by` each refutation that it has missed, as its stale accusations show. */
-  #correct(by: NodeId, heard: readonly MemberNews[]): void {
-    const refuted: MemberNews[] = [];
+  #correct(by: NodeId, heard: readonly MemberUpdate[]): void {
+    const refuted: MemberUpdate[] = [];
     for (const { node, incarnation, standing } of heard) {
       const known = standing === "alive" ? undefined : this.newsOf(node);
       if (known !== undefined && known.incarnation > incarnation) refuted.push(known);
@@ -282,7 +282,7 @@ export class Swim implements Machine<SwimInput, SwimEffect> {
     if (refuted.length > 0) this.#emit({ kind: "tell", target: by, news: refuted });
   }
 
-  #learnOne(news: MemberNews, isList: boolean, nowMs: number): void {
+  #learnOne(news: MemberUpdate, isList: boolean, nowMs: number): void {
     if (news.node === this.#own.node) return this.#say(this.#own.hear(news, nowMs));
     const subject = this.#table.get(news.node) ?? this.#introduce(news, nowMs);
     if (subject === undefined) return;
@@ -322,7 +322,7 @@ export class Swim implements Machine<SwimInput, SwimEffect> {
   }
 
   /** Adds an unknown node. Returns `undefined` when the news does not describe it, or there is no space. */
-  #introduce(news: MemberNews, nowMs: number): Subject | undefined {
+  #introduce(news: MemberUpdate, nowMs: number): Subject | undefined {
     if (news.description === undefined) return undefined;
     if (!this.#makeSpaceFor(news)) {
       if (isTalkedTo(news)) this.#emit({ kind: "report", trouble: "too-many-members", node: news.node });
@@ -336,7 +336,7 @@ export class Swim implements Machine<SwimInput, SwimEffect> {
   }
 
   /** Reports whether the table has a free slot. For a live node, drops nodes that are gone if necessary. */
-  #makeSpaceFor(news: MemberNews): boolean {
+  #makeSpaceFor(news: MemberUpdate): boolean {
     while (!this.#table.hasSpaceFor(news)) {
       const forgotten = isTalkedTo(news) ? this.#table.nextForgotten() : undefined;
       if (forgotten === undefined) return false;
@@ -347,7 +347,7 @@ export class Swim implements Machine<SwimInput, SwimEffect> {
     return true;
   }
 
-  #remember(news: MemberNews, nowMs: number): void {
+  #remember(news: MemberUpdate, nowMs: number): void {
     if (news.description === undefined || news.node === this.#own.node || !this.#makeSpaceFor(news)) return;
     const subject = this.#table.add(news.node, news.description, news, nowMs);
     // A suspicion from before the restart is dropped: its deadline is not known.
@@ -419,11 +419,11 @@ export class Swim implements Machine<SwimInput, SwimEffect> {
   }
 
   /** Sends `target` the entries that are missing or outdated in its list. */
-  #tellWhatLacks(target: NodeId, theirs: readonly MemberNews[]): void {
+  #tellWhatLacks(target: NodeId, theirs: readonly MemberUpdate[]): void {
     const known = new Map(theirs.map((news) => [news.node, news]));
     const lacks = this.everything().filter((news) => {
       const other = known.get(news.node);
-      return other === undefined || news.evictions > other.evictions || compareNews(news, other) > 0;
+      return other === undefined || news.evictions > other.evictions || compareUpdates(news, other) > 0;
     });
     if (lacks.length > 0) this.#emit({ kind: "tell", target, news: lacks });
   }
@@ -467,4 +467,4 @@ function tcpProbeDueMs(suspect: Subject, nowMs: number): number {
 }
 
 /** Updates from another node. `isList`: they are its full member list, which may be stale. */
-type Told = { readonly by: NodeId; readonly news: readonly MemberNews[]; readonly isList?: boolean };
+type Told = { readonly by: NodeId; readonly news: readonly MemberUpdate[]; readonly isList?: boolean };

@@ -1,8 +1,8 @@
 import type { GrantJson } from "../../../shared/api/accounts.ts";
 import { GRANTS, grantName } from "../../../shared/auth/account.ts";
-import { ANONYMOUS, type Right } from "../../../shared/auth/caller.ts";
+import { ANONYMOUS, type Permission } from "../../../shared/auth/caller.ts";
 import { GROUP_NAME_RULE, groupIn, isGroupName } from "../../../shared/auth/group.ts";
-import { isWithin } from "../../../shared/auth/rights.ts";
+import { isWithin } from "../../../shared/auth/permissions.ts";
 import { documentKey } from "../../../shared/crdt/document.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Accounts } from "../../cluster/accounts.ts";
@@ -17,14 +17,14 @@ export type RightsChange = GrantJson & { readonly action: "grant" | "revoke"; re
  * Grants or revokes rights on a glob, for an actor who has `admin` on all of it.
  * Durable when it resolves. Returns the rights that this changed here. @throws {RegistryError}
  */
-export async function changeRights(deps: Deps, change: RightsChange): Promise<Right[]> {
+export async function changeRights(deps: Deps, change: RightsChange): Promise<Permission[]> {
   const { metadata, accounts } = deps;
   const { action, actor, who, rights, match } = change;
   validate(deps, change);
   const holder = accounts.directory.grantBinding(who);
 
   const { result } = await metadata.transact(actor, async (transaction) => {
-    const changed: Right[] = [];
+    const changed: Permission[] = [];
     for (const right of rights) {
       const grant = { who, right, match, ...holder };
       const name = grantName(grant);
@@ -47,12 +47,12 @@ export async function changeRights(deps: Deps, change: RightsChange): Promise<Ri
 function validate({ accounts }: Deps, { action, actor, who, rights, match }: RightsChange): void {
   accounts.expectReady();
   const { current } = accounts.directory;
-  if (current.rights.covering(actor, "admin", match) === undefined) throw lacksAdmin(actor, match);
+  if (current.rights.findCovering(actor, "admin", match) === undefined) throw lacksAdmin(actor, match);
   // Only a grant is validated: a glob that an earlier release accepted must stay revocable.
   if (action === "grant") expectSoundGlob(match, "match");
   const within = current.teamRobots.get(who)?.latest.within;
   if (within !== undefined && !isWithin(match, within)) {
-    if (current.rights.covering(actor, "admin", within) === undefined) throw unknownAccount(who);
+    if (current.rights.findCovering(actor, "admin", within) === undefined) throw unknownAccount(who);
     throw conflict(`${who} is a team's robot, and can have rights only within ${within}`);
   }
   // With `admin`, the robot's creator could keep control through its token after losing that permission.

@@ -89,7 +89,7 @@ export class ManageTeamRobots {
   }
 
   #covers(actor: string, glob: string): boolean {
-    return this.#deps.accounts.directory.current.rights.covering(actor, "admin", glob) !== undefined;
+    return this.#deps.accounts.directory.current.rights.findCovering(actor, "admin", glob) !== undefined;
   }
 
   #onlyGlobOf(actor: string): string {

@@ -1,5 +1,5 @@
 import type { AuditEntry, StoredAccount } from "../../../shared/auth/account.ts";
-import { firstHashOf, overlapping, secretsOf } from "../../../shared/auth/robot-tokens.ts";
+import { firstHashOf, secretsOf, tokensInOverlap } from "../../../shared/auth/robot-tokens.ts";
 import { formatDuration } from "../../../shared/format.ts";
 import { invariant } from "../../../shared/invariant.ts";
 import type { Accounts } from "../../cluster/accounts.ts";
@@ -22,7 +22,7 @@ export function renewRobot(
 ): Renewed {
   const [stored] = versions;
   invariant(stored !== undefined, "a robot is a stored account");
-  const replaced = overlapping(secretsOf(versions), clock.wallMs(), overlapMs);
+  const replaced = tokensInOverlap(secretsOf(versions), clock.wallMs(), overlapMs);
   if (replaced.length > REPLACED_TOKENS_MAX) {
     throw conflict(`${name} has ${replaced.length} valid tokens; wait for an overlap to end, or renew without one`);
   }

@@ -4,7 +4,7 @@
  */
 import { LRUCache } from "lru-cache";
 import type { TagOrder } from "../../../shared/api/images.ts";
-import { DIGESTS_ASKED_MAX } from "../../../shared/limits.ts";
+import { DIGESTS_PER_CALL_MAX } from "../../../shared/limits.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
 import { askLastPulls, type LastPulls, type LastPullsDeps } from "../../cluster/pulls/last-pulls.ts";
@@ -84,7 +84,7 @@ export class SortedTags {
   async #askPulls(repo: RepositoryName, tags: readonly DatedTag[]): Promise<Pulls> {
     const names = new Set(tags.flatMap(({ tag, digest }) => [tag, digest]));
     // Query in parallel: sequentially, 10,000 tags would take twenty round trips to the farthest region.
-    const shares = Map.groupBy(names, (_, index) => Math.floor(index / DIGESTS_ASKED_MAX) % PULLS_CONCURRENCY);
+    const shares = Map.groupBy(names, (_, index) => Math.floor(index / DIGESTS_PER_CALL_MAX) % PULLS_CONCURRENCY);
     const answers = await Promise.all(
       shares.values().map(async (share) => await askLastPulls(this.#deps, repo, share, this.#deps.workers.signal)),
     );

@@ -1,4 +1,4 @@
-import { ASK_THE_NODE, type MemberAction } from "../../../shared/api/cluster.ts";
+import { LEAVE_NOT_FORWARDED, type MemberAction } from "../../../shared/api/cluster.ts";
 import { ANONYMOUS } from "../../../shared/auth/caller.ts";
 import type { NodeId } from "../../../shared/cluster/identity.ts";
 import type { ClusterMember, MemberStatus } from "../../../shared/cluster/member.ts";
@@ -62,7 +62,7 @@ export class ChangeMember {
         throw new RegistryError(
           "UNSUPPORTED",
           { node, address: member.address },
-          { status: 409, message: ASK_THE_NODE },
+          { status: 409, message: LEAVE_NOT_FORWARDED },
         );
       }
       // The audit entry comes first, because a node that has left writes nothing.

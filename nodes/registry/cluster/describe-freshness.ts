@@ -1,5 +1,5 @@
 import type { Bound } from "../../../shared/bind.ts";
-import { isOfCluster } from "../../../shared/cluster/member.ts";
+import { isInCluster } from "../../../shared/cluster/member.ts";
 import type { StartCatchUp } from "../../cluster/health/start-catch-up.ts";
 import { HEARTBEAT_PERIOD_MS } from "../../cluster/replication/publish.ts";
 import type { ClusterView } from "../../cluster/status/cluster-view.ts";
@@ -26,7 +26,7 @@ export function describeFreshness(deps: DescribeFreshnessDeps): Freshness {
   const { clusterView, startCatchUp, listUnapplied } = deps;
   const unreachable = clusterView
     .members()
-    .filter(({ status, reachability }) => reachability !== "reachable" && (status === undefined || isOfCluster(status)))
+    .filter(({ status, reachability }) => reachability !== "reachable" && (status === undefined || isInCluster(status)))
     .map(({ node, address }) => node ?? address);
   const ageMs = listUnapplied().length > 0 ? Number.POSITIVE_INFINITY : Math.ceil(clusterView.stalenessMs());
   const known = { stalenessMs: Number.isFinite(ageMs) ? ageMs : undefined, unreachable };

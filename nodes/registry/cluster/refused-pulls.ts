@@ -2,7 +2,7 @@
 import type { RefusedPullsJson } from "../../../shared/api/copies.ts";
 import type { PolicyWarningJson } from "../../../shared/api/policies.ts";
 import type { NodeId, Region } from "../../../shared/cluster/identity.ts";
-import { isBelievedAlive, isOfCluster } from "../../../shared/cluster/member.ts";
+import { isBelievedAlive, isInCluster } from "../../../shared/cluster/member.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import { isNever, neverRuleFor } from "../../../shared/policy/evaluate.ts";
 import type { Policy, PolicyView } from "../../../shared/policy/policy.ts";
@@ -32,7 +32,7 @@ export class RefusedPulls {
   async without(nodes: readonly NodeId[], isVisible: (repo: RepositoryName) => boolean): Promise<RefusedPullsJson[]> {
     const { membership, drain } = this.#deps;
     const policy = this.#deps.policy.current();
-    const members = membership.members().filter(({ status }) => isOfCluster(status));
+    const members = membership.members().filter(({ status }) => isInCluster(status));
     const gone = members.filter(({ node }) => nodes.includes(node) || drain.isDrained(node));
     const serving = regionsOf(members.filter((one) => isBelievedAlive(one.status) && !gone.includes(one)));
     const emptied = regionsOf(gone).filter((region) => !serving.includes(region));
@@ -45,7 +45,7 @@ export class RefusedPulls {
   /** Warns of pulls that work under `before` and fail under `after`. Ignores security and retention rules. */
   async warningsOf(before: Policy, after: Policy): Promise<PolicyWarningJson[]> {
     if (before === after || before.isUnknown) return [];
-    const regions = regionsOf(this.#deps.membership.members().filter(({ status }) => isOfCluster(status)));
+    const regions = regionsOf(this.#deps.membership.members().filter(({ status }) => isInCluster(status)));
     const refused = await this.#find(after, (repo) => regions.filter((region) => !isNever(before, repo, region)));
     const removed = before.upstreams.filter((old) => !after.upstreams.some(({ prefix }) => prefix === old.prefix));
     return [

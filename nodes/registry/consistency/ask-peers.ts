@@ -7,7 +7,7 @@
  */
 
 import type { Region } from "../../../shared/cluster/identity.ts";
-import { HOLDERS_ASKED_MAX, MISS_PROBE_PEERS, MISS_PROBE_TIMEOUT_MS } from "../../../shared/limits.ts";
+import { HOLDERS_QUERIED_MAX, MISS_PROBE_PEERS, MISS_PROBE_TIMEOUT_MS } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import { askHave, type HaveQuery } from "../../cluster/membership/ask-have.ts";
@@ -137,7 +137,7 @@ export class AskPeers {
   #all(): readonly ReachablePeer[] {
     const reachable = this.#reachable();
     const near = nearPeers(reachable, this.#deps.self.region);
-    return [...near, ...reachable.filter((peer) => !near.includes(peer)).slice(0, HOLDERS_ASKED_MAX)];
+    return [...near, ...reachable.filter((peer) => !near.includes(peer)).slice(0, HOLDERS_QUERIED_MAX)];
   }
 
   /** Excludes departed and evicted nodes. They may still respond, but a push must not depend on their copies. */

@@ -6,7 +6,7 @@
 import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
 import { isFromUpstream, RETENTION_ACTOR_PREFIX, winnerOf } from "../../../shared/crdt/register.ts";
-import { counted } from "../../../shared/format.ts";
+import { pluralize } from "../../../shared/format.ts";
 import { ACTOR_LENGTH_MAX } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
@@ -85,7 +85,7 @@ export async function expectDeleted(
 export function expectNoneLost({ from }: PruneScope, { lost }: Absent): void {
   const [first] = lost;
   if (first === undefined) return;
-  const what = `${from.rule.url} may have lost ${counted(lost.size, "tag")}, such as ${first}, which are kept`;
+  const what = `${from.rule.url} may have lost ${pluralize(lost.size, "tag")}, such as ${first}, which are kept`;
   throw new UnprunedError(`${what}; copy them back there, or delete them here`);
 }
 

@@ -4,7 +4,7 @@
  */
 import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
-import { OneAtATime } from "../../../shared/collections/one-at-a-time.ts";
+import { Mutex } from "../../../shared/collections/mutex.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { Tag } from "../../../shared/oci/reference.ts";
@@ -56,9 +56,9 @@ export class RepositoryFollower {
   /** Newest first; `undefined` until a comparison has succeeded. */
   images: ReadonlyMap<Digest, WantedImage> | undefined;
   readonly #context: RuleContext & ImageContext;
-  readonly #comparisons = new OneAtATime();
+  readonly #comparisons = new Mutex();
   /** Apart from the comparisons, so that thousands of deletes hold up no release. */
-  readonly #prunes = new OneAtATime();
+  readonly #prunes = new Mutex();
   /** Those whose job waits or runs. */
   readonly #queued = new Set<WantedImage>();
   readonly #confirmed = new Set<Digest>();

@@ -1,5 +1,5 @@
 /** The wants of one repository during one comparison: read once, changed in memory, and written in batches. */
-import { OneAtATime } from "../../../shared/collections/one-at-a-time.ts";
+import { Mutex } from "../../../shared/collections/mutex.ts";
 import { WANTED_IMAGES, type Want, wantName } from "../../../shared/crdt/wanted-images.ts";
 import { type Digest, isDigest } from "../../../shared/oci/digest.ts";
 import { isTag, type RepositoryName, type Tag } from "../../../shared/oci/reference.ts";
@@ -19,7 +19,7 @@ export class StoredWants {
   readonly #wants = new Map<Tag | Digest, Want>();
   /** What the store had for each want that has changed since. */
   readonly #unsaved = new Map<Tag | Digest, Want | undefined>();
-  readonly #saves = new OneAtATime();
+  readonly #saves = new Mutex();
 
   constructor(deps: Deps, repo: RepositoryName) {
     this.#deps = deps;

@@ -1,9 +1,9 @@
 /** Checks, in a push's transaction, that the repository has a manifest's parts: its blobs and child manifests. */
 
-import { ERRORS_TOLD_MAX } from "../../../shared/limits.ts";
+import { ERRORS_LISTED_MAX } from "../../../shared/limits.ts";
 import type { Descriptor, SupportedDescriptor } from "../../../shared/oci/descriptor.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
-import { type Refusal, RegistryError } from "../../../shared/oci/errors.ts";
+import { type ErrorEntry, RegistryError } from "../../../shared/oci/errors.ts";
 import type { Manifest } from "../../../shared/oci/manifest.ts";
 import { isIndexMediaType } from "../../../shared/oci/media-types.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
@@ -30,7 +30,7 @@ export async function expectParts(
 ): Promise<readonly Digest[]> {
   const { repo, digest, manifest } = pushed;
   const absent: Digest[] = [];
-  const refusals: Refusal[] = [];
+  const refusals: ErrorEntry[] = [];
   for await (const part of missingParts(transaction, pushed, elsewhere)) {
     // A purged part is not omitted on purpose: the client may have skipped its upload after a HEAD found it.
     const mayBeLeftOut = allowSparse && (await purgeNoticedAt(transaction.view, part.digest)) === undefined;
@@ -38,7 +38,7 @@ export async function expectParts(
     // A linked blob is merely unreachable. Recording it as absent would keep it from being replicated.
     const isOutOfReach = !manifest.children.includes(part) && (await transaction.linksBlob(repo, part.digest));
     if (isAllowed && !isOutOfReach) absent.push(part.digest);
-    else if (refusals.push(refusalFor(part)) === ERRORS_TOLD_MAX) break;
+    else if (refusals.push(refusalFor(part)) === ERRORS_LISTED_MAX) break;
   }
 
   const [first, ...others] = refusals;
@@ -98,7 +98,7 @@ async function expectLocalChildren(
   }
 }
 
-function refusalFor({ digest, mediaType, size }: Descriptor): Refusal {
+function refusalFor({ digest, mediaType, size }: Descriptor): ErrorEntry {
   return { code: "MANIFEST_BLOB_UNKNOWN", detail: { digest, mediaType, size } };
 }
 

@@ -263,7 +263,7 @@ export class PullManifest {
 function isRefresh(repo: RepositoryName, { askUpstream, caller }: Reader): boolean {
   if (askUpstream !== "now") return false;
   if (caller === undefined || caller.may("push", repo)) return true;
-  caller.askForScope("push", repo, "a refresh from the upstream needs the right to push");
+  caller.requireScope("push", repo, "a refresh from the upstream needs the right to push");
   return false;
 }
 

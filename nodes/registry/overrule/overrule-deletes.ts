@@ -12,7 +12,7 @@
  */
 
 import { supports } from "../../../shared/cluster/protocol-features.ts";
-import { OneAtATime } from "../../../shared/collections/one-at-a-time.ts";
+import { Mutex } from "../../../shared/collections/mutex.ts";
 import { winnerOf } from "../../../shared/crdt/register.ts";
 import { nameInScope } from "../../../shared/crdt/register-kinds.ts";
 import { VersionVector } from "../../../shared/crdt/version-vector.ts";
@@ -64,7 +64,7 @@ type Judged = { readonly key: PartKey; readonly isDue: boolean; readonly isNeede
 
 export class OverruleDeletes {
   readonly #deps: OverruleDeletesDeps;
-  readonly #runs = new OneAtATime();
+  readonly #runs = new Mutex();
   readonly #wake = new Notifier();
   #nextRun: Promise<string | undefined> | undefined;
   #pendingCount = 0;

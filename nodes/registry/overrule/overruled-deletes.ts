@@ -2,7 +2,7 @@
  * Writes and reads the replicated list of deletes that tags have overruled, which `meridian conflicts` shows. An entry
  * names one write of its tag and counts only while that write is current, so the tag's next write clears the entry.
  */
-import { type DeletedJson, OVERRULED } from "../../../shared/api/overruled-delete.ts";
+import { type DeletedJson, OVERRIDDEN_DELETES } from "../../../shared/api/overridden-delete.ts";
 import { type Hlc, wallMsOf } from "../../../shared/crdt/hlc.ts";
 import type { Version } from "../../../shared/crdt/register.ts";
 import { nameInScope } from "../../../shared/crdt/register-kinds.ts";
@@ -33,7 +33,10 @@ export async function record(
 ): Promise<void> {
   const reference = nameInScope(key);
   const deleted = { kind: key.kind, reference, at: new Date(wallMsOf(hlc)).toISOString(), ...author };
-  await transaction.putDocument(OVERRULED, prefixOf(need) + reference, { tagged: String(need.version.hlc), deleted });
+  await transaction.putDocument(OVERRIDDEN_DELETES, prefixOf(need) + reference, {
+    tagged: String(need.version.hlc),
+    deleted,
+  });
 }
 
 export async function overruledBy(reader: MetadataReader, name: TagName): Promise<readonly OverruledDelete[]> {
@@ -48,7 +51,7 @@ export async function* overruledDeletes(
   for await (const {
     name: cursor,
     versions: [entry],
-  } of reader.documents(OVERRULED, range)) {
+  } of reader.documents(OVERRIDDEN_DELETES, range)) {
     const [repo = "", tag = ""] = cursor.split(/[:@]/);
     if (entry?.value === undefined || !isRepositoryName(repo) || !isTag(tag)) continue;
     const { versions } = await reader.register({ kind: "tag", repo, tag });

@@ -4,7 +4,7 @@
  * fills that. Correcting the old one would be less work, but its total could be too high meanwhile, and refuse pushes
  * that fit.
  */
-import { OneAtATime } from "../../../shared/collections/one-at-a-time.ts";
+import { Mutex } from "../../../shared/collections/mutex.ts";
 import { sha256 } from "../../../shared/encoding/sha256.ts";
 import { mayOverlap } from "../../../shared/glob/compare.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
@@ -46,7 +46,7 @@ export class QuotaTotals {
   readonly #deps: QuotaTotalsDeps;
   readonly #store: LedgerStore;
   readonly #subscription: Subscription;
-  readonly #helpers = new OneAtATime();
+  readonly #helpers = new Mutex();
   #helpedPages = 0;
   #known:
     | { readonly rules: readonly QuotaRule[]; readonly epoch: string; readonly quotas: readonly Quota[] }

@@ -5,8 +5,8 @@
 import type { PolicyWarningJson, RuleCoverageJson } from "../../../shared/api/policies.ts";
 import type { OnRead } from "../../../shared/api/progress.ts";
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
-import { counted } from "../../../shared/format.ts";
-import { respellRepositoryGlob, respellTagGlob } from "../../../shared/glob/respell.ts";
+import { pluralize } from "../../../shared/format.ts";
+import { suggestRepositoryGlob, suggestTagGlob } from "../../../shared/glob/suggest.ts";
 import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
 import type { Policy } from "../../../shared/policy/policy.ts";
 import { formatRule, IMAGE_SECTIONS, parseRule, type Rule, ruleJson } from "../../../shared/policy/rule.ts";
@@ -161,12 +161,12 @@ function isEmptyProtection({ section, holdsAnywhere, repositories }: Tally): boo
 
 function whyEmpty({ rule, matched, isPartial, sample }: Tally, names: readonly RepositoryName[]): string {
   const hint = (likely: string | undefined) => (likely === undefined ? undefined : `; did you mean "${likely}"?`);
-  if (matched === 0) return `covers no repository${hint(respellRepositoryGlob(rule.match.pattern, names)) ?? " yet"}`;
+  if (matched === 0) return `covers no repository${hint(suggestRepositoryGlob(rule.match.pattern, names)) ?? " yet"}`;
   if (rule.tags === undefined) return "covers no repository: those that it matches meet an earlier rule first";
   if (isPartial) return "covers none of the tags that were read; meridian policy plan reads them all";
   const example = sample[0] === undefined ? "" : `, whose tags are like ${sample[0]}`;
-  const likely = hint(respellTagGlob(rule.tags.pattern, sample)) ?? "";
-  return `covers no tag in ${counted(matched, "repository")}${example}${likely}`;
+  const likely = hint(suggestTagGlob(rule.tags.pattern, sample)) ?? "";
+  return `covers no tag in ${pluralize(matched, "repository")}${example}${likely}`;
 }
 
 function coverageJson({ section, rule, repositories, tags, isPartial }: Tally): RuleCoverageJson {

@@ -4,7 +4,7 @@
  * lists only images whose parts undelete can find.
  */
 import { type Version, winnerOf } from "../../../shared/crdt/register.ts";
-import { GRANTS_NO_BLOB } from "../../../shared/crdt/upstream-proof.ts";
+import { GRANTS_NO_BLOB } from "../../../shared/crdt/upstream-verification.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { RepositoryGraph } from "../../storage/images/repository-graph.ts";
 import { linkStateOf } from "../blobs/blob-link-state.ts";

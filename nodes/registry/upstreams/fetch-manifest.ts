@@ -4,7 +4,7 @@ import { forEachConcurrently } from "../../../shared/collections/for-each-concur
 import { linkValue } from "../../../shared/crdt/sparse.ts";
 import { type Digest, hasDigest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
-import { expectFewFields, type Manifest, parseManifest } from "../../../shared/oci/manifest.ts";
+import { checkFieldCount, type Manifest, parseManifest } from "../../../shared/oci/manifest.ts";
 import type { UpstreamRepository } from "../../../shared/policy/sections/upstreams.ts";
 import type { HolderCache } from "../../cluster/transfer/holder-cache.ts";
 import type { UpstreamAccess } from "../../cluster/upstreams/upstream-access.ts";
@@ -64,7 +64,7 @@ export async function fetchManifest(
 /** A refusal would blame the client for what the upstream has sent. */
 function parseSent(bytes: Uint8Array, mediaType: string, unusable: (why: string) => Error): Manifest {
   try {
-    expectFewFields(bytes);
+    checkFieldCount(bytes);
     const manifest = parseManifest(bytes, mediaType === "" ? undefined : mediaType);
     // Any JSON passes as a manifest of an unknown type, even the error page of a proxy.
     if (manifest.kind === "opaque") throw unusable("it is neither an image nor an index");

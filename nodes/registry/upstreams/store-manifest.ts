@@ -1,12 +1,17 @@
 /**
  * Writes what an upstream has sent, as a push would, under the actor `upstream: PREFIX`. The blobs of an image are
- * linked before their bytes are here, but not granted: see `upstream-proof.ts`. The children of an index are all declared absent for good, so that each can come
+ * linked before their bytes are here, but not granted: see `upstream-verification.ts`. The children of an index are all declared absent for good, so that each can come
  * and go by itself without breaking the index.
  */
 import { DEFERRED_IMAGES } from "../../../shared/crdt/deferred-images.ts";
 import { isFromUpstream, UPSTREAM_ACTOR_PREFIX } from "../../../shared/crdt/register.ts";
 import { linkValue } from "../../../shared/crdt/sparse.ts";
-import { GRANTS_NO_BLOB, grantsBlobs, repositoryMarkName, SENT_BLOBS } from "../../../shared/crdt/upstream-proof.ts";
+import {
+  GRANTS_NO_BLOB,
+  grantsBlobs,
+  repositoryMarkName,
+  SENT_BLOBS,
+} from "../../../shared/crdt/upstream-verification.ts";
 import { UNAVAILABLE_RETRY_AFTER_SECONDS } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";

@@ -12,7 +12,7 @@ import { once } from "node:events";
 import { connect, isIP } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
 import { LRUCache } from "lru-cache";
-import { OneAtATime } from "../../../shared/collections/one-at-a-time.ts";
+import { Mutex } from "../../../shared/collections/mutex.ts";
 import { formatHostPort, parseHostPort } from "../../../shared/host-port.ts";
 import { PEERS_MAX } from "../../../shared/limits.ts";
 import type { PeerAddress } from "../../ports/peers.ts";
@@ -30,7 +30,7 @@ type Entry = { addresses: LookupAddress[]; isSlow: boolean; pending: Promise<voi
 export class HostResolver {
   readonly #lookup: Lookup;
   readonly #entries = new LRUCache<string, Entry>({ max: 2 * PEERS_MAX });
-  readonly #slowLookups = new OneAtATime();
+  readonly #slowLookups = new Mutex();
 
   constructor(lookUp: Lookup = async (host) => await lookup(host, { all: true })) {
     this.#lookup = lookUp;

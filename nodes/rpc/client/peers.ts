@@ -13,7 +13,7 @@
 
 import { type ClientOptions, Metadata } from "@grpc/grpc-js";
 import type { NodeId } from "../../../shared/cluster/identity.ts";
-import { mapped } from "../../../shared/collections/mapped.ts";
+import { mapAsync } from "../../../shared/collections/map-async.ts";
 import { RPC_MESSAGE_BYTES_MAX, RPC_WINDOW_BYTES } from "../../../shared/limits.ts";
 import { findSignal } from "../../codec/call-kinds.ts";
 import { createStubs } from "../../codec/call-table.ts";
@@ -151,7 +151,7 @@ function linkOver(onGreeted: (node: NodeId) => void, lines: Lines): Omit<PeerLin
     stream: ({ path, encodeRequest, decodeResponse }, args) =>
       metadata.stream(path, encodeRequest(args), (message) => decodeResponse(message, args), findSignal(args)),
     duplex: ({ path, encodeRequest, decodeResponse }, frames, signal) =>
-      metadata.exchange(path, mapped(frames, encodeRequest), decodeResponse, signal),
+      metadata.exchange(path, mapAsync(frames, encodeRequest), decodeResponse, signal),
     download: ({ path, encodeRequest }, args, { connection = 0, onProgress, isUrgent }) => {
       const request = { path, message: encodeRequest(args), bytesMax: CHUNK_MESSAGE_BYTES_MAX, onProgress };
       const open = (calls: Http2Calls) => calls.stream(request, chunkData, findSignal(args));

@@ -14,7 +14,7 @@ import {
 } from "@grpc/grpc-js";
 import type { NodeInfo__Output } from "../../../proto/gen/meridian/v1/NodeInfo.ts";
 import type { NodeId } from "../../../shared/cluster/identity.ts";
-import { mapped } from "../../../shared/collections/mapped.ts";
+import { mapAsync } from "../../../shared/collections/map-async.ts";
 import type { NodeInfo, PeerCalls, PeerService } from "../../ports/peers.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import { callerOf } from "../call/caller.ts";
@@ -114,7 +114,7 @@ export class Answers {
         this.#expectAllowed(call, caller);
         return message;
       };
-      const messages = this.#deps.isAuthenticated ? mapped(answered, whileAllowed) : answered;
+      const messages = this.#deps.isAuthenticated ? mapAsync(answered, whileAllowed) : answered;
       // Tells the caller that the call was accepted, long before there may be anything to send.
       call.sendMetadata(new Metadata());
       await send(messages, sink, signal);

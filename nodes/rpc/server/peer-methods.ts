@@ -1,5 +1,5 @@
 import type { Server, UntypedHandleCall } from "@grpc/grpc-js";
-import { mapped } from "../../../shared/collections/mapped.ts";
+import { mapAsync } from "../../../shared/collections/map-async.ts";
 import { RPC_BLOB_CHUNK_BYTES } from "../../../shared/limits.ts";
 import { registerCalls } from "../../codec/call-table.ts";
 import { passThrough } from "../call/messages.ts";
@@ -30,13 +30,13 @@ export function addPeerMethods(server: Server, answers: Answers): void {
     },
     stream: ({ path, handlerOf, decodeRequest, encodeResponse }) => {
       const handler = answers.stream((calls, request: Buffer, signal) =>
-        mapped(handlerOf(calls)(...decodeRequest(request, signal)), encodeResponse),
+        mapAsync(handlerOf(calls)(...decodeRequest(request, signal)), encodeResponse),
       );
       add(path, STREAM, handler);
     },
     duplex: ({ path, handlerOf, decodeRequest, encodeResponse }) => {
       const handler = answers.exchange((calls, frames: AsyncIterable<Buffer>, signal) =>
-        mapped(handlerOf(calls)(mapped(frames, decodeRequest), signal), encodeResponse),
+        mapAsync(handlerOf(calls)(mapAsync(frames, decodeRequest), signal), encodeResponse),
       );
       add(path, DUPLEX, handler);
     },

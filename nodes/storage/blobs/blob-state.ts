@@ -1,4 +1,4 @@
-import { OneAtATime } from "../../../shared/collections/one-at-a-time.ts";
+import { Mutex } from "../../../shared/collections/mutex.ts";
 import { DiskFullError, DurabilityError, TooManyFilesError } from "../../../shared/disk-errors.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { BlobStore } from "../../ports/blob-store.ts";
@@ -36,7 +36,7 @@ export class BlobState {
   readonly unreadable = new Map<Digest, number>();
   readonly orphaned = new Set<Digest>();
   onProblem: (digest: Digest) => void = () => undefined;
-  readonly #locks = new Map<Digest, OneAtATime>();
+  readonly #locks = new Map<Digest, Mutex>();
 
   constructor(store: BlobStore, { metadata, clock, telemetry, diskCache }: BlobStateDeps) {
     this.store = store;
@@ -50,7 +50,7 @@ export class BlobState {
   /** Runs `task` under the digest's mutex. `isInline`: the task creates no file, so `fileSum` need not read the row. */
   async exclusively<Result>(digest: Digest, task: () => Promise<Result>, { isInline = false } = {}): Promise<Result> {
     const fileSum = isInline ? undefined : this.fileSum;
-    const lock = this.#locks.get(digest) ?? new OneAtATime();
+    const lock = this.#locks.get(digest) ?? new Mutex();
     this.#locks.set(digest, lock);
     try {
       return await lock.run(async () => await (fileSum?.track(digest, task) ?? task()));

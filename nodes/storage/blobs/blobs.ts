@@ -8,7 +8,7 @@
  */
 
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
-import { OneAtATime } from "../../../shared/collections/one-at-a-time.ts";
+import { Mutex } from "../../../shared/collections/mutex.ts";
 import type { CausalToken } from "../../../shared/crdt/causal-token.ts";
 import { BlobStoreUnavailableError } from "../../../shared/disk-errors.ts";
 import { invariant } from "../../../shared/invariant.ts";
@@ -84,7 +84,7 @@ export class Blobs {
   readonly #removal: BlobRemoval;
   readonly #integrity: BlobIntegrity;
   readonly #reader: BlobReader;
-  readonly #comparisons = new OneAtATime();
+  readonly #comparisons = new Mutex();
   readonly #inlineBytesMax: number;
 
   constructor(deps: BlobsDeps) {

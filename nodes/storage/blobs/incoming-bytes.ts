@@ -7,7 +7,7 @@
  * the rows of many pushes share one.
  */
 import { hash } from "node:crypto";
-import { OneAtATime } from "../../../shared/collections/one-at-a-time.ts";
+import { Mutex } from "../../../shared/collections/mutex.ts";
 import { invariant } from "../../../shared/invariant.ts";
 import type { ByteSpan } from "../../../shared/oci/byte-range.ts";
 import { type Digest, type DigestAlgorithm, digestFromHex } from "../../../shared/oci/digest.ts";
@@ -24,7 +24,7 @@ export class IncomingBytes implements Staging {
   readonly name: StagingName;
   readonly #deps: IncomingDeps;
   readonly #fewBytesMax: number;
-  readonly #turns = new OneAtATime();
+  readonly #turns = new Mutex();
   /** All bytes, while they fit inline. If there is a file, it holds them too. */
   #few: Uint8Array | undefined = NOTHING;
   #file: Staging | undefined;

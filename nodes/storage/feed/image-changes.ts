@@ -3,7 +3,7 @@
 import { decodeRegister } from "../../../shared/crdt/change.ts";
 import { DEFERRED_IMAGES } from "../../../shared/crdt/deferred-images.ts";
 import { type RegisterKey, targetOf, winnerOf } from "../../../shared/crdt/register.ts";
-import { SENT_BLOBS } from "../../../shared/crdt/upstream-proof.ts";
+import { SENT_BLOBS } from "../../../shared/crdt/upstream-verification.ts";
 import { USED_PLATFORMS } from "../../../shared/crdt/used-platforms.ts";
 import { type Digest, isDigest } from "../../../shared/oci/digest.ts";
 import { isRepositoryName, type RepositoryName } from "../../../shared/oci/reference.ts";

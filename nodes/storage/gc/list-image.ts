@@ -3,7 +3,7 @@
  * manifests that still need the part. A purge removes the parts without a keeper, and shows the keepers of the rest.
  */
 import type { PurgeItem } from "../../../shared/cluster/purge-step.ts";
-import { GRANTS_NO_BLOB } from "../../../shared/crdt/upstream-proof.ts";
+import { GRANTS_NO_BLOB } from "../../../shared/crdt/upstream-verification.ts";
 import { type Digest, isDigest } from "../../../shared/oci/digest.ts";
 import { type Manifest, readManifest } from "../../../shared/oci/manifest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";

@@ -1,6 +1,6 @@
 /** Distinguishes cached from pushed content by who wrote its registers, and reads the inputs of the `unusedFor` rule. */
 import { wallMsOf } from "../../../shared/crdt/hlc.ts";
-import { isDisputed, isFromUpstream, targetOf, type Version, winnerOf } from "../../../shared/crdt/register.ts";
+import { hasConflict, isFromUpstream, targetOf, type Version, winnerOf } from "../../../shared/crdt/register.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { Policy } from "../../../shared/policy/policy.ts";
@@ -49,7 +49,7 @@ export async function readCacheFacts(
       const moves = await reader.register({ kind: "tag", repo, tag });
       const winner = winnerOf(moves);
       writes.push(...moves.versions.filter((version) => targetOf(version) === digest));
-      isPinned ||= isDisputed(moves) || firstMatch(immutable, repo, tag) !== undefined;
+      isPinned ||= hasConflict(moves) || firstMatch(immutable, repo, tag) !== undefined;
       if (winner === undefined || (subjectOfTag(tag) ?? digest) !== digest) continue;
       // The loser of two concurrent refreshes stays in the tag's register, so it can be deleted only after the tag.
       if ((targetOf(winner) ?? digest) === digest) tags.push({ tag, digest, dot: winner.dot, hlc: winner.hlc });

@@ -7,7 +7,7 @@ import { decodeRegister } from "../../../shared/crdt/change.ts";
 import { type Hlc, hlcOf } from "../../../shared/crdt/hlc.ts";
 import { type Version, winnerOf } from "../../../shared/crdt/register.ts";
 import { absentPartsOf } from "../../../shared/crdt/sparse.ts";
-import { GRANTS_NO_BLOB, grantsBlobs } from "../../../shared/crdt/upstream-proof.ts";
+import { GRANTS_NO_BLOB, grantsBlobs } from "../../../shared/crdt/upstream-verification.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName, Tag, TagName } from "../../../shared/oci/reference.ts";
 import type { LastLink, LastValues, LastValuesQuestion } from "../../ports/last-values.ts";

@@ -4,7 +4,7 @@
  * not count as parts of the index, so they are fetched only on a client's request.
  */
 import { DEFERRED_IMAGES } from "../../../shared/crdt/deferred-images.ts";
-import { grantsBlobs } from "../../../shared/crdt/upstream-proof.ts";
+import { grantsBlobs } from "../../../shared/crdt/upstream-verification.ts";
 import { USED_PLATFORMS } from "../../../shared/crdt/used-platforms.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";

@@ -10,7 +10,7 @@ import type { Origin } from "../../../shared/cluster/identity.ts";
 import type { Hlc } from "../../../shared/crdt/hlc.ts";
 import { wallMsOf } from "../../../shared/crdt/hlc.ts";
 import type { Version } from "../../../shared/crdt/register.ts";
-import { isDisputed, targetOf, winnerOf } from "../../../shared/crdt/register.ts";
+import { hasConflict, targetOf, winnerOf } from "../../../shared/crdt/register.ts";
 import { TAG_HISTORY_MOVES_MAX } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { isDigest } from "../../../shared/oci/digest.ts";
@@ -167,7 +167,7 @@ class RepositoryScan {
       const moves = await readHistory(this.#reader.view, { repo, tag }, row);
       if (row.moves > 0) this.#noteMoves(moves);
       if (subjectOfTag(tag) === undefined) await this.#noteTargets(tag, row, moves, origin);
-      if (isDisputed(row.register) || targetOf(row.visible) !== digest) {
+      if (hasConflict(row.register) || targetOf(row.visible) !== digest) {
         for (const version of [...row.register.versions, row.visible]) this.#protect(targetOf(version));
       } else if (winner !== undefined && digest !== undefined) {
         const subject = subjectOfTag(tag);

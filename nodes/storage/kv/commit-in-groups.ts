@@ -1,4 +1,4 @@
-import { mapped } from "../../../shared/collections/mapped.ts";
+import { mapAsync } from "../../../shared/collections/map-async.ts";
 import type { Kv, KvWrite } from "../../ports/kv.ts";
 import { inGroups } from "./journal.ts";
 
@@ -7,7 +7,7 @@ const COMMIT_BYTES = 1024 * 1024;
 /** Commits any number of writes in order, about a mebibyte at a time, so not atomically. @returns how many. */
 export async function commitInGroups(kv: Pick<Kv, "commit">, writes: AsyncIterable<KvWrite>): Promise<number> {
   let count = 0;
-  const singly = mapped(writes, (write) => [write]);
+  const singly = mapAsync(writes, (write) => [write]);
   for await (const group of inGroups(singly, COMMIT_BYTES)) {
     await kv.commit(group);
     count += group.length;

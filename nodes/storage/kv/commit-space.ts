@@ -7,7 +7,7 @@
  */
 import { DiskFullError } from "../../../shared/disk-errors.ts";
 import {
-  CHECKPOINT_LEAVES_BYTES,
+  CHECKPOINT_HEADROOM_BYTES,
   COMMIT_SPACE_BYTES,
   RESERVE_PARTS_FOR_DELETES,
   UPLOAD_FREE_BYTES_MIN,
@@ -42,7 +42,7 @@ export class CommitSpace {
    */
   async expectBeside(bytes: number): Promise<void> {
     await this.#reserve.measure();
-    const hasSpace = this.#reserve.freeBytes() >= CHECKPOINT_LEAVES_BYTES + bytes;
+    const hasSpace = this.#reserve.freeBytes() >= CHECKPOINT_HEADROOM_BYTES + bytes;
     if (!hasSpace) throw new DiskFullError("no space left for a checkpoint");
   }
 

@@ -14,7 +14,7 @@
  * the two. A full disk is no such failure, because `commit-space.ts` refuses a batch before it is begun.
  */
 import { LRUCache } from "lru-cache";
-import { OneAtATime } from "../../../shared/collections/one-at-a-time.ts";
+import { Mutex } from "../../../shared/collections/mutex.ts";
 import { DiskFullError, DurabilityError, TooManyFilesError } from "../../../shared/disk-errors.ts";
 import {
   JOURNAL_BULK_BATCH_BYTES,
@@ -83,9 +83,9 @@ export class JournaledKv implements Kv {
   readonly #live: LiveBytes;
   readonly #isValid: (key: Uint8Array, value: Uint8Array) => boolean;
   readonly #onDamaged: () => void;
-  readonly #turns = new OneAtATime();
+  readonly #turns = new Mutex();
   /** Runs one search at a time, because each reads the whole journal. */
-  readonly #recoveries = new OneAtATime();
+  readonly #recoveries = new Mutex();
   /** Journal searches by key: those in progress, and a negative cache of those that found nothing. */
   readonly #searches = new LRUCache<string, Search>({ maxSize: SEARCHED_BYTES_MAX });
   /** Number of the last batch that has been written to the store. */

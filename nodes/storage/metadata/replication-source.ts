@@ -1,7 +1,7 @@
 /** What peers read of this node's metadata: ops, catch-up sessions, and whole registers. */
 
 import type { Origin } from "../../../shared/cluster/identity.ts";
-import { encodeChange, travelling } from "../../../shared/crdt/change.ts";
+import { encodeChange, inlineContent } from "../../../shared/crdt/change.ts";
 import type { Author, Register, RegisterKey } from "../../../shared/crdt/register.ts";
 import type { Dot, VersionVector } from "../../../shared/crdt/version-vector.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
@@ -92,7 +92,7 @@ export class ReplicationSource {
   /** Encodes a whole register for a peer, a manifest's with its bytes if they are small. */
   async changeOf({ key, register }: RegisterRow): Promise<Uint8Array> {
     const content = key.kind === "manifest" ? await this.#deps.reader.content(key.digest) : undefined;
-    return encodeChange({ key, register, content: travelling(content) });
+    return encodeChange({ key, register, content: inlineContent(content) });
   }
 }
 

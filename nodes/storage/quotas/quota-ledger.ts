@@ -4,7 +4,7 @@
  *
  * Edits stay in memory until the image feed saves them with its cursor, so a push waits for no further write.
  */
-import { OneAtATime } from "../../../shared/collections/one-at-a-time.ts";
+import { Mutex } from "../../../shared/collections/mutex.ts";
 import { bufferOf } from "../../../shared/encoding/bytes.ts";
 import { type Digest, isDigest } from "../../../shared/oci/digest.ts";
 import type { ManifestName, SizedBlob } from "../images/repository-graph.ts";
@@ -35,7 +35,7 @@ export class QuotaLedger {
   readonly id: string;
   readonly scope: string;
   /** Callers must hold this mutex around the methods. */
-  readonly queue = new OneAtATime();
+  readonly queue = new Mutex();
   /** Unsaved rows, as text. The empty text deletes a row. */
   readonly edits = new Map<keys.Key, string>();
   usedBytes: number;

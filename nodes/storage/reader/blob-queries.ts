@@ -1,7 +1,7 @@
 /** Reads which blobs this node holds, and which repositories have them. The latter follows from their manifests. */
 
 import { type Author, isFromUpstream, isLater, type Version, winnerOf } from "../../../shared/crdt/register.ts";
-import { grantsBlobs, markNamesFor, SENT_BLOBS } from "../../../shared/crdt/upstream-proof.ts";
+import { grantsBlobs, markNamesFor, SENT_BLOBS } from "../../../shared/crdt/upstream-verification.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import { EMPTY_JSON } from "../../../shared/security/content-kind.ts";

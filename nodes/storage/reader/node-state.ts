@@ -1,7 +1,7 @@
 /** Reads the node's unreplicated state that persists across restarts. */
 
-import type { MemberNews } from "../../../shared/cluster/member.ts";
-import { decodeMemberNews } from "../../../shared/cluster/member-news.ts";
+import type { MemberUpdate } from "../../../shared/cluster/member.ts";
+import { decodeMemberUpdates } from "../../../shared/cluster/member-updates.ts";
 import type { Row, View } from "../rows/view.ts";
 import { DamagedRowError, unlessDamaged } from "../schema/envelope.ts";
 import * as keys from "../schema/keys.ts";
@@ -71,8 +71,8 @@ export class NodeState {
   }
 
   /** Yields the last gossip about each member. Damaged rows are reported to `onDamaged`; gossip will replace them. */
-  async *members(onDamaged: (error: DamagedRowError) => void): AsyncIterable<MemberNews> {
-    for await (const { value } of this.#validRows(keys.MEMBERS.all, onDamaged)) yield* decodeMemberNews(value);
+  async *members(onDamaged: (error: DamagedRowError) => void): AsyncIterable<MemberUpdate> {
+    for await (const { value } of this.#validRows(keys.MEMBERS.all, onDamaged)) yield* decodeMemberUpdates(value);
   }
 
   /** Yields the rows of `all`, except for damaged ones, which are reported to `onDamaged`. */

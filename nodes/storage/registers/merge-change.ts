@@ -11,8 +11,8 @@
 
 import { type Change, encodeKey, encodeRegister } from "../../../shared/crdt/change.ts";
 import {
+  hasConflict,
   hasDot,
-  isDisputed,
   isLater,
   latestFirst,
   mergeRegisters,
@@ -300,8 +300,8 @@ export class MergeChange {
   #tagWritten({ repo, tag }: TagName, rowKey: keys.Key, before: TagRow, after: TagRow): boolean {
     this.#putTag({ repo, tag }, rowKey, before, after);
 
-    const wasDisputed = isDisputed(before.register);
-    const isNowDisputed = isDisputed(after.register);
+    const wasDisputed = hasConflict(before.register);
+    const isNowDisputed = hasConflict(after.register);
     if (isNowDisputed) this.#rows.put(keys.CONFLICTS.row(repo, tag), NO_BYTES);
     else if (wasDisputed) this.#rows.delete(keys.CONFLICTS.row(repo, tag));
     return isNowDisputed && !wasDisputed;

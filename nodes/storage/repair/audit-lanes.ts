@@ -21,12 +21,12 @@ import type { Register, RegisterKey } from "../../../shared/crdt/register.ts";
 import { scopeOf } from "../../../shared/crdt/register-kinds.ts";
 import { SUM_BITS, sha128, sha256 } from "../../../shared/encoding/sha256.ts";
 import { invariant } from "../../../shared/invariant.ts";
-import { AUDIT_GROUPS, AUDIT_LANES, AUDIT_LANES_PER_GROUP } from "../../../shared/limits.ts";
+import { ANTI_ENTROPY_GROUPS, ANTI_ENTROPY_LANES, ANTI_ENTROPY_LANES_PER_GROUP } from "../../../shared/limits.ts";
 import type { Replacement } from "../rows/view.ts";
 
 export class AuditLanes {
   readonly #secret: Buffer;
-  readonly #sums: bigint[] = Array.from({ length: AUDIT_LANES }, () => 0n);
+  readonly #sums: bigint[] = Array.from({ length: ANTI_ENTROPY_LANES }, () => 0n);
   #root = 0n;
 
   #last: { readonly scope: string; readonly lane: number } | undefined;
@@ -44,7 +44,7 @@ export class AuditLanes {
   laneOf(scope: string): number {
     // Writes that come together mostly concern one repository.
     if (this.#last?.scope !== scope) {
-      this.#last = { scope, lane: sha256(this.#secret, Buffer.from(scope)).readUInt32BE(0) % AUDIT_LANES };
+      this.#last = { scope, lane: sha256(this.#secret, Buffer.from(scope)).readUInt32BE(0) % ANTI_ENTROPY_LANES };
     }
     return this.#last.lane;
   }
@@ -70,14 +70,17 @@ export class AuditLanes {
 
   /** Returns the sum of each group of lanes, in order. */
   groups(): readonly bigint[] {
-    return Array.from({ length: AUDIT_GROUPS }, (_, group) =>
+    return Array.from({ length: ANTI_ENTROPY_GROUPS }, (_, group) =>
       this.lanesOf(group).reduce((total, sum) => BigInt.asUintN(SUM_BITS, total + sum), 0n),
     );
   }
 
   lanesOf(group: number): readonly bigint[] {
-    invariant(Number.isInteger(group) && group >= 0 && group < AUDIT_GROUPS, "a group is one of those there are");
-    return this.#sums.slice(group * AUDIT_LANES_PER_GROUP, (group + 1) * AUDIT_LANES_PER_GROUP);
+    invariant(
+      Number.isInteger(group) && group >= 0 && group < ANTI_ENTROPY_GROUPS,
+      "a group is one of those there are",
+    );
+    return this.#sums.slice(group * ANTI_ENTROPY_LANES_PER_GROUP, (group + 1) * ANTI_ENTROPY_LANES_PER_GROUP);
   }
 
   #change(lane: number, by: bigint): void {

@@ -8,7 +8,7 @@ import { encodeRegister } from "../../../shared/crdt/change.ts";
 import type { RegisterKey } from "../../../shared/crdt/register.ts";
 import { scopeOf } from "../../../shared/crdt/register-kinds.ts";
 import type { VersionVector } from "../../../shared/crdt/version-vector.ts";
-import { AUDIT_LANE_REGISTERS_MAX, AUDIT_SCAN_STEP, OP_BATCH_BYTES_MAX } from "../../../shared/limits.ts";
+import { ANTI_ENTROPY_SCAN_STEP, LANE_REGISTERS_MAX, OP_BATCH_BYTES_MAX } from "../../../shared/limits.ts";
 import type { LaneFrame } from "../../ports/peers.ts";
 import type { Metadata } from "../metadata/metadata.ts";
 import type { RegisterRow } from "../metadata/replication-source.ts";
@@ -29,7 +29,7 @@ export class StateSums {
   #stopFollowing: (() => void) | undefined;
 
   /** `registersMax` is the most fingerprints in one request to a peer; a simulation may choose fewer. */
-  constructor(metadata: Metadata, registersMax: number = AUDIT_LANE_REGISTERS_MAX) {
+  constructor(metadata: Metadata, registersMax: number = LANE_REGISTERS_MAX) {
     this.#metadata = metadata;
     this.#registersMax = registersMax;
   }
@@ -136,12 +136,12 @@ export class StateSums {
 }
 
 async function* paced<Item>(items: AsyncIterable<Item>, pause: Pause): AsyncGenerator<Item, void, void> {
-  let left = AUDIT_SCAN_STEP;
+  let left = ANTI_ENTROPY_SCAN_STEP;
   for await (const item of items) {
     yield item;
     left -= 1;
     if (left > 0) continue;
-    left = AUDIT_SCAN_STEP;
+    left = ANTI_ENTROPY_SCAN_STEP;
     await pause();
   }
 }

@@ -13,7 +13,7 @@
  */
 
 import type { Origin } from "../../../shared/cluster/identity.ts";
-import { decodeKey, encodeRegister, joinChange, travelling } from "../../../shared/crdt/change.ts";
+import { decodeKey, encodeRegister, inlineContent, joinChange } from "../../../shared/crdt/change.ts";
 import { EMPTY_REGISTER, type RegisterKey } from "../../../shared/crdt/register.ts";
 import { type Dot, type VectorEntry, VersionVector } from "../../../shared/crdt/version-vector.ts";
 import { NO_BYTES } from "../../../shared/encoding/bytes.ts";
@@ -116,7 +116,7 @@ async function* liveFrames(
       const register = row === undefined ? encodeRegister(EMPTY_REGISTER) : encodedRegisterIn(key, row);
       // One at a time, because a page of manifests may be of any size.
       const content = key.kind === "manifest" ? await reader.content(key.digest) : undefined;
-      const change = joinChange(encoded, register, travelling(content));
+      const change = joinChange(encoded, register, inlineContent(content));
       changes.push(change);
       bytes += change.length;
       if (bytes < OP_BATCH_BYTES_MAX) continue;

@@ -11,7 +11,7 @@ import { absorbHlc, hlcOf, wallMsOf } from "../../../shared/crdt/hlc.ts";
 import { sameDot, type Version } from "../../../shared/crdt/register.ts";
 import { type Dot, type VectorEntry, VersionVector } from "../../../shared/crdt/version-vector.ts";
 import { MalformedBytesError } from "../../../shared/encoding/bytes.ts";
-import { CLOCK_AHEAD_MS_MAX, CLOCK_PARKED_MS, UNAPPLIED_MAX } from "../../../shared/limits.ts";
+import { CLOCK_AHEAD_MS_MAX, CLOCK_QUARANTINE_MS, UNAPPLIED_MAX } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { HistoriesPage } from "../../ports/histories.ts";
 import type { OpBatch, PullFrame } from "../../ports/peers.ts";
@@ -381,7 +381,7 @@ export class MergeRemote {
 
   /** Reports whether the version's timestamp is further ahead than clock skew can explain. */
   #isTooEarly({ hlc }: Version): boolean {
-    return wallMsOf(hlc) > this.#deps.wallMs + CLOCK_PARKED_MS;
+    return wallMsOf(hlc) > this.#deps.wallMs + CLOCK_QUARANTINE_MS;
   }
 
   /**
@@ -407,6 +407,6 @@ export class MergeRemote {
 
 /** `chain` is the origin's hash chain before the op that is stamped too far ahead. */
 function parkedForClock({ dot: { seq: at }, hlc }: Version, wallMs: number, chain: Uint8Array): ParkedRow {
-  const untilMs = wallMsOf(hlc) - CLOCK_PARKED_MS;
+  const untilMs = wallMsOf(hlc) - CLOCK_QUARANTINE_MS;
   return { reason: "clock", sinceMs: wallMs, at, upto: at - 1, untilMs, proof: undefined, base: chain, chain };
 }

@@ -10,7 +10,7 @@
  * `Overlay.decide`.
  */
 
-import { mapped } from "../../../shared/collections/mapped.ts";
+import { mapAsync } from "../../../shared/collections/map-async.ts";
 import { invariant } from "../../../shared/invariant.ts";
 import type { Kv, KvEntries, KvWrite } from "../../ports/kv.ts";
 import type { Timers } from "../../ports/timers.ts";
@@ -117,7 +117,7 @@ export class StoredView implements Store {
 
   groups(span: KeySpan, options: RowsOptions = {}): AsyncIterable<readonly Row[]> {
     const entries = this.#entries(span, options);
-    return mapped(entries, (group) => group.map(({ key, value }) => ({ key, value: unseal(key, value) })));
+    return mapAsync(entries, (group) => group.map(({ key, value }) => ({ key, value: unseal(key, value) })));
   }
 
   #entries(span: KeySpan, options: RowsOptions): KvEntries {

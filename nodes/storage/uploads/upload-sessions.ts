@@ -1,5 +1,5 @@
 import { NO_LABELS } from "../../../shared/api/metrics.ts";
-import { OneAtATime } from "../../../shared/collections/one-at-a-time.ts";
+import { Mutex } from "../../../shared/collections/mutex.ts";
 import {
   UPLOAD_RETRY_AFTER_SECONDS,
   UPLOAD_SESSIONS_MAX,
@@ -21,7 +21,7 @@ export type Sender = {
 };
 
 export type Session = {
-  readonly queue: OneAtATime;
+  readonly queue: Mutex;
   /** The requests with a body that are in the queue. */
   readonly senders: Set<Sender>;
   row: UploadRow;
@@ -79,7 +79,7 @@ export class UploadSessions {
   }
 
   add(row: UploadRow, { offset, idleSinceMs, client }: KnownSession): Session {
-    const queue = new OneAtATime();
+    const queue = new Mutex();
     const flags = { isRecorded: false, mayHaveFile: false, isEnded: false, isOutOfSpace: false };
     const session: Session = {
       queue,

@@ -3,7 +3,7 @@
 import type { Origin } from "../../../shared/cluster/identity.ts";
 import type { Hlc } from "../../../shared/crdt/hlc.ts";
 import { hlcAt, hlcOf, wallMsOf } from "../../../shared/crdt/hlc.ts";
-import { CLOCK_PARKED_MS } from "../../../shared/limits.ts";
+import { CLOCK_QUARANTINE_MS } from "../../../shared/limits.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Ports } from "../../ports/ports.ts";
 import { ClosedTimestamp } from "../replication/closed-timestamp.ts";
@@ -69,7 +69,7 @@ export class ClosedClock {
    */
   warnIfAhead(origin: Origin): void {
     const { clock, telemetry } = this.#deps;
-    const untilMs = wallMsOf(this.promised) - CLOCK_PARKED_MS;
+    const untilMs = wallMsOf(this.promised) - CLOCK_QUARANTINE_MS;
     if (untilMs <= clock.wallMs()) return;
     const event =
       "this node's clock was far ahead, or is behind now: other nodes may hold back its changes for a while, or until `meridian release`";

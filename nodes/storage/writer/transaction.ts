@@ -1,8 +1,8 @@
 import type { EventData, EventType } from "../../../shared/api/events.ts";
 import type { NodeId, NodeIdentity } from "../../../shared/cluster/identity.ts";
-import type { MemberNews } from "../../../shared/cluster/member.ts";
-import { encodeMemberNews } from "../../../shared/cluster/member-news.ts";
-import { encodeChange, opOf, travelling } from "../../../shared/crdt/change.ts";
+import type { MemberUpdate } from "../../../shared/cluster/member.ts";
+import { encodeMemberUpdates } from "../../../shared/cluster/member-updates.ts";
+import { encodeChange, inlineContent, opOf } from "../../../shared/crdt/change.ts";
 import { type Collection, documentKey, documentValue } from "../../../shared/crdt/document.ts";
 import { type Hlc, hlcOf, nextHlc } from "../../../shared/crdt/hlc.ts";
 import { type RegisterKey, type RegisterValue, sameValue, winnerOf } from "../../../shared/crdt/register.ts";
@@ -123,7 +123,7 @@ export class Transaction extends MetadataReader {
     const hlc = this.#tick();
     const author = { node: self.node, region: self.region, actor };
     const dot = log.next(self.origin);
-    const op = opOf(key, { dot, hlc, author, value }, seen.context, travelling(content));
+    const op = opOf(key, { dot, hlc, author, value }, seen.context, inlineContent(content));
     log.append(dot, encodeChange(op));
     const transition = merge.run({ change: { ...op, content }, rowKey });
     for (const event of eventsOf(transition, self)) this.events.append(event);
@@ -245,8 +245,8 @@ export class Transaction extends MetadataReader {
     this.#deps.rows.put(keys.UPGRADE_STATE, encodeNumber(isUpgraded ? 1 : 0));
   }
 
-  putMember(news: MemberNews): void {
-    this.#deps.rows.put(keys.MEMBERS.row(news.node), encodeMemberNews([news]));
+  putMember(news: MemberUpdate): void {
+    this.#deps.rows.put(keys.MEMBERS.row(news.node), encodeMemberUpdates([news]));
   }
 
   forgetMember(node: NodeId): void {

@@ -1,7 +1,7 @@
 import { Type } from "typebox";
 import { ACCOUNT_NAME_RULE, isAccountName } from "../../auth/account.ts";
 import { SESSION_DEFAULT, SESSION_MS_MAX } from "../../auth/oidc-rule.ts";
-import { isTrustworthyUrl } from "../../auth/trustworthy-url.ts";
+import { isSecureUrl } from "../../auth/secure-url.ts";
 import { isJsonObject } from "../../encoding/json.ts";
 import { parseDuration } from "../../units.ts";
 import { checkedString, closedObject } from "../../yaml/fields.ts";
@@ -21,7 +21,7 @@ const CLAIM_PATTERN = Type.Refine(
 );
 
 const OIDC_RULE = closedObject({
-  issuer: checkedString(isTrustworthyUrl, "an https URL", {
+  issuer: checkedString(isSecureUrl, "an https URL", {
     description: "The `iss` claim. Its keys are found by OpenID Connect discovery, or in `jwksFile`.",
   }),
   jwksFile: Type.Optional(

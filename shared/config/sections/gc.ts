@@ -48,13 +48,13 @@ export const GC = section({
   write: ({ gc: { enabled, graceMs, trashMs, intervalMs } }) => ({
     gc: {
       ...(enabled === undefined ? {} : { enabled }),
-      grace: exactly(graceMs),
-      trash: exactly(trashMs),
-      interval: exactly(intervalMs),
+      grace: exactDuration(graceMs),
+      trash: exactDuration(trashMs),
+      interval: exactDuration(intervalMs),
     },
   }),
 });
 
-export function exactly(durationMs: number): string {
+export function exactDuration(durationMs: number): string {
   return durationMs % HOUR_MS === 0 ? `${durationMs / HOUR_MS}h` : `${durationMs}ms`;
 }

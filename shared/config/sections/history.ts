@@ -2,7 +2,7 @@ import { Type } from "typebox";
 
 import { closedObject, durationField, millisecondsOf } from "../../yaml/fields.ts";
 import { section } from "../section.ts";
-import { exactly } from "./gc.ts";
+import { exactDuration } from "./gc.ts";
 
 const AGE_MS_MIN = 10_000;
 
@@ -35,8 +35,8 @@ export const HISTORY = section({
   },
   write: ({ history: { deletedTagsMs, auditLogMs } }) => {
     const history = {
-      ...(deletedTagsMs === undefined ? {} : { deletedTags: exactly(deletedTagsMs) }),
-      ...(auditLogMs === undefined ? {} : { auditLog: exactly(auditLogMs) }),
+      ...(deletedTagsMs === undefined ? {} : { deletedTags: exactDuration(deletedTagsMs) }),
+      ...(auditLogMs === undefined ? {} : { auditLog: exactDuration(auditLogMs) }),
     };
     return Object.keys(history).length === 0 ? {} : { history };
   },

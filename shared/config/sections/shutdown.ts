@@ -3,7 +3,7 @@ import { Type } from "typebox";
 import { SHUTDOWN_GRACE_MS_MAX } from "../../limits.ts";
 import { durationField, millisecondsOf } from "../../yaml/fields.ts";
 import { section } from "../section.ts";
-import { exactly } from "./gc.ts";
+import { exactDuration } from "./gc.ts";
 
 const GRACE_DEFAULT = "20s";
 
@@ -20,9 +20,9 @@ export const SHUTDOWN = section({
   read: ({ shutdownGrace = GRACE_DEFAULT }, report) => {
     const shutdownGraceMs = millisecondsOf(shutdownGrace);
     if (shutdownGraceMs > SHUTDOWN_GRACE_MS_MAX) {
-      report({ path: ["shutdownGrace"], message: `must be at most ${exactly(SHUTDOWN_GRACE_MS_MAX)}` });
+      report({ path: ["shutdownGrace"], message: `must be at most ${exactDuration(SHUTDOWN_GRACE_MS_MAX)}` });
     }
     return { shutdownGrace: { ms: shutdownGraceMs } };
   },
-  write: ({ shutdownGrace }) => ({ shutdownGrace: exactly(shutdownGrace.ms) }),
+  write: ({ shutdownGrace }) => ({ shutdownGrace: exactDuration(shutdownGrace.ms) }),
 });

@@ -1,5 +1,5 @@
 import { Type } from "typebox";
-import { isTrustworthyUrl } from "../../auth/trustworthy-url.ts";
+import { isSecureUrl } from "../../auth/secure-url.ts";
 import { parseDuration } from "../../units.ts";
 import { checkedString, closedObject } from "../../yaml/fields.ts";
 
@@ -13,7 +13,7 @@ function isSession(text: string): boolean {
 
 function isConsoleUrl(text: string): boolean {
   const url = URL.parse(text);
-  return url !== null && isTrustworthyUrl(text) && url.href === `${url.origin}/`;
+  return url !== null && isSecureUrl(text) && url.href === `${url.origin}/`;
 }
 
 function isRequiredValue(value: unknown): boolean {
@@ -30,7 +30,7 @@ const REQUIRED_VALUE = Type.Refine(
 );
 
 export const SSO = closedObject({
-  issuer: checkedString(isTrustworthyUrl, "an https URL", {
+  issuer: checkedString(isSecureUrl, "an https URL", {
     description: "Turns accounts on. The OpenID Connect provider at which people log in.",
   }),
   clientId: Type.String({ minLength: 1, description: "The client that is registered there." }),

@@ -57,7 +57,7 @@ export function isExported(rule: ExportRule, upstreams: readonly UpstreamRule[],
   if (!rule.match.matches(repo)) return false;
   const source = upstreamOf(upstreams, repo)?.rule.url;
   if (source === undefined) return true;
-  return !`${registryOf(rule.to)}/${exportedName(rule, repo) ?? ""}/`.startsWith(placeOf(source));
+  return !`${registryOf(rule.to)}/${exportedName(rule, repo) ?? ""}/`.startsWith(canonicalPrefix(source));
 }
 
 /** Says why the layers of the repository must stay in the cluster. No region is known for the target. */
@@ -66,6 +66,6 @@ export function whyBarred(rule: ExportRule, neverRules: readonly Rule[], repo: R
   return never && `replication rule ${never.number} has a never; overrideNever lets its layers leave`;
 }
 
-function placeOf(address: string): string {
+function canonicalPrefix(address: string): string {
   return `${registryOf(address)}${new URL(`${address}/`).pathname}`;
 }

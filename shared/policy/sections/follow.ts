@@ -1,7 +1,7 @@
 /** The `follow` rules of an upstream: what is copied from it before anybody pulls. See docs/reference/edges.md. */
 import { type Static, Type } from "typebox";
 import { repositoryGlobField, tagGlobField } from "../../glob/glob.ts";
-import { expand } from "../../glob/syntax.ts";
+import { expandBraces } from "../../glob/syntax.ts";
 import type { Platform } from "../../oci/descriptor.ts";
 import { isRepositoryName, type RepositoryName } from "../../oci/reference.ts";
 import { checkedString, closedObject, durationField, millisecondsOf } from "../../yaml/fields.ts";
@@ -51,7 +51,7 @@ export function parseFollowRule(rule: Static<typeof FOLLOW_RULE>, index: number,
 
 /** Expands a glob into literal names; `undefined` if it has wildcards, and so needs the upstream's catalog. */
 export function namesIn(pattern: string): readonly RepositoryName[] | undefined {
-  const alternatives = expand(pattern);
+  const alternatives = expandBraces(pattern);
   return alternatives?.every(isRepositoryName) === true ? [...new Set(alternatives)] : undefined;
 }
 

@@ -7,7 +7,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import { type Configuration, errors, Provider } from "oidc-provider";
-import { jsonIn } from "../../../shared/encoding/json-in.ts";
+import { tryParseJson } from "../../../shared/encoding/try-parse-json.ts";
 import { invariant } from "../../../shared/invariant.ts";
 import { isRecord } from "../../support/clients/registry-client.ts";
 
@@ -126,7 +126,7 @@ export class SsoProvider {
     }
     if (typeof body["id_token"] !== "string") return body;
     const [header = "", payload = "", stale = ""] = body["id_token"].split(".");
-    const claims = jsonIn(Buffer.from(payload, "base64url"));
+    const claims = tryParseJson(Buffer.from(payload, "base64url"));
     invariant(isRecord(claims), "a token has claims");
     const signed = `${header}.${Buffer.from(JSON.stringify({ ...claims, ...this.idClaims })).toString("base64url")}`;
     const signature = this.isSignatureStale

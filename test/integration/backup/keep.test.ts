@@ -1,7 +1,7 @@
 import { readdir, rename, rm, stat } from "node:fs/promises";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { BackupFolder } from "../../../nodes/cli/backup/backup-folder.ts";
+import { BackupDirectory } from "../../../nodes/cli/backup/backup-directory.ts";
 import { type } from "../../support/clients/cli-session.ts";
 import { descriptorOf, digestOf, EMPTY, image, index, manifest } from "../../support/fixtures/oci-fixtures.ts";
 import { startConfiguredNode } from "../../support/servers/configured-node.ts";
@@ -13,7 +13,7 @@ const KEEP = ["--keep", "1"];
 const LATEST = expect.any(String);
 
 async function snapshotsIn(dir: string): Promise<readonly string[]> {
-  return await new BackupFolder(dir).names();
+  return await new BackupDirectory(dir).names();
 }
 
 test("the last snapshot before a wipe stays, run after run, until it is given up", async () => {

@@ -1,7 +1,7 @@
 /** States that a running node passes through too quickly to be backed up in them, made on simulated storage. */
 import { expect, test } from "vitest";
 import { SimKv } from "../../../cluster-sim/ports/sim-kv.ts";
-import { BackupFolder } from "../../../nodes/cli/backup/backup-folder.ts";
+import { BackupDirectory } from "../../../nodes/cli/backup/backup-directory.ts";
 import { pruneSnapshots } from "../../../nodes/cli/backup/prune-snapshots.ts";
 import { describeImage } from "../../../nodes/cli/backup/snapshot-gaps.ts";
 import { dumpMetadata } from "../../../nodes/storage/backup/metadata-dump.ts";
@@ -18,7 +18,7 @@ const SOURCE = { id: "", cluster: "test", node: "eu-1", version: "", dataFormat:
 const BLOB = digestOf(Buffer.from("v1"));
 const { signal } = new AbortController();
 
-async function snapshot(folder: BackupFolder, kv: SimKv, facts: object = {}): Promise<string> {
+async function snapshot(folder: BackupDirectory, kv: SimKv, facts: object = {}): Promise<string> {
   await folder.create();
   const name = await folder.nextName(0);
   const metadata = await folder.writeMetadata(name, dumpMetadata(kv));
@@ -27,7 +27,7 @@ async function snapshot(folder: BackupFolder, kv: SimKv, facts: object = {}): Pr
 }
 
 test("a dump reads like the store that it was taken from", async () => {
-  const [kv, folder] = [new SimKv(), new BackupFolder(newFolder())];
+  const [kv, folder] = [new SimKv(), new BackupDirectory(newFolder())];
   const eu = await openMetadata(kv, "eu");
   for (let count = 0; count < 100; count += 1) await push(eu, imageNamed(String(count)));
 
@@ -44,7 +44,7 @@ test("a dump reads like the store that it was taken from", async () => {
 });
 
 test("an image is named when its large manifest has not arrived, or nothing but its tag has", async () => {
-  const [kv, folder] = [new SimKv(), new BackupFolder(newFolder())];
+  const [kv, folder] = [new SimKv(), new BackupDirectory(newFolder())];
   const [eu, us] = [await openMetadata(kv, "eu"), await openMetadata(new SimKv(), "us")];
   const large = imageNamed("large", { annotations: { padding: "x".repeat(40_000) } });
   const { digest } = imageNamed("pushed elsewhere");
@@ -68,7 +68,7 @@ test.each([
   ["evicted after --all", { all: true }, [], ["content"]],
   ["evicted after a run of an earlier release", {}, [], ["content"]],
 ])("--keep and a blob that was %s", async (_, earlier, missing, reasons) => {
-  const [kv, folder] = [new SimKv(), new BackupFolder(newFolder())];
+  const [kv, folder] = [new SimKv(), new BackupDirectory(newFolder())];
   await push(await openMetadata(kv, "eu"), imageNamed("v1"));
   await snapshot(folder, kv, { ...earlier, fetched: [BLOB] });
   await snapshot(folder, kv, { all: false, missing });
@@ -77,7 +77,7 @@ test.each([
 });
 
 test("--keep waits until a wiped node has caught up, and notices a row that was lost", async () => {
-  const [kv, wipedKv, folder] = [new SimKv(), new SimKv(), new BackupFolder(newFolder())];
+  const [kv, wipedKv, folder] = [new SimKv(), new SimKv(), new BackupDirectory(newFolder())];
   const [eu, wiped] = [await openMetadata(kv, "eu"), await openMetadata(wipedKv, "eu", { seed: 1 })];
   const retained = async (): Promise<readonly string[]> => {
     await snapshot(folder, wipedKv);

@@ -1,8 +1,8 @@
 /** How the command line checks the certificates of registries. */
 import { getCACertificates, setDefaultCACertificates } from "node:tls";
 import { afterEach, describe, expect, test } from "vitest";
-import { isExplained } from "../../../nodes/cli/terminal/cli-error.ts";
 import { RegistryHttpClient } from "../../../nodes/platform/registry-client/client.ts";
+import { isUserError } from "../../../nodes/cli/terminal/cli-error.ts";
 import { CERTIFICATE, serveTls } from "../../support/fixtures/tls-server.ts";
 import { rejectionOf } from "../../support/thrown-by.ts";
 
@@ -20,7 +20,7 @@ async function statusAt(url: URL): Promise<number> {
 
 async function refusalAt(url: URL): Promise<string> {
   const failure = await rejectionOf(statusAt(url));
-  if (!isExplained(failure)) throw new Error("expected a failure that people understand", { cause: failure });
+  if (!isUserError(failure)) throw new Error("expected a failure that people understand", { cause: failure });
   return failure.message;
 }
 

@@ -2,7 +2,7 @@ import { setTimeout as delay, setImmediate as turn } from "node:timers/promises"
 import { describe, expect, test } from "vitest";
 import type { PublisherFrame, SubscriberFrame } from "../../../nodes/ports/peers.ts";
 import { send } from "../../../nodes/rpc/call/messages.ts";
-import { mapped } from "../../../shared/collections/mapped.ts";
+import { mapAsync } from "../../../shared/collections/map-async.ts";
 import { RPC_BLOB_CHUNK_BYTES, RPC_WINDOW_BYTES } from "../../../shared/limits.ts";
 import { parseRepositoryName, parseTag } from "../../../shared/oci/reference.ts";
 import { eventually } from "../../support/eventually.ts";
@@ -350,7 +350,7 @@ describe("a stream", () => {
 
   test("ends for a producer whose value cannot be encoded", async () => {
     const producer = new Producer();
-    const values = mapped(
+    const values = mapAsync(
       producer.endless(() => 1),
       () => {
         throw new RangeError("no such message");

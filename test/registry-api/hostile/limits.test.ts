@@ -1,7 +1,7 @@
 import { describe, expect } from "vitest";
 
 import {
-  ERRORS_TOLD_MAX,
+  ERRORS_LISTED_MAX,
   INDEX_CHILDREN_BYTES_MAX,
   MANIFEST_BYTES_MAX,
   MANIFEST_DESCRIPTORS_MAX,
@@ -117,7 +117,7 @@ describe("a manifest", () => {
 
     expect(reply.status).toBe(400);
     expect(errorsOf(reply)).toEqual(
-      absent.slice(0, ERRORS_TOLD_MAX).map((part) => ({ code: "MANIFEST_BLOB_UNKNOWN", detail: part })),
+      absent.slice(0, ERRORS_LISTED_MAX).map((part) => ({ code: "MANIFEST_BLOB_UNKNOWN", detail: part })),
     );
     expect(reply.body.length).toBeLessThan(ERROR_BYTES_MAX);
   });

@@ -76,7 +76,7 @@ test("a removal beats a concurrent login and grant, also if the person has logge
 
   for (const node of [eu, ap]) {
     expect(holding(node, first, ...later)).toEqual([false, false, true]);
-    expect(accountsOf(node).directory.current.rights.of(first.name)).toEqual([]);
+    expect(accountsOf(node).directory.current.rights.grantsOf(first.name)).toEqual([]);
   }
 });
 

@@ -4,7 +4,7 @@ import type { Credential } from "../../../nodes/cluster/accounts/account-directo
 import type { Accounts } from "../../../nodes/cluster/accounts.ts";
 import { Metadata } from "../../../nodes/storage/metadata/metadata.ts";
 import type { StoredAccount } from "../../../shared/auth/account.ts";
-import type { Right } from "../../../shared/auth/caller.ts";
+import type { Permission } from "../../../shared/auth/caller.ts";
 import type { Collection } from "../../../shared/crdt/document.ts";
 import { BlobCluster, type Member } from "../../support/simulated/blob-cluster.ts";
 
@@ -41,7 +41,7 @@ export async function reposOf(member: Member): Promise<readonly string[]> {
   return (await member.run(async ({ listRepositories }) => await listRepositories({ limit: 9 }))).entries;
 }
 
-export async function grant(member: Member, who: string, match: string, right: Right = "pull"): Promise<void> {
+export async function grant(member: Member, who: string, match: string, right: Permission = "pull"): Promise<void> {
   await member.run(
     async ({ changeRights }) => await changeRights({ action: "grant", actor: "admin", who, rights: [right], match }),
   );

@@ -2,7 +2,7 @@
 import { describe, expect, test } from "vitest";
 import { SimTimers } from "../../../cluster-sim/ports/sim-timers.ts";
 import { CHECKED_OPERATIONS } from "../../../shared/cluster/checked-operations.ts";
-import { OneAtATime } from "../../../shared/collections/one-at-a-time.ts";
+import { Mutex } from "../../../shared/collections/mutex.ts";
 import { BlobStoreUnavailableError, DurabilityError } from "../../../shared/disk-errors.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { BlobCluster, type Member, SIGNAL } from "../../support/simulated/blob-cluster.ts";
@@ -183,7 +183,7 @@ describe("a node stays green", () => {
 
   test("when calls wait for 20 s in a queue that moves", async () => {
     const { world, eu, faulty } = await withLayer("disk");
-    const queue = new OneAtATime();
+    const queue = new Mutex();
     const slowly = async (): Promise<void> => await queue.run(async () => await world.delay(400));
     faulty.before = (method) => (/^(?:Staging|BlobStore\.(?!put)|JournalFile\.)/.test(method) ? slowly() : undefined);
 

@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { askHave } from "../../../nodes/cluster/membership/ask-have.ts";
 import type { PeerCalls } from "../../../nodes/ports/peers.ts";
 import { invariant } from "../../../shared/invariant.ts";
-import { DIGESTS_ASKED_MAX } from "../../../shared/limits.ts";
+import { DIGESTS_PER_CALL_MAX } from "../../../shared/limits.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { imageNamed, push } from "../../support/fixtures/metadata-fixture.ts";
 import { ReplicatingCluster } from "../../support/simulated/replicating-cluster.ts";
@@ -16,7 +16,7 @@ test("a long question goes in batches, ends at the first that is late, and keeps
   await world.runFor(2_000);
   const [peer] = directory.reachable();
   invariant(peer !== undefined, "the nodes have met");
-  const absent = Array.from({ length: DIGESTS_ASKED_MAX }, (_, index) => digestOf(Buffer.from(String(index))));
+  const absent = Array.from({ length: DIGESTS_PER_CALL_MAX }, (_, index) => digestOf(Buffer.from(String(index))));
   const sizes: number[] = [];
   const have: PeerCalls["have"] = async (repo, digests, signal) => {
     if (sizes.push(digests.length) === 3) network.cut(cluster.name(0), cluster.name(1));
@@ -28,7 +28,7 @@ test("a long question goes in batches, ends at the first that is late, and keeps
     askHave(timers, { ...peer, link: { ...peer.link, have } }, question, workers.signal),
   );
 
-  expect(sizes).toEqual([DIGESTS_ASKED_MAX, DIGESTS_ASKED_MAX, DIGESTS_ASKED_MAX]);
+  expect(sizes).toEqual([DIGESTS_PER_CALL_MAX, DIGESTS_PER_CALL_MAX, DIGESTS_PER_CALL_MAX]);
   expect(found.map(({ digest }) => digest)).toEqual([held.digest]);
   expect(failure?.reason).toBe("late");
 });

@@ -1,14 +1,14 @@
 /** What the nodes make of the list that a generated file sends them. `integration/deploy/front-names` has real fronts. */
 import { expect, test } from "vitest";
 import { IN_USE_MS } from "../../../nodes/cluster/status/load-balancer-lists.ts";
-import { addressHash, type FrontList, formatFrontList } from "../../../shared/cluster/front-list.ts";
+import { addressHash, type BackendList, formatBackendList } from "../../../shared/cluster/backend-list.ts";
 import { BlobCluster } from "../../support/simulated/blob-cluster.ts";
 
 const BALANCER = "http://us.test";
 
-function listOf(urls: readonly string[], more: Partial<FrontList> = {}): string {
+function listOf(urls: readonly string[], more: Partial<BackendList> = {}): string {
   const addresses = urls.map((url) => addressHash(new URL(url)));
-  return formatFrontList({ program: "haproxy", region: "eu", regions: [], addresses, ...more });
+  return formatBackendList({ program: "haproxy", region: "eu", regions: [], addresses, ...more });
 }
 
 async function start() {

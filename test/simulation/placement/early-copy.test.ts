@@ -3,7 +3,7 @@ import { FOLLOW_IDLE_MS } from "../../../nodes/cluster/early-copy/upload-followe
 import { COPY_FREE_BYTES_MIN } from "../../../nodes/cluster/placement/disk-budget.ts";
 import { partialName } from "../../../nodes/storage/blobs/staging-names.ts";
 import { PURGE_LISTED_MAX } from "../../../shared/api/purge.ts";
-import { mapped } from "../../../shared/collections/mapped.ts";
+import { mapAsync } from "../../../shared/collections/map-async.ts";
 import { BLOB_INLINE_BYTES_MAX } from "../../../shared/limits.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { parseRepositoryName } from "../../../shared/oci/reference.ts";
@@ -349,7 +349,7 @@ describe("a large upload", () => {
       const calls = eu.node.peerService(caller);
       return {
         ...calls,
-        readUpload: (...read) => mapped(calls.readUpload(...read), ({ length }) => Buffer.alloc(length)),
+        readUpload: (...read) => mapAsync(calls.readUpload(...read), ({ length }) => Buffer.alloc(length)),
       };
     });
     await world.runFor(10_000);

@@ -4,13 +4,13 @@ import type { LaneFrame } from "../../../nodes/ports/peers.ts";
 import { StateSums } from "../../../nodes/storage/repair/state-sums.ts";
 import { bytesOf, registerRow } from "../../../nodes/storage/schema/keys.ts";
 import { EMPTY_REGISTER } from "../../../shared/crdt/register.ts";
-import { AUDIT_PERIOD_MS, VERIFY_DIFFERENCES_TOLD_MAX } from "../../../shared/limits.ts";
+import { ANTI_ENTROPY_PERIOD_MS, VERIFY_DIFFERENCES_MAX } from "../../../shared/limits.ts";
 import { parseRepositoryName, parseTag, type RepositoryName } from "../../../shared/oci/reference.ts";
 import { imageNamed, LATEST, push, REPO } from "../../support/fixtures/metadata-fixture.ts";
 import { type ClusterOptions, ReplicatingCluster } from "../../support/simulated/replicating-cluster.ts";
 
 /** Enough for several audits of every node, with sums made after its last start. */
-const AUDITS_MS = 10 * AUDIT_PERIOD_MS;
+const AUDITS_MS = 10 * ANTI_ENTROPY_PERIOD_MS;
 const SECONDS = 1_000;
 const NEVER = new AbortController().signal;
 const LOST_TAG = parseTag("lost");
@@ -246,7 +246,7 @@ describe("verifying the state", () => {
     let frames = 0;
     const endless = {
       async *auditLane(): AsyncGenerator<LaneFrame> {
-        for (; frames < 10 * VERIFY_DIFFERENCES_TOLD_MAX; frames += 1) {
+        for (; frames < 10 * VERIFY_DIFFERENCES_MAX; frames += 1) {
           const key = { kind: "tag", repo: REPO, tag: parseTag(`t${frames}`) } as const;
           yield { kind: "changes", changes: [await metadata.changeOf({ key, register: EMPTY_REGISTER })] };
         }
@@ -257,8 +257,8 @@ describe("verifying the state", () => {
     const found = await cluster.world.run(differencesIn(0, deps, endless, NEVER));
 
     expect({ found: found.named.length, frames }).toEqual({
-      found: VERIFY_DIFFERENCES_TOLD_MAX + 1,
-      frames: VERIFY_DIFFERENCES_TOLD_MAX,
+      found: VERIFY_DIFFERENCES_MAX + 1,
+      frames: VERIFY_DIFFERENCES_MAX,
     });
     await cluster.stopAll();
   });

@@ -34,7 +34,7 @@ function callerWith(...repos: readonly string[]): Caller {
     hasAdminAccount: no,
     may,
     mayList: no,
-    askForScope: no,
+    requireScope: no,
   };
 }
 

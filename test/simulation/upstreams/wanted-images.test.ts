@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { blockedAt, UpstreamError } from "../../../shared/cluster/upstream-error.ts";
+import { blockedError, UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import { UPLOAD_FREE_BYTES_MIN } from "../../../shared/limits.ts";
 import { parseDigest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
@@ -141,7 +141,7 @@ test.for([
 test("an image that a gate had blocked is a failure once its copy fails for another reason", async () => {
   const { eu, edge, link, pass } = await withRelease();
   link.onRequest = ({ call }) => {
-    if (call === "manifest") throw blockedAt("the hub", "the image has not been scanned");
+    if (call === "manifest") throw blockedError("the hub", "the image has not been scanned");
   };
   await push(eu, "shop/app:stable", built("next"));
   await pass(1);
@@ -175,7 +175,7 @@ test("a tag waits for the signature that was pushed during its download", async 
 test("an edge is behind while it downloads an image that a gate had blocked", async () => {
   const { eu, edge, link, pass } = await withRelease();
   link.onRequest = ({ call }) => {
-    if (call === "manifest") throw blockedAt("the hub", "the image has not been scanned");
+    if (call === "manifest") throw blockedError("the hub", "the image has not been scanned");
   };
   await push(eu, "shop/app:stable", large("next"));
   await pass(1);
@@ -193,7 +193,7 @@ test("`newest` does not count a blocked tag, which arrives as soon as it is sign
   for (const tag of ["v1", "v2", "v3"]) await push(eu, `shop/app:${tag}`, built(tag));
   const { link, pass, tags } = await start(hub, { newest: 1, every: "1d" });
   link.onRequest = ({ name }) => {
-    if (name === built("v3")[0].digest) throw blockedAt("the hub", "the image lacks a signature");
+    if (name === built("v3")[0].digest) throw blockedError("the hub", "the image lacks a signature");
   };
   await pass(170);
   await push(eu, "shop/app", built("another event"));

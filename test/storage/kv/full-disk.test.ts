@@ -3,7 +3,7 @@ import { describe, expect, test } from "vitest";
 
 import { DiskFullError } from "../../../shared/disk-errors.ts";
 import {
-  CHECKPOINT_LEAVES_BYTES,
+  CHECKPOINT_HEADROOM_BYTES,
   COMMIT_SPACE_BYTES,
   RESERVE_BYTES,
   RESERVE_PARTS,
@@ -99,7 +99,7 @@ describe("a metadata store on a disk that is full", () => {
     const first = store.filesOf("checkpoint");
     const [size] = first.map((name) => store.files.contents.get(name)?.length ?? 0);
 
-    store.freeBytes = CHECKPOINT_LEAVES_BYTES + (size ?? 0) - 1;
+    store.freeBytes = CHECKPOINT_HEADROOM_BYTES + (size ?? 0) - 1;
     await putMany();
 
     expect(first).toHaveLength(1);
@@ -110,7 +110,7 @@ describe("a metadata store on a disk that is full", () => {
   test("starts no first checkpoint of more rows than there is room for", async () => {
     const store = new JournaledStore({ segmentBytes: 500, checkpointBytesMin: 4_000 });
     await store.open();
-    store.freeBytes = CHECKPOINT_LEAVES_BYTES + 1_000;
+    store.freeBytes = CHECKPOINT_HEADROOM_BYTES + 1_000;
 
     for (let count = 0; count < 40; count += 1) await store.put({ [`key ${count}`]: "x".repeat(100) });
     await store.world.runUntilIdle();
@@ -127,7 +127,7 @@ describe("a metadata store on a disk that is full", () => {
       expect(count).toBeLessThan(100);
     }
 
-    store.freeBytes = CHECKPOINT_LEAVES_BYTES - 1;
+    store.freeBytes = CHECKPOINT_HEADROOM_BYTES - 1;
     await store.world.runUntilIdle();
 
     expect(store.telemetry.told.map(({ event }) => event)).toEqual(["could not compact the journal"]);

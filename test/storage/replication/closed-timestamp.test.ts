@@ -5,7 +5,7 @@ import { SimTelemetry } from "../../../cluster-sim/ports/sim-telemetry.ts";
 import type { Metadata } from "../../../nodes/storage/metadata/metadata.ts";
 import { decodeOp } from "../../../shared/crdt/change.ts";
 import { hlcAt, wallMsOf } from "../../../shared/crdt/hlc.ts";
-import { CLOCK_AHEAD_MS_MAX, CLOCK_PARKED_MS } from "../../../shared/limits.ts";
+import { CLOCK_AHEAD_MS_MAX, CLOCK_QUARANTINE_MS } from "../../../shared/limits.ts";
 import { parseTag } from "../../../shared/oci/reference.ts";
 import { imageNamed, openMetadata, push, stillClock } from "../../support/fixtures/metadata-fixture.ts";
 
@@ -70,7 +70,7 @@ test("a closed timestamp from a clock that was far ahead is reported at each sta
   clock.move(7_200_000);
   await openMetadata(kv, "eu", { clock, telemetry });
 
-  const until = new Date(NOW_MS + CLOCK_AHEAD_MS_MAX - CLOCK_PARKED_MS).toISOString();
+  const until = new Date(NOW_MS + CLOCK_AHEAD_MS_MAX - CLOCK_QUARANTINE_MS).toISOString();
   expect(telemetry.told.filter(({ level }) => level === "warn")).toEqual([
     {
       level: "warn",

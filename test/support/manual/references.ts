@@ -4,7 +4,7 @@ import { IsDefault, IsEnum, IsItemsUnsized, IsProperties } from "typebox/schema"
 import { COMMANDS } from "../../../nodes/cli/commands.ts";
 import { METRICS } from "../../../shared/api/metrics.ts";
 import { CONFIG_SCHEMA } from "../../../shared/config/sections.ts";
-import { type Leaf, leavesOf } from "../../../shared/yaml/schema-keys.ts";
+import { leavesOf, type SchemaLeaf } from "../../../shared/yaml/schema-keys.ts";
 import { type } from "../clients/cli-session.ts";
 import { code, prose, table } from "./markdown.ts";
 
@@ -38,7 +38,7 @@ export async function cliReference(): Promise<readonly string[]> {
   return blocks;
 }
 
-function keyRows({ path, schema }: Leaf): readonly (readonly string[])[] {
+function keyRows({ path, schema }: SchemaLeaf): readonly (readonly string[])[] {
   const key = path.join(".");
   const description = "description" in schema ? String(schema.description) : "";
   const choices = IsEnum(schema) ? ` One of ${schema.enum.map((choice) => code(String(choice))).join(", ")}.` : "";

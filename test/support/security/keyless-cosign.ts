@@ -8,14 +8,14 @@ import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import { promisify } from "node:util";
 import { messageOf } from "../../../shared/oci/errors.ts";
-import type { Identity } from "../../../shared/security/signers.ts";
+import type { SignerIdentity } from "../../../shared/security/signers.ts";
 import { temporaryFolder } from "../temporary-folder.ts";
 import { dsseEntryOf, type Format, type MockSigstore } from "./mock-sigstore.ts";
 
 export type KeylessCosign = AsyncDisposable & {
-  readonly sign: (image: string, format: Format, as: Identity) => Promise<void>;
+  readonly sign: (image: string, format: Format, as: SignerIdentity) => Promise<void>;
   /** Returns "verified", or cosign's complaint. */
-  readonly verify: (image: string, format: Format, as: Identity) => Promise<string>;
+  readonly verify: (image: string, format: Format, as: SignerIdentity) => Promise<string>;
 };
 
 export async function startKeylessCosign(sigstore: MockSigstore): Promise<KeylessCosign> {

@@ -8,12 +8,12 @@ import { generateKeyPairSync, hash, type KeyObject, sign, X509Certificate } from
 import { type CA, initializeCA, initializeCTLog } from "@sigstore/mock/dist/fulcio/index.js";
 import { initializeTLog, type TLog } from "@sigstore/mock/dist/rekor/index.js";
 import { initializeTSA, type TSA } from "@sigstore/mock/dist/timestamp/index.js";
-import type { Identity } from "../../../shared/security/signers.ts";
+import type { SignerIdentity } from "../../../shared/security/signers.ts";
 import { validated } from "../../../shared/yaml/fields.ts";
 import { config, content, descriptorOf, EMPTY, image } from "../fixtures/oci-fixtures.ts";
 import type { Pushable } from "./trivy-data.ts";
 
-export const RELEASE: Identity = {
+export const RELEASE: SignerIdentity = {
   issuer: "https://token.actions.example.com",
   identity: "https://git.example.com/acme/app/.github/workflows/release.yml@refs/heads/main",
   repository: "https://git.example.com/acme/app",
@@ -37,7 +37,7 @@ type Options = {
   readonly hasCertificateLog?: boolean;
 };
 
-type Signing = Partial<Identity> & {
+type Signing = Partial<SignerIdentity> & {
   /** `none` leaves the entry out; `other` is the entry of another signature; `proof` has no signed time. */
   readonly logEntry?: "none" | "other" | "proof";
   /** For a bundle. */
@@ -100,7 +100,10 @@ export class MockSigstore {
   }
 
   /** Returns the chain in PEM, the new certificate first. */
-  async certify(key: KeyObject, { issuer, identity, repository = "" }: Identity): Promise<readonly [string, string]> {
+  async certify(
+    key: KeyObject,
+    { issuer, identity, repository = "" }: SignerIdentity,
+  ): Promise<readonly [string, string]> {
     const { ca } = this.#parts;
     const leaf = await ca.issueCertificate({
       publicKey: key.export({ type: "spki", format: "der" }),

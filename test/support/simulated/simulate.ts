@@ -3,7 +3,7 @@ import { spawn } from "node:child_process";
 import { fileURLToPath } from "node:url";
 import { readOrder } from "../../../cluster-sim/runner/command-line.ts";
 import { runAll } from "../../../cluster-sim/runner/worker-pool.ts";
-import { OneAtATime } from "../../../shared/collections/one-at-a-time.ts";
+import { Mutex } from "../../../shared/collections/mutex.ts";
 
 const SIMULATOR = fileURLToPath(new URL("../../../cluster-sim/main.ts", import.meta.url));
 const PLANT_BUG = new URL("../bugs/plant-bug.ts", import.meta.url).href;
@@ -29,7 +29,7 @@ export async function simulate(args: readonly string[], bug?: string, limitMs = 
   return { code: await promise, told: told.join("") };
 }
 
-const worlds = new OneAtATime();
+const worlds = new Mutex();
 
 /** Returns what the simulator finds, and how to replay it. In this process, because a new one takes seconds to warm up. */
 export async function findingsOf(args: readonly string[]): Promise<readonly string[]> {

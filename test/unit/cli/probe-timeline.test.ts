@@ -18,12 +18,12 @@ function play(script: string) {
     const nodes = word.match(/[a-z]/g) ?? [];
     for (let at = 0; at < ANSWERS_IN_ROUND && nodes.length > 0; at += 1) {
       const node = nodes[at % nodes.length] ?? "";
-      lines.push(...timeline.answered({ node, region: "r" }, startedMs + at));
-      lines.push(...timeline.checked(node, !word.includes(`${node}!`), startedMs + at));
+      lines.push(...timeline.recordResponse({ node, region: "r" }, startedMs + at));
+      lines.push(...timeline.recordHealth(node, !word.includes(`${node}!`), startedMs + at));
     }
     const cause = word === "-" ? "refused" : undefined;
-    timeline.attempted({ operation: "push", startedMs, endedMs: startedMs + 100, cause });
-    timeline.attempted({ operation: "pull", startedMs, endedMs: startedMs + 50, cause });
+    timeline.recordAttempt({ operation: "push", startedMs, endedMs: startedMs + 100, cause });
+    timeline.recordAttempt({ operation: "pull", startedMs, endedMs: startedMs + 50, cause });
   }
   return { lines, ...timeline.summary() };
 }

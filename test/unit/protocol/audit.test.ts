@@ -8,11 +8,11 @@ import {
 } from "../../../nodes/protocol/audit.ts";
 import { parseOrigin } from "../../../shared/cluster/identity.ts";
 import { VersionVector } from "../../../shared/crdt/version-vector.ts";
-import { AUDIT_PERIOD_MS } from "../../../shared/limits.ts";
+import { ANTI_ENTROPY_PERIOD_MS } from "../../../shared/limits.ts";
 
 const FRA = parseOrigin("aaaaaaaaaaaaaaaa");
 const IAD = parseOrigin("bbbbbbbbbbbbbbbb");
-const NEXT_AUDIT = { kind: "wake", atMs: AUDIT_PERIOD_MS } as const;
+const NEXT_AUDIT = { kind: "wake", atMs: ANTI_ENTROPY_PERIOD_MS } as const;
 const NEXT_LOOK = { kind: "wake", atMs: AUDIT_RECHECK_MS } as const;
 
 /** What each side holds of the other's ops, and the sums of the lanes that differ. */

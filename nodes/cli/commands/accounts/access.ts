@@ -1,9 +1,9 @@
 import { type Command, InvalidArgumentError } from "commander";
 import { ACCOUNTS_API, type GrantJson } from "../../../../shared/api/accounts.ts";
 import { grantName } from "../../../../shared/auth/account.ts";
-import { RIGHTS, type Right } from "../../../../shared/auth/caller.ts";
+import { PERMISSIONS, type Permission } from "../../../../shared/auth/caller.ts";
 import { granteeOf, groupIn } from "../../../../shared/auth/group.ts";
-import { Rights } from "../../../../shared/auth/rights.ts";
+import { Permissions } from "../../../../shared/auth/permissions.ts";
 import type { ServerOptions } from "../../options.ts";
 import { findServer } from "../../remote/find-server.ts";
 import { CliError, EXIT } from "../../terminal/cli-error.ts";
@@ -13,7 +13,7 @@ import { safeText } from "../../terminal/table.ts";
 import { addExamples, apiCommand, printCall, tableOf } from "./api-command.ts";
 
 const WHO = "an account, group:NAME, or anonymous";
-const RIGHTS_HELP = `some of ${RIGHTS.join(",")}`;
+const PERMISSIONS_HELP = `some of ${PERMISSIONS.join(",")}`;
 
 export function define(program: Command, session: Session): void {
   const access = program
@@ -62,24 +62,24 @@ export function define(program: Command, session: Session): void {
 function defineChange(access: Command, session: Session, action: "grant" | "revoke", description: string): void {
   apiCommand(access, action, description)
     .argument("<who>", WHO)
-    .argument("<rights>", RIGHTS_HELP, parseRights)
+    .argument("<rights>", PERMISSIONS_HELP, parsePermissions)
     .argument("<glob>", "* stays within one path component, ** crosses them")
-    .action(async (who: string, rights: Right[], match: string, options: ServerOptions) => {
+    .action(async (who: string, rights: Permission[], match: string, options: ServerOptions) => {
       const call = [ACCOUNTS_API[action], { json: { who, rights, match } }] as const;
       const { changed, grants, warning } = await printCall(session, options, call, (outcome) =>
         grantsTable(outcome.grants),
       );
       if (warning !== undefined) warn(session, safeText(warning));
-      const now = new Rights(
+      const now = new Permissions(
         grants.flatMap((grant) => grant.rights.map((right) => ({ ...grant, right }))),
         [],
         new Map([[who, grants.flatMap((grant) => groupIn(grant.who) ?? [])]]),
       );
-      if (action === "grant" && rights.includes("push") && now.covering(who, "pull", match) === undefined) {
+      if (action === "grant" && rights.includes("push") && now.findCovering(who, "pull", match) === undefined) {
         warn(session, `${who} may not pull there, and most clients need that for a push`);
       }
       for (const right of action === "revoke" ? rights : []) {
-        const other = now.covering(who, right, match);
+        const other = now.findCovering(who, right, match);
         if (other !== undefined) {
           warn(session, `${who} keeps ${right} there by another grant: ${safeText(grantName(other))}`);
         } else if (!changed.includes(right)) warn(session, `${who} had no grant of ${right} on exactly ${match}`);
@@ -90,9 +90,9 @@ function defineChange(access: Command, session: Session, action: "grant" | "revo
 function defineTest(access: Command, session: Session): void {
   apiCommand(access, "test", "Show what an account may do in a repository, and by which grant.")
     .argument("<who>", WHO)
-    .argument("<rights>", `${RIGHTS_HELP}; exits with 4 unless it has them all`, parseRights)
+    .argument("<rights>", `${PERMISSIONS_HELP}; exits with 4 unless it has them all`, parsePermissions)
     .argument("<repository>", "without a host")
-    .action(async (who: string, wanted: Right[], repository: string, options: ServerOptions) => {
+    .action(async (who: string, wanted: Permission[], repository: string, options: ServerOptions) => {
       const call = [ACCOUNTS_API.testAccess, { query: { who, repository } }] as const;
       const outcome = await printCall(session, options, call, ({ rights }) =>
         tableOf(
@@ -119,10 +119,10 @@ function defineTest(access: Command, session: Session): void {
     });
 }
 
-function parseRights(text: string): Right[] {
+function parsePermissions(text: string): Permission[] {
   const words = new Set(text.split(",").map((word) => word.trim()));
-  const rights = RIGHTS.filter((right) => words.has(right));
-  if (rights.length < words.size) throw new InvalidArgumentError(`Write ${RIGHTS_HELP}.`);
+  const rights = PERMISSIONS.filter((right) => words.has(right));
+  if (rights.length < words.size) throw new InvalidArgumentError(`Write ${PERMISSIONS_HELP}.`);
   return rights;
 }
 

@@ -1,7 +1,7 @@
 import type { Command } from "commander";
 import { ACCOUNTS_API } from "../../../../shared/api/accounts.ts";
 import type { InputOf, JsonEndpoint, ResponseOf } from "../../../../shared/api/endpoint.ts";
-import { examples, type ServerOptions, withOutputOptions, withServerOption, withWireOptions } from "../../options.ts";
+import { examples, type ServerOptions, withHttpOptions, withOutputOptions, withServerOption } from "../../options.ts";
 import { findServer } from "../../remote/find-server.ts";
 import { printResult } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
@@ -9,7 +9,7 @@ import { formatTable } from "../../terminal/table.ts";
 
 /** Adds a subcommand that talks to a node. */
 export function apiCommand(parent: Command, usage: string, description: string): Command {
-  return withServerOption(withWireOptions(withOutputOptions(parent.command(usage)))).description(description);
+  return withServerOption(withHttpOptions(withOutputOptions(parent.command(usage)))).description(description);
 }
 
 /** Makes one API call and prints the response. `textOf` renders it for the table format. */

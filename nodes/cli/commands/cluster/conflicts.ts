@@ -1,6 +1,6 @@
 import type { Command } from "commander";
 import { type ConflictsJson, REPOSITORIES_API } from "../../../../shared/api/repositories.ts";
-import { examples, type ServerOptions, withOutputOptions, withServerOption, withWireOptions } from "../../options.ts";
+import { examples, type ServerOptions, withHttpOptions, withOutputOptions, withServerOption } from "../../options.ts";
 import { findServer } from "../../remote/find-server.ts";
 import { note, printResult } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
@@ -8,12 +8,12 @@ import { formatTable } from "../../terminal/table.ts";
 import { DIGEST_LENGTH } from "../images/history.ts";
 
 type Conflict = ConflictsJson["conflicts"][number];
-type OverruledDelete = NonNullable<ConflictsJson["overruledDeletes"]>[number];
+type OverriddenDelete = NonNullable<ConflictsJson["overruledDeletes"]>[number];
 
 const COLUMNS = ["IMAGE", "OUTCOME", "DIGEST", "REGION", "BY", "WHEN"].map((title) => ({ title }));
 
 export function define(program: Command, session: Session): void {
-  withServerOption(withWireOptions(withOutputOptions(program.command("conflicts"))))
+  withServerOption(withHttpOptions(withOutputOptions(program.command("conflicts"))))
     .description("List the tags that were moved in two places at once, and the deletes that lost against a tag.")
     .addHelpText(
       "after",
@@ -26,7 +26,7 @@ export function define(program: Command, session: Session): void {
     .action(async (options: ServerOptions) => {
       const client = await findServer(options, session);
       const conflicts: Conflict[] = [];
-      const overruledDeletes: OverruledDelete[] = [];
+      const overruledDeletes: OverriddenDelete[] = [];
       let last: string | undefined;
       do {
         const page = await client.request(REPOSITORIES_API.conflicts, { query: { last } }, session.signal);
@@ -61,6 +61,6 @@ function rowsOf({ name, tag, winner, losers }: Conflict): readonly (readonly str
   ]);
 }
 
-function rowOfDelete({ name, tag, deleted: { reference, region, actor, at } }: OverruledDelete): readonly string[] {
+function rowOfDelete({ name, tag, deleted: { reference, region, actor, at } }: OverriddenDelete): readonly string[] {
   return [`${name}:${tag}`, "delete-overruled", reference.slice(0, DIGEST_LENGTH), region, actor, at];
 }

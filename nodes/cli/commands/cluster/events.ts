@@ -5,7 +5,7 @@ import { LRUCache } from "lru-cache";
 import { Check } from "typebox/schema";
 
 import { EVENT_TYPES, EVENTS_API, type EventJson, EventSchema } from "../../../../shared/api/events.ts";
-import { examples, type ServerOptions, withNodeOptions, withOutputOptions, withWireOptions } from "../../options.ts";
+import { examples, type ServerOptions, withHttpOptions, withNodeOptions, withOutputOptions } from "../../options.ts";
 import { findServer } from "../../remote/find-server.ts";
 import { EXIT, hasExitCode } from "../../terminal/cli-error.ts";
 import { note, printRecord } from "../../terminal/output.ts";
@@ -25,7 +25,7 @@ type EventsOptions = ServerOptions & {
 };
 
 export function define(program: Command, session: Session): void {
-  withNodeOptions(withWireOptions(withOutputOptions(program.command("events"))))
+  withNodeOptions(withHttpOptions(withOutputOptions(program.command("events"))))
     .description("Print pushes, deletes, tag moves, conflicts, scans and outages, one per line.")
     .option("-f, --follow", "keep printing new events, and reconnect when the node goes away")
     .option("--since <duration>", "begin this long ago (default: 1h, or now with --follow)")

@@ -7,9 +7,9 @@ import type { Session } from "../../terminal/session.ts";
 import { safeText } from "../../terminal/table.ts";
 import { imageLines } from "../alerts-text.ts";
 
-export type Removal = { readonly action: "drain" | "leave" | "evict"; readonly node: string };
+export type NodeRemoval = { readonly action: "drain" | "leave" | "evict"; readonly node: string };
 
-export type FailingPulls = Removal & {
+export type FailingPulls = NodeRemoval & {
   /** For a drain, also the nodes that are drained already: they are likely to be stopped together. */
   readonly nodes: readonly string[];
   readonly isLastNode: boolean;
@@ -22,7 +22,7 @@ export type FailingPulls = Removal & {
 
 export async function findFailingPulls(
   client: ManagementClient,
-  { action, node }: Removal,
+  { action, node }: NodeRemoval,
   signal: AbortSignal,
 ): Promise<FailingPulls> {
   const isDrain = action === "drain";
@@ -53,6 +53,6 @@ export function warnOfFailingPulls({ action, node, nodes, isLastNode, json }: Fa
       : `these images lose their last copy with ${node}; push them again, or admit it if it comes back:`,
   );
   session.err.write(imageLines(lastCopies));
-  const unasked = lastCopies.unreachable.filter((other) => !nodes.includes(other));
-  if (unasked.length > 0) warn(session, safeText(`copies on ${unasked.join(", ")} could not be counted`));
+  const uncounted = lastCopies.unreachable.filter((other) => !nodes.includes(other));
+  if (uncounted.length > 0) warn(session, safeText(`copies on ${uncounted.join(", ")} could not be counted`));
 }

@@ -1,10 +1,10 @@
 /** `verify --deep`: has every member hash its blobs, all at the same time, and shows how far they have come. */
 
 import { type StoreCheckJson, VERIFY_API } from "../../../../shared/api/verify.ts";
-import { counted, formatSize } from "../../../../shared/format.ts";
+import { formatSize, pluralize } from "../../../../shared/format.ts";
 import { parseDigest, positionOf } from "../../../../shared/oci/digest.ts";
 import type { ManagementClient } from "../../remote/management-client.ts";
-import { isExplained } from "../../terminal/cli-error.ts";
+import { isUserError } from "../../terminal/cli-error.ts";
 import { safeText } from "../../terminal/table.ts";
 
 const PROGRESS_EVERY_MS = 5_000;
@@ -35,11 +35,11 @@ async function hashStore({ client, show, signal }: Hashing, node: string): Promi
       if (after !== undefined && performance.now() - shownAtMs < PROGRESS_EVERY_MS) continue;
       shownAtMs = performance.now();
       const share = after === undefined ? "done" : `about ${Math.floor(99 * positionOf(parseDigest(after)))}%`;
-      show(`${safeText(node)}: hashed ${counted(sums.blobs, "blob")} (${formatSize(sums.bytes)}), ${share}`);
+      show(`${safeText(node)}: hashed ${pluralize(sums.blobs, "blob")} (${formatSize(sums.bytes)}), ${share}`);
     } while (after !== undefined);
     return { node, state: "checked", ...sums };
   } catch (cause) {
-    if (signal.aborted || !isExplained(cause)) throw cause;
+    if (signal.aborted || !isUserError(cause)) throw cause;
     return { node, state: "failed", ...sums, reason: cause.message };
   }
 }

@@ -2,14 +2,14 @@ import type { Command } from "commander";
 import type { LagJson } from "../../../../shared/api/cluster.ts";
 import { formatDuration, formatSize } from "../../../../shared/format.ts";
 
-import { examples, type ServerOptions, withOutputOptions, withServerOption, withWireOptions } from "../../options.ts";
+import { examples, type ServerOptions, withHttpOptions, withOutputOptions, withServerOption } from "../../options.ts";
 import { findServer } from "../../remote/find-server.ts";
 import { printResult } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
 import { formatTable } from "../../terminal/table.ts";
 
 export function define(program: Command, session: Session): void {
-  withServerOption(withWireOptions(withOutputOptions(program.command("lag"))))
+  withServerOption(withHttpOptions(withOutputOptions(program.command("lag"))))
     .description(
       "Show how far each node (column) is behind the others (rows): age and number of changes it lacks, plus bytes of layers still to copy.",
     )

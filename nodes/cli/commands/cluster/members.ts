@@ -1,6 +1,6 @@
 import { Argument, type Command } from "commander";
 import {
-  ASK_THE_NODE,
+  LEAVE_NOT_FORWARDED,
   MEMBER_ACTIONS,
   type MemberAction,
   type MemberChangedJson,
@@ -8,15 +8,15 @@ import {
 } from "../../../../shared/api/cluster.ts";
 import { formatDuration } from "../../../../shared/format.ts";
 import { linkLabel, versionLabel } from "../../../../shared/status/members.ts";
-import { examples, type ServerOptions, withNodeOptions, withOutputOptions, withWireOptions } from "../../options.ts";
+import { examples, type ServerOptions, withHttpOptions, withNodeOptions, withOutputOptions } from "../../options.ts";
 import { findServer } from "../../remote/find-server.ts";
 import type { ManagementClient } from "../../remote/management-client.ts";
-import { CliError, EXIT, exitCodeOf, isExplained } from "../../terminal/cli-error.ts";
+import { CliError, EXIT, exitCodeOf, isUserError } from "../../terminal/cli-error.ts";
 import { note, printResult, warn } from "../../terminal/output.ts";
 import { createCountLine } from "../../terminal/progress.ts";
 import type { Session } from "../../terminal/session.ts";
 import { type Column, formatTable } from "../../terminal/table.ts";
-import { type FailingPulls, findFailingPulls, type Removal, warnOfFailingPulls } from "./failing-pulls.ts";
+import { type FailingPulls, findFailingPulls, type NodeRemoval, warnOfFailingPulls } from "./failing-pulls.ts";
 import { reviewAdmission } from "./review-admission.ts";
 
 const COLUMNS: readonly Column[] = [
@@ -35,10 +35,10 @@ const COLUMNS: readonly Column[] = [
 ];
 
 /** A leaving node tries to hand over for a minute, and older releases send no progress meanwhile. */
-const LEAVE_ANSWER_MS_MAX = 90_000;
+const LEAVE_TIMEOUT_MS = 90_000;
 
 export function define(program: Command, session: Session): void {
-  withNodeOptions(withWireOptions(withOutputOptions(program.command("members"))))
+  withNodeOptions(withHttpOptions(withOutputOptions(program.command("members"))))
     .description(
       "List every node: its status in the cluster, and whether the queried node reaches it. `evict NODE` gives one up for " +
         "good, `admit NODE` takes it back or merges what it accepted before it met the cluster, " +
@@ -111,12 +111,12 @@ function labelsOf({ zone, role, costClass }: MemberJson): string {
   return [zone, role === "full" ? undefined : role, costClass].filter((label) => label !== undefined).join(" ");
 }
 
-function removalOf(action: MemberAction | undefined, node: string | undefined): Removal | undefined {
+function removalOf(action: MemberAction | undefined, node: string | undefined): NodeRemoval | undefined {
   const isRemoval = action === "drain" || action === "leave" || action === "evict";
   return isRemoval && node !== undefined ? { action, node } : undefined;
 }
 
-async function dryRun(removal: Removal, options: ServerOptions, session: Session): Promise<void> {
+async function dryRun(removal: NodeRemoval, options: ServerOptions, session: Session): Promise<void> {
   const found = await findFailingPulls(await findServer(options, session), removal, session.signal);
   await printResult(session, options.format, { value: { node: removal.node, ...found.json }, text: "" });
   warnOfFailingPulls(found, session);
@@ -126,7 +126,7 @@ async function dryRun(removal: Removal, options: ServerOptions, session: Session
 async function change(action: MemberAction, node: string, options: ServerOptions, session: Session): Promise<void> {
   const client = await findServer(options, session);
   const removal = removalOf(action, node);
-  const count = async () => removal && (await unlessUncounted(removal, client, session));
+  const count = async () => removal && (await tryFindFailingPulls(removal, client, session));
   // Finding the affected pulls reads every image. A drain may be urgent and is easy to undo, so it goes first.
   const before = action === "drain" ? undefined : await count();
   const outcome =
@@ -143,15 +143,15 @@ async function change(action: MemberAction, node: string, options: ServerOptions
 }
 
 /** Only warns on an error, because this check must not block the membership change. */
-async function unlessUncounted(
-  removal: Removal,
+async function tryFindFailingPulls(
+  removal: NodeRemoval,
   client: ManagementClient,
   session: Session,
 ): Promise<FailingPulls | undefined> {
   try {
     return await findFailingPulls(client, removal, session.signal);
   } catch (cause) {
-    if (!isExplained(cause)) throw cause;
+    if (!isUserError(cause)) throw cause;
     if (exitCodeOf(cause) !== EXIT.notFound) {
       warn(session, `cannot tell which pulls need ${removal.node}: ${cause.message}`);
     }
@@ -167,19 +167,19 @@ async function leave(
 ): Promise<MemberChangedJson> {
   const { members } = await queried.cluster(session.signal);
   const member = members.find((one) => one.node === node);
-  const timeout = Math.max(options.timeout, LEAVE_ANSWER_MS_MAX);
-  const ask = async (where: ServerOptions): Promise<MemberChangedJson> => {
+  const timeout = Math.max(options.timeout, LEAVE_TIMEOUT_MS);
+  const requestLeave = async (where: ServerOptions): Promise<MemberChangedJson> => {
     const client = await findServer({ ...where, timeout }, session);
     const progress = createCountLine(session, options.quiet);
     return await client.changeMember({ node, action: "leave" }, session.signal, { progress });
   };
   try {
-    if (member !== undefined) return await ask(options);
+    if (member !== undefined) return await requestLeave(options);
   } catch (cause) {
-    if (!(isExplained(cause) && cause.message.includes(ASK_THE_NODE))) throw cause;
+    if (!(isUserError(cause) && cause.message.includes(LEAVE_NOT_FORWARDED))) throw cause;
   }
   // One of the two nodes is too old for a forwarded request.
-  if (member?.registry !== undefined) return await ask({ ...options, server: member.registry });
+  if (member?.registry !== undefined) return await requestLeave({ ...options, server: member.registry });
   throw new CliError({
     exitCode: EXIT.notFound,
     what: `no member called ${node}, or its registry's address is unknown`,

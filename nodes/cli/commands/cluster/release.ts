@@ -1,13 +1,13 @@
 import type { Command } from "commander";
 import { CLUSTER_API } from "../../../../shared/api/cluster.ts";
 
-import { examples, type ServerOptions, withNodeOptions, withOutputOptions, withWireOptions } from "../../options.ts";
+import { examples, type ServerOptions, withHttpOptions, withNodeOptions, withOutputOptions } from "../../options.ts";
 import { findServer } from "../../remote/find-server.ts";
 import { printResult } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
 
 export function define(program: Command, session: Session): void {
-  withNodeOptions(withWireOptions(withOutputOptions(program.command("release"))))
+  withNodeOptions(withHttpOptions(withOutputOptions(program.command("release"))))
     .description(
       "Merge the changes of an origin that one node holds back, once you know why it does. Repeat on every node that lists it.",
     )

@@ -4,8 +4,8 @@ import { formatSize } from "../../../../shared/format.ts";
 import { formatForApi } from "../../../../shared/oci/image-name.ts";
 import { alertSentence } from "../../../../shared/status/alert.ts";
 import { describeCopies } from "../../../../shared/status/image-alerts.ts";
-import { neverAnswered } from "../../../../shared/status/member-alerts.ts";
-import { examples, type OutputOptions, type WireOptions, withOutputOptions, withWireOptions } from "../../options.ts";
+import { neverAnsweredAlert } from "../../../../shared/status/member-alerts.ts";
+import { examples, type HttpOptions, type OutputOptions, withHttpOptions, withOutputOptions } from "../../options.ts";
 import { findManagedImage } from "../../remote/managed-image.ts";
 import { CliError, EXIT } from "../../terminal/cli-error.ts";
 import { printResult } from "../../terminal/output.ts";
@@ -22,7 +22,7 @@ const COLUMNS: readonly Column[] = [
 ];
 
 export function define(program: Command, session: Session): void {
-  withWireOptions(withOutputOptions(program.command("replication").argument("<image>")))
+  withHttpOptions(withOutputOptions(program.command("replication").argument("<image>")))
     .description(
       "Show which regions have an image: known (tag and manifest), pullable (every layer can be pulled there) or resident (every layer is stored there).",
     )
@@ -30,16 +30,19 @@ export function define(program: Command, session: Session): void {
       "after",
       examples([["meridian replication 127.0.0.1:5001/hello:v1", "asked in eu, about all regions"]]),
     )
-    .action(async (text: string, options: OutputOptions & WireOptions) => {
+    .action(async (text: string, options: OutputOptions & HttpOptions) => {
       const { client, image } = await findManagedImage(text, options, session);
       const query = { image: formatForApi(image.name) };
-      const state = { ...(await client.request(REPLICATION_API.status, { query }, session.signal)), image: image.told };
+      const state = {
+        ...(await client.request(REPLICATION_API.status, { query }, session.signal)),
+        image: image.fullName,
+      };
       await printResult(session, options.format, { value: state, text: replicationText(state) });
       if (state.digest !== undefined) return;
       throw new CliError({
         exitCode: EXIT.notFound,
         what: "no node that can be reached knows the image",
-        where: image.told,
+        where: image.fullName,
         hint: `see what is there: meridian tags ${image.host}/${image.repo}`,
       });
     });
@@ -56,6 +59,6 @@ export function replicationText({ image, digest, regions, copies, unheard }: Rep
   ]);
   const head = `${safeText(image)}  ${safeText(digest ?? "unknown")}\n\n`;
   const summary = copies === undefined ? "" : `\ncopies: ${safeText(describeCopies(copies))}\n`;
-  const missed = unheard.map((address) => `${safeText(alertSentence(neverAnswered(address)))}\n`);
+  const missed = unheard.map((address) => `${safeText(alertSentence(neverAnsweredAlert(address)))}\n`);
   return `${head}${formatTable(COLUMNS, rows)}${summary}${missed.join("")}`;
 }

@@ -5,10 +5,10 @@ import { formatDuration, formatSize } from "../../../../shared/format.ts";
 import { alertsOf, type ClusterFacts, CONFLICTS_QUERY } from "../../../../shared/status/alerts.ts";
 import { isGone, linkLabel } from "../../../../shared/status/members.ts";
 import { NOT_MEASURED } from "../../../../shared/status/throughput.ts";
-import { examples, type ServerOptions, withNodeOptions, withOutputOptions, withWireOptions } from "../../options.ts";
+import { examples, type ServerOptions, withHttpOptions, withNodeOptions, withOutputOptions } from "../../options.ts";
 import { findServer } from "../../remote/find-server.ts";
 import type { ManagementClient } from "../../remote/management-client.ts";
-import { MetCertificates } from "../../remote/met-certificates.ts";
+import { ObservedCertificates } from "../../remote/observed-certificates.ts";
 import { printResult } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
 import { type Column, formatTable, safeText } from "../../terminal/table.ts";
@@ -34,7 +34,7 @@ const COLUMNS: readonly Column[] = [
 ];
 
 export function define(program: Command, session: Session): void {
-  withNodeOptions(withWireOptions(withOutputOptions(program.command("status"))))
+  withNodeOptions(withHttpOptions(withOutputOptions(program.command("status"))))
     .description("The cluster at a glance, as one node sees it. Equal CONTENT means equal tags and manifests.")
     .option("--verbose", "also list the node's background workers: state, backlog and last error")
     .addHelpText(
@@ -45,9 +45,9 @@ export function define(program: Command, session: Session): void {
       ]),
     )
     .action(async (options: ServerOptions & { readonly verbose?: true }) => {
-      const met = new MetCertificates();
-      const client = await findServer({ ...options, onCertificate: met.onCertificate }, session);
-      const facts = { ...(await askFacts(client, session.signal)), met: met.list() };
+      const observed = new ObservedCertificates();
+      const client = await findServer({ ...options, onCertificate: observed.onCertificate }, session);
+      const facts = { ...(await fetchFacts(client, session.signal)), observed: observed.list() };
       const { cluster, lag } = facts;
       const value = { ...cluster, converged: isConverged(cluster), lag, alerts: alertsOf(facts) };
       const text = statusText(facts) + (options.verbose === true ? workersTable(cluster) : "");
@@ -55,13 +55,15 @@ export function define(program: Command, session: Session): void {
     });
 }
 
-export async function askFacts(client: ManagementClient, signal: AbortSignal): Promise<ClusterFacts> {
-  const soon = AbortSignal.any([signal, AbortSignal.timeout(CONFLICTS_TIMEOUT_MS)]);
+export async function fetchFacts(client: ManagementClient, signal: AbortSignal): Promise<ClusterFacts> {
+  const deadline = AbortSignal.any([signal, AbortSignal.timeout(CONFLICTS_TIMEOUT_MS)]);
   const [cluster, { entries }, conflicts] = await Promise.all([
     client.cluster(signal),
     client.lag(signal),
     // A node that cannot read its store must still show its status. An alert says that the conflicts are missing.
-    client.request(REPOSITORIES_API.conflicts, { query: CONFLICTS_QUERY, attemptsMax: 1 }, soon).catch(() => undefined),
+    client
+      .request(REPOSITORIES_API.conflicts, { query: CONFLICTS_QUERY, attemptsMax: 1 }, deadline)
+      .catch(() => undefined),
   ]);
   return { cluster, lag: entries, conflicts };
 }
@@ -89,8 +91,8 @@ export function statusText(facts: ClusterFacts): string {
     linkLabel(member),
     member.self || member.roundTripMs === undefined ? "" : formatDuration(member.roundTripMs),
     lagOf(member.node, lag),
-    told(member.repositories),
-    told(member.tags),
+    formatCount(member.repositories),
+    formatCount(member.tags),
     (member.stateHash ?? "").slice(0, HASH_DIGITS),
     member.uptimeMs === undefined ? "" : formatDuration(member.uptimeMs),
     member.self ? "" : throughputOf(member.node, cluster.node, lag),
@@ -119,14 +121,14 @@ function lagOf(node: string | undefined, entries: LagJson["entries"]): string {
 
 /** `in` is from the peer to the node that answers. A direction that was not measured is left out. */
 function throughputOf(peer: string | undefined, self: string, entries: LagJson["entries"]): string {
-  const shown = (from: string | undefined, to: string | undefined, direction: string): readonly string[] => {
+  const formatRate = (from: string | undefined, to: string | undefined, direction: string): readonly string[] => {
     const rate = entries.find(({ source, target }) => source === from && target === to)?.throughputBytesPerSecond;
     return rate === undefined ? [] : [`${formatSize(rate)}/s ${direction}`];
   };
-  const rates = [...shown(peer, self, "in"), ...shown(self, peer, "out")];
+  const rates = [...formatRate(peer, self, "in"), ...formatRate(self, peer, "out")];
   return rates.length === 0 ? NOT_MEASURED : rates.join(", ");
 }
 
-function told(count: number | undefined): string {
+function formatCount(count: number | undefined): string {
   return count === undefined ? "" : String(count);
 }

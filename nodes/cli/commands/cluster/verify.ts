@@ -1,6 +1,6 @@
 import type { Command } from "commander";
 import { type StoreCheckJson, VERIFY_API, type VerifyOutcomeJson } from "../../../../shared/api/verify.ts";
-import { counted, formatDuration } from "../../../../shared/format.ts";
+import { formatDuration, pluralize } from "../../../../shared/format.ts";
 import { VERIFY_TIMEOUT_MS_DEFAULT } from "../../../../shared/limits.ts";
 import { copyAlerts } from "../../../../shared/status/image-alerts.ts";
 import {
@@ -21,7 +21,7 @@ import { copiesText } from "../copies-text.ts";
 import { hashStores } from "./hash-stores.ts";
 
 /** Added to `--timeout`, because the node may have to read its whole state before it answers. */
-const ANSWER_MS_MAX = 10 * 60 * 1000;
+const EXTRA_TIMEOUT_MS = 10 * 60 * 1000;
 
 const NODE_COLUMNS: readonly Column[] = [
   { title: "NODE" },
@@ -59,7 +59,7 @@ export function define(program: Command, session: Session): void {
 }
 
 async function verify(options: VerifyOptions, session: Session): Promise<void> {
-  const client = await findServer({ ...options, timeout: options.timeout + ANSWER_MS_MAX }, session);
+  const client = await findServer({ ...options, timeout: options.timeout + EXTRA_TIMEOUT_MS }, session);
   const show = (line: string): void => note(session, options.quiet, line);
   const hashed = options.deep === true ? await hashStores({ client, show, signal: session.signal }) : undefined;
   const outcome = await client.request(VERIFY_API.state, { json: { timeoutMs: options.timeout } }, session.signal);
@@ -75,19 +75,19 @@ async function verify(options: VerifyOptions, session: Session): Promise<void> {
   if (options.format === "table") for (const line of stores.flatMap(storeWarnings)) show(safeText(line));
 
   const different = outcome.nodes.filter(({ verdict }) => verdict === "different");
-  if (different.length > 0) throw differ(outcome.node, different);
+  if (different.length > 0) throw divergenceError(outcome.node, different);
   const undecided = outcome.nodes.filter(({ verdict }) => verdict !== "equal");
-  if (undecided.length > 0) throw notCompared(client.host, undecided, options.timeout);
-  if (outcome.unheard.length > 0) throw neverHeard(client.host, outcome.unheard);
+  if (undecided.length > 0) throw notComparedError(client.host, undecided, options.timeout);
+  if (outcome.unheard.length > 0) throw neverAnsweredError(client.host, outcome.unheard);
   const { unavailable = 0, underReplicated = 0, awaitingUpstream = 0 } = outcome.copies ?? {};
   const uncounted = whyUncounted(outcome);
-  if (uncounted !== undefined) throw notChecked(client.host, uncounted);
-  if (unavailable > 0) throw noCopy(client.host, unavailable);
+  if (uncounted !== undefined) throw notCheckedError(client.host, uncounted);
+  if (unavailable > 0) throw noCopyError(client.host, unavailable);
   const failed = stores.find(({ state }) => state === "failed");
-  if (failed !== undefined) throw notChecked(client.host, `the files of ${failed.node} (${failed.reason})`);
-  if (awaitingUpstream > 0) throw notFetched(client.host, awaitingUpstream);
+  if (failed !== undefined) throw notCheckedError(client.host, `the files of ${failed.node} (${failed.reason})`);
+  if (awaitingUpstream > 0) throw notFetchedError(client.host, awaitingUpstream);
   // Too few copies are normal for a moment after each push, so they do not fail the command.
-  const caveat = underReplicated === 0 ? "" : ` metadata; too few copies of ${counted(underReplicated, "image")}`;
+  const caveat = underReplicated === 0 ? "" : ` metadata; too few copies of ${pluralize(underReplicated, "image")}`;
   note(session, options.quiet, `${outcome.nodes.length + 1} nodes hold the same${caveat}`);
 }
 
@@ -96,7 +96,7 @@ function storeWarnings({ node, faults, reason }: StoreCheckJson): readonly strin
   return [
     ...(faults === 0
       ? []
-      : [`! ${node} had ${counted(faults, "missing or damaged blob")}; it fetches what another node has`]),
+      : [`! ${node} had ${pluralize(faults, "missing or damaged blob")}; it fetches what another node has`]),
     ...(reason === undefined ? [] : [`! not checked: ${reason}`]),
   ];
 }
@@ -128,23 +128,25 @@ export function verifyText({ node, nodes, unheard }: VerifyOutcomeJson): string 
 }
 
 type NodeJson = VerifyOutcomeJson["nodes"][number];
-type HeldJson = NodeJson["differences"][number]["here"][number];
+type StoredValueJson = NodeJson["differences"][number]["here"][number];
 
 function countOf({ verdict, differences, more }: NodeJson): string {
   if (differences.length === 0 && more) return "unknown; try again";
   return verdict === "equal" || verdict === "different" ? `${differences.length}${more ? "+" : ""}` : "";
 }
 
-function valuesOf(values: readonly HeldJson[]): string {
-  return values.length === 0 ? "nothing" : values.map(({ value, node }) => `${shortened(value)} by ${node}`).join(", ");
+function valuesOf(values: readonly StoredValueJson[]): string {
+  return values.length === 0
+    ? "nothing"
+    : values.map(({ value, node }) => `${abbreviate(value)} by ${node}`).join(", ");
 }
 
 /** Abbreviates a digest to 12 hex digits. */
-function shortened(value: string): string {
+function abbreviate(value: string): string {
   return value.length > 20 ? value.slice(0, 19) : value;
 }
 
-function differ(node: string, nodes: readonly NodeJson[]): CliError {
+function divergenceError(node: string, nodes: readonly NodeJson[]): CliError {
   return new CliError({
     exitCode: EXIT.failed,
     what: `${nodes.map((one) => one.node).join(", ")} and ${node} differ, and no change still on its way explains it`,
@@ -153,7 +155,7 @@ function differ(node: string, nodes: readonly NodeJson[]): CliError {
   });
 }
 
-function notCompared(host: string, nodes: readonly NodeJson[], timeoutMs: number): CliError {
+function notComparedError(host: string, nodes: readonly NodeJson[], timeoutMs: number): CliError {
   return new CliError({
     exitCode: EXIT.partial,
     what: `not compared: ${nodes.map(({ node, verdict }) => `${node} (${verdict})`).join(", ")} after ${formatDuration(timeoutMs)}`,
@@ -162,7 +164,7 @@ function notCompared(host: string, nodes: readonly NodeJson[], timeoutMs: number
   });
 }
 
-function neverHeard(host: string, addresses: readonly string[]): CliError {
+function neverAnsweredError(host: string, addresses: readonly string[]): CliError {
   return new CliError({
     exitCode: EXIT.partial,
     what: `not compared: no node has ever answered at ${addresses.join(", ")}`,
@@ -171,7 +173,7 @@ function neverHeard(host: string, addresses: readonly string[]): CliError {
   });
 }
 
-function notChecked(host: string, what: string): CliError {
+function notCheckedError(host: string, what: string): CliError {
   return new CliError({
     exitCode: EXIT.partial,
     what: `not checked: ${what}`,
@@ -180,19 +182,19 @@ function notChecked(host: string, what: string): CliError {
   });
 }
 
-function notFetched(host: string, images: number): CliError {
+function notFetchedError(host: string, images: number): CliError {
   return new CliError({
     exitCode: EXIT.partial,
-    what: `no complete copy of ${counted(images, "image")} yet: layers have still to come from an upstream`,
+    what: `no complete copy of ${pluralize(images, "image")} yet: layers have still to come from an upstream`,
     where: host,
     hint: "try again; meridian upstream status shows the upstream's last error",
   });
 }
 
-function noCopy(host: string, images: number): CliError {
+function noCopyError(host: string, images: number): CliError {
   return new CliError({
     exitCode: EXIT.failed,
-    what: `no complete copy of ${counted(images, "image")} on any node`,
+    what: `no complete copy of ${pluralize(images, "image")} on any node`,
     where: host,
     hint: "push them again, restore a backup, or delete them with meridian rm",
   });

@@ -23,7 +23,7 @@ import type { ManagementClient } from "../../remote/management-client.ts";
 import { CliError, EXIT, usageError } from "../../terminal/cli-error.ts";
 import { note, printResult, warn } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
-import { askEdgesNow, askEdgesUntil, awaitedEdgesText, notAtEdges } from "../edges/wait-for-edges.ts";
+import { awaitedEdgesText, checkEdges, edgeWaitError, pollEdges } from "../edges/wait-for-edges.ts";
 import { replicationText } from "./replication.ts";
 
 type Level = WaitRequestJson["level"];
@@ -38,9 +38,9 @@ type WaitOptions = OutputOptions & {
 
 export const WAIT_MS_DEFAULT = 5 * 60 * 1000;
 /** Limit on one long poll, so that a dead node is noticed and the next request can reach another. */
-const QUESTION_MS_MAX = 20_000;
+const LONG_POLL_MS_MAX = 20_000;
 /** Extra time beyond `--timeout`, in which the node queries its peers a last time. */
-const ANSWER_MS_MAX = 5_000;
+const EXTRA_TIMEOUT_MS = 5_000;
 const LEVEL_DEFAULT: Level = "pullable";
 
 export function define(program: Command, session: Session): void {
@@ -70,9 +70,12 @@ async function wait(text: string, options: WaitOptions, session: Session): Promi
   if (edges !== undefined && options.timeout === 0) {
     throw usageError("--edges needs time, because each edge answers with its next report", "give a longer --timeout");
   }
-  const timeout = Math.min(IDLE_MS_DEFAULT + (edges === undefined ? 0 : WAIT_MS_MAX), options.timeout + ANSWER_MS_MAX);
+  const timeout = Math.min(
+    IDLE_MS_DEFAULT + (edges === undefined ? 0 : WAIT_MS_MAX),
+    options.timeout + EXTRA_TIMEOUT_MS,
+  );
   const { client, image } = await findManagedImage(text, { ...options, timeout }, session);
-  const asked = {
+  const request = {
     image: formatForApi(image.name),
     regions: parseRegions(options.regions),
     level: options.level,
@@ -81,19 +84,23 @@ async function wait(text: string, options: WaitOptions, session: Session): Promi
   const startedMs = performance.now();
   const first =
     edges === undefined
-      ? await client.request(REPLICATION_API.wait, { json: { ...asked, timeoutMs: 0 } }, session.signal)
-      : await askEdgesNow(client, asked, session);
-  warnOfUnknownRegions(asked.regions, first, session);
+      ? await client.request(REPLICATION_API.wait, { json: { ...request, timeoutMs: 0 } }, session.signal)
+      : await checkEdges(client, request, session);
+  warnOfUnknownRegions(request.regions, first, session);
   const leftMs = options.timeout - (performance.now() - startedMs);
-  const ask = edges === undefined ? askUntil : askEdgesUntil;
-  const last = first.reached || leftMs <= 0 ? first : await ask(client, asked, leftMs, session.signal);
-  const outcome = { ...last, image: image.told };
+  const poll = edges === undefined ? pollRegions : pollEdges;
+  const last = first.reached || leftMs <= 0 ? first : await poll(client, request, leftMs, session.signal);
+  const outcome = { ...last, image: image.fullName };
   const tookMs = performance.now() - startedMs;
   const tables = replicationText(outcome) + awaitedEdgesText(outcome.edges ?? []);
   await printResult(session, options.format, { value: { ...outcome, tookMs }, text: tables });
-  warnOfUnconfirmed(image.told, outcome, session);
+  warnOfUnconfirmed(image.fullName, outcome, session);
   if (outcome.reached) note(session, options.quiet, `${options.level} after ${formatDuration(tookMs)}`);
-  else throw notAtEdges(asked, outcome, options.timeout) ?? notReached(image.told, asked, outcome, options.timeout);
+  else
+    throw (
+      edgeWaitError(request, outcome, options.timeout) ??
+      notReachedError(image.fullName, request, outcome, options.timeout)
+    );
 }
 
 /** An unknown region is probably a typo. The wait continues anyway, because the region may be about to join. */
@@ -105,18 +112,21 @@ function warnOfUnknownRegions(wanted: "all" | readonly string[], { regions }: Wa
 }
 
 /** A member that counts as dead may only be isolated, and still have clients. */
-function warnOfUnconfirmed(told: string, { unconfirmed = [] }: WaitOutcomeJson, session: Session): void {
+function warnOfUnconfirmed(fullName: string, { unconfirmed = [] }: WaitOutcomeJson, session: Session): void {
   if (unconfirmed.length === 0) return;
-  warn(session, `could not confirm ${unconfirmed.join(", ")}: clients that still pull there may not get this ${told}`);
+  warn(
+    session,
+    `could not confirm ${unconfirmed.join(", ")}: clients that still pull there may not get this ${fullName}`,
+  );
 }
 
 export function parseRegions(text: string): "all" | string[] {
   return text === "all" ? text : text.split(",").map((name) => name.trim());
 }
 
-export async function askUntil(
+export async function pollRegions(
   client: ManagementClient,
-  asked: Omit<WaitRequestJson, "timeoutMs">,
+  request: Omit<WaitRequestJson, "timeoutMs">,
   timeoutMs: number,
   signal: AbortSignal,
 ): Promise<WaitOutcomeJson> {
@@ -125,34 +135,34 @@ export async function askUntil(
     const leftMs = Math.max(0, Math.round(endMs - performance.now()));
     const outcome = await client.request(
       REPLICATION_API.wait,
-      { json: { ...asked, timeoutMs: Math.min(leftMs, QUESTION_MS_MAX) } },
+      { json: { ...request, timeoutMs: Math.min(leftMs, LONG_POLL_MS_MAX) } },
       signal,
     );
     if (outcome.reached || performance.now() >= endMs) return outcome;
   }
 }
 
-export function notReached(
-  told: string,
-  asked: Omit<WaitRequestJson, "timeoutMs">,
+export function notReachedError(
+  fullName: string,
+  request: Omit<WaitRequestJson, "timeoutMs">,
   outcome: WaitOutcomeJson,
   timeoutMs: number,
 ): CliError {
   const wanted = outcome.regions.filter(({ region, mode }) =>
-    asked.regions === "all" ? mode !== "never" : asked.regions.includes(region),
+    request.regions === "all" ? mode !== "never" : request.regions.includes(region),
   );
-  const lacking = REPLICATION_LEVELS.slice(0, REPLICATION_LEVELS.indexOf(asked.level));
-  const behind = wanted.filter(({ level }) => lacking.includes(level));
+  const lowerLevels = REPLICATION_LEVELS.slice(0, REPLICATION_LEVELS.indexOf(request.level));
+  const behind = wanted.filter(({ level }) => lowerLevels.includes(level));
   const missing = behind.map(({ region }) => region);
   const unknown =
-    asked.regions === "all" ? [] : asked.regions.filter((name) => !wanted.some(({ region }) => region === name));
+    request.regions === "all" ? [] : request.regions.filter((name) => !wanted.some(({ region }) => region === name));
   const isPartial = missing.length < wanted.length;
   const isCopying = behind.some(({ level }) => level === "pullable");
-  const names = [...missing, ...unknown, ...(asked.regions === "all" ? outcome.unheard : [])];
+  const names = [...missing, ...unknown, ...(request.regions === "all" ? outcome.unheard : [])];
   return new CliError({
     exitCode: isPartial ? EXIT.partial : EXIT.timedOut,
-    what: `not ${asked.level} in ${names.join(", ")} after ${formatDuration(timeoutMs)}`,
-    where: told,
+    what: `not ${request.level} in ${names.join(", ")} after ${formatDuration(timeoutMs)}`,
+    where: fullName,
     hint: isCopying
       ? "layers are still missing where the table says pullable: wait again, or see the bandwidth limits in meridian policy show"
       : `the table shows why; meridian lag shows the links${unknown.length > 0 ? ", meridian members the regions" : ""}`,

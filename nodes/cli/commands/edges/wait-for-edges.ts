@@ -10,7 +10,7 @@ import {
   type WaitOutcomeJson,
   type WaitRequestJson,
 } from "../../../../shared/api/replication.ts";
-import { counted, formatDuration } from "../../../../shared/format.ts";
+import { formatDuration, pluralize } from "../../../../shared/format.ts";
 import { namesOfEdges } from "../../../../shared/status/edges.ts";
 import { RemoteError } from "../../../platform/registry-client/remote-error.ts";
 import type { ManagementClient } from "../../remote/management-client.ts";
@@ -20,20 +20,24 @@ import type { Session } from "../../terminal/session.ts";
 import { safeText } from "../../terminal/table.ts";
 import { tableOf } from "../accounts/api-command.ts";
 
-type Asked = Omit<WaitRequestJson, "timeoutMs">;
+type WaitRequest = Omit<WaitRequestJson, "timeoutMs">;
 
 const RETRY_MS = 1_000;
 
 /** Sends one request with a zero timeout, so that a usage error is reported immediately. */
-export async function askEdgesNow(client: ManagementClient, asked: Asked, session: Session): Promise<WaitOutcomeJson> {
-  const outcome = await ask(client, { ...asked, timeoutMs: 0 }, session.signal);
-  if (outcome.edges?.length === 0) warn(session, `${noEdge(asked)}. Waiting in case one reports`);
+export async function checkEdges(
+  client: ManagementClient,
+  request: WaitRequest,
+  session: Session,
+): Promise<WaitOutcomeJson> {
+  const outcome = await sendWait(client, { ...request, timeoutMs: 0 }, session.signal);
+  if (outcome.edges?.length === 0) warn(session, `${noEdgeText(request)}. Waiting in case one reports`);
   return outcome;
 }
 
-export async function askEdgesUntil(
+export async function pollEdges(
   client: ManagementClient,
-  asked: Asked,
+  request: WaitRequest,
   timeoutMs: number,
   signal: AbortSignal,
 ): Promise<WaitOutcomeJson> {
@@ -42,7 +46,7 @@ export async function askEdgesUntil(
   while (true) {
     const leftMs = Math.max(1, endMs - performance.now());
     try {
-      const outcome = await ask(client, { ...asked, timeoutMs: partMs }, signal);
+      const outcome = await sendWait(client, { ...request, timeoutMs: partMs }, signal);
       if (outcome.reached || isOver()) return outcome;
     } catch (cause) {
       if (!isTransient(cause) || isOver()) throw cause;
@@ -56,7 +60,11 @@ function isTransient(cause: unknown): boolean {
   return cause instanceof RemoteError && (cause.status === undefined || [429, 502, 503, 504].includes(cause.status));
 }
 
-async function ask(client: ManagementClient, json: WaitRequestJson, signal: AbortSignal): Promise<WaitOutcomeJson> {
+async function sendWait(
+  client: ManagementClient,
+  json: WaitRequestJson,
+  signal: AbortSignal,
+): Promise<WaitOutcomeJson> {
   // Disable the HTTP client's retries, which would restart the timeout.
   const retries = json.timeoutMs === 0 ? {} : { attemptsMax: 1, isAtMostOnce: true };
   const outcome = await client.request(REPLICATION_API.wait, { json, ...retries }, signal).catch((cause: unknown) => {
@@ -75,29 +83,33 @@ async function ask(client: ManagementClient, json: WaitRequestJson, signal: Abor
 /** Lists only the edges that lack the image, because there may be thousands of others. */
 export function awaitedEdgesText(edges: readonly AwaitedEdgeJson[]): string {
   if (edges.length === 0) return "";
-  const lacking = edges.filter(({ reached }) => !reached);
-  const rows = lacking.map(({ name, state, lastContact, why = "" }) => [name, state, lastContact, why]);
+  const unconfirmed = edges.filter(({ reached }) => !reached);
+  const rows = unconfirmed.map(({ name, state, lastContact, why = "" }) => [name, state, lastContact, why]);
   const table = rows.length === 0 ? "" : tableOf(["EDGE", "STATE", "LAST CONTACT", "WHY NOT"], rows);
-  return `\nconfirmed by ${(edges.length - lacking.length).toLocaleString("en")} of ${counted(edges.length, "edge")}\n${table}`;
+  return `\nconfirmed by ${(edges.length - unconfirmed.length).toLocaleString("en")} of ${pluralize(edges.length, "edge")}\n${table}`;
 }
 
 /** Returns `undefined` if the wait did not fail because of the edges. */
-export function notAtEdges(asked: Asked, { image, edges }: WaitOutcomeJson, timeoutMs: number): CliError | undefined {
+export function edgeWaitError(
+  request: WaitRequest,
+  { image, edges }: WaitOutcomeJson,
+  timeoutMs: number,
+): CliError | undefined {
   if (edges === undefined) return undefined;
   if (edges.length === 0) {
     const hint = "meridian edges lists their names and what they follow; an edge of 0.3.0 does not report";
-    return new CliError({ exitCode: EXIT.timedOut, what: noEdge(asked), where: image, hint });
+    return new CliError({ exitCode: EXIT.timedOut, what: noEdgeText(request), where: image, hint });
   }
-  const lacking = edges.filter(({ reached }) => !reached).map(({ name }) => name);
-  if (lacking.length === 0) return undefined;
+  const unconfirmed = edges.filter(({ reached }) => !reached).map(({ name }) => name);
+  if (unconfirmed.length === 0) return undefined;
   return new CliError({
-    exitCode: lacking.length < edges.length ? EXIT.partial : EXIT.timedOut,
-    what: `not confirmed by ${safeText(namesOfEdges(lacking))} after ${formatDuration(timeoutMs)}`,
+    exitCode: unconfirmed.length < edges.length ? EXIT.partial : EXIT.timedOut,
+    what: `not confirmed by ${safeText(namesOfEdges(unconfirmed))} after ${formatDuration(timeoutMs)}`,
     where: image,
     hint: "the table shows why; meridian edges rm NAME removes a site that has closed",
   });
 }
 
-function noEdge({ edges }: Asked): string {
+function noEdgeText({ edges }: WaitRequest): string {
   return `no edge ${edges === "all" ? "" : `named ${edges} `}follows this image`;
 }

@@ -4,10 +4,10 @@ import { type Digest, isDigest } from "../../../../shared/oci/digest.ts";
 import {
   examples,
   type ServerOptions,
+  withHttpOptions,
   withNodeOptions,
   withOutputOptions,
   withServerOption,
-  withWireOptions,
 } from "../../options.ts";
 import { findServer } from "../../remote/find-server.ts";
 import { CliError, EXIT } from "../../terminal/cli-error.ts";
@@ -52,7 +52,7 @@ export function define(program: Command, session: Session): void {
   for (const subcommand of SUBCOMMANDS) defineAction(gc, subcommand, session);
   definePurge(gc, CYCLE_TIMEOUT_MS, session);
 
-  withNodeOptions(withWireOptions(withOutputOptions(gc.command("why"))))
+  withNodeOptions(withHttpOptions(withOutputOptions(gc.command("why"))))
     .description("Explain what keeps a blob or manifest on one node, or when it may go.")
     .argument("<digest>", "of a layer, a config or a manifest", digestArgument)
     .addHelpText("after", examples([["meridian gc why $(meridian digest localhost:5001/app:v1)", "a manifest"]]))
@@ -65,7 +65,7 @@ export function define(program: Command, session: Session): void {
 
 function defineAction(gc: Command, { action, description, example }: Subcommand, session: Session): void {
   const timeoutMs = action === "status" ? undefined : CYCLE_TIMEOUT_MS;
-  withServerOption(withWireOptions(withOutputOptions(gc.command(action)), timeoutMs))
+  withServerOption(withHttpOptions(withOutputOptions(gc.command(action)), timeoutMs))
     .description(description)
     .addHelpText("after", examples([[`meridian gc ${action}`, example]]))
     .action(async (options: ServerOptions) => {

@@ -2,7 +2,7 @@ import type { Command } from "commander";
 import { GC_API } from "../../../../shared/api/gc.ts";
 import type { PurgeRequestJson, PurgeResult } from "../../../../shared/api/purge.ts";
 import { formatSize } from "../../../../shared/format.ts";
-import { examples, type ServerOptions, withOutputOptions, withServerOption, withWireOptions } from "../../options.ts";
+import { examples, type ServerOptions, withHttpOptions, withOutputOptions, withServerOption } from "../../options.ts";
 import { findServer } from "../../remote/find-server.ts";
 import { findManagedImage } from "../../remote/managed-image.ts";
 import type { ManagementClient } from "../../remote/management-client.ts";
@@ -12,7 +12,7 @@ import { printResult } from "../../terminal/output.ts";
 import { confirm } from "../../terminal/prompt.ts";
 import type { Session } from "../../terminal/session.ts";
 import { type Column, formatTable, safeText } from "../../terminal/table.ts";
-import { wholeDigest } from "../images/undelete.ts";
+import { expandDeletedDigest } from "../images/undelete.ts";
 
 type PurgeOptions = ServerOptions & { readonly trash?: true; readonly yes?: true };
 type Target = { readonly client: ManagementClient; readonly json: PurgeRequestJson; readonly description: string };
@@ -24,7 +24,7 @@ const COLUMNS: readonly Column[] = [
 ];
 
 export function definePurge(gc: Command, timeoutMs: number, session: Session): void {
-  withServerOption(withWireOptions(withOutputOptions(gc.command("purge")), timeoutMs))
+  withServerOption(withHttpOptions(withOutputOptions(gc.command("purge")), timeoutMs))
     .description("Remove a deleted image, or all of them, from every node now. It can no longer be undeleted.")
     .argument("[image]", "NAME@DIGEST of a deleted manifest, or of an upload that no manifest names")
     .option("--trash", "all deleted images, abandoned uploads and other garbage")
@@ -73,7 +73,7 @@ async function findTarget(text: string | undefined, options: PurgeOptions, sessi
   const digest =
     short === undefined
       ? image.name.digest
-      : await wholeDigest({ client, image, tag: undefined, digest: short }, session);
+      : await expandDeletedDigest({ client, image, tag: undefined, digest: short }, session);
   if (digest === undefined) throw usage(`${safeText(text)} names no digest`);
   const name = `${image.repo}@${digest}`;
   const description = `${client.host}/${safeText(name)} with its untagged children and its attachments`;

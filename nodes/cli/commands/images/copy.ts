@@ -2,7 +2,7 @@ import type { Command } from "commander";
 import { AllTagsCopy, warnOfLeftReferrers } from "../../copy/copy-all-tags.ts";
 import { type CopySettings, RepositoryCopy } from "../../copy/repository-copy.ts";
 import { forPlatform } from "../../images/platform.ts";
-import { examples, type OutputOptions, type WireOptions, withOutputOptions, withWireOptions } from "../../options.ts";
+import { examples, type HttpOptions, type OutputOptions, withHttpOptions, withOutputOptions } from "../../options.ts";
 import { httpClientFor } from "../../remote/connect.ts";
 import { findImage, type RegistryImage, readFromRegistry } from "../../remote/registry-image.ts";
 import { CliError, EXIT } from "../../terminal/cli-error.ts";
@@ -10,10 +10,10 @@ import { note } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
 import { printTransferred } from "./print-transferred.ts";
 
-type CopyOptions = OutputOptions & WireOptions & CopySettings & { readonly allTags?: true };
+type CopyOptions = OutputOptions & HttpOptions & CopySettings & { readonly allTags?: true };
 
 export function define(program: Command, session: Session): void {
-  withWireOptions(withOutputOptions(program.command("copy").argument("<source>").argument("<target>")))
+  withHttpOptions(withOutputOptions(program.command("copy").argument("<source>").argument("<target>")))
     .description(
       "Copy an image between repositories or registries, byte for byte; within one registry nothing is sent.",
     )
@@ -51,7 +51,7 @@ export function define(program: Command, session: Session): void {
     });
 }
 
-function expectRepository({ hasReference, told, client, repo }: RegistryImage): void {
+function expectRepository({ hasReference, fullName: told, client, repo }: RegistryImage): void {
   if (!hasReference) return;
   const what = "--all-tags takes repositories, without a tag or a digest";
   throw new CliError({ exitCode: EXIT.usage, what, where: told, hint: `write ${client.address}/${repo}` });

@@ -1,19 +1,19 @@
 import type { Command } from "commander";
 import { REPOSITORIES_API } from "../../../../shared/api/repositories.ts";
 import { parseDigest } from "../../../../shared/oci/digest.ts";
-import { examples, type OutputOptions, type WireOptions, withOutputOptions, withWireOptions } from "../../options.ts";
+import { examples, type HttpOptions, type OutputOptions, withHttpOptions, withOutputOptions } from "../../options.ts";
 import { findManagedImage } from "../../remote/managed-image.ts";
 import { exactName, findImage } from "../../remote/registry-image.ts";
 import { printResult, warn } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
 import { safeText } from "../../terminal/table.ts";
 import { moveAt, parseTime } from "../tags/digest-at.ts";
-import { notATag } from "./history.ts";
+import { notATagError } from "./history.ts";
 
-type DigestOptions = OutputOptions & WireOptions & { readonly at?: number };
+type DigestOptions = OutputOptions & HttpOptions & { readonly at?: number };
 
 export function define(program: Command, session: Session): void {
-  withWireOptions(withOutputOptions(program.command("digest").argument("<image>")))
+  withHttpOptions(withOutputOptions(program.command("digest").argument("<image>")))
     .description("Print the digest that a tag points to in the image's registry.")
     .option("--at <time>", "at a past time: RFC 3339 (UTC without a zone), or a duration before now", parseTime)
     .addHelpText(
@@ -40,7 +40,7 @@ export function define(program: Command, session: Session): void {
 
 async function printPast(text: string, atMs: number, options: DigestOptions, session: Session): Promise<void> {
   const { client, image } = await findManagedImage(text, options, session);
-  if (image.reference.kind !== "tag") throw notATag(image.told);
+  if (image.reference.kind !== "tag") throw notATagError(image.fullName);
   const move = moveAt(
     await client.request(
       REPOSITORIES_API.history,

@@ -1,7 +1,7 @@
 import type { Command } from "commander";
 import { type HistoryJson, REPOSITORIES_API } from "../../../../shared/api/repositories.ts";
 
-import { examples, type OutputOptions, type WireOptions, withOutputOptions, withWireOptions } from "../../options.ts";
+import { examples, type HttpOptions, type OutputOptions, withHttpOptions, withOutputOptions } from "../../options.ts";
 import { findManagedImage } from "../../remote/managed-image.ts";
 import { CliError, EXIT } from "../../terminal/cli-error.ts";
 import { printResult } from "../../terminal/output.ts";
@@ -21,15 +21,15 @@ const COLUMNS: readonly Column[] = [
 ];
 
 export function define(program: Command, session: Session): void {
-  withWireOptions(withOutputOptions(program.command("history").argument("<image>")))
+  withHttpOptions(withOutputOptions(program.command("history").argument("<image>")))
     .description(
       "Show every move of a tag, newest first: who, where, when, from and to what. Of two concurrent moves, one is marked conflict-lost.",
     )
     .addHelpText("after", examples([["meridian history 127.0.0.1:5001/hello:v1", "every move on record"]]))
-    .action(async (text: string, options: OutputOptions & WireOptions) => {
+    .action(async (text: string, options: OutputOptions & HttpOptions) => {
       const { client, image } = await findManagedImage(text, options, session);
       const { tag } = image.name;
-      if (tag === undefined) throw notATag(image.told);
+      if (tag === undefined) throw notATagError(image.fullName);
       const history = await client.request(
         REPOSITORIES_API.history,
         { params: { name: image.repo, tag } },
@@ -52,11 +52,11 @@ export function historyText({ moves }: HistoryJson): string {
   return formatTable(COLUMNS, rows);
 }
 
-export function notATag(told: string): CliError {
+export function notATagError(fullName: string): CliError {
   return new CliError({
     exitCode: EXIT.usage,
     what: "a digest never moves; only tags have a history",
-    where: told,
+    where: fullName,
     hint: "name a tag: HOST:PORT/NAME:TAG",
   });
 }

@@ -4,19 +4,19 @@ import { isRepositoryName, type RepositoryName } from "../../../../shared/oci/re
 import { RegistryClient } from "../../../platform/registry-client/registry-client.ts";
 import { AllTagsCopy, invalidName } from "../../copy/copy-all-tags.ts";
 import { RepositoryCopy } from "../../copy/repository-copy.ts";
-import { examples, type OutputOptions, type WireOptions, withOutputOptions, withWireOptions } from "../../options.ts";
-import { copyByNameHint, readCatalogue } from "../../remote/catalogue.ts";
+import { examples, type HttpOptions, type OutputOptions, withHttpOptions, withOutputOptions } from "../../options.ts";
+import { copyByNameHint, readCatalog } from "../../remote/catalog.ts";
 import { httpClientFor, resolveServer } from "../../remote/connect.ts";
 import { CliError, EXIT, hasExitCode, unlessFailing } from "../../terminal/cli-error.ts";
 import { note } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
 
-type ImportOptions = OutputOptions & WireOptions;
+type ImportOptions = OutputOptions & HttpOptions;
 /** A registry, or the repositories in it under a prefix. */
 type Namespace = { readonly client: RegistryClient; readonly prefix: string };
 
 export function define(program: Command, session: Session): void {
-  withWireOptions(withOutputOptions(program.command("import").argument("<source>").argument("<target>")))
+  withHttpOptions(withOutputOptions(program.command("import").argument("<source>").argument("<target>")))
     .description(
       "Copy every tag of every repository in a registry's catalogue, with signatures and other referrers. Digests stay the same, and what is there is skipped. SOURCE and TARGET are HOST or HOST/PREFIX.",
     )
@@ -77,7 +77,7 @@ async function listTags(client: RegistryClient, repo: RepositoryName, signal: Ab
 }
 
 async function listRepositories({ client, prefix }: Namespace, session: Session): Promise<readonly string[]> {
-  const catalog = await unlessFailing([EXIT.notFound], readCatalogue(client, session.signal));
+  const catalog = await unlessFailing([EXIT.notFound], readCatalog(client, session.signal));
   const names = catalog?.filter((name) => prefix === "" || `${name}/`.startsWith(`${prefix}/`)) ?? [];
   if (names.length > 0) return names;
   throw new CliError({

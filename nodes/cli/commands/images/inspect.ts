@@ -6,7 +6,7 @@ import { formatPlatform } from "../../../../shared/oci/descriptor.ts";
 import type { Manifest } from "../../../../shared/oci/manifest.ts";
 import type { ManifestContent } from "../../../platform/registry-client/content.ts";
 import { manifestIn } from "../../images/transfer.ts";
-import { examples, type OutputOptions, type WireOptions, withOutputOptions, withWireOptions } from "../../options.ts";
+import { examples, type HttpOptions, type OutputOptions, withHttpOptions, withOutputOptions } from "../../options.ts";
 import { findManagedImage } from "../../remote/managed-image.ts";
 import { exactName } from "../../remote/registry-image.ts";
 import { printResult } from "../../terminal/output.ts";
@@ -14,7 +14,7 @@ import type { Session } from "../../terminal/session.ts";
 import { type Column, formatTable, safeText } from "../../terminal/table.ts";
 import { findSource, tagsOfManifest } from "../tags/provenance.ts";
 
-type InspectOptions = OutputOptions & WireOptions & { readonly raw?: true };
+type InspectOptions = OutputOptions & HttpOptions & { readonly raw?: true };
 
 const COLUMNS: readonly Column[] = [
   { title: "PART" },
@@ -24,7 +24,7 @@ const COLUMNS: readonly Column[] = [
 ];
 
 export function define(program: Command, session: Session): void {
-  withWireOptions(withOutputOptions(program.command("inspect").argument("<image>")))
+  withHttpOptions(withOutputOptions(program.command("inspect").argument("<image>")))
     .description(
       "Show what an image is made of: its platforms, or its config and layers; its source commit, and its tags.",
     )

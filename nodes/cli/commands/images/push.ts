@@ -5,17 +5,17 @@ import { openImage } from "../../images/read/open-image.ts";
 import { sampleImage } from "../../images/sample-image.ts";
 import { parseSourceName } from "../../images/source-name.ts";
 import { transferImage } from "../../images/transfer.ts";
-import { examples, type OutputOptions, type WireOptions, withOutputOptions, withWireOptions } from "../../options.ts";
+import { examples, type HttpOptions, type OutputOptions, withHttpOptions, withOutputOptions } from "../../options.ts";
 import { findImage, writeToRegistry } from "../../remote/registry-image.ts";
 import { warn } from "../../terminal/output.ts";
 import { createProgress } from "../../terminal/progress.ts";
 import type { Session } from "../../terminal/session.ts";
 import { printTransferred } from "./print-transferred.ts";
 
-type PushOptions = OutputOptions & WireOptions & { readonly platform?: string };
+type PushOptions = OutputOptions & HttpOptions & { readonly platform?: string };
 
 export function define(program: Command, session: Session): void {
-  withWireOptions(withOutputOptions(program.command("push").argument("<source>").argument("<image>")))
+  withHttpOptions(withOutputOptions(program.command("push").argument("<source>").argument("<image>")))
     .description(
       "Push an image, and print its exact name. SOURCE is a path, oci:DIR, oci-archive:FILE, docker-archive:FILE, - for standard input, or sample:NAME. Archives may be compressed with gzip or zstd.",
     )

@@ -1,14 +1,14 @@
 import type { Command } from "commander";
 import { RegistryClient } from "../../../platform/registry-client/registry-client.ts";
-import { examples, type ServerOptions, withOutputOptions, withServerOption, withWireOptions } from "../../options.ts";
-import { readCatalogue } from "../../remote/catalogue.ts";
+import { examples, type ServerOptions, withHttpOptions, withOutputOptions, withServerOption } from "../../options.ts";
+import { readCatalog } from "../../remote/catalog.ts";
 import { httpClientFor, resolveServer } from "../../remote/connect.ts";
 import { printResult } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
 import { safeText } from "../../terminal/table.ts";
 
 export function define(program: Command, session: Session): void {
-  withServerOption(withWireOptions(withOutputOptions(program.command("repos").argument("[host]"))))
+  withServerOption(withHttpOptions(withOutputOptions(program.command("repos").argument("[host]"))))
     .description("List the repositories of a registry that you may pull from, one a line.")
     .addHelpText(
       "after",
@@ -20,7 +20,7 @@ export function define(program: Command, session: Session): void {
     .action(async (host: string | undefined, options: ServerOptions) => {
       const base = await resolveServer(host ?? options.server, options, session);
       const client = new RegistryClient(base, httpClientFor(options, session));
-      const repositories = await readCatalogue(client, session.signal);
+      const repositories = await readCatalog(client, session.signal);
       const text = repositories.map((name) => `${safeText(name)}\n`).join("");
       await printResult(session, options.format, { value: { registry: base.host, repositories }, text });
     });

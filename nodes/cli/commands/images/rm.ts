@@ -1,20 +1,20 @@
 import type { Command } from "commander";
 import { DELETED_API } from "../../../../shared/api/deleted.ts";
 import { TAGS_API } from "../../../../shared/api/tags.ts";
-import { counted, describeIndexes, describeUnsigned } from "../../../../shared/format.ts";
+import { describeIndexes, describeUnsigned, pluralize } from "../../../../shared/format.ts";
 import type { Digest } from "../../../../shared/oci/digest.ts";
 import type { Tag } from "../../../../shared/oci/reference.ts";
 import { removeManifest } from "../../../platform/registry-client/referrers.ts";
-import { examples, type OutputOptions, type WireOptions, withOutputOptions, withWireOptions } from "../../options.ts";
+import { examples, type HttpOptions, type OutputOptions, withHttpOptions, withOutputOptions } from "../../options.ts";
 import { findManagedImage, type ManagedImage } from "../../remote/managed-image.ts";
-import { CliError, EXIT, isExplained, unlessFailing, usageError } from "../../terminal/cli-error.ts";
+import { CliError, EXIT, isUserError, unlessFailing, usageError } from "../../terminal/cli-error.ts";
 import { note, printResult, warn } from "../../terminal/output.ts";
 import { confirm, isInteractive } from "../../terminal/prompt.ts";
 import type { Session } from "../../terminal/session.ts";
 import { safeText } from "../../terminal/table.ts";
 import { tagsOfManifest } from "../tags/provenance.ts";
 
-type RmOptions = OutputOptions & WireOptions & { readonly yes?: true; readonly all?: true };
+type RmOptions = OutputOptions & HttpOptions & { readonly yes?: true; readonly all?: true };
 /** What refers to a manifest. A field is absent if the registry cannot report it. */
 type Uses = {
   readonly tags?: readonly string[] | undefined;
@@ -29,7 +29,7 @@ const ALL_TIMEOUT_MS = 60 * 60_000;
 const UNKNOWN_ROUTE = /^(?:the operation is unsupported|no such endpoint) \(UNSUPPORTED\)$/;
 
 export function define(program: Command, session: Session): void {
-  withWireOptions(withOutputOptions(program.command("rm").argument("<image>")))
+  withHttpOptions(withOutputOptions(program.command("rm").argument("<image>")))
     .description("Remove a tag, or a manifest (by its digest) with every tag that points to it, in all regions.")
     .option("--all", "remove the whole repository; asks first, and a script needs --yes")
     .option("-y, --yes", "do not ask before other tags go with the manifest or an index breaks, or before --all")
@@ -42,15 +42,15 @@ export function define(program: Command, session: Session): void {
       ]),
     )
     .action(async (text: string, options: RmOptions, command: Command) => {
-      const isPatient = options.all === true && command.getOptionValueSource("timeout") === "default";
+      const needsLongTimeout = options.all === true && command.getOptionValueSource("timeout") === "default";
       const managed = await findManagedImage(
         text,
-        isPatient ? { ...options, timeout: ALL_TIMEOUT_MS } : options,
+        needsLongTimeout ? { ...options, timeout: ALL_TIMEOUT_MS } : options,
         session,
       );
       const { image } = managed;
       if (options.all === true) return await removeRepository(managed, options, session);
-      if (!image.hasReference) throw nothingNamed(`${text}:latest`);
+      if (!image.hasReference) throw noReferenceError(`${text}:latest`);
       const { reference } = image;
       const uses = await (reference.kind === "tag"
         ? usesOfTag(managed, reference.tag, session.signal)
@@ -65,7 +65,7 @@ export function define(program: Command, session: Session): void {
       if (removal === "absent") {
         warn(
           session,
-          `${image.told} is not there now. An answer was lost, so it is not known whether this command removed it`,
+          `${image.fullName} is not there now. An answer was lost, so it is not known whether this command removed it`,
         );
       } else {
         note(
@@ -74,18 +74,18 @@ export function define(program: Command, session: Session): void {
           reference.kind === "tag" ? "tag removed" : `manifest and its tags removed${named}`,
         );
       }
-      const undo = `to undo it: meridian undelete ${image.told}`;
+      const undo = `to undo it: meridian undelete ${image.fullName}`;
       if (indexes.length > 0) {
         warn(session, safeText(`${describeIndexes(image.repo, indexes)} can no longer be pulled whole; ${undo}`));
       }
       if (signs !== undefined) warn(session, safeText(`${describeUnsigned(image.repo, signs)}; ${undo}`));
       await printResult(session, options.format, {
         value: {
-          removed: image.told,
+          removed: image.fullName,
           ...(named === "" ? {} : { tags }),
           ...(indexes.length === 0 ? {} : { brokenIndexes: indexes }),
         },
-        text: `${image.told}\n`,
+        text: `${image.fullName}\n`,
       });
     });
 }
@@ -126,7 +126,12 @@ async function removeRepository({ client, image }: ManagedImage, options: RmOpti
   const where = `${image.name.registry}/${image.repo}`;
   if (image.hasReference) {
     const what = "--all removes a whole repository, and takes no tag or digest";
-    throw new CliError({ exitCode: EXIT.usage, what, where: image.told, hint: `leave out --all, or write ${where}` });
+    throw new CliError({
+      exitCode: EXIT.usage,
+      what,
+      where: image.fullName,
+      hint: `leave out --all, or write ${where}`,
+    });
   }
   // Other registries also have an /api/v1, and might ignore `dryRun` and delete.
   if (!(await image.client.checkIsMeridian(image.repo, session.signal))) {
@@ -139,7 +144,7 @@ async function removeRepository({ client, image }: ManagedImage, options: RmOpti
     await client
       .request(DELETED_API.deleteRepository, { params: { name: image.repo }, query }, session.signal)
       .catch((cause: unknown) => {
-        if (!isExplained(cause) || !UNKNOWN_ROUTE.test(cause.message)) throw cause;
+        if (!isUserError(cause) || !UNKNOWN_ROUTE.test(cause.message)) throw cause;
         const what = `${image.host} runs a version of Meridian that cannot remove a whole repository`;
         throw new CliError({ exitCode: EXIT.failed, what, where, hint: "upgrade it, or remove the images one by one" });
       });
@@ -162,10 +167,10 @@ async function removeRepository({ client, image }: ManagedImage, options: RmOpti
 }
 
 function countsOf({ manifests, tags }: { readonly manifests: number; readonly tags: number }): string {
-  return `${counted(manifests, "manifest")} and ${counted(tags, "tag")}`;
+  return `${pluralize(manifests, "manifest")} and ${pluralize(tags, "tag")}`;
 }
 
 /** Unlike reads, `rm` does not default to the tag `latest`. */
-function nothingNamed(told: string): CliError {
-  return usageError("no tag and no digest given", `to remove the tag latest, write ${told}`);
+function noReferenceError(fullName: string): CliError {
+  return usageError("no tag and no digest given", `to remove the tag latest, write ${fullName}`);
 }

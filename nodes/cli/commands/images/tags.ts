@@ -1,6 +1,6 @@
 import type { Command } from "commander";
 import type { TagsJson } from "../../../../shared/api/repositories.ts";
-import { examples, type OutputOptions, type WireOptions, withOutputOptions, withWireOptions } from "../../options.ts";
+import { examples, type HttpOptions, type OutputOptions, withHttpOptions, withOutputOptions } from "../../options.ts";
 import { findImage } from "../../remote/registry-image.ts";
 import { readTagStates } from "../../remote/tag-states.ts";
 import { EXIT, unlessFailing } from "../../terminal/cli-error.ts";
@@ -11,7 +11,7 @@ import { formatTable, safeText } from "../../terminal/table.ts";
 const COLUMNS = ["TAG", "PUSHED", "LAST PULL"].map((title) => ({ title }));
 
 export function define(program: Command, session: Session): void {
-  withWireOptions(withOutputOptions(program.command("tags").argument("<repository>")))
+  withHttpOptions(withOutputOptions(program.command("tags").argument("<repository>")))
     .description("List the tags of a repository, one a line, in byte order.")
     .option("-l, --long", "also show the last push, and the last pull in any region")
     .addHelpText(
@@ -22,7 +22,7 @@ export function define(program: Command, session: Session): void {
         ["meridian tags --long shop/api", "which of them are in use"],
       ]),
     )
-    .action(async (name: string, options: OutputOptions & WireOptions & { readonly long?: true }) => {
+    .action(async (name: string, options: OutputOptions & HttpOptions & { readonly long?: true }) => {
       const { client, host, repo } = await findImage(name, options, session);
       const tags: string[] = [];
       for await (const tag of client.tags(repo, session.signal)) tags.push(tag);

@@ -1,6 +1,6 @@
 import type { Command } from "commander";
 import { DELETED_API, type DeletedImagesJson, type UndeletedJson } from "../../../../shared/api/deleted.ts";
-import { examples, type OutputOptions, type WireOptions, withOutputOptions, withWireOptions } from "../../options.ts";
+import { examples, type HttpOptions, type OutputOptions, withHttpOptions, withOutputOptions } from "../../options.ts";
 import { findManagedImage, type ManagedImage } from "../../remote/managed-image.ts";
 import { SHORT_DIGEST } from "../../remote/registry-image.ts";
 import { withRetryHint } from "../../remote/retry-hint.ts";
@@ -11,7 +11,7 @@ import type { Session } from "../../terminal/session.ts";
 import { formatTable, safeText } from "../../terminal/table.ts";
 import { DIGEST_LENGTH } from "./history.ts";
 
-type UndeleteOptions = OutputOptions & WireOptions & { readonly list?: true; readonly yes?: true };
+type UndeleteOptions = OutputOptions & HttpOptions & { readonly list?: true; readonly yes?: true };
 type Deleted = DeletedImagesJson["images"];
 /** `digest` may be a short one. */
 type Target = ManagedImage & { readonly tag: string | undefined; readonly digest: string | undefined };
@@ -22,7 +22,7 @@ const OTHERS_NOTE =
   "other deleted images can still come back: --list shows them, and the same command again undoes an earlier rm --all";
 
 export function define(program: Command, session: Session): void {
-  withWireOptions(withOutputOptions(program.command("undelete").argument("<image>")))
+  withHttpOptions(withOutputOptions(program.command("undelete").argument("<image>")))
     .description(
       "Bring back a deleted image with its tags, children and signatures, in all regions, until garbage collection has taken it. A name alone means all deleted images, back to the last rm --all; repeat it to undo the one before.",
     )
@@ -43,7 +43,8 @@ export function define(program: Command, session: Session): void {
       const target = { ...managed, tag: hasReference ? name.tag : undefined, digest: short ?? name.digest };
       if (options.list === true) return await printDeleted(target, options, session);
 
-      const reference = short === undefined ? (target.digest ?? target.tag) : await wholeDigest(target, session);
+      const reference =
+        short === undefined ? (target.digest ?? target.tag) : await expandDeletedDigest(target, session);
       if (reference === undefined) await confirm(session, `Restore the deleted images of ${repo}?`, options.yes);
       const restoring = undelete(managed, reference, session);
       const undeleted = await (reference === undefined ? withRetryHint(restHint(text), restoring) : restoring);
@@ -74,7 +75,7 @@ async function hasDeleted({ client, image }: ManagedImage, { signal }: Session):
   return page !== undefined && page.images.length > 0;
 }
 
-export async function wholeDigest(target: Target, session: Session): Promise<string> {
+export async function expandDeletedDigest(target: Target, session: Session): Promise<string> {
   const [match, other] = await listDeleted(target, session);
   if (match !== undefined && other === undefined) return match.digest;
   throw new CliError({

@@ -8,7 +8,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { type DeviceFlowJson, FLOW_REFUSAL, type PasswordJson, SSO_API } from "../../../../shared/api/sso.ts";
 import { isJsonObject } from "../../../../shared/encoding/json.ts";
 import type { ManagementClient } from "../../remote/management-client.ts";
-import { CliError, EXIT, type Explained, hasExitCode, isExplained, unlessFailing } from "../../terminal/cli-error.ts";
+import { CliError, EXIT, hasExitCode, isUserError, type UserError, unlessFailing } from "../../terminal/cli-error.ts";
 import { warn } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
 import { safeText } from "../../terminal/table.ts";
@@ -55,7 +55,7 @@ async function byDeviceIfAllowed(node: ManagementClient, session: Session): Prom
   const started = await node
     .request(SSO_API.startDevice, { attemptsMax: 1 }, session.signal)
     .catch((cause: unknown) => {
-      if (!isExplained(cause)) throw cause;
+      if (!isUserError(cause)) throw cause;
       if (hasExitCode(cause, EXIT.unreachable) && !session.signal.aborted) {
         warn(session, `the device flow did not start: ${cause.message}`);
       }
@@ -68,14 +68,14 @@ async function byDeviceIfAllowed(node: ManagementClient, session: Session): Prom
     return await awaitLogin(node, SSO_API.pollDevice, started, session);
   } catch (cause) {
     // If the user was rejected, the console login would fail too.
-    if (session.signal.aborted || !isExplained(cause) || !isAboutFlow(cause)) throw cause;
+    if (session.signal.aborted || !isUserError(cause) || !isAboutFlow(cause)) throw cause;
     warn(session, `the second code no longer works, so use the first: ${cause.message}`);
     return undefined;
   }
 }
 
 /** Whether the error affects only this login flow: the node marked it so, or the code expired. */
-function isAboutFlow(error: Explained): boolean {
+function isAboutFlow(error: UserError): boolean {
   const kind = "detail" in error && isJsonObject(error.detail) ? error.detail["kind"] : undefined;
   return kind === FLOW_REFUSAL || hasExitCode(error, EXIT.timedOut);
 }

@@ -3,7 +3,7 @@ import { isJwt } from "../../../../shared/auth/jwt.ts";
 import type { RegistryHttpClient } from "../../../platform/registry-client/client.ts";
 import { isFromMeridian } from "../../../platform/registry-client/http/message.ts";
 import { ManagementClient } from "../../remote/management-client.ts";
-import { EXIT, exitCodeOf, isExplained } from "../../terminal/cli-error.ts";
+import { EXIT, exitCodeOf, isUserError } from "../../terminal/cli-error.ts";
 import { warn } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
 
@@ -26,7 +26,7 @@ export async function exchangeToken(
       session.signal,
     );
   } catch (cause) {
-    if (!isExplained(cause) || session.signal.aborted) throw cause;
+    if (!isUserError(cause) || session.signal.aborted) throw cause;
     const why = exitCodeOf(cause) === EXIT.notFound ? `${base.host} offers no sessions` : cause.message;
     warn(session, `this login ends when its token expires: ${why}`);
     return undefined;

@@ -1,6 +1,6 @@
 import { type Command, Option } from "commander";
 import { RegistryClient } from "../../../platform/registry-client/registry-client.ts";
-import { examples, type OutputOptions, type WireOptions, withOutputOptions, withWireOptions } from "../../options.ts";
+import { examples, type HttpOptions, type OutputOptions, withHttpOptions, withOutputOptions } from "../../options.ts";
 import { httpClientFor, resolveServer } from "../../remote/connect.ts";
 import { ManagementClient } from "../../remote/management-client.ts";
 import { parseServer } from "../../remote/server-address.ts";
@@ -15,7 +15,7 @@ import { logInByCode } from "./code-login.ts";
 import { exchangeToken } from "./exchange-token.ts";
 
 type LoginOptions = OutputOptions &
-  WireOptions & {
+  HttpOptions & {
     readonly username?: string;
     readonly passwordStdin?: true;
     readonly sso?: true;
@@ -23,7 +23,7 @@ type LoginOptions = OutputOptions &
   };
 
 export function define(program: Command, session: Session): void {
-  withWireOptions(withOutputOptions(program.command("login").argument("[host]")))
+  withHttpOptions(withOutputOptions(program.command("login").argument("[host]")))
     .description(
       "Check a password with a registry, and store it where Docker does: in config.json (DOCKER_CONFIG) or its credential helper. An OIDC token is exchanged for a session that outlasts it.",
     )

@@ -1,16 +1,16 @@
 import type { Command } from "commander";
 import { findCredentials } from "../../../platform/registry-client/auth/docker-config.ts";
-import { examples, type OutputOptions, type WireOptions, withOutputOptions, withWireOptions } from "../../options.ts";
+import { examples, type HttpOptions, type OutputOptions, withHttpOptions, withOutputOptions } from "../../options.ts";
 import { defaultServer, parseServer } from "../../remote/server-address.ts";
 import { eraseCredentials } from "../../remote/store-credentials.ts";
 import { note, printResult } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
 import { isRevocable, revokeLogin } from "./revoke-login.ts";
 
-type LogoutOptions = OutputOptions & WireOptions & { readonly local?: true };
+type LogoutOptions = OutputOptions & HttpOptions & { readonly local?: true };
 
 export function define(program: Command, session: Session): void {
-  withWireOptions(withOutputOptions(program.command("logout").argument("[host]")))
+  withHttpOptions(withOutputOptions(program.command("logout").argument("[host]")))
     .description(
       "Erase the stored credentials for a registry. Docker shares them, and is logged out as well. A login by single sign-on is revoked in all regions.",
     )

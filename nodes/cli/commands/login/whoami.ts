@@ -1,10 +1,10 @@
 import type { Command } from "commander";
 import { API_PREFIX, PATHS } from "../../../../shared/api/endpoint.ts";
 import { isJsonArray, isJsonObject, type JsonObject } from "../../../../shared/encoding/json.ts";
-import { jsonIn } from "../../../../shared/encoding/json-in.ts";
+import { tryParseJson } from "../../../../shared/encoding/try-parse-json.ts";
 import { findCredentials } from "../../../platform/registry-client/auth/docker-config.ts";
 import { RegistryClient } from "../../../platform/registry-client/registry-client.ts";
-import { examples, type ServerOptions, withOutputOptions, withServerOption, withWireOptions } from "../../options.ts";
+import { examples, type ServerOptions, withHttpOptions, withOutputOptions, withServerOption } from "../../options.ts";
 import { httpClientFor, resolveServer } from "../../remote/connect.ts";
 import { note, printResult } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
@@ -13,7 +13,7 @@ import { safeText } from "../../terminal/table.ts";
 const RESPONSE_BYTES_MAX = 4 * 1024 * 1024;
 
 export function define(program: Command, session: Session): void {
-  withServerOption(withWireOptions(withOutputOptions(program.command("whoami").argument("[host]"))))
+  withServerOption(withHttpOptions(withOutputOptions(program.command("whoami").argument("[host]"))))
     .description("Check the stored login with a registry, and print the name that you have there.")
     .addHelpText("after", examples([["meridian whoami registry.example.com", "a name, or anonymous"]]))
     .action(async (host: string | undefined, options: ServerOptions) => {
@@ -31,7 +31,7 @@ async function identify(base: URL, options: ServerOptions, session: Session): Pr
   const credentials = await findCredentials(base.host, session);
   const http = httpClientFor(options, session, credentials);
   const response = await http.send({ method: "GET", url: new URL(API_PREFIX + PATHS.whoami, base) }, session.signal);
-  const identity = jsonIn(await response.bytes(RESPONSE_BYTES_MAX));
+  const identity = tryParseJson(await response.bytes(RESPONSE_BYTES_MAX));
   if (response.status === 200 && isJsonObject(identity) && typeof identity["name"] === "string") return identity;
   await new RegistryClient(base, http).ping(session.signal);
   return { name: credentials?.username ?? "anonymous" };

@@ -1,12 +1,11 @@
 import { join } from "node:path";
 import { type Command, InvalidArgumentError } from "commander";
 import { formatSize } from "../../../../shared/format.ts";
-
+import { BackupDirectory } from "../../backup/backup-directory.ts";
 import { backupFailure } from "../../backup/backup-failure.ts";
-import { BackupFolder } from "../../backup/backup-folder.ts";
 import { describeGaps, describeImage } from "../../backup/snapshot-gaps.ts";
 import { type BackupChoices, type BackupResult, takeBackup } from "../../backup/take-backup.ts";
-import { examples, type ServerOptions, withNodeOptions, withOutputOptions, withWireOptions } from "../../options.ts";
+import { examples, type ServerOptions, withHttpOptions, withNodeOptions, withOutputOptions } from "../../options.ts";
 import { findServer } from "../../remote/find-server.ts";
 import { CliError, EXIT } from "../../terminal/cli-error.ts";
 import { note, printResult, warn } from "../../terminal/output.ts";
@@ -16,7 +15,7 @@ import type { Session } from "../../terminal/session.ts";
 type BackupOptions = ServerOptions & BackupChoices;
 
 export function define(program: Command, session: Session): void {
-  withNodeOptions(withWireOptions(withOutputOptions(program.command("backup"))))
+  withNodeOptions(withHttpOptions(withOutputOptions(program.command("backup"))))
     .description(
       "Add a consistent snapshot of a running node to a folder. Blobs that the folder has are not copied again.",
     )
@@ -48,7 +47,7 @@ async function backup(dir: string, options: BackupOptions, session: Session): Pr
   const result = await takeBackup({
     ...options,
     client,
-    folder: new BackupFolder(dir),
+    folder: new BackupDirectory(dir),
     progress,
     signal: session.signal,
   })

@@ -100,17 +100,17 @@ function withCertOptions(command: Command, days: number): Command {
     .option("--days <days>", "how long the certificate is valid", parseDays, days);
 }
 
-function expectNew(folder: string, name: string, hint: string): void {
-  const where = Object.values(certificatePaths(folder, name)).find((file) => existsSync(file));
+function expectNew(directory: string, name: string, hint: string): void {
+  const where = Object.values(certificatePaths(directory, name)).find((file) => existsSync(file));
   if (where !== undefined) {
     throw new CliError({ exitCode: EXIT.conflict, what: "the file already exists", where, hint });
   }
 }
 
-async function issue(folder: string, subject: NodeSubject): Promise<IssuedCertificate> {
-  const files = certificatePaths(folder, CA_NAME);
+async function issue(directory: string, subject: NodeSubject): Promise<IssuedCertificate> {
+  const files = certificatePaths(directory, CA_NAME);
   if (!existsSync(files.certFile)) {
-    const hint = `meridian cert create-ca --dir ${folder}`;
+    const hint = `meridian cert create-ca --dir ${directory}`;
     throw new CliError({
       exitCode: EXIT.notFound,
       what: "there is no certificate authority",
@@ -124,7 +124,7 @@ async function issue(folder: string, subject: NodeSubject): Promise<IssuedCertif
   } catch (cause) {
     const what = `cannot sign with this authority: ${messageOf(cause)}`;
     const hint = "ca.crt and ca.key must be a valid authority's certificate and key, in PEM format";
-    throw new CliError({ exitCode: EXIT.failed, what, where: folder, hint, cause });
+    throw new CliError({ exitCode: EXIT.failed, what, where: directory, hint, cause });
   }
 }
 

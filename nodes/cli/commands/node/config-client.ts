@@ -6,7 +6,7 @@ import { endpointsFor, MIRROR_FILES, type Runtime } from "../../config/mirror-fi
 import { neverWarnings, sharedAddressWarnings } from "../../config/mirror-warnings.ts";
 import { inRegions, type NodeAddress, nearestFirst, nodeAddresses, parseRegions } from "../../config/nearest-nodes.ts";
 import { dockerMirrors, type MirrorAddress, mirroredUpstreams, parseMirrors } from "../../config/upstream-mirrors.ts";
-import { examples, type ServerOptions, withOutputOptions, withServerOption, withWireOptions } from "../../options.ts";
+import { examples, type ServerOptions, withHttpOptions, withOutputOptions, withServerOption } from "../../options.ts";
 import { findServer } from "../../remote/find-server.ts";
 import type { ManagementClient } from "../../remote/management-client.ts";
 import { EXIT, unlessFailing, usageError } from "../../terminal/cli-error.ts";
@@ -29,7 +29,7 @@ type MirrorList = {
 };
 
 export function defineClient(config: Command, session: Session): void {
-  withServerOption(withWireOptions(withOutputOptions(config.command("client"))))
+  withServerOption(withHttpOptions(withOutputOptions(config.command("client"))))
     .description("Print a container runtime's mirror list: the nearest node first, the others as fallbacks.")
     .addArgument(new Argument("<runtime>", "whose file to print").choices(Object.keys(MIRROR_FILES)))
     .option("--region <name>", "where the clients are (default: the region of --server)")
@@ -60,7 +60,7 @@ export function defineClient(config: Command, session: Session): void {
 
 async function printFile(runtime: Runtime, options: ClientOptions, session: Session): Promise<void> {
   const isDocker = runtime === "docker";
-  expectFitting(isDocker, options);
+  checkOptionsFor(isDocker, options);
   const client = await findServer(options, session);
   const cluster = await client.cluster(session.signal);
   // An older node has no such route, and no upstreams.
@@ -112,7 +112,7 @@ async function warningsOf({ client, region, listed, all }: MirrorList, session: 
   return [...warnings, ...(await neverWarnings(client, region, fallbacks, session.signal))];
 }
 
-function expectFitting(isDocker: boolean, { mirror, regions, registry, registryCa }: ClientOptions): void {
+function checkOptionsFor(isDocker: boolean, { mirror, regions, registry, registryCa }: ClientOptions): void {
   if (!isDocker) {
     const hint = "the others use the registry's own address";
     if (mirror !== undefined) throw usageError("only docker takes --mirror", hint);

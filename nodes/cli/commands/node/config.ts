@@ -1,12 +1,12 @@
 import type { Command } from "commander";
-import { configJsonSchema, writtenConfig } from "../../../../shared/config/config.ts";
+import { configJsonSchema, serializeConfig } from "../../../../shared/config/config.ts";
 import { certificateWarnings } from "../../config/certificate-warnings.ts";
 import { loadConfig } from "../../config/load-config.ts";
 import { examples, type OutputOptions, withOutputOptions } from "../../options.ts";
 import { note, printResult } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
+import { defineBalancer } from "./config-balancer.ts";
 import { defineClient } from "./config-client.ts";
-import { defineFront } from "./config-front.ts";
 
 export function define(program: Command, session: Session): void {
   const config = program
@@ -17,7 +17,7 @@ export function define(program: Command, session: Session): void {
   defineSchema(config, session);
   definePrint(config, session);
   defineClient(config, session);
-  defineFront(config, session);
+  defineBalancer(config, session);
 }
 
 function defineCheck(config: Command, session: Session): void {
@@ -69,7 +69,7 @@ function definePrint(config: Command, session: Session): void {
     .action(async (file: string | undefined, { format, quiet }: OutputOptions) => {
       const { config: loaded, warnings } = await loadConfig(file, session.environment);
       for (const warning of warnings) note(session, quiet, `warning: ${warning}`);
-      const value = writtenConfig(loaded);
+      const value = serializeConfig(loaded);
       const { stringify } = await import("yaml");
       await printResult(session, format, { value, text: stringify(value) });
     });

@@ -1,9 +1,8 @@
 import { resolve } from "node:path";
 import type { Command } from "commander";
 import { formatSize } from "../../../../shared/format.ts";
-
+import { BackupDirectory } from "../../backup/backup-directory.ts";
 import { backupFailure } from "../../backup/backup-failure.ts";
-import { BackupFolder } from "../../backup/backup-folder.ts";
 import { restoreBackup } from "../../backup/restore-backup.ts";
 import { describeGaps } from "../../backup/snapshot-gaps.ts";
 import { loadConfig } from "../../config/load-config.ts";
@@ -43,7 +42,7 @@ async function restore(dir: string, options: RestoreOptions, session: Session): 
   const target = { ...config, data: resolve(options.data ?? config.data) };
   const progress = createProgress(session, options.quiet);
   const result = await restoreBackup(
-    { folder: new BackupFolder(dir), target, isPartial: options.partial === true, progress, signal: session.signal },
+    { folder: new BackupDirectory(dir), target, isPartial: options.partial === true, progress, signal: session.signal },
     options.snapshot,
   )
     .catch((cause: unknown) => {

@@ -28,8 +28,8 @@ export function define(program: Command, session: Session): void {
     .command("serve")
     .description("Run a node until it is told to stop. Its log goes to standard error, one JSON object a line.")
     .option("-c, --config <file>", "YAML; else MERIDIAN_CONFIG, else one node on loopback with its data in ./data")
-    .option("--follow <url>", "be an edge: serve that registry's images under their own names, read-only", single)
-    .option("--match <glob>", "with --follow: only these repositories, such as '{shop,base}/**'", single)
+    .option("--follow <url>", "be an edge: serve that registry's images under their own names, read-only", parseOnce)
+    .option("--match <glob>", "with --follow: only these repositories, such as '{shop,base}/**'", parseOnce)
     .option("--force-solo", "take a new origin at once, without asking other nodes whether the data is up to date")
     .addOption(
       new Option("--rescue", "serve restored data read-only, without peers or background work").conflicts("forceSolo"),
@@ -49,7 +49,7 @@ export function define(program: Command, session: Session): void {
 }
 
 /** Rejects an empty or repeated option, which would otherwise be silently ignored. */
-function single(text: string, earlier: string | undefined): string {
+function parseOnce(text: string, earlier: string | undefined): string {
   if (text !== "" && earlier === undefined) return text;
   throw new InvalidArgumentError("Give it once, and not empty.");
 }
@@ -61,13 +61,13 @@ async function serve(options: ServeOptions, session: Session): Promise<void> {
   ]);
   if (path !== undefined) expectNoDataBeside(path, config.data);
   const log = createLog({ level: config.log.level, bound: { node: config.node, region: config.region } });
-  dieOnBugs(log, join(config.data, "crash.json"));
+  exitOnUncaughtError(log, join(config.data, "crash.json"));
   try {
     for (const warning of warnings) log.log("warn", "configuration warning", { warning });
-    const stopAsked = stopOf(options, session);
-    const asked = options.forceSolo === true ? { ...config, forceSolo: true } : config;
-    let node = await runNode(options.rescue === true ? await rescueConfig(asked) : asked, log);
-    greet(node, session);
+    const stopRequested = waitForStop(options, session);
+    const requested = options.forceSolo === true ? { ...config, forceSolo: true } : config;
+    let node = await runNode(options.rescue === true ? await rescueConfig(requested) : requested, log);
+    printBanner(node, session);
     // Restart after store corruption only once: bad hardware may corrupt each new store, and the old ones fill the
     // disk.
     let hasRestarted = false;
@@ -76,7 +76,7 @@ async function serve(options: ServeOptions, session: Session): Promise<void> {
       // Node saves compiled code by itself only at a regular exit: a killed node would compile it again each time.
       flushCompileCache();
       const corrupt: readonly Promise<boolean>[] = hasRestarted ? [] : [node.needsRestart.then(() => false)];
-      isOver = await Promise.race([stopAsked.then(() => true), ...corrupt]);
+      isOver = await Promise.race([stopRequested.then(() => true), ...corrupt]);
       hasRestarted = !isOver;
       log.log("info", "the node is shutting down");
       await node.stop();
@@ -91,23 +91,23 @@ async function serve(options: ServeOptions, session: Session): Promise<void> {
 }
 
 /** Resolves when the node is to stop; a second signal ends the process at once, in `main.ts`. */
-async function stopOf({ stopWithInput }: ServeOptions, { signal, input }: Session): Promise<void> {
-  const asked = signal.aborted ? Promise.resolve() : once(signal, "abort");
+async function waitForStop({ stopWithInput }: ServeOptions, { signal, input }: Session): Promise<void> {
+  const requested = signal.aborted ? Promise.resolve() : once(signal, "abort");
   if (stopWithInput !== true) {
-    await asked;
+    await requested;
     return;
   }
   const inputEnded = Promise.withResolvers<undefined>();
   input.once("end", () => inputEnded.resolve(undefined));
   input.once("error", () => inputEnded.resolve(undefined));
   input.resume();
-  await Promise.race([asked, inputEnded.promise]);
+  await Promise.race([requested, inputEnded.promise]);
   // While the input is being read, the process does not end.
   input.pause();
 }
 
 /** Prints a banner on a terminal only. Programs read the log, or poll `/readyz`. */
-function greet({ self, addresses, config }: RunningNode, session: Session): void {
+function printBanner({ self, addresses, config }: RunningNode, session: Session): void {
   if (!session.err.isTerminal) return;
   const isReadOnly = config.isRescue === true || config.readOnly || config.follow !== undefined;
   session.err.write(
@@ -133,7 +133,7 @@ function firstCommands({ isRescue, follow, readOnly }: RunningNode["config"], re
 }
 
 /** After a bug no state can be trusted: log it, leave a `report`, and let the supervisor start the node again. */
-function dieOnBugs(log: Log, report: string): void {
+function exitOnUncaughtError(log: Log, report: string): void {
   const die = (error: unknown): void => {
     log.log("error", "internal error: the node exits at once", { error, report });
     // Flush first, because writing the crash report waits for every thread.

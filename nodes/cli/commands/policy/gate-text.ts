@@ -1,12 +1,12 @@
 import { GATE_OUTCOMES, type GatePlanJson } from "../../../../shared/api/policies.ts";
-import { counted } from "../../../../shared/format.ts";
+import { pluralize } from "../../../../shared/format.ts";
 import { safeText } from "../../terminal/table.ts";
 
 const LINES_MAX = 20;
 const HEADINGS = { blocked: "would newly block", warned: "would warn of", undecided: "cannot judge" };
 
 export function gateText(plan: GatePlanJson): string {
-  const all = counted(plan.examined, "image");
+  const all = pluralize(plan.examined, "image");
   const lines = plan.blocked === 0 ? [`security would newly block none of ${all}`] : [];
   for (const outcome of GATE_OUTCOMES.filter((one) => plan[one] > 0)) {
     lines.push(`! security ${HEADINGS[outcome]} ${plan[outcome]} of ${all}:`);
@@ -18,6 +18,6 @@ export function gateText(plan: GatePlanJson): string {
       lines.push(`  and ${plan[outcome] - LINES_MAX} more; --format json lists up to 1,000`);
     }
   }
-  if (plan.stillBlocked > 0) lines.push(`security would go on blocking ${counted(plan.stillBlocked, "image")}`);
+  if (plan.stillBlocked > 0) lines.push(`security would go on blocking ${pluralize(plan.stillBlocked, "image")}`);
   return lines.map((line) => `${safeText(line)}\n`).join("");
 }

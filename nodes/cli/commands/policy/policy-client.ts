@@ -17,7 +17,7 @@ import { formatMistake } from "../../../../shared/yaml/problem.ts";
 import { parseYaml, readYaml } from "../../../../shared/yaml/read-yaml.ts";
 import { readYamlSource } from "../../config/read-source.ts";
 import type { ServerOptions } from "../../options.ts";
-import { withOutputOptions, withServerOption, withWireOptions } from "../../options.ts";
+import { withHttpOptions, withOutputOptions, withServerOption } from "../../options.ts";
 import { findServer } from "../../remote/find-server.ts";
 import type { ManagementClient } from "../../remote/management-client.ts";
 import { CliError, EXIT } from "../../terminal/cli-error.ts";
@@ -25,7 +25,7 @@ import { createCountLine } from "../../terminal/progress.ts";
 import type { Session } from "../../terminal/session.ts";
 
 export function serverCommand(parent: Command, usage: string): Command {
-  return withServerOption(withWireOptions(withOutputOptions(parent.command(usage))));
+  return withServerOption(withHttpOptions(withOutputOptions(parent.command(usage))));
 }
 
 export class PolicyClient {

@@ -4,10 +4,10 @@ import { subjectOf } from "../../../../shared/status/sync-problems.ts";
 import {
   examples,
   type ServerOptions,
+  withHttpOptions,
   withNodeOptions,
   withOutputOptions,
   withServerOption,
-  withWireOptions,
 } from "../../options.ts";
 import { findServer } from "../../remote/find-server.ts";
 import { CliError, EXIT } from "../../terminal/cli-error.ts";
@@ -29,7 +29,7 @@ export function define(program: Command, session: Session): void {
     .description("Inspect and run the rules that follow other registries, or export to them.")
     .addHelpText("after", examples([["meridian sync status", "what is behind, since when and why"]]));
 
-  withServerOption(withWireOptions(withOutputOptions(sync.command("status"))))
+  withServerOption(withHttpOptions(withOutputOptions(sync.command("status"))))
     .description("Show for each rule what is still to be copied, since when and why.")
     .addHelpText("after", examples([["meridian sync status --format json", "for a script"]]))
     .action(async (options: ServerOptions) => {
@@ -38,7 +38,7 @@ export function define(program: Command, session: Session): void {
       await printResult(session, options.format, { value, text: syncText(value) });
     });
 
-  withNodeOptions(withWireOptions(withOutputOptions(sync.command("run"))))
+  withNodeOptions(withHttpOptions(withOutputOptions(sync.command("run"))))
     .description("Compare and copy everything that the rules match now, on one node, and wait for the end.")
     .addHelpText("after", examples([["meridian sync run", "exit code 6 when a rule fails or is still behind"]]))
     .action(async (options: ServerOptions) => {

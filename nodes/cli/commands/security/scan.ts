@@ -70,25 +70,25 @@ async function scan(text: string, options: ScanOptions, session: Session): Promi
   const given = formatForApi(image.name);
   const request = options.again && (await client.request(SCANS_API.again, { json: { image: given } }, signal));
   // Poll by digest and `minVersion`: the tag may move, and a load balancer may pick a node without the rescan request.
-  const ask = async (digest: string | undefined, findings: boolean): Promise<ScanJson> => {
+  const fetchScan = async (digest: string | undefined, findings: boolean): Promise<ScanJson> => {
     const name = digest === undefined ? given : `${ANY_HOST}/${image.repo}@${digest}`;
     const query = { image: name, findings: `${findings}`, minVersion: request?.version } as const;
-    const answer = { ...(await client.request(SCANS_API.result, { query }, signal)), image: image.told };
+    const answer = { ...(await client.request(SCANS_API.result, { query }, signal)), image: image.fullName };
     const isAwaited = request !== undefined && answer.platforms.some(({ isRequested }) => isRequested === true);
     return isAwaited ? { ...answer, status: "pending" } : answer;
   };
 
   const endMs = performance.now() + options.timeout;
-  let result = await ask(request?.digest, true);
+  let result = await fetchScan(request?.digest, true);
   if (result.status === "pending") {
     note(session, options.quiet, reasonOf(result) ?? "waiting for the scan");
     do await sleep(POLL_PERIOD_MS, undefined, { signal });
-    while (performance.now() < endMs && (await ask(result.digest, false)).status === "pending");
-    result = await ask(result.digest, true);
+    while (performance.now() < endMs && (await fetchScan(result.digest, false)).status === "pending");
+    result = await fetchScan(result.digest, true);
   }
   await printResult(session, options.format, { value: result, text: scanText(result) });
   const failure = failureOf(result, options);
-  if (failure !== undefined) throw new CliError({ ...failure, where: image.told });
+  if (failure !== undefined) throw new CliError({ ...failure, where: image.fullName });
 }
 
 function failureOf(result: ScanJson, { failOn, timeout }: ScanOptions): Failure | undefined {
@@ -120,7 +120,7 @@ function failureOf(result: ScanJson, { failOn, timeout }: ScanOptions): Failure 
 }
 
 function thresholdFailureOf({ platforms }: ScanJson, failOn: Severity): Failure | undefined {
-  if (platforms.some((platform) => reaches(platform, failOn))) {
+  if (platforms.some((platform) => reachesSeverity(platform, failOn))) {
     return {
       exitCode: EXIT.failed,
       what: `the image has vulnerabilities of severity ${failOn} or worse`,
@@ -134,7 +134,7 @@ function thresholdFailureOf({ platforms }: ScanJson, failOn: Severity): Failure 
 }
 
 /** Falls back to the severity counts if the findings are unavailable. */
-function reaches({ findings, counts }: PlatformScanJson, threshold: Severity): boolean {
+function reachesSeverity({ findings, counts }: PlatformScanJson, threshold: Severity): boolean {
   return severitiesFrom(threshold).some(
     (level) =>
       findings?.some(({ severity, ignored }) => severity === level && ignored !== true) ?? (counts?.[level] ?? 0) > 0,

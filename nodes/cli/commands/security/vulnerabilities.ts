@@ -5,10 +5,10 @@ import {
   VULNERABILITIES_API,
   type VulnerabilitiesJson,
 } from "../../../../shared/api/vulnerabilities.ts";
-import { counted } from "../../../../shared/format.ts";
-import { fixOf, namesOf, pullDoubts, searchDoubts, searchedText } from "../../../../shared/security/search-text.ts";
+import { pluralize } from "../../../../shared/format.ts";
+import { fixOf, namesOf, pullWarnings, searchedText, searchWarnings } from "../../../../shared/security/search-text.ts";
 import type { FindingQuery } from "../../../cluster/scanning/finding-filter.ts";
-import { examples, type ServerOptions, withOutputOptions, withServerOption, withWireOptions } from "../../options.ts";
+import { examples, type ServerOptions, withHttpOptions, withOutputOptions, withServerOption } from "../../options.ts";
 import { findServer } from "../../remote/find-server.ts";
 import { CliError, EXIT } from "../../terminal/cli-error.ts";
 import { note, printResult, warn } from "../../terminal/output.ts";
@@ -21,7 +21,7 @@ const COLUMNS = TITLES.map((title) => ({ title }));
 type SearchOptions = ServerOptions & FindingQuery & { readonly match?: string };
 
 export function define(program: Command, session: Session): void {
-  withServerOption(withWireOptions(withOutputOptions(program.command("vulnerabilities"))))
+  withServerOption(withHttpOptions(withOutputOptions(program.command("vulnerabilities"))))
     .description("List the images that you may pull and that have a vulnerability, with its fix and their last pull.")
     .option("--id <id>", "only this vulnerability, such as CVE-2024-3094")
     .option("--package <name>", "only vulnerabilities of this package")
@@ -48,11 +48,11 @@ async function search(options: SearchOptions, session: Session): Promise<void> {
     last = page.next;
   } while (last !== undefined);
 
-  const value = joined(pages);
-  const rows = value.images.flatMap((image) => rowsOf(image, pullDoubts(value).length === 0 ? "never" : "unknown"));
+  const value = mergePages(pages);
+  const rows = value.images.flatMap((image) => rowsOf(image, pullWarnings(value).length === 0 ? "never" : "unknown"));
   await printResult(session, options.format, { value, text: rows.length === 0 ? "" : formatTable(COLUMNS, rows) });
-  note(session, options.quiet, safeText(`found ${counted(value.images.length, "image")}; ${searchedText(value)}`));
-  for (const doubt of [...searchDoubts(value), ...pullDoubts(value)]) warn(session, safeText(doubt));
+  note(session, options.quiet, safeText(`found ${pluralize(value.images.length, "image")}; ${searchedText(value)}`));
+  for (const warning of [...searchWarnings(value), ...pullWarnings(value)]) warn(session, safeText(warning));
   if (value.isIndexing) {
     const hint = "try again later, or at another node; meridian status shows a worker that fails";
     throw new CliError({ exitCode: EXIT.partial, what: "the answer is incomplete", where: undefined, hint });
@@ -69,7 +69,7 @@ async function search(options: SearchOptions, session: Session): Promise<void> {
 }
 
 /** Merges the pages. A warning on any page applies to the entire result. */
-function joined(pages: readonly VulnerabilitiesJson[]): VulnerabilitiesJson {
+function mergePages(pages: readonly VulnerabilitiesJson[]): VulnerabilitiesJson {
   const coverage = pages[0]?.coverage;
   const times = pages.flatMap((page) => page.pullsCompleteSince ?? []);
   const pullsCompleteSince = times.toSorted().at(-1);

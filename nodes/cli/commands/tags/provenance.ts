@@ -2,7 +2,7 @@
 import { buffer } from "node:stream/consumers";
 import { TAGS_API } from "../../../../shared/api/tags.ts";
 import { isJsonObject } from "../../../../shared/encoding/json.ts";
-import { jsonIn } from "../../../../shared/encoding/json-in.ts";
+import { tryParseJson } from "../../../../shared/encoding/try-parse-json.ts";
 import { MANIFEST_BYTES_MAX } from "../../../../shared/limits.ts";
 import { isSupported } from "../../../../shared/oci/descriptor.ts";
 import type { Digest } from "../../../../shared/oci/digest.ts";
@@ -11,7 +11,7 @@ import { byDigest } from "../../../platform/registry-client/registry-client.ts";
 import { manifestIn } from "../../images/transfer.ts";
 import type { ManagedImage } from "../../remote/managed-image.ts";
 import type { RegistryImage } from "../../remote/registry-image.ts";
-import { EXIT, isExplained, unlessFailing } from "../../terminal/cli-error.ts";
+import { EXIT, isUserError, unlessFailing } from "../../terminal/cli-error.ts";
 
 /** Sources: image-spec, annotations.md, "Pre-Defined Annotation Keys" and "Back-compatibility with Label Schema". */
 const SOURCE_KEYS = {
@@ -45,7 +45,7 @@ export async function findSource(image: RegistryImage, manifest: Manifest, signa
       if (revision !== undefined && url !== undefined) break;
     }
   } catch (cause) {
-    if (signal.aborted || !(limit.aborted || isExplained(cause))) throw cause;
+    if (signal.aborted || !(limit.aborted || isUserError(cause))) throw cause;
   }
   return { revision, url };
 }
@@ -58,7 +58,7 @@ async function* labelSets(image: RegistryImage, manifest: Manifest, signal: Abor
     yield* labelSets(image, manifestIn(await client.manifest(repo, byDigest(child.digest), signal)), signal);
   }
   if (manifest.kind !== "image" || !isSupported(manifest.config) || manifest.config.size > MANIFEST_BYTES_MAX) return;
-  const config = jsonIn(await buffer(client.blob(repo, manifest.config, signal)));
+  const config = tryParseJson(await buffer(client.blob(repo, manifest.config, signal)));
   if (isJsonObject(config) && isJsonObject(config["config"])) yield config["config"]["Labels"];
 }
 

@@ -2,8 +2,8 @@ import { type Command, InvalidArgumentError } from "commander";
 import { TAGS_API } from "../../../../shared/api/tags.ts";
 import { isJsonObject } from "../../../../shared/encoding/json.ts";
 import { parseDigest } from "../../../../shared/oci/digest.ts";
-import type { OutputOptions, WireOptions } from "../../options.ts";
-import { examples, withOutputOptions, withWireOptions } from "../../options.ts";
+import type { HttpOptions, OutputOptions } from "../../options.ts";
+import { examples, withHttpOptions, withOutputOptions } from "../../options.ts";
 import { findManagedImage } from "../../remote/managed-image.ts";
 import { exactName, findImage } from "../../remote/registry-image.ts";
 import { withRetryHint } from "../../remote/retry-hint.ts";
@@ -12,10 +12,10 @@ import { note, printResult, warn } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
 import { safeText } from "../../terminal/table.ts";
 
-type RollbackOptions = OutputOptions & WireOptions & { readonly to?: string };
+type RollbackOptions = OutputOptions & HttpOptions & { readonly to?: string };
 
 export function define(program: Command, session: Session): void {
-  withWireOptions(withOutputOptions(program.command("rollback").argument("<image>")))
+  withHttpOptions(withOutputOptions(program.command("rollback").argument("<image>")))
     .description(
       "Point a tag back at the manifest that it had before, in all regions, or restore a removed tag. A second rollback undoes the first.",
     )

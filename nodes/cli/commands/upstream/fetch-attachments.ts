@@ -5,10 +5,10 @@ import type { ImageName } from "../../../../shared/oci/image-name.ts";
 import { listReferrers, referrersTag } from "../../../platform/registry-client/referrers.ts";
 import { byTag, RegistryClient } from "../../../platform/registry-client/registry-client.ts";
 import { forEachAbortable } from "../../concurrently.ts";
-import { EXIT, isExplained, unlessFailing } from "../../terminal/cli-error.ts";
-import { ALL_PLATFORMS, type Fetched, type FetchOptions, fetchPlatforms } from "./fetch-platforms.ts";
+import { EXIT, isUserError, unlessFailing } from "../../terminal/cli-error.ts";
+import { ALL_PLATFORMS, type FetchedImage, type FetchOptions, fetchPlatforms } from "./fetch-platforms.ts";
 
-type Attachment = { readonly name: ImageName; readonly fetched: Fetched };
+type Attachment = { readonly name: ImageName; readonly fetched: FetchedImage };
 
 /** `problem` is the first error. It is not fatal, because an image is usable without its attachments. */
 export async function fetchAttachments(
@@ -24,7 +24,7 @@ export async function fetchAttachments(
     try {
       return await unlessFailing([EXIT.notFound], work);
     } catch (cause) {
-      if (!isExplained(cause) || signal.aborted) throw cause;
+      if (!isUserError(cause) || signal.aborted) throw cause;
       problem ??= cause.message;
       return undefined;
     }

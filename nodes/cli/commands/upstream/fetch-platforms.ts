@@ -22,7 +22,7 @@ export type FetchOptions = {
   readonly isRefresh: boolean;
 };
 
-export type Fetched = {
+export type FetchedImage = {
   readonly digest: Digest;
   /** The manifests that name layers. */
   readonly images: ReadonlySet<Digest>;
@@ -36,7 +36,7 @@ export async function fetchPlatforms(
   name: ImageName,
   { base, http, platforms, isRefresh }: FetchOptions,
   signal: AbortSignal,
-): Promise<Fetched> {
+): Promise<FetchedImage> {
   let staleWarning: string | undefined;
   const send: HttpSender["send"] = async (request, limit) => {
     const headers = { ...request.headers, ...(isRefresh ? { "cache-control": "no-cache" } : {}) };

@@ -2,7 +2,7 @@ import type { Command } from "commander";
 import { UPSTREAMS_API, type UpstreamStatusJson, type UpstreamsJson } from "../../../../shared/api/upstreams.ts";
 import { formatSize } from "../../../../shared/format.ts";
 import { upstreamName } from "../../../../shared/policy/sections/upstreams.ts";
-import { examples, type ServerOptions, withOutputOptions, withServerOption, withWireOptions } from "../../options.ts";
+import { examples, type ServerOptions, withHttpOptions, withOutputOptions, withServerOption } from "../../options.ts";
 import { findServer } from "../../remote/find-server.ts";
 import { printResult } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
@@ -16,7 +16,7 @@ const COLUMNS: readonly Column[] = [
 ];
 
 export function defineStatus(parent: Command, session: Session): void {
-  withServerOption(withWireOptions(withOutputOptions(parent.command("status"))))
+  withServerOption(withHttpOptions(withOutputOptions(parent.command("status"))))
     .description("Show hits, bytes, errors and the remaining rate limit of each upstream, over all nodes.")
     .addHelpText("after", examples([["meridian upstream status --format json", "with the start of each node"]]))
     .action(async (options: ServerOptions) => {

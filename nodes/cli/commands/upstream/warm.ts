@@ -16,14 +16,14 @@ import {
 } from "../../options.ts";
 import { httpClientFor, resolveServer } from "../../remote/connect.ts";
 import { ManagementClient } from "../../remote/management-client.ts";
-import { CliError, EXIT, type Explained, exitCodeOf, isExplained } from "../../terminal/cli-error.ts";
+import { CliError, EXIT, exitCodeOf, isUserError, type UserError } from "../../terminal/cli-error.ts";
 import { printResult } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
 import { safeText } from "../../terminal/table.ts";
 import { parseRegions, WAIT_MS_DEFAULT } from "../cluster/wait.ts";
 import { cachedName } from "./cached-name.ts";
 import { ALL_PLATFORMS } from "./fetch-platforms.ts";
-import { type Warmed, type Warming, warmImage } from "./warm-image.ts";
+import { type WarmContext, type Warmed, warmImage } from "./warm-image.ts";
 
 type WarmOptions = ServerOptions & {
   readonly regions: string;
@@ -59,25 +59,25 @@ export function defineWarm(parent: Command, session: Session): void {
 }
 
 async function warm(texts: readonly string[], options: WarmOptions, session: Session): Promise<void> {
-  const warming = await prepare(options, session);
-  const { api, platforms } = warming;
+  const context = await prepare(options, session);
+  const { api, platforms } = context;
   const { upstreams } = await api.request(UPSTREAMS_API.status, {}, session.signal);
-  const outcomes = new Map<string, Explained | (Warmed & { readonly name: string })>();
+  const outcomes = new Map<string, UserError | (Warmed & { readonly name: string })>();
   await forEachAbortable(texts, session.signal, async (text) => {
     try {
       const name = cachedName(text, upstreams, api.host);
-      outcomes.set(text, { name: formatImageName(name), ...(await warmImage(name, warming)) });
+      outcomes.set(text, { name: formatImageName(name), ...(await warmImage(name, context)) });
     } catch (cause) {
-      if (!isExplained(cause)) throw cause;
+      if (!isUserError(cause)) throw cause;
       outcomes.set(text, cause);
     }
   });
 
   const all = texts.map((image) => ({ image, outcome: outcomes.get(image) }));
   const warmed = all.flatMap(({ image, outcome }) =>
-    outcome === undefined || isExplained(outcome) ? [] : { image, ...outcome },
+    outcome === undefined || isUserError(outcome) ? [] : { image, ...outcome },
   );
-  const failed = all.flatMap(({ image, outcome }) => (isExplained(outcome) ? { image, error: outcome } : []));
+  const failed = all.flatMap(({ image, outcome }) => (isUserError(outcome) ? { image, error: outcome } : []));
   const lines = warmed.map(
     ({ name, regions }) => `${name} (${platforms.join(", ")}) is stored in ${regions.join(", ")}`,
   );
@@ -92,7 +92,7 @@ async function warm(texts: readonly string[], options: WarmOptions, session: Ses
   throw new CliError({ exitCode: exitCodeOf(first.error), what, where: api.host, hint: first.error.hint });
 }
 
-async function prepare(options: WarmOptions, session: Session): Promise<Warming> {
+async function prepare(options: WarmOptions, session: Session): Promise<WarmContext> {
   const { platform: platforms = [ownPlatform()], timeout: timeoutMs } = options;
   for (const platform of platforms) if (platform !== ALL_PLATFORMS) parsePlatform(platform);
   const wire = { ...options, timeout: IDLE_MS_DEFAULT };

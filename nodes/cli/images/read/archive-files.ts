@@ -13,10 +13,10 @@ import { codeOf } from "../../../platform/system/system-error.ts";
 import { CliError, EXIT, usageError } from "../../terminal/cli-error.ts";
 import { fileFailure, withFileFailure } from "../../terminal/file-failure.ts";
 import type { Session } from "../../terminal/session.ts";
-import { damaged } from "../image-failure.ts";
+import { damagedError } from "../image-failure.ts";
 import { STANDARD_INPUT, shellWord } from "../source-name.ts";
 import { readTarEntry, readTarIndex, TarError } from "../tar.ts";
-import { chunksOf } from "./folder-files.ts";
+import { chunksOf } from "./directory-files.ts";
 import type { ImageFiles } from "./image-files.ts";
 
 const MAGIC_BYTES = 6;
@@ -49,16 +49,16 @@ export async function archiveFiles(path: string, session: ArchiveInput): Promise
       has: async (name) => await Promise.resolve(entries.has(posix.normalize(name))),
       open: async (name) => {
         const entry = entries.get(posix.normalize(name));
-        if (entry === undefined) throw damaged(path, `${JSON.stringify(name)} is listed but not in the archive`);
+        if (entry === undefined) throw damagedError(path, `${JSON.stringify(name)} is listed but not in the archive`);
         return await Promise.resolve({ size: entry.size, isLink: false, read: () => readTarEntry(file, entry) });
       },
       close: async () => await opened.disposeAsync(),
     };
   } catch (cause) {
     await opened.disposeAsync();
-    if (cause instanceof TarError) throw damaged(path, cause.message, cause);
+    if (cause instanceof TarError) throw damagedError(path, cause.message, cause);
     if (/^(?:Z_|ZSTD_)/.test(codeOf(cause) ?? "")) {
-      throw damaged(path, `cannot be decompressed: ${messageOf(cause)}`, cause);
+      throw damagedError(path, `cannot be decompressed: ${messageOf(cause)}`, cause);
     }
     throw fileFailure(cause, codeOf(cause) === "ENOSPC" ? `${tmpdir()} (TMPDIR)` : path);
   }

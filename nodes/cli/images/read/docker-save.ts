@@ -11,23 +11,23 @@ import { isJsonArray, isJsonObject, type JsonObject } from "../../../../shared/e
 import { type Digest, digestFromHex, digestOf } from "../../../../shared/oci/digest.ts";
 import { OCI_IMAGE_CONFIG, OCI_IMAGE_MANIFEST } from "../../../../shared/oci/media-types.ts";
 import type { ImageReader } from "../image.ts";
-import { damaged } from "../image-failure.ts";
+import { damagedError } from "../image-failure.ts";
 import { compressionOf } from "./archive-files.ts";
-import { type ImageFiles, readJson, readJsonObject, readWhole } from "./image-files.ts";
-import type { ListedImage } from "./pick-image.ts";
+import { type ImageFiles, readBytes, readJson, readJsonObject } from "./image-files.ts";
+import type { ImageChoice } from "./pick-image.ts";
 
 const LAYER_TAR = "application/vnd.oci.image.layer.v1.tar";
 
 type Layer = { readonly name: string; readonly mediaType: string; readonly digest: Digest; readonly size: number };
 
 /** Opening an image reads each of its layers once, to learn its digest. @throws {CliError} */
-export async function listDockerSave(files: ImageFiles): Promise<readonly ListedImage[]> {
+export async function listDockerSave(files: ImageFiles): Promise<readonly ImageChoice[]> {
   if (!(await files.has("manifest.json"))) return (await files.has("repositories")) ? await listLegacy(files) : [];
   const document = (await readJson(files, "manifest.json")) ?? [];
-  if (!isJsonArray(document)) throw damaged(files.path, "manifest.json is not a list");
+  if (!isJsonArray(document)) throw damagedError(files.path, "manifest.json is not a list");
   return document.map((image) => {
     const { Config: config, Layers: layers, RepoTags: names } = isJsonObject(image) ? image : {};
-    if (typeof config !== "string") throw damaged(files.path, "manifest.json has an image without a config");
+    if (typeof config !== "string") throw damagedError(files.path, "manifest.json has an image without a config");
     return { names: stringsIn(names), open: async () => await openImage(files, config, stringsIn(layers)) };
   });
 }
@@ -36,15 +36,16 @@ async function openImage(files: ImageFiles, config: string, layerNames: readonly
   const { rootfs } = await readJsonObject(files, config);
   const diffIds = stringsIn(isJsonObject(rootfs) ? rootfs["diff_ids"] : undefined);
   if (diffIds.length !== layerNames.length) {
-    throw damaged(files.path, `the config lists ${diffIds.length} layers, manifest.json ${layerNames.length}`);
+    throw damagedError(files.path, `the config lists ${diffIds.length} layers, manifest.json ${layerNames.length}`);
   }
   const layers = await Array.fromAsync(layerNames, async (name) => await describeLayer(files, name));
   const wrong = layers.find(({ mediaType, digest }, at) => mediaType === LAYER_TAR && digest !== diffIds[at]);
-  if (wrong !== undefined) throw damaged(files.path, `the layer ${wrong.name} does not match its digest in the config`);
-  return readerOf(files, await readWhole(files, config), layers);
+  if (wrong !== undefined)
+    throw damagedError(files.path, `the layer ${wrong.name} does not match its digest in the config`);
+  return readerOf(files, await readBytes(files, config), layers);
 }
 
-async function listLegacy(files: ImageFiles): Promise<readonly ListedImage[]> {
+async function listLegacy(files: ImageFiles): Promise<readonly ImageChoice[]> {
   const namesByTop = new Map<string, string[]>();
   for (const [repo, tags] of Object.entries(await readJsonObject(files, "repositories"))) {
     for (const [tag, top] of Object.entries(isJsonObject(tags) ? tags : {})) {
@@ -57,14 +58,15 @@ async function listLegacy(files: ImageFiles): Promise<readonly ListedImage[]> {
 async function openLegacy(files: ImageFiles, top: string): Promise<ImageReader> {
   const chain = new Map<string, JsonObject>();
   for (let id: unknown = top; typeof id === "string" && id !== ""; id = chain.get(id)?.["parent"]) {
-    if (chain.has(id)) throw damaged(files.path, `the layer ${id} is its own ancestor`);
+    if (chain.has(id)) throw damagedError(files.path, `the layer ${id} is its own ancestor`);
     chain.set(id, await readJsonObject(files, `${id}/json`));
   }
   const layers = await Array.fromAsync(
     [...chain.keys()].toReversed(),
     async (id) => await describeLayer(files, `${id}/layer.tar`),
   );
-  if (layers.some(({ mediaType }) => mediaType !== LAYER_TAR)) throw damaged(files.path, "a layer.tar is compressed");
+  if (layers.some(({ mediaType }) => mediaType !== LAYER_TAR))
+    throw damagedError(files.path, "a layer.tar is compressed");
   const { created, author, architecture = "amd64", os = "linux", config } = chain.get(top) ?? {};
   const rootfs = { type: "layers", diff_ids: layers.map(({ digest }) => digest) };
   return readerOf(files, Buffer.from(JSON.stringify({ created, author, architecture, os, config, rootfs })), layers);

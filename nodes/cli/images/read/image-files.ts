@@ -3,7 +3,7 @@ import { buffer } from "node:stream/consumers";
 import { isJsonObject, type JsonObject, parseJson } from "../../../../shared/encoding/json.ts";
 import { MANIFEST_JSON_DEPTH_MAX } from "../../../../shared/limits.ts";
 import { algorithmOf, type Digest, hexOf } from "../../../../shared/oci/digest.ts";
-import { damaged } from "../image-failure.ts";
+import { damagedError } from "../image-failure.ts";
 
 /** Larger than the manifest limit, because `index.json` grows with every image. */
 const DOCUMENT_BYTES_MAX = 64 * 1024 * 1024;
@@ -28,23 +28,23 @@ export function blobName(digest: Digest): string {
   return `blobs/${algorithmOf(digest)}/${hexOf(digest)}`;
 }
 
-export async function readWhole(files: ImageFiles, name: string): Promise<Uint8Array> {
+export async function readBytes(files: ImageFiles, name: string): Promise<Uint8Array> {
   const { size, read } = await files.open(name);
-  if (size > DOCUMENT_BYTES_MAX) throw damaged(files.path, `${name} is longer than ${DOCUMENT_BYTES_MAX} bytes`);
+  if (size > DOCUMENT_BYTES_MAX) throw damagedError(files.path, `${name} is longer than ${DOCUMENT_BYTES_MAX} bytes`);
   return await buffer(read());
 }
 
 export async function readJson(files: ImageFiles, name: string): Promise<unknown> {
-  const bytes = await readWhole(files, name);
+  const bytes = await readBytes(files, name);
   try {
     return parseJson(bytes, MANIFEST_JSON_DEPTH_MAX);
   } catch (cause) {
-    throw damaged(files.path, `${name} is not valid JSON`, cause);
+    throw damagedError(files.path, `${name} is not valid JSON`, cause);
   }
 }
 
 export async function readJsonObject(files: ImageFiles, name: string): Promise<JsonObject> {
   const document = await readJson(files, name);
   if (isJsonObject(document)) return document;
-  throw damaged(files.path, `${name} is not a JSON object`);
+  throw damagedError(files.path, `${name} is not a JSON object`);
 }

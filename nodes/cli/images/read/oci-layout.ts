@@ -4,7 +4,7 @@
  */
 
 import { isJsonArray, isJsonObject } from "../../../../shared/encoding/json.ts";
-import { jsonIn } from "../../../../shared/encoding/json-in.ts";
+import { tryParseJson } from "../../../../shared/encoding/try-parse-json.ts";
 import { MANIFEST_BYTES_MAX } from "../../../../shared/limits.ts";
 import {
   formatPlatform,
@@ -17,10 +17,10 @@ import { messageOf } from "../../../../shared/oci/errors.ts";
 import { OCI_IMAGE_INDEX } from "../../../../shared/oci/media-types.ts";
 import type { ManifestContent } from "../../../platform/registry-client/content.ts";
 import type { ImageReader } from "../image.ts";
-import { damaged } from "../image-failure.ts";
-import { verified } from "../verified.ts";
-import { blobName, type ImageFiles, readJsonObject, readWhole } from "./image-files.ts";
-import type { ListedImage } from "./pick-image.ts";
+import { damagedError } from "../image-failure.ts";
+import { verifyStream } from "../verify-stream.ts";
+import { blobName, type ImageFiles, readBytes, readJsonObject } from "./image-files.ts";
+import type { ImageChoice } from "./pick-image.ts";
 
 export const REF_NAME = "org.opencontainers.image.ref.name";
 /** Where containerd and Docker put the full name; they keep only the tag in {@link REF_NAME}. */
@@ -32,11 +32,11 @@ const SUBJECT = "io.containerd.manifest.subject";
 export async function expectLayout(files: ImageFiles): Promise<void> {
   const { imageLayoutVersion: version } = await readJsonObject(files, "oci-layout");
   if (typeof version === "string" && version.startsWith("1.")) return;
-  throw damaged(files.path, `not an OCI layout of version 1: imageLayoutVersion is ${JSON.stringify(version)}`);
+  throw damagedError(files.path, `not an OCI layout of version 1: imageLayoutVersion is ${JSON.stringify(version)}`);
 }
 
 /** @throws {CliError} */
-export async function listLayout(files: ImageFiles): Promise<readonly ListedImage[]> {
+export async function listLayout(files: ImageFiles): Promise<readonly ImageChoice[]> {
   const entries = (await entriesOf(files)).filter(({ annotations }) => annotations?.[SUBJECT] === undefined);
   if (!isOneImage(entries)) {
     return entries.map((entry) => ({
@@ -45,7 +45,7 @@ export async function listLayout(files: ImageFiles): Promise<readonly ListedImag
       open: async () => readerOf(files, await readManifest(files, entry)),
     }));
   }
-  const bytes = await readWhole(files, "index.json");
+  const bytes = await readBytes(files, "index.json");
   const root = { digest: digestOf(bytes), mediaType: OCI_IMAGE_INDEX, bytes };
   return [
     {
@@ -69,11 +69,11 @@ function namesOf({ annotations = {} }: SupportedDescriptor): readonly string[] {
 
 async function entriesOf(files: ImageFiles): Promise<readonly SupportedDescriptor[]> {
   const manifests = (await readJsonObject(files, "index.json"))["manifests"] ?? [];
-  if (!isJsonArray(manifests)) throw damaged(files.path, "index.json holds no list of manifests");
+  if (!isJsonArray(manifests)) throw damagedError(files.path, "index.json holds no list of manifests");
   try {
     return manifests.map((entry, at) => parseDescriptor(entry, `manifests[${at}]`)).filter(isSupported);
   } catch (cause) {
-    throw damaged(files.path, `index.json: ${messageOf(cause)}`, cause);
+    throw damagedError(files.path, `index.json: ${messageOf(cause)}`, cause);
   }
 }
 
@@ -94,13 +94,13 @@ async function looksLikeManifest(
   { digest, mediaType, size }: SupportedDescriptor,
 ): Promise<boolean> {
   if (size > MANIFEST_BYTES_MAX || !(await files.has(blobName(digest)))) return false;
-  const json = jsonIn(await readWhole(files, blobName(digest)));
+  const json = tryParseJson(await readBytes(files, blobName(digest)));
   return isJsonObject(json) && (json["mediaType"] === mediaType || json["schemaVersion"] === 2);
 }
 
 async function readManifest(files: ImageFiles, { digest, mediaType }: SupportedDescriptor): Promise<ManifestContent> {
-  const bytes = await readWhole(files, blobName(digest));
-  if (!hasDigest(bytes, digest)) throw damaged(files.path, `the content of ${digest} does not match its digest`);
+  const bytes = await readBytes(files, blobName(digest));
+  if (!hasDigest(bytes, digest)) throw damagedError(files.path, `the content of ${digest} does not match its digest`);
   return { digest, mediaType, bytes };
 }
 
@@ -111,6 +111,6 @@ async function* readBlob(
 ): AsyncGenerator<Uint8Array> {
   const { isLink, read } = await files.open(blobName(descriptor.digest));
   // Bazel's blobs are links. A link could also lead to a private file, so it is verified before any of it is sent.
-  if (isLink) for await (const _ of verified(descriptor, read())) signal.throwIfAborted();
+  if (isLink) for await (const _ of verifyStream(descriptor, read())) signal.throwIfAborted();
   yield* read();
 }

@@ -6,13 +6,13 @@ import { stat } from "node:fs/promises";
 import { formatPlatform, isRunnable } from "../../../../shared/oci/descriptor.ts";
 import { CliError, EXIT } from "../../terminal/cli-error.ts";
 import type { ImageReader } from "../image.ts";
-import { damaged } from "../image-failure.ts";
+import { damagedError } from "../image-failure.ts";
 import { forPlatform } from "../platform.ts";
-import { type FilePlace, STANDARD_INPUT } from "../source-name.ts";
+import { type FileLocation, STANDARD_INPUT } from "../source-name.ts";
 import { manifestIn } from "../transfer.ts";
 import { type ArchiveInput, archiveFiles } from "./archive-files.ts";
+import { directoryFiles } from "./directory-files.ts";
 import { listDockerSave } from "./docker-save.ts";
-import { folderFiles } from "./folder-files.ts";
 import type { ImageFiles } from "./image-files.ts";
 import { expectLayout, listLayout } from "./oci-layout.ts";
 import { imagesMatching, pickImage } from "./pick-image.ts";
@@ -23,49 +23,49 @@ export type OpenOptions = ArchiveInput & {
 };
 
 /** @throws {CliError} */
-export async function openImage(place: FilePlace, options: OpenOptions): Promise<ImageReader> {
+export async function openImage(location: FileLocation, options: OpenOptions): Promise<ImageReader> {
   const { platform, signal } = options;
-  if (await isFolder(place)) {
-    const files = folderFiles(place.path);
+  if (await isDirectory(location)) {
+    const files = directoryFiles(location.path);
     await expectLayout(files);
-    return await forPlatform(await pickImage(await listLayout(files), place).open(), platform, signal);
+    return await forPlatform(await pickImage(await listLayout(files), location).open(), platform, signal);
   }
-  const files = await archiveFiles(place.path, options);
+  const files = await archiveFiles(location.path, options);
   try {
-    const reader = await forPlatform(await openInArchive(files, place, options), platform, signal);
-    return await withoutAbsentPlatforms(reader, place.path, options);
+    const reader = await forPlatform(await openInArchive(files, location, options), platform, signal);
+    return await withoutAbsentPlatforms(reader, location.path, options);
   } catch (cause) {
     await files.close();
     throw cause;
   }
 }
 
-async function isFolder({ kind, path }: FilePlace): Promise<boolean> {
+async function isDirectory({ kind, path }: FileLocation): Promise<boolean> {
   if (path === STANDARD_INPUT) return false;
   return (await stat(path).catch(() => undefined))?.isDirectory() ?? kind === "oci";
 }
 
 async function openInArchive(
   files: ImageFiles,
-  place: FilePlace,
+  location: FileLocation,
   { onWarning, signal }: OpenOptions,
 ): Promise<ImageReader> {
   const hasIndex = await files.has("index.json");
   const indexed = hasIndex ? await listLayout(files) : [];
   const saved = await listDockerSave(files);
   if (!hasIndex && saved.length === 0 && !(await files.has("manifest.json"))) {
-    throw damaged(files.path, "no manifest.json and no index.json: this is not the archive of an image");
+    throw damagedError(files.path, "no manifest.json and no index.json: this is not the archive of an image");
   }
-  if (indexed.length === 0) return await pickImage(saved, place).open();
+  if (indexed.length === 0) return await pickImage(saved, location).open();
 
-  const isSaved = imagesMatching(saved, place.reference).length === 1;
+  const isSaved = imagesMatching(saved, location.reference).length === 1;
   const isOnlyImage = isSaved && saved.length === 1 && imagesMatching(indexed, undefined).length === 1;
-  if (isOnlyImage || !isSaved || imagesMatching(indexed, place.reference).length > 0) {
-    const reader = await pickImage(indexed, isOnlyImage ? { ...place, reference: undefined } : place).open();
+  if (isOnlyImage || !isSaved || imagesMatching(indexed, location.reference).length > 0) {
+    const reader = await pickImage(indexed, isOnlyImage ? { ...location, reference: undefined } : location).open();
     if (!isSaved || manifestIn(reader.root).kind === "index" || (await isComplete(reader, signal))) return reader;
   }
   onWarning("index.json does not describe this image; it is read from manifest.json, and gets a new digest");
-  return await pickImage(saved, place).open();
+  return await pickImage(saved, location).open();
 }
 
 /** Docker and containerd save an image's whole index, but only those platforms that they have pulled. */

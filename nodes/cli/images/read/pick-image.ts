@@ -1,9 +1,9 @@
 /** Chooses one of the images in a layout or an archive. */
 import { CliError, EXIT } from "../../terminal/cli-error.ts";
 import type { ImageReader } from "../image.ts";
-import { type FilePlace, shellWord } from "../source-name.ts";
+import { type FileLocation, shellWord } from "../source-name.ts";
 
-export type ListedImage = {
+export type ImageChoice = {
   /** Unknown in the formats that store no manifest. */
   readonly digest?: string;
   readonly names: readonly string[];
@@ -11,15 +11,15 @@ export type ListedImage = {
 };
 
 /** Returns the images that `reference` means: a name, a digest, or `@` and a position from 0. */
-export function imagesMatching(images: readonly ListedImage[], reference: string | undefined): readonly ListedImage[] {
+export function imagesMatching(images: readonly ImageChoice[], reference: string | undefined): readonly ImageChoice[] {
   if (reference === undefined) return distinct(images);
   const exact = images.filter(({ names, digest }, at) => [...names, digest, `@${at}`].includes(reference));
   const alike = images.filter(({ names }) => names.map(familiarName).includes(familiarName(reference)));
   return distinct(exact.length > 0 ? exact : alike);
 }
 
-/** @throws {CliError} unless `place` means exactly one of `images`. */
-export function pickImage(images: readonly ListedImage[], { kind, path, reference }: FilePlace): ListedImage {
+/** @throws {CliError} unless the location means exactly one of `images`. */
+export function pickImage(images: readonly ImageChoice[], { kind, path, reference }: FileLocation): ImageChoice {
   const matching = imagesMatching(images, reference);
   const [image] = matching;
   if (image !== undefined && matching.length === 1) return image;
@@ -39,7 +39,7 @@ export function pickImage(images: readonly ListedImage[], { kind, path, referenc
 }
 
 /** An image with several tags is listed once for each. */
-function distinct(images: readonly ListedImage[]): readonly ListedImage[] {
+function distinct(images: readonly ImageChoice[]): readonly ImageChoice[] {
   return [...new Map(images.map((image) => [image.digest ?? image, image])).values()];
 }
 

@@ -7,50 +7,50 @@ import { type FileHandle, open, rename, rm } from "node:fs/promises";
 import { Readable } from "node:stream";
 import { pipeline } from "node:stream/promises";
 import { pack } from "tar-stream";
-import { OneAtATime } from "../../../../shared/collections/one-at-a-time.ts";
+import { Mutex } from "../../../../shared/collections/mutex.ts";
 import type { JsonObject } from "../../../../shared/encoding/json.ts";
 import { type Descriptor, isSupported } from "../../../../shared/oci/descriptor.ts";
 import type { BlobOffer, ManifestContent } from "../../../platform/registry-client/content.ts";
-import { draftPath } from "../../shared-file.ts";
+import { tempPathOf } from "../../shared-file.ts";
 import { CliError, EXIT } from "../../terminal/cli-error.ts";
 import { withFileFailure } from "../../terminal/file-failure.ts";
 import type { ImageWriter } from "../image.ts";
 import { blobName } from "../read/image-files.ts";
 import { FULL_NAME, REF_NAME } from "../read/oci-layout.ts";
-import type { FilePlace } from "../source-name.ts";
+import type { FileLocation } from "../source-name.ts";
 import { manifestIn } from "../transfer.ts";
 import { INDEX_HEADER, indexEntry, LAYOUT_MARKER } from "./layout-writer.ts";
 
 /** `location.reference` becomes the name of the image. @throws {CliError} */
-export async function createArchive(place: FilePlace): Promise<ImageWriter> {
-  const { path } = place;
+export async function createArchive(location: FileLocation): Promise<ImageWriter> {
+  const { path } = location;
   refuseExisting(path);
-  const draft = draftPath(path);
-  return new ArchiveWriter(place, draft, await withFileFailure(path, open(draft, "wx", 0o644)));
+  const tempPath = tempPathOf(path);
+  return new ArchiveWriter(location, tempPath, await withFileFailure(path, open(tempPath, "wx", 0o644)));
 }
 
 class ArchiveWriter implements ImageWriter {
-  readonly #place: FilePlace;
-  readonly #draft: string;
+  readonly #location: FileLocation;
+  readonly #tempPath: string;
   readonly #file: FileHandle;
   readonly #tar = pack();
   readonly #saved: Promise<void>;
   readonly #written = new Set<string>();
   /** Blobs are offered several at a time, but an archive is one stream. */
-  readonly #queue = new OneAtATime();
+  readonly #mutex = new Mutex();
 
-  constructor(place: FilePlace, draft: string, file: FileHandle) {
-    this.#place = place;
-    this.#draft = draft;
+  constructor(location: FileLocation, tempPath: string, file: FileHandle) {
+    this.#location = location;
+    this.#tempPath = tempPath;
     this.#file = file;
-    this.#saved = withFileFailure(place.path, file.writeFile(Readable.from(this.#tar)));
+    this.#saved = withFileFailure(location.path, file.writeFile(Readable.from(this.#tar)));
     // The next call reports a failure.
     this.#saved.catch(() => undefined);
   }
 
   async putBlob(offer: BlobOffer): Promise<"stored"> {
     const { digest, size } = offer.descriptor;
-    await this.#queue.run(async () => await this.#append(blobName(digest), size, offer.open()));
+    await this.#mutex.run(async () => await this.#append(blobName(digest), size, offer.open()));
     return "stored";
   }
 
@@ -59,34 +59,35 @@ class ArchiveWriter implements ImageWriter {
   }
 
   async name(root: ManifestContent): Promise<void> {
-    const { kind, path } = this.#place;
+    const { kind, path } = this.#location;
     if (kind === "docker-archive") await this.#appendJson("manifest.json", [this.#dockerEntry(root)]);
     await this.putManifest(root);
     await this.#appendJson("oci-layout", LAYOUT_MARKER);
     await this.#appendJson("index.json", {
       ...INDEX_HEADER,
-      manifests: [indexEntry(root, annotationsFor(this.#place))],
+      manifests: [indexEntry(root, annotationsFor(this.#location))],
     });
     this.#tar.finalize();
     await this.#saved;
     await this.#file.close();
     refuseExisting(path);
-    await withFileFailure(path, rename(this.#draft, path));
+    await withFileFailure(path, rename(this.#tempPath, path));
   }
 
   async discard(): Promise<void> {
     this.#tar.destroy();
     await this.#file.close().catch(() => undefined);
-    await rm(this.#draft, { force: true });
+    await rm(this.#tempPath, { force: true });
   }
 
   #dockerEntry(root: ManifestContent): JsonObject {
-    const { path, reference } = this.#place;
+    const { path, reference } = this.#location;
     const manifest = manifestIn(root);
-    if (manifest.kind !== "image") throw unfit(path, "a Docker archive can only hold images, and this is not one");
+    if (manifest.kind !== "image")
+      throw unsupportedError(path, "a Docker archive can only hold images, and this is not one");
     const nameOf = (part: Descriptor): string => {
       if (isSupported(part) && this.#written.has(blobName(part.digest))) return blobName(part.digest);
-      throw unfit(path, `a Docker archive needs every layer, and ${part.digest} is not in the registry`);
+      throw unsupportedError(path, `a Docker archive needs every layer, and ${part.digest} is not in the registry`);
     };
     return {
       Config: nameOf(manifest.config),
@@ -114,7 +115,7 @@ class ArchiveWriter implements ImageWriter {
   }
 }
 
-function annotationsFor({ kind, reference }: FilePlace): JsonObject | undefined {
+function annotationsFor({ kind, reference }: FileLocation): JsonObject | undefined {
   if (reference === undefined) return undefined;
   if (kind !== "docker-archive") return { [REF_NAME]: reference };
   const name = withTag(reference);
@@ -135,7 +136,7 @@ function refuseExisting(path: string): void {
   throw new CliError({ exitCode: EXIT.conflict, what: "the file is already there", where: path, hint });
 }
 
-function unfit(path: string, what: string): CliError {
+function unsupportedError(path: string, what: string): CliError {
   return new CliError({
     exitCode: EXIT.failed,
     what,

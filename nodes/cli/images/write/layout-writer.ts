@@ -13,7 +13,7 @@ import { replaceFile, withFileLock } from "../../shared-file.ts";
 import { CliError, EXIT } from "../../terminal/cli-error.ts";
 import { withFileFailure } from "../../terminal/file-failure.ts";
 import type { ImageWriter } from "../image.ts";
-import { folderFiles } from "../read/folder-files.ts";
+import { directoryFiles } from "../read/directory-files.ts";
 import { blobName, readJsonObject } from "../read/image-files.ts";
 import { expectLayout, REF_NAME } from "../read/oci-layout.ts";
 
@@ -28,39 +28,39 @@ export function indexEntry(
 }
 
 /** Creates the layout if it is missing. The new image replaces one of the same `reference`. @throws {CliError} */
-export async function createOciLayout(folder: string, reference: string | undefined): Promise<ImageWriter> {
-  const locked = async (update: () => Promise<void>): Promise<void> =>
-    await withFileFailure(folder, withFileLock(join(folder, "index.json"), update));
+export async function createOciLayout(directory: string, reference: string | undefined): Promise<ImageWriter> {
+  const withIndexLock = async (update: () => Promise<void>): Promise<void> =>
+    await withFileFailure(directory, withFileLock(join(directory, "index.json"), update));
   const putManifest = async ({ digest, bytes }: ManifestContent): Promise<void> =>
-    await withFileFailure(folder, replaceFile(join(folder, blobName(digest)), bytes));
+    await withFileFailure(directory, replaceFile(join(directory, blobName(digest)), bytes));
 
-  await withFileFailure(folder, makeDirectories(folder));
-  await locked(async () => await prepare(folder));
+  await withFileFailure(directory, makeDirectories(directory));
+  await withIndexLock(async () => await prepare(directory));
   return {
-    putBlob: async (offer) => await withFileFailure(folder, storeBlob(folder, offer)),
+    putBlob: async (offer) => await withFileFailure(directory, storeBlob(directory, offer)),
     putManifest,
     name: async (root) => {
       await putManifest(root);
-      await locked(async () => await addToIndex(folder, root, reference));
+      await withIndexLock(async () => await addToIndex(directory, root, reference));
     },
     // Complete blobs that nothing names yet do no harm, and the next attempt finds them.
     discard: async () => await Promise.resolve(),
   };
 }
 
-async function prepare(folder: string): Promise<void> {
-  const names = (await readdir(folder)).filter((name) => name !== "index.json.lock");
-  if (names.length === 0) await replaceFile(join(folder, "oci-layout"), JSON.stringify(LAYOUT_MARKER));
+async function prepare(directory: string): Promise<void> {
+  const names = (await readdir(directory)).filter((name) => name !== "index.json.lock");
+  if (names.length === 0) await replaceFile(join(directory, "oci-layout"), JSON.stringify(LAYOUT_MARKER));
   else if (!names.includes("oci-layout")) {
     const what = "the folder is not empty, and not an OCI layout";
-    throw new CliError({ exitCode: EXIT.conflict, what, where: folder, hint: "choose an empty or a new folder" });
+    throw new CliError({ exitCode: EXIT.conflict, what, where: directory, hint: "choose an empty or a new folder" });
   }
-  await expectLayout(folderFiles(folder));
-  for (const algorithm of DIGEST_ALGORITHMS) await makeDirectories(join(folder, "blobs", algorithm));
+  await expectLayout(directoryFiles(directory));
+  for (const algorithm of DIGEST_ALGORITHMS) await makeDirectories(join(directory, "blobs", algorithm));
 }
 
-async function storeBlob(folder: string, { descriptor, open }: BlobOffer): Promise<BlobArrival> {
-  const path = join(folder, blobName(descriptor.digest));
+async function storeBlob(directory: string, { descriptor, open }: BlobOffer): Promise<BlobArrival> {
+  const path = join(directory, blobName(descriptor.digest));
   const found = await lstat(path).catch(() => undefined);
   if (found?.isFile() === true && found.size === descriptor.size) return "already there";
   await replaceFile(path, open());
@@ -68,8 +68,8 @@ async function storeBlob(folder: string, { descriptor, open }: BlobOffer): Promi
 }
 
 /** Keeps the rest of the file, including fields that this program does not know. */
-async function addToIndex(folder: string, root: ManifestContent, reference: string | undefined): Promise<void> {
-  const files = folderFiles(folder);
+async function addToIndex(directory: string, root: ManifestContent, reference: string | undefined): Promise<void> {
+  const files = directoryFiles(directory);
   const index = (await files.has("index.json")) ? await readJsonObject(files, "index.json") : {};
   const entries = isJsonArray(index["manifests"]) ? index["manifests"].filter(isJsonObject) : [];
   const others = entries.filter(({ digest, annotations }) => {
@@ -77,5 +77,5 @@ async function addToIndex(folder: string, root: ManifestContent, reference: stri
     return name !== reference || (name === undefined && digest !== root.digest);
   });
   const manifests = [...others, indexEntry(root, reference === undefined ? undefined : { [REF_NAME]: reference })];
-  await replaceFile(join(folder, "index.json"), JSON.stringify({ ...INDEX_HEADER, ...index, manifests }));
+  await replaceFile(join(directory, "index.json"), JSON.stringify({ ...INDEX_HEADER, ...index, manifests }));
 }

@@ -38,13 +38,13 @@ export async function check(run: DrillRun, expectation: Expectation, withinMs: n
   if (gap !== undefined) return { text: `cannot check ${expectation.kind}: ${gap}`, isMet: false };
   switch (expectation.kind) {
     case "nothing lost":
-      return await nothingLost(run, withinMs);
+      return await checkNothingLost(run, withinMs);
     case "rpo":
-      return await rpo(run, expectation.atMostMs, withinMs);
+      return await checkRpo(run, expectation.atMostMs, withinMs);
     case "rto":
-      return rto(run.recorder, expectation);
+      return checkRto(run.recorder, expectation);
     case "availability":
-      return availability(run.recorder, expectation);
+      return checkAvailability(run.recorder, expectation);
     default:
       return unreachable(expectation);
   }
@@ -62,7 +62,7 @@ async function gapInRecords(
     : undefined;
 }
 
-async function nothingLost(run: DrillRun, withinMs: number): Promise<CheckResult> {
+async function checkNothingLost(run: DrillRun, withinMs: number): Promise<CheckResult> {
   if (run.recorder.acknowledged.length === 0) {
     return { text: "cannot check nothing lost: no push was acknowledged", isMet: false };
   }
@@ -72,12 +72,12 @@ async function nothingLost(run: DrillRun, withinMs: number): Promise<CheckResult
   return { text: `not every survivor serves ${namesOf(missing)}`, isMet: false };
 }
 
-async function rpo(run: DrillRun, atMostMs: number, withinMs: number): Promise<CheckResult> {
+async function checkRpo(run: DrillRun, atMostMs: number, withinMs: number): Promise<CheckResult> {
   const { recorder } = run;
   if (recorder.acknowledged.length === 0) return { text: "cannot check rpo: no push was acknowledged", isMet: false };
   const missing = await pullUntil(run, (some) => rpoOf(some, recorder) <= atMostMs, withinMs);
   const lost = missing.filter(({ isLost }) => isLost);
-  const { text, isMet } = limited("RPO", rpoOf(lost, recorder), atMostMs);
+  const { text, isMet } = checkLimit("RPO", rpoOf(lost, recorder), atMostMs);
   return { text: lost.length === 0 ? text : `${text}; lost ${namesOf(lost)}`, isMet };
 }
 
@@ -104,12 +104,12 @@ async function pullUntil(
   return missing;
 }
 
-function rto(recorder: Recorder, { atMostMs, from }: Expectation & { readonly kind: "rto" }): CheckResult {
+function checkRto(recorder: Recorder, { atMostMs, from }: Expectation & { readonly kind: "rto" }): CheckResult {
   const [faults, requests] = [recorder.faults, recorder.requestsFrom(from)];
   const measuredMs = rtoMs(faults, requests);
-  const missing = [...recorder.asked].find((kind) => requests.every((request) => request.kind !== kind));
+  const missing = [...recorder.startedKinds].find((kind) => requests.every((request) => request.kind !== kind));
   if (measuredMs !== undefined) {
-    if (missing === undefined) return limited(`RTO${fromText(from)}`, measuredMs, atMostMs);
+    if (missing === undefined) return checkLimit(`RTO${fromText(from)}`, measuredMs, atMostMs);
     return { text: `cannot check rto${fromText(from)}: there were no ${PLURALS[missing]}`, isMet: false };
   }
   const unobserved = unobservedFault(faults, requests);
@@ -118,7 +118,7 @@ function rto(recorder: Recorder, { atMostMs, from }: Expectation & { readonly ki
   return { text: `cannot check rto${fromText(from)}: ${why}`, isMet: false };
 }
 
-function availability(
+function checkAvailability(
   recorder: Recorder,
   { percentMin, of, places, from }: Expectation & { readonly kind: "availability" },
 ): CheckResult {
@@ -145,7 +145,7 @@ function fromText(region: string | undefined): string {
   return region === undefined ? "" : ` from ${region}`;
 }
 
-function limited(name: string, measuredMs: number, atMostMs: number): CheckResult {
+function checkLimit(name: string, measuredMs: number, atMostMs: number): CheckResult {
   return {
     text: `${name} ${durationText(measuredMs)} (at most ${durationText(atMostMs)})`,
     isMet: measuredMs <= atMostMs,

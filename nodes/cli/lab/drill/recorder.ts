@@ -4,7 +4,7 @@ import { type Fault, isSuccess } from "../../../../cluster-sim/lab/drill/measure
 import type { LagSample } from "../../../../cluster-sim/lab/drill/result.ts";
 import { timeUntil } from "../../../../cluster-sim/lab/drill/run-steps.ts";
 import type { RequestKind, RequestRecord } from "../../../../cluster-sim/lab/request-log.ts";
-import { OneAtATime } from "../../../../shared/collections/one-at-a-time.ts";
+import { Mutex } from "../../../../shared/collections/mutex.ts";
 import type { LabControl } from "../lab-control.ts";
 import type { LabClient } from "../load-client.ts";
 
@@ -18,13 +18,13 @@ export class Recorder {
   readonly faults: Fault[] = [];
   readonly lag: LagSample[] = [];
   /** The kinds of load that the drill's steps have started. */
-  readonly asked = new Set<RequestKind>();
+  readonly startedKinds = new Set<RequestKind>();
   /** Successful pushes, also those since the previous drill. */
   readonly acknowledged: RequestRecord[] = [];
   /** The requests that began during the drill. */
   readonly #requests: RequestRecord[] = [];
   readonly #deps: DrillDeps;
-  readonly #collecting = new OneAtATime();
+  readonly #collecting = new Mutex();
 
   constructor(deps: DrillDeps) {
     this.#deps = deps;
@@ -47,7 +47,7 @@ export class Recorder {
   async perform(words: readonly string[]): Promise<string> {
     const { lab, signal } = this.#deps;
     if (words[0] === "load" || words[0] === "pulls") {
-      if (words[1] !== "stop") this.asked.add(words[0] === "load" ? "push" : "pull");
+      if (words[1] !== "stop") this.startedKinds.add(words[0] === "load" ? "push" : "pull");
       return await lab.perform(words, signal);
     }
     const before = await this.survivors();

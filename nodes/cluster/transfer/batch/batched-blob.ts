@@ -1,5 +1,5 @@
 import type { Region } from "../../../../shared/cluster/identity.ts";
-import { OneAtATime } from "../../../../shared/collections/one-at-a-time.ts";
+import { Mutex } from "../../../../shared/collections/mutex.ts";
 import type { Digest } from "../../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../../shared/oci/reference.ts";
 import type { BatchItem } from "../../../ports/peers.ts";
@@ -41,7 +41,7 @@ export class BatchedBlob {
   /** Set once all bytes have come. Never rejects. */
   storing: Promise<void> | undefined;
   readonly #deps: BatchedBlobDeps;
-  readonly #disk = new OneAtATime();
+  readonly #disk = new Mutex();
   #staging: IncomingBytes | undefined;
   #isReleased = false;
 

@@ -9,7 +9,7 @@
  * Downloads from upstreams have a limit of their own, for each node. There only the reader can pace.
  */
 import type { NodeIdentity, Region } from "../../../../shared/cluster/identity.ts";
-import { OneAtATime } from "../../../../shared/collections/one-at-a-time.ts";
+import { Mutex } from "../../../../shared/collections/mutex.ts";
 import type { PolicyView } from "../../../../shared/policy/policy.ts";
 import { bandwidthLimitAt, parseRate } from "../../../../shared/policy/sections/bandwidth.ts";
 import type { Ports } from "../../../ports/ports.ts";
@@ -37,7 +37,7 @@ const DOWNLOADS = " downloads";
 type Lane = Region | typeof DOWNLOADS;
 
 /** What is left of this node's last slot, and the streams that wait for it. */
-type Allowance = { readonly queue: OneAtATime; bytes: number };
+type Allowance = { readonly queue: Mutex; bytes: number };
 
 export class BandwidthLimiter {
   readonly #deps: BandwidthLimiterDeps;
@@ -72,7 +72,7 @@ export class BandwidthLimiter {
   }
 
   async #take(target: Lane, bytesPerSecond: number, wanted: number, signal: AbortSignal): Promise<number> {
-    const allowance = this.#allowances.getOrInsertComputed(target, () => ({ queue: new OneAtATime(), bytes: 0 }));
+    const allowance = this.#allowances.getOrInsertComputed(target, () => ({ queue: new Mutex(), bytes: 0 }));
     return await allowance.queue.run(async () => {
       while (allowance.bytes < 1) {
         signal.throwIfAborted();

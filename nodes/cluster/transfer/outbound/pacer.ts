@@ -1,6 +1,6 @@
 /** Paces the streams that this node sends to other regions: background copies yield to clients, and obey the limit. */
 import type { Region } from "../../../../shared/cluster/identity.ts";
-import { OneAtATime } from "../../../../shared/collections/one-at-a-time.ts";
+import { Mutex } from "../../../../shared/collections/mutex.ts";
 import type { Digest } from "../../../../shared/oci/digest.ts";
 import type { Ports } from "../../../ports/ports.ts";
 import type { BandwidthLimiter } from "./bandwidth-limiter.ts";
@@ -20,7 +20,7 @@ export type PacerDeps = Pick<Ports, "clock" | "timers"> & {
 export class Pacer {
   readonly #deps: PacerDeps;
   readonly #clients = new Map<Region, { streams: number; lastSentMs: number; activeUntilMs: number }>();
-  readonly #copies = new Map<string | symbol, { streams: number; readonly pauses: OneAtATime }>();
+  readonly #copies = new Map<string | symbol, { streams: number; readonly pauses: Mutex }>();
 
   constructor(deps: PacerDeps) {
     this.#deps = deps;
@@ -49,7 +49,7 @@ export class Pacer {
   ): AsyncGenerator<Uint8Array> {
     const { limiter, timers } = this.#deps;
     const key = pieceOf === undefined ? Symbol("stream") : `${target} ${pieceOf}`;
-    const copy = this.#copies.getOrInsertComputed(key, () => ({ streams: 0, pauses: new OneAtATime() }));
+    const copy = this.#copies.getOrInsertComputed(key, () => ({ streams: 0, pauses: new Mutex() }));
     const pause = async (): Promise<void> => {
       if (this.#isClientActive(target)) await timers.sleep(TRICKLE_PAUSE_MS, signal);
     };

@@ -1,7 +1,7 @@
 /** Answers `readBatch`. `batch/batch-stream.ts` has the format. */
 
 import type { Region } from "../../../../shared/cluster/identity.ts";
-import { mappedAhead } from "../../../../shared/collections/mapped-ahead.ts";
+import { mapAhead } from "../../../../shared/collections/map-ahead.ts";
 import { InvariantError } from "../../../../shared/invariant.ts";
 import { RPC_BLOB_CHUNK_BYTES } from "../../../../shared/limits.ts";
 import type { PolicyView } from "../../../../shared/policy/policy.ts";
@@ -51,7 +51,7 @@ export class ServeBatches {
       return item.size > RPC_BLOB_CHUNK_BYTES ? pieces : await Array.fromAsync(pieces, (piece) => Buffer.from(piece));
     };
     const bytesMax = request.blobs.reduce((bytes, { size }) => bytes + 1 + size, 0);
-    const chunks = packed(mappedAhead(request.blobs, READ_AHEAD, prepare), bytesMax);
+    const chunks = packed(mapAhead(request.blobs, READ_AHEAD, prepare), bytesMax);
     for await (const chunk of isNear ? chunks : pacer.inBackground(chunks, region, signal)) {
       if (signal.aborted) return;
       // Checked after the pacer: under a low limit, one chunk of many blobs takes minutes.

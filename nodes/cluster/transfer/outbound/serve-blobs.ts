@@ -1,7 +1,7 @@
 /** Answers other nodes that look for blobs and manifests, or read them. */
 
 import type { Region } from "../../../../shared/cluster/identity.ts";
-import { DIGESTS_ASKED_MAX, MANIFEST_PIECE_BYTES } from "../../../../shared/limits.ts";
+import { DIGESTS_PER_CALL_MAX, MANIFEST_PIECE_BYTES } from "../../../../shared/limits.ts";
 import type { ByteSpan } from "../../../../shared/oci/byte-range.ts";
 import type { Digest } from "../../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../../shared/oci/errors.ts";
@@ -54,11 +54,11 @@ export class ServeBlobs {
     repo: RepositoryName | undefined,
     digests: readonly Digest[],
   ): Promise<readonly BlobFound[]> {
-    if (repo === undefined) return await this.#inventory(digests.slice(0, DIGESTS_ASKED_MAX));
+    if (repo === undefined) return await this.#inventory(digests.slice(0, DIGESTS_PER_CALL_MAX));
     const { metadata, blobs, residency } = this.#deps;
     const { reader } = metadata;
     const found: BlobFound[] = [];
-    for (const digest of digests.slice(0, DIGESTS_ASKED_MAX)) {
+    for (const digest of digests.slice(0, DIGESTS_PER_CALL_MAX)) {
       const blobSize = await blobs.readableSize(digest);
       if (blobSize !== undefined && (await residency.isBarred(digest, region, repo))) continue;
       const size = blobSize ?? (await reader.content(digest))?.length;

@@ -11,7 +11,7 @@
 
 import type { LRUCache } from "lru-cache";
 import { PeerError } from "../../../../shared/cluster/peer-error.ts";
-import { OneAtATime } from "../../../../shared/collections/one-at-a-time.ts";
+import { Mutex } from "../../../../shared/collections/mutex.ts";
 import { InvariantError, unreachable } from "../../../../shared/invariant.ts";
 import type { Digest } from "../../../../shared/oci/digest.ts";
 import { messageOf, RegistryError } from "../../../../shared/oci/errors.ts";
@@ -85,7 +85,7 @@ export class BlobTransfer<Into extends Target = Target> implements ScheduledTran
   readonly #driver: Driver<BlobFetchInput, BlobFetchEffect>;
   readonly #alarm: Alarm;
   readonly #tasks = new Tasks();
-  readonly #targetWork = new OneAtATime();
+  readonly #targetWork = new Mutex();
   readonly #ending = new AbortController();
   readonly #finished = Promise.withResolvers<undefined>();
   #opened = Promise.withResolvers<Arriving>();

@@ -2,7 +2,7 @@
 import type { NodeIdentity } from "../../../../shared/cluster/identity.ts";
 import type { Author } from "../../../../shared/crdt/register.ts";
 import { invariant } from "../../../../shared/invariant.ts";
-import { HOLDERS_ASKED_MAX } from "../../../../shared/limits.ts";
+import { HOLDERS_QUERIED_MAX } from "../../../../shared/limits.ts";
 import type { Digest } from "../../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../../shared/oci/reference.ts";
 import type { Timers } from "../../../ports/timers.ts";
@@ -101,7 +101,7 @@ export class HolderSources {
     const { directory, holderCache, timers } = this.#deps;
     const { repo, digest, ending } = this.#transfer;
     const onFound: HolderQuestion["onFound"] = (member, [blob]) => this.#found({ member, blob });
-    const askedAtOnce = HOLDERS_ASKED_MAX * 2 ** (round - 1);
+    const askedAtOnce = HOLDERS_QUERIED_MAX * 2 ** (round - 1);
     const question = { repo, digests: [digest], peers: directory.reachable(), askedAtOnce, onFound } as const;
     const peersLeft =
       round === 1 ? await holderCache.find(question, ending) : (await findHolders(question, timers, ending)).peersLeft;

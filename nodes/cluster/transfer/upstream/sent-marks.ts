@@ -1,7 +1,7 @@
 /** Records that an upstream has sent a blob, which verifies that the repositories cached from it may serve it. */
 import { hasLiveVersion } from "../../../../shared/crdt/document.ts";
 import { UPSTREAM_ACTOR_PREFIX } from "../../../../shared/crdt/register.ts";
-import { markName, SENT_BLOBS } from "../../../../shared/crdt/upstream-proof.ts";
+import { markName, SENT_BLOBS } from "../../../../shared/crdt/upstream-verification.ts";
 import { InvariantError } from "../../../../shared/invariant.ts";
 import type { Digest } from "../../../../shared/oci/digest.ts";
 import { messageOf } from "../../../../shared/oci/errors.ts";

@@ -1,9 +1,9 @@
 import { ACCOUNTS_API, type GrantJson } from "../../../../shared/api/accounts.ts";
 import type { Grant } from "../../../../shared/auth/account.ts";
-import { ANONYMOUS, RIGHTS } from "../../../../shared/auth/caller.ts";
+import { ANONYMOUS, PERMISSIONS } from "../../../../shared/auth/caller.ts";
 import { granteeOf, groupIn } from "../../../../shared/auth/group.ts";
+import { isWithin, type Permissions } from "../../../../shared/auth/permissions.ts";
 import { isPersonName } from "../../../../shared/auth/person-name.ts";
-import { isWithin, type Rights } from "../../../../shared/auth/rights.ts";
 import { PAGE_ENTRIES_DEFAULT } from "../../../../shared/limits.ts";
 import { RegistryError } from "../../../../shared/oci/errors.ts";
 import { parseRepositoryName } from "../../../../shared/oci/reference.ts";
@@ -54,7 +54,7 @@ export const ACCESS_ROUTES: readonly Route[] = [
       if (who !== caller.name) authorize(caller, "admin", repo);
       const granted = currentPermissions(deps);
       if (who !== ANONYMOUS && who !== caller.name) expectKnownGrantee(who, caller.name, repo, deps);
-      const rights = RIGHTS.map((right) => {
+      const rights = PERMISSIONS.map((right) => {
         const found = granted.find(who, right, repo);
         if (found === undefined) return { right, allowed: false };
         const [grant] = grantsJson([truncateWhoForOldClient(found, headers)]);
@@ -112,7 +112,7 @@ function changeRoute(action: RightsChange["action"], summary: string): Route {
       const changed = await deps.operations.changeRights({ ...json, action, actor });
       const rights = currentPermissions(deps);
       const warning = action === "grant" ? warningFor(json.who, deps) : undefined;
-      const grants = grantsJson(visibleTo(actor, rights.of(json.who), rights)).map((grant) =>
+      const grants = grantsJson(visibleTo(actor, rights.grantsOf(json.who), rights)).map((grant) =>
         truncateWhoForOldClient(grant, headers),
       );
       return { changed, grants, ...defined({ warning }) };
@@ -120,28 +120,28 @@ function changeRoute(action: RightsChange["action"], summary: string): Route {
   });
 }
 
-function currentPermissions({ operations: { accounts } }: HandlerDeps): Rights {
+function currentPermissions({ operations: { accounts } }: HandlerDeps): Permissions {
   accounts.expectReady();
   return accounts.directory.current.rights;
 }
 
 /** A scoped token lists only its scopes, so that it does not reveal the account's other permissions. */
-function usableGrants(caller: Principal, rights: Rights): readonly Grant[] {
+function usableGrants(caller: Principal, rights: Permissions): readonly Grant[] {
   const { name: who, login } = caller;
-  if (login?.scopes === undefined) return rights.of(who);
+  if (login?.scopes === undefined) return rights.grantsOf(who);
   return login.scopes.flatMap(({ name }) =>
-    RIGHTS.filter((right) => caller.may(right, name)).map((right) => ({ who, right, match: name })),
+    PERMISSIONS.filter((right) => caller.may(right, name)).map((right) => ({ who, right, match: name })),
   );
 }
 
-function groupsJson({ name, login }: Principal, rights: Rights): { groups?: string[] } {
+function groupsJson({ name, login }: Principal, rights: Permissions): { groups?: string[] } {
   const groups = login?.scopes === undefined ? rights.groupsOf(name) : [];
   return groups.length === 0 ? {} : { groups: groups.toSorted() };
 }
 
-function visibleTo(viewer: string, grants: readonly Grant[], rights: Rights): readonly Grant[] {
-  const own = new Set(rights.of(viewer));
-  return grants.filter((grant) => own.has(grant) || rights.covering(viewer, "admin", grant.match) !== undefined);
+function visibleTo(viewer: string, grants: readonly Grant[], rights: Permissions): readonly Grant[] {
+  const own = new Set(rights.grantsOf(viewer));
+  return grants.filter((grant) => own.has(grant) || rights.findCovering(viewer, "admin", grant.match) !== undefined);
 }
 
 /** Another team's robot gets the same error as a missing account, so that its existence stays hidden. */
@@ -176,7 +176,7 @@ function grantsJson(grants: readonly Grant[]): GrantJson[] {
   const entries = new Map<string, GrantJson>();
   for (const { who, right, match } of grants) {
     const entry = entries.getOrInsert(`${who} ${match}`, { who, rights: [], match });
-    entry.rights = RIGHTS.filter((known) => known === right || entry.rights.includes(known));
+    entry.rights = PERMISSIONS.filter((known) => known === right || entry.rights.includes(known));
   }
   return [...entries.values()];
 }

@@ -1,7 +1,7 @@
 /** Runs a `docker-credential-NAME` program. Source: the README of docker/docker-credential-helpers. */
 import { execFile } from "node:child_process";
 import { isJsonObject } from "../../../../shared/encoding/json.ts";
-import { jsonIn } from "../../../../shared/encoding/json-in.ts";
+import { tryParseJson } from "../../../../shared/encoding/try-parse-json.ts";
 import type { Environment } from "../../outbound/choose-proxy.ts";
 import { codeOf } from "../../system/system-error.ts";
 import { RemoteError } from "../remote-error.ts";
@@ -24,7 +24,7 @@ export class CredentialHelper {
   async get(server: string): Promise<Credentials | undefined> {
     const output = await this.#run("get", server);
     if (output === undefined) return undefined;
-    const document = jsonIn(Buffer.from(output));
+    const document = tryParseJson(Buffer.from(output));
     const { Username: username, Secret: secret } = isJsonObject(document) ? document : {};
     if (typeof username !== "string" || typeof secret !== "string") throw this.#failure("printed no credentials");
     return secret === "" ? undefined : { username, secret };

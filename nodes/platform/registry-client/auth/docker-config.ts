@@ -2,8 +2,8 @@
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { isJsonObject, type JsonObject } from "../../../../shared/encoding/json.ts";
-import { jsonIn } from "../../../../shared/encoding/json-in.ts";
 import { decodeText } from "../../../../shared/encoding/text.ts";
+import { tryParseJson } from "../../../../shared/encoding/try-parse-json.ts";
 import { isDockerHub } from "../../../../shared/oci/docker-hub.ts";
 import { whyUnreadable } from "../../files/secret-file.ts";
 import { codeOf } from "../../system/system-error.ts";
@@ -32,7 +32,7 @@ export async function readConfig(path: string | undefined): Promise<JsonObject> 
     if (codeOf(cause) === "ENOENT") return "";
     throw dockerConfigError(path, `cannot be read (${whyUnreadable(cause)})`);
   });
-  const config = text.trim() === "" ? {} : jsonIn(Buffer.from(text.trim()));
+  const config = text.trim() === "" ? {} : tryParseJson(Buffer.from(text.trim()));
   if (isJsonObject(config)) return config;
   throw dockerConfigError(path, "is not a JSON object");
 }

@@ -1,6 +1,6 @@
 /** Gets a Bearer token. Source: distribution, "Token Authentication Specification" and "OAuth2 Token Authentication". */
 import { isJsonObject } from "../../../../shared/encoding/json.ts";
-import { jsonIn } from "../../../../shared/encoding/json-in.ts";
+import { tryParseJson } from "../../../../shared/encoding/try-parse-json.ts";
 import {
   basicAuthorization,
   displayUrl,
@@ -54,7 +54,7 @@ export async function fetchToken(send: Send, wanted: TokenRequest, signal: Abort
   }
   if (response.status !== 200) throw await failureOf(request, response);
 
-  const document = jsonIn(await response.bytes(RESPONSE_BYTES_MAX), RESPONSE_VALUES_MAX);
+  const document = tryParseJson(await response.bytes(RESPONSE_BYTES_MAX), RESPONSE_VALUES_MAX);
   const fields = isJsonObject(document) ? document : {};
   const token = [fields["token"], fields["access_token"]].find((value) => typeof value === "string" && value !== "");
   if (typeof token !== "string") throw protocolFailure(request.url, "the token service sent no token");

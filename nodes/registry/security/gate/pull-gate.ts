@@ -7,7 +7,7 @@
  * Without accounts runtimes have every permission too, so there the exemptions leave a part of each blocked image
  * refused.
  */
-import type { Caller, Right } from "../../../../shared/auth/caller.ts";
+import type { Caller, Permission } from "../../../../shared/auth/caller.ts";
 import { type Descriptor, isExternal, isSupported } from "../../../../shared/oci/descriptor.ts";
 import type { Digest } from "../../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../../shared/oci/reference.ts";
@@ -71,14 +71,14 @@ export class PullGate {
   }
 
   #refuseUnless(
-    rights: readonly Right[],
+    rights: readonly Permission[],
     caller: Caller | undefined,
     repo: RepositoryName,
     violation: Violation,
   ): void {
     if (rights.some((right) => caller?.may(right, repo) === true)) return;
     // cosign, crane and podman read with a token for `pull`, and ask for more only when they are challenged.
-    for (const right of rights) caller?.askForScope(right, repo, violation.message);
+    for (const right of rights) caller?.requireScope(right, repo, violation.message);
     this.#deps.gate.enforce(violation);
   }
 

@@ -4,7 +4,7 @@ import { createServer, type IncomingHttpHeaders, type IncomingMessage, request, 
 import { createServer as createTlsServer } from "node:https";
 import { buffer } from "node:stream/consumers";
 import type { Step } from "../../../../nodes/cli/probe/report.ts";
-import type { Watched } from "../../../../nodes/cli/probe/watch.ts";
+import type { WatchResult } from "../../../../nodes/cli/probe/watch.ts";
 import type { TlsMaterial } from "../../../../nodes/ports/tls.ts";
 import { type TypedIn, type } from "../../../support/clients/cli-session.ts";
 
@@ -81,7 +81,7 @@ export type Probed = {
   readonly tag: string;
   readonly passed: boolean;
   readonly steps: readonly Step[];
-  readonly watch?: Watched;
+  readonly watch?: WatchResult;
   /** `result: detail` of each step that has failed or has left something. */
   readonly findings: Readonly<Record<string, string>>;
 };

@@ -8,7 +8,7 @@ import { World } from "../../../../cluster-sim/world.ts";
 import { LoopBudget } from "../../../../nodes/http/limits/loop-budget.ts";
 import { MemoryBudget } from "../../../../nodes/http/limits/memory-budget.ts";
 import { BODY_PROGRESS_BYTES_MIN, ClientGoneError, RequestBody } from "../../../../nodes/http/request/request-body.ts";
-import { DRAIN_BYTES_MAX, HELD_SMALL_BYTES } from "../../../../shared/limits.ts";
+import { BUFFERED_SMALL_BYTES, DRAIN_BYTES_MAX } from "../../../../shared/limits.ts";
 import { RegistryError } from "../../../../shared/oci/errors.ts";
 
 const IDLE_MS = 60_000;
@@ -171,7 +171,7 @@ describe("a body", () => {
     };
 
     const [small, oldest, older, newest] = [
-      await begun(HELD_SMALL_BYTES),
+      await begun(BUFFERED_SMALL_BYTES),
       await begun(half),
       await begun(half),
       await begun(half),
@@ -184,7 +184,13 @@ describe("a body", () => {
     const outcomes = await world.run(
       Promise.all([small, oldest, older, newest, successor].map(async ({ outcome }) => await outcome)),
     );
-    expect(outcomes).toEqual([HELD_SMALL_BYTES, expect.stringContaining("too many large requests"), half, half, half]);
+    expect(outcomes).toEqual([
+      BUFFERED_SMALL_BYTES,
+      expect.stringContaining("too many large requests"),
+      half,
+      half,
+      half,
+    ]);
   });
 
   test("that is complete gives way too, until it is taken", async () => {

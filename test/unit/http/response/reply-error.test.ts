@@ -4,7 +4,7 @@ import type { Reply } from "../../../../nodes/http/response/reply.ts";
 import { isInternalError, replyToError } from "../../../../nodes/http/response/reply-error.ts";
 import { DamagedRowError } from "../../../../nodes/storage/schema/envelope.ts";
 import { InvariantError } from "../../../../shared/invariant.ts";
-import { ERRORS_TOLD_MAX } from "../../../../shared/limits.ts";
+import { ERRORS_LISTED_MAX } from "../../../../shared/limits.ts";
 import { REGISTRY_ERRORS, RegistryError, type RegistryErrorCode } from "../../../../shared/oci/errors.ts";
 
 function told({ status, headers, body }: Reply): unknown {
@@ -59,7 +59,7 @@ describe("an error", () => {
 
     const text = body.kind === "bytes" ? new TextDecoder().decode(body.bytes) : "";
     const { errors }: { readonly errors: readonly unknown[] } = JSON.parse(text);
-    expect(errors).toHaveLength(ERRORS_TOLD_MAX);
+    expect(errors).toHaveLength(ERRORS_LISTED_MAX);
     expect(errors.slice(0, 2)).toEqual([
       { code: "MANIFEST_BLOB_UNKNOWN", message: REGISTRY_ERRORS.MANIFEST_BLOB_UNKNOWN.message, detail: { index: -1 } },
       { code: "MANIFEST_BLOB_UNKNOWN", message: REGISTRY_ERRORS.MANIFEST_BLOB_UNKNOWN.message, detail: { index: 0 } },

@@ -9,7 +9,7 @@ import {
 import { Swim } from "../../../../nodes/protocol/membership/swim.ts";
 import type { SwimEffect } from "../../../../nodes/protocol/membership/swim-io.ts";
 import { parseNodeId } from "../../../../shared/cluster/identity.ts";
-import type { MemberNews } from "../../../../shared/cluster/member.ts";
+import type { MemberUpdate } from "../../../../shared/cluster/member.ts";
 import { MEMBERS_MAX, PEERS_MAX } from "../../../../shared/limits.ts";
 import { describedAs, newsOf } from "../../../support/fixtures/members.ts";
 
@@ -24,15 +24,15 @@ const SELF: SwimSelf = {
 const OTHERS = [newsOf("us-1"), newsOf("ap-1")];
 
 /** Returns the state machine of eu-1 among `others`; by default, there are four regions. */
-function eu(others: readonly MemberNews[] = [...OTHERS, newsOf("sa-1")], changes: Partial<SwimSelf> = {}): Swim {
+function eu(others: readonly MemberUpdate[] = [...OTHERS, newsOf("sa-1")], changes: Partial<SwimSelf> = {}): Swim {
   return new Swim({ ...SELF, ...changes }, others, 1, 0);
 }
 
-function tell(swim: Swim, nowMs: number, ...news: readonly MemberNews[]): readonly SwimEffect[] {
+function tell(swim: Swim, nowMs: number, ...news: readonly MemberUpdate[]): readonly SwimEffect[] {
   return swim.step({ kind: "told", by: parseNodeId("us-1"), news, nowMs });
 }
 
-function accusation(node: string, accusers: readonly string[], incarnation = 1): MemberNews {
+function accusation(node: string, accusers: readonly string[], incarnation = 1): MemberUpdate {
   const standing = "suspect";
   return newsOf(node, { incarnation, standing, accusers: accusers.map(parseNodeId), description: undefined });
 }

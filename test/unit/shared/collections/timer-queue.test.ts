@@ -1,7 +1,7 @@
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 
-import { type Entry, TimerQueue } from "../../../../shared/collections/timer-queue.ts";
+import { type TimerEntry, TimerQueue } from "../../../../shared/collections/timer-queue.ts";
 
 function drain(timerQueue: TimerQueue<string>): string[] {
   const items: string[] = [];
@@ -53,7 +53,7 @@ describe("an agenda", () => {
     fc.assert(
       fc.property(fc.array(step, { maxLength: 60 }), (steps) => {
         const timerQueue = new TimerQueue<string>();
-        const entries: Entry<string>[] = [];
+        const entries: TimerEntry<string>[] = [];
         for (const [index, each] of steps.entries()) {
           if (each.kind === "add") {
             entries.push(timerQueue.add(each.dueMs, `item ${index}`));

@@ -4,7 +4,7 @@ import {
   configJsonSchema,
   type NodeConfig,
   parseNodeConfig,
-  writtenConfig,
+  serializeConfig,
 } from "../../../../shared/config/config.ts";
 import { applyEnvironment, variableOf } from "../../../../shared/config/environment.ts";
 import type { Problem } from "../../../../shared/yaml/problem.ts";
@@ -107,7 +107,7 @@ describe("a configuration", () => {
     (value) => {
       const config = configOf(value);
 
-      expect(configOf(writtenConfig(config))).toEqual(config);
+      expect(configOf(serializeConfig(config))).toEqual(config);
     },
   );
 

@@ -271,11 +271,11 @@ test("a version vector sends every head, but only as many ranges beyond them as 
     { origin: US, upto: 7, beyond: [{ from: 9, to: 9 }] },
   ]);
 
-  expect(held.tellable(1).entries()).toEqual([
+  expect(held.truncated(1).entries()).toEqual([
     { origin: EU, upto: 3, beyond: [{ from: 8, to: 8 }] },
     { origin: US, upto: 7, beyond: [] },
   ]);
-  expect(held.tellable().equals(held)).toBe(true);
+  expect(held.truncated().equals(held)).toBe(true);
 });
 
 describe("an entry without holes", () => {

@@ -8,7 +8,7 @@ import { readPolicy } from "../../../../shared/policy/read-policy.ts";
 import { removedProtections } from "../../../../shared/policy/removed-protections.ts";
 import { securityWarnings } from "../../../../shared/policy/security-checks.ts";
 import { checkSignature } from "../../../../shared/security/cosign.ts";
-import { type Identity, parseSigners } from "../../../../shared/security/signers.ts";
+import { parseSigners, type SignerIdentity } from "../../../../shared/security/signers.ts";
 import { validated } from "../../../../shared/yaml/fields.ts";
 import { digestOf } from "../../../support/fixtures/oci-fixtures.ts";
 import { FORMATS, MockSigstore, RELEASE } from "../../../support/security/mock-sigstore.ts";
@@ -25,7 +25,7 @@ const ANY_CALLER = { issuer: RELEASE.issuer, identity: RELEASE.identity };
 async function check(
   [manifest, [, payload]]: Pushable,
   root = trustedRoot,
-  signedBy: readonly (string | Identity)[] = [RELEASE],
+  signedBy: readonly (string | SignerIdentity)[] = [RELEASE],
 ): Promise<string | undefined> {
   const layer = validated(parseManifest(manifest.bytes, undefined).blobs[1]);
   const { isValid, fault } = await checkSignature(layer, payload.bytes, IMAGE, parseSigners(signedBy, root));

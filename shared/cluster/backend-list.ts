@@ -7,16 +7,16 @@
  */
 import { digestOf } from "../oci/digest.ts";
 
-export const FRONT_LIST_HEADER = "meridian-front";
-export const FRONT_LIST_PARAMETER = "front";
-export const FRONT_PROGRAMS = ["haproxy", "nginx", "gdnsd"] as const;
-export type FrontProgram = (typeof FRONT_PROGRAMS)[number];
+export const BACKEND_LIST_HEADER = "meridian-front";
+export const BACKEND_LIST_PARAMETER = "front";
+export const BALANCER_PROGRAMS = ["haproxy", "nginx", "gdnsd"] as const;
+export type BalancerProgram = (typeof BALANCER_PROGRAMS)[number];
 
 /** nginx limits a parameter to 4 KiB, which is enough for 400 addresses. */
 const LENGTH_MAX = 4_000;
 
-export type FrontList = {
-  readonly program: FrontProgram;
+export type BackendList = {
+  readonly program: BalancerProgram;
   /** The region of the load balancer's clients. */
   readonly region: string;
   /** The regions that the configuration is restricted to; empty for all. */
@@ -30,15 +30,15 @@ export function addressHash({ origin }: URL): string {
 }
 
 /** Returns `none`, which nodes ignore, if the list is too long. */
-export function formatFrontList({ program, region, regions, addresses }: FrontList): string {
+export function formatBackendList({ program, region, regions, addresses }: BackendList): string {
   const text = [program, region, regions.join(","), addresses.join(",")].join(".");
   return text.length > LENGTH_MAX ? "none" : text;
 }
 
-export function parseFrontList(text: string): FrontList | undefined {
+export function parseBackendList(text: string): BackendList | undefined {
   if (text.length > LENGTH_MAX) return undefined;
   const [name, region = "", regions = "", addresses = ""] = text.split(".");
-  const program = FRONT_PROGRAMS.find((known) => known === name);
+  const program = BALANCER_PROGRAMS.find((known) => known === name);
   if (program === undefined || addresses === "") return undefined;
   return { program, region, regions: regions === "" ? [] : regions.split(","), addresses: addresses.split(",") };
 }

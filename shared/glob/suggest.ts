@@ -6,17 +6,17 @@ import { type GlobKind, globProblem } from "./syntax.ts";
 const LITERAL = /^[\w.-]+$/;
 
 /** Tries the glob without a host, at more depths, and with a typing error corrected. */
-export function respellRepositoryGlob(pattern: string, names: readonly string[]): string | undefined {
+export function suggestRepositoryGlob(pattern: string, names: readonly string[]): string | undefined {
   if (pattern.startsWith("!")) return undefined;
   const withoutHost = pattern.replace(/^(?:[\w-]*\.[\w.-]*|localhost)\/(?=.)/, "");
   function* candidates(): Generator<string> {
-    yield* [withoutHost, deeper(pattern), deeper(withoutHost), `**/${pattern.replace(/^\*\//, "")}`];
+    yield* [withoutHost, withSubpaths(pattern), withSubpaths(withoutHost), `**/${pattern.replace(/^\*\//, "")}`];
     const components = new Set(names.flatMap((name) => name.split("/")));
     const corrected = withoutHost
       .split("/")
       .map((part) => (LITERAL.test(part) && !components.has(part) ? (nearestTo(part, components) ?? part) : part))
       .join("/");
-    yield* [corrected, deeper(corrected)];
+    yield* [corrected, withSubpaths(corrected)];
   }
   // Without its host, a glob for the cache of an upstream would become one for everything.
   const isTooWide = (candidate: string): boolean => candidate === "**" && pattern !== "*";
@@ -28,7 +28,7 @@ export function respellRepositoryGlob(pattern: string, names: readonly string[])
 }
 
 /** Tries the glob with or without a leading `v`, as a prefix, and with a typing error corrected. */
-export function respellTagGlob(pattern: string, tags: readonly string[]): string | undefined {
+export function suggestTagGlob(pattern: string, tags: readonly string[]): string | undefined {
   if (pattern.startsWith("!")) return undefined;
   const [, start = "", rest = ""] = /^([\w.-]*)(.*)$/.exec(pattern) ?? [];
   const nearest = nearestTo(start, rest === "" ? tags : tags.map((tag) => tag.slice(0, start.length)));
@@ -43,7 +43,7 @@ export function respellTagGlob(pattern: string, tags: readonly string[]): string
   return firstMatching(candidates.values(), tags, "tag");
 }
 
-function deeper(pattern: string): string {
+function withSubpaths(pattern: string): string {
   if (/(?:^|\/)\*$/.test(pattern)) return `${pattern}*`;
   return pattern.endsWith("*") ? `${pattern}{,/**}` : `${pattern}/**`;
 }

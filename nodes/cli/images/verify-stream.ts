@@ -9,7 +9,7 @@ export class ContentMismatchError extends Error {
 }
 
 /** Passes `bytes` on, and throws {@link ContentMismatchError} instead of ending when they do not match `descriptor`. */
-export async function* verified(
+export async function* verifyStream(
   descriptor: Pick<SupportedDescriptor, "digest" | "size">,
   bytes: AsyncIterable<Uint8Array>,
 ): AsyncGenerator<Uint8Array> {

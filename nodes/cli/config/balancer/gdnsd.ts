@@ -1,13 +1,13 @@
 /** gdnsd resolves the shared name to the nearest healthy region. Source: gdnsd.config(5), gdnsd-plugin-geoip(8). */
 import { isIPv6 } from "node:net";
-import { FRONT_LIST_PARAMETER } from "../../../../shared/cluster/front-list.ts";
-import { byRegion, CHECK_PATH, type FrontFile, LIVE_PATH } from "./front.ts";
+import { BACKEND_LIST_PARAMETER } from "../../../../shared/cluster/backend-list.ts";
+import { type BalancerFile, byRegion, CHECK_PATH, LIVE_PATH } from "./balancer.ts";
 import type { ResolvedNode } from "./node-names.ts";
 
 /** The least that gdnsd allows by default. */
 const TTL_SECONDS = 5;
 const CHECK = { intervalSeconds: 2, timeoutSeconds: 1, failures: 2 };
-const MOVES_WITHIN_SECONDS = CHECK.intervalSeconds * CHECK.failures + CHECK.timeoutSeconds + TTL_SECONDS;
+const FAILOVER_SECONDS = CHECK.intervalSeconds * CHECK.failures + CHECK.timeoutSeconds + TTL_SECONDS;
 
 export type Dns = {
   /** The host name that clients type. */
@@ -24,9 +24,9 @@ export type Dns = {
 };
 
 /** Each region is listed twice: with the health check, and as a last resort with only the liveness check. */
-export function gdnsd({ name, nodes, subnets, checkPort, listen, list }: Dns): FrontFile {
+export function gdnsd({ name, nodes, subnets, checkPort, listen, list }: Dns): BalancerFile {
   const regions = byRegion(nodes);
-  const order = (names: readonly string[]): string => `[${[...names, ...names.map(whileRed)].join(", ")}]`;
+  const order = (names: readonly string[]): string => `[${[...names, ...names.map(lastResortName)].join(", ")}]`;
   const check = (service: string, path: string): readonly string[] => [
     `  ${service} => {`,
     `    plugin => http_status, url_path => ${path}, port => ${checkPort}, vhost => ${name}`,
@@ -38,7 +38,7 @@ export function gdnsd({ name, nodes, subnets, checkPort, listen, list }: Dns): F
     `options => { listen => ${listen ?? "any"} }`,
     "",
     "service_types => {",
-    ...check("green", `"${CHECK_PATH}?${FRONT_LIST_PARAMETER}=${list}"`),
+    ...check("green", `"${CHECK_PATH}?${BACKEND_LIST_PARAMETER}=${list}"`),
     ...check("live", LIVE_PATH),
     "}",
     "",
@@ -53,16 +53,16 @@ export function gdnsd({ name, nodes, subnets, checkPort, listen, list }: Dns): F
     "    map => regions",
     "    dcmap => {",
     ...regions.map(([region, own]) => `      ${region} => ${datacenter(own, "green")}`),
-    ...regions.map(([region, own]) => `      ${whileRed(region)} => ${datacenter(own, "live")}`),
+    ...regions.map(([region, own]) => `      ${lastResortName(region)} => ${datacenter(own, "live")}`),
     "    }",
     "  } }",
     "} }",
   ];
-  return { path: "/etc/gdnsd/config", lines, movesWithinSeconds: MOVES_WITHIN_SECONDS };
+  return { path: "/etc/gdnsd/config", lines, movesWithinSeconds: FAILOVER_SECONDS };
 }
 
 /** Cannot collide with a region's name, which has no dot. */
-function whileRed(region: string): string {
+function lastResortName(region: string): string {
   return `${region}.red`;
 }
 
@@ -75,12 +75,12 @@ function datacenter(nodes: readonly ResolvedNode[], service: string): string {
 }
 
 /** The zone holds only the shared name; its parent delegates it to `nameServers`. */
-export function gdnsdZone(name: string, nameServers: readonly string[]): FrontFile {
+export function gdnsdZone(name: string, nameServers: readonly string[]): BalancerFile {
   const lines = [
     "$TTL 3600",
     `@ ${TTL_SECONDS} SOA ${nameServers[0]}. hostmaster.${name}. 1 7200 1800 259200 ${TTL_SECONDS}`,
     ...nameServers.map((server) => `@ NS ${server}.`),
     `@ ${TTL_SECONDS}/${TTL_SECONDS} DYNA geoip!meridian`,
   ];
-  return { path: `/etc/gdnsd/zones/${name}`, lines, movesWithinSeconds: MOVES_WITHIN_SECONDS };
+  return { path: `/etc/gdnsd/zones/${name}`, lines, movesWithinSeconds: FAILOVER_SECONDS };
 }

@@ -3,10 +3,18 @@
  * a hung node fails the TLS handshake. Source: nginx's ngx_http_proxy_module and ngx_http_upstream_module.
  */
 
-import { FRONT_LIST_HEADER } from "../../../../shared/cluster/front-list.ts";
+import { BACKEND_LIST_HEADER } from "../../../../shared/cluster/backend-list.ts";
 import { usageError } from "../../terminal/cli-error.ts";
 import type { NodeAddress } from "../nearest-nodes.ts";
-import { byRegion, expectHostName, type FrontFile, hostPortOf, isTls, type Proxy, SILENCE_MAX } from "./front.ts";
+import {
+  type BalancerFile,
+  byRegion,
+  expectHostName,
+  hostPortOf,
+  IDLE_TIMEOUT,
+  isTls,
+  type Proxy,
+} from "./balancer.ts";
 
 const CONNECT_SECONDS = 2;
 
@@ -20,7 +28,7 @@ export function expectUniformTls(nodes: readonly NodeAddress[]): void {
   throw usageError(`nginx needs TLS at all nodes or at none, and ${plain.join(", ")} lack it`, "give them tls too");
 }
 
-export function nginx({ shared, nodes, listen, certPath, caPath, list }: Proxy): FrontFile {
+export function nginx({ shared, nodes, listen, certPath, caPath, list }: Proxy): BalancerFile {
   const hasTlsNodes = nodes.every(({ url }) => isTls(url));
   const ownTls = [`  ssl_certificate "${certPath}";`, `  ssl_certificate_key "${certPath}";`];
   const nodeTls = (): readonly string[] => [
@@ -54,14 +62,14 @@ export function nginx({ shared, nodes, listen, certPath, caPath, list }: Proxy):
     "    proxy_set_header X-Forwarded-For $remote_addr;",
     "    proxy_set_header X-Forwarded-Proto $scheme;",
     '    proxy_set_header X-Forwarded-Host "";',
-    `    proxy_set_header ${FRONT_LIST_HEADER} ${list};`,
+    `    proxy_set_header ${BACKEND_LIST_HEADER} ${list};`,
     "    proxy_redirect off;",
     "    proxy_request_buffering off;",
     "    proxy_buffering off;",
     "    proxy_buffer_size 16k;",
     "    proxy_buffers 4 16k;",
     `    proxy_connect_timeout ${CONNECT_SECONDS}s;`,
-    `    proxy_read_timeout ${SILENCE_MAX};`,
+    `    proxy_read_timeout ${IDLE_TIMEOUT};`,
     ...(hasTlsNodes ? nodeTls() : []),
     "  }",
     "}",

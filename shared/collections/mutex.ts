@@ -1,5 +1,5 @@
 /** Runs tasks one after the other, in the order of the calls. A task that fails rejects only its own call. */
-export class OneAtATime {
+export class Mutex {
   #last: Promise<unknown> = Promise.resolve();
   #pending = 0;
 

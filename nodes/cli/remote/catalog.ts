@@ -4,7 +4,7 @@ import { RemoteError } from "../../platform/registry-client/remote-error.ts";
 import { CliError, EXIT, unlessFailing } from "../terminal/cli-error.ts";
 
 /** Lists the repositories. Docker Hub always denies that, and Harbor for most accounts, so a login may not help. */
-export async function readCatalogue(client: RegistryClient, signal: AbortSignal): Promise<readonly string[]> {
+export async function readCatalog(client: RegistryClient, signal: AbortSignal): Promise<readonly string[]> {
   try {
     return await Array.fromAsync(client.catalog(signal));
   } catch (cause) {

@@ -9,9 +9,9 @@ export const CHECK_PATH = "/healthz/region";
 export const LIVE_PATH = "/livez";
 
 /** Idle timeout. It exceeds `meridian wait` and a write concern, during which a node sends nothing. */
-export const SILENCE_MAX = "1h";
+export const IDLE_TIMEOUT = "1h";
 
-export type FrontFile = {
+export type BalancerFile = {
   readonly path: string;
   readonly lines: readonly string[];
   /** Seconds from a node's failure until no client is sent there. */

@@ -2,7 +2,7 @@
  * Returns the results of `map`, one by one. Not a generator: a generator that is waiting for its source can't be
  * closed, while this iterator closes the source at once.
  */
-export function mapped<Item, Result>(items: AsyncIterable<Item>, map: (item: Item) => Result): AsyncIterable<Result> {
+export function mapAsync<Item, Result>(items: AsyncIterable<Item>, map: (item: Item) => Result): AsyncIterable<Result> {
   return {
     [Symbol.asyncIterator]: () => {
       const iterator = items[Symbol.asyncIterator]();

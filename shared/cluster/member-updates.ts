@@ -12,13 +12,13 @@ import {
   MEMBERS_MAX,
 } from "../limits.ts";
 import { isNodeId, isOrigin, isRegion, type NodeId } from "./identity.ts";
-import { MEMBER_ROLES, MEMBER_STANDINGS, type MemberDescription, type MemberNews } from "./member.ts";
+import { MEMBER_ROLES, MEMBER_STANDINGS, type MemberDescription, type MemberUpdate } from "./member.ts";
 
 const DIGEST_BYTES = 16;
 
-export function encodeMemberNews(news: readonly MemberNews[]): Uint8Array {
-  const writer = new ByteWriter().writeVarint(news.length);
-  for (const { node, incarnation, standing, accusers, evictions, description } of news) {
+export function encodeMemberUpdates(updates: readonly MemberUpdate[]): Uint8Array {
+  const writer = new ByteWriter().writeVarint(updates.length);
+  for (const { node, incarnation, standing, accusers, evictions, description } of updates) {
     writer.writeString(node).writeVarint(incarnation).writeVarint(MEMBER_STANDINGS.indexOf(standing));
     writer.writeVarint(evictions).writeVarint(accusers.length);
     for (const accuser of accusers) writer.writeString(accuser);
@@ -28,23 +28,23 @@ export function encodeMemberNews(news: readonly MemberNews[]): Uint8Array {
 }
 
 /** @throws {MalformedBytesError} */
-export function decodeMemberNews(bytes: Uint8Array): readonly MemberNews[] {
+export function decodeMemberUpdates(bytes: Uint8Array): readonly MemberUpdate[] {
   const reader = new ByteReader(bytes);
-  const news = readList(reader, MEMBERS_MAX, "news of members", () => readNews(reader));
+  const updates = readList(reader, MEMBERS_MAX, "news of members", () => readUpdate(reader));
   if (!reader.isAtEnd) throw new MalformedBytesError("something follows the news of members");
-  return news;
+  return updates;
 }
 
 /** Returns a 16-byte hash of the membership state, independent of order. Accusers are not included. */
-export function digestOfMembers(news: readonly MemberNews[]): Uint8Array {
+export function digestOfMembers(updates: readonly MemberUpdate[]): Uint8Array {
   const writer = new ByteWriter();
-  for (const { node, incarnation, standing, evictions } of news.toSorted(byName)) {
+  for (const { node, incarnation, standing, evictions } of updates.toSorted(byName)) {
     writer.writeString(node).writeVarint(incarnation).writeString(standing).writeVarint(evictions);
   }
   return Uint8Array.from(sha256(writer.finish()).subarray(0, DIGEST_BYTES));
 }
 
-function byName(left: MemberNews, right: MemberNews): number {
+function byName(left: MemberUpdate, right: MemberUpdate): number {
   return left.node < right.node ? -1 : 1;
 }
 
@@ -69,7 +69,7 @@ function encodeDescription(description: MemberDescription): Uint8Array {
   return writer.finish();
 }
 
-function readNews(reader: ByteReader): MemberNews {
+function readUpdate(reader: ByteReader): MemberUpdate {
   const node = readNode(reader);
   const incarnation = reader.readVarint();
   const standing = MEMBER_STANDINGS[reader.readVarint()];

@@ -1,7 +1,7 @@
 import { compileGlob, type Glob } from "../glob/glob.ts";
 import { isRepositoryName } from "../oci/reference.ts";
 import type { Grant } from "./account.ts";
-import { ANONYMOUS, type Right } from "./caller.ts";
+import { ANONYMOUS, type Permission } from "./caller.ts";
 import { granteeOf } from "./group.ts";
 
 type CompiledGrant = { readonly grant: Grant; readonly glob: Glob };
@@ -13,7 +13,7 @@ const EVERYTHING = "**";
 const LITERAL_ROOT = /^[a-z0-9][\w.-]*(?=\/|$)/;
 
 /** Evaluates a set of grants. Grants to `anonymous` apply to every account, and grants to a group to its members. */
-export class Rights {
+export class Permissions {
   readonly grants: readonly Grant[];
   readonly #byName: ReadonlyMap<string, readonly Grant[]>;
   readonly #groups: GroupsByMember;
@@ -32,26 +32,27 @@ export class Rights {
     return this.#groups.get(who) ?? [];
   }
 
-  of(who: string): readonly Grant[] {
+  grantsOf(who: string): readonly Grant[] {
     const names = new Set([who, ...this.groupsOf(who).map(granteeOf), ANONYMOUS]);
     return [...names].flatMap((name) => this.#byName.get(name) ?? []);
   }
 
   /** Returns a grant that gives the permission on a repository. */
-  find(who: string, right: Right, repo: string): Grant | undefined {
+  find(who: string, right: Permission, repo: string): Grant | undefined {
     const byRoot = this.#compiled.getOrInsertComputed(who, () => this.#compile(who));
     const slash = repo.indexOf("/");
     const compiled = byRoot.get(slash < 0 ? repo : repo.slice(0, slash)) ?? byRoot.get(undefined) ?? [];
     const isValid = isRepositoryName(repo);
     return compiled.find(
-      ({ grant, glob }) => gives(grant, right) && (grant.match === EVERYTHING || (isValid && glob.matches(repo))),
+      ({ grant, glob }) =>
+        givesPermission(grant, right) && (grant.match === EVERYTHING || (isValid && glob.matches(repo))),
     )?.grant;
   }
 
   /** Returns a grant that gives the permission on all that a glob can match. Only `PREFIX/**` contains other globs. */
-  covering(who: string, right: Right, match: string): Grant | undefined {
+  findCovering(who: string, right: Permission, match: string): Grant | undefined {
     if (isRepositoryName(match)) return this.find(who, right, match);
-    return this.of(who).find((grant) => gives(grant, right) && contains(grant.match, match));
+    return this.grantsOf(who).find((grant) => givesPermission(grant, right) && contains(grant.match, match));
   }
 
   /** Whether the account has grants of its own, not counting those of its groups and of `anonymous`. */
@@ -60,18 +61,18 @@ export class Rights {
   }
 
   administeredBy(who: string): readonly string[] {
-    return [...new Set(this.of(who).flatMap(({ right, match }) => (right === "admin" ? match : [])))];
+    return [...new Set(this.grantsOf(who).flatMap(({ right, match }) => (right === "admin" ? match : [])))];
   }
 
   isClusterAdmin(who: string): boolean {
-    return this.covering(who, "admin", EVERYTHING) !== undefined;
+    return this.findCovering(who, "admin", EVERYTHING) !== undefined;
   }
 
   /** Indexes the grants, so that a request need not try every glob of every group. Preserves their order. */
   #compile(who: string): GrantsByRoot {
     const anywhere: CompiledGrant[] = [];
     const byRoot = new Map<string | undefined, CompiledGrant[]>([[undefined, anywhere]]);
-    for (const grant of this.of(who)) {
+    for (const grant of this.grantsOf(who)) {
       const compiled = { grant, glob: this.#globs.getOrInsertComputed(grant.match, compileGlob) };
       const root = LITERAL_ROOT.exec(grant.match)?.[0];
       if (root === undefined) for (const list of byRoot.values()) list.push(compiled);
@@ -86,7 +87,7 @@ export function isWithin(inner: string, outer: string): boolean {
   return isRepositoryName(inner) ? compileGlob(outer).matches(inner) : contains(outer, inner);
 }
 
-function gives(grant: Grant, right: Right): boolean {
+function givesPermission(grant: Grant, right: Permission): boolean {
   return grant.right === right || grant.right === "admin";
 }
 

@@ -16,14 +16,14 @@ export type ResolvedNode = NodeAddress & { readonly addresses: readonly string[]
  * Returns the nodes whose names HAProxy can resolve at run time. It then uses only DNS, and would drop a node that this
  * machine resolves through /etc/hosts or a search domain.
  */
-export async function inDns(nodes: readonly NodeAddress[], session: Session): Promise<ReadonlySet<string>> {
+export async function findNodesInDns(nodes: readonly NodeAddress[], session: Session): Promise<ReadonlySet<string>> {
   const named = nodes.filter(({ url }) => isIP(hostnameOf(url)) === 0 && !isLoopbackHost(hostnameOf(url)));
   const found = await Promise.all(
     named.map(async (node) => {
-      const [{ addresses }, answered] = await Promise.all([resolve(node), askDns(node.url.hostname)]);
+      const [{ addresses }, answered] = await Promise.all([resolve(node), queryDns(node.url.hostname)]);
       if (addresses.length > 0) return addresses.some((address) => answered.includes(address)) ? [node.node] : [];
       const advice = "if the proxy has it only in /etc/hosts or a search domain, run this command there";
-      warn(session, `${unresolved(node)}, so HAProxy will keep asking DNS for it; ${advice}`);
+      warn(session, `${unresolvedText(node)}, so HAProxy will keep asking DNS for it; ${advice}`);
       return [node.node];
     }),
   );
@@ -31,7 +31,7 @@ export async function inDns(nodes: readonly NodeAddress[], session: Session): Pr
 }
 
 /** Omits unresolvable names, which stop nginx from starting. If none resolves, nginx must be on another network. */
-export async function resolvable(nodes: readonly NodeAddress[], session: Session): Promise<readonly NodeAddress[]> {
+export async function keepResolvable(nodes: readonly NodeAddress[], session: Session): Promise<readonly NodeAddress[]> {
   const resolved = await Promise.all(nodes.map(resolve));
   if (resolved.some(hasAddress)) return withoutUnresolved(resolved, session);
   warn(session, "no node's name resolves here; nginx starts only where all of them do");
@@ -53,7 +53,7 @@ export async function withAddresses(nodes: readonly NodeAddress[], session: Sess
 
 function withoutUnresolved(nodes: readonly ResolvedNode[], session: Session): readonly ResolvedNode[] {
   for (const node of nodes.filter((one) => !hasAddress(one))) {
-    warn(session, `${unresolved(node)}, so it is left out; write the file again when it does`);
+    warn(session, `${unresolvedText(node)}, so it is left out; write the file again when it does`);
   }
   return nodes.filter(hasAddress);
 }
@@ -62,7 +62,7 @@ function hasAddress({ addresses }: ResolvedNode): boolean {
   return addresses.length > 0;
 }
 
-function unresolved({ node, url }: NodeAddress): string {
+function unresolvedText({ node, url }: NodeAddress): string {
   return `${url.hostname} of ${node} does not resolve here`;
 }
 
@@ -71,7 +71,7 @@ async function resolve(node: NodeAddress): Promise<ResolvedNode> {
   return { ...node, addresses: found.map(({ address }) => address) };
 }
 
-async function askDns(name: string): Promise<readonly string[]> {
+async function queryDns(name: string): Promise<readonly string[]> {
   const resolver = new Resolver({ timeout: DNS_TIMEOUT_MS, tries: 1 });
   const answers = await Promise.allSettled([resolver.resolve4(name), resolver.resolve6(name)]);
   return answers.flatMap((answer) => (answer.status === "fulfilled" ? answer.value : []));

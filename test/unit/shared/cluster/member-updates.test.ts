@@ -1,6 +1,10 @@
 import { describe, expect, test } from "vitest";
 import { parseNodeId, parseOrigin } from "../../../../shared/cluster/identity.ts";
-import { decodeMemberNews, digestOfMembers, encodeMemberNews } from "../../../../shared/cluster/member-news.ts";
+import {
+  decodeMemberUpdates,
+  digestOfMembers,
+  encodeMemberUpdates,
+} from "../../../../shared/cluster/member-updates.ts";
 import { ByteWriter, MalformedBytesError } from "../../../../shared/encoding/bytes.ts";
 import { MEMBERS_MAX } from "../../../../shared/limits.ts";
 import { describedAs, newsOf } from "../../../support/fixtures/members.ts";
@@ -25,21 +29,21 @@ const NEWS = [
 
 describe("membership news", () => {
   test("are unchanged after encoding and decoding", () => {
-    expect(decodeMemberNews(encodeMemberNews(NEWS))).toEqual(NEWS);
-    expect(decodeMemberNews(encodeMemberNews([]))).toEqual([]);
+    expect(decodeMemberUpdates(encodeMemberUpdates(NEWS))).toEqual(NEWS);
+    expect(decodeMemberUpdates(encodeMemberUpdates([]))).toEqual([]);
   });
 
   test("may contain unknown fields of a later version, which are ignored", () => {
-    const plain = encodeMemberNews([newsOf("eu-1")]);
+    const plain = encodeMemberUpdates([newsOf("eu-1")]);
     const described = new ByteWriter().writeVarint(1).writeString("eu-1").writeVarint(1).writeVarint(0);
-    const [known] = decodeMemberNews(plain);
+    const [known] = decodeMemberUpdates(plain);
     const description = plain.subarray(plain.length - (plain.at(10) ?? 0));
     described
       .writeVarint(0)
       .writeVarint(0)
       .writeBytes(Buffer.concat([description, Buffer.from("more")]));
 
-    expect(decodeMemberNews(described.finish())).toEqual([known]);
+    expect(decodeMemberUpdates(described.finish())).toEqual([known]);
   });
 
   test.each([
@@ -49,10 +53,10 @@ describe("membership news", () => {
       "of a standing that nobody knows",
       new ByteWriter().writeVarint(1).writeString("x").writeVarint(1).writeVarint(9).finish(),
     ],
-    ["that end early", encodeMemberNews(NEWS).subarray(0, 40)],
-    ["that go on after their end", Buffer.concat([encodeMemberNews(NEWS), Buffer.from([0])])],
+    ["that end early", encodeMemberUpdates(NEWS).subarray(0, 40)],
+    ["that go on after their end", Buffer.concat([encodeMemberUpdates(NEWS), Buffer.from([0])])],
   ])("%s are refused", (_, bytes) => {
-    expect(() => decodeMemberNews(bytes)).toThrow(MalformedBytesError);
+    expect(() => decodeMemberUpdates(bytes)).toThrow(MalformedBytesError);
   });
 
   test("have the same digest in any order, and another when a member's state differs", () => {

@@ -2,25 +2,25 @@
  * HAProxy terminates TLS and routes each request separately. If it passed TLS through, a client's open connection would
  * stay at an unhealthy node, and the nodes would count all clients as one. Source: HAProxy's configuration manual.
  */
-import { FRONT_LIST_HEADER } from "../../../../shared/cluster/front-list.ts";
+import { BACKEND_LIST_HEADER } from "../../../../shared/cluster/backend-list.ts";
 import type { NodeAddress } from "../nearest-nodes.ts";
 import {
+  type BalancerFile,
   byRegion,
   CHECK_PATH,
   expectHostName,
-  type FrontFile,
   hostPortOf,
+  IDLE_TIMEOUT,
   isTls,
   LIVE_PATH,
   type Proxy,
-  SILENCE_MAX,
-} from "./front.ts";
+} from "./balancer.ts";
 
 /**
  * A hung node takes longest: the interval of 1 s, two checks that time out, and the pause between them. A TLS handshake
  * times out after 1 s, an answer after 2 s.
  */
-const MOVES_WITHIN_SECONDS = { tls: 4, plain: 6 };
+const FAILOVER_SECONDS = { tls: 4, plain: 6 };
 
 /** If a DNS lookup fails, a node keeps its last address for as long as HAProxy's timers allow. */
 const RESOLVERS = [
@@ -40,7 +40,7 @@ type Backend = {
   readonly backups: readonly NodeAddress[];
 };
 
-export function haproxy(proxy: Haproxy): FrontFile {
+export function haproxy(proxy: Haproxy): BalancerFile {
   const { shared, nodes, listen, certPath } = proxy;
   const regions = byRegion(nodes).map(([region, own]): Backend => ({ name: `meridian-${region}`, own, backups: [] }));
   // HAProxy retries a refused connection only within a backend, so the second region is a backup in the first.
@@ -55,8 +55,8 @@ export function haproxy(proxy: Haproxy): FrontFile {
     "  log global",
     "  timeout http-request 30s",
     "  timeout connect 2s",
-    `  timeout client ${SILENCE_MAX}`,
-    `  timeout server ${SILENCE_MAX}`,
+    `  timeout client ${IDLE_TIMEOUT}`,
+    `  timeout server ${IDLE_TIMEOUT}`,
     "  timeout check 2s",
     "  retries 3",
     "  option redispatch 1",
@@ -68,7 +68,7 @@ export function haproxy(proxy: Haproxy): FrontFile {
     "  http-request set-header X-Forwarded-For %[src]",
     `  http-request set-header X-Forwarded-Proto ${shared.protocol.slice(0, -1)}`,
     "  http-request del-header X-Forwarded-Host",
-    `  http-request del-header ${FRONT_LIST_HEADER}`,
+    `  http-request del-header ${BACKEND_LIST_HEADER}`,
     ...backends.map(({ name }) => `  use_backend ${name} if { nbsrv(${name}) gt 0 }`),
     "  default_backend meridian.all-red",
     ...backends.flatMap((backend) => backendLines(backend, proxy)),
@@ -81,7 +81,7 @@ export function haproxy(proxy: Haproxy): FrontFile {
     "  default-server check inter 2s fall 10 rise 1 on-marked-down shutdown-sessions",
     ...nodes.map((node) => serverLine(node, proxy)),
   ];
-  const movesWithinSeconds = MOVES_WITHIN_SECONDS[nodes.every(({ url }) => isTls(url)) ? "tls" : "plain"];
+  const movesWithinSeconds = FAILOVER_SECONDS[nodes.every(({ url }) => isTls(url)) ? "tls" : "plain"];
   return { path: "/etc/haproxy/meridian.cfg", lines, movesWithinSeconds };
 }
 
@@ -107,7 +107,7 @@ function backendLines({ name, own, backups }: Backend, proxy: Haproxy): readonly
 }
 
 function checkLines(path: string, { shared, list }: Proxy): readonly string[] {
-  const headers = `hdr Host ${shared.host} hdr ${FRONT_LIST_HEADER} ${list}`;
+  const headers = `hdr Host ${shared.host} hdr ${BACKEND_LIST_HEADER} ${list}`;
   return ["  option httpchk", `  http-check send meth GET uri ${path} ver HTTP/1.1 ${headers}`];
 }
 

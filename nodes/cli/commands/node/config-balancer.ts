@@ -3,20 +3,27 @@ import { Argument, type Command, InvalidArgumentError } from "commander";
 import type { ClusterJson } from "../../../../shared/api/cluster.ts";
 import {
   addressHash,
-  FRONT_PROGRAMS,
-  type FrontProgram,
-  formatFrontList,
-} from "../../../../shared/cluster/front-list.ts";
+  BALANCER_PROGRAMS,
+  type BalancerProgram,
+  formatBackendList,
+} from "../../../../shared/cluster/backend-list.ts";
 import { parseSubnet } from "../../../../shared/cluster/subnet.ts";
 import { formatHostPort, parseHostPort } from "../../../../shared/host-port.ts";
-import { expectHostName, type FrontFile, hostPortOf, isTls, type Proxy, portOf } from "../../config/front/front.ts";
-import { gdnsd, gdnsdZone } from "../../config/front/gdnsd.ts";
-import { haproxy } from "../../config/front/haproxy.ts";
-import { expectUniformTls, nginx } from "../../config/front/nginx.ts";
-import { inDns, type ResolvedNode, resolvable, withAddresses } from "../../config/front/node-names.ts";
+import {
+  type BalancerFile,
+  expectHostName,
+  hostPortOf,
+  isTls,
+  type Proxy,
+  portOf,
+} from "../../config/balancer/balancer.ts";
+import { gdnsd, gdnsdZone } from "../../config/balancer/gdnsd.ts";
+import { haproxy } from "../../config/balancer/haproxy.ts";
+import { expectUniformTls, nginx } from "../../config/balancer/nginx.ts";
+import { findNodesInDns, keepResolvable, type ResolvedNode, withAddresses } from "../../config/balancer/node-names.ts";
 import { neverWarnings } from "../../config/mirror-warnings.ts";
 import { inRegions, type NodeAddress, nearestFirst, nodeAddresses, parseRegions } from "../../config/nearest-nodes.ts";
-import { examples, type ServerOptions, withOutputOptions, withServerOption, withWireOptions } from "../../options.ts";
+import { examples, type ServerOptions, withHttpOptions, withOutputOptions, withServerOption } from "../../options.ts";
 import { findServer } from "../../remote/find-server.ts";
 import { usageError } from "../../terminal/cli-error.ts";
 import { note, printResult, warn } from "../../terminal/output.ts";
@@ -28,7 +35,7 @@ const OPS_PORT = 9000;
 
 type ClientSubnet = { readonly region: string; readonly subnet: string };
 
-type FrontOptions = ServerOptions & {
+type BalancerOptions = ServerOptions & {
   readonly region?: string;
   readonly regions?: readonly string[];
   readonly shared?: URL;
@@ -49,12 +56,12 @@ type Site = {
 };
 
 /** A file, and the nodes in it. */
-type Listing = FrontFile & { readonly nodes: readonly NodeAddress[] };
+type Listing = BalancerFile & { readonly nodes: readonly NodeAddress[] };
 
-export function defineFront(config: Command, session: Session): void {
-  withServerOption(withWireOptions(withOutputOptions(config.command("front"))))
+export function defineBalancer(config: Command, session: Session): void {
+  withServerOption(withHttpOptions(withOutputOptions(config.command("front"))))
     .description("Print the configuration of a proxy or DNS server that leads one name to the nearest working region.")
-    .addArgument(new Argument("<program>", "whose file to print").choices(FRONT_PROGRAMS))
+    .addArgument(new Argument("<program>", "whose file to print").choices(BALANCER_PROGRAMS))
     .option("--region <name>", "where the clients are (default: the region of the node that answers)")
     .option("--regions <names>", "eu,us: only these regions as fallbacks (default: all)", parseRegions)
     .option("--shared <url>", "what clients type (default: advertise.shared)", parseShared)
@@ -81,11 +88,11 @@ export function defineFront(config: Command, session: Session): void {
         ["meridian config front gdnsd --zone ns1.example.com,ns2.example.com", "the zone file for that"],
       ]),
     )
-    .action(async (program: FrontProgram, options: FrontOptions) => await printFile(program, options, session));
+    .action(async (program: BalancerProgram, options: BalancerOptions) => await printFile(program, options, session));
 }
 
-async function printFile(program: FrontProgram, options: FrontOptions, session: Session): Promise<void> {
-  expectFitting(program, options);
+async function printFile(program: BalancerProgram, options: BalancerOptions, session: Session): Promise<void> {
+  checkOptionsFor(program, options);
   const client = await findServer(options, session);
   const measured = { cluster: await client.cluster(session.signal), lag: await client.lag(session.signal) };
   const shared = options.shared ?? sharedOf(measured.cluster);
@@ -94,7 +101,11 @@ async function printFile(program: FrontProgram, options: FrontOptions, session: 
   const orders = new Map<string, readonly NodeAddress[]>();
   const nodesFrom = (from: string): readonly NodeAddress[] =>
     orders.getOrInsertComputed(from, () =>
-      forPushes(nearestFirst(inRegions(addresses, from, options.regions), from, measured, session), program, session),
+      handleReadOnlyNodes(
+        nearestFirst(inRegions(addresses, from, options.regions), from, measured, session),
+        program,
+        session,
+      ),
     );
   const site = { shared, region, nodesFrom };
 
@@ -116,7 +127,11 @@ async function printFile(program: FrontProgram, options: FrontOptions, session: 
 }
 
 /** `/healthz/region` keeps clients from a read-only node, but nginx does not read it. */
-function forPushes(nodes: readonly NodeAddress[], program: FrontProgram, session: Session): readonly NodeAddress[] {
+function handleReadOnlyNodes(
+  nodes: readonly NodeAddress[],
+  program: BalancerProgram,
+  session: Session,
+): readonly NodeAddress[] {
   const writable = nodes.filter(({ readOnly }) => readOnly !== true);
   if (writable.length === 0 || writable.length === nodes.length) return nodes;
   const names = nodes.filter((node) => !writable.includes(node)).map(({ node }) => node);
@@ -125,7 +140,7 @@ function forPushes(nodes: readonly NodeAddress[], program: FrontProgram, session
   return program === "nginx" ? writable : nodes;
 }
 
-function expectFitting(program: FrontProgram, options: FrontOptions): void {
+function checkOptionsFor(program: BalancerProgram, options: BalancerOptions): void {
   const { cert, registryCa, addresses, clients, checkPort, zone } = options;
   if (program !== "nginx" && addresses === true) {
     throw usageError(
@@ -167,39 +182,44 @@ function distinctAddresses(nodes: readonly NodeAddress[], shared: URL): readonly
 async function proxyFile(
   program: "haproxy" | "nginx",
   { shared, region, nodesFrom }: Site,
-  options: FrontOptions,
+  options: BalancerOptions,
   session: Session,
 ): Promise<Listing> {
   const { listen = String(portOf(shared)), cert = CERT_PATH, registryCa = SYSTEM_CA_PATH } = options;
   const all = nodesFrom(region);
   const proxyOf = (nodes: readonly NodeAddress[]): Proxy => {
-    const list = listOf(program, region, nodes, options);
+    const list = backendListOf(program, region, nodes, options);
     return { shared, nodes, listen, certPath: cert, caPath: registryCa, list };
   };
-  if (program === "haproxy") return { ...haproxy({ ...proxyOf(all), inDns: await inDns(all, session) }), nodes: all };
+  if (program === "haproxy")
+    return { ...haproxy({ ...proxyOf(all), inDns: await findNodesInDns(all, session) }), nodes: all };
   expectUniformTls(all);
   if (options.addresses !== true) {
-    const nodes = await resolvable(all, session);
+    const nodes = await keepResolvable(all, session);
     return { ...nginx(proxyOf(nodes)), nodes };
   }
   const nodes = await withAddresses(all, session);
-  return { ...nginx({ ...proxyOf(nodes), nodes: nodes.map(atAddress) }), nodes };
+  return { ...nginx({ ...proxyOf(nodes), nodes: nodes.map(withSingleAddress) }), nodes };
 }
 
 /** One address for each node, or a node with several would get more than its share. */
-function atAddress({ addresses, ...node }: ResolvedNode): NodeAddress {
+function withSingleAddress({ addresses, ...node }: ResolvedNode): NodeAddress {
   const host = addresses.find(isIPv4) ?? addresses[0] ?? "";
   return { ...node, url: new URL(`${node.url.protocol}//${formatHostPort({ host, port: portOf(node.url) })}`) };
 }
 
-async function dnsFile({ shared, region, nodesFrom }: Site, options: FrontOptions, session: Session): Promise<Listing> {
+async function dnsFile(
+  { shared, region, nodesFrom }: Site,
+  options: BalancerOptions,
+  session: Session,
+): Promise<Listing> {
   const name = expectHostName(shared);
   const { clients = [], listen, checkPort = isTls(shared) ? OPS_PORT : portOf(shared) } = options;
   const all = [...new Set([region, ...clients.map((client) => client.region)].flatMap(nodesFrom))];
-  const odd = all.find(({ url }) => url.protocol !== shared.protocol || url.port !== shared.port);
-  if (odd !== undefined) {
+  const mismatched = all.find(({ url }) => url.protocol !== shared.protocol || url.port !== shared.port);
+  if (mismatched !== undefined) {
     const hint = "DNS changes only the address: give the nodes the scheme and port of the name, or use a proxy";
-    throw usageError(`clients type ${shared.origin}, but ${odd.node} is at ${odd.url.origin}`, hint);
+    throw usageError(`clients type ${shared.origin}, but ${mismatched.node} is at ${mismatched.url.origin}`, hint);
   }
   if (options.zone !== undefined) return { ...gdnsdZone(name, options.zone), nodes: all };
   const nodes = await withAddresses(all, session);
@@ -209,20 +229,25 @@ async function dnsFile({ shared, region, nodesFrom }: Site, options: FrontOption
     if (regions.length > 0) return regions;
     throw usageError(`no node that the clients of ${from} may use resolves here`, "allow more with --regions");
   };
-  const everybody = { region, subnet: "::/0" };
-  const subnets = new Map([everybody, ...clients].map((client) => [client.subnet, regionsFrom(client.region)]));
+  const defaultRoute = { region, subnet: "::/0" };
+  const subnets = new Map([defaultRoute, ...clients].map((client) => [client.subnet, regionsFrom(client.region)]));
   if (clients.length === 0) warn(session, `without --clients, everybody is sent to ${region} while it is green`);
   return {
-    ...gdnsd({ name, nodes, subnets, checkPort, listen, list: listOf("gdnsd", region, nodes, options) }),
+    ...gdnsd({ name, nodes, subnets, checkPort, listen, list: backendListOf("gdnsd", region, nodes, options) }),
     nodes,
   };
 }
 
-function listOf(program: FrontProgram, region: string, nodes: readonly NodeAddress[], options: FrontOptions): string {
+function backendListOf(
+  program: BalancerProgram,
+  region: string,
+  nodes: readonly NodeAddress[],
+  options: BalancerOptions,
+): string {
   const { regions: fallbacks, clients = [] } = options;
   const regions = fallbacks && new Set([region, ...fallbacks, ...clients.map((client) => client.region)]);
   const addresses = nodes.map(({ url }) => addressHash(url));
-  return formatFrontList({ program, region, regions: [...(regions ?? [])], addresses });
+  return formatBackendList({ program, region, regions: [...(regions ?? [])], addresses });
 }
 
 function regionsOf(nodes: readonly NodeAddress[]): readonly string[] {

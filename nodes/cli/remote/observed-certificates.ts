@@ -4,14 +4,14 @@ import { certificateAt, type HeldCertificate } from "../../../shared/status/cert
 import { type Chain, registryDates } from "../../platform/tls/chain.ts";
 
 /** A root is its own `issuerCertificate`, and a certificate whose issuer is unknown has none. */
-type Linked = PeerCertificate & { readonly issuerCertificate?: Linked };
+type LinkedCertificate = PeerCertificate & { readonly issuerCertificate?: LinkedCertificate };
 
 /** Collects the server certificates from a command's TLS handshakes. Only a client can see a proxy's certificate. */
-export class MetCertificates {
-  readonly #met = new Map<string, { readonly holder: string; readonly chain: Chain }>();
+export class ObservedCertificates {
+  readonly #chains = new Map<string, { readonly holder: string; readonly chain: Chain }>();
 
-  readonly onCertificate = (holder: string, certificate: Linked): void => {
-    this.#met.getOrInsertComputed(`${holder} ${certificate.fingerprint256}`, () => ({
+  readonly onCertificate = (holder: string, certificate: LinkedCertificate): void => {
+    this.#chains.getOrInsertComputed(`${holder} ${certificate.fingerprint256}`, () => ({
       holder,
       chain: chainOf(certificate),
     }));
@@ -19,7 +19,7 @@ export class MetCertificates {
 
   /** Omits certificates that are not currently valid: the handshake succeeded, so it did not need them. */
   list(): readonly HeldCertificate[] {
-    return [...this.#met.values()]
+    return [...this.#chains.values()]
       .flatMap(({ holder, chain }) =>
         registryDates(chain).map((dates) => ({ ...certificateAt(dates, Date.now()), holder })),
       )
@@ -27,7 +27,7 @@ export class MetCertificates {
   }
 }
 
-function chainOf(certificate: Linked): Chain {
+function chainOf(certificate: LinkedCertificate): Chain {
   const { issuerCertificate: issuer = certificate } = certificate;
   return [new X509Certificate(certificate.raw), ...(issuer === certificate ? [] : chainOf(issuer))];
 }

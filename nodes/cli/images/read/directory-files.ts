@@ -2,22 +2,22 @@ import { existsSync, lstatSync } from "node:fs";
 import { open, stat } from "node:fs/promises";
 import { join } from "node:path";
 import { fileFailure, withFileFailure } from "../../terminal/file-failure.ts";
-import { damaged } from "../image-failure.ts";
+import { damagedError } from "../image-failure.ts";
 import type { ImageFiles } from "./image-files.ts";
 
 const CHUNK_BYTES = 256 * 1024;
 
 /** The files of an OCI layout. @throws {CliError} when its blobs would be read or written in another directory. */
-export function folderFiles(folder: string): ImageFiles {
-  const linked = ["blobs", "blobs/sha256", "blobs/sha512"].map((name) => join(folder, name)).find(isLink);
-  if (linked !== undefined) throw damaged(linked, "a symbolic link instead of a folder");
+export function directoryFiles(directory: string): ImageFiles {
+  const linked = ["blobs", "blobs/sha256", "blobs/sha512"].map((name) => join(directory, name)).find(isLink);
+  if (linked !== undefined) throw damagedError(linked, "a symbolic link instead of a folder");
   return {
-    path: folder,
-    has: async (name) => await Promise.resolve(existsSync(join(folder, name))),
+    path: directory,
+    has: async (name) => await Promise.resolve(existsSync(join(directory, name))),
     open: async (name) => {
-      const path = join(folder, name);
+      const path = join(directory, name);
       const found = await withFileFailure(path, stat(path));
-      if (!found.isFile()) throw damaged(path, "not a regular file");
+      if (!found.isFile()) throw damagedError(path, "not a regular file");
       return { size: found.size, isLink: isLink(path), read: () => chunksOf(path) };
     },
     close: async () => await Promise.resolve(),

@@ -12,7 +12,7 @@ export const DeletedSchema = Type.Object({
 export type DeletedJson = Static<typeof DeletedSchema>;
 
 /** Deletes that a concurrent tag write overrode (add-wins), by `repo:tag@reference`. `tagged` is its timestamp. */
-export const OVERRULED = defineCollection(
+export const OVERRIDDEN_DELETES = defineCollection(
   "overruled-deletes",
   Type.Object({ tagged: Type.String(), deleted: DeletedSchema }),
 );

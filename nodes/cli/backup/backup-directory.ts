@@ -56,7 +56,7 @@ export type OpenSnapshot = Snapshot & {
   readonly files: ReadonlySet<Digest>;
 };
 
-export class BackupFolder {
+export class BackupDirectory {
   readonly root: string;
   readonly #snapshots: string;
 
@@ -102,10 +102,10 @@ export class BackupFolder {
   /** Reads a description, and checks the metadata against it. @throws {CliError} when either is damaged. */
   async open(name: string): Promise<OpenSnapshot> {
     const snapshot = await this.describe(name);
-    if (snapshot === undefined) throw damaged(join(this.#snapshots, `${name}.json`), "its description is invalid");
+    if (snapshot === undefined) throw damagedError(join(this.#snapshots, `${name}.json`), "its description is invalid");
     this.expectReadable(snapshot.source);
     const fault = await faultOf(this.#metadataPath(name), snapshot.metadata);
-    if (fault !== undefined) throw damaged(this.#metadataPath(name), `its metadata ${fault}`);
+    if (fault !== undefined) throw damagedError(this.#metadataPath(name), `its metadata ${fault}`);
     const images = await this.images(name);
     const files = new Set(snapshot.fetched).union(await images.storedBlobs()).difference(new Set(snapshot.missing));
     return { ...snapshot, images, files };
@@ -131,7 +131,7 @@ export class BackupFolder {
     const view = await DumpView.open(chunksOf(path), async (position, length) => {
       await using file = await open(path);
       const { buffer, bytesRead } = await file.read(Buffer.allocUnsafe(length), { position });
-      if (bytesRead < length) throw damaged(path, "its metadata is truncated");
+      if (bytesRead < length) throw damagedError(path, "its metadata is truncated");
       return buffer;
     });
     return new DumpedImages(view);
@@ -147,9 +147,9 @@ export class BackupFolder {
   }
 
   async writeBlob(digest: Digest, bytes: AsyncIterable<Uint8Array>): Promise<void> {
-    const folder = dirname(this.blobPath(digest));
-    await makeDurableDirectory(folder);
-    await writeAtomically(folder, hexOf(digest), bytes);
+    const directory = dirname(this.blobPath(digest));
+    await makeDurableDirectory(directory);
+    await writeAtomically(directory, hexOf(digest), bytes);
   }
 
   async commit(name: string, snapshot: Snapshot): Promise<void> {
@@ -184,7 +184,7 @@ export class BackupFolder {
   }
 }
 
-export function damaged(path: string, cause: string, remedy = "use another snapshot or another copy"): CliError {
+export function damagedError(path: string, cause: string, remedy = "use another snapshot or another copy"): CliError {
   const hint = `${remedy}; if the node still runs, meridian backup --verify makes a good one`;
   return new CliError({ exitCode: EXIT.failed, what: `the backup is damaged: ${cause}`, where: path, hint });
 }

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { Rights } from "../../../../shared/auth/rights.ts";
+import { Permissions } from "../../../../shared/auth/permissions.ts";
 import { compileGlob } from "../../../../shared/glob/glob.ts";
 
 const GLOBS = ["a", "a/**", "a/x", "a*/**", "a.b/*", "*/x", "{a,b}/y", "!a/**", "./a/x", "**"];
@@ -11,7 +11,7 @@ test("the first grant that matches gives the right, the account's own before its
       { who: "ann", right: "pull", match: own },
       { who: "group:Team A", right: "pull", match: shared },
     ] as const;
-    const rights = new Rights(grants, [], new Map([["ann", ["Team A"]]]));
+    const rights = new Permissions(grants, [], new Map([["ann", ["Team A"]]]));
 
     expect(REPOS.map((repo) => rights.find("ann", "pull", repo))).toEqual(
       REPOS.map((repo) => grants.find(({ match }) => compileGlob(match).matches(repo))),

@@ -1,9 +1,9 @@
 import { expect, test } from "vitest";
 
-import { OneAtATime } from "../../../../shared/collections/one-at-a-time.ts";
+import { Mutex } from "../../../../shared/collections/mutex.ts";
 
 test("tasks run one after the other, in the order they were added", async () => {
-  const turns = new OneAtATime();
+  const turns = new Mutex();
   const ran: string[] = [];
   const gate = Promise.withResolvers<string>();
 
@@ -25,7 +25,7 @@ test("tasks run one after the other, in the order they were added", async () => 
 });
 
 test("a failing task fails only for its caller, and the next one runs", async () => {
-  const turns = new OneAtATime();
+  const turns = new Mutex();
 
   const failing = turns.run(async () => await Promise.reject(new Error("no")));
   const next = turns.run(async () => await Promise.resolve("yes"));
