@@ -125,9 +125,7 @@ export class RepositoryCopy {
     }
   }
 
-  /**
-   * Copies a tag unless the target has it, and any new attachments in either case. Call it for the oldest tag first.
-   */
+  /** Copies a tag unless the target has it, and new attachments in either case. Call it oldest tag first. */
   async copyTag(tag: Tag, original: ImageReader): Promise<CopiedTag> {
     const { signal } = this.#session;
     const { digest } = original.root;

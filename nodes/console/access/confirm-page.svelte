@@ -8,7 +8,7 @@
   import Problem from "../ui/problem.svelte";
 
   const request = $derived(new URLSearchParams(address.hash.slice(address.path.length + 1)).get("request") ?? "");
-  // Never filled in from the address: a stranger's link would then need only a click.
+  // Never prefilled from the URL: a phishing link would then need only a click.
   let code = $state("");
 
   async function confirm() {

@@ -7,7 +7,7 @@
   import AccountList from "./account-list.svelte";
   import TokenDialog from "./token-dialog.svelte";
 
-  /** What a team's administrator administers; none for a cluster administrator. */
+  /** The globs that a team administrator manages; empty for a cluster administrator. */
   const { globs = [] }: { globs?: readonly string[] } = $props();
   let glob = $state("");
   let name = $state("");

@@ -1,4 +1,4 @@
-/** Requests to the node that served the page. The token goes in a header, so no other site can make use of a login. */
+/** Requests to the node that served the page. The token is sent in a header and not a cookie, which prevents CSRF. */
 
 import type { Static } from "typebox";
 import { type Input, type InputOf, type JsonEndpoint, pathOf, type ResponseOf } from "../../../shared/api/endpoint.ts";
@@ -21,7 +21,7 @@ export class ApiError extends Error {
     this.detail = detail;
   }
 
-  /** Whether the node has answered no, as opposed to not being able to answer. */
+  /** Whether the node rejected the request, as opposed to a transient failure. */
   get isRefusal(): boolean {
     return this.status >= 400 && this.status < 500 && this.status !== 429;
   }

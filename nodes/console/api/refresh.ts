@@ -8,8 +8,8 @@ export function refreshQueries(): void {
 }
 
 /**
- * Runs `task` now, `everyMs` after each end, and sooner after `refreshQueries`. Returns the function that ends this.
- * A hidden tab does nothing: a browser has only six connections to a host for all its tabs.
+ * Runs `task` now, `everyMs` after each run, and sooner after `refreshQueries`. Returns a function that stops it.
+ * Pauses in a hidden tab, because all tabs share the browser's six connections per host.
  */
 export function repeatWhileVisible(
   task: (signal: AbortSignal) => Promise<void>,

@@ -6,7 +6,7 @@ class Session {
   hasExpired = $state(false);
   #wasLoggedIn = false;
 
-  /** Returns who the node takes us for. Without a valid token, that is `anonymous`, who needs a token too. */
+  /** Returns the current user. Without a valid token, it first fetches one for `anonymous`. */
   async identify(): Promise<WhoAmIJson> {
     const sent = localStorage.getItem(TOKEN_KEY);
     const identity = await call(ACCOUNTS_API.whoami, {}).catch(async (cause: unknown) => {
@@ -29,7 +29,7 @@ class Session {
   logOut(): void {
     localStorage.removeItem(TOKEN_KEY);
     sessionStorage.clear();
-    // A new page holds nothing of what the account could see.
+    // Reload the page, to drop all data that the account has loaded.
     location.assign("/");
   }
 }

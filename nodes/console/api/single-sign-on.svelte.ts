@@ -1,10 +1,10 @@
-/** The login at the provider. Its state is kept in this tab alone, so a link from anybody else logs nobody in. */
+/** The browser's single sign-on flow. Its state is kept only in this tab, which prevents login CSRF. */
 
 import { SSO_RETURN_PATH } from "../../../shared/api/endpoint.ts";
 import { type BrowserFlowJson, type CodeJson, type PasswordJson, SSO_API } from "../../../shared/api/sso.ts";
 import { apiErrorOf, call, TOKEN_KEY } from "./http.ts";
 
-/** The console of release 0.2.0 knows the first two, and may serve either half of a login during an upgrade. */
+/** Keep the first two keys: the console of 0.2.0 uses them, and may serve half of a login during an upgrade. */
 const FLOW_KEY = "meridian.sso.flow";
 const PAGE_KEY = "meridian.sso.page";
 const PURPOSE_KEY = "meridian.sso.purpose";
@@ -18,14 +18,14 @@ type Purpose =
 class SingleSignOn {
   /** Why the last attempt failed. */
   error = $state("");
-  /** Why the person may lack groups. */
+  /** Why the user's groups may be incomplete. */
   warning = $state("");
-  /** Kept only until it has been shown. */
+  /** A new password for Docker, kept only until it has been shown. */
   password = $state.raw<PasswordJson>();
   /** The terminal's request that was just confirmed, and by whom. */
   confirmed = $state.raw<{ readonly request: string; readonly name: string }>();
 
-  /** Leaves for the provider. `page` is the fragment to show afterwards. */
+  /** Redirects to the identity provider. `page` is the URL fragment to return to. */
   async start(page: string, purpose: Purpose, fewerScopes: { readonly scopeChoice?: number } = {}): Promise<void> {
     this.error = "";
     const { flow, url } = await call(SSO_API.startBrowser, { json: { origin: location.origin, ...fewerScopes } });
@@ -35,7 +35,7 @@ class SingleSignOn {
     location.assign(url);
   }
 
-  /** Does nothing unless the browser has just come back from the provider. Returns false if it leaves for it again. */
+  /** Handles the provider's callback, if this page is one. Returns false if it redirects to the provider again. */
   async finish(): Promise<boolean> {
     if (location.pathname !== SSO_RETURN_PATH) return true;
     const url = location.href;
@@ -48,16 +48,16 @@ class SingleSignOn {
       return true;
     }
     try {
-      return await this.#useOrAskAgain({ flow, url }, page, purpose);
+      return await this.#completeOrRetry({ flow, url }, page, purpose);
     } catch (cause) {
       this.error = apiErrorOf(cause).message;
       return true;
     }
   }
 
-  async #useOrAskAgain(returned: BrowserFlowJson, page: string, purpose: Purpose): Promise<boolean> {
+  async #completeOrRetry(returned: BrowserFlowJson, page: string, purpose: Purpose): Promise<boolean> {
     try {
-      this.warning = (await this.#use(returned, purpose)).warning ?? "";
+      this.warning = (await this.#complete(returned, purpose)).warning ?? "";
       history.replaceState(undefined, "", `/${page}`);
       return true;
     } catch (cause) {
@@ -69,7 +69,7 @@ class SingleSignOn {
     }
   }
 
-  async #use(returned: BrowserFlowJson, purpose: Purpose): Promise<{ readonly warning?: string }> {
+  async #complete(returned: BrowserFlowJson, purpose: Purpose): Promise<{ readonly warning?: string }> {
     if (purpose.kind === "password") {
       this.password = await call(SSO_API.newPassword, { json: { ...returned, label: purpose.label } });
       return this.password;

@@ -7,7 +7,7 @@
   import Heading from "../ui/heading.svelte";
   import Loaded from "../ui/loaded.svelte";
 
-  /** A filter may have the node read the whole log. */
+  /** Long, because a filter may make the node read the entire log. */
   const REFRESH_MS = 15_000;
   const KINDS = ["access", "backup", "gc", "group", "key", "login", "member", "policy", "providers", "robot", "user"];
 

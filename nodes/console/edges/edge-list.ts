@@ -8,7 +8,7 @@ export function countByState(edges: readonly EdgeJson[]): Readonly<Record<string
   return Object.fromEntries(ORDER.map((state) => [state, edges.filter((edge) => edge.state === state).length]));
 }
 
-/** `last` counts the edges of earlier pages. */
+/** `last` is the offset of the page. */
 export function pageOfEdges(
   edges: readonly EdgeJson[],
   { text, last }: { readonly text: string; readonly last: string },

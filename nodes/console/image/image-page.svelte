@@ -17,7 +17,7 @@
   import Vulnerabilities from "./vulnerabilities.svelte";
 
   const { name, image, tag }: { name: string; image: string; tag: string | undefined } = $props();
-  // After a host with a port, the API takes all the rest for the name.
+  // A placeholder host keeps the API from parsing a first component such as `docker.io` as the host.
   const withHost = $derived(`localhost:5000/${image}`);
   const query = new Query(() => call(IMAGES_API.details, { query: { image: withHost } }));
   const deletion = new Deletion();
@@ -33,7 +33,7 @@
       type="button"
       class="bad"
       aria-busy={deletion.action.isBusy}
-      onclick={() => deletion.ask({ name, tag, digest, mayPush })}
+      onclick={() => deletion.openDialog({ name, tag, digest, mayPush })}
     >
       Delete
     </button>

@@ -11,14 +11,14 @@
   const query = new Query(() => call(SCANS_API.result, { query: { image } }), 10_000);
   const platforms = $derived(query.value?.platforms.filter(({ status }) => status !== "not-applicable") ?? []);
   let chosen = $state("");
-  // A clean platform must not stand for an index that a search or the gate has named, or that is not scanned in full.
+  // Show the worst platform by default, so that a clean one does not hide findings or an incomplete scan.
   const worst = $derived(
     Object.keys(SEVERITY_TONES).flatMap((level) =>
       platforms.filter(({ findings }) => findings?.[0]?.severity === level),
     ),
   );
-  const unjudged = $derived(platforms.find(({ status, gaps }) => status !== "scanned" || gaps?.length !== 0));
-  const shown = $derived(platforms.find(({ digest }) => digest === chosen) ?? worst[0] ?? unjudged ?? platforms[0]);
+  const incomplete = $derived(platforms.find(({ status, gaps }) => status !== "scanned" || gaps?.length !== 0));
+  const shown = $derived(platforms.find(({ digest }) => digest === chosen) ?? worst[0] ?? incomplete ?? platforms[0]);
 </script>
 
 <Card title="Vulnerabilities">

@@ -1,11 +1,11 @@
 <script lang="ts">
   import { nameOf } from "../../../shared/status/members.ts";
-  import { type Link, type Region, stateOfMember } from "./topology.ts";
+  import { type DiagramRegion, type Link, stateOfMember } from "./topology.ts";
 
   /** With more regions, only the links of the selected one have room for labels. */
   const FULLY_LABELLED_MAX = 4;
 
-  type Props = { regions: readonly Region[]; links: readonly Link[]; selected: string };
+  type Props = { regions: readonly DiagramRegion[]; links: readonly Link[]; selected: string };
   let { regions, links, selected = $bindable() }: Props = $props();
   let chosenRegion = $state<string>();
   const focus = $derived(chosenRegion ?? regions.find(({ members }) => members.some(({ self }) => self))?.name);

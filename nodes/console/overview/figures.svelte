@@ -1,9 +1,9 @@
 <script lang="ts">
   import type { ClusterJson } from "../../../shared/api/cluster.ts";
   import { pluralize, spacedDuration, spacedSize } from "../../../shared/format.ts";
-  import { amongReachable, isActive, type LagEntry, regionsOf, sum, worstLagMs } from "./topology.ts";
+  import { amongReachable, isActive, type LagJsonEntry, regionsOf, sum, worstLagMs } from "./topology.ts";
 
-  const { cluster, lag }: { cluster: ClusterJson; lag: readonly LagEntry[] } = $props();
+  const { cluster, lag }: { cluster: ClusterJson; lag: readonly LagJsonEntry[] } = $props();
   const members = $derived(cluster.members.filter(isActive));
   const reachable = $derived(members.filter(({ reachability }) => reachability === "reachable").length);
   const measured = $derived(amongReachable(lag, members));

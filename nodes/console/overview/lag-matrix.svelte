@@ -1,8 +1,8 @@
 <script lang="ts">
   import Card from "../ui/card.svelte";
-  import { type LagEntry, stateOfLag } from "./topology.ts";
+  import { type LagJsonEntry, stateOfLag } from "./topology.ts";
 
-  const { lag }: { lag: readonly LagEntry[] } = $props();
+  const { lag }: { lag: readonly LagJsonEntry[] } = $props();
   const bySource = $derived(Map.groupBy(lag, ({ source }) => source));
   const nodes = $derived([...bySource.keys()].toSorted());
 </script>

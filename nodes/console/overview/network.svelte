@@ -7,9 +7,9 @@
   import Card from "../ui/card.svelte";
   import Problem from "../ui/problem.svelte";
   import Diagram from "./diagram.svelte";
-  import { type LagEntry, linksOf, regionsOf, stateOfMember } from "./topology.ts";
+  import { type LagJsonEntry, linksOf, regionsOf, stateOfMember } from "./topology.ts";
 
-  type Props = { members: readonly MemberJson[]; lag: readonly LagEntry[]; lab: LabJson | undefined };
+  type Props = { members: readonly MemberJson[]; lag: readonly LagJsonEntry[]; lab: LabJson | undefined };
   const { members, lag, lab }: Props = $props();
   const regions = $derived(regionsOf(members));
   const links = $derived(linksOf(regions, lag, lab));
@@ -61,7 +61,7 @@
       {#if others.length > 0}
         {@render command("Isolate", `cut ${selected} ${others.join(" ")}`, true)}
       {/if}
-      <!-- Without its own node, the page could not restart it. -->
+      <!-- The node that serves this page cannot be killed here, because the page could not restart it. -->
       {#if !member.self}
         {@render command("Kill", `kill ${selected}`, true)}
         {@render command("Restart", `restart ${selected}`)}

@@ -6,7 +6,7 @@ import { apiErrorOf, call } from "../api/http.ts";
 
 type Overview = ClusterFacts & { readonly lab: LabJson | undefined };
 
-/** Loads the parts of the overview together, so that they agree. It asks for a lab until the node says there is none. */
+/** Loads the overview's data together, so that it is consistent. Stops querying the lab once the node reports none. */
 export class OverviewLoader {
   #mayHaveLab = true;
 
@@ -14,7 +14,7 @@ export class OverviewLoader {
     const [cluster, { entries }, conflicts, lab] = await Promise.all([
       call(CLUSTER_API.status, {}),
       call(CLUSTER_API.lag, {}),
-      // An alert says that the conflicts are missing.
+      // On an error, an alert reports that the conflicts are unavailable.
       call(REPOSITORIES_API.conflicts, { query: CONFLICTS_QUERY }).catch(() => undefined),
       isAdmin && this.#mayHaveLab ? this.#lab() : undefined,
     ]);

@@ -7,22 +7,22 @@ import { hasReported, isGone, nameOf } from "../../../shared/status/members.ts";
 import { NOT_MEASURED, throughputBetween } from "../../../shared/status/throughput.ts";
 import type { Tone } from "../ui/format.ts";
 
-export type LagEntry = LagJson["entries"][number];
+export type LagJsonEntry = LagJson["entries"][number];
 export type State = { readonly label: string; readonly tone: Tone };
 
 /** In percent of the diagram. */
 type Point = { readonly x: number; readonly y: number };
-export type Region = Point & { readonly name: string; readonly members: readonly MemberJson[] };
+export type DiagramRegion = Point & { readonly name: string; readonly members: readonly MemberJson[] };
 
 export type Link = State & {
   readonly name: string;
-  /** If anything is under way, most of it goes from `source` to `target`. */
-  readonly source: Region;
-  readonly target: Region;
+  /** The link points in the direction of the larger backlog. */
+  readonly source: DiagramRegion;
+  readonly target: DiagramRegion;
   readonly labelAt: Point;
   /** Empty when nothing is waiting. */
   readonly backlog: string;
-  /** Of the faster direction. Empty when neither is measured. */
+  /** The rate of the faster direction. Empty if neither is measured. */
   readonly throughput: string;
   readonly throughputByDirection: string;
 };
@@ -43,7 +43,7 @@ export function stateOfMember(member: MemberJson): State {
   return member.drained === true ? { label: "drained", tone: "warn" } : { label: "healthy", tone: "good" };
 }
 
-export function stateOfLag({ reachable, pendingOps, pendingBytes = 0, lagMs = 0 }: LagEntry): State {
+export function stateOfLag({ reachable, pendingOps, pendingBytes = 0, lagMs = 0 }: LagJsonEntry): State {
   if (pendingOps === undefined) return { label: "unknown", tone: "neutral" };
   if (reachable === false) return { label: "cut off", tone: "bad" };
   if (pendingOps === 0 && pendingBytes > 0) return { label: spacedSize(pendingBytes), tone: "info" };
@@ -54,12 +54,12 @@ export function stateOfLag({ reachable, pendingOps, pendingBytes = 0, lagMs = 0 
   };
 }
 
-export function regionsOf(members: readonly MemberJson[]): readonly Region[] {
+export function regionsOf(members: readonly MemberJson[]): readonly DiagramRegion[] {
   const active = members.filter(isActive).toSorted((a, b) => nameOf(a).localeCompare(nameOf(b)));
   const names = [...new Set(active.flatMap(({ region }) => region ?? []))].toSorted();
   const angles = names.map((_, index) => ((2 * index + 1) * Math.PI) / names.length);
-  const xs = stretched(angles.map((angle) => -Math.sin(angle)));
-  const ys = stretched(angles.map((angle) => Math.cos(angle)));
+  const xs = scaleToPercent(angles.map((angle) => -Math.sin(angle)));
+  const ys = scaleToPercent(angles.map((angle) => Math.cos(angle)));
   return names.map((name, index) => ({
     name,
     members: active.filter(({ region }) => region === name),
@@ -69,15 +69,19 @@ export function regionsOf(members: readonly MemberJson[]): readonly Region[] {
 }
 
 /** Scales values to span 0 to 100, or centres them if they are all equal. */
-function stretched(values: readonly number[]): readonly number[] {
+function scaleToPercent(values: readonly number[]): readonly number[] {
   const [min, max] = [Math.min(...values), Math.max(...values)];
   return values.map((value) => (max - min < 1e-6 ? 50 : (100 * (value - min)) / (max - min)));
 }
 
-export function linksOf(regions: readonly Region[], lag: readonly LagEntry[], lab?: LabJson): readonly Link[] {
-  const from = (source: Region, target: Region) =>
+export function linksOf(
+  regions: readonly DiagramRegion[],
+  lag: readonly LagJsonEntry[],
+  lab?: LabJson,
+): readonly Link[] {
+  const from = (source: DiagramRegion, target: DiagramRegion) =>
     lag.filter((entry) => entry.sourceRegion === source.name && entry.targetRegion === target.name);
-  const weight = (entries: readonly LagEntry[]) => sum(entries, "pendingBytes") + sum(entries, "pendingOps");
+  const weight = (entries: readonly LagJsonEntry[]) => sum(entries, "pendingBytes") + sum(entries, "pendingOps");
   return regions.flatMap((one, index) =>
     regions.slice(index + 1).map((other, skipped) => {
       const [forth, back] = [from(one, other), from(other, one)];
@@ -96,7 +100,7 @@ export function linksOf(regions: readonly Region[], lag: readonly LagEntry[], la
 }
 
 function throughputOf(
-  entries: readonly LagEntry[],
+  entries: readonly LagJsonEntry[],
   one: string,
   other: string,
 ): Pick<Link, "throughput" | "throughputByDirection"> {
@@ -113,10 +117,11 @@ function rateText(bytesPerSecond: number | undefined): string {
   return bytesPerSecond === undefined ? NOT_MEASURED : `${spacedSize(bytesPerSecond)}/s`;
 }
 
-function stateOfLink(entries: readonly LagEntry[], lab: LabJson | undefined): State {
-  // The lab knows of a cut some seconds before the nodes do.
+function stateOfLink(entries: readonly LagJsonEntry[], lab: LabJson | undefined): State {
+  // The lab knows of a partition some seconds before the nodes do.
   const cuts = lab?.links.filter(({ isCut, mode }) => isCut || mode !== "pass") ?? [];
-  const isCut = ({ source, target }: LagEntry) => cuts.some((cut) => cut.source === source && cut.target === target);
+  const isCut = ({ source, target }: LagJsonEntry) =>
+    cuts.some((cut) => cut.source === source && cut.target === target);
   if (entries.some(isCut)) return { label: entries.every(isCut) ? "cut" : "partly cut", tone: "bad" };
 
   const reported = entries.filter(({ reachable }) => reachable !== undefined);
@@ -130,7 +135,7 @@ function stateOfLink(entries: readonly LagEntry[], lab: LabJson | undefined): St
   return { label, tone: backlogOf(entries) === "" ? "good" : "info" };
 }
 
-function backlogOf(entries: readonly LagEntry[]): string {
+function backlogOf(entries: readonly LagJsonEntry[]): string {
   const [bytes, changes, lagMs] = [sum(entries, "pendingBytes"), sum(entries, "pendingOps"), worstLagMs(entries)];
   const behind = lagMs > 0 ? spacedDuration(lagMs) : pluralize(changes, "change");
   return [...(bytes > 0 ? [`${spacedSize(bytes)} to copy`] : []), ...(changes > 0 ? [`${behind} behind`] : [])].join(
@@ -138,16 +143,19 @@ function backlogOf(entries: readonly LagEntry[]): string {
   );
 }
 
-export function worstLagMs(entries: readonly LagEntry[]): number {
+export function worstLagMs(entries: readonly LagJsonEntry[]): number {
   return entries.reduce((worst, { lagMs = 0 }) => Math.max(worst, lagMs), 0);
 }
 
-/** Leaves out what lies behind the members that the answering node does not reach, which grows for as long as a cut lasts. */
-export function amongReachable(entries: readonly LagEntry[], members: readonly MemberJson[]): readonly LagEntry[] {
+/** Omits the lag to and from unreachable members, which keeps growing during a partition. */
+export function amongReachable(
+  entries: readonly LagJsonEntry[],
+  members: readonly MemberJson[],
+): readonly LagJsonEntry[] {
   const reached = new Set(members.flatMap(({ node, reachability }) => (reachability === "reachable" ? [node] : [])));
   return entries.filter(({ source, target }) => reached.has(source) && reached.has(target));
 }
 
-export function sum(entries: readonly LagEntry[], field: "pendingBytes" | "pendingOps"): number {
+export function sum(entries: readonly LagJsonEntry[], field: "pendingBytes" | "pendingOps"): number {
   return entries.reduce((total, entry) => total + (entry[field] ?? 0), 0);
 }

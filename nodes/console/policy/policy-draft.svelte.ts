@@ -16,7 +16,7 @@ replication:
 type Planned = {
   readonly text: string;
   readonly plan: PolicyPlanJson;
-  /** The node refuses to apply it once another revision is in force. */
+  /** The revision that the plan is based on. The node rejects the apply if the policy has changed since. */
   readonly revision: string;
   /** The earlier version that it restores. */
   readonly version: string | undefined;
@@ -96,7 +96,7 @@ export class PolicyDraft {
       ? call(POLICIES_API.apply, { json: { text, ifRevision: revision } })
       : call(POLICIES_API.rollback, { json: { version, ifRevision: revision } }));
     this.#planned = undefined;
-    // The editor keeps the text until it comes back as the one in force, so the old one never flashes up.
+    // Keep the draft on screen until the new policy has loaded, so that the old text does not flash.
     if (text === this.text) sessionStorage.removeItem(TEXT_KEY);
     const pending = applied.pending.length === 0 ? "" : `; not yet confirmed by ${applied.pending.join(", ")}`;
     return `Version ${applied.version} is in force${pending}`;

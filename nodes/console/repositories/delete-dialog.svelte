@@ -4,8 +4,9 @@
   import { shorten } from "../ui/format.ts";
   import { type Deletion, shortIndexes, unsignedText } from "./deletion.svelte.ts";
 
-  const { asked, onclose }: { asked: NonNullable<Deletion["asked"]>; onclose: (choice: string) => void } = $props();
-  const { name, tag, digest, tags, indexes, signs, isCache } = $derived(asked);
+  const { pending, onclose }: { pending: NonNullable<Deletion["pending"]>; onclose: (choice: string) => void } =
+    $props();
+  const { name, tag, digest, tags, indexes, signs, isCache } = $derived(pending);
   let isImageChosen = $state(false);
   const choice = $derived(tag === undefined || isImageChosen ? "image" : "tag");
 </script>
@@ -30,14 +31,14 @@
         <strong>{tags.join(", ")}</strong>
       </p>
       {#if indexes.length > 0 && !isCache}
-        <p class="note bad">This breaks {shortIndexes(asked)}: pulls that need this image will fail.</p>
+        <p class="note bad">This breaks {shortIndexes(pending)}: pulls that need this image will fail.</p>
       {/if}
       <p class="muted">
         It can be undeleted until garbage collection takes it. Its signatures stay, and so do the platforms of an index.
       </p>
     {/if}
     {#if signs && (choice === "image" || tag?.endsWith(".sig"))}
-      <p class="note bad">This is a signature: {unsignedText(asked)}.</p>
+      <p class="note bad">This is a signature: {unsignedText(pending)}.</p>
     {/if}
     {#if isCache}
       <p class="note warn">In a cache, a tag comes back only with a pull, if the upstream still has it.</p>

@@ -3,12 +3,12 @@
   import type { Deletion } from "./deletion.svelte.ts";
 
   const { deletion }: { deletion: Deletion } = $props();
-  // The button that began it may be far down the page, or gone with its row.
+  // Move the focus to the result: the delete button may be far down the page, or removed with its row.
   const focus = (element: HTMLElement) => element.focus();
 </script>
 
-{#if deletion.asked}
-  <DeleteDialog asked={deletion.asked} onclose={(choice) => deletion.answer(choice)} />
+{#if deletion.pending}
+  <DeleteDialog pending={deletion.pending} onclose={(choice) => deletion.closeDialog(choice)} />
 {/if}
 {#if deletion.action.error}
   <p class="note bad" role="alert" tabindex="-1" {@attach focus}>{deletion.action.error}</p>

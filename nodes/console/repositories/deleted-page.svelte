@@ -18,7 +18,7 @@
     "The images may be back all the same. Check the list first, because another Undelete all may undo an earlier delete.";
 
   const { name }: { name: string } = $props();
-  // The node reads the whole repository for each answer.
+  // Poll rarely, because the node reads the entire repository for each request.
   const found = new Query(
     () => call(DELETED_API.list, { params: { name }, query: { last: address.list.last } }),
     60_000,
@@ -32,10 +32,10 @@
     let restored = 0;
     let last: string | undefined;
     do {
-      const answer = await call(DELETED_API.undelete, { params: { name }, json: { reference, last } });
-      warnings = warnings.concat(undeleteWarnings(answer));
-      restored += answer.images.length;
-      last = answer.next;
+      const response = await call(DELETED_API.undelete, { params: { name }, json: { reference, last } });
+      warnings = warnings.concat(undeleteWarnings(response));
+      restored += response.images.length;
+      last = response.next;
     } while (last !== undefined);
     return `Restored ${pluralize(restored, "image")}`;
   }

@@ -12,39 +12,39 @@ type Target = {
   readonly mayPush: boolean;
 };
 
-/** A delete, from its question to its undo. It holds on to what the user saw, while the page goes on refreshing. */
+/** The state of one delete, from confirmation to undo. It keeps a snapshot of the target while the page refreshes. */
 export class Deletion {
   readonly action = new Action();
-  asked = $state.raw<Target & ManifestUsesJson>();
+  pending = $state.raw<Target & ManifestUsesJson>();
   done = $state.raw<Target & { readonly reference: string; readonly text: string }>();
   warnings = $state.raw<readonly string[]>([]);
 
-  async ask(target: Target): Promise<void> {
+  async openDialog(target: Target): Promise<void> {
     const { name, tag, digest } = target;
     await this.action.run(async () => {
       const uses = await call(TAGS_API.uses, { params: { name, digest } });
-      if (tag !== undefined && !uses.tags.includes(tag)) throw moved(tag);
-      this.asked = { ...target, ...uses };
+      if (tag !== undefined && !uses.tags.includes(tag)) throw tagMovedError(tag);
+      this.pending = { ...target, ...uses };
       return "";
     });
   }
 
   /** Any `choice` but "tag" and "image" cancels. */
-  async answer(choice: string): Promise<void> {
-    const { asked } = this;
-    this.asked = undefined;
-    if (asked === undefined) return;
-    const { name, tag, digest, tags } = asked;
+  async closeDialog(choice: string): Promise<void> {
+    const { pending } = this;
+    this.pending = undefined;
+    if (pending === undefined) return;
+    const { name, tag, digest, tags } = pending;
     await this.action.run(async () => {
       if (choice === "image") {
         await call(TAGS_API.deleteImage, { params: { name, digest }, json: { tags } });
-        this.done = { ...asked, reference: digest, text: `The image ${shorten(digest)} was deleted.` };
+        this.done = { ...pending, reference: digest, text: `The image ${shorten(digest)} was deleted.` };
       } else if (choice === "tag" && tag !== undefined) {
         await deleteTag(name, tag, digest);
-        this.done = { ...asked, reference: tag, text: `The tag ${tag} was deleted.` };
+        this.done = { ...pending, reference: tag, text: `The tag ${tag} was deleted.` };
       }
-      const isBroken = choice === "image" && asked.indexes.length > 0 && asked.isCache !== true;
-      this.warnings = isBroken ? [`This broke ${shortIndexes(asked)}: pulls that need the image fail.`] : [];
+      const isBroken = choice === "image" && pending.indexes.length > 0 && pending.isCache !== true;
+      this.warnings = isBroken ? [`This broke ${shortIndexes(pending)}: pulls that need the image fail.`] : [];
       return "";
     });
   }
@@ -53,10 +53,10 @@ export class Deletion {
     if (this.done === undefined) return;
     const { name, reference, digest } = this.done;
     await this.action.run(async () => {
-      const answer = await call(DELETED_API.undelete, { params: { name }, json: { reference } });
-      const isRestored = answer.images.some((image) => image.digest === digest);
+      const response = await call(DELETED_API.undelete, { params: { name }, json: { reference } });
+      const isRestored = response.images.some((image) => image.digest === digest);
       this.warnings = isRestored
-        ? undeleteWarnings(answer)
+        ? undeleteWarnings(response)
         : [`The tag ${reference} was pushed again meanwhile, and points to that image.`];
       this.done = undefined;
       return isRestored ? `Restored ${shorten(reference)}` : "";
@@ -85,10 +85,10 @@ async function deleteTag(name: string, tag: string, digest: string): Promise<voi
   try {
     await call(TAGS_API.deleteTag, { params: { name, tag }, json: { digest } });
   } catch (cause) {
-    throw [404, 412].includes(apiErrorOf(cause).status) ? moved(tag) : cause;
+    throw [404, 412].includes(apiErrorOf(cause).status) ? tagMovedError(tag) : cause;
   }
 }
 
-function moved(tag: string): ApiError {
+function tagMovedError(tag: string): ApiError {
   return new ApiError(412, `The tag ${tag} has moved or gone meanwhile, so nothing was deleted.`);
 }

@@ -12,7 +12,7 @@
   import { parseOrder, TAG_ORDERS } from "./orders.ts";
   import Pager from "./pager.svelte";
   import PullCoverage from "./pull-coverage.svelte";
-  import { referenceOf, Selection } from "./selection.svelte.ts";
+  import { ImageSelection, referenceOf } from "./selection.svelte.ts";
   import SelectionSteps from "./selection-steps.svelte";
   import SortHeading from "./sort-heading.svelte";
 
@@ -20,7 +20,7 @@
   const orders = $derived(isUntagged ? undefined : TAG_ORDERS);
   const noun = $derived(isUntagged ? "image" : "tag");
   const deletion = new Deletion();
-  const selection = new Selection();
+  const selection = new ImageSelection();
 
   async function load() {
     if (isUntagged) return await call(IMAGES_API.untagged, { params: { name }, query: { last: address.list.last } });
@@ -40,13 +40,13 @@
     {#snippet children(page)}
       {const images: readonly ListedImageJson[] = $derived(page.images)}
       {#if page.mayDelete && images.length + selection.images.size > 0}
-        {const ticked = $derived(images.filter((image) => selection.images.has(referenceOf(image))).length)}
+        {const selected = $derived(images.filter((image) => selection.images.has(referenceOf(image))).length)}
         <div class="row selection">
           <label class="row grow">
             <input
               type="checkbox"
-              checked={ticked > 0 && ticked === images.length}
-              indeterminate={ticked > 0 && ticked < images.length}
+              checked={selected > 0 && selected === images.length}
+              indeterminate={selected > 0 && selected < images.length}
               onchange={(event) => selection.set(images, event.currentTarget.checked)}
             >
             Select this page
@@ -57,7 +57,7 @@
               type="button"
               class="bad"
               disabled={selection.action.isBusy}
-              onclick={() => (selection.isAsking = true)}
+              onclick={() => (selection.isConfirming = true)}
             >
               Delete {pluralize(selection.images.size, noun)}
             </button>

@@ -10,7 +10,7 @@
   import type { Deletion } from "./deletion.svelte.ts";
   import LastPull from "./last-pull.svelte";
   import Level from "./level.svelte";
-  import { referenceOf, type Selection } from "./selection.svelte.ts";
+  import { type ImageSelection, referenceOf } from "./selection.svelte.ts";
   import { verdictBadges } from "./verdict.ts";
 
   type Props = {
@@ -18,7 +18,7 @@
     image: ListedImageJson;
     page: PullCoverageJson & { mayPush: boolean; mayDelete?: boolean };
     deletion: Deletion;
-    selection: Selection;
+    selection: ImageSelection;
   };
 
   const { name, image, page, deletion, selection }: Props = $props();
@@ -92,7 +92,7 @@
           aria-label="Delete {label}"
           title="Delete"
           aria-busy={deletion.action.isBusy}
-          onclick={() => deletion.ask({ name, tag, digest, mayPush: page.mayPush })}
+          onclick={() => deletion.openDialog({ name, tag, digest, mayPush: page.mayPush })}
         >
           <Icon name="trash" />
         </button>

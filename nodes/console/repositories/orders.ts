@@ -3,7 +3,7 @@ import type { TagOrder } from "../../../shared/api/images.ts";
 
 type Choice<Order> = { readonly order: Order; readonly label: string };
 
-/** The first is the default. Of the two orders of a column, its heading offers the earlier one first. */
+/** Sort orders; the first is the default. A click on a column's heading picks the first listed order for it. */
 export type Orders<Order extends string = string> = readonly [Choice<Order>, ...Choice<Order>[]];
 
 const BY_NAME = [

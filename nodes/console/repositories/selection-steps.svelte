@@ -2,24 +2,24 @@
   import { pluralize } from "../../../shared/format.ts";
   import Dialog from "../ui/dialog.svelte";
   import { shorten, shortenTag } from "../ui/format.ts";
-  import type { Selection } from "./selection.svelte.ts";
+  import type { ImageSelection } from "./selection.svelte.ts";
 
-  type Props = { name: string; selection: Selection; noun: "tag" | "image"; mayPush: boolean };
+  type Props = { name: string; selection: ImageSelection; noun: "tag" | "image"; mayPush: boolean };
 
   const { name, selection, noun, mayPush }: Props = $props();
   const chosen = $derived(pluralize(selection.images.size, noun));
   const immutable = $derived([...selection.images.values()].filter(({ isImmutable }) => isImmutable).length);
-  const attaching = $derived([...selection.images.keys()].filter((tag) => shortenTag(tag) !== tag).length);
+  const attachmentTags = $derived([...selection.images.keys()].filter((tag) => shortenTag(tag) !== tag).length);
   const short = (reference: string) => shortenTag(shorten(reference));
   const focus = (element: HTMLElement) => element.focus();
 
   async function answer(choice: string): Promise<void> {
-    selection.isAsking = false;
+    selection.isConfirming = false;
     if (choice === "delete") await selection.delete(name);
   }
 </script>
 
-{#if selection.isAsking}
+{#if selection.isConfirming}
   <Dialog title="Delete {chosen} of {name}?" onclose={answer}>
     <p><strong>{[...selection.images.keys()].map(short).join(", ")}</strong></p>
     <p class="muted">
@@ -30,10 +30,10 @@
     {#if immutable > 0}
       <p class="note warn">{pluralize(immutable, "immutable tag")} will stay.</p>
     {/if}
-    {#if attaching > 0}
+    {#if attachmentTags > 0}
       <p class="note warn">
-        This includes {pluralize(attaching, "tag")} by which an image has its signature or another attachment. Under a
-        signature gate, pulls of an image that loses its signature fail.
+        This includes {pluralize(attachmentTags, "tag")} by which an image has its signature or another attachment.
+        Under a signature gate, pulls of an image that loses its signature fail.
       </p>
     {/if}
     <form method="dialog" class="row end">

@@ -7,19 +7,19 @@ import { Action } from "../state/action.svelte.ts";
 import { shorten } from "../ui/format.ts";
 import { undeleteWarnings } from "./deletion.svelte.ts";
 
-/** What the node takes in one request. */
+/** The API's limit for one request. */
 const REQUEST_IMAGES_MAX = 100;
 
 export function referenceOf({ tag, digest }: ListedImageJson): string {
   return tag ?? digest;
 }
 
-/** The tags or untagged images that are ticked, on any page of a list, and their delete. */
-export class Selection {
+/** The selected tags or untagged images, across all pages of a list, with bulk delete and undo. */
+export class ImageSelection {
   readonly action = new Action();
-  /** As they were when they were ticked, so a tag that has moved since is refused. */
+  /** Snapshots from the time of selection, so that the node rejects a tag that has moved since. */
   readonly images = new SvelteMap<string, ListedImageJson>();
-  isAsking = $state(false);
+  isConfirming = $state(false);
   result = $state.raw<SeveralDeletedJson>();
   warnings = $state.raw<readonly string[]>([]);
   #sent: readonly ListedImageJson[] = [];
@@ -69,13 +69,13 @@ export class Selection {
   }
 }
 
-/** Returns what did not come back as it was. */
+/** Undeletes one image, and returns warnings about anything that was not restored. */
 async function restore(name: string, image: ListedImageJson): Promise<readonly string[]> {
   const reference = referenceOf(image);
   try {
-    const answer = await call(DELETED_API.undelete, { params: { name }, json: { reference } });
-    const isRestored = answer.images.some(({ digest }) => digest === image.digest);
-    return isRestored ? undeleteWarnings(answer) : [`The tag ${reference} was pushed again meanwhile.`];
+    const response = await call(DELETED_API.undelete, { params: { name }, json: { reference } });
+    const isRestored = response.images.some(({ digest }) => digest === image.digest);
+    return isRestored ? undeleteWarnings(response) : [`The tag ${reference} was pushed again meanwhile.`];
   } catch (cause) {
     return [`${shorten(reference)} was not restored: ${apiErrorOf(cause).message}`];
   }

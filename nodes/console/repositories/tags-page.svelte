@@ -11,10 +11,10 @@
   import { TAG_ORDERS } from "./orders.ts";
   import SearchBox from "./search-box.svelte";
 
-  const { name, isMember }: { name: string; isMember: boolean } = $props();
+  const { name, isLoggedIn }: { name: string; isLoggedIn: boolean } = $props();
   const isUntagged = $derived(address.parameter("show") === "untagged");
   const usage = new Query(
-    async () => (isMember ? await call(POLICIES_API.quotas, { query: { repository: name } }) : undefined),
+    async () => (isLoggedIn ? await call(POLICIES_API.quotas, { query: { repository: name } }) : undefined),
     15_000,
   );
 </script>

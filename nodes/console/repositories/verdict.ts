@@ -11,7 +11,7 @@ const STATUSES = {
   "not-applicable": { label: "not an image", tone: "neutral" },
 } as const;
 
-/** What the gate does, the worst findings, and what the scan lacks. */
+/** Badges for the security gate's decision, the worst findings, and an incomplete scan. */
 export function verdictBadges(scan: ScanSummaryJson | undefined): readonly Badge[] {
   if (scan === undefined) return [{ label: "no answer", tone: "neutral" }];
   const counts: Readonly<Record<string, number>> = scan.counts ?? {};

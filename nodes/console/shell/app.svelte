@@ -12,12 +12,12 @@
   import Overlays from "./overlays.svelte";
   import Pages from "./pages.svelte";
 
-  // It also tells whether the node can be reached, on every page.
+  // This poll also serves as the connectivity check on every page.
   const identity = new Query(() => session.identify(), 3_000);
   const isOffline = $derived(identity.error !== undefined);
   const hasToken = $derived(identity.value !== undefined);
   const freshness = new Query(async () => (hasToken ? await call(FRESHNESS_API.state, {}) : undefined), 2_000);
-  // A node of an earlier release does not say how fresh it is, and then no badge claims anything.
+  // Older nodes do not report their freshness, so they get no badge.
   const dataState = $derived.by(() => {
     if (isOffline) return hasToken ? offlineState(location.host) : undefined;
     return freshness.value === undefined ? undefined : dataStateOf(freshness.value);

@@ -1,7 +1,7 @@
 import type { FreshnessJson } from "../../../shared/api/freshness.ts";
 import { spacedDuration } from "../../../shared/format.ts";
 
-/** How far every page can be trusted: the header's badge, and the notice above the page. */
+/** How current the displayed data is: the header's badge, and the notice above the page. */
 export type DataState = {
   readonly label: string;
   readonly tone: "good" | "warn" | "bad";

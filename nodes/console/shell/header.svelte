@@ -10,18 +10,18 @@
   const THEME_KEY = "meridian.theme";
 
   const { me, dataState }: { me: WhoAmIJson | undefined; dataState: DataState | undefined } = $props();
-  const isMember = $derived(me !== undefined && !isGuest(me));
+  const isLoggedIn = $derived(me !== undefined && !isGuest(me));
   const section = $derived(address.path.split("/")[1] ?? "");
   const tabs = $derived([
-    { path: "", label: "Overview", isShown: isMember },
+    { path: "", label: "Overview", isShown: isLoggedIn },
     { path: "repositories", label: "Repositories", isShown: true },
     { path: "vulnerabilities", label: "Vulnerabilities", isShown: true },
-    { path: "upstreams", label: "Upstreams", isShown: isMember },
+    { path: "upstreams", label: "Upstreams", isShown: isLoggedIn },
     { path: "sync", label: "Sync", isShown: me?.admin },
     { path: "edges", label: "Edges", isShown: me?.admin },
-    { path: "storage", label: "Storage", isShown: isMember },
+    { path: "storage", label: "Storage", isShown: isLoggedIn },
     { path: "policy", label: "Policy", isShown: me?.admin },
-    { path: "access", label: "Access", isShown: isMember },
+    { path: "access", label: "Access", isShown: isLoggedIn },
     { path: "audit", label: "Audit", isShown: me?.admin },
   ]);
 
@@ -50,7 +50,7 @@
     <button type="button" class="icon" aria-label="Switch between light and dark" onclick={switchTheme}>
       <Icon name="theme" />
     </button>
-    {#if me?.accounts && isMember}
+    {#if me?.accounts && isLoggedIn}
       <span class="muted wide-only nowrap name" title={me.name}>{me.name}</span>
       <button type="button" onclick={() => logOut(me)}>Log out</button>
     {:else if me?.accounts}

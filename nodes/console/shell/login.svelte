@@ -12,7 +12,7 @@
   import Problem from "../ui/problem.svelte";
 
   const offer = new Query(() => call(SSO_API.offer, {}));
-  const leaving = new Action();
+  const redirect = new Action();
   let name = $state("");
   let password = $state("");
 
@@ -21,7 +21,7 @@
     return "";
   }
 
-  async function leaveForProvider() {
+  async function redirectToProvider() {
     await singleSignOn.start(address.path === "/login" ? address.previous : address.hash, { kind: "console" });
     return "";
   }
@@ -33,9 +33,9 @@
   {#if session.hasExpired}
     <p class="note warn">Your login has ended. Log in again to go on.</p>
   {/if}
-  <Problem text={leaving.error || singleSignOn.error} />
+  <Problem text={redirect.error || singleSignOn.error} />
   {#if offer.value?.offered}
-    <button type="button" class="primary" aria-busy={leaving.isBusy} onclick={() => leaving.run(leaveForProvider)}>
+    <button type="button" class="primary" aria-busy={redirect.isBusy} onclick={() => redirect.run(redirectToProvider)}>
       Log in with single sign-on
     </button>
     <p class="muted small">Or with an account of this registry:</p>

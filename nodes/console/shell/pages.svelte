@@ -24,7 +24,7 @@
   const { me }: { me: WhoAmIJson } = $props();
   // Derived, so that the overview does not reload with each new copy of `me`.
   const isAdmin = $derived(me.admin);
-  const isMember = $derived(!isGuest(me));
+  const isLoggedIn = $derived(!isGuest(me));
   const route = $derived(parseRoute(address.path));
   const isOverview = $derived(route.page === "overview");
   const feed = new EventFeed(() => isOverview);
@@ -38,7 +38,7 @@
   {#if route.page === "repositories"}
     <RepositoriesPage {me} />
   {:else if route.page === "repository"}
-    <TagsPage name={route.name} {isMember} />
+    <TagsPage name={route.name} {isLoggedIn} />
   {:else if route.page === "deleted"}
     <DeletedPage name={route.name} />
   {:else if route.page === "image"}

@@ -5,7 +5,7 @@ const NOTICE_MS = 6_000;
 
 type Question = { readonly title: string; readonly text: string; readonly button: string };
 
-/** What is shown above any page. */
+/** The toast and the confirmation dialog that all pages share. */
 class Overlays {
   notice = $state("");
   question = $state.raw<Question & { readonly answer: (isConfirmed: boolean) => void }>();

@@ -7,7 +7,7 @@ class Address {
   readonly #query = $derived(new URLSearchParams(this.hash.slice(this.path.length + 1)));
   readonly list = $derived({ text: this.#query.get("text") ?? "", last: this.#query.get("last") ?? "" });
 
-  /** Where a login leads back to. */
+  /** The page to return to after a login. */
   previous = "#/repositories";
 
   /** Returns the empty text for a parameter that is not given. */
@@ -28,7 +28,7 @@ class Address {
     this.refine({ text });
   }
 
-  /** Goes to the first page of another selection. The focus stays, and the browser's history gets no entry. */
+  /** Changes the filter or order, and goes to the first page. Keeps the focus, and adds no history entry. */
   refine(parameters: Parameters): void {
     this.hash = this.linkWith({ ...parameters, last: "" });
     history.replaceState(undefined, "", this.hash);

@@ -5,7 +5,7 @@ const EVERY_MS = 4_000;
 
 /** A value that stays current while its component lives. It also reloads when state that `load` reads changes. */
 export class Query<Value> {
-  /** Kept through an outage, but not after a refusal: the thing is gone, or the right to see it is. */
+  /** Kept during an outage, but cleared after a 4xx: the resource is gone, or access to it was revoked. */
   value = $state.raw<Value>();
   error = $state.raw<ApiError>();
 

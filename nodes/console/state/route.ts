@@ -1,6 +1,6 @@
 /** Pages are named in the fragment of the address, so they can never collide with a path of the registry. */
 
-export type Route =
+export type PageRoute =
   | { readonly page: (typeof PLAIN_PAGES)[number] | "overview" | "unknown" }
   | { readonly page: "repository" | "deleted"; readonly name: string }
   | { readonly page: "image"; readonly name: string; readonly image: string; readonly tag: string | undefined };
@@ -25,7 +25,7 @@ const IMAGE_PATH = /^\/repositories\/(([a-z0-9][\w.-]*(?:\/[a-z0-9][\w.-]*)*)(?:
 /** No part of a repository's name begins with an underscore. */
 const DELETED = "/_deleted";
 
-export function parseRoute(path: string): Route {
+export function parseRoute(path: string): PageRoute {
   if (path === "" || path === "/") return { page: "overview" };
   if (path.endsWith(DELETED)) {
     const above = parseRoute(path.slice(0, -DELETED.length));

@@ -18,12 +18,12 @@ export const SEVERITY_TONES = {
 
 export const DAY_MS = 86_400_000;
 
-/** Cuts the digest in a tag such as `sha256-<hex>.sig`, by which cosign attaches a signature. */
+/** Abbreviates the digest in a tag such as `sha256-<hex>.sig`, by which cosign attaches a signature. */
 export function shortenTag(tag: string): string {
   return tag.replace(/^(sha256-[0-9a-f]{12})[0-9a-f]{52}(?=\.|$)/, "$1…");
 }
 
-/** Cuts a digest, alone or at the end of an image's name, to twelve digits. */
+/** Abbreviates a digest, alone or at the end of an image's name, to twelve digits. */
 export function shorten(text: string): string {
   return text.replace(/sha\d+:([0-9a-f]{12})[0-9a-f]{52,}$/, "$1");
 }

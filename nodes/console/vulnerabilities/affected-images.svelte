@@ -15,15 +15,15 @@
   const REFRESH_MS = 15_000;
 
   const { query }: { query: InputOf<typeof VULNERABILITIES_API.search>["query"] } = $props();
-  // The node reads its whole index for each answer, so events bring no refresh forward.
+  // The node reads its entire index for each request, so events trigger no early refresh.
   const found = new Query(() => call(VULNERABILITIES_API.search, { query }), REFRESH_MS, REFRESH_MS);
 </script>
 
 <Card title="Affected images" hint={found.value ? searchedText(found.value) : ""}>
   <Loaded query={found}>
     {#snippet children(page)}
-      {#each [...searchWarnings(page), ...pullWarnings(page)] as doubt (doubt)}
-        <p class="note warn doubt">{doubt}.</p>
+      {#each [...searchWarnings(page), ...pullWarnings(page)] as caveat (caveat)}
+        <p class="note warn caveat">{caveat}.</p>
       {/each}
       {#if page.images.length > 0}
         <table class="responsive">
@@ -90,7 +90,7 @@
       width: 35%;
     }
   }
-  .doubt::first-letter {
+  .caveat::first-letter {
     text-transform: uppercase;
   }
   .findings {

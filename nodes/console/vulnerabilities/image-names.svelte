@@ -7,7 +7,7 @@
 
   const { image }: { image: AffectedImageJson } = $props();
   const [first = "", ...others] = $derived(namesOf(image));
-  // Only the open list is built: a page may have thousands of tags.
+  // The list is rendered only while it is open, because a page may have thousands of tags.
   let isOpen = $state(false);
 </script>
 

@@ -40,7 +40,7 @@
   <label>Repositories<input name="match" value={query.match} placeholder="prod/**"></label>
   <button type="submit" class="primary">Search</button>
 </form>
-<!-- The answer to one search must never stand under another. -->
+<!-- Recreate the list for each search, so that the previous results are never shown for it. -->
 {#key address.hash}
   <AffectedImages {query} />
 {/key}

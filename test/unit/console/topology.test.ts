@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import {
   amongReachable,
-  type LagEntry,
+  type LagJsonEntry,
   linksOf,
   regionsOf,
   stateOfMember,
@@ -16,7 +16,7 @@ function regions(...names: string[]) {
   );
 }
 
-function entry(source: string, target: string, fields: Partial<LagEntry>): LagEntry {
+function entry(source: string, target: string, fields: Partial<LagJsonEntry>): LagJsonEntry {
   return { source, target, sourceRegion: source, targetRegion: target, ...fields };
 }
 
