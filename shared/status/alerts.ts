@@ -7,9 +7,8 @@ import type { ConflictsJson } from "../api/repositories.ts";
 import type { Alert } from "./alert.ts";
 import { certificateAlerts, type HeldCertificate } from "./certificates.ts";
 import { edgeAlerts } from "./edges.ts";
-import { balancerAlerts } from "./front-alerts.ts";
 import { conflictAlerts, copyAlerts } from "./image-alerts.ts";
-import { memberAlerts } from "./member-alerts.ts";
+import { balancerAlerts, memberAlerts } from "./member-alerts.ts";
 import { changeAlerts, policyAlerts, robotAlerts, workAlerts } from "./node-alerts.ts";
 
 /** The page of conflicts that an alert names. */

@@ -1,5 +1,6 @@
 import { Argument, type Command } from "commander";
 import {
+  CLUSTER_API,
   LEAVE_NOT_FORWARDED,
   MEMBER_ACTIONS,
   type MemberAction,
@@ -17,7 +18,6 @@ import { createCountLine } from "../../terminal/progress.ts";
 import type { Session } from "../../terminal/session.ts";
 import { type Column, formatTable } from "../../terminal/table.ts";
 import { type FailingPulls, findFailingPulls, type NodeRemoval, warnOfFailingPulls } from "./failing-pulls.ts";
-import { reviewAdmission } from "./review-admission.ts";
 
 const COLUMNS: readonly Column[] = [
   { title: "NODE" },
@@ -186,4 +186,22 @@ async function leave(
     where: "meridian members leave",
     hint: "`meridian members` lists them; a node that is lost cannot leave: evict it",
   });
+}
+
+const ADMISSION_COLUMNS = ["TIME", "BY", "ACTION", "SUBJECT", "DETAIL"].map((title) => ({ title }));
+
+/** `members admit NODE --dry-run`. */
+async function reviewAdmission(node: string, options: ServerOptions, session: Session): Promise<void> {
+  const client = await findServer(options, session);
+  const value = await client.request(CLUSTER_API.reviewAdmission, { query: { node } }, session.signal);
+  const rows = value.changes.map(({ time = "", actor = "", action, subject, detail = "" }) => [
+    time,
+    actor,
+    action,
+    subject,
+    detail,
+  ]);
+  const rest = value.count > rows.length ? `and ${value.count - rows.length} more\n` : "";
+  await printResult(session, options.format, { value, text: formatTable(ADMISSION_COLUMNS, rows) + rest });
+  note(session, options.quiet, "nothing was admitted; admitted changes can replace tags, even immutable ones");
 }

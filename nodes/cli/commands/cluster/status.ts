@@ -4,6 +4,7 @@ import { REPOSITORIES_API } from "../../../../shared/api/repositories.ts";
 import { formatDuration, formatSize } from "../../../../shared/format.ts";
 import { alertsOf, type ClusterFacts, CONFLICTS_QUERY } from "../../../../shared/status/alerts.ts";
 import { isGone, linkLabel } from "../../../../shared/status/members.ts";
+import { lastErrorOf } from "../../../../shared/status/node-alerts.ts";
 import { NOT_MEASURED } from "../../../../shared/status/throughput.ts";
 import { examples, type ServerOptions, withHttpOptions, withNodeOptions, withOutputOptions } from "../../options.ts";
 import { findServer } from "../../remote/find-server.ts";
@@ -15,7 +16,6 @@ import { type Column, formatTable, safeText } from "../../terminal/table.ts";
 import { alertsText } from "../alerts-text.ts";
 import { copiesText } from "../copies-text.ts";
 import { stateLine, uploadsLine } from "../gc/gc-text.ts";
-import { workersTable } from "./workers-text.ts";
 
 const IMAGES_LISTED = 5;
 const HASH_DIGITS = 8;
@@ -131,4 +131,25 @@ function throughputOf(peer: string | undefined, self: string, entries: LagJson["
 
 function formatCount(count: number | undefined): string {
   return count === undefined ? "" : String(count);
+}
+
+const WORKER_COLUMNS: readonly Column[] = [
+  { title: "WORKER" },
+  { title: "STATE" },
+  { title: "BACKLOG", align: "right" },
+  { title: "FAILED AT" },
+  { title: "LAST ERROR" },
+];
+
+export function workersTable({ node, workers }: ClusterJson): string {
+  if (workers === undefined) return `\n${safeText(node)} runs a release that does not report its workers\n`;
+  if (workers.length === 0) return `\n${safeText(node)} runs no workers\n`;
+  const rows = workers.map((one) => [
+    one.name,
+    one.state,
+    String(one.backlog),
+    one.lastError?.at ?? "",
+    lastErrorOf(one) ?? "",
+  ]);
+  return `\n${formatTable(WORKER_COLUMNS, rows)}`;
 }

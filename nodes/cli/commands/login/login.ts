@@ -1,18 +1,21 @@
 import { type Command, Option } from "commander";
+import { ACCOUNTS_API, type SessionJson } from "../../../../shared/api/accounts.ts";
+import { isJwt } from "../../../../shared/auth/jwt.ts";
+import type { RegistryHttpClient } from "../../../platform/registry-client/client.ts";
+import { isFromMeridian } from "../../../platform/registry-client/http/message.ts";
 import { RegistryClient } from "../../../platform/registry-client/registry-client.ts";
 import { examples, type HttpOptions, type OutputOptions, withHttpOptions, withOutputOptions } from "../../options.ts";
 import { httpClientFor, resolveServer } from "../../remote/connect.ts";
 import { ManagementClient } from "../../remote/management-client.ts";
 import { parseServer } from "../../remote/server-address.ts";
 import { storeCredentials } from "../../remote/store-credentials.ts";
-import { usageError } from "../../terminal/cli-error.ts";
-import { note, printResult } from "../../terminal/output.ts";
+import { EXIT, exitCodeOf, isUserError, usageError } from "../../terminal/cli-error.ts";
+import { note, printResult, warn } from "../../terminal/output.ts";
 import { readAcceptedPassword } from "../../terminal/password.ts";
 import { askLine, isInteractive } from "../../terminal/prompt.ts";
 import type { Session } from "../../terminal/session.ts";
 import { safeText } from "../../terminal/table.ts";
 import { logInByCode } from "./code-login.ts";
-import { exchangeToken } from "./exchange-token.ts";
 
 type LoginOptions = OutputOptions &
   HttpOptions & {
@@ -85,4 +88,30 @@ async function readUsername({ username, passwordStdin }: LoginOptions, session: 
   if (name !== "" && !name.includes(":")) return name;
   const what = name === "" ? "no user name was given" : "a user name cannot contain a colon";
   throw usageError(what, "give the name with -u NAME");
+}
+
+/** Exchanges an OIDC token that a node has accepted. Returns `undefined` if the password is to be stored as it is. */
+async function exchangeToken(
+  token: string,
+  base: URL,
+  http: RegistryHttpClient,
+  session: Session,
+): Promise<SessionJson | undefined> {
+  if (!isJwt(token)) return undefined;
+  try {
+    // Other registries also use JWTs as passwords, and must not be sent one in a request body.
+    const response = await http.send({ method: "GET", url: new URL("/v2/", base) }, session.signal);
+    response.discard();
+    if (!isFromMeridian(response)) return undefined;
+    return await new ManagementClient(base, http).request(
+      ACCOUNTS_API.startSession,
+      { json: { token } },
+      session.signal,
+    );
+  } catch (cause) {
+    if (!isUserError(cause) || session.signal.aborted) throw cause;
+    const why = exitCodeOf(cause) === EXIT.notFound ? `${base.host} offers no sessions` : cause.message;
+    warn(session, `this login ends when its token expires: ${why}`);
+    return undefined;
+  }
 }

@@ -1,11 +1,17 @@
 import type { Command } from "commander";
+import { SSO_API } from "../../../../shared/api/sso.ts";
+import { isPersonName } from "../../../../shared/auth/person-name.ts";
+import { isJsonObject } from "../../../../shared/encoding/json.ts";
+import { tryParseJson } from "../../../../shared/encoding/try-parse-json.ts";
 import { findCredentials } from "../../../platform/registry-client/auth/docker-config.ts";
 import { examples, type HttpOptions, type OutputOptions, withHttpOptions, withOutputOptions } from "../../options.ts";
+import { httpClientFor, resolveServer } from "../../remote/connect.ts";
+import { ManagementClient } from "../../remote/management-client.ts";
 import { defaultServer, parseServer } from "../../remote/server-address.ts";
 import { eraseCredentials } from "../../remote/store-credentials.ts";
+import { CliError, exitCodeOf, isUserError } from "../../terminal/cli-error.ts";
 import { note, printResult } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
-import { isRevocable, revokeLogin } from "./revoke-login.ts";
 
 type LogoutOptions = OutputOptions & HttpOptions & { readonly local?: true };
 
@@ -27,4 +33,28 @@ export function define(program: Command, session: Session): void {
       const text = erased ? `logged out of ${host}\n` : `not logged in to ${host}\n`;
       await printResult(session, options.format, { value: { host, erased, revoked }, text });
     });
+}
+
+/** Whether `login --sso` issued this password. Checks its claims, because it works with any user name. */
+function isRevocable(secret: string): boolean {
+  const claims = tryParseJson(Buffer.from(/^mst_[\w-]+\.([\w-]+)\./.exec(secret)?.[1] ?? "", "base64url"));
+  return isJsonObject(claims) && typeof claims["sub"] === "string" && isPersonName(claims["sub"]);
+}
+
+/** Returns whether the login was valid until now. @throws {CliError} if it may not have been revoked. */
+async function revokeLogin(secret: string, address: string, options: HttpOptions, session: Session): Promise<boolean> {
+  const base = await resolveServer(address, options, session);
+  const node = new ManagementClient(base, httpClientFor(options, session, "none"));
+  try {
+    return (await node.request(SSO_API.logOut, { json: { secret }, attemptsMax: 2 }, session.signal)).revoked;
+  } catch (cause) {
+    if (!isUserError(cause) || session.signal.aborted) throw cause;
+    throw new CliError({
+      exitCode: exitCodeOf(cause),
+      what: `the login was not revoked, and is still stored: ${cause.message}`,
+      where: base.host,
+      hint: `${cause.hint}. With --local, only this copy is erased`,
+      cause,
+    });
+  }
 }

@@ -1,22 +1,21 @@
 import type { Command } from "commander";
-import type {
-  ExportPlanJson,
-  FollowPlanJson,
-  PolicyPlanJson,
-  QuotaUsageJson,
-  RuleCoverageJson,
+import {
+  type ExportPlanJson,
+  type FollowPlanJson,
+  GATE_OUTCOMES,
+  type GatePlanJson,
+  type PolicyPlanJson,
+  type QuotaUsageJson,
+  type RuleCoverageJson,
 } from "../../../../shared/api/policies.ts";
 import type { UpstreamJson } from "../../../../shared/api/upstreams.ts";
-import { formatDuration, formatSize } from "../../../../shared/format.ts";
+import { formatDuration, formatSize, pluralize } from "../../../../shared/format.ts";
 import { describeCoverage, describeEstimate, describeExport } from "../../../../shared/policy/plan-text.ts";
 import { formatRule } from "../../../../shared/policy/rule.ts";
-import type { ServerOptions } from "../../options.ts";
-import { examples } from "../../options.ts";
+import { examples, type ServerOptions } from "../../options.ts";
 import { printResult } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
-import type { Column } from "../../terminal/table.ts";
-import { formatTable, safeText } from "../../terminal/table.ts";
-import { gateText } from "./gate-text.ts";
+import { type Column, formatTable, safeText } from "../../terminal/table.ts";
 import { PolicyClient, serverCommand } from "./policy-client.ts";
 import { retentionText } from "./retention.ts";
 import { upstreamTerms } from "./upstream-terms.ts";
@@ -109,4 +108,24 @@ function quotaLine({ rule, usedBytes, uploadBytes = 0, limitBytes, isCounting }:
   const line = `quota ${safeText(formatRule(rule))}: ${formatSize(usedBytes)} of ${formatSize(limitBytes)} used${uploads}`;
   if (isCounting === true) return `${line} so far; still counting\n`;
   return usedBytes - uploadBytes < limitBytes ? `${line}\n` : `! ${line}; new images are refused\n`;
+}
+
+const GATE_LINES_MAX = 20;
+const GATE_HEADINGS = { blocked: "would newly block", warned: "would warn of", undecided: "cannot judge" };
+
+function gateText(plan: GatePlanJson): string {
+  const all = pluralize(plan.examined, "image");
+  const lines = plan.blocked === 0 ? [`security would newly block none of ${all}`] : [];
+  for (const outcome of GATE_OUTCOMES.filter((one) => plan[one] > 0)) {
+    lines.push(`! security ${GATE_HEADINGS[outcome]} ${plan[outcome]} of ${all}:`);
+    const listed = plan.images.filter((image) => image.outcome === outcome).slice(0, GATE_LINES_MAX);
+    for (const { name, digest, tags, reason } of listed) {
+      lines.push(`  ${name}${tags.length === 0 ? `@${digest}` : `:${tags.join(", ")}`}  ${reason}`);
+    }
+    if (plan[outcome] > GATE_LINES_MAX) {
+      lines.push(`  and ${plan[outcome] - GATE_LINES_MAX} more; --format json lists up to 1,000`);
+    }
+  }
+  if (plan.stillBlocked > 0) lines.push(`security would go on blocking ${pluralize(plan.stillBlocked, "image")}`);
+  return lines.map((line) => `${safeText(line)}\n`).join("");
 }

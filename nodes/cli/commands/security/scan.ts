@@ -1,6 +1,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { type Command, Option } from "commander";
 import {
+  type Finding,
   NO_PLATFORM_CACHED,
   type PlatformScanJson,
   SCANS_API,
@@ -24,8 +25,7 @@ import { findManagedImage } from "../../remote/managed-image.ts";
 import { CliError, EXIT } from "../../terminal/cli-error.ts";
 import { note, printResult } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
-import { safeText } from "../../terminal/table.ts";
-import { scanText } from "./scan-text.ts";
+import { formatTable, safeText } from "../../terminal/table.ts";
 
 const WAIT_MS_DEFAULT = 10 * 60_000;
 const POLL_PERIOD_MS = 250;
@@ -144,4 +144,41 @@ function reachesSeverity({ findings, counts }: PlatformScanJson, threshold: Seve
 function reasonOf({ status, platforms }: ScanJson): string | undefined {
   const reason = platforms.find((platform) => platform.status === status)?.reason;
   return reason === undefined ? undefined : safeText(reason);
+}
+
+const COLUMNS = ["SEVERITY", "ID", "PACKAGE", "INSTALLED", "FIXED IN", "TITLE"].map((title) => ({ title }));
+
+function scanText({ image, platforms, gate }: ScanJson): string {
+  const sections = platforms.map((scan) => {
+    const { platform, findings = [] } = scan;
+    const requested = scan.isRequested === true ? "; a new scan is requested" : "";
+    const heading = safeText(
+      `${image}${platform === undefined ? "" : ` (${platform})`}: ${summaryOf(scan)}${requested}`,
+    );
+    return `${heading}\n${findings.length === 0 ? "" : formatTable(COLUMNS, findings.map(rowOf))}`;
+  });
+  if (gate !== undefined) {
+    sections.push(`${safeText(gate.reason ?? gate.warning ?? "allowed by the security policy")}\n`);
+  }
+  return sections.join("\n");
+}
+
+function summaryOf({ status, reason, counts, gaps = [], scannedAt, scannedBy }: PlatformScanJson): string {
+  const why = reason === undefined ? "" : `; ${reason}`;
+  if (status !== "scanned" || counts === undefined) return `${status.replace("-", " ")}${why}`;
+  const found = SEVERITIES.flatMap((severity) => (counts[severity] === 0 ? [] : `${counts[severity]} ${severity}`));
+  const none = gaps.length === 0 ? "no known vulnerabilities" : "vulnerabilities cannot be ruled out";
+  return `${found.length === 0 ? none : found.join(", ")}; scanned by ${scannedBy} at ${scannedAt}${why}`;
+}
+
+function rowOf(finding: Finding): readonly string[] {
+  const { severity, ignored, id, installedVersion, fixedVersion = "no fix", title = "" } = finding;
+  return [
+    ignored === true ? `${severity} (ignored)` : severity,
+    id,
+    finding.package,
+    installedVersion,
+    fixedVersion,
+    title,
+  ];
 }

@@ -1,6 +1,5 @@
 import { expect, test } from "vitest";
-import { statusText } from "../../../../../nodes/cli/commands/cluster/status.ts";
-import { workersTable } from "../../../../../nodes/cli/commands/cluster/workers-text.ts";
+import { statusText, workersTable } from "../../../../../nodes/cli/commands/cluster/status.ts";
 import type { ClusterJson, LagJson } from "../../../../../shared/api/cluster.ts";
 
 function textOf(cluster: ClusterJson, lag: LagJson["entries"] = []): string {
