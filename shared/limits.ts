@@ -176,7 +176,7 @@ export const PROTOCOL_VERSION_MIN = 1;
 export const PROTOCOL_VERSION_MAX = 5;
 
 export const OFFERS_PER_CALL_MAX = 1_000;
-/** How long after its commit an upload is still streamed to its followers. Pulls in their regions wait meanwhile. */
+/** How long after its commit an upload is still streamed to other regions. Pulls there wait meanwhile. */
 export const FOLLOW_TAIL_MS = 2_000;
 /**
  * Maximum size of a gRPC message. The default of grpc-js, 4 MiB, has no room for the largest manifest and its envelope.
@@ -255,7 +255,7 @@ export const BLOB_VERIFIED_MS_MAX = 30 * 24 * 60 * 60 * 1000;
  * days to finish within 30.
  */
 export const SCRUB_ROUND_MS = 25 * 24 * 60 * 60 * 1000;
-/** How late a pause of the scrubber must end to show that the machine is busy, and how much longer it then lasts. */
+/** A scrubber timer that fires this late means that the machine is busy. The scrubber then backs off. */
 export const SCRUB_LATE_MS = 50;
 export const SCRUB_BACKOFF_MS = 250;
 /** Transactions that may share one synced batch. */
@@ -298,8 +298,7 @@ export const PEERS_MAX = 300;
 export const POOL_CONNECTIONS_DEFAULT = 16;
 export const POOL_CONNECTIONS_MAX = 64;
 /**
- * Connections to the peer listener: four for each peer, twice that while it opens new ones, and some for probes. Pools
- * borrow what is free.
+ * Connections to the peer listener: four per peer, doubled for reconnects, plus some for probes. Pools use the rest.
  */
 export const PEER_CONNECTIONS_MAX = 2 * 4 * PEERS_MAX + 64;
 /** Members that are remembered, including those that left or were evicted, because stale gossip may still name them. */
@@ -370,7 +369,7 @@ export const BATCHED_BLOB_BYTES_MAX = 4 * MIB;
 export const BATCH_BLOBS_MAX = 256;
 export const UNAVAILABLE_RETRY_AFTER_SECONDS = 5;
 
-/** Peers asked at once who holds a blob; the next nearest are asked only when none of these does. */
+/** Peers that one holder search queries in parallel. It tries the next nearest only if none has the blob. */
 export const HOLDERS_QUERIED_MAX = 16;
 export const HOLDER_SEARCH_TIMEOUT_MS = 2_000;
 /** Stall timeout for the last remaining holder. One chunk takes this long at 11 KB/s. */

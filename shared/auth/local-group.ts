@@ -13,7 +13,7 @@ export const GROUPS = defineCollection("auth/groups", GROUP);
 const GROUP_MEMBER = Type.Object({
   group: Type.String(),
   member: Type.String(),
-  /** The removals of the group, and those of the member's name, that the writer had seen. */
+  /** The removals of the group and of the member's name that the writer had seen: see `removal.ts`. */
   after: SEEN_REMOVALS,
   memberAfter: SEEN_REMOVALS,
   /** Set if the member is a local user or robot: see `identityOf`. */

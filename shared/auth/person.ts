@@ -72,7 +72,7 @@ export function personIdOf({ issuer, subject }: Pick<Person, "issuer" | "subject
 export function mergePerson(all: readonly Person[]): Person | undefined {
   // A new login may replicate before the removal that preceded it, and must not revive the removed logins.
   const versions = all.filter((version) => all.every((other) => hasSeenAll(version, other.after)));
-  // Not the latest write: that may be a logout at a node that still had earlier groups.
+  // Use the latest login, not the latest write, which may be a logout at a node with stale groups.
   const [latest] = versions.toSorted((left, right) => right.lastLoginMs - left.lastLoginMs);
   if (latest === undefined || versions.length === 1) return latest;
   const droppedUpToMs = Math.max(...versions.map((version) => version.droppedUpToMs));

@@ -22,7 +22,7 @@ export type HistoryGaps = {
   readonly untilMs: number;
   /** The `untilMs` from an older release. It may cover former tags that no node recorded, so it outlives `skipped`. */
   readonly inheritedMs: number;
-  /** Counts the additions to `skipped`. A copy that began before one does not cover it. */
+  /** Incremented whenever `skipped` grows. A history copy that began in an earlier round does not close the gaps. */
   readonly round: number;
   /** The peers whose histories were copied in this round. */
   readonly copiedFrom: readonly Origin[];

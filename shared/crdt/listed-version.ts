@@ -16,7 +16,7 @@ export function isListedVersion(value: unknown): value is ListedVersion {
   return typeof value === "string" && FORMAT.test(value);
 }
 
-/** While the winner's manifest has not arrived, a node shows an earlier write, which must not claim the winner's context. */
+/** Until the winner's manifest arrives, a node serves an earlier version, and lists only that one's own dot. */
 export function listedVersionOf(register: Register, shown: Version): ListedVersion | undefined {
   const winner = winnerOf(register);
   const { context } = winner !== undefined && sameDot(winner.dot, shown.dot) ? register : registerOf(shown);

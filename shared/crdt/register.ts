@@ -3,7 +3,7 @@
  * replaced, and a causal context: the dots of all writes that it knows of. A write carries the context that its writer
  * had seen and replaces exactly that, so causality decides what overwrites what. Versions that did not see each other
  * stay side by side as *siblings*, and the hybrid logical clock only chooses which of them is shown. Nothing is lost:
- * the loser stays until a write by somebody who has seen both.
+ * the loser stays until a write that has seen both.
  *
  * Plain last-writer-wins was the alternative. It loses one of two concurrent pushes without a trace, and a clock that
  * is ahead shadows every later write.

@@ -30,10 +30,7 @@ export function compareDots(left: Dot, right: Dot): number {
   return left.seq - right.seq;
 }
 
-/**
- * When a list of ranges is shorter than another by more than this factor, its ranges are inserted one by one instead of
- * merging the lists.
- */
+/** Below this ratio of list lengths, inserting ranges one by one is faster than merging the lists. */
 const MERGED_SHARE = 16;
 
 /** `beyond` is sorted; its ranges neither overlap nor touch one another, nor `upto`. */

@@ -116,7 +116,7 @@ export class ByteWriter {
   }
 }
 
-/** Every method throws {@link MalformedBytesError} when the bytes end early or are not what was asked for. */
+/** Every method throws {@link MalformedBytesError} when the bytes end early or are invalid. */
 export class ByteReader {
   readonly #bytes: Uint8Array;
   readonly #buffer: Buffer;

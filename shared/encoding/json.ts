@@ -60,8 +60,8 @@ function checkLimits(bytes: Uint8Array, depthMax: number, valuesMax: number): vo
 }
 
 /**
- * Reports whether more than `fieldsMax` fields differ in their name, or in the names before them in their object: the
- * engine builds a hidden class for each. They are told apart by a hash (FNV-1a), so the count may be too low.
+ * Whether there are more than `fieldsMax` distinct object shapes (a field name with those before it), for each of which
+ * V8 builds a hidden class. Shapes are compared by a hash (FNV-1a), so the count may be too low.
  */
 export function hasMoreFields(bytes: Uint8Array, fieldsMax: number): boolean {
   const fields = new Set<number>();

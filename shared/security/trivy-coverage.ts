@@ -2,7 +2,7 @@
 import type { ScanGap } from "../api/scans.ts";
 import { findingsIn, type TrivyPackage, type TrivyReport } from "./trivy-formats.ts";
 
-/** The name comes from a file of the image. */
+/** Limits the OS name, which comes from an untrusted file in the image. */
 const SYSTEM_LENGTH_MAX = 80;
 
 /** Trivy only logs these cases, and reports no findings for them. */

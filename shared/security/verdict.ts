@@ -41,7 +41,7 @@ const ResultSchema = Type.Object({
   fingerprint: Type.String(),
   report: AttachmentSchema,
   sbom: AttachmentSchema,
-  /** Absent if an older release wrote it. That scanned only the SBOM, and may have missed vulnerabilities. */
+  /** Absent if an older release wrote the result. Those scanned only the SBOM, and may have missed vulnerabilities. */
   gaps: Type.Optional(ScanGapsSchema),
   /** A rescan need not read the layers. */
   sbomSuffices: Type.Optional(Type.Boolean()),

@@ -1,4 +1,6 @@
-/** When a certificate is due for renewal, and what `status`, the console, `probe` and `config check` then say. */
+/**
+ * Computes when a certificate is due for renewal, and the alerts of `status`, the console, `probe` and `config check`.
+ */
 import type { CertificateJson } from "../api/cluster.ts";
 import { type Alert, critical, warning } from "./alert.ts";
 

@@ -1,4 +1,4 @@
-/** How `status`, `members` and the console name a member and its state. */
+/** Labels for a member and its state, shared by `status`, `members` and the console. */
 import type { MemberJson } from "../api/cluster.ts";
 import { isInCluster } from "../cluster/member.ts";
 

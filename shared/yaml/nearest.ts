@@ -1,4 +1,4 @@
-/** Finds the word of a list that somebody probably meant, by edit distance. */
+/** Suggests the closest candidate for a misspelt word, by edit distance. */
 import { distance } from "fastest-levenshtein";
 
 /**

@@ -1,6 +1,6 @@
 /**
- * Finds the node that each alias names and checks the keys, in one pass. The library searches the document for each alias
- * and the mapping for each key, which takes seconds for 100 KiB.
+ * Resolves aliases and checks for duplicate keys, in one pass. The library searches the document for each alias and the
+ * mapping for each key, which takes seconds for 100 KiB.
  */
 import { type Alias, type Document, isAlias, isCollection, isNode, isPair, isScalar } from "yaml";
 

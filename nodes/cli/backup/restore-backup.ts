@@ -30,7 +30,7 @@ const DAMAGED_BLOB_HINT = "add --partial to restore the other images, or use ano
 const NO_TELEMETRY: Telemetry = { log() {}, count() {}, set() {}, observe() {} };
 
 type RestoreRun = {
-  readonly folder: BackupDirectory;
+  readonly directory: BackupDirectory;
   readonly target: BlobStoreConfig;
   /** Leaves out damaged blobs instead of failing. */
   readonly isPartial: boolean;
@@ -56,11 +56,11 @@ export type RestoreResult = Gaps & {
 
 export async function restoreBackup(run: RestoreRun, chosen: string | undefined): Promise<RestoreResult> {
   const {
-    folder,
+    directory,
     target: { data },
   } = run;
-  const name = await findSnapshot(folder, chosen);
-  const snapshot = await folder.open(name);
+  const name = await findSnapshot(directory, chosen);
+  const snapshot = await directory.open(name);
 
   const hadBlobsDirectory = (await listIfExists(join(data, "blobs"))) !== undefined;
   await markTarget(data);
@@ -87,19 +87,19 @@ export async function restoreBackup(run: RestoreRun, chosen: string | undefined)
     damaged: [...files.difference(sizes)],
     ...(await gapsOf(images, sizes, region)),
     behind,
-    forgotten: (await folder.names()).filter((other) => forgotten.includes(other)),
+    forgotten: (await directory.names()).filter((other) => forgotten.includes(other)),
   };
 }
 
-async function findSnapshot(folder: BackupDirectory, chosen: string | undefined): Promise<string> {
-  const names = await folder.names();
+async function findSnapshot(directory: BackupDirectory, chosen: string | undefined): Promise<string> {
+  const names = await directory.names();
   const name = chosen ?? names.at(-1);
   if (name !== undefined && names.includes(name)) return name;
   const problem =
     names.length === 0
       ? { what: "there is no complete backup in the folder", hint: "name a folder that meridian backup has written" }
       : { what: `there is no snapshot ${name}`, hint: `choose one of ${names.join(", ")}` };
-  throw new CliError({ exitCode: EXIT.notFound, where: folder.root, ...problem });
+  throw new CliError({ exitCode: EXIT.notFound, where: directory.root, ...problem });
 }
 
 async function markTarget(data: string): Promise<void> {
@@ -115,10 +115,10 @@ async function markTarget(data: string): Promise<void> {
 
 /** The directory and its `blobs/` may each be a newly mounted volume, which counts as empty. */
 async function contentsOf(data: string): Promise<readonly string[]> {
-  const entries = async (folder: string): Promise<readonly string[]> =>
-    ((await listIfExists(join(data, folder))) ?? [])
+  const entries = async (directory: string): Promise<readonly string[]> =>
+    ((await listIfExists(join(data, directory))) ?? [])
       .filter((name) => name !== "lost+found")
-      .map((name) => join(folder, name));
+      .map((name) => join(directory, name));
   return [...(await entries(".")), ...(await entries("blobs"))].filter((entry) => entry !== "blobs");
 }
 
@@ -128,7 +128,7 @@ async function restoreContents(
   name: string,
   snapshot: OpenSnapshot,
 ): Promise<ReadonlyMap<Digest, number>> {
-  const { folder, target } = run;
+  const { directory, target } = run;
   await using cleanup = new AsyncDisposableStack();
   const { disk, kv, close } = await openDataDirectory(target.data, NO_TELEMETRY, "restore");
   cleanup.defer(close);
@@ -142,20 +142,20 @@ async function restoreContents(
     } catch (cause) {
       run.signal.throwIfAborted();
       // The file is read again, so that a failure of the target is never taken for damage to the backup.
-      if (!run.isPartial || (await faultOf(folder.blobPath(digest), digest)) === undefined) throw cause;
+      if (!run.isPartial || (await faultOf(directory.blobPath(digest), digest)) === undefined) throw cause;
     }
   });
-  await loadDump(kv, folder.rows(name), snapshot.source.dataFormat, sizes);
+  await loadDump(kv, directory.rows(name), snapshot.source.dataFormat, sizes);
   return sizes;
 }
 
 async function restoreBlob(
-  { folder, progress, signal }: RestoreRun,
+  { directory, progress, signal }: RestoreRun,
   disk: StagingArea,
   store: BlobStore,
   digest: Digest,
 ): Promise<number> {
-  const path = folder.blobPath(digest);
+  const path = directory.blobPath(digest);
   const size = await sizeOf(path);
   if (size === undefined) throw damagedError(path, `the blob ${digest} is missing`, DAMAGED_BLOB_HINT);
   const staging = await disk.stage(randomUUID());

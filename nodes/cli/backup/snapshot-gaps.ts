@@ -16,7 +16,7 @@ const REASONS: Readonly<Record<LackingPart["reason"], string>> = {
 export type Gaps = {
   /** Images that cannot be pulled, although the node's region may hold them. */
   readonly incomplete: readonly IncompleteImage[];
-  /** Repositories that lack layers because the policy bars them from the node's region. */
+  /** Repositories whose layers are omitted because the policy bars them from the node's region. */
   readonly excluded: readonly RepositoryName[];
 };
 

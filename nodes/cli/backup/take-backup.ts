@@ -20,7 +20,7 @@ const END_WITHIN_MS = 2_000;
 export type BackupChoices = { readonly all?: true; readonly verify?: boolean; readonly keep?: number };
 type BackupRun = BackupChoices & {
   readonly client: ManagementClient;
-  readonly folder: BackupDirectory;
+  readonly directory: BackupDirectory;
   readonly progress: TransferProgress;
   readonly signal: AbortSignal;
 };
@@ -42,35 +42,35 @@ type WrittenSnapshot = Gaps & {
 export type BackupResult = WrittenSnapshot & Pruned;
 
 export async function takeBackup(run: BackupRun): Promise<BackupResult> {
-  const { folder, keep, signal } = run;
+  const { directory, keep, signal } = run;
   await using cleanup = new AsyncDisposableStack();
   // Safe at any node: the lease of a backup that was started at the wrong one expires.
   const source = await (await clientForSourceNode(run)).request(BACKUPS_API.begin, { isHarmless: true }, signal);
   const client = run.client.at(source.node);
   cleanup.use(holdLease(client, source.id, signal));
-  folder.expectReadable(source);
-  await folder.create();
-  cleanup.defer(await lockDirectory(folder.root));
-  await expectSameNode(folder, source);
+  directory.expectReadable(source);
+  await directory.create();
+  cleanup.defer(await lockDirectory(directory.root));
+  await expectSameNode(directory, source);
 
   const written = await writeSnapshot({ ...run, client }, source);
-  const pruned = keep === undefined ? { removed: [], retained: [] } : await pruneSnapshots(folder, keep, signal);
+  const pruned = keep === undefined ? { removed: [], retained: [] } : await pruneSnapshots(directory, keep, signal);
   return { ...written, ...pruned };
 }
 
 async function writeSnapshot(run: BackupRun, source: BackupJson): Promise<WrittenSnapshot> {
-  const { folder, all = false } = run;
+  const { directory, all = false } = run;
   const caughtUp = all ? await catchUp(run, source.id) : undefined;
-  const name = await folder.nextName(Date.now());
+  const name = await directory.nextName(Date.now());
   const first = await copyState(run, source.id, name);
   // A layer just fetched from an upstream is readable only with its `SENT_BLOBS` marker, which the first dump predates.
   const isMarkMissing = all && !absentBlobs(first.gaps.incomplete).isDisjointFrom(first.files);
   const second = isMarkMissing ? await copyState(run, source.id, name) : undefined;
   const { region, metadata, images, elsewhere, fetched, missing, files, gaps } = second ?? first;
 
-  const forgotten = await snapshotsWithLostChanges(folder, images);
+  const forgotten = await snapshotsWithLostChanges(directory, images);
   const facts = { all, forgotten, ...caughtUp, ...(region === undefined ? {} : { region }) };
-  await folder.commit(name, { source, metadata, fetched: [...fetched], missing, ...facts });
+  await directory.commit(name, { source, metadata, fetched: [...fetched], missing, ...facts });
   return {
     snapshot: name,
     node: source.node,
@@ -87,12 +87,12 @@ async function writeSnapshot(run: BackupRun, source: BackupJson): Promise<Writte
 
 /** Writes the metadata under `name`, and copies the blobs that go with it. */
 async function copyState(run: BackupRun, id: string, name: string) {
-  const { client, folder, all = false, signal } = run;
+  const { client, directory, all = false, signal } = run;
   const dump = await client.stream(BACKUPS_API.metadata, { params: { id } }, signal);
   const region = dump.header("meridian-region");
-  const metadata = await folder.writeMetadata(name, dump.body);
+  const metadata = await directory.writeMetadata(name, dump.body);
 
-  const images = await folder.images(name);
+  const images = await directory.images(name);
   const [stored, lost] = [await images.storedBlobs(), await images.lostBlobs()];
   const ofNode = await gapsOf(images, stored, region);
   const elsewhere = absentBlobs(ofNode.incomplete);
@@ -110,12 +110,12 @@ async function catchUp({ client, signal }: BackupRun, id: string): Promise<{ beh
 }
 
 /** Compares only the previous snapshot and those in its `forgotten` list, because it supersedes all others. */
-async function snapshotsWithLostChanges(folder: BackupDirectory, images: DumpedImages): Promise<string[]> {
-  const previous = (await folder.names()).at(-1);
+async function snapshotsWithLostChanges(directory: BackupDirectory, images: DumpedImages): Promise<string[]> {
+  const previous = (await directory.names()).at(-1);
   if (previous === undefined) return [];
   const forgotten: string[] = [];
-  for (const name of [...((await folder.describe(previous))?.forgotten ?? []), previous]) {
-    const earlier = await folder.openIfIntact(name);
+  for (const name of [...((await directory.describe(previous))?.forgotten ?? []), previous]) {
+    const earlier = await directory.openIfIntact(name);
     if (earlier !== undefined && !(await images.continues(earlier.images))) forgotten.push(name);
   }
   return forgotten;
@@ -146,22 +146,22 @@ async function copyBlobs(
 
 async function hasBlob(run: BackupRun, digest: Digest, size: number | undefined): Promise<boolean> {
   // `--all` promises a full restore, and `--keep` deletes older snapshots, so both hash blobs and do not trust sizes.
-  const { folder, verify = run.all === true || run.keep !== undefined } = run;
-  if (verify) return (await faultOf(folder.blobPath(digest), digest)) === undefined;
-  const found = await sizeOf(folder.blobPath(digest));
+  const { directory, verify = run.all === true || run.keep !== undefined } = run;
+  if (verify) return (await faultOf(directory.blobPath(digest), digest)) === undefined;
+  const found = await sizeOf(directory.blobPath(digest));
   return found !== undefined && found === (size ?? found);
 }
 
 /** Returns the blob's size; `undefined` when no node can provide it. */
 async function copyBlob(
-  { client, folder, progress, signal }: BackupRun,
+  { client, directory, progress, signal }: BackupRun,
   id: string,
   digest: Digest,
 ): Promise<number | undefined> {
   try {
     const response = await client.stream(BACKUPS_API.blob, { params: { id, digest } }, signal);
     const blob = { digest, size: Number(response.header("content-length")) };
-    await folder.writeBlob(digest, withProgress(progress, blob, verifyStream(blob, response.body)));
+    await directory.writeBlob(digest, withProgress(progress, blob, verifyStream(blob, response.body)));
     return blob.size;
   } catch (cause) {
     if (hasExitCode(cause, EXIT.notFound)) return undefined;
@@ -195,8 +195,8 @@ async function lockDirectory(root: string): Promise<() => Promise<void>> {
 }
 
 /** Behind a load balancer, addresses the node that the directory's earlier snapshots came from. */
-async function clientForSourceNode({ client, folder, signal }: BackupRun): Promise<ManagementClient> {
-  const before = client.node === undefined ? await lastSource(folder) : undefined;
+async function clientForSourceNode({ client, directory, signal }: BackupRun): Promise<ManagementClient> {
+  const before = client.node === undefined ? await lastSource(directory) : undefined;
   if (before === undefined) return client;
   const { cluster, members } = await client.cluster(signal);
   const isOneNode = members.filter(({ registry = "" }) => URL.parse(registry)?.host === client.host).length === 1;
@@ -204,19 +204,19 @@ async function clientForSourceNode({ client, folder, signal }: BackupRun): Promi
   return isMember && !isOneNode ? client.at(before.node) : client;
 }
 
-async function lastSource(folder: BackupDirectory): Promise<BackupJson | undefined> {
+async function lastSource(directory: BackupDirectory): Promise<BackupJson | undefined> {
   let source: BackupJson | undefined;
-  for (const name of (await folder.names()).toReversed()) source ??= (await folder.describe(name))?.source;
+  for (const name of (await directory.names()).toReversed()) source ??= (await directory.describe(name))?.source;
   return source;
 }
 
-async function expectSameNode(folder: BackupDirectory, { cluster, node }: BackupJson): Promise<void> {
-  const before = await lastSource(folder);
+async function expectSameNode(directory: BackupDirectory, { cluster, node }: BackupJson): Promise<void> {
+  const before = await lastSource(directory);
   if (before === undefined || (before.cluster === cluster && before.node === node)) return;
   throw new CliError({
     exitCode: EXIT.conflict,
     what: `the folder holds backups of ${before.node} in cluster ${before.cluster}, but this is ${node} in ${cluster}`,
-    where: folder.root,
+    where: directory.root,
     hint: "give each node a folder of its own, and name the node with --node or --server",
   });
 }

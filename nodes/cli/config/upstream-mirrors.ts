@@ -1,4 +1,4 @@
-/** What the policy's upstreams add to the files of container runtimes. */
+/** Derives a container runtime's mirror settings from the policy's upstreams. */
 import { InvalidArgumentError } from "commander";
 import type { UpstreamJson } from "../../../shared/api/upstreams.ts";
 import { parseHostPort } from "../../../shared/host-port.ts";
@@ -6,7 +6,7 @@ import { originalHostOf, servesDockerHub, upstreamForHost } from "../../../share
 import { CliError, EXIT } from "../terminal/cli-error.ts";
 import type { MirroredUpstream } from "./mirror-files.ts";
 
-/** A number is that port at every node. */
+/** A mirror's URL, or a port number that applies to every node. */
 export type MirrorAddress = URL | number;
 
 export function parseMirrors(list: string): readonly MirrorAddress[] {

@@ -34,7 +34,7 @@ export class AllTagsCopy {
   readonly #withoutTags: string[] = [];
   readonly #referrers = { copied: 0, left: 0 };
   readonly #referrersUnknown: string[] = [];
-  /** What a rate limit has kept this run from checking or copying. */
+  /** The tags and repositories that this run skipped because of a rate limit. */
   readonly #left = { tags: new Set<string>(), repositories: new Set<string>() };
   #rateLimit: RateLimitError | undefined;
 

@@ -50,7 +50,7 @@ export class RepositoryCopy {
   readonly #visited = new Set<Digest>();
   readonly #copied = new Set<Digest>();
   readonly #left = new Set<Digest>();
-  /** The target's tags before the copy, and when the tag that was handled last was pushed. */
+  /** The target's tags before the copy. `#previousMs` is the last handled tag's push time; infinite after a push. */
   #before: ReadonlyMap<string, TargetTag> | undefined;
   #previousMs = 0;
   #hasWarnedOfAttachments = false;

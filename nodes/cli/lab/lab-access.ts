@@ -1,6 +1,6 @@
 /**
- * How clients reach a lab. A secure lab has its certificates and the password of `admin` in its data directory, and is
- * recognised by them: one that is kept stays secure, as its nodes would keep their accounts anyway.
+ * Client settings for a lab. A lab is secure if its data directory has certificates and the password of `admin`. So a
+ * lab that is restarted with `--keep` stays secure, as its nodes keep their accounts anyway.
  */
 import { randomBytes } from "node:crypto";
 import { existsSync, readFileSync } from "node:fs";

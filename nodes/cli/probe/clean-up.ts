@@ -24,12 +24,12 @@ export async function cleanUp(image: ProbeImage, http: HttpSender, signal: Abort
 
 /** The blobs are left to garbage collection: a node that was away may bring the manifest back, which then needs them. */
 async function removeImage(image: ProbeImage, http: HttpSender, signal: AbortSignal): Promise<readonly Leftover[]> {
-  const { place, tag, manifest } = image;
-  const name = `${addressOf(place.base)}/${place.repo}`;
+  const { target, tag, manifest } = image;
+  const name = `${addressOf(target.base)}/${target.repo}`;
   const exact = `${name}@${manifest.digest}`;
   // Unlike a DELETE by digest, this fails if the image has other tags, and first catches up with other nodes.
-  const call = { params: { name: place.repo, digest: manifest.digest }, json: { tags: [tag] } };
-  const cause = await errorOf(new ManagementClient(place.base, http).request(TAGS_API.deleteImage, call, signal));
+  const call = { params: { name: target.repo, digest: manifest.digest }, json: { tags: [tag] } };
+  const cause = await errorOf(new ManagementClient(target.base, http).request(TAGS_API.deleteImage, call, signal));
   if (cause === undefined) return [];
 
   const wouldFailAgain = hasExitCode(cause, EXIT.denied, EXIT.timedOut);
@@ -64,7 +64,7 @@ async function remove(
     method: "DELETE",
     url: image.urlOf(path),
     headers: ifMatch === undefined ? {} : { "if-match": `"${ifMatch}"` },
-    scopes: [`repository:${image.place.repo}:delete`],
+    scopes: [`repository:${image.target.repo}:delete`],
   };
   const response = await http.send(request, signal);
   if (![202, 404, 412].includes(response.status)) throw await failureOf(request, response);

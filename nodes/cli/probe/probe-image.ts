@@ -30,7 +30,7 @@ type Parts = Readonly<Record<"config" | "smallLayer" | "largeLayer", SupportedDe
 type Finish = { readonly session: URL; readonly blob: SupportedDescriptor; readonly isSent?: boolean };
 
 export class ProbeImage {
-  readonly place: ProbeTarget;
+  readonly target: ProbeTarget;
   readonly tag: Tag;
   readonly manifest: ManifestContent;
   readonly parts: Parts;
@@ -41,22 +41,22 @@ export class ProbeImage {
   /** Manifest pushes that were sent and not rejected with a 4xx. */
   #manifestPushes = 0;
 
-  private constructor(place: ProbeTarget, tag: Tag, sample: ImageReader, manifest: ManifestContent) {
+  private constructor(target: ProbeTarget, tag: Tag, sample: ImageReader, manifest: ManifestContent) {
     const [config, smallLayer, largeLayer] = manifestIn(manifest).blobs;
     invariant(config !== undefined && smallLayer !== undefined && largeLayer !== undefined, "a sample has three blobs");
-    this.place = place;
+    this.target = target;
     this.tag = tag;
     this.manifest = manifest;
     this.parts = { config, smallLayer, largeLayer };
     this.#sample = sample;
   }
 
-  static async create(place: ProbeTarget, layerBytes: number, signal: AbortSignal): Promise<ProbeImage> {
+  static async create(target: ProbeTarget, layerBytes: number, signal: AbortSignal): Promise<ProbeImage> {
     const tag = parseTag(`meridian-probe-${randomBytes(8).toString("hex")}`);
     const sample = await sampleImage(tag, layerBytes);
     const [platform] = manifestIn(sample.root).children;
     invariant(platform !== undefined, "a sample has platforms");
-    return new ProbeImage(place, tag, sample, await sample.manifest(platform, signal));
+    return new ProbeImage(target, tag, sample, await sample.manifest(platform, signal));
   }
 
   /** Whether the registry may hold the manifest: a push that timed out, or missed its write concern, may have stored it. */
@@ -113,7 +113,7 @@ export class ProbeImage {
   }
 
   async pushManifest(http: HttpSender, signal: AbortSignal): Promise<void> {
-    const { base, repo } = this.place;
+    const { base, repo } = this.target;
     this.#manifestPushes += 1;
     try {
       await new RegistryClient(base, http).putManifest(repo, byTag(this.tag), this.manifest, signal);
@@ -140,7 +140,7 @@ export class ProbeImage {
 
   /** Pulls the manifest by its tag, and then `blobs`. Checks every digest. */
   async pull(http: HttpSender, blobs: readonly SupportedDescriptor[], signal: AbortSignal): Promise<void> {
-    const { base, repo } = this.place;
+    const { base, repo } = this.target;
     const client = new RegistryClient(base, http, { explainsMisses: false });
     const { digest } = await client.manifest(repo, byTag(this.tag), signal, "pull");
     if (digest !== this.manifest.digest) {
@@ -161,11 +161,11 @@ export class ProbeImage {
   }
 
   urlOf(rest: string): URL {
-    return new URL(`/v2/${this.place.repo}/${rest}`, this.place.base);
+    return new URL(`/v2/${this.target.repo}/${rest}`, this.target.base);
   }
 
   async #expect(http: HttpSender, request: HttpRequest, statuses: readonly number[], signal: AbortSignal) {
-    const response = await http.send({ ...request, scopes: [`repository:${this.place.repo}:pull,push`] }, signal);
+    const response = await http.send({ ...request, scopes: [`repository:${this.target.repo}:pull,push`] }, signal);
     if (statuses.includes(response.status)) return response;
     throw await failureOf(request, response);
   }

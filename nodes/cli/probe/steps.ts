@@ -50,7 +50,7 @@ export class Steps {
 
   constructor(deps: StepsDeps) {
     this.#deps = deps;
-    this.#base = deps.image.place.base;
+    this.#base = deps.image.target.base;
     this.#client = new ProbeClient(deps.access, ({ node }) => this.#nodes.add(node));
   }
 
@@ -126,7 +126,7 @@ export class Steps {
       if (protocol === "https:" || !hasExitCode(cause, EXIT.failed, EXIT.unreachable)) throw cause;
       const limit = AbortSignal.any([signal, AbortSignal.timeout(this.#deps.timeoutMs)]);
       if (!(await speaksTls(new URL(`https://${hostname}:${port === "" ? 80 : port}`), limit))) throw cause;
-      const hint = `write https://${host}/${this.#deps.image.place.repo}`;
+      const hint = `write https://${host}/${this.#deps.image.target.repo}`;
       throw new CliError({
         exitCode: EXIT.unreachable,
         what: "plain HTTP was sent to a TLS port",
@@ -204,7 +204,7 @@ export class Steps {
   readonly #regions: RunStep = async (signal) => {
     const { image, waitMs } = this.#deps;
     const client = new ManagementClient(this.#base, this.#client);
-    return await awaitArrival(client, { image: `${ANY_HOST}/${image.place.repo}:${image.tag}`, waitMs }, signal);
+    return await awaitArrival(client, { image: `${ANY_HOST}/${image.target.repo}:${image.tag}`, waitMs }, signal);
   };
 
   readonly #pull: RunStep = async (signal) => {

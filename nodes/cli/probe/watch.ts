@@ -88,7 +88,7 @@ export class Watch {
   /** Polls the health check, the only sign of a drain. Its errors are ignored, because real clients do not call it. */
   async #check(signal: AbortSignal): Promise<void> {
     const poll = async (): Promise<void> => {
-      const url = new URL(HEALTH_PATH, this.#deps.image.place.base);
+      const url = new URL(HEALTH_PATH, this.#deps.image.target.base);
       const response = await this.#client().sendWithoutLogin({ method: "GET", url }, signal);
       response.discard();
       this.#print(

@@ -99,7 +99,7 @@ export function statusText(facts: ClusterFacts): string {
   ]);
   const gc = cluster.gc === undefined ? "" : stateLine(cluster.gc) + uploadsLine(cluster.node, cluster.uploads);
   const scrub = cluster.scrub === undefined ? "" : scrubLine(cluster.scrub);
-  // The node's own list has only members that it knows by name.
+  // `copies.unreachable` has only named members, so add the addresses that never responded.
   const unheard = members.flatMap(({ node, address }) => (node === undefined ? address : []));
   const copies = cluster.copies && { ...cluster.copies, unreachable: [...cluster.copies.unreachable, ...unheard] };
   const alerts = alertsText(alertsOf(facts), IMAGES_LISTED);

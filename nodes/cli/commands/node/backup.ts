@@ -47,7 +47,7 @@ async function backup(dir: string, options: BackupOptions, session: Session): Pr
   const result = await takeBackup({
     ...options,
     client,
-    folder: new BackupDirectory(dir),
+    directory: new BackupDirectory(dir),
     progress,
     signal: session.signal,
   })
@@ -57,7 +57,7 @@ async function backup(dir: string, options: BackupOptions, session: Session): Pr
     .finally(() => progress.end());
 
   const { snapshot, node, blobs, copiedBlobs, copiedBytes, blobsElsewhere, excluded } = result;
-  // A plain backup promises only the blobs of its node.
+  // Without `--all`, only the node's own blobs count as missing.
   const missing = new Set(result.missing);
   const incomplete = result.incomplete.filter(
     ({ lacks }) => options.all ?? lacks.some(({ digest }) => missing.has(digest)),

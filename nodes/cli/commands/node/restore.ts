@@ -42,7 +42,13 @@ async function restore(dir: string, options: RestoreOptions, session: Session): 
   const target = { ...config, data: resolve(options.data ?? config.data) };
   const progress = createProgress(session, options.quiet);
   const result = await restoreBackup(
-    { folder: new BackupDirectory(dir), target, isPartial: options.partial === true, progress, signal: session.signal },
+    {
+      directory: new BackupDirectory(dir),
+      target,
+      isPartial: options.partial === true,
+      progress,
+      signal: session.signal,
+    },
     options.snapshot,
   )
     .catch((cause: unknown) => {

@@ -1,4 +1,4 @@
-/** What a tag pointed to at a past time, from its history. */
+/** Finds the digest that a tag pointed to at a past time, from its history. */
 import { InvalidArgumentError } from "commander";
 import type { HistoryJson } from "../../../../shared/api/repositories.ts";
 import { parseDuration } from "../../../../shared/units.ts";

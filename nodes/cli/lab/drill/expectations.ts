@@ -89,7 +89,7 @@ export function rpoOf(missing: readonly MissingImage[], recorder: Recorder): num
   );
 }
 
-/** `withinMs` limits the retries. The last pass counts even if it ends later: its length depends on the load. */
+/** `withinMs` limits the retries. The last pass counts even if it ends later, because its duration depends on load. */
 async function pullUntil(
   { images, signal }: DrillRun,
   isAcceptable: (missing: readonly MissingImage[]) => boolean,
