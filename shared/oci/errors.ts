@@ -24,7 +24,7 @@ export const REGISTRY_ERRORS = {
 export type RegistryErrorCode = keyof typeof REGISTRY_ERRORS;
 
 /** One entry of an error response, such as one of several missing blobs. */
-export type ErrorEntry = { readonly code: RegistryErrorCode; readonly detail?: unknown };
+export type SubError = { readonly code: RegistryErrorCode; readonly detail?: unknown };
 
 export type RegistryErrorOptions = {
   /** HTTP status, where the table's is too coarse: 413 for a manifest over the limit, 412 for a failed `If-Match`. */
@@ -33,7 +33,7 @@ export type RegistryErrorOptions = {
   /** Seconds after which trying again makes sense; rendered as `Retry-After`. */
   readonly retryAfterSeconds?: number;
   /** Further refusals, reported in order after the first. */
-  readonly others?: readonly ErrorEntry[];
+  readonly others?: readonly SubError[];
   readonly cause?: unknown;
 };
 
@@ -44,7 +44,7 @@ export class RegistryError extends Error {
   readonly status: number;
   readonly detail: unknown;
   readonly retryAfterSeconds: number | undefined;
-  readonly others: readonly ErrorEntry[];
+  readonly others: readonly SubError[];
 
   constructor(code: RegistryErrorCode, detail?: unknown, options: RegistryErrorOptions = {}) {
     super(

@@ -3,9 +3,7 @@ import { Check } from "typebox/schema";
 import { parseJson } from "../encoding/json.ts";
 import { unlessInvalid } from "../unless.ts";
 
-/**
- * Limits for a signature, which has about a hundred values. Validating tens of thousands would stall the event loop.
- */
+/** Limits for a signature, which has about 100 values. Tens of thousands would stall the event loop. */
 const SMALL = { depthMax: 64, valuesMax: 2_000 };
 
 export function readJson<Schema extends TSchema>(schema: Schema, bytes: Uint8Array): Static<Schema> | undefined {

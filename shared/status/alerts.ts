@@ -24,11 +24,11 @@ export type ClusterFacts = {
 };
 
 /** Returns the critical alerts first. */
-export function alertsOf({ cluster, lag, conflicts, observed: met = [] }: ClusterFacts): readonly Alert[] {
+export function alertsOf({ cluster, lag, conflicts, observed = [] }: ClusterFacts): readonly Alert[] {
   const held = cluster.members.flatMap(({ node = "", certificates = [] }) =>
     certificates.map((one) => ({ ...one, holder: node })),
   );
-  const proxyCertificates = met.filter(
+  const proxyCertificates = observed.filter(
     (one) => !held.some(({ subject, expires }) => subject === one.subject && expires === one.expires),
   );
   return [

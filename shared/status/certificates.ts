@@ -1,6 +1,4 @@
-/**
- * Computes when a certificate is due for renewal, and the alerts of `status`, the console, `probe` and `config check`.
- */
+/** Certificate renewal dates, and the alerts of `status`, the console, `probe` and `config check`. */
 import type { CertificateJson } from "../api/cluster.ts";
 import { type Alert, critical, warning } from "./alert.ts";
 

@@ -53,8 +53,8 @@ function defineUp(lab: Command, session: Session): void {
         const { startDetachedLab } = await import("./lab-detach.ts");
         await startDetachedLab(options, session);
       } else {
-        const { labUp: holdLab } = await import("./lab-up.ts");
-        await holdLab(options, session);
+        const { labUp } = await import("./lab-up.ts");
+        await labUp(options, session);
       }
     });
 }

@@ -10,11 +10,11 @@
 import { TooManyFilesError } from "../../../shared/disk-errors.ts";
 import { ERRORS_LISTED_MAX, UNAVAILABLE_RETRY_AFTER_SECONDS } from "../../../shared/limits.ts";
 import {
-  type ErrorEntry,
   REGISTRY_ERRORS,
   RegistryError,
   type RegistryErrorCode,
   type RegistryErrorOptions,
+  type SubError,
 } from "../../../shared/oci/errors.ts";
 import { DamagedRowError } from "../../storage/schema/envelope.ts";
 import { tooManyFiles } from "../../storage/writer/disk-full.ts";
@@ -78,6 +78,6 @@ export function isInternalError(error: unknown): boolean {
   return !(error instanceof RegistryError);
 }
 
-function entryOf({ code, detail }: ErrorEntry, message: string = REGISTRY_ERRORS[code].message): ErrorEntry {
+function entryOf({ code, detail }: SubError, message: string = REGISTRY_ERRORS[code].message): ErrorEntry {
   return detail === undefined ? { code, message } : { code, message, detail };
 }

@@ -3,7 +3,7 @@
 import { ERRORS_LISTED_MAX } from "../../../shared/limits.ts";
 import type { Descriptor, SupportedDescriptor } from "../../../shared/oci/descriptor.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
-import { type ErrorEntry, RegistryError } from "../../../shared/oci/errors.ts";
+import { RegistryError, type SubError } from "../../../shared/oci/errors.ts";
 import type { Manifest } from "../../../shared/oci/manifest.ts";
 import { isIndexMediaType } from "../../../shared/oci/media-types.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
@@ -30,7 +30,7 @@ export async function expectParts(
 ): Promise<readonly Digest[]> {
   const { repo, digest, manifest } = pushed;
   const absent: Digest[] = [];
-  const refusals: ErrorEntry[] = [];
+  const refusals: SubError[] = [];
   for await (const part of missingParts(transaction, pushed, elsewhere)) {
     // A purged part is not omitted on purpose: the client may have skipped its upload after a HEAD found it.
     const mayBeLeftOut = allowSparse && (await purgeNoticedAt(transaction.view, part.digest)) === undefined;
@@ -98,7 +98,7 @@ async function expectLocalChildren(
   }
 }
 
-function refusalFor({ digest, mediaType, size }: Descriptor): ErrorEntry {
+function refusalFor({ digest, mediaType, size }: Descriptor): SubError {
   return { code: "MANIFEST_BLOB_UNKNOWN", detail: { digest, mediaType, size } };
 }
 

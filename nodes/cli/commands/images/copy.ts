@@ -51,8 +51,8 @@ export function define(program: Command, session: Session): void {
     });
 }
 
-function expectRepository({ hasReference, fullName: told, client, repo }: RegistryImage): void {
+function expectRepository({ hasReference, fullName, client, repo }: RegistryImage): void {
   if (!hasReference) return;
   const what = "--all-tags takes repositories, without a tag or a digest";
-  throw new CliError({ exitCode: EXIT.usage, what, where: told, hint: `write ${client.address}/${repo}` });
+  throw new CliError({ exitCode: EXIT.usage, what, where: fullName, hint: `write ${client.address}/${repo}` });
 }
