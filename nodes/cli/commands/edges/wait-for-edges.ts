@@ -45,6 +45,8 @@ export async function pollEdges(
   const isOver = (): boolean => endMs - performance.now() <= RETRY_MS;
   while (true) {
     const leftMs = Math.max(1, endMs - performance.now());
+    // Split the wait into equal requests, because a short last one would report edges that had no time to respond.
+    const partMs = Math.round(leftMs / Math.ceil(leftMs / WAIT_MS_MAX));
     try {
       const outcome = await sendWait(client, { ...request, timeoutMs: partMs }, signal);
       if (outcome.reached || isOver()) return outcome;
