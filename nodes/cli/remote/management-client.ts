@@ -18,8 +18,8 @@ import {
   type ResponseOf,
 } from "../../../shared/api/endpoint.ts";
 import { PROGRESS_TYPE } from "../../../shared/api/progress.ts";
-import type { HttpSender } from "../../platform/registry-client/client.ts";
 import { tryParseJson } from "../../../shared/encoding/try-parse-json.ts";
+import type { HttpSender } from "../../platform/registry-client/client.ts";
 import { displayUrl, type HttpRequest, type HttpResponse } from "../../platform/registry-client/http/message.ts";
 import { failureOf } from "../../platform/registry-client/http/response-failure.ts";
 import { CliError, EXIT } from "../terminal/cli-error.ts";
