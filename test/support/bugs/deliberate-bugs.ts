@@ -224,9 +224,9 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
     name: "forget what a delete has seen",
     breaks: "I8 causality",
     file: TRANSACTION,
-    correct: "const op = opOf(key, { dot, hlc, author, value }, seen.context, travelling(content));",
+    correct: "const op = opOf(key, { dot, hlc, author, value }, seen.context, inlineContent(content));",
     wrong:
-      'const op = opOf(key, { dot, hlc, author, value }, value.kind === "removed" ? new Map() : seen.context, travelling(content));',
+      'const op = opOf(key, { dot, hlc, author, value }, value.kind === "removed" ? new Map() : seen.context, inlineContent(content));',
   },
   {
     name: "write over nothing but the winner",
