@@ -4,11 +4,11 @@
  */
 import type { WebhookStatusJson } from "../../../shared/api/events.ts";
 import { backoffMs } from "../../../shared/backoff.ts";
-import type { WebhookConfig } from "../../../shared/config/sections/webhooks.ts";
+import { REJECT_ON_DEFAULT, type WebhookConfig } from "../../../shared/config/sections/webhooks.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { messageOf } from "../../../shared/oci/errors.ts";
 import type { Ports } from "../../ports/ports.ts";
-import type { SendWebhook } from "../../ports/webhooks.ts";
+import type { SendWebhook, WebhookAnswer } from "../../ports/webhooks.ts";
 import type { EventRow, Rejections } from "../../storage/events/event-rows.ts";
 import type { EventStore } from "../../storage/events/event-store.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
@@ -16,7 +16,6 @@ import { within } from "../runtime/deadline.ts";
 import { Notifier } from "../runtime/notifier.ts";
 import type { Progress, Workers } from "../runtime/worker.ts";
 import { cloudEventOf, type EventFilter, eventFilter } from "./cloud-event.ts";
-import { type Outcome, outcomeOf } from "./webhook-outcome.ts";
 
 /** Standard Webhooks recommends 15 to 30 s. */
 const TIMEOUT_MS = 20_000;
@@ -32,6 +31,13 @@ type WebhookDeliveryDeps = Pick<Ports, "clock" | "timers" | "random" | "telemetr
   readonly store: EventStore;
   readonly sendWebhook: SendWebhook;
   readonly workers: Workers;
+};
+
+type Outcome = {
+  /** `rejected`: the event is at fault. `failed`: the endpoint or our credentials are. `gone`: stop sending. */
+  readonly kind: "delivered" | "rejected" | "failed" | "gone";
+  readonly reason: string;
+  readonly retryAfterMs?: number | undefined;
 };
 
 type Failure = Outcome & { readonly attempts: number; readonly eventMs: number };
@@ -210,4 +216,17 @@ export class WebhookDelivery {
     const { metadata } = this.#deps;
     await metadata.transact(metadata.self.node, async ({ events }) => events.setPosition(this.#consumer, position));
   }
+}
+
+/** Source, except for rejections: Standard Webhooks, "Delivery success and failure". */
+function outcomeOf({ status, retryAfterMs }: WebhookAnswer, rejectOn = REJECT_ON_DEFAULT): Outcome {
+  const reason = `it answered ${status}`;
+  if (status < 300) return { kind: "delivered", reason };
+  if (status < 400) return { kind: "failed", reason: `${reason}, and redirects are not followed`, retryAfterMs };
+  // With `Retry-After`, the rejection is not permanent.
+  if (rejectOn.includes(status)) {
+    return { kind: retryAfterMs === undefined ? "rejected" : "failed", reason, retryAfterMs };
+  }
+  if (status === 410) return { kind: "gone", reason: `${reason}, and gets nothing more until the node restarts` };
+  return { kind: "failed", reason, retryAfterMs };
 }

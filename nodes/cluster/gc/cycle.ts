@@ -1,9 +1,9 @@
 /** One cycle over this node's disk: the barrier, the sweep for garbage, and evictions. */
-import type { GcCycle, GcState } from "../../../shared/api/gc.ts";
+import { GC_LISTED_MAX, type GcCycle, type GcState } from "../../../shared/api/gc.ts";
+import type { Digest } from "../../../shared/oci/digest.ts";
 import { Sweep, type SweepDeps } from "../../storage/gc/sweep.ts";
 import type { TableScan } from "../../storage/rows/table-scan.ts";
 import { passBarrier } from "./barrier.ts";
-import { CycleTally } from "./cycle-tally.ts";
 import type { Evictor } from "./evictor.ts";
 import type { PassDeps } from "./gc-deps.ts";
 
@@ -30,4 +30,30 @@ export async function runCycle(
   await evictor.run(isDryRun, tableScan, ({ digest, size }) => tally.add(digest, size, "evicted"));
   if (!isDryRun) await blobs.pins.save();
   return { ...state, cycle: tally.finish(clock.wallMs()) };
+}
+
+type Item = GcCycle["items"][number];
+
+/** Sums up what a cycle finds, and keeps the largest items. */
+class CycleTally {
+  readonly #sums = { grace: zero(), trash: zero(), removed: zero(), evicted: zero() };
+  #items: Item[] = [];
+
+  add(digest: Digest, bytes: number, stage: Item["stage"]): void {
+    this.#sums[stage].count += 1;
+    this.#sums[stage].bytes += bytes;
+    if (this.#items.push({ digest, bytes, stage }) > 2 * GC_LISTED_MAX) this.#items = this.#largest();
+  }
+
+  finish(wallMs: number): GcCycle {
+    return { at: new Date(wallMs).toISOString(), ...this.#sums, items: this.#largest() };
+  }
+
+  #largest(): Item[] {
+    return this.#items.toSorted((left, right) => right.bytes - left.bytes).slice(0, GC_LISTED_MAX);
+  }
+}
+
+function zero(): { count: number; bytes: number } {
+  return { count: 0, bytes: 0 };
 }
