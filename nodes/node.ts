@@ -7,7 +7,7 @@ import { type Health, healthChecks, RESCUE_CHECK, trafficChecks } from "./cluste
 import type { Membership } from "./cluster/membership/membership.ts";
 import { createPeerService } from "./cluster/peer-service.ts";
 import { guardPolicy } from "./cluster/policy/guard-policy.ts";
-import { guardSolo } from "./cluster/replication/guard-solo.ts";
+import { guardStandalone } from "./cluster/replication/guard-standalone.ts";
 import type { Workers } from "./cluster/runtime/worker.ts";
 import type { NodeInfo, PeerService } from "./ports/peers.ts";
 import type { Ports } from "./ports/ports.ts";
@@ -114,5 +114,5 @@ function guardedPeerService(parts: Parts): PeerService {
   const { placement, pulls, overrule, gc, clusterView, upstreamAccess, edgeExchange } = parts;
   const asked = { transfers, replicate, audit, pushes, departures, placement, pulls, overrule, gc, clusterView };
   const service = createPeerService({ ...core, ...earlyCopy, ...asked, upstreamAccess, edgeExchange, ownInfo });
-  return parts.accounts.guard(guardPolicy(guardSolo(service, parts.newNode), parts.policy, ownInfo()));
+  return parts.accounts.guard(guardPolicy(guardStandalone(service, parts.newNode), parts.policy, ownInfo()));
 }

@@ -126,7 +126,7 @@ export class Accounts {
     if (this.phase === "off") return [];
     if (isPeerListenerOpen(this.#deps.config)) return [{ name, isPassing: false, reason: NEEDS_PEER_TLS }];
     if (this.phase === "ready") return [{ name, isPassing: true }];
-    const isTrafficOnly = this.#catchUp.awaited().length > 0 && this.admission.waitingReason() === undefined;
+    const isTrafficOnly = this.#catchUp.awaitedAddresses().length > 0 && this.admission.waitingReason() === undefined;
     return [{ name, isPassing: false, isTrafficOnly, reason: this.#pendingReason() }];
   }
 
@@ -161,7 +161,7 @@ export class Accounts {
   #pendingReason(): string {
     const waiting = this.admission.waitingReason();
     if (waiting !== undefined) return `this node is not admitted: ${waiting}`;
-    const awaited = this.#catchUp.awaited();
+    const awaited = this.#catchUp.awaitedAddresses();
     const reason =
       awaited.length > 0 ? `it waits for ${awaited.join(", ")}` : (this.#problem ?? "it has to catch up with a member");
     return `this node does not know the cluster's accounts yet: ${reason}`;
@@ -218,7 +218,7 @@ export class Accounts {
   /** Returns the trust domain that this node has caught up with; `undefined` if it cannot become ready yet. */
   async #caughtUpDomain(signal: AbortSignal): Promise<string | undefined> {
     const { enforcement, metadata, untrustedNodes } = this.#deps;
-    const sources = await this.#catchUp.sources(signal);
+    const sources = await this.#catchUp.pollSources(signal);
     if (sources === undefined) return undefined;
     const { domain } = enforcement;
     const ready = sources.find(({ accounts }) => accounts === "ready");

@@ -51,19 +51,19 @@ export type PeerServiceDeps = EarlyCopy & {
 /** Answers calls from other nodes. Changes, and blobs that are not offered inline, arrive only by calls that this node makes itself. */
 export function createPeerService(deps: PeerServiceDeps): PeerService {
   return (caller: NodeInfo): PeerCalls => {
-    expectNameOfItsOwn(deps, caller);
+    expectUniqueName(deps, caller);
     return callsFor(deps, caller);
   };
 }
 
 /** @throws {RegistryError} `DENIED` when another node has the caller's name. */
-function expectNameOfItsOwn({ directory }: PeerServiceDeps, caller: NodeInfo): void {
+function expectUniqueName({ directory }: PeerServiceDeps, caller: NodeInfo): void {
   const holder = directory.holderOfName(caller);
   if (holder === undefined) return;
   const { node, advertise } = caller;
   const address = holder.advertise.peer;
-  const way = `rename the node at ${advertise.peer}, or stop the first one: the second can join ${NAME_KEPT_MS / 60_000} minutes later`;
-  const message = `the node at ${address} is already called ${node}; ${way}`;
+  const remedy = `rename the node at ${advertise.peer}, or stop the first one: the second can join ${NAME_KEPT_MS / 60_000} minutes later`;
+  const message = `the node at ${address} is already called ${node}; ${remedy}`;
   if (holder.origin === caller.origin) throw new OriginInUseError(address, message);
   throw new RegistryError("DENIED", { node, address }, { message });
 }
@@ -81,7 +81,7 @@ function callsFor(deps: PeerServiceDeps, caller: NodeInfo): PeerCalls {
     tellMembers: async (news) => await Promise.resolve(membership.receiveGossip(caller.node, news)),
     compareMembers: async (compared) => await Promise.resolve(membership.driver.compare(caller.node, compared)),
     replicate: (acks, signal) => replicate.publish(caller, acks, signal),
-    pull: (have, signal) => replicate.missing(have, signal),
+    pull: (have, signal) => replicate.servePull(have, signal),
     lookup: async (repo, reference) => await metadata.lookup(repo, reference),
     lastValues: async (question) => await lastValues(metadata.reader, question),
     historyCoverage: async () => await historyCoverage(metadata),

@@ -30,7 +30,7 @@ import { DISK_WATCH_MS, WatchDisk } from "../cluster/health/watch-disk.ts";
 import { WatchImpairments } from "../cluster/health/watch-impairments.ts";
 import { WatchIsolation } from "../cluster/health/watch-isolation.ts";
 import { WatchOutcomes } from "../cluster/health/watch-outcomes.ts";
-import { WatchParked } from "../cluster/health/watch-parked.ts";
+import { WatchQuarantine } from "../cluster/health/watch-quarantine.ts";
 import { ImageFeed } from "../cluster/images/image-feed.ts";
 import { ActivePushes } from "../cluster/leaving/active-pushes.ts";
 import { Departures } from "../cluster/leaving/departures.ts";
@@ -211,8 +211,8 @@ async function openReplication(below: Awaited<ReturnType<typeof openStorage>>, a
   const rollbackCheck = new RollbackCheck({ ...runtime, ...members, metadata, onNewOrigin });
   const isAlone = isRescue || (join.length === 0 && membership.members().length <= 1);
   // Block writes until peers confirm that the store was not rolled back. A new origin has no history to lose.
-  if (!isAlone && !metadata.isNew && !forceSolo) rollbackCheck.hold();
-  const onContradicted: RollbackCheck["contradicted"] = (...evidence) => rollbackCheck.contradicted(...evidence);
+  if (!isAlone && !metadata.isNew && !forceSolo) rollbackCheck.deferWrites();
+  const onContradicted: RollbackCheck["reportRollback"] = (...evidence) => rollbackCheck.reportRollback(...evidence);
   const replicate = new Replicate({ ...runtime, ...members, metadata, onContradicted, receivedRate });
   const audit = await AntiEntropy.open({ ...runtime, metadata, directory, periodMs: auditPeriodMs, laneRegistersMax });
   const newNode = await NewNode.open({ ...runtime, ...members, metadata, policy, config, isRescue });
@@ -228,7 +228,7 @@ async function openReplication(below: Awaited<ReturnType<typeof openStorage>>, a
     rollbackCheck,
     replicate,
     audit,
-    watchParked: new WatchParked({ ...runtime, metadata }),
+    watchParked: new WatchQuarantine({ ...runtime, metadata }),
     watchDisk: new WatchDisk({ ...runtime, metadata, reserve: storage.disk.reserve }),
     watchClock: new WatchClock({ ...runtime, writeGate, membership }),
     isolation: new WatchIsolation({ ...runtime, ...members, metadata, askRegistry: ports.askRegistry }),

@@ -13,13 +13,13 @@ import { askPeer } from "../membership/ask-members.ts";
 import type { PeerDirectory, ReachablePeer } from "../membership/peer-directory.ts";
 import { commitReceived } from "../replication/commit-received.ts";
 import { Notifier } from "../runtime/notifier.ts";
+import { withReaderTimeout } from "../runtime/reader-timeout.ts";
 import { untilDueMs } from "../runtime/schedule.ts";
-import { whileRead } from "../runtime/while-read.ts";
 import type { Workers } from "../runtime/worker.ts";
 import { compareState } from "./compare-state.ts";
 
 /** How often the checksums are recomputed from the store, whose contents can change without a write. */
-const AUDIT_REBUILD_MS = 6 * 60 * 60 * 1000;
+const RECOMPUTE_PERIOD_MS = 6 * 60 * 60 * 1000;
 const RETRY_FIRST_MS = 5_000;
 
 export type AntiEntropyDeps = Pick<Ports, "clock" | "timers" | "random" | "telemetry"> & {
@@ -40,11 +40,11 @@ export class AntiEntropy {
   readonly #deps: AntiEntropyDeps;
   readonly #state: StateSums;
   readonly #audit: Audit;
-  readonly #asked = new Notifier();
-  #nextAuditAtMs: number;
-  #summing: Promise<void> | undefined;
+  readonly #sumsRequested = new Notifier();
+  #nextRoundAtMs: number;
+  #computation: Promise<void> | undefined;
   /** `atMs` is a Unix time, `dueAtMs` monotonic. Saved checksums miss data lost while the node was down. */
-  #summed: { readonly atMs: number; readonly dueAtMs: number; readonly isResumed: boolean } | undefined;
+  #lastComputation: { readonly atMs: number; readonly dueAtMs: number; readonly isResumed: boolean } | undefined;
   #areSumsWanted = false;
   #isLaneBeingRead = false;
 
@@ -54,31 +54,31 @@ export class AntiEntropy {
     this.#state = new StateSums(deps.metadata, deps.laneRegistersMax);
     this.#audit = new Audit(periodMs);
     // Jitter, so that the nodes do not all compare at the same time.
-    this.#nextAuditAtMs = this.#nowMs() + periodMs * (0.5 + deps.random.fraction());
+    this.#nextRoundAtMs = this.#nowMs() + periodMs * (0.5 + deps.random.fraction());
     deps.workers.add({
       name: "audit",
       retry: { firstMs: Math.min(periodMs, RETRY_FIRST_MS), maxMs: periodMs },
       work: async () => await this.#work(),
       waitForWork: async (signal) =>
-        await this.#asked.nextWithin(deps.timers, Math.max(1, this.#nextAuditAtMs - this.#nowMs()), signal),
+        await this.#sumsRequested.nextWithin(deps.timers, Math.max(1, this.#nextRoundAtMs - this.#nowMs()), signal),
       close: async () => {
-        if (this.#summed !== undefined) await this.#state.save(this.#summed.atMs);
+        if (this.#lastComputation !== undefined) await this.#state.save(this.#lastComputation.atMs);
       },
     });
   }
 
   /** Must be called before any register is written, or the checksums saved by the last process are invalid. */
   static async open(deps: AntiEntropyDeps): Promise<AntiEntropy> {
-    const audit = new AntiEntropy(deps);
-    const atMs = await audit.#state.resume();
+    const antiEntropy = new AntiEntropy(deps);
+    const atMs = await antiEntropy.#state.resume();
     if (atMs !== undefined) {
-      audit.#summed = {
+      antiEntropy.#lastComputation = {
         atMs,
-        dueAtMs: audit.#nowMs() + untilDueMs(deps.clock, atMs, AUDIT_REBUILD_MS),
+        dueAtMs: antiEntropy.#nowMs() + untilDueMs(deps.clock, atMs, RECOMPUTE_PERIOD_MS),
         isResumed: true,
       };
     }
-    return audit;
+    return antiEntropy;
   }
 
   get state(): StateSums {
@@ -87,11 +87,11 @@ export class AntiEntropy {
 
   /** Computes the checksums, unless this process did so recently. Concurrent callers share one computation. */
   async prepare(): Promise<void> {
-    if (this.#summed?.isResumed === false && this.#nowMs() < this.#summed.dueAtMs) return;
-    this.#summing ??= this.#sum().finally(() => {
-      this.#summing = undefined;
+    if (this.#lastComputation?.isResumed === false && this.#nowMs() < this.#lastComputation.dueAtMs) return;
+    this.#computation ??= this.#computeSums().finally(() => {
+      this.#computation = undefined;
     });
-    await this.#summing;
+    await this.#computation;
   }
 
   /** Yields to other work between two steps of a long scan. @throws when the node stops. */
@@ -103,9 +103,9 @@ export class AntiEntropy {
   answer(question: AuditQuestion): AuditAnswer {
     const sums = this.#state.sums();
     const needsOwn = question.kind === "groups" && question.isRoutine !== true;
-    if (sums === undefined || (needsOwn && this.#summed?.isResumed === true)) {
+    if (sums === undefined || (needsOwn && this.#lastComputation?.isResumed === true)) {
       this.#areSumsWanted = true;
-      this.#asked.notify();
+      this.#sumsRequested.notify();
       return { isReady: false, held: this.#deps.metadata.versionVector(), sums: [] };
     }
     const { lanes, held } = sums;
@@ -134,30 +134,34 @@ export class AntiEntropy {
       this.#isLaneBeingRead = false;
     };
     const frames = this.#state.beside(lane, known, this.pause);
-    yield* whileRead(this.#deps, frames, release, { signal, stopping: this.#deps.workers.signal });
+    yield* withReaderTimeout(this.#deps, frames, release, { signal, stopping: this.#deps.workers.signal });
   }
 
   #nowMs(): number {
     return this.#deps.clock.monotonicMs();
   }
 
-  async #sum(): Promise<void> {
+  async #computeSums(): Promise<void> {
     await this.#state.sum(this.pause);
-    this.#summed = { atMs: this.#deps.clock.wallMs(), dueAtMs: this.#nowMs() + AUDIT_REBUILD_MS, isResumed: false };
+    this.#lastComputation = {
+      atMs: this.#deps.clock.wallMs(),
+      dueAtMs: this.#nowMs() + RECOMPUTE_PERIOD_MS,
+      isResumed: false,
+    };
   }
 
   async #work(): Promise<"idle"> {
     const { directory, random } = this.#deps;
     if (this.#areSumsWanted) await this.prepare();
     this.#areSumsWanted = false;
-    if (this.#nowMs() < this.#nextAuditAtMs) return "idle";
-    if (this.#summed === undefined || this.#nowMs() >= this.#summed.dueAtMs) await this.prepare();
+    if (this.#nowMs() < this.#nextRoundAtMs) return "idle";
+    if (this.#lastComputation === undefined || this.#nowMs() >= this.#lastComputation.dueAtMs) await this.prepare();
     const peers = directory.reachable().map(({ address }) => address);
-    await this.#give({ kind: "woke", peers, chance: random.fraction(), nowMs: this.#nowMs() });
+    await this.#dispatch({ kind: "woke", peers, chance: random.fraction(), nowMs: this.#nowMs() });
     return "idle";
   }
 
-  async #give(input: AuditInput): Promise<void> {
+  async #dispatch(input: AuditInput): Promise<void> {
     await Promise.all(this.#audit.step(input).map(async (effect) => await this.#perform(effect)));
   }
 
@@ -168,7 +172,7 @@ export class AntiEntropy {
       case "repair":
         return await this.#repair(effect.peer, effect.lanes);
       case "wake":
-        this.#nextAuditAtMs = effect.atMs;
+        this.#nextRoundAtMs = effect.atMs;
         return;
       default:
         unreachable(effect);
@@ -191,12 +195,12 @@ export class AntiEntropy {
     } finally {
       if (observation === undefined) {
         telemetry.count("meridian_audits_total", { result: "failed" });
-        await this.#give({ kind: "failed", peer, nowMs: this.#nowMs() });
+        await this.#dispatch({ kind: "failed", peer, nowMs: this.#nowMs() });
       }
     }
     if (observation === undefined) return;
     telemetry.count("meridian_audits_total", { result: observation.lanes.size === 0 ? "equal" : "different" });
-    await this.#give({ kind: "compared", peer, observation, nowMs: this.#nowMs() });
+    await this.#dispatch({ kind: "compared", peer, observation, nowMs: this.#nowMs() });
   }
 
   /** Merges the peer's registers in `lanes`. The peer repairs the other direction in its own round. */

@@ -28,20 +28,20 @@ export async function compareState(
 
   const groups = own.lanes.groups().flatMap((sum, group) => (sum === totals.sums[group] ? [] : [group]));
   if (groups.length === 0) return equal;
-  const below = await peer.audit({ kind: "lanes", groups }, signal);
+  const laneSums = await peer.audit({ kind: "lanes", groups }, signal);
   const now = state.sums();
-  if (!below.isReady || now === undefined) return undefined;
+  if (!laneSums.isReady || now === undefined) return undefined;
 
   const lanes = new Map<number, LaneSums>();
   for (const [at, group] of groups.entries()) {
     for (const [index, sum] of now.lanes.lanesOf(group).entries()) {
-      const peerSum = below.sums[at * ANTI_ENTROPY_LANES_PER_GROUP + index];
+      const peerSum = laneSums.sums[at * ANTI_ENTROPY_LANES_PER_GROUP + index];
       if (peerSum !== undefined && peerSum !== sum) {
         lanes.set(group * ANTI_ENTROPY_LANES_PER_GROUP + index, { own: sum, peer: peerSum });
       }
     }
   }
-  return { ownHeld: now.held, peerHeld: below.held, lanes };
+  return { ownHeld: now.held, peerHeld: laneSums.held, lanes };
 }
 
 /** A register that differs between two nodes. A missing register is one without versions. */
@@ -64,7 +64,7 @@ export async function differencesIn(
   { state, reader, pause }: LaneDeps,
   peer: Pick<PeerCalls, "auditLane">,
   signal: AbortSignal,
-): Promise<{ readonly named: readonly StateDifference[]; readonly isWhole: boolean }> {
+): Promise<{ readonly differences: readonly StateDifference[]; readonly isWhole: boolean }> {
   const { keys: own, isWhole } = await state.registersIn(lane, pause);
   const there = new Map<string, RegisterRow>();
   for await (const frame of peer.auditLane(lane, [...own.keys()], signal)) {
@@ -79,11 +79,11 @@ export async function differencesIn(
       if (key !== undefined && !there.has(nameOf(key))) there.set(nameOf(key), { key, register: EMPTY_REGISTER });
     }
   }
-  const inOrder = [...there].toSorted(([left], [right]) => (left < right ? -1 : 1));
-  const named = await Promise.all(
-    inOrder.map(async ([, { key, register }]) => ({ key, here: await reader.register(key), there: register })),
+  const sorted = [...there].toSorted(([left], [right]) => (left < right ? -1 : 1));
+  const differences = await Promise.all(
+    sorted.map(async ([, { key, register }]) => ({ key, here: await reader.register(key), there: register })),
   );
-  return { named, isWhole };
+  return { differences, isWhole };
 }
 
 function nameOf(key: RegisterKey): string {

@@ -27,18 +27,18 @@ export type VerifyStateDeps = Pick<Ports, "clock" | "timers"> & {
  * differed, and the timeout came before the cause was known. `unprepared`: the other node is still computing its
  * checksums.
  */
-export type Comparison = "equal" | "different" | "pending" | "unprepared" | "unreachable";
+export type VerifyVerdict = "equal" | "different" | "pending" | "unprepared" | "unreachable";
 
-export type NodeVerified = {
+export type NodeVerification = {
   readonly node: NodeId;
   readonly region: Region;
-  readonly verdict: Comparison;
+  readonly verdict: VerifyVerdict;
   /** At most `VERIFY_DIFFERENCES_MAX`. */
   readonly differences: readonly StateDifference[];
   readonly hasMore: boolean;
 };
 
-const LOOK_PERIOD_MS = 250;
+const POLL_PERIOD_MS = 250;
 
 /** Compares this node's registers with those of every other member, and lists the differences. Changes nothing. */
 export class VerifyState {
@@ -53,7 +53,7 @@ export class VerifyState {
    * checksums are ready.
    * @throws {RegistryError} `UNSUPPORTED` (409) while this node holds changes that it can't apply.
    */
-  async run(timeoutMs: number, signal: AbortSignal): Promise<readonly NodeVerified[]> {
+  async run(timeoutMs: number, signal: AbortSignal): Promise<readonly NodeVerification[]> {
     const { metadata, audit, clock, directory, membership } = this.#deps;
     if (metadata.unapplied.size > 0) {
       const message = `${metadata.self.node} holds changes that it can't apply, and so can't compare; see meridian status`;
@@ -64,25 +64,25 @@ export class VerifyState {
     const members = otherMembers(directory, membership);
     const old = directory.reachable().flatMap(({ nodeInfo }) => (isTooOld(nodeInfo) ? nodeInfo.node : []));
     const { answers } = await askMembers(this.#deps, { signal }, async (link, limit, node) => {
-      return await this.#look(link, old.includes(node), endMs, limit);
+      return await this.#compareWith(link, old.includes(node), endMs, limit);
     });
-    return members.map(({ node, region }) => ({ node, region, ...(answers.get(node) ?? decided("unreachable")) }));
+    return members.map(({ node, region }) => ({ node, region, ...(answers.get(node) ?? outcomeOf("unreachable")) }));
   }
 
-  async #look(link: PeerLink, isOld: boolean, endMs: number, signal: AbortSignal): Promise<Outcome> {
+  async #compareWith(link: PeerLink, isOld: boolean, endMs: number, signal: AbortSignal): Promise<Outcome> {
     const { audit, clock, timers } = this.#deps;
     let first: Observation | undefined;
     while (true) {
       const compare = async (limit: AbortSignal) => await compareState(audit.state, link, limit);
       const now = await within(timers, ANTI_ENTROPY_TIMEOUT_MS, compare, signal);
-      if (now?.lanes.size === 0) return decided("equal");
-      if (now === undefined && isOld && (await this.#hasEqualHash(link, signal))) return decided("equal");
+      if (now?.lanes.size === 0) return outcomeOf("equal");
+      if (now === undefined && isOld && (await this.#hasEqualHash(link, signal))) return outcomeOf("equal");
       const lanes = first === undefined || now === undefined ? [] : unexplained(first, now);
-      if (lanes.length > 0) return await this.#name(link, lanes, endMs, signal);
-      if (clock.monotonicMs() >= endMs) return decided(now === undefined ? "unprepared" : "pending");
+      if (lanes.length > 0) return await this.#listDifferences(link, lanes, endMs, signal);
+      if (clock.monotonicMs() >= endMs) return outcomeOf(now === undefined ? "unprepared" : "pending");
       // Keep the first observation until all ops that were in flight at that time have arrived.
       first = first !== undefined && now !== undefined && !hasArrived(first, now) ? first : now;
-      await timers.sleep(LOOK_PERIOD_MS, signal);
+      await timers.sleep(POLL_PERIOD_MS, signal);
     }
   }
 
@@ -102,19 +102,24 @@ export class VerifyState {
   }
 
   /** Each lane takes a scan of both stores, so lanes after the first are read only before the deadline. */
-  async #name(link: PeerLink, lanes: readonly number[], endMs: number, signal: AbortSignal): Promise<Outcome> {
+  async #listDifferences(
+    link: PeerLink,
+    lanes: readonly number[],
+    endMs: number,
+    signal: AbortSignal,
+  ): Promise<Outcome> {
     const { audit, metadata, clock } = this.#deps;
     const deps = { state: audit.state, reader: metadata.reader, pause: audit.pause };
     const found: StateDifference[] = [];
     let hasMore = false;
     try {
       for (const lane of lanes) {
-        const { named, isWhole } = await differencesIn(lane, deps, link, signal);
-        found.push(...named);
-        const isCutShort =
+        const { differences, isWhole } = await differencesIn(lane, deps, link, signal);
+        found.push(...differences);
+        const isTruncated =
           found.length > VERIFY_DIFFERENCES_MAX || (lane !== lanes.at(-1) && clock.monotonicMs() >= endMs);
-        hasMore ||= !isWhole || isCutShort;
-        if (isCutShort) break;
+        hasMore ||= !isWhole || isTruncated;
+        if (isTruncated) break;
       }
     } catch (cause) {
       if (cause instanceof InvariantError) throw cause;
@@ -125,8 +130,8 @@ export class VerifyState {
   }
 }
 
-type Outcome = Pick<NodeVerified, "verdict" | "differences" | "hasMore">;
+type Outcome = Pick<NodeVerification, "verdict" | "differences" | "hasMore">;
 
-function decided(verdict: Comparison): Outcome {
+function outcomeOf(verdict: VerifyVerdict): Outcome {
   return { verdict, differences: [], hasMore: false };
 }

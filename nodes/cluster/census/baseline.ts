@@ -15,9 +15,9 @@ export class CensusBaseline {
   #versions: ReadonlyMap<string, string>;
   #absentSinceMs: number | undefined;
 
-  constructor(feed: Pick<ImageFeed, "keepAtStop">, clock: Clock) {
-    const versions = feed.keepAtStop("census", () => Object.fromEntries(this.#versions));
-    const { atMs } = feed.keepAtStop("census stop", () => ({ atMs: `${clock.wallMs()}` }));
+  constructor(feed: Pick<ImageFeed, "persistOnStop">, clock: Clock) {
+    const versions = feed.persistOnStop("census", () => Object.fromEntries(this.#versions));
+    const { atMs } = feed.persistOnStop("census stop", () => ({ atMs: `${clock.wallMs()}` }));
     // During a long stop, members may have evicted copies under a policy that this node never gets to see.
     const isRecent = Math.abs(clock.wallMs() - Number(atMs)) < ABSENCE_MS_MAX;
     this.#versions = new Map(isRecent ? Object.entries(versions) : []);
@@ -25,12 +25,12 @@ export class CensusBaseline {
 
   /** Returns how long some member of the baseline has been absent; `undefined` if none is. */
   absenceMs(reports: Reports, members: readonly ClusterMember[], nowMs: number): number | undefined {
-    const away = [
+    const absent = [
       ...reports.filter(({ report }) => report === undefined),
       ...members.filter(({ node, status }) => !isBelievedAlive(status) && reports.some((one) => one.node === node)),
     ];
     // Without a baseline, as just after a crash, the first count should wait for the members that are still connecting.
-    const isMissed = away.some(({ node }) => this.#versions.size === 0 || this.#versions.has(node));
+    const isMissed = absent.some(({ node }) => this.#versions.size === 0 || this.#versions.has(node));
     this.#absentSinceMs = isMissed ? (this.#absentSinceMs ?? nowMs) : undefined;
     return this.#absentSinceMs === undefined ? undefined : nowMs - this.#absentSinceMs;
   }

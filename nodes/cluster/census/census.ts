@@ -12,18 +12,18 @@ import type { PeerDirectory } from "../membership/peer-directory.ts";
 import { pause, unlessAborted, within } from "../runtime/deadline.ts";
 import { Notifier } from "../runtime/notifier.ts";
 import { type CensusResult, type CountDeps, CountImages } from "./count-images.ts";
-import type { Tally } from "./tally.ts";
+import type { CensusTally } from "./tally.ts";
 
 /** How often the metrics are refreshed while all images are healthy and nothing changes. */
 const IDLE_PERIOD_MS = 60_000;
 /** Each count calls every member, so the pause between two grows with their number, and with the time that one took. */
-const REST_MS_PER_MEMBER = 1_000;
-const REST_FACTOR = 10;
+const PAUSE_MS_PER_MEMBER = 1_000;
+const PAUSE_FACTOR = 10;
 /** An overview shows the last result rather than wait for a count that takes more time, or more pages. */
 const OVERVIEW_WAIT_MS = 3_000;
 const OVERVIEW_PAGES_MAX = 4;
 /** The delay before a request starts another count, after one was postponed. */
-const ASK_AGAIN_MS = 250;
+const RETRY_MS = 250;
 
 export type CensusDeps = CountDeps & {
   readonly directory: Pick<PeerDirectory, "onChanged">;
@@ -34,7 +34,7 @@ export type CensusAnswer = (CensusResult & { readonly isStale: boolean }) | unde
 
 type Count = {
   readonly number: number;
-  readonly view: string;
+  readonly clusterFingerprint: string;
   readonly steps: ReturnType<CountImages["run"]>;
   pages: number;
   workedMs: number;
@@ -44,8 +44,8 @@ export class Census {
   readonly #deps: CensusDeps;
   readonly #images: CountImages;
   readonly #changed = new Notifier();
-  readonly #turns = new Mutex();
-  #begun = 0;
+  readonly #mutex = new Mutex();
+  #countsStarted = 0;
   #running: Count | undefined;
   #last: (Count & { readonly result: CensusResult }) | undefined;
 
@@ -59,12 +59,12 @@ export class Census {
     deps.workers.add({
       name: "census",
       work: async () => {
-        await this.#turns.run(async () => await this.#step(false));
+        await this.#mutex.run(async () => await this.#step(false));
         return this.#running === undefined ? "idle" : "busy";
       },
-      waitForWork: async (signal) => await this.#rest(signal),
+      waitForWork: async (signal) => await this.#waitForNextCount(signal),
       backlog: () => this.#images.subscription.backlog(),
-      close: async () => await this.#turns.run(async () => {}),
+      close: async () => await this.#mutex.run(async () => {}),
     });
   }
 
@@ -80,15 +80,15 @@ export class Census {
 
   /** Counts now. If that fails or takes too long, returns the last result, and leaves the rest to the worker. */
   async current(waitMs: number, signal: AbortSignal, pagesMax = Number.POSITIVE_INFINITY): Promise<CensusAnswer> {
-    const before = this.#begun;
+    const before = this.#countsStarted;
     const isStale = (): boolean => (this.#last?.number ?? 0) <= before;
     const count = async (limit: AbortSignal): Promise<void> => {
       const isWanted = (): boolean => !limit.aborted && isStale() && (this.#resumable()?.pages ?? 0) < pagesMax;
       const step = async (): Promise<void> => (isWanted() ? await this.#step(true) : undefined);
       while (isWanted()) {
-        await unlessAborted(this.#turns.run(step), limit);
-        const isPutOff = this.#begun > before && this.#running === undefined && isStale();
-        if (isPutOff) await pause(this.#deps.timers, ASK_AGAIN_MS, limit);
+        await unlessAborted(this.#mutex.run(step), limit);
+        const isPostponed = this.#countsStarted > before && this.#running === undefined && isStale();
+        if (isPostponed) await pause(this.#deps.timers, RETRY_MS, limit);
       }
     };
     await within(this.#deps.timers, waitMs, count, signal).catch((cause: unknown) => {
@@ -117,29 +117,35 @@ export class Census {
   }
 
   #begin(isRequested: boolean): Count {
-    this.#begun += 1;
-    return { number: this.#begun, view: this.#view(), steps: this.#images.run(isRequested), pages: 0, workedMs: 0 };
+    this.#countsStarted += 1;
+    return {
+      number: this.#countsStarted,
+      clusterFingerprint: this.#clusterFingerprint(),
+      steps: this.#images.run(isRequested),
+      pages: 0,
+      workedMs: 0,
+    };
   }
 
   /** Returns the running count, unless members or placement have changed. A restarted count resumes its sweep. */
   #resumable(): Count | undefined {
-    return this.#running?.view === this.#view() ? this.#running : undefined;
+    return this.#running?.clusterFingerprint === this.#clusterFingerprint() ? this.#running : undefined;
   }
 
-  #view(): string {
+  #clusterFingerprint(): string {
     const { map, directory } = this.#deps;
     const peers = directory.reachable().map(({ nodeInfo }) => nodeInfo.nonce);
     return [map.version, ...peers.toSorted()].join();
   }
 
-  async #rest(signal: AbortSignal): Promise<void> {
+  async #waitForNextCount(signal: AbortSignal): Promise<void> {
     const { timers, membership } = this.#deps;
-    const earnedMs = Math.min(IDLE_PERIOD_MS, REST_FACTOR * (this.#last?.workedMs ?? 0));
-    await pause(timers, Math.max(REST_MS_PER_MEMBER * membership.members().length, earnedMs), signal);
-    if (this.#last?.result.tally.isInOrder === true) await this.#changed.nextWithin(timers, IDLE_PERIOD_MS, signal);
+    const throttleMs = Math.min(IDLE_PERIOD_MS, PAUSE_FACTOR * (this.#last?.workedMs ?? 0));
+    await pause(timers, Math.max(PAUSE_MS_PER_MEMBER * membership.members().length, throttleMs), signal);
+    if (this.#last?.result.tally.isHealthy === true) await this.#changed.nextWithin(timers, IDLE_PERIOD_MS, signal);
   }
 
-  #publish(tally: Tally): void {
+  #publish(tally: CensusTally): void {
     const { telemetry, self } = this.#deps;
     telemetry.set("meridian_images_under_replicated", NO_LABELS, tally.counts["under-replicated"]);
     telemetry.set("meridian_images_unavailable", NO_LABELS, tally.counts.unavailable);

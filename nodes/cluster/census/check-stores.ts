@@ -22,7 +22,7 @@ export class CheckStores {
 
   /** Checks on every member that the blob files exist, without reading them. */
   async all(timeoutMs: number, signal: AbortSignal): Promise<readonly StoreCheckJson[]> {
-    const checkWhole = async (node: string, limit: AbortSignal): Promise<StoreCheckJson> => {
+    const checkNode = async (node: string, limit: AbortSignal): Promise<StoreCheckJson> => {
       let faults = 0;
       let after: Digest | undefined;
       try {
@@ -38,7 +38,7 @@ export class CheckStores {
       }
     };
     const checkAll = async (limit: AbortSignal): Promise<readonly StoreCheckJson[]> =>
-      await Promise.all(this.#members().map(async (node) => await checkWhole(node, limit)));
+      await Promise.all(this.#members().map(async (node) => await checkNode(node, limit)));
     return await within(this.#deps.timers, timeoutMs, checkAll, signal);
   }
 
@@ -50,13 +50,13 @@ export class CheckStores {
       throw new RegistryError("NAME_UNKNOWN", { members }, { message: "no member has this name" });
     }
     const peer = directory.reachable().find(({ nodeInfo }) => nodeInfo.node === node);
-    const failed = (cause: Error): RegistryError => {
+    const checkError = (cause: Error): RegistryError => {
       const message = `${node} could not check its files${signal.aborted ? " in time" : `: ${cause.message}`}`;
       return new RegistryError("UNAVAILABLE", { node }, { message, cause });
     };
     if (peer === undefined && node === self.node) {
       return await blobs.checkPage(request, signal).catch((cause: unknown) => {
-        throw cause instanceof Error && !(cause instanceof InvariantError) ? failed(cause) : cause;
+        throw cause instanceof Error && !(cause instanceof InvariantError) ? checkError(cause) : cause;
       });
     }
     if (peer === undefined) throw new RegistryError("UNAVAILABLE", { node }, { message: `${node} cannot be reached` });
@@ -64,7 +64,7 @@ export class CheckStores {
     const check: PeerCall<StoreCheckPage> = async (link, limit) => await link.checkStore(request, limit);
     const { answer, failure } = await askPeer(this.#deps, peer, { needs: "checkStore", signal }, check);
     if (failure === undefined) return answer;
-    if (failure.reason !== "too-old") throw failed(failure.error);
+    if (failure.reason !== "too-old") throw checkError(failure.error);
     throw new RegistryError("UNSUPPORTED", { node }, { status: 409, message: `${node} is too old to check its files` });
   }
 

@@ -19,7 +19,7 @@ import type { PlacementMap } from "../placement/placement-map.ts";
 import type { Workers } from "../runtime/worker.ts";
 import { ABSENCE_MS_MAX, CensusBaseline, type Reports } from "./baseline.ts";
 import { Survey } from "./survey.ts";
-import { Tally } from "./tally.ts";
+import { CensusTally } from "./tally.ts";
 
 /** For this long a member's absence is counted only on request. Most restarts are shorter. */
 const RESTART_MS = 10_000;
@@ -37,7 +37,7 @@ export type CountDeps = InventoryDeps & {
 };
 
 export type CensusResult = {
-  readonly tally: Tally;
+  readonly tally: CensusTally;
   /** Members whose copies were not counted. */
   readonly unreachable: readonly NodeId[];
   readonly paused: readonly { readonly node: NodeId; readonly reason: string }[];
@@ -46,7 +46,7 @@ export type CensusResult = {
 };
 
 /** Adds images to a tally, and returns those that have missing or forbidden copies. */
-type Judge = (images: readonly Image[]) => Promise<readonly Image[]>;
+type Evaluator = (images: readonly Image[]) => Promise<readonly Image[]>;
 
 export class CountImages {
   readonly subscription: Subscription;
@@ -54,9 +54,9 @@ export class CountImages {
   readonly #baseline: CensusBaseline;
   /** Fixed for a count, like the policy and the ring of its evaluators. */
   #fingerprint: Fingerprint | "off" = "off";
-  #judges: { readonly sweep?: Judge; readonly pending?: Judge } = {};
+  #evaluators: { readonly sweep?: Evaluator; readonly pending?: Evaluator } = {};
   /** The last tally, keyed by all its inputs. */
-  #known: { readonly inputs: string; readonly tally: Tally } | undefined;
+  #cached: { readonly inputs: string; readonly tally: CensusTally } | undefined;
   #isInvalidated = false;
 
   constructor(deps: CountDeps) {
@@ -84,7 +84,7 @@ export class CountImages {
     if (metadata.counts().repositories === 0) {
       this.#fingerprint = "off";
       yield* this.#drain();
-      return { tally: new Tally(), unreachable: [], paused: [], countedAtMs };
+      return { tally: new CensusTally(), unreachable: [], paused: [], countedAtMs };
     }
 
     const askedMs = clock.monotonicMs();
@@ -96,11 +96,11 @@ export class CountImages {
     const isTemporary = absenceMs < ABSENCE_MS_MAX;
     if (!(isTemporary || this.#baseline.adopt(reports)) || this.#isInvalidated) {
       this.subscription.requestSweep("all");
-      [this.#known, this.#isInvalidated] = [undefined, false];
+      [this.#cached, this.#isInvalidated] = [undefined, false];
     }
 
-    const silent = reports.filter(({ report }) => report === undefined).map(({ node }) => node);
-    const inventory = new Inventory(this.#deps, silent);
+    const unresponsive = reports.filter(({ report }) => report === undefined).map(({ node }) => node);
+    const inventory = new Inventory(this.#deps, unresponsive);
     // An older node reports no change counters. Its uptime replaces them, so that the cache never hits.
     const stores = reports.map(({ report }) => [report?.nodeInfo.nonce, report?.placement ?? report?.uptimeMs]);
     const inputs = JSON.stringify([
@@ -110,10 +110,10 @@ export class CountImages {
       this.subscription.isDailySweepDue,
       stores,
     ]);
-    const tally = this.#known?.inputs === inputs ? this.#known.tally : yield* this.#tally(inventory, isTemporary);
+    const tally = this.#cached?.inputs === inputs ? this.#cached.tally : yield* this.#tally(inventory, isTemporary);
     // Do not cache a tally in which a failed call or an unfinished download made images look under-replicated.
-    this.#known =
-      inventory.unreachable.length > silent.length || tally.awaitingUpstream > 0 ? undefined : { inputs, tally };
+    this.#cached =
+      inventory.unreachable.length > unresponsive.length || tally.awaitingUpstream > 0 ? undefined : { inputs, tally };
     const paused = reports.flatMap(({ node, report }) => {
       const reason = report?.placement?.pauseReason;
       return reason === undefined ? [] : [{ node, reason }];
@@ -121,10 +121,10 @@ export class CountImages {
     return { tally, unreachable: inventory.unreachable, paused, countedAtMs };
   }
 
-  async *#tally(inventory: Inventory, isTemporary: boolean): AsyncGenerator<void, Tally> {
+  async *#tally(inventory: Inventory, isTemporary: boolean): AsyncGenerator<void, CensusTally> {
     const { images, map, workers } = this.#deps;
-    const tally = new Tally();
-    const count = this.#judgeFor(inventory, tally);
+    const tally = new CensusTally();
+    const count = this.#createEvaluator(inventory, tally);
     if (isTemporary) {
       for await (const page of images.all()) {
         await count(page);
@@ -132,12 +132,12 @@ export class CountImages {
       }
     } else {
       this.#fingerprint = map.fingerprint;
-      this.#judges = { sweep: this.#judgeFor(inventory, new Tally()) };
+      this.#evaluators = { sweep: this.#createEvaluator(inventory, new CensusTally()) };
       yield* this.#drain();
-      this.#judges = { ...this.#judges, pending: count };
+      this.#evaluators = { ...this.#evaluators, pending: count };
       this.subscription.revisit();
       yield* this.#drain();
-      this.#judges = {};
+      this.#evaluators = {};
     }
 
     // Also count the images that are not served because no reachable node has the bytes of a manifest.
@@ -160,21 +160,21 @@ export class CountImages {
       for (const image of await images()) pending.add(image);
       return;
     }
-    const judge = this.#judges[source];
-    if (judge === undefined) return;
+    const evaluate = this.#evaluators[source];
+    if (evaluate === undefined) return;
     // A manifest that has become a part of another image is counted there.
     const roots = new Set(names.map(formatManifestName));
-    const unsettled = await judge((await images()).filter((image) => roots.has(formatManifestName(image))));
+    const unhealthy = await evaluate((await images()).filter((image) => roots.has(formatManifestName(image))));
     if (source === "pending") for (const name of names) pending.delete(name);
-    for (const image of unsettled) pending.add(image);
+    for (const image of unhealthy) pending.add(image);
   }
 
-  #judgeFor(inventory: Inventory, tally: Tally): Judge {
+  #createEvaluator(inventory: Inventory, tally: CensusTally): Evaluator {
     const { images, policy, map, workers, clock } = this.#deps;
     const { ring, isEnforced } = map;
     const survey = new Survey({ policy: policy.current(), ring, inventory, images });
     return async (page) => {
-      const unsettled: Image[] = [];
+      const unhealthy: Image[] = [];
       for await (const finding of survey.run([page], workers.signal)) {
         const missing = isEnforced ? finding.missing : [];
         const isArriving =
@@ -184,10 +184,10 @@ export class CountImages {
         if (isArriving) tally.awaitingUpstream += 1;
         tally.add({ ...finding, missing, state: isArriving ? "under-replicated" : finding.state });
         if (finding.state !== "replicated" || missing.length > 0 || finding.hasBarredHolder) {
-          unsettled.push(finding.image);
+          unhealthy.push(finding.image);
         }
       }
-      return unsettled;
+      return unhealthy;
     };
   }
 }

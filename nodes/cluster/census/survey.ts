@@ -13,16 +13,16 @@ import type { Replica } from "../placement/placement-map.ts";
 const SEEN_FILTER_BYTES = 4 * 1024 * 1024;
 
 /** One blob on one node. Images share layers, so sums must skip a copy that `isRepeat`. */
-export type Copy = SizedBlob & Replica & { readonly isRepeat: boolean };
+export type BlobCopy = SizedBlob & Replica & { readonly isRepeat: boolean };
 
 export type ImageFinding = CopyCount & {
   readonly image: Image;
   readonly targets: ImageTargets;
   readonly holders: Holders;
   /** Copies that reachable nodes have yet to fetch. */
-  readonly missing: readonly Copy[];
+  readonly missing: readonly BlobCopy[];
   /** Copies in regions that are `never` for every repository that has the blob. */
-  readonly forbidden: readonly Copy[];
+  readonly forbidden: readonly BlobCopy[];
   /** Whether a region that is `never` for this repository holds a blob, if only for another repository. */
   readonly hasBarredHolder: boolean;
 };
@@ -70,7 +70,7 @@ export class Survey {
     return isRepeat;
   }
 
-  #missing({ blobs }: Image, targets: ImageTargets, holders: Holders): readonly Copy[] {
+  #missing({ blobs }: Image, targets: ImageTargets, holders: Holders): readonly BlobCopy[] {
     const { ring, inventory } = this.#scope;
     const { unreachable } = inventory;
     return blobs.flatMap((blob) => {
@@ -83,9 +83,9 @@ export class Survey {
     });
   }
 
-  async #forbidden({ repo, blobs }: Image, holders: Holders): Promise<readonly Copy[]> {
+  async #forbidden({ repo, blobs }: Image, holders: Holders): Promise<readonly BlobCopy[]> {
     const { policy, images } = this.#scope;
-    const copies: Copy[] = [];
+    const copies: BlobCopy[] = [];
     for (const blob of blobs) {
       const barred = holders(blob.digest).filter(({ region }) => isNever(policy, repo, region));
       const repos = barred.length === 0 ? [] : await images.repositoriesWith(blob.digest);
@@ -96,7 +96,7 @@ export class Survey {
     return copies;
   }
 
-  #copy(blob: SizedBlob, { node, region }: Replica): Copy {
+  #copy(blob: SizedBlob, { node, region }: Replica): BlobCopy {
     return { ...blob, node, region, isRepeat: this.isRepeat(`node ${node} ${blob.digest}`) };
   }
 }

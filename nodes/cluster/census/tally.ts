@@ -2,11 +2,11 @@ import type { NodeId, Region } from "../../../shared/cluster/identity.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import { defectOf, formatManifestName, type Image } from "../../storage/images/images.ts";
 import type { Replica } from "../placement/placement-map.ts";
-import type { Copy, ImageFinding } from "./survey.ts";
+import type { BlobCopy, ImageFinding } from "./survey.ts";
 
 export const IMAGES_LISTED_MAX = 20;
 
-export type ListedImage = {
+export type UnhealthyImage = {
   readonly repo: RepositoryName;
   /** `NAME:TAG`, or `NAME@DIGEST` if it has no tag. */
   readonly image: string;
@@ -17,21 +17,21 @@ export type ListedImage = {
   readonly defect: string | undefined;
 };
 
-export class Tally {
+export class CensusTally {
   readonly counts = { "under-replicated": 0, unavailable: 0 };
   readonly awaitingRemoval = { blobs: 0, bytes: 0 };
   /** Under-replicated images with a layer that only their upstream has. After a timeout they are unavailable. */
   awaitingUpstream = 0;
-  readonly #listed: ListedImage[] = [];
+  readonly #listed: UnhealthyImage[] = [];
   /** By target, then by source, which is `undefined` when no other node is known to have had the blob. */
   readonly #pendingBytes = new Map<NodeId, Map<NodeId | undefined, number>>();
 
   /** The first few of each state, the unavailable ones first. */
-  get listed(): readonly ListedImage[] {
+  get listed(): readonly UnhealthyImage[] {
     return this.#listed.toSorted((left, right) => (left.state + left.image < right.state + right.image ? -1 : 1));
   }
 
-  get isInOrder(): boolean {
+  get isHealthy(): boolean {
     return this.#listed.length + this.#pendingBytes.size + this.awaitingRemoval.blobs === 0;
   }
 
@@ -70,7 +70,7 @@ export class Tally {
 }
 
 /** Guesses where a missing copy will come from: a holder in its region, else where it was pushed, else any holder. */
-export function sourceOf({ image, holders }: ImageFinding, copy: Copy): Replica | undefined {
+export function sourceOf({ image, holders }: ImageFinding, copy: BlobCopy): Replica | undefined {
   const all = holders(copy.digest);
   const authors = image.authors.filter(({ node }) => node !== copy.node);
   return (

@@ -20,7 +20,7 @@ import { countWanBytes } from "../runtime/wan-bytes.ts";
 import type { Workers } from "../runtime/worker.ts";
 import type { FetchBlob } from "../transfer/fetch-blob.ts";
 import type { Followers } from "../transfer/gateway.ts";
-import { commitCopy, type Sender } from "../transfer/verified-copy.ts";
+import { type BlobSender, commitCopy } from "../transfer/verified-copy.ts";
 import type { UnnamedBlobs } from "../uploads/unnamed-blobs.ts";
 import { FOLLOW_FREE_BYTES_MIN, FOLLOWED_MAX, UploadFollower, type UploadFollowerDeps } from "./upload-follower.ts";
 
@@ -92,7 +92,7 @@ export class AcceptOffers {
     if (followed !== undefined) {
       const here = this.#followed.get(keyOf(caller, followed.upload));
       followers.set(digest, followed.by);
-      here?.follower.name(offer);
+      here?.follower.setBlob(offer);
       if (here !== undefined) fetchBlob.partials.expect(digest, here.ended);
     }
     if (bytes !== undefined) return this.#storeInline(offer, caller, bytes);
@@ -105,7 +105,7 @@ export class AcceptOffers {
     queue.add({ key: digest, lane: laneOf(region), bytes: size, run });
   }
 
-  #storeInline(offer: BlobOffer, sender: Sender, bytes: Uint8Array): void {
+  #storeInline(offer: BlobOffer, sender: BlobSender, bytes: Uint8Array): void {
     const source = sender.region;
     const { metadata, fetchBlob, budget, workers, telemetry } = this.#deps;
     countWanBytes(telemetry, { source, target: metadata.self.region, kind: "blob" }, bytes.length);
@@ -126,36 +126,36 @@ export class AcceptOffers {
     const { fetchBlob, budget } = this.#deps;
     const { repo, digest, size } = offer;
     await fetchBlob.partials.arrival(digest);
-    if (!(await this.#lacks(digest)) || !this.#isReplica(offer, source) || !budget.fits(size)) return;
+    if (!(await this.#isNeeded(digest)) || !this.#isReplica(offer, source) || !budget.fits(size)) return;
     await budget.admit(offer, async () => {
-      using _ = await this.#admit(offer);
+      using _ = await this.#reserveQuota(offer);
       await fetchBlob.prefetch(digest, signal, "background", { repo, size, lane: laneOf(source) });
       this.#countCopy(offer, source);
     });
   }
 
   /** Verifies and stores the bytes that `fill` stages. An incomplete prefix is kept for a transfer to resume. */
-  async #receive(sender: Sender, fill: (staging: IncomingBytes) => Promise<BlobOffer | undefined>): Promise<void> {
+  async #receive(sender: BlobSender, fill: (staging: IncomingBytes) => Promise<BlobOffer | undefined>): Promise<void> {
     const source = sender.region;
     const { blobs, fetchBlob } = this.#deps;
     await this.#tryOnce(async () => {
       const staging = await blobs.stage();
-      await using held = new AsyncDisposableStack();
-      held.defer(async () => await this.#tryOnce(async () => await staging.discard()));
+      await using cleanup = new AsyncDisposableStack();
+      cleanup.defer(async () => await this.#tryOnce(async () => await staging.discard()));
       const offer = await fill(staging);
-      if (offer === undefined || !(await this.#lacks(offer.digest)) || !this.#mayKeep(offer, source)) return;
+      if (offer === undefined || !(await this.#isNeeded(offer.digest)) || !this.#mayKeep(offer, source)) return;
       const { digest, size } = offer;
-      held.use(await this.#admit(offer));
+      cleanup.use(await this.#reserveQuota(offer));
       if (staging.size() < size) return await fetchBlob.partials.adopt(staging, digest);
       if (await commitCopy(this.#deps, { staging, digest, senders: [sender] })) this.#countCopy(offer, source);
     });
   }
 
   /** Counts the blob against its quota until the result is disposed of. @throws {RegistryError} if it does not fit. */
-  async #admit({ repo, digest, size }: BlobOffer): Promise<Disposable> {
-    using held = new DisposableStack();
-    await held.use(this.#deps.quotas.meter({ repo, digest }))?.expectWhole(size);
-    return held.move();
+  async #reserveQuota({ repo, digest, size }: BlobOffer): Promise<Disposable> {
+    using cleanup = new DisposableStack();
+    await cleanup.use(this.#deps.quotas.meter({ repo, digest }))?.expectWhole(size);
+    return cleanup.move();
   }
 
   #countCopy(offer: BlobOffer, source: Region): void {
@@ -167,7 +167,7 @@ export class AcceptOffers {
   }
 
   /** Whether the blob is neither stored nor purged: a late offer must not restore a purged blob. */
-  async #lacks(digest: Digest): Promise<boolean> {
+  async #isNeeded(digest: Digest): Promise<boolean> {
     const { blobs, metadata } = this.#deps;
     return ((await blobs.size(digest)) ?? (await purgeNoticedAt(metadata.reader.view, digest))) === undefined;
   }

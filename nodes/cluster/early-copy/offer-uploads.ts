@@ -116,7 +116,7 @@ export class OfferUploads implements UploadObserver {
       const followed = upload === undefined || by === undefined ? undefined : { upload: upload.number, by };
       // Every node of a follower's region is notified, because a client may ask any of them for the blob.
       if (rank === -1 && followed === undefined) continue;
-      const isInline = rank === 0 && followed === undefined && !this.#isLimited(region);
+      const isInline = rank === 0 && followed === undefined && !this.#hasBandwidthLimit(region);
       this.#outbox.send(peer, { kind: "blob", repo, digest, size, followed, bytes: isInline ? bytes : undefined });
     }
   }
@@ -127,11 +127,11 @@ export class OfferUploads implements UploadObserver {
   }
 
   /** Answers `PeerCalls.readUpload`. */
-  async *read({ node, region }: NodeInfo, number: UploadNumber, hungUp: AbortSignal): AsyncGenerator<Uint8Array> {
+  async *read({ node, region }: NodeInfo, number: UploadNumber, callerSignal: AbortSignal): AsyncGenerator<Uint8Array> {
     const { pacer, policy, clock, workers } = this.#deps;
     const upload = this.#large.values().find((one) => one.number === number);
     if (upload?.invited.delete(node) !== true) throw new RegistryError("BLOB_UPLOAD_UNKNOWN");
-    const signal = AbortSignal.any([hungUp, workers.signal]);
+    const signal = AbortSignal.any([callerSignal, workers.signal]);
     upload.followers.set(region, node);
     using _ = { [Symbol.dispose]: () => upload.followers.delete(region) };
     const sent = { sinceMs: clock.monotonicMs(), bytes: 0 };
@@ -192,7 +192,7 @@ export class OfferUploads implements UploadObserver {
     return this.#deps.directory.reachable().filter(({ nodeInfo }) => supports(nodeInfo, "offer"));
   }
 
-  #isLimited(target: Region): boolean {
+  #hasBandwidthLimit(target: Region): boolean {
     const { policy, metadata, clock } = this.#deps;
     return bandwidthLimitAt(policy.current().bandwidth, metadata.self.region, target, clock.wallMs()) !== undefined;
   }

@@ -37,7 +37,7 @@ export class UploadFollower {
   readonly #source: ReachablePeer;
   readonly #offer: UploadOffer;
   readonly #reading = new AbortController();
-  readonly #named = new Notifier();
+  readonly #blobKnown = new Notifier();
   /** The idle timeout and the deadline after the commit. Either aborts the stream. */
   readonly #timeouts: IdleTimeout[] = [];
   #blob: BlobOffer | undefined;
@@ -49,9 +49,9 @@ export class UploadFollower {
   }
 
   /** Sets the blob that the upload became. Other work now waits for `follow`, so this also starts a deadline. */
-  name(blob: BlobOffer): void {
+  setBlob(blob: BlobOffer): void {
     this.#blob = blob;
-    this.#named.notify();
+    this.#blobKnown.notify();
     if (!this.#reading.signal.aborted) this.#abortAfter(FOLLOW_TAIL_MS + SKEW_MS_MAX);
   }
 
@@ -68,7 +68,7 @@ export class UploadFollower {
       await staging.append(chunk);
     }
     // Do not wait if the upload ended before the stream began: that would occupy a follower slot.
-    if (staging.size() > 0) await this.#named.nextWithin(timers, SKEW_MS_MAX, stopping);
+    if (staging.size() > 0) await this.#blobKnown.nextWithin(timers, SKEW_MS_MAX, stopping);
     return this.#blob;
   }
 
@@ -87,7 +87,7 @@ export class UploadFollower {
       const signal = AbortSignal.any([stopping, this.#reading.signal]);
       const open: OpenStream = (via) => link.readUpload(this.#offer.upload, signal, via);
       for await (const chunk of pools.stream(this.#source, open, { isBackground: true })) {
-        idle.heard();
+        idle.reset();
         countWanBytes(telemetry, route, chunk.length);
         yield chunk;
       }

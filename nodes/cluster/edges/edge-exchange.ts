@@ -26,8 +26,11 @@ type Deps = AskMembersDeps &
 export class EdgeExchange {
   readonly #deps: Deps;
   readonly #cursors = new Map<NodeId, EdgeCursor>();
-  readonly #own = new Set<EdgeQuestion>();
-  readonly #ofMembers = new Map<NodeId, { readonly questions: readonly EdgeQuestion[]; readonly untilMs: number }>();
+  readonly #ownQuestions = new Set<EdgeQuestion>();
+  readonly #peerQuestions = new Map<
+    NodeId,
+    { readonly questions: readonly EdgeQuestion[]; readonly untilMs: number }
+  >();
   readonly #due = new Notifier();
 
   constructor(deps: Deps) {
@@ -44,7 +47,7 @@ export class EdgeExchange {
       waitForWork: async (signal) => {
         if (isNeeded) await pause(timers, PAUSE_MS_MIN, signal);
         isNeeded = true;
-        if (this.#own.size > 0) return;
+        if (this.#ownQuestions.size > 0) return;
         await (edgeTable.size === 0 ? this.#due.next(signal) : this.#due.nextWithin(timers, PERIOD_MS, signal));
       },
     });
@@ -58,7 +61,7 @@ export class EdgeExchange {
       let page: EdgeRecordsPage;
       do {
         const after = this.#cursors.get(node) ?? { nonce: "", position: 0 };
-        page = await link.edgeRecords({ after, edges: edgeTable.size, questions: [...this.#own] }, limit);
+        page = await link.edgeRecords({ after, edges: edgeTable.size, questions: [...this.#ownQuestions] }, limit);
         for (const record of page.records) edgeTable.merge(record);
         this.#cursors.set(node, page.next);
       } while (page.hasMore);
@@ -69,34 +72,34 @@ export class EdgeExchange {
   /** Answers `PeerCalls.edgeRecords`. */
   answer(caller: NodeId, { after, edges, questions }: EdgeRecordsRequest): EdgeRecordsPage {
     const { edgeTable, clock } = this.#deps;
-    if (questions.length === 0) this.#ofMembers.delete(caller);
-    else this.#ofMembers.set(caller, { questions, untilMs: clock.monotonicMs() + QUESTION_TTL_MS });
+    if (questions.length === 0) this.#peerQuestions.delete(caller);
+    else this.#peerQuestions.set(caller, { questions, untilMs: clock.monotonicMs() + QUESTION_TTL_MS });
     if (edges !== edgeTable.size) this.#due.notify();
     return edgeTable.changesAfter(after);
   }
 
   /** Asks the edges whether they hold an image, until `withdraw`. @throws {RegistryError} `TOOMANYREQUESTS` */
   ask(image: Omit<EdgeQuestion, "id">): EdgeQuestion {
-    if (this.#own.size >= EDGE_WAITS_MAX) {
+    if (this.#ownQuestions.size >= EDGE_WAITS_MAX) {
       const message = `${EDGE_WAITS_MAX} clients already wait for edges at this node`;
       throw new RegistryError("TOOMANYREQUESTS", undefined, { message });
     }
     const question = { ...image, id: Buffer.from(this.#deps.random.bytes(8)).toString("hex") };
-    this.#own.add(question);
+    this.#ownQuestions.add(question);
     this.#due.notify();
     return question;
   }
 
   withdraw(question: EdgeQuestion): void {
-    this.#own.delete(question);
+    this.#ownQuestions.delete(question);
   }
 
   /** Returns the open questions of all members. */
   questions(): readonly EdgeQuestion[] {
     const nowMs = this.#deps.clock.monotonicMs();
     return [
-      ...this.#own,
-      ...this.#ofMembers.values().flatMap(({ questions, untilMs }) => (nowMs < untilMs ? questions : [])),
+      ...this.#ownQuestions,
+      ...this.#peerQuestions.values().flatMap(({ questions, untilMs }) => (nowMs < untilMs ? questions : [])),
     ];
   }
 }

@@ -141,7 +141,7 @@ export class WebhookDelivery {
     for (const event of page) {
       const isWaiting = this.#isWaiting(event);
       this.#waitingSinceMs = isWaiting ? event.recordedMs : undefined;
-      if (isWaiting && !(await this.#settle(event, signal))) break;
+      if (isWaiting && !(await this.#deliver(event, signal))) break;
       if (isWaiting) settled = event.seq;
       this.#position = event.seq;
     }
@@ -150,7 +150,7 @@ export class WebhookDelivery {
   }
 
   /** @returns whether the event was delivered or permanently rejected. */
-  async #settle(event: EventRow, signal: AbortSignal): Promise<boolean> {
+  async #deliver(event: EventRow, signal: AbortSignal): Promise<boolean> {
     const attempts = (this.#failure?.attempts ?? 0) + 1;
     const outcome = await this.#send(event, signal);
     if (outcome.kind !== "delivered" && outcome.kind !== "rejected") {
@@ -160,7 +160,7 @@ export class WebhookDelivery {
       return false;
     }
     this.#setFailure(undefined);
-    if (outcome.kind === "rejected") await this.#setAside(event, outcome.reason);
+    if (outcome.kind === "rejected") await this.#markRejected(event, outcome.reason);
     this.#count(outcome.kind);
     return true;
   }
@@ -178,7 +178,7 @@ export class WebhookDelivery {
   }
 
   /** One batch marks the event and moves past it, so none is skipped without a trace. */
-  async #setAside({ seq, id, type }: EventRow, reason: string): Promise<void> {
+  async #markRejected({ seq, id, type }: EventRow, reason: string): Promise<void> {
     const { metadata, clock, telemetry } = this.#deps;
     const rejections = { count: this.#recentRejections() + 1, lastMs: Math.floor(clock.wallMs()) };
     await metadata.transact(metadata.self.node, async ({ events }) => {

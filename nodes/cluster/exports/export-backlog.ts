@@ -11,8 +11,8 @@ import { formatManifestName } from "../../storage/images/images.ts";
 import type { ManifestName } from "../../storage/images/repository-graph.ts";
 import type { ExportFailure } from "./export-failure.ts";
 
-const IMAGES_AT_ONCE = 4;
-const CHANGED_IMAGES_AT_ONCE = 6;
+const IMAGE_CONCURRENCY = 4;
+const CHANGED_IMAGE_CONCURRENCY = 6;
 const OUTAGE_RETRY: Backoff = { firstMs: 1_000, maxMs: 30_000 };
 const REFUSAL_RETRY: Backoff = { firstMs: 5_000, maxMs: 5 * 60_000 };
 /** Long, because an image is usually unblocked by a change, which makes it due immediately. */
@@ -22,9 +22,9 @@ const WHOLE_RULE = "";
 /** `dueMs` is monotonic, `sinceMs` a Unix time. */
 type Delay = { readonly failure: ExportFailure; readonly count: number; readonly sinceMs: number; dueMs: number };
 
-export type Reason = "changed" | "compared" | "forced";
+export type ExportReason = "changed" | "compared" | "forced";
 
-export type Waiting = ManifestName & {
+export type QueuedImage = ManifestName & {
   readonly sinceMs: number;
   /** The tag or digest to show in reports. */
   reference: string;
@@ -40,12 +40,12 @@ export type Waiting = ManifestName & {
 
 export class ExportBacklog {
   readonly #clock: Clock;
-  readonly #images = new Map<string, Waiting>();
-  readonly #changed = new Set<Waiting>();
-  readonly #running = new Set<Waiting>();
+  readonly #images = new Map<string, QueuedImage>();
+  readonly #changed = new Set<QueuedImage>();
+  readonly #running = new Set<QueuedImage>();
   /** By repository, or `WHOLE_RULE`. */
   readonly #delays = new Map<string, Delay>();
-  #turns = this.#images.values();
+  #cursor = this.#images.values();
 
   constructor(clock: Clock) {
     this.#clock = clock;
@@ -57,9 +57,11 @@ export class ExportBacklog {
 
   /** Whether every image has been attempted, or is delayed by a repeated failure of its repository or target. */
   get isSettled(): boolean {
-    const isHeld = (scope: string): boolean => (this.#delays.get(scope)?.count ?? 0) > 1;
+    const isBackingOff = (scope: string): boolean => (this.#delays.get(scope)?.count ?? 0) > 1;
     if (this.#running.size > 0) return false;
-    return isHeld(WHOLE_RULE) || this.#images.values().every(({ isUntried, repo }) => !isUntried || isHeld(repo));
+    return (
+      isBackingOff(WHOLE_RULE) || this.#images.values().every(({ isUntried, repo }) => !isUntried || isBackingOff(repo))
+    );
   }
 
   get isTargetFailing(): boolean {
@@ -70,14 +72,14 @@ export class ExportBacklog {
     return this.#images.has(formatManifestName(name));
   }
 
-  add({ repo, digest }: ManifestName, reference: string, why: Reason, isInTouch: boolean): void {
+  add({ repo, digest }: ManifestName, reference: string, why: ExportReason, reachedAllMembers: boolean): void {
     const known = { repo, digest, reference, sinceMs: this.#clock.wallMs(), isUntried: true, isForced: false };
     const fresh = { ...known, isRecent: false, deferredUntilMs: undefined, delay: undefined };
     const image = this.#images.getOrInsert(formatManifestName(known), fresh);
     image.reference = reference;
     image.isUntried = true;
     image.isForced ||= why === "forced";
-    image.isRecent ||= why === "changed" || isInTouch;
+    image.isRecent ||= why === "changed" || reachedAllMembers;
     if (why === "changed") this.#changed.add(image);
   }
 
@@ -99,9 +101,9 @@ export class ExportBacklog {
   }
 
   /** Returns an image to attempt now. Follow it with `succeed`, `defer` or `fail`. */
-  take(): Waiting | undefined {
-    if (this.#running.size >= CHANGED_IMAGES_AT_ONCE) return undefined;
-    const image = this.#changed.values().find((one) => this.#isDue(one)) ?? this.#nextInTurn();
+  take(): QueuedImage | undefined {
+    if (this.#running.size >= CHANGED_IMAGE_CONCURRENCY) return undefined;
+    const image = this.#changed.values().find((one) => this.#isDue(one)) ?? this.#nextRoundRobin();
     if (image === undefined) return undefined;
     this.#changed.delete(image);
     this.#running.add(image);
@@ -110,31 +112,31 @@ export class ExportBacklog {
   }
 
   /** The image stays queued if it changed meanwhile. Shared backoffs reset only if the target was contacted. */
-  succeed(image: Waiting, hasReached: boolean): void {
+  succeed(image: QueuedImage, hasContactedTarget: boolean): void {
     this.#running.delete(image);
     [image.delay, image.deferredUntilMs] = [undefined, undefined];
     if (!image.isUntried) this.#images.delete(formatManifestName(image));
-    if (hasReached) for (const scope of [WHOLE_RULE, image.repo]) this.#delays.delete(scope);
+    if (hasContactedTarget) for (const scope of [WHOLE_RULE, image.repo]) this.#delays.delete(scope);
     if (this.#images.size === 0) this.#delays.clear();
   }
 
-  defer(image: Waiting, delayMs: number): void {
+  defer(image: QueuedImage, delayMs: number): void {
     this.#running.delete(image);
     this.#changed.add(image);
     [image.isUntried, image.deferredUntilMs] = [true, this.#clock.monotonicMs() + delayMs];
   }
 
-  fail(image: Waiting, failure: ExportFailure): void {
+  fail(image: QueuedImage, failure: ExportFailure): void {
     const retries = { unreachable: OUTAGE_RETRY, limited: OUTAGE_RETRY, blocked: BLOCK_RETRY };
     const { kind, scope } = failure;
     this.#running.delete(image);
-    image.delay = this.#longer(image.delay, failure, new Map(Object.entries(retries)).get(kind) ?? REFUSAL_RETRY);
+    image.delay = this.#nextDelay(image.delay, failure, new Map(Object.entries(retries)).get(kind) ?? REFUSAL_RETRY);
     if (scope !== "target") this.#delays.delete(WHOLE_RULE);
     if (scope === "image" || kind === "blocked") return;
     const key = scope === "target" ? WHOLE_RULE : image.repo;
     const delay = this.#delays.get(key);
     // Concurrent failures increase the backoff only once.
-    if (!this.#isAhead(delay?.dueMs)) this.#delays.set(key, this.#longer(delay, failure, OUTAGE_RETRY));
+    if (!this.#isInFuture(delay?.dueMs)) this.#delays.set(key, this.#nextDelay(delay, failure, OUTAGE_RETRY));
   }
 
   /** Blocked images are listed as problems but not counted as behind: waiting would not export them. */
@@ -146,9 +148,9 @@ export class ExportBacklog {
       if (delay?.failure.kind !== "blocked") [behind, sinceMs] = [behind + 1, Math.min(sinceMs, image.sinceMs)];
       if (delay === undefined) continue;
       const { kind, message, scope } = delay.failure;
-      const place = { target: {}, repository: { repository }, image: { repository, reference } }[scope];
-      problems.getOrInsert(`${Object.values(place).join()} ${kind}`, {
-        ...place,
+      const location = { target: {}, repository: { repository }, image: { repository, reference } }[scope];
+      problems.getOrInsert(`${Object.values(location).join()} ${kind}`, {
+        ...location,
         kind,
         message,
         sinceMs: delay.sinceMs,
@@ -167,27 +169,28 @@ export class ExportBacklog {
     };
   }
 
-  #nextInTurn(): Waiting | undefined {
-    if (this.#running.size >= IMAGES_AT_ONCE || this.#isAhead(this.#delays.get(WHOLE_RULE)?.dueMs)) return undefined;
-    const isNext = (image: Waiting): boolean =>
-      this.#isDue(image) && !this.#isAhead(this.#delays.get(image.repo)?.dueMs);
+  #nextRoundRobin(): QueuedImage | undefined {
+    if (this.#running.size >= IMAGE_CONCURRENCY || this.#isInFuture(this.#delays.get(WHOLE_RULE)?.dueMs))
+      return undefined;
+    const isNext = (image: QueuedImage): boolean =>
+      this.#isDue(image) && !this.#isInFuture(this.#delays.get(image.repo)?.dueMs);
     // `find` does not close a Map iterator, so the next call resumes after this image.
-    const next = this.#turns.find(isNext);
+    const next = this.#cursor.find(isNext);
     if (next !== undefined) return next;
-    this.#turns = this.#images.values();
-    return this.#turns.find(isNext);
+    this.#cursor = this.#images.values();
+    return this.#cursor.find(isNext);
   }
 
-  #isDue(image: Waiting): boolean {
-    if (this.#running.has(image) || this.#isAhead(image.deferredUntilMs)) return false;
-    return image.isUntried || !this.#isAhead(image.delay?.dueMs);
+  #isDue(image: QueuedImage): boolean {
+    if (this.#running.has(image) || this.#isInFuture(image.deferredUntilMs)) return false;
+    return image.isUntried || !this.#isInFuture(image.delay?.dueMs);
   }
 
-  #isAhead(dueMs: number | undefined): boolean {
+  #isInFuture(dueMs: number | undefined): boolean {
     return dueMs !== undefined && dueMs > this.#clock.monotonicMs();
   }
 
-  #longer(last: Delay | undefined, failure: ExportFailure, retry: Backoff): Delay {
+  #nextDelay(last: Delay | undefined, failure: ExportFailure, retry: Backoff): Delay {
     const same = last?.failure.kind === failure.kind ? last : undefined;
     const count = (same?.count ?? 0) + 1;
     const dueMs = this.#clock.monotonicMs() + Math.max(backoffMs(retry, count), failure.retryAfterMs ?? 0);

@@ -24,7 +24,7 @@ import { pause } from "../runtime/deadline.ts";
 import { Notifier } from "../runtime/notifier.ts";
 import type { Progress, Workers } from "../runtime/worker.ts";
 import type { SyncWork } from "../sync/sync-work.ts";
-import { ExportBacklog, type Reason, type Waiting } from "./export-backlog.ts";
+import { ExportBacklog, type ExportReason, type QueuedImage } from "./export-backlog.ts";
 import { failureOf } from "./export-failure.ts";
 import { ExportOwners } from "./export-owners.ts";
 import { mayExport } from "./exported-names.ts";
@@ -34,7 +34,7 @@ const BATCH_MS = 100;
 const POLL_MS = 1_000;
 const RUN_POLL_MS = 100;
 /** How long contact with all members counts as recent: enough for a failover, too short for a manual rollback. */
-const IN_TOUCH_MS = 30_000;
+const RECENT_CONTACT_MS = 30_000;
 const DEFERRAL = { leastMs: 1_000, spreadMs: 4_000 };
 
 type ExportsDeps = Omit<ImageExportDeps, "images" | "targets"> &
@@ -127,17 +127,17 @@ export class Exports implements SyncWork {
 
   #applyPolicy(): void {
     const { policy, clock } = this.#deps;
-    const left = new Set(this.#jobs);
+    const unmatched = new Set(this.#jobs);
     this.#jobs = policy.current().exports.map((rule) => {
-      const kept = left.values().find((job) => fingerprintOf([job.rule]).hash === fingerprintOf([rule]).hash);
+      const kept = unmatched.values().find((job) => fingerprintOf([job.rule]).hash === fingerprintOf([rule]).hash);
       const fresh = { backlog: new ExportBacklog(clock), removed: new AbortController(), checkedAtMs: undefined };
       if (kept === undefined) return { ...fresh, rule, copied: 0, isComparing: true };
-      left.delete(kept);
+      unmatched.delete(kept);
       kept.rule = rule;
       kept.backlog.retryAll();
       return kept;
     });
-    for (const { removed } of left) removed.abort(new Error("the rule was removed"));
+    for (const { removed } of unmatched) removed.abort(new Error("the rule was removed"));
     this.#subscription.revisit();
     this.#woken.notify();
   }
@@ -153,8 +153,8 @@ export class Exports implements SyncWork {
   }
 
   async #handle({ source, names, changes, images }: FeedPage): Promise<void> {
-    const judged = new Set(changes.flatMap(({ kind, repo }) => (kind === "verdict" ? [repo] : [])));
-    if (judged.size > 0) for (const { backlog } of this.#jobs) backlog.retryBlocked(judged);
+    const scanned = new Set(changes.flatMap(({ kind, repo }) => (kind === "verdict" ? [repo] : [])));
+    if (scanned.size > 0) for (const { backlog } of this.#jobs) backlog.retryBlocked(scanned);
     const repos = new Set(names.map(({ repo }) => repo));
     const own = new Set(repos.values().filter((repo) => this.#jobsFor(repo).length > 0 && this.#isOwn(repo)));
     for (const image of own.size === 0 ? [] : await images()) {
@@ -165,10 +165,15 @@ export class Exports implements SyncWork {
     this.#woken.notify();
   }
 
-  #add(image: ImageRoot, why: Reason): void {
-    const isInTouch = this.#deps.clock.monotonicMs() - this.#reachedAllMs < IN_TOUCH_MS;
+  #add(image: ImageRoot, why: ExportReason): void {
+    const reachedAllMembers = this.#deps.clock.monotonicMs() - this.#reachedAllMs < RECENT_CONTACT_MS;
     for (const { rule, backlog } of this.#jobsFor(image.repo).filter((job) => mayExport(job.rule, image))) {
-      backlog.add(image, image.tags.find((tag) => rule.tags?.matches(tag) ?? true) ?? image.digest, why, isInTouch);
+      backlog.add(
+        image,
+        image.tags.find((tag) => rule.tags?.matches(tag) ?? true) ?? image.digest,
+        why,
+        reachedAllMembers,
+      );
       this.#subscription.pending.add(image);
     }
   }
@@ -224,7 +229,7 @@ export class Exports implements SyncWork {
     this.#subscription.wake();
   }
 
-  async #attempt(job: Job, waiting: Waiting): Promise<void> {
+  async #attempt(job: Job, waiting: QueuedImage): Promise<void> {
     const { feed, exportTargets: targets, workers, random, telemetry, timers } = this.#deps;
     invariant(targets !== undefined, "a node whose policy has exports can reach other registries");
     const { rule, backlog } = job;
@@ -234,13 +239,13 @@ export class Exports implements SyncWork {
     try {
       const isWanted = this.#jobsFor(repo).includes(job) && (waiting.isForced || this.#isOwn(repo));
       const [image] = isWanted ? await feed.images.graphOf(repo).asRoot(digest) : [];
-      const asked = image && {
+      const request = image && {
         rule,
         image,
         isRecent: waiting.isRecent,
         mayDefer: waiting.deferredUntilMs === undefined,
       };
-      attempt = asked && new ImageExport({ ...this.#deps, images: feed.images, targets }, asked, signal);
+      attempt = request && new ImageExport({ ...this.#deps, images: feed.images, targets }, request, signal);
       await attempt?.run();
       if (attempt?.isDeferred !== true) backlog.succeed(waiting, attempt !== undefined);
     } catch (cause) {

@@ -35,22 +35,22 @@ import type { Transfers } from "../transfer/transfers.ts";
 import { ExportFailure, failureOf } from "./export-failure.ts";
 import { referencesFor, targetFor } from "./exported-names.ts";
 
-const BLOBS_AT_ONCE = 3;
+const BLOB_CONCURRENCY = 3;
 const BARRIER_MS = 5_000;
 
-type Objection = { readonly reason: string; readonly message: string };
+type GateViolation = { readonly reason: string; readonly message: string };
 
 export type ImageExportDeps = SyncBarrierDeps & {
   readonly metadata: Metadata;
   readonly images: Images;
   readonly policy: PolicyView;
   readonly transfers: Pick<Transfers, "fetchBlob" | "residency">;
-  readonly gate: { check(part: "manifest", repo: RepositoryName, digest: Digest): Promise<Objection | undefined> };
+  readonly gate: { check(part: "manifest", repo: RepositoryName, digest: Digest): Promise<GateViolation | undefined> };
   readonly cachedManifests: { ensure(from: UpstreamRepository, reference: Reference): Promise<unknown> };
   readonly targets: ExportTargets;
 };
 
-type Asked = {
+type ExportRequest = {
   readonly rule: ExportRule;
   readonly image: ImageRoot;
   readonly mayDefer: boolean;
@@ -72,7 +72,7 @@ export class ImageExport {
   readonly #sent = new Set<Digest>();
   readonly #failures: ExportFailure[] = [];
 
-  constructor(deps: ImageExportDeps, { rule, image, mayDefer, isRecent }: Asked, signal: AbortSignal) {
+  constructor(deps: ImageExportDeps, { rule, image, mayDefer, isRecent }: ExportRequest, signal: AbortSignal) {
     this.#deps = deps;
     this.#rule = rule;
     this.#image = image;
@@ -90,15 +90,15 @@ export class ImageExport {
   async run(): Promise<void> {
     const { digest } = this.#image;
     const references = await referencesFor(this.#rule, this.#image, this.#deps.metadata.reader);
-    if (references.length === 0 || (await this.#isLeftOut(digest, references))) return;
+    if (references.length === 0 || (await this.#isExcluded(digest, references))) return;
     await this.#put(digest, references);
 
     const manifests = new Set([digest]);
     for (const next of manifests) {
       const tags = (await this.#graph.tagsOf(next)).filter((tag) => subjectOfTag(tag) !== undefined);
       const named = tags.map((tag) => ({ kind: "tag", tag }) as const);
-      if (await this.#isLeftOut(next, next === digest ? references : [])) continue;
-      await this.#noteFailure(this.#attach(next, named));
+      if (await this.#isExcluded(next, next === digest ? references : [])) continue;
+      await this.#collectFailure(this.#attach(next, named));
       for (const child of await this.#graph.childrenOf(next)) manifests.add(child.digest);
       for (const attachment of await this.#graph.attachmentsOf(next)) manifests.add(attachment);
     }
@@ -107,7 +107,7 @@ export class ImageExport {
   }
 
   /** Skips referrer indexes, which the target maintains itself, and scan reports, which would pile up there. */
-  async #isLeftOut(digest: Digest, references: readonly Reference[]): Promise<boolean> {
+  async #isExcluded(digest: Digest, references: readonly Reference[]): Promise<boolean> {
     const linked = await this.#graph.linked(digest);
     if (linked === undefined) return true;
     if (references.some(({ kind }) => kind === "tag")) return false;
@@ -126,17 +126,17 @@ export class ImageExport {
   }
 
   async #put(digest: Digest, references: readonly Reference[]): Promise<void> {
-    const lacking: Reference[] = [];
+    const missing: Reference[] = [];
     for (const reference of references) {
-      if ((await this.#resolve(reference, digest)) !== digest) lacking.push(reference);
+      if ((await this.#resolve(reference, digest)) !== digest) missing.push(reference);
     }
-    if (lacking.length === 0) return;
+    if (missing.length === 0) return;
     await this.#expectAllowed(digest);
-    const wasThere = lacking[0]?.kind === "tag" && (await this.#isThere(digest));
-    if (!wasThere) await this.#sendParts(digest);
-    for (const reference of lacking) {
+    const wasAtTarget = missing[0]?.kind === "tag" && (await this.#existsAtTarget(digest));
+    if (!wasAtTarget) await this.#sendParts(digest);
+    for (const reference of missing) {
       if (reference.kind === "digest") await this.#putManifest(digest, reference);
-      else await this.#noteFailure(this.#putTag(reference.tag, digest, wasThere));
+      else await this.#collectFailure(this.#putTag(reference.tag, digest, wasAtTarget));
     }
   }
 
@@ -147,13 +147,13 @@ export class ImageExport {
     const unserved = parts.find(({ state }) => state !== "linked");
     if (unserved !== undefined) throw new ExportFailure("missing", describeUnserved(unserved));
     for (const child of parts.filter(({ kind }) => kind === "manifest")) {
-      if (this.#sent.has(child.digest) || (await this.#isThere(child.digest))) continue;
+      if (this.#sent.has(child.digest) || (await this.#existsAtTarget(child.digest))) continue;
       await this.#expectAllowed(child.digest);
       await this.#sendParts(child.digest);
       await this.#putManifest(child.digest, { kind: "digest", digest: child.digest });
     }
     const blobs = new Map(parts.filter(({ kind }) => kind === "blob").map((part) => [part.digest, part]));
-    await forEachConcurrently(blobs.values(), BLOBS_AT_ONCE, async (blob) => {
+    await forEachConcurrently(blobs.values(), BLOB_CONCURRENCY, async (blob) => {
       await this.#deps.targets.putBlob(this.#target, { ...blob, open: () => this.#read(blob) }, this.#signal);
     });
   }
@@ -166,7 +166,7 @@ export class ImageExport {
     for (const { digest } of [...manifest.children, ...manifest.others]) {
       if (!absent.includes(digest) || (await metadata.reader.manifestLink(from.repo, digest)) !== undefined) continue;
       // Check the target first, since the upstream may rate-limit each GET.
-      if (!(await this.#isThere(digest))) await cachedManifests.ensure(from, { kind: "digest", digest });
+      if (!(await this.#existsAtTarget(digest))) await cachedManifests.ensure(from, { kind: "digest", digest });
     }
   }
 
@@ -180,26 +180,26 @@ export class ImageExport {
     }
   }
 
-  async #putTag(tag: Tag, digest: Digest, wasThere: boolean): Promise<void> {
-    const shown = async () => (await this.#deps.metadata.reader.tag(this.#image.repo, tag))?.digest;
+  async #putTag(tag: Tag, digest: Digest, wasAtTarget: boolean): Promise<void> {
+    const localDigest = async () => (await this.#deps.metadata.reader.tag(this.#image.repo, tag))?.digest;
     // Resolve again, because the layers may have taken long.
     const replaced = await this.#resolve({ kind: "tag", tag }, digest);
-    if (replaced === digest || (await shown()) !== digest) return;
+    if (replaced === digest || (await localDigest()) !== digest) return;
     if (replaced === "withheld" && isCosignTag(tag)) {
       // The entries cannot be compared. If the target has this manifest, the tag pointed to it and has only grown.
-      if (wasThere) return;
+      if (wasAtTarget) return;
       throw new ExportFailure(
         "invalid",
         `the tag ${tag} may have entries there that the target withholds; remove it there`,
       );
     }
     if (replaced !== undefined) {
-      if (wasThere && this.#mayDefer) {
+      if (wasAtTarget && this.#mayDefer) {
         this.isDeferred = true;
         return;
       }
       await this.#expectReplaceable(tag, replaced, digest);
-      if ((await shown()) !== digest) return;
+      if ((await localDigest()) !== digest) return;
     }
     try {
       await this.#putManifest(digest, { kind: "tag", tag });
@@ -209,7 +209,7 @@ export class ImageExport {
       if (scope === "target" || (scope === "repository" && replaced === undefined)) throw cause;
       throw new ExportFailure(kind, `the tag ${tag} cannot be ${replaced === undefined ? "set" : "moved"}: ${message}`);
     } finally {
-      const successor = await shown();
+      const successor = await localDigest();
       if (successor !== undefined && successor !== digest) this.successors.push(successor);
     }
   }
@@ -221,14 +221,18 @@ export class ImageExport {
       if (keepsEntries(theirs, await this.#manifest(digest))) return;
     }
     const moves = await metadata.reader.history(this.#image.repo, tag);
-    const wasHere = moves.some(({ from, to }) => from === replaced || to === replaced);
-    if (wasHere && this.#isRecent) return;
-    const unheard = await syncBarrier(this.#deps, BARRIER_MS, this.#signal);
-    if (unheard.length > 0) {
-      const message = `the tag ${tag} names an image there that may come from ${unheard.join(", ")}, which cannot be reached`;
+    const isInLocalHistory = moves.some(({ from, to }) => from === replaced || to === replaced);
+    if (isInLocalHistory && this.#isRecent) return;
+    const unresponsive = await syncBarrier(this.#deps, BARRIER_MS, this.#signal);
+    if (unresponsive.length > 0) {
+      const message = `the tag ${tag} names an image there that may come from ${unresponsive.join(", ")}, which cannot be reached`;
       throw new ExportFailure("unreachable", message);
     }
-    if (!wasHere && isCosignTag(tag) && (await metadata.reader.tag(this.#image.repo, tag))?.digest === digest) {
+    if (
+      !isInLocalHistory &&
+      isCosignTag(tag) &&
+      (await metadata.reader.tag(this.#image.repo, tag))?.digest === digest
+    ) {
       throw new ExportFailure("invalid", `the tag ${tag} has entries there that it lacks here; remove it there`);
     }
   }
@@ -245,12 +249,12 @@ export class ImageExport {
     const { policy, gate } = this.#deps;
     const barred = whyBarred(this.#rule, policy.current().neverRules, this.#image.repo);
     if (barred !== undefined) throw new ExportFailure("blocked", barred, "repository");
-    const objection = await gate.check("manifest", this.#image.repo, digest);
-    if (objection === undefined) return;
-    throw new ExportFailure(objection.reason === "unverified" ? "unreachable" : "blocked", objection.message);
+    const violation = await gate.check("manifest", this.#image.repo, digest);
+    if (violation === undefined) return;
+    throw new ExportFailure(violation.reason === "unverified" ? "unreachable" : "blocked", violation.message);
   }
 
-  async #isThere(digest: Digest): Promise<boolean> {
+  async #existsAtTarget(digest: Digest): Promise<boolean> {
     return (await this.#resolve({ kind: "digest", digest }, digest)) !== undefined;
   }
 
@@ -264,7 +268,7 @@ export class ImageExport {
     return manifest;
   }
 
-  async #noteFailure(step: Promise<void>): Promise<void> {
+  async #collectFailure(step: Promise<void>): Promise<void> {
     try {
       await step;
     } catch (cause) {

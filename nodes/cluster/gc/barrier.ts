@@ -18,7 +18,7 @@ import type { GcDeps } from "./gc-deps.ts";
 const BARRIER_TIMEOUT_MS = 10_000;
 const ON: GcState = { state: "on", waitingFor: [] };
 
-export function waiting(reason: string, waitingFor: readonly string[] = []): GcState {
+export function waitingState(reason: string, waitingFor: readonly string[] = []): GcState {
   return { state: "waiting", reason, waitingFor: [...waitingFor] };
 }
 
@@ -36,25 +36,27 @@ export function removalState(deps: GcDeps): GcState {
     const reasons = outdated.map(
       ({ name, reason }) => `${name} ${reason === "too-old" ? "is too old to pin blobs" : "has never answered"}`,
     );
-    return waiting(
+    return waitingState(
       reasons.join("; "),
       outdated.map(({ name }) => name),
     );
   }
-  if (upgradeState === "unknown") return waiting("this node has not joined the cluster yet");
+  if (upgradeState === "unknown") return waitingState("this node has not joined the cluster yet");
   if (metadata.writeGate.reason("leaving") !== undefined || formerMembers(membership).has(metadata.self.node)) {
-    return waiting("this node is leaving, or is no member any more");
+    return waitingState("this node is leaving, or is no member any more");
   }
   const problem = localProblem(deps);
-  return problem === undefined ? ON : waiting(problem);
+  return problem === undefined ? ON : waitingState(problem);
 }
 
 /** Returns whether collection may run, as far as this node knows without asking a peer. */
 export function collectionState(deps: GcDeps): GcState {
   const state = removalState(deps);
   const reachable = new Set(deps.directory.reachable().map(({ nodeInfo }) => nodeInfo.node));
-  const away = otherNames(deps).filter((node) => !reachable.has(node));
-  return state.state !== "on" || away.length === 0 ? state : waiting(`${away.join(", ")} cannot be reached`, away);
+  const unreachable = otherNames(deps).filter((node) => !reachable.has(node));
+  return state.state !== "on" || unreachable.length === 0
+    ? state
+    : waitingState(`${unreachable.join(", ")} cannot be reached`, unreachable);
 }
 
 /** Resolves with `on` once this node and every member hold each other's ops from before the call. */
@@ -71,11 +73,11 @@ export async function passBarrier(deps: GcDeps, signal: AbortSignal): Promise<Gc
     signal,
     async (link, limit) => await link.settle(members, limit),
   );
-  if (behind.length > 0) return waiting(`no confirmation from ${behind.join(", ")}`, behind);
+  if (behind.length > 0) return waitingState(`no confirmation from ${behind.join(", ")}`, behind);
   const incomplete = await findIncomplete(metadata.reader.view);
-  if (incomplete !== undefined) return waiting(`the manifest ${incomplete} has not arrived whole`);
+  if (incomplete !== undefined) return waitingState(`the manifest ${incomplete} has not arrived whole`);
   const unsettled = await deps.overrule.settle();
-  return unsettled === undefined ? removalState(deps) : waiting(unsettled);
+  return unsettled === undefined ? removalState(deps) : waitingState(unsettled);
 }
 
 /** Answers `PeerCalls.settle`. */
@@ -91,9 +93,9 @@ export async function settle(
   await metadata.settled(() => {
     held = metadata.versionVector();
   });
-  const stranger = otherNames(deps).find((node) => !members.includes(node));
+  const unlisted = otherNames(deps).find((node) => !members.includes(node));
   const message =
-    stranger === undefined ? (localProblem(deps) ?? unsettled) : `the caller does not wait for the member ${stranger}`;
+    unlisted === undefined ? (localProblem(deps) ?? unsettled) : `the caller does not wait for the member ${unlisted}`;
   if (message !== undefined) throw new RegistryError("UNAVAILABLE", undefined, { message });
   return held;
 }

@@ -14,7 +14,7 @@ import { messageOf } from "../../../shared/oci/errors.ts";
 import { readState, saveState } from "../../storage/metadata/saved-state.ts";
 import { pause } from "../runtime/deadline.ts";
 import { untilDueMs } from "../runtime/schedule.ts";
-import { collectionState, removalState, waiting } from "./barrier.ts";
+import { collectionState, removalState, waitingState } from "./barrier.ts";
 import { type CycleOutcome, runCycle } from "./cycle.ts";
 import { Evictor } from "./evictor.ts";
 import { explain } from "./explain.ts";
@@ -107,7 +107,7 @@ export class Collector {
     if (action === "run") {
       return await this.#collect(onRead).catch((cause: unknown) => {
         if (cause instanceof InvariantError) throw cause;
-        return failed(cause);
+        return failedState(cause);
       });
     }
     return { ...this.state(), ...(this.#lastCycle === undefined ? {} : { cycle: this.#lastCycle }) };
@@ -116,14 +116,14 @@ export class Collector {
   /** Resumes the schedule of earlier processes. Returns the pause before the first cycle. */
   async #resume(): Promise<number> {
     const { metadata, clock, config, feed } = this.#deps;
-    this.#showState(removalState(this.#deps));
+    this.#publishState(removalState(this.#deps));
     const saved = await readState(metadata, "collection");
     if (saved === undefined) {
       // Save a start time, so that a node that always restarts before its first cycle still collects.
       if (!metadata.isNew) await saveState(metadata, "collection", { atMs: clock.wallMs() });
       return FIRST_CYCLE_MS_MAX;
     }
-    if (saved.cycle !== undefined) this.#showCycle(saved.cycle);
+    if (saved.cycle !== undefined) this.#publishCycle(saved.cycle);
     const pauseMs = Math.max(FIRST_CYCLE_MS_MIN, untilDueMs(clock, saved.atMs, config.gc.intervalMs));
     return feed.wasStoppedCleanly && saved.cycle !== undefined ? pauseMs : Math.min(pauseMs, FIRST_CYCLE_MS_MAX);
   }
@@ -139,7 +139,7 @@ export class Collector {
       } catch (cause) {
         if (workers.signal.aborted) throw cause;
         telemetry.count("meridian_gc_cycles_total", { result: "failed" });
-        await this.#record(failed(cause));
+        await this.#record(failedState(cause));
         throw cause;
       }
     });
@@ -151,18 +151,18 @@ export class Collector {
       telemetry.log("info", "garbage collection waits", { reason: state.reason });
     }
     this.#lastState = state;
-    this.#showState(state);
+    this.#publishState(state);
     if (cycle === undefined) return;
 
     // Drop the items: any account may read the status, but digests are private to their repositories.
     const sums = { ...cycle, items: [] };
-    this.#showCycle(sums);
+    this.#publishCycle(sums);
     telemetry.count("meridian_gc_cycles_total", { result: state.state === "on" ? "complete" : "waiting" });
     if (cycle.removed.count > 0) telemetry.log("info", "removed garbage", cycle.removed);
     if (state.state === "on") await saveState(metadata, "collection", { atMs: clock.wallMs(), cycle: sums });
   }
 
-  #showCycle(cycle: GcCycle): void {
+  #publishCycle(cycle: GcCycle): void {
     this.#lastCycle = cycle;
     for (const stage of ["grace", "trash"] as const) {
       this.#deps.telemetry.set("meridian_gc_garbage_bytes", { stage }, cycle[stage].bytes);
@@ -175,7 +175,7 @@ export class Collector {
     this.#deps.telemetry.log("debug", "removed a blob or manifest", { digest, bytes, reason });
   }
 
-  #showState({ state }: GcState): void {
+  #publishState({ state }: GcState): void {
     const { clock, telemetry } = this.#deps;
     const nowMs = clock.monotonicMs();
     this.#stalledSinceMs = state === "waiting" ? (this.#stalledSinceMs ?? nowMs) : undefined;
@@ -184,6 +184,6 @@ export class Collector {
   }
 }
 
-function failed(cause: unknown): GcState {
-  return waiting(`collection failed: ${messageOf(cause)}`);
+function failedState(cause: unknown): GcState {
+  return waitingState(`collection failed: ${messageOf(cause)}`);
 }

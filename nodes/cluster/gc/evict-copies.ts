@@ -34,7 +34,7 @@ export async function evictCopies(
   const { version } = placement.map;
   const replicas = new Map<Digest, readonly NodeId[]>();
   for (const copy of copies) {
-    if (!(await isKept(deps, copy))) replicas.set(copy.digest, await sufficientReplicas(deps, copy.digest));
+    if (!(await isProtected(deps, copy))) replicas.set(copy.digest, await sufficientReplicas(deps, copy.digest));
   }
 
   const pinMs = Math.min(pins.remoteMs, REPLICA_PIN_MS_MAX);
@@ -47,7 +47,7 @@ export async function evictCopies(
   const drop = async ({ digest, usedMs, reason }: SurplusCopy): Promise<boolean> =>
     !(await placement.map.isWantedHere(digest)) &&
     (await blobs.remove(digest, async (transaction) => {
-      if (await isKept(deps, { digest, reason }, transaction.view)) return false;
+      if (await isProtected(deps, { digest, reason }, transaction.view)) return false;
       const isUnchanged = (await pins.lastUse(digest)) === usedMs && placement.map.version === version;
       if (!isUnchanged || pins.nowMs() >= pinnedUntilMs) return false;
       if (((await purgeNoticedAt(transaction.view, digest)) ?? -1) >= askedMs) return false;
@@ -60,14 +60,14 @@ export async function evictCopies(
 }
 
 /** Whether a pin or lease protects the copy. Any puller can take a lease, so leases are ignored when space is low. */
-async function isKept(
+async function isProtected(
   { blobs: { pins }, config, disk }: GcDeps,
   { digest, reason }: Pick<SurplusCopy, "digest" | "reason">,
   view?: View,
 ): Promise<boolean> {
   if ((await pins.expiry(digest, "peer", view)) > pins.nowMs()) return true;
-  const isShort = config.storage.driver === "filesystem" && disk.reserve.freeBytes() < COPY_FREE_BYTES_MIN;
-  return reason === "cache" && !isShort && (await pins.expiry(digest, "lease", view)) > pins.nowMs();
+  const isLowOnSpace = config.storage.driver === "filesystem" && disk.reserve.freeBytes() < COPY_FREE_BYTES_MIN;
+  return reason === "cache" && !isLowOnSpace && (await pins.expiry(digest, "lease", view)) > pins.nowMs();
 }
 
 async function confirmAtReplicas(
@@ -81,15 +81,15 @@ async function confirmAtReplicas(
   );
   const confirmAt = async (peer: ReachablePeer, link: PeerLink, limit: AbortSignal): Promise<void> => {
     const { node } = peer.nodeInfo;
-    const isOpen = (digest: Digest): boolean => unconfirmed.get(digest)?.has(node) === true;
-    const asked = [...unconfirmed.keys()].filter(isOpen);
+    const isUnconfirmed = (digest: Digest): boolean => unconfirmed.get(digest)?.has(node) === true;
+    const asked = [...unconfirmed.keys()].filter(isUnconfirmed);
     // Check with `have` first: `keep` would fetch missing blobs, which is the reconciler's job.
     const { found: held } = await askHave(timers, peer, { digests: asked }, limit);
-    for (let open = held.map(({ digest }) => digest); open.length > 0; ) {
-      const kept = pinMs === undefined ? held : await link.keep(open, limit, pinMs);
+    for (let remaining = held.map(({ digest }) => digest); remaining.length > 0; ) {
+      const kept = pinMs === undefined ? held : await link.keep(remaining, limit, pinMs);
       for (const { digest } of kept) unconfirmed.get(digest)?.delete(node);
-      open = open.filter(isOpen);
-      if (open.length > 0) await timers.sleep(CONFIRM_POLL_MS, limit);
+      remaining = remaining.filter(isUnconfirmed);
+      if (remaining.length > 0) await timers.sleep(CONFIRM_POLL_MS, limit);
     }
   };
   const options = { timeoutMs: CONFIRM_TIMEOUT_MS, signal };

@@ -19,7 +19,7 @@ const BACKOFF_STEP_MS = 2_000;
 const BACKOFF_MS_MAX = 5 * 60_000;
 const CHECK_MS = 2_000;
 /** After an eviction pass, the worker pauses this many times as long as the pass took. */
-const REST_FACTOR = 4;
+const PAUSE_FACTOR = 4;
 const BATCH_COPIES = 128;
 
 export class Evictor {
@@ -29,7 +29,7 @@ export class Evictor {
   /** The placement that the last pass saw, and the count of stored bytes at which the cache may be full. */
   #last: { readonly version: string; readonly fullAtBytes: number; readonly retryAtMs: number } | undefined;
   #backoffMs = 0;
-  #tookMs = 0;
+  #lastPassMs = 0;
 
   constructor(deps: PassDeps) {
     this.#deps = deps;
@@ -38,7 +38,7 @@ export class Evictor {
       startDelayMs: CHECK_MS,
       work: async (signal) => await deps.passes.run(async () => await this.#runIfDue(signal)),
       waitForWork: async (signal) =>
-        await pause(deps.timers, Math.max(alignedMs(deps.clock, CHECK_MS), REST_FACTOR * this.#tookMs), signal),
+        await pause(deps.timers, Math.max(alignedMs(deps.clock, CHECK_MS), PAUSE_FACTOR * this.#lastPassMs), signal),
       close: async () => await this.#save(),
     });
   }
@@ -56,7 +56,7 @@ export class Evictor {
       if (!signal.aborted) telemetry.count("meridian_gc_cycles_total", { result: "failed" });
       throw cause;
     }
-    this.#tookMs = clock.monotonicMs() - startedMs;
+    this.#lastPassMs = clock.monotonicMs() - startedMs;
     return "idle";
   }
 
@@ -132,8 +132,11 @@ export class Evictor {
   async *#findSurplus(tableScan: TableScan): AsyncGenerator<SurplusWindow> {
     const { config, policy, metadata, directory } = this.#deps;
     const withCache = config.storage.cacheBytes !== undefined || this.#diskShortfall() > 0;
-    const hasBars = policy.current().neverRules.some((rule) => modeInRule(rule, metadata.self.region) === "never");
-    if (directory.peers().length > 0 && (withCache || hasBars)) yield* findSurplus(this.#deps, withCache, tableScan);
+    const hasNeverRules = policy
+      .current()
+      .neverRules.some((rule) => modeInRule(rule, metadata.self.region) === "never");
+    if (directory.peers().length > 0 && (withCache || hasNeverRules))
+      yield* findSurplus(this.#deps, withCache, tableScan);
   }
 
   #diskShortfall(): number {

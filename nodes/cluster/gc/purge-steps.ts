@@ -56,11 +56,11 @@ export class PurgeSteps {
       const sweep = new PurgeSweep({ ...this.#deps, tableScan, onRemoved }, digests);
       await sweep.mark();
       if ((await this.#revokePins(digests, signal)) !== undefined) return;
-      const unnamedOnes = new Set(digests);
+      const unreferenced = new Set(digests);
       for await (const [, content] of storedManifests(tableScan)) {
-        for (const part of namedIn(content, true)) if (unnamedOnes.delete(part)) unnamed.forget(part);
+        for (const part of namedIn(content, true)) if (unreferenced.delete(part)) unnamed.forget(part);
       }
-      await sweep.removeBlobs((digest) => unnamedOnes.has(digest) && unnamed.isAbandoned(digest));
+      await sweep.removeBlobs((digest) => unreferenced.has(digest) && unnamed.isAbandoned(digest));
     });
   }
 
@@ -75,7 +75,7 @@ export class PurgeSteps {
         return await this.#removeSessions();
       case "notice":
         // Without the mutex: each node sends notices from within its own pass, so waiting here would deadlock.
-        return await this.#notice(step.digests);
+        return await this.#recordNotice(step.digests);
       case "remove-blobs":
       case "remove-manifests":
         return await passes.run(async () => await this.#remove(step.kind === "remove-blobs", step.digests, signal));
@@ -110,7 +110,7 @@ export class PurgeSteps {
     return { items: ended.map(({ id, size }) => ({ digest: digestOf(Buffer.from(id)), bytes: size, keptBy: [] })) };
   }
 
-  async #notice(digests: readonly Digest[]): Promise<PurgeAnswer> {
+  async #recordNotice(digests: readonly Digest[]): Promise<PurgeAnswer> {
     const { metadata, blobs } = this.#deps;
     await metadata.transact(metadata.self.node, async (transaction) =>
       writePurgeNotices(transaction, blobs.pins, digests),
@@ -140,7 +140,7 @@ export class PurgeSteps {
   /** Returns why some member may still rely on a pin, if one may. */
   async #revokePins(digests: readonly Digest[], signal: AbortSignal): Promise<string | undefined> {
     const { directory, membership } = this.#deps;
-    await this.#notice(digests);
+    await this.#recordNotice(digests);
     const { answers } = await askMembers(
       this.#deps,
       { timeoutMs: NOTICE_TIMEOUT_MS, signal },
@@ -150,9 +150,9 @@ export class PurgeSteps {
     if (state !== "on") return reason;
 
     // Listed again, because a node may have joined since the notices were sent.
-    const unaware = new Set(otherMembers(directory, membership).map(({ node }) => node));
-    for (const [node, { problem }] of answers) if (problem === undefined) unaware.delete(node);
-    return unaware.size === 0 ? undefined : `no confirmation from ${[...unaware].join(", ")}`;
+    const unconfirmed = new Set(otherMembers(directory, membership).map(({ node }) => node));
+    for (const [node, { problem }] of answers) if (problem === undefined) unconfirmed.delete(node);
+    return unconfirmed.size === 0 ? undefined : `no confirmation from ${[...unconfirmed].join(", ")}`;
   }
 
   async #hasBlob(digest: Digest): Promise<boolean> {

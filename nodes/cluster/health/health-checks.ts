@@ -57,7 +57,7 @@ export function healthChecks({
   drain,
   departures,
 }: HealthSources): readonly HealthCheck[] {
-  const fence = fenceOf(metadata);
+  const fence = fenceMessage(metadata);
   const remarks: Partial<Record<HoldName, string | undefined>> = {
     disk: watchDisk.shortage,
     membership: membership.isolation,
@@ -87,12 +87,12 @@ export function healthChecks({
 }
 
 type TrafficSources = {
-  readonly newNode: Pick<NewNode, "whyWaiting">;
+  readonly newNode: Pick<NewNode, "waitingReason">;
   readonly impairments: { readonly check: () => HealthCheck };
 };
 
 export function trafficChecks({ newNode, impairments }: TrafficSources): readonly HealthCheck[] {
-  const reason = newNode.whyWaiting();
+  const reason = newNode.waitingReason();
   return [{ name: "catch-up", isPassing: reason === undefined, reason }, impairments.check()];
 }
 
@@ -123,11 +123,15 @@ export function writeRefusal({
   metadata,
   watchDisk,
 }: Pick<HealthSources, "metadata" | "watchDisk">): string | undefined {
-  const reasons = [fenceOf(metadata), ...HOLD_NAMES.map((name) => metadata.writeGate.reason(name)), watchDisk.shortage];
+  const reasons = [
+    fenceMessage(metadata),
+    ...HOLD_NAMES.map((name) => metadata.writeGate.reason(name)),
+    watchDisk.shortage,
+  ];
   return reasons.find((reason) => reason !== undefined);
 }
 
-function fenceOf(metadata: HealthSources["metadata"]): string | undefined {
+function fenceMessage(metadata: HealthSources["metadata"]): string | undefined {
   const fence = metadata.fenceReason();
   return fence === undefined ? undefined : `the node is fenced: ${fence.message}`;
 }

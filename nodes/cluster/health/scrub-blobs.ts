@@ -60,7 +60,7 @@ export class ScrubBlobs {
   #isLoaded = false;
   #row: ScrubRow = NO_SCRUB;
   /** Bytes read since the last pause. */
-  #owedBytes = 0;
+  #unthrottledBytes = 0;
   #unsavedBytes = 0;
 
   constructor(deps: ScrubBlobsDeps) {
@@ -69,7 +69,7 @@ export class ScrubBlobs {
       name: "scrub",
       retry: { firstMs: SCRUB_START_MS, maxMs: SCRUB_START_MS },
       work: async (signal) => {
-        await (this.#isLoaded ? this.#round(signal) : this.#load());
+        await (this.#isLoaded ? this.#runRound(signal) : this.#load());
         return "idle";
       },
       waitForWork: async (signal) =>
@@ -89,7 +89,7 @@ export class ScrubBlobs {
   async #load(): Promise<void> {
     this.#row = (await unlessDamaged(this.#deps.metadata.reader.nodeState.scrub())) ?? NO_SCRUB;
     this.#isLoaded = true;
-    this.#show();
+    this.#updateGauge();
   }
 
   /** Returns the ms until the next round begins; 0 when one is unfinished. */
@@ -99,7 +99,7 @@ export class ScrubBlobs {
   }
 
   /** Runs or resumes a round. After a failure, it resumes at the same blob. */
-  async #round(signal: AbortSignal): Promise<void> {
+  async #runRound(signal: AbortSignal): Promise<void> {
     const { blobs, clock, metadata, telemetry } = this.#deps;
     if (this.#row.after === undefined) this.#row = { ...NO_SCRUB, startedMs: Math.max(1, clock.wallMs()) };
     const onDamaged = (error: Error): void =>
@@ -108,8 +108,8 @@ export class ScrubBlobs {
       signal.throwIfAborted();
       const next = await metadata.reader.blobAfter(this.#row.after, onDamaged);
       if (next === undefined) break;
-      const check = await blobs.scrub(next.digest, async (bytes) => await this.#pay(bytes, signal), "routine");
-      await this.#passed(next.digest, next.size, check);
+      const check = await blobs.scrub(next.digest, async (bytes) => await this.#throttle(bytes, signal), "routine");
+      await this.#recordCheck(next.digest, next.size, check);
     }
     await blobs.auditRemote(signal);
     this.#row = { ...this.#row, after: undefined };
@@ -118,7 +118,7 @@ export class ScrubBlobs {
   }
 
   /** Records a check; `undefined` for a blob that was deleted meanwhile. */
-  async #passed(digest: Digest, size: number, check: BlobCheck | undefined): Promise<void> {
+  async #recordCheck(digest: Digest, size: number, check: BlobCheck | undefined): Promise<void> {
     const { telemetry } = this.#deps;
     telemetry.count("meridian_scrubbed_bytes_total", {}, size);
     if (check !== undefined) telemetry.count("meridian_scrubbed_blobs_total", { result: RESULT_LABELS[check] });
@@ -130,18 +130,18 @@ export class ScrubBlobs {
       bytes: bytes + size,
       corrupt: corrupt + (check === "corrupt" ? 1 : 0),
     };
-    this.#owedBytes += SCRUB_BLOB_COST_BYTES;
+    this.#unthrottledBytes += SCRUB_BLOB_COST_BYTES;
     this.#unsavedBytes += size + SCRUB_BLOB_COST_BYTES;
     if (this.#unsavedBytes >= SCRUB_SAVE_BYTES) await this.#save();
   }
 
   /** Sleeps as long as the rate limit requires. */
-  async #pay(bytes: number, signal: AbortSignal): Promise<void> {
+  async #throttle(bytes: number, signal: AbortSignal): Promise<void> {
     const { scrubBytesPerSecond, clock, timers } = this.#deps;
-    this.#owedBytes += bytes;
-    if (this.#owedBytes < BLOB_READ_CHUNK_BYTES) return;
-    const pauseMs = (this.#owedBytes / Math.max(scrubBytesPerSecond, this.#bytesPerSecondNeeded())) * 1000;
-    this.#owedBytes = 0;
+    this.#unthrottledBytes += bytes;
+    if (this.#unthrottledBytes < BLOB_READ_CHUNK_BYTES) return;
+    const pauseMs = (this.#unthrottledBytes / Math.max(scrubBytesPerSecond, this.#bytesPerSecondNeeded())) * 1000;
+    this.#unthrottledBytes = 0;
     const dueMs = clock.monotonicMs() + pauseMs;
     await timers.sleep(pauseMs, signal);
     const isBusy = clock.monotonicMs() - dueMs > SCRUB_LATE_MS;
@@ -151,10 +151,10 @@ export class ScrubBlobs {
   /** Returns the rate that ends the round before the next one is due, estimated from the part that is done. */
   #bytesPerSecondNeeded(): number {
     const { after, bytes } = this.#row;
-    const place = positionOf(after);
-    if (place === 0) return 0;
+    const fractionDone = positionOf(after);
+    if (fractionDone === 0) return 0;
     const leftMs = Math.max(REMAINING_MS_MIN, SCRUB_ROUND_MS - this.#elapsedMs());
-    return (bytes * (1 / place - 1) * 1000) / leftMs;
+    return (bytes * (1 / fractionDone - 1) * 1000) / leftMs;
   }
 
   #isLate(): boolean {
@@ -169,13 +169,13 @@ export class ScrubBlobs {
   async #save(): Promise<void> {
     const { metadata } = this.#deps;
     this.#unsavedBytes = 0;
-    this.#show();
+    this.#updateGauge();
     if (metadata.fenceReason() !== undefined) return;
     const row = this.#row;
     await writeIfPossible(metadata, async (transaction) => transaction.putScrub(row));
   }
 
-  #show(): void {
+  #updateGauge(): void {
     this.#deps.telemetry.set("meridian_scrub_round_start_seconds", {}, this.#row.startedMs / 1000);
   }
 }

@@ -26,14 +26,14 @@ type StartCatchUpDeps = Pick<Ports, "clock" | "timers"> & {
   readonly metadata: Metadata;
   readonly directory: PeerDirectory;
   readonly membership: Membership;
-  readonly newNode: Pick<NewNode, "isWaiting" | "whyWaiting">;
+  readonly newNode: Pick<NewNode, "isWaiting" | "waitingReason">;
   readonly workers: Workers;
 };
 
 export class StartCatchUp {
   readonly #deps: StartCatchUpDeps;
   /** Members that this node has synced with, and does not call again. */
-  readonly #passed = new Set<NodeId>();
+  readonly #synced = new Set<NodeId>();
   #endMs: number | undefined;
   #isDone: boolean;
 
@@ -49,7 +49,7 @@ export class StartCatchUp {
   }
 
   check(): HealthCheck {
-    const reason = this.#deps.newNode.whyWaiting() ?? (this.#isDone ? undefined : "it is catching up");
+    const reason = this.#deps.newNode.waitingReason() ?? (this.#isDone ? undefined : "it is catching up");
     return { name: "catch-up", isPassing: reason === undefined, reason };
   }
 
@@ -58,20 +58,20 @@ export class StartCatchUp {
     if (newNode.isWaiting) return "idle";
     this.#endMs ??= clock.monotonicMs() + MEMBERS_WAIT_MS;
     const leftMs = Math.ceil(this.#endMs - clock.monotonicMs());
-    this.#isDone = leftMs <= 0 || (await this.#passMembers(leftMs, signal));
+    this.#isDone = leftMs <= 0 || (await this.#syncWithMembers(leftMs, signal));
     return this.#isDone ? "done" : "idle";
   }
 
-  async #passMembers(timeoutMs: number, signal: AbortSignal): Promise<boolean> {
+  async #syncWithMembers(timeoutMs: number, signal: AbortSignal): Promise<boolean> {
     const members = otherMembers(this.#deps.directory, this.#deps.membership);
     const behind = new Set(await syncBarrier(this.#deps, timeoutMs, signal, this.#vectorOf));
-    for (const { node } of members) if (!behind.has(node)) this.#passed.add(node);
-    return behind.isSubsetOf(this.#passed);
+    for (const { node } of members) if (!behind.has(node)) this.#synced.add(node);
+    return behind.isSubsetOf(this.#synced);
   }
 
   readonly #vectorOf: VectorOf = async (link, limit, node) => {
     const { metadata, membership } = this.#deps;
-    if (this.#passed.has(node)) return metadata.versionVector();
+    if (this.#synced.has(node)) return metadata.versionVector();
     // An older release sends the full report, with `lag` instead of `reachesCaller`.
     const { held, lag, reachesCaller } = await link.report(limit, "brief");
     if (reachesCaller ?? lag.find(({ source }) => source === metadata.self.node)?.isReachable === true) return held;

@@ -30,9 +30,9 @@ export class WatchClock {
     this.#deps = deps;
     this.#offsets = new PeerGauge(deps.telemetry, "meridian_clock_offset_seconds");
     this.#driver = new Driver(this.#watch, (effect) => this.#perform(effect));
-    this.#giveRound();
-    deps.membership.driver.onProbed((sample) => this.#probed(sample));
-    deps.workers.every(TICK_MS, { name: "watch-clock", work: () => this.#round() });
+    this.#checkClock();
+    deps.membership.driver.onProbed((sample) => this.#onProbe(sample));
+    deps.workers.every(TICK_MS, { name: "watch-clock", work: () => this.#tick() });
   }
 
   /** How far this node's clock is ahead of the others'; 0 unless it is known to be wrong. */
@@ -41,27 +41,27 @@ export class WatchClock {
     return this.#watch.errorMs(clock.wallMs(), clock.monotonicMs());
   }
 
-  #round(): void {
-    this.#giveRound();
+  #tick(): void {
+    this.#checkClock();
     const probed = this.#deps.membership.members().filter(({ status }) => isBelievedAlive(status));
     this.#offsets.keepOnly(new Set(probed.map(({ node }) => node)));
     this.onRound();
   }
 
-  #giveRound(): void {
+  #checkClock(): void {
     const { clock } = this.#deps;
-    this.#driver.give({ kind: "round", wallMs: clock.wallMs(), nowMs: clock.monotonicMs() });
+    this.#driver.dispatch({ kind: "round", wallMs: clock.wallMs(), nowMs: clock.monotonicMs() });
   }
 
   /** Takes the mean of both directions, in which equal delays cancel out. Source: RFC 5905, section 8. */
-  #probed({ node, sentWallMs, receivedWallMs, answeredWallMs, arrivedWallMs, roundTripMs }: ProbeSample): void {
+  #onProbe({ node, sentWallMs, receivedWallMs, answeredWallMs, arrivedWallMs, roundTripMs }: ProbeSample): void {
     const { clock } = this.#deps;
     const offsetMs = (receivedWallMs - sentWallMs + answeredWallMs - arrivedWallMs) / 2;
     this.#offsets.set(node, offsetMs / 1000);
     const at = { wallMs: clock.wallMs(), nowMs: clock.monotonicMs() };
     // How far the wall clock was stepped during the probe; half of that is in the mean.
-    const setMs = Math.abs(arrivedWallMs - sentWallMs - roundTripMs);
-    this.#driver.give({ kind: "probed", peer: node, offsetMs, errorMs: (roundTripMs + setMs) / 2, ...at });
+    const stepMs = Math.abs(arrivedWallMs - sentWallMs - roundTripMs);
+    this.#driver.dispatch({ kind: "probed", peer: node, offsetMs, errorMs: (roundTripMs + stepMs) / 2, ...at });
   }
 
   #perform(effect: ClockWatchEffect): void {

@@ -22,7 +22,7 @@ import type { Progress, Workers } from "../runtime/worker.ts";
 export const DISK_WATCH_MS = 1_000;
 /** How long after a start a node begins to create its reserve, one part with each check of the free space. */
 export const RESERVE_START_MS = 10_000;
-const ROOM_FOR_DELETES_BYTES = 2 * COMMIT_SPACE_BYTES;
+const SPACE_FOR_DELETES_BYTES = 2 * COMMIT_SPACE_BYTES;
 
 export type WatchDiskDeps = Pick<Ports, "clock" | "telemetry"> & {
   readonly reserve: Reserve;
@@ -34,23 +34,23 @@ export class WatchDisk {
   /** Called when a shortage begins. */
   onShortage: () => void = () => undefined;
   readonly #deps: WatchDiskDeps;
-  readonly #hasRoom = new Notifier();
+  readonly #spaceAvailable = new Notifier();
   #startedMs: number | undefined;
   /** Size of the reserve at the last check. When it is smaller at the next, a batch needed it. */
-  #heldBytes: number;
+  #reservedBytes: number;
   #space: DiskSpace | undefined;
   #shortage: string | undefined;
 
   constructor(deps: WatchDiskDeps) {
     this.#deps = deps;
-    this.#heldBytes = deps.reserve.heldBytes();
-    deps.metadata.writeGate.makeRoom = async () => await this.#makeRoom();
-    deps.workers.every(DISK_WATCH_MS, { name: "watch-disk", work: async () => await this.#look() });
+    this.#reservedBytes = deps.reserve.heldBytes();
+    deps.metadata.writeGate.makeRoom = async () => await this.#releaseReserve();
+    deps.workers.every(DISK_WATCH_MS, { name: "watch-disk", work: async () => await this.#check() });
     // A separate worker, so that a slow write does not delay the checks.
     deps.workers.add({
       name: "disk-reserve",
-      work: async () => await this.#take(),
-      waitForWork: async (signal) => await this.#hasRoom.next(signal),
+      work: async () => await this.#growReserve(),
+      waitForWork: async (signal) => await this.#spaceAvailable.next(signal),
       retryMs: () => DISK_WATCH_MS,
     });
   }
@@ -65,31 +65,31 @@ export class WatchDisk {
     return this.#space;
   }
 
-  async #makeRoom(): Promise<void> {
+  async #releaseReserve(): Promise<void> {
     const { reserve } = this.#deps;
-    const isShort = async (): Promise<boolean> =>
-      ((await this.#freeBytes()) ?? Number.POSITIVE_INFINITY) < ROOM_FOR_DELETES_BYTES;
-    if (await isShort()) await reserve.release(RESERVE_PARTS_FOR_DELETES);
-    if (await isShort()) await reserve.release();
+    const isLow = async (): Promise<boolean> =>
+      ((await this.#freeBytes()) ?? Number.POSITIVE_INFINITY) < SPACE_FOR_DELETES_BYTES;
+    if (await isLow()) await reserve.release(RESERVE_PARTS_FOR_DELETES);
+    if (await isLow()) await reserve.release();
   }
 
-  async #look(): Promise<void> {
+  async #check(): Promise<void> {
     const { reserve, metadata, telemetry } = this.#deps;
     const freeBytes = await this.#freeBytes();
     if (freeBytes === undefined) return;
     const heldBytes = reserve.heldBytes();
     telemetry.set("meridian_storage_free_bytes", {}, freeBytes);
     telemetry.set("meridian_storage_reserve_bytes", {}, heldBytes);
-    this.#tellShortage(freeBytes);
-    const wasNeeded = heldBytes < this.#heldBytes;
+    this.#updateShortage(freeBytes);
+    const wasNeeded = heldBytes < this.#reservedBytes;
     if (wasNeeded) telemetry.log("error", "the disk was full: metadata now uses the reserve", { freeBytes });
-    const isHeld = metadata.writeGate.reason("disk") !== undefined;
+    const isBlocked = metadata.writeGate.reason("disk") !== undefined;
     if (freeBytes >= UPLOAD_FREE_BYTES_MIN) metadata.writeGate.lift("disk");
-    else if (wasNeeded || isHeld) {
+    else if (wasNeeded || isBlocked) {
       metadata.writeGate.hold("disk", `its disk is full: ${formatSize(freeBytes)} free, and the reserve is in use`);
     }
-    this.#heldBytes = heldBytes;
-    if (this.#mayTake(freeBytes)) this.#hasRoom.notify();
+    this.#reservedBytes = heldBytes;
+    if (this.#mayGrowReserve(freeBytes)) this.#spaceAvailable.notify();
   }
 
   /** Returns the free bytes. Fences the node when that query fails, as on a lost volume: writes would fail too. */
@@ -108,20 +108,20 @@ export class WatchDisk {
   }
 
   /** Logs a shortage once when it begins, and once when it is over. */
-  #tellShortage(freeBytes: number): void {
+  #updateShortage(freeBytes: number): void {
     const { telemetry } = this.#deps;
-    const wasShort = this.#shortage !== undefined;
-    const isShort = freeBytes < UPLOAD_FREE_BYTES_MIN;
-    const line = formatSize(UPLOAD_FREE_BYTES_MIN);
-    this.#shortage = isShort ? `${formatSize(freeBytes)} free; uploads are refused below ${line}` : undefined;
-    if (isShort === wasShort) return;
-    if (isShort) this.onShortage();
-    if (isShort) telemetry.log("warn", "uploads are refused: the disk is nearly full", { freeBytes });
+    const wasLow = this.#shortage !== undefined;
+    const isLow = freeBytes < UPLOAD_FREE_BYTES_MIN;
+    const threshold = formatSize(UPLOAD_FREE_BYTES_MIN);
+    this.#shortage = isLow ? `${formatSize(freeBytes)} free; uploads are refused below ${threshold}` : undefined;
+    if (isLow === wasLow) return;
+    if (isLow) this.onShortage();
+    if (isLow) telemetry.log("warn", "uploads are refused: the disk is nearly full", { freeBytes });
     else telemetry.log("info", "uploads are accepted again: the disk has enough free space", { freeBytes });
   }
 
   /** Whether the reserve may grow: enough free space for uploads must remain once it is full. */
-  #mayTake(freeBytes: number): boolean {
+  #mayGrowReserve(freeBytes: number): boolean {
     const { reserve, metadata, clock } = this.#deps;
     this.#startedMs ??= clock.monotonicMs();
     if (reserve.isWhole() || metadata.fenceReason() !== undefined) return false;
@@ -129,12 +129,12 @@ export class WatchDisk {
     return freeBytes - (RESERVE_BYTES - reserve.heldBytes()) >= UPLOAD_FREE_BYTES_MIN;
   }
 
-  async #take(): Promise<Progress> {
+  async #growReserve(): Promise<Progress> {
     const { reserve, metadata, telemetry } = this.#deps;
-    if (!this.#mayTake((await this.#freeBytes()) ?? 0)) return "idle";
+    if (!this.#mayGrowReserve((await this.#freeBytes()) ?? 0)) return "idle";
     try {
       await reserve.take();
-      this.#heldBytes = reserve.heldBytes();
+      this.#reservedBytes = reserve.heldBytes();
     } catch (cause) {
       if (cause instanceof DurabilityError) metadata.fence(cause);
       // If other writes used the space first, the next check decides again.

@@ -26,10 +26,10 @@ import type { WatchOutcomes } from "./watch-outcomes.ts";
 
 const PERIOD_MS = 500;
 /** How long the check keeps failing after its cause, so that a lost report or a disk at its limit cannot flap it. */
-export const RED_KEPT_MS = 5_000;
+export const FAILURE_HOLD_MS = 5_000;
 const ASK_TIMEOUT_MS = 2_000;
 /** Members queried per round. The next round continues with others. */
-const ASKED_MAX = 3;
+const QUERIES_PER_ROUND = 3;
 /** After a start, this much replication lag behind a reachable member is an impairment. */
 const BEHIND_MS = 2_000;
 
@@ -50,19 +50,19 @@ type WatchImpairmentsDeps = Pick<Ports, "clock" | "timers" | "telemetry" | "cert
 
 export class WatchImpairments {
   readonly #deps: WatchImpairmentsDeps;
-  readonly #troubleBegan = new Notifier();
+  readonly #impairmentBegan = new Notifier();
   #impairment: string | undefined;
   #hasCaughtUp = false;
-  #red: { readonly reason: string; readonly untilMs: number } | undefined;
+  #failure: { readonly reason: string; readonly untilMs: number } | undefined;
   /** The member that was last found healthy. */
-  #better: NodeId | undefined;
-  #turn = 0;
+  #healthyPeer: NodeId | undefined;
+  #offset = 0;
   #isStopping = false;
 
   constructor(deps: WatchImpairmentsDeps) {
     this.#deps = deps;
-    for (const source of [deps.watchDisk, deps.blobs.space]) source.onShortage = () => this.#troubleBegan.notify();
-    deps.watchOutcomes.onFailing = () => this.#troubleBegan.notify();
+    for (const source of [deps.watchDisk, deps.blobs.space]) source.onShortage = () => this.#impairmentBegan.notify();
+    deps.watchOutcomes.onFailing = () => this.#impairmentBegan.notify();
     deps.workers.add({
       name: "watch-impairments",
       work: async (signal) => await this.#round(signal),
@@ -76,8 +76,9 @@ export class WatchImpairments {
 
   /** Whether other nodes must not count on this one to take their clients. */
   get isImpaired(): boolean {
-    const isTroubled = this.#impairment !== undefined || this.#red !== undefined || this.#deps.watchOutcomes.isFailing;
-    return isTroubled || this.#isStopping || this.#deps.isReadOnly || this.#deps.policy.current().isUnknown;
+    const hasFault =
+      this.#impairment !== undefined || this.#failure !== undefined || this.#deps.watchOutcomes.isFailing;
+    return hasFault || this.#isStopping || this.#deps.isReadOnly || this.#deps.policy.current().isUnknown;
   }
 
   noteStopping(): void {
@@ -87,7 +88,7 @@ export class WatchImpairments {
   /** Reads memory only. */
   check(): HealthCheck {
     const name = "impairment";
-    if (this.#red !== undefined) return { name, isPassing: false, reason: this.#red.reason };
+    if (this.#failure !== undefined) return { name, isPassing: false, reason: this.#failure.reason };
     if (this.#impairment === undefined) return { name, isPassing: true };
     return { name, isPassing: true, reason: `${this.#impairment}, but it reaches no member that does better` };
   }
@@ -95,34 +96,34 @@ export class WatchImpairments {
   /** Certificate expiry has to be polled. Every other impairment sends a notification. */
   async #wait(signal: AbortSignal): Promise<void> {
     const { certificateProblem, clock, timers } = this.#deps;
-    const isWell = this.#hasCaughtUp && this.#impairment === undefined && this.#red === undefined;
-    if (isWell && certificateProblem === undefined) await this.#troubleBegan.next(signal);
-    else await timers.sleep(isWell ? alignedMs(clock, PERIOD_MS) : PERIOD_MS, signal);
+    const isHealthy = this.#hasCaughtUp && this.#impairment === undefined && this.#failure === undefined;
+    if (isHealthy && certificateProblem === undefined) await this.#impairmentBegan.next(signal);
+    else await timers.sleep(isHealthy ? alignedMs(clock, PERIOD_MS) : PERIOD_MS, signal);
   }
 
   async #round(signal: AbortSignal): Promise<"idle"> {
     const { watchOutcomes, watchDisk, blobs, clock, telemetry } = this.#deps;
-    const behind = this.#whyBehind();
+    const behind = this.#lagReason();
     this.#impairment = this.certificateProblem ?? watchDisk.shortage ?? watchOutcomes.impairment;
     this.#impairment ??= (await blobs.space.shortage()) ?? behind;
     if (this.#deps.isReadOnly) this.#impairment ??= "it has readOnly: true";
-    const search = this.#impairment === undefined ? undefined : await this.#findBetter(signal);
-    this.#better = search?.better;
+    const search = this.#impairment === undefined ? undefined : await this.#findHealthyPeer(signal);
+    this.#healthyPeer = search?.healthyPeer;
 
     const nowMs = clock.monotonicMs();
-    if (this.#better !== undefined) {
-      const reason = `${this.#impairment}, and ${this.#better} does better`;
-      if (this.#red === undefined) telemetry.log("warn", "/healthz/region sends clients elsewhere", { reason });
-      this.#red = { reason, untilMs: nowMs + RED_KEPT_MS };
-    } else if (this.#red !== undefined && (nowMs >= this.#red.untilMs || search?.isComplete === true)) {
+    if (this.#healthyPeer !== undefined) {
+      const reason = `${this.#impairment}, and ${this.#healthyPeer} does better`;
+      if (this.#failure === undefined) telemetry.log("warn", "/healthz/region sends clients elsewhere", { reason });
+      this.#failure = { reason, untilMs: nowMs + FAILURE_HOLD_MS };
+    } else if (this.#failure !== undefined && (nowMs >= this.#failure.untilMs || search?.isComplete === true)) {
       telemetry.log("info", "/healthz/region no longer sends clients elsewhere");
-      this.#red = undefined;
+      this.#failure = undefined;
     }
     return "idle";
   }
 
   /** Lag counts only after a start. Later, a healed partition or a burst of writes would make most nodes lag. */
-  #whyBehind(): string | undefined {
+  #lagReason(): string | undefined {
     const { replicate, metadata, startCatchUp } = this.#deps;
     if (this.#hasCaughtUp) return undefined;
     // Quarantined changes may wait for hours.
@@ -134,22 +135,23 @@ export class WatchImpairments {
   }
 
   /** The search is complete when every member that could be healthy has answered. */
-  async #findBetter(signal: AbortSignal): Promise<{ better: NodeId | undefined; isComplete: boolean }> {
+  async #findHealthyPeer(signal: AbortSignal): Promise<{ healthyPeer: NodeId | undefined; isComplete: boolean }> {
     const { directory, membership, drain } = this.#deps;
     const gone = formerMembers(membership);
     const peers = directory.reachable().filter(({ nodeInfo: { node } }) => !gone.has(node) && !drain.isDrained(node));
-    const known = peers.filter(({ nodeInfo }) => nodeInfo.node === this.#better);
-    if (known.length === 0) this.#turn = this.#turn + ASKED_MAX < peers.length ? this.#turn + ASKED_MAX : 0;
-    const asked = known.length > 0 ? known : peers.slice(this.#turn, this.#turn + ASKED_MAX);
+    const known = peers.filter(({ nodeInfo }) => nodeInfo.node === this.#healthyPeer);
+    if (known.length === 0)
+      this.#offset = this.#offset + QUERIES_PER_ROUND < peers.length ? this.#offset + QUERIES_PER_ROUND : 0;
+    const asked = known.length > 0 ? known : peers.slice(this.#offset, this.#offset + QUERIES_PER_ROUND);
     const options = { timeoutMs: ASK_TIMEOUT_MS, signal };
     const reports = await Promise.all(asked.map(async (peer) => await askReport(this.#deps, peer, options, "brief")));
     // A member that does not answer would not answer clients either.
     const answers = reports.filter((report) => report !== undefined);
-    return { better: answers.find(isInOrder)?.nodeInfo.node, isComplete: answers.length === peers.length };
+    return { healthyPeer: answers.find(isHealthyReport)?.nodeInfo.node, isComplete: answers.length === peers.length };
   }
 }
 
-function isInOrder({ writeRefusal, refusesBlobs, isCatchingUp, isImpaired, nodeInfo }: NodeReport): boolean {
-  const isWhole = writeRefusal === undefined && !refusesBlobs && isImpaired !== true;
-  return isWhole && !isCatchingUp && nodeInfo.accounts !== "pending";
+function isHealthyReport({ writeRefusal, refusesBlobs, isCatchingUp, isImpaired, nodeInfo }: NodeReport): boolean {
+  const isFullyWorking = writeRefusal === undefined && !refusesBlobs && isImpaired !== true;
+  return isFullyWorking && !isCatchingUp && nodeInfo.accounts !== "pending";
 }

@@ -24,11 +24,11 @@ import { allowsServing, type Health, type HealthCheck } from "./health-checks.ts
 const PERIOD_MS = 1_000;
 const ASK_TIMEOUT_MS = 2_000;
 /** Requests in one round. The next round continues with other addresses. */
-const ASKED_MAX = 4;
+const QUERIES_PER_ROUND = 4;
 /** How long a witness must have reached a member: nodes notice a shared partition, or its end, at different times. */
 const CONFIRMED_MS = 3_000;
 /** How long a witness's answer is valid. After that it may be down, and stale tags are better than no service. */
-export const ANSWER_KEPT_MS = 15_000;
+export const ANSWER_TTL_MS = 15_000;
 
 type WatchIsolationDeps = Pick<Ports, "clock" | "timers" | "telemetry" | "askRegistry"> & {
   readonly metadata: Pick<Metadata, "self">;
@@ -45,7 +45,7 @@ export class WatchIsolation {
   readonly #changed = new Notifier();
   readonly #witnesses = new Map<NodeId, Witness>();
   #reason: string | undefined;
-  #turn = 0;
+  #offset = 0;
 
   constructor(deps: WatchIsolationDeps) {
     this.#deps = deps;
@@ -101,8 +101,8 @@ export class WatchIsolation {
 
   async #round(askRegistry: AskRegistry, signal: AbortSignal): Promise<"idle"> {
     const all = this.#addresses();
-    this.#turn = this.#turn + ASKED_MAX < all.length ? this.#turn + ASKED_MAX : 0;
-    const next = all.slice(this.#turn, this.#turn + ASKED_MAX);
+    this.#offset = this.#offset + QUERIES_PER_ROUND < all.length ? this.#offset + QUERIES_PER_ROUND : 0;
+    const next = all.slice(this.#offset, this.#offset + QUERIES_PER_ROUND);
     const [witness] = this.#witnesses.values();
     const urls = witness === undefined || next.includes(witness.url) ? next : [...next, witness.url];
     const ask = async (url: string): Promise<void> => {
@@ -112,7 +112,7 @@ export class WatchIsolation {
         async (limit) => await askRegistry(url, limit),
         signal,
       );
-      if (answer !== undefined && !this.#reachesMember()) this.#note(answer, url);
+      if (answer !== undefined && !this.#reachesMember()) this.#recordAnswer(answer, url);
       this.#decide();
     };
     if (all.length === 0) this.#witnesses.clear();
@@ -121,7 +121,7 @@ export class WatchIsolation {
     return "idle";
   }
 
-  #note({ node, region, reachesMember }: RegistryAnswer, url: string): void {
+  #recordAnswer({ node, region, reachesMember }: RegistryAnswer, url: string): void {
     const { metadata, clock } = this.#deps;
     if (node === metadata.self.node || region !== metadata.self.region) return;
     const lastMs = clock.monotonicMs();
@@ -133,12 +133,12 @@ export class WatchIsolation {
   #decide(): void {
     const { clock, telemetry } = this.#deps;
     const nowMs = clock.monotonicMs();
-    for (const [node, { lastMs }] of this.#witnesses) if (nowMs - lastMs > ANSWER_KEPT_MS) this.#witnesses.delete(node);
+    for (const [node, { lastMs }] of this.#witnesses) if (nowMs - lastMs > ANSWER_TTL_MS) this.#witnesses.delete(node);
     const [node] = this.#witnesses.entries().find(([, { firstMs, lastMs }]) => lastMs - firstMs >= CONFIRMED_MS) ?? [];
-    const wasRed = this.#reason !== undefined;
+    const wasIsolated = this.#reason !== undefined;
     this.#reason = node && `it reaches no member, but ${node} does; check the peer port and the peer certificate`;
-    if (wasRed === (node !== undefined)) return;
-    if (wasRed) telemetry.log("info", "this node no longer turns clients away for its isolation");
+    if (wasIsolated === (node !== undefined)) return;
+    if (wasIsolated) telemetry.log("info", "this node no longer turns clients away for its isolation");
     else telemetry.log("warn", "this node is isolated, and turns clients away", { reason: this.#reason });
   }
 }

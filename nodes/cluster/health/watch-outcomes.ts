@@ -19,7 +19,7 @@ import type { SelfTests } from "./self-tests.ts";
 import type { WatchClock } from "./watch-clock.ts";
 
 /** Errors whose cause all nodes may have at once. */
-const SHARED = [BlobStoreUnavailableError, DiskFullError, TooManyFilesError];
+const SHARED_ERRORS = [BlobStoreUnavailableError, DiskFullError, TooManyFilesError];
 
 type WatchOutcomesDeps = {
   readonly outcomes: Outcomes;
@@ -49,20 +49,20 @@ export class WatchOutcomes {
 
   /** Describes a failure that all nodes may share. `WatchImpairments` decides whether it fails the health check. */
   get impairment(): string | undefined {
-    return sentenceOf(this.#failing().find(({ isShared }) => isShared));
+    return describeFailure(this.#failing().find(({ isShared }) => isShared));
   }
 
   /** Says why pushes fail, if they do. */
   get writeRefusal(): string | undefined {
     const { outcomes } = this.#deps;
-    return sentenceOf(outcomes.failing("commit-metadata") ?? outcomes.failing("store-layer"));
+    return describeFailure(outcomes.failing("commit-metadata") ?? outcomes.failing("store-layer"));
   }
 
   /** A failing check for each operation whose fault is this node's alone. Fencing has a separate check. */
   checks(): readonly HealthCheck[] {
     return this.#failing()
       .filter(({ operation, isShared }) => !isShared && !this.#needsRestart(operation))
-      .map((one) => ({ name: one.operation, isPassing: false, reason: sentenceOf(one), isTrafficOnly: true }));
+      .map((one) => ({ name: one.operation, isPassing: false, reason: describeFailure(one), isTrafficOnly: true }));
   }
 
   report(): readonly FailingOperationJson[] {
@@ -155,10 +155,13 @@ export class WatchOutcomes {
     const fence = this.#needsRestart(operation) ? this.#deps.metadata.fenceReason() : undefined;
     if (fence !== undefined) return { reason: fence.message, isShared: false };
     const causes = [cause, cause instanceof Error ? cause.cause : undefined];
-    return { reason: messageOf(cause), isShared: SHARED.some((kind) => causes.some((one) => one instanceof kind)) };
+    return {
+      reason: messageOf(cause),
+      isShared: SHARED_ERRORS.some((kind) => causes.some((one) => one instanceof kind)),
+    };
   }
 }
 
-function sentenceOf(failing: Failing | undefined): string | undefined {
+function describeFailure(failing: Failing | undefined): string | undefined {
   return failing && `it ${cannotText(failing.operation)}: ${failing.reason}`;
 }

@@ -43,7 +43,7 @@ export class ImageFeed {
   readonly #loader: ImageLoader;
   readonly #subscriptions: Subscription[] = [];
   readonly #progressed = new Notifier();
-  readonly #filled = new Notifier();
+  readonly #editLimitReached = new Notifier();
   readonly #kept = new Map<string, () => KeptValues>();
   #saved: Checkpoint;
 
@@ -60,7 +60,7 @@ export class ImageFeed {
       work: async () => await this.#save(undefined),
       waitForWork: async (signal) => {
         await this.#progressed.next(signal);
-        await this.#filled.nextWithin(timers, CHECKPOINT_PERIOD_MS, signal);
+        await this.#editLimitReached.nextWithin(timers, CHECKPOINT_PERIOD_MS, signal);
       },
       backlog: () => metadata.changeLog.head - this.#saved.tail,
       close: async () => void (await this.#save(metadata.self.boot)),
@@ -78,7 +78,8 @@ export class ImageFeed {
     const pending = new PendingSet(kv, subscriber.name, stored?.pending);
     const onProgress = (): void => {
       this.#progressed.notify();
-      if (pending.unsavedEdits + (subscriber.rows?.unsavedEdits ?? 0) > UNSAVED_EDITS_MAX) this.#filled.notify();
+      if (pending.unsavedEdits + (subscriber.rows?.unsavedEdits ?? 0) > UNSAVED_EDITS_MAX)
+        this.#editLimitReached.notify();
     };
     const parts = { log: metadata.changeLog, boot: metadata.self.boot, images: this.images, loader: this.#loader };
     const subscription = new Subscription({ ...this.#deps, ...parts, pending, onProgress }, subscriber, stored);
@@ -90,7 +91,7 @@ export class ImageFeed {
    * Saves values together with the cursors at a clean stop. Call it before the workers start.
    * @returns those of the last run; none after a crash, a restore or a run of an older release.
    */
-  keepAtStop(name: string, values: () => KeptValues): KeptValues {
+  persistOnStop(name: string, values: () => KeptValues): KeptValues {
     this.#kept.set(name, values);
     return (this.wasStoppedCleanly ? this.#saved.kept?.[name] : undefined) ?? {};
   }

@@ -28,7 +28,7 @@ export type Subscriber = {
   /** Extra rows to save with each checkpoint. The subscription is woken after their edits are saved. */
   readonly rows?: SubscriberRows;
   /** Backpressure: while false, sweeps and passes over the pending set wait. Changes are still delivered. */
-  readonly hasRoom?: () => boolean;
+  readonly hasCapacity?: () => boolean;
   /** Limits sweeps to the manifests pushed since a time or to calls of `requestSweep`, or switches them off. */
   readonly sweeps?: "never" | "on-request" | { readonly sinceMs: () => number };
   /** The pause between two passes over the pending set. Without it there is one at the start, and one at each `revisit`. */

@@ -37,7 +37,7 @@ export class Subscription implements Worker {
   readonly pending: PendingSet;
   readonly #deps: SubscriptionDeps;
   readonly #subscriber: Subscriber;
-  readonly #steps = new Mutex();
+  readonly #mutex = new Mutex();
   readonly #woken = new Notifier();
   #cursor: Cursor;
   #isSweepPageOpen = false;
@@ -135,15 +135,15 @@ export class Subscription implements Worker {
 
   /** Delivers one page from each source, so that none starves. May also be called from a request. */
   async work(signal: AbortSignal): Promise<Progress> {
-    return await this.#steps.run(async () => {
+    return await this.#mutex.run(async () => {
       signal.throwIfAborted();
       const { head } = this.#deps.log;
       if (!this.#applyFingerprint()) return "idle";
       if (this.lag > 0) await this.#readChanges(signal);
-      if (this.#hasRoom()) await this.#readPending(signal);
-      if (this.#hasRoom() && this.#cursor.sweep !== undefined) await this.#readSweep(this.#cursor.sweep, signal);
+      if (this.#hasCapacity()) await this.#readPending(signal);
+      if (this.#hasCapacity() && this.#cursor.sweep !== undefined) await this.#readSweep(this.#cursor.sweep, signal);
       const { position, fingerprint, sweep } = this.#cursor;
-      const hasMore = this.#hasRoom() && (sweep !== undefined || this.#pass !== undefined);
+      const hasMore = this.#hasCapacity() && (sweep !== undefined || this.#pass !== undefined);
       return position < head || fingerprint === undefined || hasMore ? "busy" : "idle";
     });
   }
@@ -152,12 +152,13 @@ export class Subscription implements Worker {
     const { clock, timers } = this.#deps;
     await pause(timers, this.#subscriber.batchMs, signal);
     const delayMs = this.#nextPassAtMs - clock.monotonicMs();
-    const canPass = !this.pending.isKnownEmpty && this.#hasRoom() && typeof this.#subscriber.fingerprint() !== "string";
+    const canPass =
+      !this.pending.isKnownEmpty && this.#hasCapacity() && typeof this.#subscriber.fingerprint() !== "string";
     await this.#woken.nextWithin(timers, canPass ? Math.min(IDLE_MS_MAX, Math.max(1, delayMs)) : IDLE_MS_MAX, signal);
   }
 
-  #hasRoom(): boolean {
-    return this.#subscriber.hasRoom?.() ?? true;
+  #hasCapacity(): boolean {
+    return this.#subscriber.hasCapacity?.() ?? true;
   }
 
   /** Requests sweeps for a changed fingerprint. Returns false if the subscriber is off or paused. */

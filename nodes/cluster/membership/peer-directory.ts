@@ -230,7 +230,7 @@ export class PeerDirectory {
 
   #dispatch(input: ReachabilityInput<NodeInfo>): void {
     if (this.#stopping.signal.aborted) return;
-    this.#driver.give(input);
+    this.#driver.dispatch(input);
     this.#reachable = undefined;
     // Listeners are called once for all changes: hundreds of addresses may be learned at once.
     if (!this.#hasChanged) return;

@@ -157,7 +157,7 @@ export class SwimDriver {
 
   dispatch(input: SwimInput): void {
     if (this.#stopping.signal.aborted) return;
-    this.#driver.give(this.#dropUntrustedGossip(input));
+    this.#driver.dispatch(this.#dropUntrustedGossip(input));
     // Notify once for all changes: a node that joins learns of a thousand others at once.
     if (!this.#hasChanged) return;
     this.#hasChanged = false;

@@ -34,15 +34,15 @@ export type AttachmentsDeps = AskMembersDeps & {
   readonly images: Pick<Images, "graphOf">;
 };
 
-export type Attachment = Omit<HoldRequest, "isUrgent">;
+export type AttachmentHold = Omit<HoldRequest, "isUrgent">;
 
 export type CoveredAttachments = {
-  readonly covered: readonly Attachment[];
+  readonly covered: readonly AttachmentHold[];
   /** Why some are not covered, as sentences for a person. Those with a deleted part need no mention. */
   readonly omissions: readonly string[];
 };
 
-type Candidate = Attachment & { readonly isSignature: boolean };
+type Candidate = AttachmentHold & { readonly isSignature: boolean };
 
 /** `parts` are those of the image. Attachments of its platforms count too, and so do those of attachments. */
 export async function coveredAttachments(
@@ -56,18 +56,18 @@ export async function coveredAttachments(
   const { sizes, isComplete } = await findSizes(deps, new Set(candidates.flatMap(({ blobs }) => blobs)), signal);
   const bytesOf = ({ blobs }: Candidate): number =>
     blobs.reduce((sum, blob) => sum + Math.max(BLOB_BYTES_MIN, sizes.get(blob) ?? 0), 0);
-  const isWithinReach = ({ blobs }: Candidate): boolean => blobs.every((blob) => sizes.has(blob));
+  const isAvailable = ({ blobs }: Candidate): boolean => blobs.every((blob) => sizes.has(blob));
   const signatures = candidates.filter(({ isSignature }) => isSignature);
-  const awaited = isComplete || signatures.some(isWithinReach) ? undefined : signatures[0];
+  const awaited = isComplete || signatures.some(isAvailable) ? undefined : signatures[0];
 
-  const covered: Attachment[] = [];
+  const covered: AttachmentHold[] = [];
   let bytes = 0;
-  const inOrder = candidates
+  const sorted = candidates
     .toSorted((left, right) => bytesOf(left) - bytesOf(right))
     .toSorted((left, right) => Number(right.isSignature) - Number(left.isSignature));
-  for (const one of inOrder) {
+  for (const one of sorted) {
     const { manifest, token, blobs } = one;
-    if (!isWithinReach(one) && one !== awaited) omissions.push(`${manifest} is on no node that answers`);
+    if (!isAvailable(one) && one !== awaited) omissions.push(`${manifest} is on no node that answers`);
     else if (bytes + bytesOf(one) > ATTACHMENT_BYTES_MAX) omissions.push(`${manifest} is too large`);
     else {
       covered.push({ repo, manifest, token, blobs });

@@ -16,7 +16,7 @@ export type DiskBudgetDeps = { readonly reserve: Pick<Reserve, "freeBytes">; rea
 export class DiskBudget {
   readonly #deps: DiskBudgetDeps;
   /** Sizes by digest, of the blobs that wait for space and of those that are being copied. */
-  readonly #heldBack = new Map<Digest, number>();
+  readonly #deferred = new Map<Digest, number>();
   readonly #admitted = new Map<Digest, number>();
   #admittedBytes = 0;
 
@@ -26,7 +26,7 @@ export class DiskBudget {
   }
 
   get pauseReason(): string | undefined {
-    if (this.#heldBack.size === 0) return undefined;
+    if (this.#deferred.size === 0) return undefined;
     return `its disk is nearly full, and copies must leave ${formatSize(COPY_FREE_BYTES_MIN)} free`;
   }
 
@@ -36,14 +36,14 @@ export class DiskBudget {
   }
 
   /** Returns the blob's size if it is waiting for space. */
-  heldBackBytes(digest: Digest): number | undefined {
-    return this.#heldBack.get(digest);
+  deferredBytes(digest: Digest): number | undefined {
+    return this.#deferred.get(digest);
   }
 
   /** Runs `copy` if the blob fits. Returns whether it ran. */
   async admit({ digest, size }: SizedBlob, copy: () => Promise<void>): Promise<boolean> {
     if (!this.fits(size)) {
-      this.#holdBack({ digest, size });
+      this.#defer({ digest, size });
       return false;
     }
 
@@ -58,27 +58,27 @@ export class DiskBudget {
   }
 
   /** Sets an admitted blob's real size, which a manifest may understate. @throws {RegistryError} if too large. */
-  correct({ digest, size }: SizedBlob): void {
+  correctSize({ digest, size }: SizedBlob): void {
     const addedBytes = size - (this.#admitted.get(digest) ?? size);
     if (addedBytes <= 0) return;
     if (this.fits(addedBytes)) return this.#setAdmitted(digest, size);
-    this.#holdBack({ digest, size });
+    this.#defer({ digest, size });
     throw diskFull(this.#deps.reserve.freeBytes());
   }
 
   /** To be called when the blob no longer waits for space. */
   forget(digest: Digest): void {
-    if (!this.#heldBack.delete(digest) || this.#heldBack.size > 0) return;
+    if (!this.#deferred.delete(digest) || this.#deferred.size > 0) return;
     this.#deps.telemetry.set("meridian_placement_paused", NO_LABELS, 0);
     this.#deps.telemetry.log("info", "copies are no longer paused");
   }
 
-  #holdBack({ digest, size }: SizedBlob): void {
+  #defer({ digest, size }: SizedBlob): void {
     const { reserve, telemetry } = this.#deps;
     const freeBytes = reserve.freeBytes();
-    if (this.#heldBack.size === 0) telemetry.log("warn", "copies are paused: the disk is nearly full", { freeBytes });
+    if (this.#deferred.size === 0) telemetry.log("warn", "copies are paused: the disk is nearly full", { freeBytes });
     telemetry.set("meridian_placement_paused", NO_LABELS, 1);
-    this.#heldBack.set(digest, size);
+    this.#deferred.set(digest, size);
   }
 
   #setAdmitted(digest: Digest, size: number | undefined): void {

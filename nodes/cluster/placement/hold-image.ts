@@ -31,7 +31,7 @@ export type HoldImageDeps = {
   readonly blobs: Pick<Blobs, "confirm" | "lost">;
   readonly policy: Pick<PolicyView, "current">;
   readonly fetchBlob: Pick<FetchBlob, "prefetch">;
-  readonly residentEvents: Pick<ResidentEvents, "prompt">;
+  readonly residentEvents: Pick<ResidentEvents, "requestCheck">;
   readonly timers: Timers;
 };
 
@@ -64,7 +64,7 @@ export class HoldImage {
     };
     this.#expectReplica(request);
     if (request.blobs.length === 0 && !request.isUrgent) {
-      this.#deps.residentEvents.prompt({ repo: request.repo, digest: request.manifest });
+      this.#deps.residentEvents.requestCheck({ repo: request.repo, digest: request.manifest });
     }
     return await within(this.#deps.timers, HOLD_ANSWER_MS, hold, signal);
   }
@@ -107,9 +107,9 @@ export class HoldImage {
     await forEachConcurrently(blobs, FETCH_CONCURRENCY, async (digest) => {
       const isStored = async (): Promise<boolean> =>
         (await unlessAborted(this.#deps.blobs.confirm([digest], "pull"), signal)).has(digest);
-      const isUnproven = (await this.#deps.metadata.reader.accessTo(repo, digest)) === "unproven";
-      if (!isUnproven && (await isStored())) return;
-      await unlessAborted(this.#fetch(digest, isUrgent, isUnproven ? repo : undefined), signal);
+      const isUnverified = (await this.#deps.metadata.reader.accessTo(repo, digest)) === "unproven";
+      if (!isUnverified && (await isStored())) return;
+      await unlessAborted(this.#fetch(digest, isUrgent, isUnverified ? repo : undefined), signal);
       // Check again: a fetch returns immediately if the blob has a row, even while its remote store is down.
       if (!(await isStored())) {
         throw new RegistryError("UNAVAILABLE", { digest }, { message: "a blob cannot be read here" });

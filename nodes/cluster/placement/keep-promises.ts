@@ -22,7 +22,7 @@ import type { FetchBlob } from "../transfer/fetch-blob.ts";
 import type { CopyQueue } from "./copy-queue.ts";
 
 /** Idle time after which verification results are dropped. Until then, the next attempt to leave reuses them. */
-const HASHES_KEPT_MS = 60 * 60 * 1000;
+const VERIFIED_TTL_MS = 60 * 60 * 1000;
 
 export type KeepPromisesDeps = Pick<Ports, "clock" | "timers"> & {
   readonly metadata: Pick<Metadata, "self" | "reader" | "fenceReason" | "writeGate">;
@@ -37,13 +37,13 @@ export type KeepPromisesDeps = Pick<Ports, "clock" | "timers"> & {
 export class KeepPromises {
   readonly #deps: KeepPromisesDeps;
   /** File stamps of verified blobs, to detect later changes. Not capped, or a large hand-over would never finish. */
-  readonly #hashed = new Map<Digest, string | undefined>();
-  readonly #forgetting: Alarm;
+  readonly #verified = new Map<Digest, string | undefined>();
+  readonly #expiryAlarm: Alarm;
 
   constructor(deps: KeepPromisesDeps) {
     this.#deps = deps;
-    this.#forgetting = new Alarm(deps, () => this.#hashed.clear());
-    deps.workers.signal.addEventListener("abort", () => this.#forgetting.cancel());
+    this.#expiryAlarm = new Alarm(deps, () => this.#verified.clear());
+    deps.workers.signal.addEventListener("abort", () => this.#expiryAlarm.cancel());
   }
 
   /**
@@ -65,8 +65,8 @@ export class KeepPromises {
       throw new RegistryError("UNAVAILABLE", undefined, { message: "this node cannot promise to keep blobs" });
     }
 
-    for (const digest of digests) if (!valid.has(digest) && !refused.has(digest)) this.#want(digest);
-    this.#forgetting.setTo(this.#deps.clock.monotonicMs() + HASHES_KEPT_MS);
+    for (const digest of digests) if (!valid.has(digest) && !refused.has(digest)) this.#enqueue(digest);
+    this.#expiryAlarm.setTo(this.#deps.clock.monotonicMs() + VERIFIED_TTL_MS);
     if (refused.size === 0 || valid.size > 0) return [...valid.values()];
     const message = "the replication policy may bar these unreferenced blobs from this region";
     throw new RegistryError("DENIED", undefined, { message });
@@ -94,34 +94,34 @@ export class KeepPromises {
     const size = await metadata.reader.blobSize(digest);
     // A manifest is a row, and rows are checked whenever they are read.
     if (size === undefined) return (await metadata.reader.content(digest))?.length;
-    if (!this.#hashed.has(digest) || blobs.lost.has(digest)) return undefined;
-    return this.#hashed.get(digest) === (await blobs.stamp(digest)) ? size : undefined;
+    if (!this.#verified.has(digest) || blobs.lost.has(digest)) return undefined;
+    return this.#verified.get(digest) === (await blobs.stamp(digest)) ? size : undefined;
   }
 
-  #want(digest: Digest): void {
+  #enqueue(digest: Digest): void {
     const { queue, blobs, policy } = this.#deps;
     const key = `keep ${digest}`;
     // A lost blob has a job of its own, which pauses between its attempts.
     if (queue.backlogOf("keep") >= HANDOVER_QUEUE_MAX || queue.has(key) || blobs.lost.has(digest)) return;
-    const askedUnder = policy.current();
+    const initialPolicy = policy.current();
     // A new policy ends the job. The leaving node asks again if the blob may still come here.
     const run = async (signal: AbortSignal): Promise<boolean> => {
-      if (policy.current() !== askedUnder) return true;
+      if (policy.current() !== initialPolicy) return true;
       const outdated = new AbortController();
       const stopListening = policy.onChange(() => outdated.abort(new Error("the policy has changed")));
-      await this.#secure(digest, AbortSignal.any([signal, outdated.signal])).finally(stopListening);
+      await this.#fetchAndVerify(digest, AbortSignal.any([signal, outdated.signal])).finally(stopListening);
       if (outdated.signal.aborted && (await this.#mayBeBarred(digest))) await this.#deps.fetchBlob.discard(digest);
       return true;
     };
     queue.add({ key, lane: "keep", run });
   }
 
-  async #secure(digest: Digest, signal: AbortSignal): Promise<void> {
+  async #fetchAndVerify(digest: Digest, signal: AbortSignal): Promise<void> {
     const { fetchBlob, telemetry } = this.#deps;
     try {
-      if (await this.#hash(digest, signal)) return;
+      if (await this.#verify(digest, signal)) return;
       await fetchBlob.prefetch(digest, signal);
-      await this.#hash(digest, signal);
+      await this.#verify(digest, signal);
     } catch (cause) {
       if (cause instanceof InvariantError) throw cause;
       telemetry.log("info", "could not secure a blob that this node is to keep", { digest, problem: String(cause) });
@@ -129,11 +129,11 @@ export class KeepPromises {
   }
 
   /** Reports whether the blob is here and valid, and remembers it if so. */
-  async #hash(digest: Digest, signal: AbortSignal): Promise<boolean> {
+  async #verify(digest: Digest, signal: AbortSignal): Promise<boolean> {
     const { blobs } = this.#deps;
     const stamp = await blobs.stamp(digest);
     const check = await blobs.scrub(digest, async () => await Promise.resolve(signal.throwIfAborted()));
-    if (check === "valid") this.#hashed.set(digest, stamp);
+    if (check === "valid") this.#verified.set(digest, stamp);
     return check === "valid";
   }
 }

@@ -20,7 +20,7 @@ import { type ConcernScopeDeps, holdRequestsFor, scopeOf } from "./concern-scope
 import type { PlacementMap } from "./placement-map.ts";
 import { fillRegion, type RegionFillDeps } from "./region-fill.ts";
 
-const NAMES_MAX = 20_000;
+const CACHE_ENTRIES_MAX = 20_000;
 const CHECK_TIMEOUT_MS = 5_000;
 
 export type MetConcernsDeps = RegionFillDeps &
@@ -39,7 +39,7 @@ type ConcernState = "met" | "unmet" | "out-of-reach";
 
 export class MetConcerns {
   readonly #deps: MetConcernsDeps;
-  readonly #confirmed = new LRUCache<string, Confirmed>({ maxSize: NAMES_MAX, sizeCalculation: () => 1 });
+  readonly #confirmed = new LRUCache<string, Confirmed>({ maxSize: CACHE_ENTRIES_MAX, sizeCalculation: () => 1 });
   #origins: ReadonlySet<Origin>;
 
   constructor(deps: MetConcernsDeps) {
@@ -53,7 +53,7 @@ export class MetConcerns {
   }
 
   /** Caches that `regions` regions hold the image and the writes of its `token`. */
-  note({ repo, digest, tags, token }: Written, regions: number): void {
+  record({ repo, digest, tags, token }: Written, regions: number): void {
     const dots = token === undefined ? [] : parseCausalToken(token);
     for (const name of [digest, ...tags]) this.#confirmed.set(`${repo} ${name}`, { digest, dots, regions });
   }
@@ -98,7 +98,7 @@ export class MetConcerns {
     };
     await within(timers, CHECK_TIMEOUT_MS, ask, AbortSignal.any([signal, enough.signal]));
     if (held < regions) return answered < regions ? "out-of-reach" : "unmet";
-    this.note({ repo, digest, tags, token }, held);
+    this.record({ repo, digest, tags, token }, held);
     return "met";
   }
 
@@ -107,10 +107,10 @@ export class MetConcerns {
     const { self, images, directory, timers } = this.#deps;
     const missing = new Set(digests).difference(region === self.region ? await images.stored(digests) : new Set());
     const complete = new AbortController();
-    const over = AbortSignal.any([signal, complete.signal]);
+    const doneSignal = AbortSignal.any([signal, complete.signal]);
     const peers = directory.reachable().filter(({ nodeInfo }) => nodeInfo.region === region);
     const asking = peers.map(async (peer) => {
-      const { found, failure } = await askHave(timers, peer, { digests: [...missing] }, over);
+      const { found, failure } = await askHave(timers, peer, { digests: [...missing] }, doneSignal);
       for (const { digest } of found) missing.delete(digest);
       if (missing.size === 0) complete.abort();
       return failure === undefined;

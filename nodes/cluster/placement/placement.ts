@@ -14,7 +14,7 @@ import type { PeerDirectory } from "../membership/peer-directory.ts";
 import { UpgradeState } from "../membership/upgrade-state.ts";
 import type { Progress, Workers } from "../runtime/worker.ts";
 import type { FetchBlob } from "../transfer/fetch-blob.ts";
-import { type Attachment, coveredAttachments, digestsOf } from "./attachments.ts";
+import { type AttachmentHold, coveredAttachments, digestsOf } from "./attachments.ts";
 import { CopyQueue } from "./copy-queue.ts";
 import { DiskBudget } from "./disk-budget.ts";
 import { HoldImage } from "./hold-image.ts";
@@ -62,7 +62,7 @@ export class Placement {
     this.#storeReport = new StoreReport(deps);
     const freeBytes = (): number => deps.disk.reserve.freeBytes() + deps.blobs.reclaimableBytes;
     this.budget = new DiskBudget({ reserve: { freeBytes }, telemetry: deps.telemetry });
-    deps.fetchBlob.partials.onCopy = (blob) => this.budget.correct(blob);
+    deps.fetchBlob.partials.onCopy = (blob) => this.budget.correctSize(blob);
 
     const shared = { ...deps, self, images: this.images, map: this.map, queue: this.queue };
     const residentEvents = new ResidentEvents(shared);
@@ -93,7 +93,7 @@ export class Placement {
   }
 
   /** Returns the attachments that count for a write concern and for `wait`. */
-  async attachmentsOf({ repo, digest }: ManifestName, signal: AbortSignal): Promise<readonly Attachment[]> {
+  async attachmentsOf({ repo, digest }: ManifestName, signal: AbortSignal): Promise<readonly AttachmentHold[]> {
     const parts = await Array.fromAsync(this.images.graphOf(repo).partsOf(digest));
     return (await coveredAttachments(this.#deps, repo, parts, signal)).covered;
   }

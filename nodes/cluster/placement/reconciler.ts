@@ -53,7 +53,7 @@ export type ReconcilerDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
 };
 
 /** `key` names the job. Verifying an upstream's blob has its own key, so a failing upstream delays no other copy. */
-type Lacking = SizedBlob & { readonly key: string };
+type MissingBlob = SizedBlob & { readonly key: string };
 
 export class Reconciler {
   readonly #deps: ReconcilerDeps;
@@ -67,7 +67,7 @@ export class Reconciler {
       name: "placement",
       fingerprint: () => this.#fingerprint(),
       handle: async (page) => await this.#enqueueMissing(page),
-      hasRoom: () => queue.longestBacklog < BACKLOG_MAX,
+      hasCapacity: () => queue.longestBacklog < BACKLOG_MAX,
       revisitMs: COPY_RETRY.maxMs,
       sweepsDaily: true,
       batchMs: BATCH_MS,
@@ -131,7 +131,7 @@ export class Reconciler {
     const stored = await images.stored(blobsIn(loaded));
     if (page.source === "pending") for (const name of page.names) pending.delete(name);
     for (const image of loaded) {
-      const missing = await this.#lacking(image, stored);
+      const missing = await this.#missingBlobs(image, stored);
       if (missing.length === 0) continue;
       pending.add(image);
       // One lane per source region and upstream, so that a slow upstream delays only its own layers.
@@ -140,27 +140,27 @@ export class Reconciler {
       // Adding a job again would reset its back-off.
       const jobs = page.source === "pending" ? missing.filter(({ key }) => !queue.has(key)) : missing;
       const isBackfill = page.source !== "changes" || clock.wallMs() - image.writtenMs > NEW_PUSH_MS;
-      const hasRoom = page.source !== "changes" || queue.backlogOf(lane) < (isBackfill ? 2 : 3) * BACKLOG_MAX;
-      if (hasRoom) this.#enqueue(image, jobs, { lane, isBackfill });
+      const hasCapacity = page.source !== "changes" || queue.backlogOf(lane) < (isBackfill ? 2 : 3) * BACKLOG_MAX;
+      if (hasCapacity) this.#enqueue(image, jobs, { lane, isBackfill });
       else this.#subscription.revisit();
     }
   }
 
   /** Returns the blobs assigned to this node that are not stored, or not yet verified against their upstream. */
-  async #lacking(image: Image, stored: ReadonlySet<Digest>): Promise<readonly Lacking[]> {
+  async #missingBlobs(image: Image, stored: ReadonlySet<Digest>): Promise<readonly MissingBlob[]> {
     const { map } = this.#deps;
     const targets = map.targetsOf(image);
-    const lacking: Lacking[] = [];
+    const missing: MissingBlob[] = [];
     for (const { digest, size } of image.blobs) {
       if ((image.cachedAtMs === undefined && stored.has(digest)) || !map.isReplica(targets, digest)) continue;
-      const isUnproven = image.cachedAtMs !== undefined && (await this.#awaitsProof(image.repo, digest));
-      if (isUnproven) lacking.push({ digest, size, key: `${image.repo} ${digest}` });
-      else if (!stored.has(digest)) lacking.push({ digest, size, key: digest });
+      const isUnverified = image.cachedAtMs !== undefined && (await this.#awaitsVerification(image.repo, digest));
+      if (isUnverified) missing.push({ digest, size, key: `${image.repo} ${digest}` });
+      else if (!stored.has(digest)) missing.push({ digest, size, key: digest });
     }
-    return lacking;
+    return missing;
   }
 
-  async #awaitsProof(repo: ManifestName["repo"], digest: Digest): Promise<boolean> {
+  async #awaitsVerification(repo: ManifestName["repo"], digest: Digest): Promise<boolean> {
     const { metadata, policy } = this.#deps;
     if (upstreamOf(policy.current().upstreams, repo) === undefined) return false;
     return (await metadata.reader.accessTo(repo, digest)) === "unproven";
@@ -168,7 +168,7 @@ export class Reconciler {
 
   #enqueue(
     { repo, digest }: ManifestName,
-    blobs: readonly Lacking[],
+    blobs: readonly MissingBlob[],
     order: { lane: string; isBackfill: boolean },
   ): void {
     const { queue, budget, map, metadata, fetchBlob } = this.#deps;
@@ -198,7 +198,7 @@ export class Reconciler {
   ): Promise<boolean> {
     const { blobs, metadata, directory, budget, fetchBlob, policy, telemetry } = this.#deps;
     const { digest } = blob;
-    const isDone = (await blobs.size(digest)) !== undefined && !(await this.#awaitsProof(blob.repo, digest));
+    const isDone = (await blobs.size(digest)) !== undefined && !(await this.#awaitsVerification(blob.repo, digest));
     if (isDone || !(await isWanted())) {
       budget.forget(digest);
       return true;
@@ -208,7 +208,7 @@ export class Reconciler {
     if (directory.reachable().length === 0 && upstreamOf(policy.current().upstreams, blob.repo) === undefined) {
       return false;
     }
-    const size = budget.heldBackBytes(digest) ?? (await this.#sizeToAdmit(blob, signal));
+    const size = budget.deferredBytes(digest) ?? (await this.#sizeToAdmit(blob, signal));
     return await budget.admit({ digest, size }, async () => {
       await fetchBlob.prefetch(digest, signal, "background", { ...blob, size });
       telemetry.count("meridian_placement_copied_bytes_total", NO_LABELS, size);

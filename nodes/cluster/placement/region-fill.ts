@@ -14,7 +14,7 @@ import type { PlacementMap, Replica } from "./placement-map.ts";
 
 const CALL_TIMEOUT_MS = HOLD_ANSWER_MS + 2_000;
 /** Well below the stream limit of one connection, which other calls need too. */
-const MANIFESTS_AT_ONCE = 16;
+const MANIFEST_CONCURRENCY = 16;
 
 type Holder = ReachablePeer | "self";
 
@@ -38,15 +38,16 @@ export async function fillRegion(
   signal: AbortSignal,
 ): Promise<boolean> {
   const failed = new AbortController();
-  const over = AbortSignal.any([signal, failed.signal]);
-  await forEachConcurrently(requests, MANIFESTS_AT_ONCE, async (request) => {
-    if (!(await holdIn(deps, region, { request, isOptional: request !== requests[0] }, over))) failed.abort();
+  const doneSignal = AbortSignal.any([signal, failed.signal]);
+  await forEachConcurrently(requests, MANIFEST_CONCURRENCY, async (request) => {
+    if (!(await holdInRegion(deps, region, { request, isOptional: request !== requests[0] }, doneSignal)))
+      failed.abort();
   });
   return !failed.signal.aborted;
 }
 
 /** Each blob goes to its first node on the ring that can be reached and does not refuse. */
-async function holdIn(
+async function holdInRegion(
   deps: RegionFillDeps,
   region: Region,
   { request, isOptional }: { readonly request: HoldRequest; readonly isOptional: boolean },
@@ -68,8 +69,8 @@ async function holdIn(
     const asking = [...nodes].map(async ([node, peer]) => {
       const share = shares.get(node);
       if (share === undefined) return;
-      const asked = { ...request, blobs: share.filter((digest) => digest !== request.manifest) };
-      const isHeld = await holdAt(deps, peer, asked, signal);
+      const nodeRequest = { ...request, blobs: share.filter((digest) => digest !== request.manifest) };
+      const isHeld = await holdAtNode(deps, peer, nodeRequest, signal);
       if (isHeld === undefined) failed.add(node);
       else if (isHeld) for (const digest of share) remaining.delete(digest);
     });
@@ -86,7 +87,7 @@ function nodesIn({ self, directory }: RegionFillDeps, region: Region): readonly 
 }
 
 /** Returns `undefined` when the node refuses, fails or does not answer. */
-async function holdAt(
+async function holdAtNode(
   deps: RegionFillDeps,
   holder: Holder,
   request: HoldRequest,

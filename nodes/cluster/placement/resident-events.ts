@@ -31,11 +31,11 @@ const RECENT_MS = 60 * 60 * 1000;
 const START_DELAY_MS = 2_000;
 const BATCH_MS = 200;
 /** If more manifests than this reference the newly stored blobs, a sweep is used instead. */
-const NAMERS_MAX = 10_000;
+const PARENTS_MAX = 10_000;
 /** Each read takes one event loop iteration, in which the clients of a busy node store many blobs. */
 const SEARCH_CONCURRENCY = 32;
-const PROMPT_CONCURRENCY = 16;
-const PROMPT_TIMEOUT_MS = 3_000;
+const NOTIFY_CONCURRENCY = 16;
+const NOTIFY_TIMEOUT_MS = 3_000;
 
 export type ResidentEventsDeps = InventoryDeps & {
   readonly metadata: Pick<Metadata, "transact" | "reader" | "fenceReason">;
@@ -66,45 +66,45 @@ export class ResidentEvents {
     if (!feed.wasStoppedCleanly) this.#subscription.requestSweep("all");
   }
 
-  prompt(name: ManifestName): void {
+  requestCheck(name: ManifestName): void {
     this.#subscription.addPending(name);
   }
 
   async #handle(page: FeedPage): Promise<void> {
     // Do not forward another node's notification again, in case the two disagree on the owner.
-    const isPrompted = page.source === "pending";
-    await this.#announce(await page.images(), !isPrompted);
-    for await (const images of this.#deps.images.affectedBy(await this.#namersOfStored(page))) {
+    const isRequested = page.source === "pending";
+    await this.#announce(await page.images(), !isRequested);
+    for await (const images of this.#deps.images.affectedBy(await this.#parentsOfStoredBlobs(page))) {
       await this.#announce(images, true);
     }
     this.#deps.workers.signal.throwIfAborted();
-    if (isPrompted) for (const name of page.names) this.#subscription.pending.delete(name);
+    if (isRequested) for (const name of page.names) this.#subscription.pending.delete(name);
   }
 
   /** Returns the manifests that a stored blob may have completed, other than those of the page. */
-  async #namersOfStored({ changes, names }: FeedPage): Promise<readonly ManifestName[]> {
-    const namers: ManifestName[] = [];
+  async #parentsOfStoredBlobs({ changes, names }: FeedPage): Promise<readonly ManifestName[]> {
+    const parents: ManifestName[] = [];
     const stored = changes.filter(({ kind }) => kind === "blob-stored").map(({ digest }) => digest);
     await forEachConcurrently([...new Set(stored)], SEARCH_CONCURRENCY, async (digest) => {
       const own: ManifestName[] = [];
       for await (const name of this.#deps.images.manifestsNaming(digest)) {
-        if (namers.length + own.push(name) > NAMERS_MAX) return this.#subscription.requestSweep("all");
+        if (parents.length + own.push(name) > PARENTS_MAX) return this.#subscription.requestSweep("all");
       }
-      namers.push(...own);
+      parents.push(...own);
     });
     // A base layer that is uploaded again must not load all of its images.
-    return await this.#deps.images.unannounced(distinct(namers, new Set(names.map(formatManifestName))));
+    return await this.#deps.images.unannounced(distinct(parents, new Set(names.map(formatManifestName))));
   }
 
-  async #announce(images: readonly Image[], mayPassOn: boolean): Promise<void> {
+  async #announce(images: readonly Image[], mayForward: boolean): Promise<void> {
     const { metadata, self } = this.#deps;
     const resident = await this.#newlyResident(images);
-    const passedOn = new Set<Image>();
-    await forEachConcurrently(mayPassOn ? resident : [], PROMPT_CONCURRENCY, async (image) => {
+    const forwarded = new Set<Image>();
+    await forEachConcurrently(mayForward ? resident : [], NOTIFY_CONCURRENCY, async (image) => {
       const owner = this.#otherOwnerOf(image);
-      if (owner !== undefined && (await this.#passOn(owner, image))) passedOn.add(image);
+      if (owner !== undefined && (await this.#forwardToOwner(owner, image))) forwarded.add(image);
     });
-    const own = resident.filter((image) => !passedOn.has(image));
+    const own = resident.filter((image) => !forwarded.has(image));
     if (own.length === 0) return;
     await metadata.transact(self.node, async (transaction) => {
       for (const { repo, digest } of own) await transaction.announceResident(repo, digest);
@@ -118,16 +118,16 @@ export class ResidentEvents {
     const candidates = await images.unannounced(
       filled.filter(({ repo }) => !isNever(policy.current(), repo, self.region)),
     );
-    const abroad = otherMembers(directory, membership).filter(({ region }) => region !== self.region);
+    const remoteMembers = otherMembers(directory, membership).filter(({ region }) => region !== self.region);
     const inventory = new Inventory(
       this.#deps,
-      abroad.map(({ node }) => node),
+      remoteMembers.map(({ node }) => node),
     );
     const holders = await inventory.holdersOf(blobsIn(candidates), this.#deps.workers.signal);
     const resident: Image[] = [];
     for (const image of candidates) {
-      const unproven = await images.unproven(image);
-      const isHeld = image.ownBlobs.every(({ digest }) => holders(digest).length > 0 && !unproven.has(digest));
+      const unverified = await images.unproven(image);
+      const isHeld = image.ownBlobs.every(({ digest }) => holders(digest).length > 0 && !unverified.has(digest));
       if (isHeld && image.unserved.length === 0) resident.push(image);
     }
     return resident;
@@ -139,10 +139,10 @@ export class ResidentEvents {
   }
 
   /** Returns whether the owner received the notification. */
-  async #passOn(owner: ReachablePeer, { repo, digest: manifest }: Image): Promise<boolean> {
+  async #forwardToOwner(owner: ReachablePeer, { repo, digest: manifest }: Image): Promise<boolean> {
     const request = { repo, manifest, token: undefined, blobs: [], isUrgent: false };
-    const options = { timeoutMs: PROMPT_TIMEOUT_MS, signal: this.#deps.workers.signal };
-    const prompt: PeerCall<boolean> = async (link, limit) => await link.hold(request, limit);
-    return (await askPeer(this.#deps, owner, options, prompt)).failure === undefined;
+    const options = { timeoutMs: NOTIFY_TIMEOUT_MS, signal: this.#deps.workers.signal };
+    const requestCheck: PeerCall<boolean> = async (link, limit) => await link.hold(request, limit);
+    return (await askPeer(this.#deps, owner, options, requestCheck)).failure === undefined;
   }
 }

@@ -7,7 +7,7 @@ import type { ImageFeed } from "../images/image-feed.ts";
 type StoreReportDeps = {
   readonly metadata: Pick<Metadata, "self" | "changeLog">;
   readonly blobs: Pick<Blobs, "lost" | "isCompared">;
-  readonly feed: Pick<ImageFeed, "keepAtStop">;
+  readonly feed: Pick<ImageFeed, "persistOnStop">;
 };
 
 /** Each process has its own version, so that a restored data directory is not mistaken for the latest. */
@@ -23,7 +23,9 @@ export class StoreReport {
 
   constructor({ metadata, blobs, feed }: StoreReportDeps) {
     this.#blobs = blobs;
-    const { version } = feed.keepAtStop("store", () => ({ version: storeVersion(metadata.self.nonce, this.#losses) }));
+    const { version } = feed.persistOnStop("store", () => ({
+      version: storeVersion(metadata.self.nonce, this.#losses),
+    }));
     this.#resumedVersion = blobs.lost.size === 0 ? version : undefined;
     metadata.changeLog.onAppended((changes) => {
       this.#changes += changes.filter(({ kind }) => kind.startsWith("blob-")).length;

@@ -33,7 +33,7 @@ const RETRY_PAUSE_MS = 250;
 export type WriteConcernDeps = RegionFillDeps &
   ConcernScopeDeps & {
     readonly map: Pick<PlacementMap, "targetsByRules">;
-    readonly metConcerns: Pick<MetConcerns, "note">;
+    readonly metConcerns: Pick<MetConcerns, "record">;
     readonly telemetry: Telemetry;
   };
 
@@ -66,7 +66,7 @@ export async function awaitWriteConcern(
   const timeoutMs = Math.max(...concerns.map((concern) => concern.timeoutMs));
   const outcome = await replicate(deps, { ...scope, token: push.token }, { regions: required, timeoutMs }, signal);
   const { held, defect, hasAttachments = false, omissions = [] } = outcome;
-  deps.metConcerns.note(push, held.length);
+  deps.metConcerns.record(push, held.length);
   const unmet = concerns.filter(({ regions }) => held.length < regions);
   if (unmet.length === 0) {
     deps.telemetry.count("meridian_write_concern_total", { result: "met" });
@@ -99,31 +99,31 @@ async function replicate(
   const held: Region[] = [];
   const candidates = candidatesFor(deps, push);
   const finished = new AbortController();
-  const over = AbortSignal.any([signal, finished.signal]);
-  const secureOneRegion = async (requests: readonly HoldRequest[], delayMs: number): Promise<void> => {
-    if (delayMs > 0) await pause(timers, delayMs, over);
-    while (!over.aborted) {
+  const doneSignal = AbortSignal.any([signal, finished.signal]);
+  const fillOneRegion = async (requests: readonly HoldRequest[], delayMs: number): Promise<void> => {
+    if (delayMs > 0) await pause(timers, delayMs, doneSignal);
+    while (!doneSignal.aborted) {
       const region = candidates.shift();
       if (region === undefined) return;
-      if (await fillRegion(deps, region, requests, over)) {
+      if (await fillRegion(deps, region, requests, doneSignal)) {
         if (held.push(region) >= required) finished.abort();
         return;
       }
       candidates.push(region);
-      await pause(timers, RETRY_PAUSE_MS, over);
+      await pause(timers, RETRY_PAUSE_MS, doneSignal);
     }
   };
 
   const deadline = timers.after(timeoutMs, () => finished.abort());
   try {
-    const parts = await arrivedParts(deps, push, over);
+    const parts = await waitForParts(deps, push, doneSignal);
     if (parts.length === 0) return { held };
     const unserved = parts.find(({ state }) => state !== "linked");
     if (unserved !== undefined) return { held, defect: describeUnserved(unserved) };
 
-    const { requests, omissions } = await holdRequestsFor(deps, push, { parts, token: push.token }, over);
+    const { requests, omissions } = await holdRequestsFor(deps, push, { parts, token: push.token }, doneSignal);
     const delays = [...candidates.slice(0, required).map(() => 0), timeoutMs / 2];
-    await Promise.all(delays.map(async (delayMs) => await secureOneRegion(requests, delayMs)));
+    await Promise.all(delays.map(async (delayMs) => await fillOneRegion(requests, delayMs)));
     return { held: held.toSorted(), hasAttachments: requests.length > 1, omissions };
   } finally {
     deadline.cancel();
@@ -132,7 +132,7 @@ async function replicate(
 }
 
 /** Waits for an index's children, which may still be replicating. Until they arrive, their layers are unknown. */
-async function arrivedParts(
+async function waitForParts(
   { images, timers }: WriteConcernDeps,
   { repo, digest }: ManifestName,
   signal: AbortSignal,

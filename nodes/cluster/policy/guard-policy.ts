@@ -18,25 +18,25 @@ export function announcePolicy(info: NodeInfo, policy: Requirement): NodeInfo {
 export function guardPolicy(service: PeerService, policy: Requirement, self: NodeInfo): PeerService {
   return (caller) => {
     if (caller.protocol.max >= self.protocol.max) return service(caller);
-    const expectRecent = (): void => {
+    const expectSupportedVersion = (): void => {
       if (caller.protocol.max >= policy.protocolMin()) return;
       const message = `${caller.node} is too old to obey this cluster's policy; upgrade it`;
       throw new RegistryError("UNSUPPORTED", undefined, { message });
     };
-    async function* checked<Frame>(frames: AsyncIterable<Frame>): AsyncGenerator<Frame> {
+    async function* guardFrames<Frame>(frames: AsyncIterable<Frame>): AsyncGenerator<Frame> {
       for await (const frame of frames) {
-        expectRecent();
+        expectSupportedVersion();
         yield frame;
       }
     }
 
-    expectRecent();
+    expectSupportedVersion();
     const calls = service(caller);
     return {
       ...calls,
-      replicate: (acks, signal) => checked(calls.replicate(acks, signal)),
-      pull: (have, signal) => checked(calls.pull(have, signal)),
-      auditLane: (lane, known, signal) => checked(calls.auditLane(lane, known, signal)),
+      replicate: (acks, signal) => guardFrames(calls.replicate(acks, signal)),
+      pull: (have, signal) => guardFrames(calls.pull(have, signal)),
+      auditLane: (lane, known, signal) => guardFrames(calls.auditLane(lane, known, signal)),
     };
   };
 }

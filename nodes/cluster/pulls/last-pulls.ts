@@ -47,8 +47,12 @@ export async function askLastPulls(
         async (limit) => await node.lastPulls(repo, page, limit),
         signal,
       );
-      const named = (times: readonly number[]) => page.map((name, index) => [name, times[index] ?? 0] as const);
-      const [pulledMs, pushedMs, waitedMs] = [named(answer.pulledMs), named(answer.pushedMs), named(answer.waitedMs)];
+      const withNames = (times: readonly number[]) => page.map((name, index) => [name, times[index] ?? 0] as const);
+      const [pulledMs, pushedMs, waitedMs] = [
+        withNames(answer.pulledMs),
+        withNames(answer.pushedMs),
+        withNames(answer.waitedMs),
+      ];
       behindMs = merged.add(askedMs, { ...answer, pulledMs, pushedMs, waitedMs });
     }
     return { behindMs };
@@ -72,7 +76,7 @@ export async function askLastPulls(
 }
 
 /** Fetches only push and wait times, for a rule without `keepPulledFor`. Ignores members too old to record them. */
-export async function askNotedPushes(
+export async function askLastPushes(
   deps: LastPullsDeps,
   repo: RepositoryName,
   wanted: Iterable<Tag | Digest>,

@@ -33,8 +33,8 @@ export class MergedPulls<Name> {
   }
 }
 
-function keepLatest<Name>(latest: Map<Name, number>, told: Times<Name>, behindMs: number): void {
-  for (const [name, atMs] of told) {
+function keepLatest<Name>(latest: Map<Name, number>, reported: Times<Name>, behindMs: number): void {
+  for (const [name, atMs] of reported) {
     if (atMs > 0) latest.set(name, Math.max(latest.get(name) ?? 0, atMs + behindMs));
   }
 }

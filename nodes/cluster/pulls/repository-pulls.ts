@@ -11,10 +11,10 @@ import type { PullRecorder } from "./pull-recorder.ts";
 
 const ASK_TIMEOUT_MS = 5_000;
 /** The cache lifetime as a multiple of the query's duration, since every member reads all its records. */
-const KEPT_PER_MS = 20;
-const KEPT_MS_MAX = 20_000;
+const TTL_FACTOR = 20;
+const TTL_MS_MAX = 20_000;
 /** Up to this age, a stale result is still served during a refresh. */
-const SHOWN_MS_MAX = 30_000;
+const STALE_MS_MAX = 30_000;
 
 type RepositoryPullsDeps = AskMembersDeps &
   Pick<Ports, "clock"> & {
@@ -30,8 +30,8 @@ export class RepositoryPulls {
   readonly #deps: RepositoryPullsDeps;
   #latest: PullsByRepository | undefined;
   #askedMs = Number.NEGATIVE_INFINITY;
-  #keptUntilMs = Number.NEGATIVE_INFINITY;
-  #asking: Promise<void> | undefined;
+  #freshUntilMs = Number.NEGATIVE_INFINITY;
+  #refreshing: Promise<void> | undefined;
 
   constructor(deps: RepositoryPullsDeps) {
     this.#deps = deps;
@@ -39,14 +39,14 @@ export class RepositoryPulls {
 
   /** `undefined` before the first `refresh` finishes, and once the result is too stale. */
   get latest(): PullsByRepository | undefined {
-    return this.#deps.clock.monotonicMs() - this.#askedMs <= SHOWN_MS_MAX ? this.#latest : undefined;
+    return this.#deps.clock.monotonicMs() - this.#askedMs <= STALE_MS_MAX ? this.#latest : undefined;
   }
 
   /** Concurrent callers share one query, which continues if they stop waiting. */
   async refresh(): Promise<void> {
-    if (this.#deps.clock.monotonicMs() < this.#keptUntilMs) return;
-    this.#asking ??= this.#ask().finally(() => (this.#asking = undefined));
-    await this.#asking;
+    if (this.#deps.clock.monotonicMs() < this.#freshUntilMs) return;
+    this.#refreshing ??= this.#ask().finally(() => (this.#refreshing = undefined));
+    await this.#refreshing;
   }
 
   async #ask(): Promise<void> {
@@ -69,6 +69,6 @@ export class RepositoryPulls {
     this.#latest = { pulledMs, completeSinceMs, unanswered: [...unanswered.keys()].toSorted() };
     this.#askedMs = beganMs;
     const endedMs = clock.monotonicMs();
-    this.#keptUntilMs = endedMs + Math.min(KEPT_MS_MAX, KEPT_PER_MS * (endedMs - beganMs));
+    this.#freshUntilMs = endedMs + Math.min(TTL_MS_MAX, TTL_FACTOR * (endedMs - beganMs));
   }
 }

@@ -14,7 +14,7 @@ export class BootstrapSlots {
   readonly #holders = new Set<LiveSession>();
 
   /** Counts `bytes`, and takes a slot if necessary. @throws {RegistryError} `TOOMANYREQUESTS` if none is free. */
-  read(session: LiveSession, bytes: number): void {
+  recordRead(session: LiveSession, bytes: number): void {
     session.bytes += bytes;
     if (session.bytes < OP_BATCH_BYTES_MAX || this.#holders.has(session)) return;
     const isFull = this.#holders.size >= BOOTSTRAPS_MAX;
@@ -22,7 +22,7 @@ export class BootstrapSlots {
     this.#holders.add(session);
   }
 
-  leave(session: LiveSession): void {
+  release(session: LiveSession): void {
     this.#holders.delete(session);
   }
 }

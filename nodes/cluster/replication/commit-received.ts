@@ -8,15 +8,19 @@ import { refusalReason } from "../../storage/replication/refusal-reason.ts";
 import { countWanBytes } from "../runtime/wan-bytes.ts";
 
 type Deps = { readonly metadata: Metadata; readonly telemetry: Telemetry };
-export type Sender = { readonly nodeInfo: Pick<NodeInfo, "node" | "region"> };
+export type ChangeSender = { readonly nodeInfo: Pick<NodeInfo, "node" | "region"> };
 
 /** Commits what `sender` sent. @returns whether it is durable. */
-export async function commitReceived(deps: Deps, sender: Sender, arrived: Arrived): Promise<boolean> {
-  return (await refusalOf(deps, sender, arrived)) === undefined;
+export async function commitReceived(deps: Deps, sender: ChangeSender, arrived: Arrived): Promise<boolean> {
+  return (await tryCommitReceived(deps, sender, arrived)) === undefined;
 }
 
 /** Commits what `sender` sent. On failure, stores nothing, logs and counts the error, and returns it. */
-export async function refusalOf(deps: Deps, sender: Sender, arrived: Arrived): Promise<Error | undefined> {
+export async function tryCommitReceived(
+  deps: Deps,
+  sender: ChangeSender,
+  arrived: Arrived,
+): Promise<Error | undefined> {
   const target = deps.metadata.self.region;
   countWanBytes(deps.telemetry, { source: sender.nodeInfo.region, target, kind: "changes" }, sizeOfChanges(arrived));
   try {
@@ -24,7 +28,7 @@ export async function refusalOf(deps: Deps, sender: Sender, arrived: Arrived): P
     return undefined;
   } catch (cause) {
     if (cause instanceof InvariantError) throw cause;
-    tellRefusal(deps, sender, cause);
+    logRefusal(deps, sender, cause);
     return asError(cause);
   }
 }
@@ -54,7 +58,7 @@ function changesIn(arrived: Arrived): readonly Uint8Array[] {
   }
 }
 
-export function tellRefusal({ metadata, telemetry }: Deps, { nodeInfo }: Sender, cause: unknown): void {
+export function logRefusal({ metadata, telemetry }: Deps, { nodeInfo }: ChangeSender, cause: unknown): void {
   // A fenced node refuses everything, and has logged why.
   if (metadata.fenceReason() !== undefined) return;
   const reason = refusalReason(cause);

@@ -16,9 +16,14 @@ import { VECTOR_ORIGINS_MAX } from "../../../shared/limits.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { Tasks } from "../runtime/tasks.ts";
-import { commitReceived, type Sender } from "./commit-received.ts";
+import { type ChangeSender, commitReceived } from "./commit-received.ts";
 
-type Told = { readonly by: Sender; readonly origin: Origin; readonly seq: number; readonly chain: Uint8Array };
+type ReportedChain = {
+  readonly by: ChangeSender;
+  readonly origin: Origin;
+  readonly seq: number;
+  readonly chain: Uint8Array;
+};
 
 export type CompareChainsDeps = {
   readonly metadata: Metadata;
@@ -31,48 +36,48 @@ export type CompareChainsDeps = {
 export class CompareChains {
   readonly #deps: CompareChainsDeps;
   /** The newest chain hash from each node for each origin, waiting for its ops to arrive. */
-  readonly #waiting = new Map<NodeId, Map<Origin, Told>>();
+  readonly #waiting = new Map<NodeId, Map<Origin, ReportedChain>>();
 
   constructor(deps: CompareChainsDeps) {
     this.#deps = deps;
   }
 
   /** Compares a peer's chains with this node's. `chains` are those at the heads of `held`. */
-  told(by: Sender, held: VersionVector, chains: ReadonlyMap<Origin, Uint8Array>): void {
+  receive(by: ChangeSender, held: VersionVector, chains: ReadonlyMap<Origin, Uint8Array>): void {
     const { metadata } = this.#deps;
     for (const [origin, chain] of chains) {
-      const told = { by, origin, seq: held.upto(origin), chain };
-      if (told.seq === 0) continue;
-      if (metadata.upto(origin) >= told.seq) this.#begin(told);
-      else this.#remember(told);
+      const reported = { by, origin, seq: held.upto(origin), chain };
+      if (reported.seq === 0) continue;
+      if (metadata.upto(origin) >= reported.seq) this.#startComparison(reported);
+      else this.#remember(reported);
     }
   }
 
   /** Compares the waiting chains whose ops have become durable here. */
-  arrived(news: VersionVector): void {
-    const entries = news.entries();
+  onCommitted(committed: VersionVector): void {
+    const entries = committed.entries();
     for (const [node, waiting] of this.#waiting) {
       for (const { origin, upto } of entries) {
-        const told = waiting.get(origin);
-        if (told === undefined || told.seq > upto) continue;
+        const reported = waiting.get(origin);
+        if (reported === undefined || reported.seq > upto) continue;
         waiting.delete(origin);
-        this.#begin(told);
+        this.#startComparison(reported);
       }
       if (waiting.size === 0) this.#waiting.delete(node);
     }
   }
 
   /** Caps the number of origins: a peer could invent origins whose ops never arrive. */
-  #remember(told: Told): void {
-    const waiting = this.#waiting.getOrInsertComputed(told.by.nodeInfo.node, () => new Map());
-    if (waiting.size < VECTOR_ORIGINS_MAX || waiting.has(told.origin)) waiting.set(told.origin, told);
+  #remember(reported: ReportedChain): void {
+    const waiting = this.#waiting.getOrInsertComputed(reported.by.nodeInfo.node, () => new Map());
+    if (waiting.size < VECTOR_ORIGINS_MAX || waiting.has(reported.origin)) waiting.set(reported.origin, reported);
   }
 
-  #begin(told: Told): void {
-    this.#deps.tasks.begin(async () => await this.#compare(told));
+  #startComparison(reported: ReportedChain): void {
+    this.#deps.tasks.begin(async () => await this.#compare(reported));
   }
 
-  async #compare({ by, origin, seq, chain }: Told): Promise<void> {
+  async #compare({ by, origin, seq, chain }: ReportedChain): Promise<void> {
     const { metadata } = this.#deps;
     try {
       const own = await metadata.chainAt({ origin, seq });

@@ -20,7 +20,7 @@ import type { PeerDirectory, ReachablePeer } from "../membership/peer-directory.
 import { pause } from "../runtime/deadline.ts";
 import { Notifier } from "../runtime/notifier.ts";
 import type { Progress, Workers } from "../runtime/worker.ts";
-import { refusalOf } from "./commit-received.ts";
+import { tryCommitReceived } from "./commit-received.ts";
 
 const COVERAGE_TIMEOUT_MS = 2_000;
 const PAGE_TIMEOUT_MS = 15_000;
@@ -80,7 +80,7 @@ export class CopyHistories {
       await pause(timers, SETTLE_MS, signal);
       return "busy";
     }
-    const copy = this.#copy ?? (await this.#choose(gaps, this.#target.held, signal));
+    const copy = this.#copy ?? (await this.#chooseSource(gaps, this.#target.held, signal));
     if (copy === undefined) return "idle";
     // Cleared first, so that a failure chooses a new source.
     this.#copy = undefined;
@@ -96,7 +96,7 @@ export class CopyHistories {
   }
 
   /** Picks the nearest peer that narrows the gaps; otherwise each other peer once, as it may know other tag moves. */
-  async #choose(gaps: HistoryGaps, held: VersionVector, signal: AbortSignal): Promise<Copy | undefined> {
+  async #chooseSource(gaps: HistoryGaps, held: VersionVector, signal: AbortSignal): Promise<Copy | undefined> {
     const peers = this.#deps.directory.reachable();
     const copyOf = (peer: ReachablePeer, left: HistoryGaps): Copy => {
       const copiedFrom = [...new Set<Origin>([...gaps.copiedFrom, peer.nodeInfo.origin])];
@@ -119,7 +119,7 @@ export class CopyHistories {
     const read: PeerCall<HistoriesPage> = async (link, limit) => await link.histories({ skipped, from }, limit);
     const { answer: page, failure } = await askPeer(this.#deps, peer, { timeoutMs: PAGE_TIMEOUT_MS, signal }, read);
     if (failure !== undefined) throw failure.error;
-    const refusal = await refusalOf(this.#deps, peer, { kind: "histories", page, left });
+    const refusal = await tryCommitReceived(this.#deps, peer, { kind: "histories", page, left });
     if (refusal !== undefined) throw refusal;
     if (page.next.length > 0) return { ...copy, from: page.next };
     this.#deps.telemetry.log("info", "copied the histories of tags", {
@@ -142,12 +142,12 @@ export async function areHistoriesHandedOver(
   peers: readonly ReachablePeer[],
   signal: AbortSignal,
 ): Promise<boolean> {
-  const able = peers.filter(({ nodeInfo }) => supports(nodeInfo, "histories"));
-  for (const peer of able) {
+  const capable = peers.filter(({ nodeInfo }) => supports(nodeInfo, "histories"));
+  for (const peer of capable) {
     const gaps = (await coverageAt(deps, peer, signal))?.gaps;
     if (gaps !== undefined && (!hasSkipped(gaps) || gaps.copiedFrom.includes(deps.metadata.self.origin))) return true;
   }
-  return able.length === 0;
+  return capable.length === 0;
 }
 
 /** Returns `undefined` when the peer does not answer. */

@@ -25,11 +25,11 @@ const HAVE_TIMEOUT_MS = 2_000;
  * Maximum time in which a holder must send another `MANIFEST_PIECE_BYTES`. A partition shows in no other way, and
  * another holder may be near.
  */
-const READ_SILENCE_MS_MAX = 3_000;
+const READ_IDLE_TIMEOUT_MS = 3_000;
 const OTHERS_ASKED_MAX = 8;
 const RETRY = { firstMs: 250, maxMs: 15_000 };
 /** Pause between two scans for missing manifests, so that a storm of commits is not a storm of scans. */
-const LOOK_PAUSE_MS = 20;
+const SCAN_PAUSE_MS = 20;
 
 type Attempt = { readonly failures: number; readonly retryAtMs: number };
 
@@ -41,7 +41,7 @@ type Attempt = { readonly failures: number; readonly retryAtMs: number };
 export class FetchContent {
   readonly #deps: FetchContentDeps;
   readonly #notifier = new Notifier();
-  readonly #underWay = new Set<Digest>();
+  readonly #inFlight = new Set<Digest>();
   readonly #attempts = new Map<Digest, Attempt>();
   /** Time from the last scan until the next retry is due. */
   #dueInMs = Number.POSITIVE_INFINITY;
@@ -53,7 +53,7 @@ export class FetchContent {
     deps.directory.onChanged(() => this.#peersChanged());
     deps.workers.add({
       name: "fetch-manifests",
-      work: async () => await this.#look(),
+      work: async () => await this.#startDueFetches(),
       waitForWork: async (signal) => await this.#waitForWork(signal),
       retry: RETRY,
       backlog: () => this.#wantedCount,
@@ -83,10 +83,10 @@ export class FetchContent {
     const { timers } = this.#deps;
     if (Number.isFinite(this.#dueInMs)) await this.#notifier.nextWithin(timers, this.#dueInMs, signal);
     else await this.#notifier.next(signal);
-    await pause(timers, LOOK_PAUSE_MS, signal);
+    await pause(timers, SCAN_PAUSE_MS, signal);
   }
 
-  async #look(): Promise<Progress> {
+  async #startDueFetches(): Promise<Progress> {
     const wanted = await this.#deps.metadata.wantedContents();
     this.#wantedCount = wanted.length;
     const names = new Set(wanted.map(({ digest }) => digest));
@@ -95,27 +95,27 @@ export class FetchContent {
     const nowMs = this.#deps.clock.monotonicMs();
     this.#dueInMs = Number.POSITIVE_INFINITY;
     for (const content of wanted) {
-      if (this.#underWay.has(content.digest)) continue;
+      if (this.#inFlight.has(content.digest)) continue;
       const dueInMs = (this.#attempts.get(content.digest)?.retryAtMs ?? nowMs) - nowMs;
       if (dueInMs > 0) this.#dueInMs = Math.min(this.#dueInMs, dueInMs);
-      else if (this.#underWay.size < FETCHES_MAX) this.#begin(content);
+      else if (this.#inFlight.size < FETCHES_MAX) this.#begin(content);
     }
     return "idle";
   }
 
   #begin(content: WantedContent): void {
     const { digest } = content;
-    this.#underWay.add(digest);
+    this.#inFlight.add(digest);
     this.#deps.workers.begin(async () => {
       const isFetched = await this.#fetch(content);
-      this.#underWay.delete(digest);
+      this.#inFlight.delete(digest);
       if (isFetched) this.#attempts.delete(digest);
-      else this.#attempts.set(digest, this.#putOff(digest));
+      else this.#attempts.set(digest, this.#nextRetry(digest));
       this.#notifier.notify();
     });
   }
 
-  #putOff(digest: Digest): Attempt {
+  #nextRetry(digest: Digest): Attempt {
     const { clock, random } = this.#deps;
     const failures = this.#attempts.get(digest)?.failures ?? 0;
     const delayMs = backoffMs(RETRY, failures + 1) * (0.75 + random.fraction() / 4);
@@ -173,22 +173,24 @@ export class FetchContent {
 
   /** Reads the full content; `undefined` if it exceeds the manifest size limit. */
   async #read({ link }: ReachablePeer, digest: Digest, signal: AbortSignal): Promise<Uint8Array | undefined> {
-    const ending = new AbortController();
-    const idleTimeout = new IdleTimeout(this.#deps, READ_SILENCE_MS_MAX, () => ending.abort(new Error("fell silent")));
+    const controller = new AbortController();
+    const idleTimeout = new IdleTimeout(this.#deps, READ_IDLE_TIMEOUT_MS, () =>
+      controller.abort(new Error("fell silent")),
+    );
     // One buffer: a list of chunks would cost two hundred times their size if each had one byte.
     const bytes = new ArrayBuffer(0, { maxByteLength: MANIFEST_BYTES_MAX });
-    let heardSize = 0;
+    let sizeAtLastReset = 0;
     try {
-      for await (const chunk of link.readBlob(digest, 0, AbortSignal.any([signal, ending.signal]), {
+      for await (const chunk of link.readBlob(digest, 0, AbortSignal.any([signal, controller.signal]), {
         isUrgent: true,
       })) {
         const size = bytes.byteLength + chunk.length;
         if (size > MANIFEST_BYTES_MAX) return undefined;
         bytes.resize(size);
         new Uint8Array(bytes).set(chunk, size - chunk.length);
-        if (size >= heardSize + MANIFEST_PIECE_BYTES) {
-          idleTimeout.heard();
-          heardSize = size;
+        if (size >= sizeAtLastReset + MANIFEST_PIECE_BYTES) {
+          idleTimeout.reset();
+          sizeAtLastReset = size;
         }
       }
       return new Uint8Array(bytes.transferToFixedLength());

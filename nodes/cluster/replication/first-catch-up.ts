@@ -17,7 +17,7 @@ import type { MemberSources } from "../membership/outdated-members.ts";
 import { isReachable, type Peer, type ReachablePeer } from "../membership/peer-directory.ts";
 
 const REPORT_TIMEOUT_MS = 2_000;
-export const ASKED_AT_FIRST = 3;
+export const INITIAL_FANOUT = 3;
 
 type Deps = MemberSources & AskMembersDeps & { readonly metadata: Metadata };
 
@@ -45,7 +45,7 @@ export class FirstCatchUp {
   }
 
   /** Addresses that have to answer first; none if a ready peer does. */
-  awaited(): readonly PeerAddress[] {
+  awaitedAddresses(): readonly PeerAddress[] {
     const peers = this.#peers();
     if (peers.some((peer) => isReachable(peer) && peer.nodeInfo.accounts === "ready")) return [];
     return peers.filter((peer) => !isReachable(peer)).map(({ address }) => address);
@@ -57,7 +57,7 @@ export class FirstCatchUp {
   }
 
   /** Whether any peer has reported that it has caught up, even if it is unreachable now. */
-  hasMetReadyPeer(): boolean {
+  hasSeenReadyPeer(): boolean {
     return this.#targets.values().some((report) => this.#subject.phaseOf(report) === "ready");
   }
 
@@ -79,9 +79,9 @@ export class FirstCatchUp {
   }
 
   /** Polls one round. Returns the peers that this node has caught up with, or `undefined` if they are too few. */
-  async sources(signal: AbortSignal): Promise<readonly NodeInfo[] | undefined> {
+  async pollSources(signal: AbortSignal): Promise<readonly NodeInfo[] | undefined> {
     this.#round += 1;
-    await Promise.all(this.#toAsk().map(async (peer) => await this.#ask(peer, signal)));
+    await Promise.all(this.#peersToPoll().map(async (peer) => await this.#ask(peer, signal)));
     const held = this.#deps.metadata.versionVector();
     const peers = this.#peers();
     const reached = peers
@@ -103,7 +103,7 @@ export class FirstCatchUp {
     });
   }
 
-  #toAsk(): readonly ReachablePeer[] {
+  #peersToPoll(): readonly ReachablePeer[] {
     const { directory, metadata } = this.#deps;
     const ranks = new Map(directory.reachable().map(({ nodeInfo }, rank) => [nodeInfo.node, rank]));
     const rankOf = ({ nodeInfo }: ReachablePeer): number => ranks.get(nodeInfo.node) ?? 0;
@@ -112,8 +112,8 @@ export class FirstCatchUp {
     const peers = this.#peers()
       .filter(isReachable)
       .filter(({ address }) => this.phaseAt(address) !== "ready");
-    if (peers.length <= ASKED_AT_FIRST || this.#subject.asksAll?.() === true) return peers;
-    const count = this.#targets.size < ASKED_AT_FIRST ? ASKED_AT_FIRST : 1;
+    if (peers.length <= INITIAL_FANOUT || this.#subject.asksAll?.() === true) return peers;
+    const count = this.#targets.size < INITIAL_FANOUT ? INITIAL_FANOUT : 1;
     const isDue = ({ nodeInfo, address }: ReachablePeer): boolean =>
       metadata.self.node < first ? !this.#targets.has(address) : nodeInfo.node === first;
     return peers

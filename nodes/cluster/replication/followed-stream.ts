@@ -20,7 +20,7 @@ import { Notifier } from "../runtime/notifier.ts";
 import { commitReceived } from "./commit-received.ts";
 import type { CompareChains } from "./compare-chains.ts";
 import { HEARTBEAT_PERIOD_MS_MAX } from "./publish.ts";
-import { endOf } from "./pull-session.ts";
+import { classifyStreamError } from "./pull-session.ts";
 
 /** Maximum number of batches being committed. At this number the stream is not read. */
 const APPLYING_MAX = 4;
@@ -28,18 +28,18 @@ const APPLYING_MAX = 4;
  * Maximum time without a frame. A publisher sends one every few seconds (`HEARTBEAT_PERIOD_MS_MAX`), but a batch counts
  * only when it is complete: one of `OP_BATCH_BYTES_MAX` comes in time at 5 KiB/s. Handshakes find a dead link sooner.
  */
-const SILENCE_MS_MAX = 15_000;
+const IDLE_TIMEOUT_MS = 15_000;
 
-invariant(HEARTBEAT_PERIOD_MS_MAX * 2 < SILENCE_MS_MAX, "a publisher may be late once");
+invariant(HEARTBEAT_PERIOD_MS_MAX * 2 < IDLE_TIMEOUT_MS, "a publisher may be late once");
 
 export type FollowedStreamDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
   readonly directory: Pick<PeerDirectory, "peer">;
   readonly metadata: Metadata;
   /** Feeds the state machine, which may call `apply`, `throttle` or `end` before this returns. */
-  readonly give: (input: ReplicationInput) => void;
+  readonly dispatch: (input: ReplicationInput) => void;
   /** The hash of this node's version vector. */
   readonly ownHash: () => Uint8Array;
-  readonly chains: Pick<CompareChains, "told">;
+  readonly chains: Pick<CompareChains, "receive">;
 };
 
 export type StreamEnd = "ended" | "broken" | "refused";
@@ -47,14 +47,14 @@ export type StreamEnd = "ended" | "broken" | "refused";
 export class FollowedStream {
   readonly #deps: FollowedStreamDeps;
   readonly #member: ReachablePeer;
-  readonly #ending = new AbortController();
+  readonly #controller = new AbortController();
   readonly #frames = new Latest<SubscriberFrame>();
   readonly #credit = new Credit();
   readonly #applied = new Notifier();
   readonly #ages: FrameAges;
   #applying = 0;
   /** The total credit of the batches that were passed to `apply`. */
-  #taken = 0;
+  #acceptedCredit = 0;
   #readAtMs = Number.NEGATIVE_INFINITY;
 
   constructor(deps: FollowedStreamDeps, member: ReachablePeer) {
@@ -64,15 +64,15 @@ export class FollowedStream {
   }
 
   /** Sends a frame to the publisher. Of each kind only the newest matters. */
-  say(frame: SubscriberFrame): void {
+  send(frame: SubscriberFrame): void {
     this.#frames.put(frame);
   }
 
   end(reason: unknown): void {
-    this.#ending.abort(reason);
+    this.#controller.abort(reason);
   }
 
-  slow(untilMs: number): void {
+  throttle(untilMs: number): void {
     this.#readAtMs = untilMs;
   }
 
@@ -80,83 +80,83 @@ export class FollowedStream {
   async apply(batch: OpBatch): Promise<boolean> {
     const { metadata } = this.#deps;
     this.#applying += 1;
-    this.#taken += creditOf(batch);
+    this.#acceptedCredit += creditOf(batch);
     const arrivedMs = this.#nowMs();
-    const isKept = await commitReceived(this.#deps, this.#member, { kind: "ops", batch });
+    const isCommitted = await commitReceived(this.#deps, this.#member, { kind: "ops", batch });
     this.#applying -= 1;
     this.#applied.notify();
     this.#grant(creditOf(batch), this.#nowMs() - arrivedMs);
-    return isKept && metadata.upto(batch.origin) >= batch.from + batch.ops.length - 1;
+    return isCommitted && metadata.upto(batch.origin) >= batch.from + batch.ops.length - 1;
   }
 
   /** Reads until either side ends the stream. */
   async read(): Promise<StreamEnd> {
-    const { signal } = this.#ending;
-    const idleTimeout = new IdleTimeout(this.#deps, SILENCE_MS_MAX, () => this.end(new Error("fell silent")));
+    const { signal } = this.#controller;
+    const idleTimeout = new IdleTimeout(this.#deps, IDLE_TIMEOUT_MS, () => this.end(new Error("fell silent")));
     try {
       for await (const frame of this.#member.link.replicate(this.#frames, signal)) {
         if (signal.aborted) break;
         idleTimeout.pause();
-        await this.#take(frame);
-        idleTimeout.heard();
+        await this.#handleFrame(frame);
+        idleTimeout.reset();
       }
       return signal.aborted ? "broken" : "ended";
     } catch (cause) {
-      return endOf(this.#deps, this.#member, cause);
+      return classifyStreamError(this.#deps, this.#member, cause);
     } finally {
       idleTimeout.cancel();
       this.#frames.close();
     }
   }
 
-  async #take(frame: PublisherFrame): Promise<void> {
-    const { give, ownHash } = this.#deps;
+  async #handleFrame(frame: PublisherFrame): Promise<void> {
+    const { dispatch, ownHash } = this.#deps;
     const peer = this.#member.address;
     const nowMs = this.#nowMs();
     switch (frame.kind) {
       case "heads": {
         const { held, chains, closed, wallMs, sentMs, closedAgoMs = Math.max(0, wallMs - wallMsOf(closed)) } = frame;
-        this.#deps.chains.told(this.#member, held, chains);
-        give({ kind: "heads", peer, held, closedAgoMs: closedAgoMs + this.#travelledMs(sentMs), nowMs });
+        this.#deps.chains.receive(this.#member, held, chains);
+        dispatch({ kind: "heads", peer, held, closedAgoMs: closedAgoMs + this.#frameAgeMs(sentMs), nowMs });
         return;
       }
       case "heartbeat": {
         const { hash, closedAgoMs, sentMs } = frame;
         const isSame = hash === undefined ? undefined : Buffer.compare(hash, ownHash()) === 0;
-        const travelledMs = this.#travelledMs(sentMs);
-        const agoMs = closedAgoMs === undefined ? undefined : closedAgoMs + travelledMs;
-        give({ kind: "heartbeat", peer, isSame, closedAgoMs: agoMs, nowMs });
+        const ageMs = this.#frameAgeMs(sentMs);
+        const agoMs = closedAgoMs === undefined ? undefined : closedAgoMs + ageMs;
+        dispatch({ kind: "heartbeat", peer, isSame, closedAgoMs: agoMs, nowMs });
         return;
       }
       case "lost":
-        give({ kind: "lost", peer, origin: frame.origin, nowMs });
+        dispatch({ kind: "lost", peer, origin: frame.origin, nowMs });
         return;
       case "ops":
         this.#receive(frame.batch);
-        return await this.#untilThereIsSpace();
+        return await this.#waitForCapacity();
       default:
         unreachable(frame);
     }
   }
 
   /** Returns how long ago a frame was sent. Uses the current round trip, because a stream may last for weeks. */
-  #travelledMs(sentMs: number | undefined): number {
+  #frameAgeMs(sentMs: number | undefined): number {
     const { nodeInfo, roundTripMs } = this.#member;
-    const wayMs = (this.#deps.directory.peer(nodeInfo.node)?.roundTripMs ?? roundTripMs) / 2;
-    return sentMs === undefined ? wayMs : this.#ages.arrived(sentMs, wayMs, this.#nowMs());
+    const oneWayMs = (this.#deps.directory.peer(nodeInfo.node)?.roundTripMs ?? roundTripMs) / 2;
+    return sentMs === undefined ? oneWayMs : this.#ages.arrived(sentMs, oneWayMs, this.#nowMs());
   }
 
   #receive(batch: OpBatch): void {
     const bytes = creditOf(batch);
     if (!this.#credit.receive(bytes)) throw new MalformedBytesError("a publisher sends more than it was granted");
-    const taken = this.#taken;
-    this.#deps.give({ kind: "received", peer: this.#member.address, batch, nowMs: this.#nowMs() });
-    const dropped = bytes - (this.#taken - taken);
+    const acceptedBefore = this.#acceptedCredit;
+    this.#deps.dispatch({ kind: "received", peer: this.#member.address, batch, nowMs: this.#nowMs() });
+    const dropped = bytes - (this.#acceptedCredit - acceptedBefore);
     if (dropped > 0) this.#grant(dropped, 0);
   }
 
-  async #untilThereIsSpace(): Promise<void> {
-    const { signal } = this.#ending;
+  async #waitForCapacity(): Promise<void> {
+    const { signal } = this.#controller;
     while (this.#applying >= APPLYING_MAX && !signal.aborted) await this.#applied.next(signal);
     const waitMs = Math.ceil(this.#readAtMs - this.#nowMs());
     if (waitMs > 0) await this.#deps.timers.sleep(waitMs, signal);
@@ -164,7 +164,7 @@ export class FollowedStream {
 
   #grant(bytes: number, queuedMs: number): void {
     const granted = this.#credit.apply(bytes, queuedMs);
-    if (granted !== undefined) this.say({ kind: "credit", granted });
+    if (granted !== undefined) this.send({ kind: "credit", granted });
   }
 
   #nowMs(): number {

@@ -9,8 +9,8 @@ export const HASH_IDLE_MS = 1_000;
 /** How long the short period lasts after a change, so that a follower that missed it gets several hashes. */
 const ACTIVE_MS = 5_000;
 /** Bounds on the number of followers that get the hash in one period. */
-const FOLLOWERS_TOLD_MIN = 3;
-const FOLLOWERS_TOLD_MAX = 16;
+const FANOUT_MIN = 3;
+const FANOUT_MAX = 16;
 /** While the state changes, every follower gets the hash within this many periods, as far as `FANOUT_MAX` allows. */
 const ACTIVE_ROUND_PERIODS = 4;
 
@@ -28,26 +28,26 @@ export class HashRounds<Follower> {
   readonly #timers: Timers;
   readonly #clock: Clock;
   readonly #followers: ReadonlySet<Follower>;
-  readonly #tell: (follower: Follower, due: HashDue) => void;
+  readonly #sendHash: (follower: Follower, due: HashDue) => void;
   #timer: Timer | undefined;
-  #toldAtMs = Number.NEGATIVE_INFINITY;
+  #lastRoundMs = Number.NEGATIVE_INFINITY;
   #changedAtMs = Number.NEGATIVE_INFINITY;
-  #turn = 0;
+  #offset = 0;
 
   constructor(
     timers: Timers,
     clock: Clock,
     followers: ReadonlySet<Follower>,
-    tell: (follower: Follower, due: HashDue) => void,
+    sendHash: (follower: Follower, due: HashDue) => void,
   ) {
     this.#timers = timers;
     this.#clock = clock;
     this.#followers = followers;
-    this.#tell = tell;
+    this.#sendHash = sendHash;
   }
 
-  begin(): void {
-    if (this.#timer === undefined) this.#set();
+  start(): void {
+    if (this.#timer === undefined) this.#schedule();
   }
 
   /** Switches to the short period, because the state has changed. */
@@ -56,10 +56,10 @@ export class HashRounds<Follower> {
     this.#changedAtMs = this.#clock.monotonicMs();
     if (this.#timer === undefined || wasActive) return;
     this.#timer.cancel();
-    this.#set();
+    this.#schedule();
   }
 
-  end(): void {
+  stop(): void {
     this.#timer?.cancel();
     this.#timer = undefined;
   }
@@ -68,23 +68,23 @@ export class HashRounds<Follower> {
     return this.#clock.monotonicMs() - this.#changedAtMs < ACTIVE_MS;
   }
 
-  #set(): void {
-    const activeMs = Math.ceil(this.#toldAtMs + HASH_PERIOD_MS - this.#clock.monotonicMs());
+  #schedule(): void {
+    const activeMs = Math.ceil(this.#lastRoundMs + HASH_PERIOD_MS - this.#clock.monotonicMs());
     const waitMs = this.#isActive() ? activeMs : alignedMs(this.#clock, HASH_IDLE_MS);
-    this.#timer = this.#timers.after(waitMs, () => this.#next());
+    this.#timer = this.#timers.after(waitMs, () => this.#runRound());
   }
 
-  #next(): void {
-    this.#toldAtMs = this.#clock.monotonicMs();
+  #runRound(): void {
+    this.#lastRoundMs = this.#clock.monotonicMs();
     const followers = [...this.#followers];
     const isActive = this.#isActive();
     const share = isActive ? Math.ceil(followers.length / ACTIVE_ROUND_PERIODS) : 0;
-    const count = Math.min(Math.max(FOLLOWERS_TOLD_MIN, share), FOLLOWERS_TOLD_MAX, followers.length);
-    for (let told = 0; told < count; told += 1) {
-      const follower = followers[(this.#turn + told) % followers.length];
-      if (follower !== undefined) this.#tell(follower, isActive ? "at-once" : "with-next-heartbeat");
+    const count = Math.min(Math.max(FANOUT_MIN, share), FANOUT_MAX, followers.length);
+    for (let index = 0; index < count; index += 1) {
+      const follower = followers[(this.#offset + index) % followers.length];
+      if (follower !== undefined) this.#sendHash(follower, isActive ? "at-once" : "with-next-heartbeat");
     }
-    this.#turn = (this.#turn + count) % Math.max(1, followers.length);
-    this.#set();
+    this.#offset = (this.#offset + count) % Math.max(1, followers.length);
+    this.#schedule();
   }
 }

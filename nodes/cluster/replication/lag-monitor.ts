@@ -19,7 +19,7 @@ type LagMonitorDeps = Pick<Ports, "clock" | "telemetry"> & {
   readonly membership: Pick<Membership, "members">;
 };
 
-const STALENESS_KEPT_MS = 10;
+const STALENESS_TTL_MS = 10;
 
 /** Measures how far this node's metadata is behind that of the other members. */
 export class LagMonitor {
@@ -44,11 +44,11 @@ export class LagMonitor {
   lag(): readonly LagFrom[] {
     const { directory, membership } = this.#deps;
     const nowMs = this.#deps.clock.monotonicMs();
-    const met = new Map(this.#machine.lag(nowMs).map((lag) => [this.#peers.get(lag.peer)?.nodeInfo.node, lag]));
+    const lagByNode = new Map(this.#machine.lag(nowMs).map((lag) => [this.#peers.get(lag.peer)?.nodeInfo.node, lag]));
     const members = otherMembers(directory, membership);
     this.#listedMs = new Map(members.map(({ node }) => [node, this.#listedMs.get(node) ?? nowMs]));
     return members.map(({ node, region, origin }) => {
-      const { isReachable, pendingOps, lagMs } = met.get(node) ?? {
+      const { isReachable, pendingOps, lagMs } = lagByNode.get(node) ?? {
         // The member has not answered since this process started.
         isReachable: false,
         pendingOps: 0,
@@ -65,7 +65,7 @@ export class LagMonitor {
    */
   stalenessMs(): number {
     const nowMs = this.#deps.clock.monotonicMs();
-    if (nowMs - this.#staleness.atMs >= STALENESS_KEPT_MS) {
+    if (nowMs - this.#staleness.atMs >= STALENESS_TTL_MS) {
       const members = this.#deps.membership.members();
       const others = members.filter(({ isSelf, status }) => !isSelf && isInCluster(status));
       const ages = others.map(({ origin }) => this.#machine.closedAgoMs(origin, nowMs) ?? Number.POSITIVE_INFINITY);

@@ -27,7 +27,7 @@ import type { PeerDirectory } from "../membership/peer-directory.ts";
 import { pause } from "../runtime/deadline.ts";
 import { Notifier } from "../runtime/notifier.ts";
 import type { Progress, Workers } from "../runtime/worker.ts";
-import { ASKED_AT_FIRST, FirstCatchUp } from "./first-catch-up.ts";
+import { FirstCatchUp, INITIAL_FANOUT } from "./first-catch-up.ts";
 import { restoreImmutableTags, watchForOlderTags } from "./restore-immutable-tags.ts";
 
 const POLL_MS = 250;
@@ -38,7 +38,7 @@ const WAITER_POLL_MS = 50;
 /** How long a standalone node withholds its changes from a caller that it cannot dial to learn its state. */
 const CALL_BACK_MS = 10_000;
 /** The stored marker of a node that refuses clients. Release 0.2.0 stored 1, but served clients anyway. */
-const MARK_OF_REFUSING = 2;
+const REFUSING_MARK = 2;
 
 type NewNodeDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
   readonly config: Pick<NodeConfig, "join" | "forceSolo">;
@@ -50,9 +50,9 @@ type NewNodeDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
   readonly workers: Workers;
 };
 
-type Marks = { readonly [name in "waiting" | "solo" | "createdMs"]?: number | undefined };
+type Marks = { readonly [name in "waiting" | "standalone" | "createdMs"]?: number | undefined };
 
-type State = { readonly isNew: boolean; readonly soloSinceMs: number | undefined };
+type State = { readonly isNew: boolean; readonly standaloneSinceMs: number | undefined };
 
 export class NewNode {
   readonly #deps: NewNodeDeps;
@@ -60,22 +60,22 @@ export class NewNode {
   /** For how long each peer has kept asking for changes while it could not be called back. */
   readonly #unreachable = new Map<NodeId, { readonly firstMs: number; readonly lastMs: number }>();
   #catchUp: FirstCatchUp | undefined;
-  #soloSinceMs: number | undefined;
+  #standaloneSinceMs: number | undefined;
 
-  private constructor(deps: NewNodeDeps, { isNew, soloSinceMs }: State) {
+  private constructor(deps: NewNodeDeps, { isNew, standaloneSinceMs }: State) {
     this.#deps = deps;
     this.#startedMs = deps.clock.monotonicMs();
-    this.#soloSinceMs = soloSinceMs;
+    this.#standaloneSinceMs = standaloneSinceMs;
     if (!isNew) return;
     this.#catchUp = new FirstCatchUp(deps, {
       phaseOf: (report) => this.#phaseOf(report),
       isExempt: () => false,
-      asksAll: () => this.#soloSinceMs !== undefined,
+      asksAll: () => this.#standaloneSinceMs !== undefined,
     });
     const peersChanged = new Notifier();
     // Wake only for the first few peers: while a large cluster starts, every new connection is a change.
     deps.directory.onChanged(() => {
-      if (deps.directory.reachable().length <= ASKED_AT_FIRST) peersChanged.notify();
+      if (deps.directory.reachable().length <= INITIAL_FANOUT) peersChanged.notify();
     });
     deps.workers.add({
       name: "first-catch-up",
@@ -90,24 +90,24 @@ export class NewNode {
 
   static async open(deps: NewNodeDeps): Promise<NewNode> {
     const { metadata, membership, config, clock, isRescue } = deps;
-    const [waiting, solo] = [await readMark(metadata, "catching-up"), await readMark(metadata, "solo")];
+    const [waiting, standalone] = [await readMark(metadata, "catching-up"), await readMark(metadata, "solo")];
     // Not `metadata.isNew`: an earlier start may have failed before it came here.
     const isEmpty = membership.members().length <= 1 && holdsNothing(metadata);
     const storedMs = await readMark(metadata, "created");
-    const createdMs = storedMs ?? (isEmpty ? markOfNow(clock) : undefined);
+    const createdMs = storedMs ?? (isEmpty ? timestampMark(clock) : undefined);
     if (createdMs !== undefined && !isRescue) watchForOlderTags(deps, createdMs);
-    if (isRescue || (!isEmpty && waiting === undefined && solo === undefined)) {
-      return new NewNode(deps, { isNew: false, soloSinceMs: undefined });
+    if (isRescue || (!isEmpty && waiting === undefined && standalone === undefined)) {
+      return new NewNode(deps, { isNew: false, standaloneSinceMs: undefined });
     }
 
-    const mustWait = !config.forceSolo && (isEmpty ? config.join.length > 0 : waiting === MARK_OF_REFUSING);
+    const mustWait = !config.forceSolo && (isEmpty ? config.join.length > 0 : waiting === REFUSING_MARK);
     // When release 0.2.0 began to serve is not known.
-    const beganMs = isEmpty || waiting === MARK_OF_REFUSING ? markOfNow(clock) : 1;
-    const marks = mustWait ? { waiting: MARK_OF_REFUSING } : { solo: solo ?? beganMs };
-    if (marks.waiting !== waiting || marks.solo !== solo || createdMs !== storedMs) {
+    const beganMs = isEmpty || waiting === REFUSING_MARK ? timestampMark(clock) : 1;
+    const marks = mustWait ? { waiting: REFUSING_MARK } : { standalone: standalone ?? beganMs };
+    if (marks.waiting !== waiting || marks.standalone !== standalone || createdMs !== storedMs) {
       await storeMarks(metadata, { ...marks, createdMs });
     }
-    return new NewNode(deps, { isNew: true, soloSinceMs: marks.solo });
+    return new NewNode(deps, { isNew: true, standaloneSinceMs: marks.standalone });
   }
 
   /** Whether the first catch-up is still to come. */
@@ -117,41 +117,41 @@ export class NewNode {
 
   /** Whether clients have to wait for the first catch-up. */
   get isWaiting(): boolean {
-    return this.#catchUp !== undefined && (this.#soloSinceMs === undefined || this.#catchUp.hasMetReadyPeer());
+    return this.#catchUp !== undefined && (this.#standaloneSinceMs === undefined || this.#catchUp.hasSeenReadyPeer());
   }
 
   /** Unix time since which the node has run standalone, until it has caught up. */
-  get soloSinceMs(): number | undefined {
-    return this.#soloSinceMs;
+  get standaloneSinceMs(): number | undefined {
+    return this.#standaloneSinceMs;
   }
 
   /** Says what clients wait for; `undefined` when they do not. */
-  whyWaiting(): string | undefined {
+  waitingReason(): string | undefined {
     if (!this.isWaiting) return undefined;
     const { metadata } = this.#deps;
-    const [parked] = metadata.parked();
-    if (parked !== undefined) {
-      return `it is new, and holds changes back until \`meridian release ${parked.origin} --node ${metadata.self.node}\``;
+    const [quarantined] = metadata.parked();
+    if (quarantined !== undefined) {
+      return `it is new, and holds changes back until \`meridian release ${quarantined.origin} --node ${metadata.self.node}\``;
     }
-    const awaited = this.#catchUp?.awaited() ?? [];
+    const awaited = this.#catchUp?.awaitedAddresses() ?? [];
     return `it is new, and ${awaited.length > 0 ? `waits for ${awaited.join(", ")}` : "is catching up"}`;
   }
 
   /** Like `waitingReason`, but only if no peer to catch up from has answered within `FIRST_ANSWER_MS`. */
-  whyRefusing(): string | undefined {
+  refusalReason(): string | undefined {
     const isLate = this.#deps.clock.monotonicMs() - this.#startedMs >= FIRST_ANSWER_MS;
-    return isLate && this.#catchUp?.hasSource() === false && this.#catchUp.awaited().length > 0
-      ? this.whyWaiting()
+    return isLate && this.#catchUp?.hasSource() === false && this.#catchUp.awaitedAddresses().length > 0
+      ? this.waitingReason()
       : undefined;
   }
 
   /** Waits a few seconds for the first catch-up, unless there is no peer to catch up from. */
-  async giveTime(signal: AbortSignal): Promise<void> {
+  async waitBriefly(signal: AbortSignal): Promise<void> {
     const { clock, timers, workers } = this.#deps;
     const endMs = clock.monotonicMs() + CLIENT_WAIT_MS;
     // The changes of a peer may come before its report does.
     while (this.isWaiting || this.#catchUp?.hasSource() === true) {
-      if (clock.monotonicMs() >= endMs || workers.signal.aborted || this.whyRefusing() !== undefined) break;
+      if (clock.monotonicMs() >= endMs || workers.signal.aborted || this.refusalReason() !== undefined) break;
       await timers.sleep(WAITER_POLL_MS, signal);
     }
   }
@@ -161,8 +161,8 @@ export class NewNode {
    * @throws {RegistryError} `UNAVAILABLE` when that takes too long, and immediately when no source is reachable.
    */
   async awaitCatchUp(signal: AbortSignal): Promise<void> {
-    await this.giveTime(signal);
-    const reason = this.whyWaiting();
+    await this.waitBriefly(signal);
+    const reason = this.waitingReason();
     if (reason === undefined) return;
     // A name conflict makes every peer refuse this node, so report that as the cause.
     this.#deps.metadata.writeGate.expectNone("name");
@@ -185,7 +185,7 @@ export class NewNode {
 
   #mayShareWith(node: NodeId): boolean {
     const { metadata, directory, clock } = this.#deps;
-    if (this.#soloSinceMs === undefined || node === metadata.self.node || holdsNothing(metadata)) return true;
+    if (this.#standaloneSinceMs === undefined || node === metadata.self.node || holdsNothing(metadata)) return true;
     if (this.isWaiting) return false;
     const peer = directory.peer(node);
     if (peer?.reachability === "reachable") return this.#catchUp?.phaseAt(peer.address) === "pending";
@@ -196,39 +196,39 @@ export class NewNode {
   }
 
   #phaseOf({ isCatchingUp, soloSinceMs, nodeInfo }: NodeReport): "pending" | "ready" {
-    if (this.#soloSinceMs === undefined || soloSinceMs === undefined) return isCatchingUp ? "pending" : "ready";
-    const isTie = soloSinceMs === this.#soloSinceMs;
-    const isOlder = isTie ? nodeInfo.node < this.#deps.metadata.self.node : soloSinceMs < this.#soloSinceMs;
+    if (this.#standaloneSinceMs === undefined || soloSinceMs === undefined) return isCatchingUp ? "pending" : "ready";
+    const isTie = soloSinceMs === this.#standaloneSinceMs;
+    const isOlder = isTie ? nodeInfo.node < this.#deps.metadata.self.node : soloSinceMs < this.#standaloneSinceMs;
     return isOlder ? "ready" : "pending";
   }
 
   async #step(signal: AbortSignal): Promise<Progress> {
-    const [catchUp, soloSinceMs] = [this.#catchUp, this.#soloSinceMs];
+    const [catchUp, standaloneSinceMs] = [this.#catchUp, this.#standaloneSinceMs];
     if (catchUp === undefined) return "done";
-    const sources = await catchUp.sources(signal);
-    if (soloSinceMs === undefined) {
+    const sources = await catchUp.pollSources(signal);
+    if (standaloneSinceMs === undefined) {
       if (sources === undefined) return "idle";
       // `join` names only this node, so it may be the cluster's first node, or one that has lost its disk.
-      if (sources.length === 0) return await this.#goSolo();
-    } else if (catchUp.hasMetReadyPeer()) {
+      if (sources.length === 0) return await this.#becomeStandalone();
+    } else if (catchUp.hasSeenReadyPeer()) {
       if (sources === undefined || sources.length === 0) return "idle";
-      await restoreImmutableTags(this.#deps, soloSinceMs);
+      await restoreImmutableTags(this.#deps, standaloneSinceMs);
     } else if (!catchUp.areAllPending()) return "idle";
     await storeMarks(this.#deps.metadata, {});
     this.#catchUp = undefined;
-    this.#soloSinceMs = undefined;
+    this.#standaloneSinceMs = undefined;
     return "done";
   }
 
-  async #goSolo(): Promise<Progress> {
-    const solo = markOfNow(this.#deps.clock);
-    await storeMarks(this.#deps.metadata, { solo });
-    this.#soloSinceMs = solo;
+  async #becomeStandalone(): Promise<Progress> {
+    const standalone = timestampMark(this.#deps.clock);
+    await storeMarks(this.#deps.metadata, { standalone });
+    this.#standaloneSinceMs = standalone;
     return "busy";
   }
 }
 
-function markOfNow(clock: Ports["clock"]): number {
+function timestampMark(clock: Ports["clock"]): number {
   return Math.max(1, Math.floor(clock.wallMs()));
 }
 
@@ -237,10 +237,10 @@ function holdsNothing(metadata: Metadata): boolean {
 }
 
 /** `createdMs` is never removed. */
-async function storeMarks(metadata: Metadata, { waiting, solo, createdMs }: Marks): Promise<void> {
+async function storeMarks(metadata: Metadata, { waiting, standalone, createdMs }: Marks): Promise<void> {
   await writeIfPossible(metadata, async (transaction) => {
     putMark(transaction, "catching-up", waiting);
-    putMark(transaction, "solo", solo);
+    putMark(transaction, "solo", standalone);
     if (createdMs !== undefined) putMark(transaction, "created", createdMs);
   });
 }

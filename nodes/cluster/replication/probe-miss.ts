@@ -12,7 +12,7 @@ import type { PeerCall } from "../membership/ask-members.ts";
 import { askPeer } from "../membership/ask-members.ts";
 import { nearPeers } from "../membership/near-peers.ts";
 import type { PeerDirectory, ReachablePeer } from "../membership/peer-directory.ts";
-import { refusalOf } from "./commit-received.ts";
+import { tryCommitReceived } from "./commit-received.ts";
 
 export type ProbeMissDeps = Pick<Ports, "timers" | "telemetry"> & {
   readonly metadata: Metadata;
@@ -29,7 +29,7 @@ type Result = "found" | "unknown" | "unreachable";
  */
 export class ProbeMiss {
   readonly #deps: ProbeMissDeps;
-  readonly #underWay = new Map<string, Promise<boolean>>();
+  readonly #inFlight = new Map<string, Promise<boolean>>();
 
   constructor(deps: ProbeMissDeps) {
     this.#deps = deps;
@@ -42,8 +42,8 @@ export class ProbeMiss {
   async manifest(repo: RepositoryName, reference: Reference): Promise<boolean> {
     const name = reference.kind === "tag" ? reference.tag : reference.digest;
     const key = `${reference.kind} ${repo} ${name}`;
-    if ((await this.#underWay.get(key)) === true) return true;
-    return await singleFlight(this.#underWay, key, () => this.#ask(repo, reference));
+    if ((await this.#inFlight.get(key)) === true) return true;
+    return await singleFlight(this.#inFlight, key, () => this.#ask(repo, reference));
   }
 
   async #ask(repo: RepositoryName, reference: Reference): Promise<boolean> {
@@ -93,30 +93,31 @@ export class ProbeMiss {
     if (changes.length === 0) return false;
     // Clients may keep asking for what was deleted, and that must not cost a sync each time.
     const own = await this.#deps.metadata.lookup(repo, reference);
-    const isNews = !Buffer.concat(changes).equals(Buffer.concat(own));
-    const refusal = isNews ? await refusalOf(this.#deps, member, { kind: "live", changes }) : undefined;
-    if (refusal === undefined) return await this.#isShown(repo, reference);
+    const isNew = !Buffer.concat(changes).equals(Buffer.concat(own));
+    const refusal = isNew ? await tryCommitReceived(this.#deps, member, { kind: "live", changes }) : undefined;
+    if (refusal === undefined) return await this.#resolvesLocally(repo, reference);
     // The image exists even though this node cannot store the answer, so this must not become a 404.
-    if (refusalReason(refusal) === undefined && isStanding(changes)) throw refusedHere(member, refusal);
+    if (refusalReason(refusal) === undefined && isLive(changes)) throw cannotStoreError(member, refusal);
     return false;
   }
 
   /** A peer that knows only an earlier delete, or not the bytes, must not cancel the queries to the others. */
-  async #isShown(repo: RepositoryName, reference: Reference): Promise<boolean> {
+  async #resolvesLocally(repo: RepositoryName, reference: Reference): Promise<boolean> {
     const { reader } = this.#deps.metadata;
-    const shown = reference.kind === "tag" ? reader.tag(repo, reference.tag) : reader.manifest(repo, reference.digest);
-    return (await shown) !== undefined;
+    const resolved =
+      reference.kind === "tag" ? reader.tag(repo, reference.tag) : reader.manifest(repo, reference.digest);
+    return (await resolved) !== undefined;
   }
 }
 
 /** Reports whether neither the manifest, which comes first, nor the tag is deleted. A child of an index may be. */
-function isStanding(changes: readonly Uint8Array[]): boolean {
+function isLive(changes: readonly Uint8Array[]): boolean {
   return changes
     .map((bytes) => decodeChange(bytes))
     .every(({ key, register }, at) => (at > 0 && key.kind !== "tag") || winnerOf(register)?.value.kind !== "removed");
 }
 
-function refusedHere({ nodeInfo: { node, region } }: ReachablePeer, refusal: Error): RegistryError {
+function cannotStoreError({ nodeInfo: { node, region } }: ReachablePeer, refusal: Error): RegistryError {
   const retryAfterSeconds = UNAVAILABLE_RETRY_AFTER_SECONDS;
   const options = { message: refusal.message, retryAfterSeconds, cause: refusal };
   return new RegistryError("UNAVAILABLE", { holders: [{ node, region, reachable: true }] }, options);

@@ -19,7 +19,7 @@ export const HEARTBEAT_PERIOD_MS = 1_000;
  * The heartbeat period grows by this much per follower, so that idle traffic does not grow with their number. A
  * heartbeat takes some 32 bytes with its framing, and the budget is 400 a second.
  */
-const HEARTBEAT_MS_EACH = 90;
+const HEARTBEAT_MS_PER_FOLLOWER = 90;
 /** The maximum heartbeat period. A follower drops a stream that is silent for much longer. */
 export const HEARTBEAT_PERIOD_MS_MAX = 5_000;
 /**
@@ -27,14 +27,14 @@ export const HEARTBEAT_PERIOD_MS_MAX = 5_000;
  * then, and they change with every commit, so only the last ones are sent, which others may be missing. All are sent
  * when the session is over or interrupted.
  */
-const RANGES_TOLD_IN_SESSION_MAX = 1_000;
+const RANGES_IN_SESSION_MAX = 1_000;
 /** Time without a commit after which a catch-up session counts as over or interrupted. */
 const SESSION_PAUSE_MS = 1_000;
 /** The most new version vector entries that are sent to a follower unrequested. */
-const UNTOLD_ENTRIES_MAX = 8;
+const UNANNOUNCED_ENTRIES_MAX = 8;
 const FIRST_ACK_TIMEOUT_MS = 10_000;
 /** A follower that failed to store ops requests them again within this time. One that does not uses a relay. */
-const ASKS_AGAIN_MS_MAX = 2 * REFUSED_RETRY_MS_MAX;
+const RESUBSCRIBE_MS_MAX = 2 * REFUSED_RETRY_MS_MAX;
 /** Weight of the newest batch in the mean size of an op. */
 const OP_BYTES_SMOOTHING = 1 / 16;
 
@@ -68,14 +68,14 @@ type Stream = {
   readonly lost: Map<Origin, number>;
   hasAcked: boolean;
   /** Whether a watermark for all wanted origins has been available at any time so far. */
-  couldVouch: boolean;
+  hadWatermark: boolean;
   granted: number;
   sent: number;
   /** Whether the follower must be sent the heads: this node's highest sequence number for each origin. */
-  isAsked: boolean;
+  areHeadsDue: boolean;
   hashDue: HashDue | undefined;
   /** The part of this node's version vector that the follower knows. */
-  readonly told: VersionVector;
+  readonly announced: VersionVector;
 };
 
 /**
@@ -90,7 +90,7 @@ export class Publish {
   readonly #acks = new Tasks();
   readonly #followers = new Map<NodeId, Follower>();
   readonly #streams = new Set<Stream>();
-  readonly #turns: HashRounds<Stream>;
+  readonly #hashRounds: HashRounds<Stream>;
   #stopListening: () => void = () => undefined;
   /** The cached hash of the version vector. */
   #hash: Uint8Array | undefined;
@@ -99,7 +99,7 @@ export class Publish {
 
   constructor(deps: PublishDeps) {
     this.#deps = deps;
-    this.#turns = new HashRounds(deps.timers, deps.clock, this.#streams, (stream, due) => {
+    this.#hashRounds = new HashRounds(deps.timers, deps.clock, this.#streams, (stream, due) => {
       stream.hashDue = due;
       if (due === "at-once") stream.notifier.notify();
     });
@@ -118,19 +118,19 @@ export class Publish {
       next: new Map([[this.#deps.metadata.self.origin, 1]]),
       lost: new Map(),
       hasAcked: false,
-      couldVouch: false,
+      hadWatermark: false,
       granted: OP_CREDIT_BYTES,
       sent: 0,
-      isAsked: true,
+      areHeadsDue: true,
       hashDue: undefined,
-      told: new VersionVector(),
+      announced: new VersionVector(),
     };
     const ended = AbortSignal.any([signal, stream.ending.signal, this.#stopping.signal]);
     if (ended.aborted) return;
     this.#open(stream);
     this.#acks.begin(async () => await this.#readFrames(caller, acks, stream));
     try {
-      if (!stream.hasAcked) await this.#firstAck(stream, ended);
+      if (!stream.hasAcked) await this.#awaitFirstAck(stream, ended);
       if (stream.hasAcked) yield* this.#framesOf(stream, ended);
     } finally {
       this.#close(stream);
@@ -154,11 +154,13 @@ export class Publish {
     const nowMs = clock.monotonicMs();
     const { origin } = metadata.self;
     const head = metadata.upto(origin);
-    const asking = new Set([...this.#streams].filter(({ next }) => next.has(origin)).map(({ follower }) => follower));
+    const subscribed = new Set(
+      [...this.#streams].filter(({ next }) => next.has(origin)).map(({ follower }) => follower),
+    );
     const pending = new Map<Region, number>();
     for (const [node, follower] of this.#followers) {
-      if (asking.has(node) || !reachable.has(node)) follower.idleSinceMs = nowMs;
-      const isRelayed = nowMs - follower.idleSinceMs > ASKS_AGAIN_MS_MAX;
+      if (subscribed.has(node) || !reachable.has(node)) follower.idleSinceMs = nowMs;
+      const isRelayed = nowMs - follower.idleSinceMs > RESUBSCRIBE_MS_MAX;
       if (gone.has(node) || isRelayed) follower.acked = head;
       const { region, acked } = follower;
       pending.set(region, Math.max(pending.get(region) ?? 0, head - acked));
@@ -178,13 +180,14 @@ export class Publish {
   stop(): void {
     this.#stopping.abort(new Error("the node is shutting down"));
     // The streams close themselves a moment later, but nobody waits for that.
-    this.#turns.end();
+    this.#hashRounds.stop();
   }
 
   #open(stream: Stream): void {
-    if (this.#streams.size === 0) this.#stopListening = this.#deps.metadata.onCommitted((news) => this.#heard(news));
+    if (this.#streams.size === 0)
+      this.#stopListening = this.#deps.metadata.onCommitted((committed) => this.#onCommitted(committed));
     this.#streams.add(stream);
-    this.#turns.begin();
+    this.#hashRounds.start();
     this.#countStreams();
   }
 
@@ -192,21 +195,21 @@ export class Publish {
     this.#streams.delete(stream);
     this.#countStreams();
     if (this.#streams.size > 0) return;
-    this.#turns.end();
+    this.#hashRounds.stop();
     this.#stopListening();
     this.#hash = undefined;
   }
 
-  #heard(news: VersionVector): void {
+  #onCommitted(committed: VersionVector): void {
     this.#hash = undefined;
     this.#committedAtMs = this.#deps.clock.monotonicMs();
-    const origins = news.entries().map(({ origin }) => origin);
+    const origins = committed.entries().map(({ origin }) => origin);
     // A commit without ops, such as a membership update, changes nothing that a follower could miss.
-    if (origins.length > 0) this.#turns.markActive();
+    if (origins.length > 0) this.#hashRounds.markActive();
     for (const stream of this.#streams) if (origins.some((origin) => stream.next.has(origin))) stream.notifier.notify();
   }
 
-  async #firstAck(stream: Stream, ended: AbortSignal): Promise<void> {
+  async #awaitFirstAck(stream: Stream, ended: AbortSignal): Promise<void> {
     const { clock, timers } = this.#deps;
     const endMs = clock.monotonicMs() + FIRST_ACK_TIMEOUT_MS;
     while (!stream.hasAcked && !ended.aborted) {
@@ -220,7 +223,7 @@ export class Publish {
     const { clock, timers } = this.#deps;
     let heartbeatAtMs = clock.monotonicMs() + HEARTBEAT_PERIOD_MS;
     while (!ended.aborted) {
-      const frame = this.#headsIfAsked(stream) ?? (await this.#nextOps(stream));
+      const frame = this.#headsIfDue(stream) ?? (await this.#nextOps(stream));
       if (frame !== undefined) {
         yield frame;
         continue;
@@ -232,47 +235,47 @@ export class Publish {
         await stream.notifier.nextWithin(timers, heartbeatInMs, ended);
         continue;
       }
-      const sign = this.#sign(stream);
-      yield sign;
+      const keepAlive = this.#keepAliveFrame(stream);
+      yield keepAlive;
       // Only a heartbeat resets the timer: heads have no watermark for relayed ops, and could starve the heartbeats.
-      if (sign.kind !== "heartbeat") continue;
-      const shareMs = Math.min(HEARTBEAT_PERIOD_MS_MAX, this.#streams.size * HEARTBEAT_MS_EACH);
+      if (keepAlive.kind !== "heartbeat") continue;
+      const shareMs = Math.min(HEARTBEAT_PERIOD_MS_MAX, this.#streams.size * HEARTBEAT_MS_PER_FOLLOWER);
       heartbeatAtMs = clock.monotonicMs() + Math.max(HEARTBEAT_PERIOD_MS, shareMs);
     }
   }
 
-  #headsIfAsked(stream: Stream): PublisherFrame | undefined {
-    if (!stream.isAsked) return undefined;
-    stream.isAsked = false;
+  #headsIfDue(stream: Stream): PublisherFrame | undefined {
+    if (!stream.areHeadsDue) return undefined;
+    stream.areHeadsDue = false;
     return this.#heads(stream);
   }
 
   #heads(stream: Stream): PublisherFrame {
     const { metadata, clock } = this.#deps;
     // Read the watermark before `held`, which must include every op that the watermark covers.
-    const promise = { closedAgoMs: metadata.closedAgoMs(), closed: metadata.closedHlc() };
+    const watermark = { closedAgoMs: metadata.closedAgoMs(), closed: metadata.closedHlc() };
     const own = metadata.versionVector(this.#rangesMax()).entry(metadata.self.origin);
-    const held = VersionVector.from([...this.#untold(stream), own]).truncated(this.#rangesMax());
-    stream.told.merge(held);
+    const held = VersionVector.from([...this.#unannounced(stream), own]).truncated(this.#rangesMax());
+    stream.announced.merge(held);
     // Read at the same moment as `held`.
     const chains = held.entries().flatMap(({ origin }) => {
       const chain = metadata.chain(origin);
       return chain.length === 0 ? [] : [[origin, chain] as const];
     });
     const at = { wallMs: clock.wallMs(), sentMs: clock.monotonicMs() };
-    return { kind: "heads", held, chains: new Map(chains), ...promise, ...at };
+    return { kind: "heads", held, chains: new Map(chains), ...watermark, ...at };
   }
 
   /** Returns the version vector entries that were neither announced nor sent on this stream. */
-  #untold({ told }: Stream): readonly VectorEntry[] {
+  #unannounced({ announced }: Stream): readonly VectorEntry[] {
     // Truncate first: copying and comparing all ranges four times a second would slow down a long session.
     const held = this.#deps.metadata.versionVector(this.#rangesMax());
-    return held.entries().filter((entry) => !told.coversEntry(entry));
+    return held.entries().filter((entry) => !announced.coversEntry(entry));
   }
 
   #rangesMax(): number {
     const isInSession = this.#deps.clock.monotonicMs() - this.#committedAtMs < SESSION_PAUSE_MS;
-    return isInSession ? RANGES_TOLD_IN_SESSION_MAX : VECTOR_RANGES_SENT_MAX;
+    return isInSession ? RANGES_IN_SESSION_MAX : VECTOR_RANGES_SENT_MAX;
   }
 
   /** Returns the follower's next batch, or `lost` if it needs a catch-up session. Serves the origins round-robin. */
@@ -288,33 +291,33 @@ export class Publish {
         stream.lost.set(origin, next);
         return { kind: "lost", origin };
       }
-      this.#count(stream, batch);
+      this.#recordSent(stream, batch);
       return { kind: "ops", batch };
     }
     return undefined;
   }
 
-  #count(stream: Stream, { origin, from, ops }: OpBatch): void {
+  #recordSent(stream: Stream, { origin, from, ops }: OpBatch): void {
     // Move this origin to the end of the round-robin order.
     stream.next.delete(origin);
     stream.next.set(origin, from + ops.length);
     stream.lost.delete(origin);
-    stream.told.advance(origin, from + ops.length - 1);
+    stream.announced.advance(origin, from + ops.length - 1);
     stream.sent += creditOf({ ops });
     const mean = ops.reduce((sum, op) => sum + op.length, 0) / ops.length;
     this.#opBytes += this.#opBytes === 0 ? mean : OP_BYTES_SMOOTHING * (mean - this.#opBytes);
   }
 
   /** Returns a heartbeat, or the heads if a hash is due and only a few entries are new: that saves a request. */
-  #sign(stream: Stream): PublisherFrame {
-    if (!stream.couldVouch && this.#closedAgoMs(stream) !== undefined) {
-      stream.couldVouch = true;
+  #keepAliveFrame(stream: Stream): PublisherFrame {
+    if (!stream.hadWatermark && this.#closedAgoMs(stream) !== undefined) {
+      stream.hadWatermark = true;
       // A relay's watermark assumes the ops of a node's retired origins, so the follower must learn of them first.
       const isRelay = stream.next.keys().some((origin) => origin !== this.#deps.metadata.self.origin);
-      if (isRelay && this.#untold(stream).length > 0) return this.#heads(stream);
+      if (isRelay && this.#unannounced(stream).length > 0) return this.#heads(stream);
     }
-    const untold = stream.hashDue === undefined ? 0 : this.#untold(stream).length;
-    if (untold === 0 || untold > UNTOLD_ENTRIES_MAX) return this.#heartbeat(stream);
+    const unannounced = stream.hashDue === undefined ? 0 : this.#unannounced(stream).length;
+    if (unannounced === 0 || unannounced > UNANNOUNCED_ENTRIES_MAX) return this.#heartbeat(stream);
     stream.hashDue = undefined;
     return this.#heads(stream);
   }
@@ -346,7 +349,7 @@ export class Publish {
   async #readFrames(caller: NodeInfo, frames: AsyncIterable<SubscriberFrame>, stream: Stream): Promise<void> {
     try {
       for await (const frame of frames) {
-        this.#take(caller, frame, stream);
+        this.#handleFrame(caller, frame, stream);
         stream.notifier.notify();
       }
     } catch (cause) {
@@ -357,10 +360,10 @@ export class Publish {
     }
   }
 
-  #take(caller: NodeInfo, frame: SubscriberFrame, stream: Stream): void {
+  #handleFrame(caller: NodeInfo, frame: SubscriberFrame, stream: Stream): void {
     switch (frame.kind) {
       case "ack":
-        this.#acked(caller, frame.held, stream);
+        this.#handleAck(caller, frame.held, stream);
         return;
       case "want": {
         const former = stream.next;
@@ -374,7 +377,7 @@ export class Publish {
         stream.granted = Math.max(stream.granted, frame.granted);
         return;
       case "ask":
-        stream.isAsked = true;
+        stream.areHeadsDue = true;
         return;
       default:
         unreachable(frame);
@@ -382,7 +385,7 @@ export class Publish {
   }
 
   /** An acknowledgement may skip ops: a follower that is behind the log's start uses a catch-up session. */
-  #acked(caller: NodeInfo, held: VersionVector, stream: Stream): void {
+  #handleAck(caller: NodeInfo, held: VersionVector, stream: Stream): void {
     const { origin } = this.#deps.metadata.self;
     stream.hasAcked = true;
     for (const [wanted, next] of stream.next) stream.next.set(wanted, Math.max(next, held.upto(wanted) + 1));

@@ -16,7 +16,7 @@ import type { Arrived } from "../../storage/replication/merge-remote.ts";
 import { refusalReason } from "../../storage/replication/refusal-reason.ts";
 import type { ReachablePeer } from "../membership/peer-directory.ts";
 import { IdleTimeout } from "../runtime/idle-timeout.ts";
-import { commitReceived, sizeOfChanges, tellRefusal } from "./commit-received.ts";
+import { commitReceived, logRefusal, sizeOfChanges } from "./commit-received.ts";
 
 /** A session commits once it has collected this many changes. */
 export const PULL_COMMIT_CHANGES = 500;
@@ -24,9 +24,9 @@ export const PULL_COMMIT_CHANGES = 500;
 export const PULL_COMMIT_BYTES_MAX = 8 * 1024 * 1024;
 
 /** Maximum time without a frame. The answering node may have to read its whole index before the first one. */
-const PULL_SILENCE_MS_MAX = 15_000;
+const IDLE_TIMEOUT_MS = 15_000;
 /** A peer that sends less than `OP_BATCH_BYTES_MAX` in this time is dropped, if another has the missing ops. */
-const PACE_MS = 60_000;
+const THROUGHPUT_WINDOW_MS = 60_000;
 /** Maximum number of commits in flight. Beyond it the peer is not read. */
 const COMMITS_MAX = 2;
 
@@ -41,25 +41,25 @@ export type PullEnd = "complete" | "broken" | "refused";
 export class PullSession {
   readonly #deps: PullSessionDeps;
   readonly #member: ReachablePeer;
-  readonly #ending: AbortController;
+  readonly #controller: AbortController;
   readonly #commits: Promise<boolean>[] = [];
   #live: Uint8Array[] = [];
   #liveBytes = 0;
   /** Bytes received, and time spent waiting for the peer, since the last throughput check. */
   #received = { bytes: 0, waitedMs: 0 };
 
-  constructor(deps: PullSessionDeps, member: ReachablePeer, ending: AbortController) {
+  constructor(deps: PullSessionDeps, member: ReachablePeer, controller: AbortController) {
     this.#deps = deps;
     this.#member = member;
-    this.#ending = ending;
+    this.#controller = controller;
   }
 
   /** Runs the session. However it ends, all received changes that were not refused are durable on return. */
   async run(): Promise<PullEnd> {
     const { clock } = this.#deps;
-    const { signal } = this.#ending;
-    const idleTimeout = new IdleTimeout(this.#deps, PULL_SILENCE_MS_MAX, () => {
-      this.#ending.abort(new Error("fell silent"));
+    const { signal } = this.#controller;
+    const idleTimeout = new IdleTimeout(this.#deps, IDLE_TIMEOUT_MS, () => {
+      this.#controller.abort(new Error("fell silent"));
     });
     const begunAt = this.#deps.metadata.releases;
     let isComplete = false;
@@ -68,77 +68,77 @@ export class PullSession {
       for await (const frame of this.#member.link.pull(this.#deps.metadata.versionVector().truncated(), signal)) {
         if (signal.aborted) break;
         idleTimeout.pause();
-        const isTrickling = this.#notePace(frame, clock.monotonicMs() - askedAtMs);
-        if (!(await this.#take(frame, begunAt))) return "refused";
+        const isTooSlow = this.#checkThroughput(frame, clock.monotonicMs() - askedAtMs);
+        if (!(await this.#handleFrame(frame, begunAt))) return "refused";
         isComplete = frame.kind === "end";
-        if (isTrickling && !isComplete && this.#deps.isHeldElsewhere()) return "broken";
-        idleTimeout.heard();
+        if (isTooSlow && !isComplete && this.#deps.isHeldElsewhere()) return "broken";
+        idleTimeout.reset();
         askedAtMs = clock.monotonicMs();
       }
       return isComplete ? "complete" : "broken";
     } catch (cause) {
-      return endOf(this.#deps, this.#member, cause);
+      return classifyStreamError(this.#deps, this.#member, cause);
     } finally {
       idleTimeout.cancel();
-      await this.#settle();
+      await this.#flush();
     }
   }
 
   /** Records a frame, and returns whether the peer's throughput is below the minimum. */
-  #notePace(frame: PullFrame, waitedMs: number): boolean {
+  #checkThroughput(frame: PullFrame, waitedMs: number): boolean {
     this.#received.bytes += sizeOfChanges(frame);
     this.#received.waitedMs += waitedMs;
-    if (this.#received.waitedMs < PACE_MS) return false;
+    if (this.#received.waitedMs < THROUGHPUT_WINDOW_MS) return false;
     const { bytes } = this.#received;
     this.#received = { bytes: 0, waitedMs: 0 };
     return bytes < OP_BATCH_BYTES_MAX;
   }
 
   /** Returns false once a commit has been refused. */
-  async #take(frame: PullFrame, begunAt: number): Promise<boolean> {
+  async #handleFrame(frame: PullFrame, begunAt: number): Promise<boolean> {
     switch (frame.kind) {
       case "live":
         this.#live.push(...frame.changes);
         this.#liveBytes += sizeOfChanges(frame);
-        return !this.#isEnough() || (await this.#keepLive());
+        return !this.#isBatchFull() || (await this.#commitLive());
       case "ops":
       case "unapplied":
-        return (await this.#keepLive()) && (await this.#keep(frame));
+        return (await this.#commitLive()) && (await this.#commit(frame));
       case "end":
         // The end frame advances the version vector, so commit it only after all earlier frames are durable.
-        return (await this.#settle()) && (await commitReceived(this.#deps, this.#member, { ...frame, begunAt }));
+        return (await this.#flush()) && (await commitReceived(this.#deps, this.#member, { ...frame, begunAt }));
       default:
         return unreachable(frame);
     }
   }
 
-  #isEnough(): boolean {
+  #isBatchFull(): boolean {
     return this.#live.length >= PULL_COMMIT_CHANGES || this.#liveBytes >= PULL_COMMIT_BYTES_MAX;
   }
 
-  async #keepLive(): Promise<boolean> {
+  async #commitLive(): Promise<boolean> {
     const changes = this.#live;
     if (changes.length === 0) return true;
     this.#live = [];
     this.#liveBytes = 0;
-    return await this.#keep({ kind: "live", changes });
+    return await this.#commit({ kind: "live", changes });
   }
 
   /** Begins a commit, and waits while too many are in flight. @returns whether nothing was refused. */
-  async #keep(arrived: Arrived): Promise<boolean> {
+  async #commit(arrived: Arrived): Promise<boolean> {
     this.#commits.push(commitReceived(this.#deps, this.#member, arrived));
     return this.#commits.length <= COMMITS_MAX || (await this.#commits.shift()) === true;
   }
 
-  async #settle(): Promise<boolean> {
-    const isKept = await this.#keepLive();
-    const kept = await Promise.all(this.#commits.splice(0));
-    return isKept && !kept.includes(false);
+  async #flush(): Promise<boolean> {
+    const isCommitted = await this.#commitLive();
+    const results = await Promise.all(this.#commits.splice(0));
+    return isCommitted && !results.includes(false);
   }
 }
 
 /** Classifies the error of a call: `broken` when the link failed, `refused` when the peer did or sent invalid data. */
-export function endOf(
+export function classifyStreamError(
   deps: Pick<PullSessionDeps, "metadata" | "telemetry">,
   member: ReachablePeer,
   cause: unknown,
@@ -147,6 +147,6 @@ export function endOf(
   if (cause instanceof PeerError && cause.code === "TOOMANYREQUESTS") return "broken";
   const isPeersFault = cause instanceof PeerError && (cause.kind === "failed" || cause.kind === "refused");
   if (!isPeersFault && refusalReason(cause) === undefined) return "broken";
-  tellRefusal(deps, member, cause);
+  logRefusal(deps, member, cause);
   return "refused";
 }

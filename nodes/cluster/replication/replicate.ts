@@ -17,9 +17,9 @@ import { formerMembers, otherMembers } from "../membership/other-members.ts";
 import type { PeerDirectory, ReachablePeer } from "../membership/peer-directory.ts";
 import { Alarm } from "../runtime/alarm.ts";
 import { Driver } from "../runtime/driver.ts";
+import { withReaderTimeout } from "../runtime/reader-timeout.ts";
 import { alignedMs } from "../runtime/schedule.ts";
 import { Tasks } from "../runtime/tasks.ts";
-import { whileRead } from "../runtime/while-read.ts";
 import { BootstrapSlots } from "./bootstrap-slots.ts";
 import { sizeOfChanges } from "./commit-received.ts";
 import { CompareChains } from "./compare-chains.ts";
@@ -45,7 +45,7 @@ const PULLS_SERVED_MAX = 8;
 const GAUGES_PERIOD_MS = 1_000;
 /** The debounce time for peer changes in a large cluster: the minimum, and the time per peer. */
 const REFRESH_MS_MIN = 100;
-const REFRESH_MS_EACH = 2;
+const REFRESH_MS_PER_PEER = 2;
 /** The fraction by which a round trip must change before the state machine is updated. */
 const DISTANCE_CHANGE_SHARE = 0.1;
 const PULL_RESULTS = { complete: "complete", broken: "failed", refused: "failed" } as const;
@@ -67,7 +67,7 @@ export class Replicate {
   /** Peers by address, which is also their key in the machine; each node once. */
   readonly #peers = new Map<string, ReachablePeer>();
   /** The reachable peers as last reported to the state machine, so that only differences are dispatched. */
-  readonly #told = new Map<string, ReachablePeer>();
+  readonly #reported = new Map<string, ReachablePeer>();
   readonly #streams = new Map<string, FollowedStream>();
   readonly #chains: CompareChains;
   readonly #pulls = new Map<string, AbortController>();
@@ -87,7 +87,7 @@ export class Replicate {
     this.#machine = new Replication(deps.metadata.self.origin, deps.metadata.versionVector(), deps.receivedRate);
     this.#lag = new LagMonitor(deps, this.#machine, this.#peers);
     this.#driver = new Driver(this.#machine, (effect) => this.#perform(effect));
-    this.#alarm = new Alarm(deps, () => this.#give({ kind: "woke", nowMs: this.#nowMs() }));
+    this.#alarm = new Alarm(deps, () => this.#dispatch({ kind: "woke", nowMs: this.#nowMs() }));
     const closedAgoMs = (origin: Origin): number | undefined => this.#machine.closedAgoMs(origin, this.#nowMs());
     this.#publish = new Publish({ ...deps, closedAgoMs });
   }
@@ -95,13 +95,13 @@ export class Replicate {
   start(): void {
     const { metadata, directory, membership } = this.#deps;
     this.#stopListening = [
-      metadata.onCommitted((news) => this.#committed(news)),
+      metadata.onCommitted((committed) => this.#onCommitted(committed)),
       directory.onChanged(() => this.#refreshSoon()),
-      metadata.onParked(() => this.#tellParked()),
+      metadata.onParked(() => this.#reportQuarantined()),
       membership.onChanged(() => this.#refreshSoon()),
     ];
-    this.#tellParked();
-    this.#committed(metadata.versionVector());
+    this.#reportQuarantined();
+    this.#onCommitted(metadata.versionVector());
     this.#refreshPeers();
     this.#setGauges();
   }
@@ -115,13 +115,13 @@ export class Replicate {
     this.#refreshTimer?.cancel();
     this.#publish.stop();
     for (const stream of this.#streams.values()) stream.end(this.#stopping.signal.reason);
-    for (const ending of this.#pulls.values()) ending.abort(this.#stopping.signal.reason);
+    for (const controller of this.#pulls.values()) controller.abort(this.#stopping.signal.reason);
     await this.#tasks.ended();
   }
 
   /** Restarts all streams and pulls, because `metadata.self` has another origin. */
   rotateOrigin(): void {
-    this.#give({ kind: "origin-rotated", self: this.#deps.metadata.self.origin, nowMs: this.#nowMs() });
+    this.#dispatch({ kind: "origin-rotated", self: this.#deps.metadata.self.origin, nowMs: this.#nowMs() });
     this.#publish.endStreams();
   }
 
@@ -134,7 +134,7 @@ export class Replicate {
    * Answers `PeerCalls.pull`.
    * @throws {RegistryError} `TOOMANYREQUESTS`: the caller tries another peer, or again.
    */
-  async *missing(have: VersionVector, signal: AbortSignal): AsyncGenerator<PullFrame, void, void> {
+  async *servePull(have: VersionVector, signal: AbortSignal): AsyncGenerator<PullFrame, void, void> {
     if (this.#pullsServed >= PULLS_SERVED_MAX) {
       throw new RegistryError("TOOMANYREQUESTS", { sessionsMax: PULLS_SERVED_MAX });
     }
@@ -142,11 +142,14 @@ export class Replicate {
     const session = { bytes: 0 };
     const release = (): void => {
       this.#pullsServed -= 1;
-      this.#bootstraps.leave(session);
+      this.#bootstraps.release(session);
     };
     const frames = this.#deps.metadata.missing(have);
-    for await (const frame of whileRead(this.#deps, frames, release, { signal, stopping: this.#stopping.signal })) {
-      if (frame.kind === "live") this.#bootstraps.read(session, sizeOfChanges(frame));
+    for await (const frame of withReaderTimeout(this.#deps, frames, release, {
+      signal,
+      stopping: this.#stopping.signal,
+    })) {
+      if (frame.kind === "live") this.#bootstraps.recordRead(session, sizeOfChanges(frame));
       yield frame;
     }
   }
@@ -159,25 +162,25 @@ export class Replicate {
     return this.#lag.stalenessMs();
   }
 
-  #tellParked(): void {
-    const parked = this.#deps.metadata.parked();
-    const origins = parked.map(({ origin }) => origin);
-    const early = parked.flatMap(({ origin, reason }) => (reason === "clock" ? [origin] : []));
-    this.#give({ kind: "parked", origins, early, nowMs: this.#nowMs() });
+  #reportQuarantined(): void {
+    const quarantined = this.#deps.metadata.parked();
+    const origins = quarantined.map(({ origin }) => origin);
+    const early = quarantined.flatMap(({ origin, reason }) => (reason === "clock" ? [origin] : []));
+    this.#dispatch({ kind: "parked", origins, early, nowMs: this.#nowMs() });
   }
 
-  #give(input: ReplicationInput): void {
-    if (!this.#stopping.signal.aborted) this.#driver.give(input);
+  #dispatch(input: ReplicationInput): void {
+    if (!this.#stopping.signal.aborted) this.#driver.dispatch(input);
   }
 
   #nowMs(): number {
     return this.#deps.clock.monotonicMs();
   }
 
-  #committed(news: VersionVector): void {
+  #onCommitted(committed: VersionVector): void {
     this.#hash = undefined;
-    this.#chains.arrived(news);
-    this.#give({ kind: "committed", held: news, nowMs: this.#nowMs() });
+    this.#chains.onCommitted(committed);
+    this.#dispatch({ kind: "committed", held: committed, nowMs: this.#nowMs() });
   }
 
   /**
@@ -186,7 +189,7 @@ export class Replicate {
    */
   #refreshSoon(): void {
     if (this.#peers.size + 1 <= MESH_NODES_MAX) return this.#refreshPeers();
-    const waitMs = Math.max(REFRESH_MS_MIN, this.#peers.size * REFRESH_MS_EACH);
+    const waitMs = Math.max(REFRESH_MS_MIN, this.#peers.size * REFRESH_MS_PER_PEER);
     this.#refreshTimer ??= this.#deps.timers.after(waitMs, () => {
       this.#refreshTimer = undefined;
       this.#refreshPeers();
@@ -198,19 +201,19 @@ export class Replicate {
     const nowMs = this.#nowMs();
     const reachable = new Map(this.#deps.directory.reachable().map((member) => [member.address, member]));
     this.#replan([...reachable.values()], nowMs);
-    for (const peer of this.#told.keys()) {
+    for (const peer of this.#reported.keys()) {
       if (reachable.has(peer)) continue;
-      this.#told.delete(peer);
-      this.#give({ kind: "vanished", peer, nowMs });
+      this.#reported.delete(peer);
+      this.#dispatch({ kind: "vanished", peer, nowMs });
     }
     for (const [peer, member] of reachable) {
       this.#peers.set(peer, member);
       this.#lag.addRegion(member.nodeInfo.region);
-      const told = this.#told.get(peer);
-      if (told !== undefined && isAlike(told, member)) continue;
-      this.#told.set(peer, member);
+      const reported = this.#reported.get(peer);
+      if (reported !== undefined && isUnchanged(reported, member)) continue;
+      this.#reported.set(peer, member);
       const { origin, boot } = member.nodeInfo;
-      this.#give({ kind: "appeared", peer, origin, boot, roundTripMs: member.roundTripMs, nowMs });
+      this.#dispatch({ kind: "appeared", peer, origin, boot, roundTripMs: member.roundTripMs, nowMs });
     }
     this.#forgetFormer(reachable, nowMs);
   }
@@ -224,7 +227,7 @@ export class Replicate {
     for (const [peer, { nodeInfo }] of this.#peers) {
       if (reachable.has(peer) || awaited.has(nodeInfo.node)) continue;
       this.#peers.delete(peer);
-      this.#give({ kind: "forgotten", peer, nowMs });
+      this.#dispatch({ kind: "forgotten", peer, nowMs });
     }
   }
 
@@ -242,7 +245,7 @@ export class Replicate {
     const plannedFor = peers.map(({ key, origin, isReachable }) => `${key} ${origin} ${isReachable}`).join();
     if (plannedFor === this.#plannedFor) return;
     this.#plannedFor = plannedFor;
-    this.#give({ kind: "planned", plan: planSpread(metadata.self, peers), nowMs });
+    this.#dispatch({ kind: "planned", plan: planSpread(metadata.self, peers), nowMs });
   }
 
   #perform(effect: ReplicationEffect): void {
@@ -258,16 +261,16 @@ export class Replicate {
         this.#apply(effect.peer, effect.batch);
         return;
       case "want":
-        this.#tellWanted(effect.peer);
+        this.#sendWanted(effect.peer);
         return;
       case "ask":
-        this.#streams.get(effect.peer)?.say({ kind: "ask" });
+        this.#streams.get(effect.peer)?.send({ kind: "ask" });
         return;
       case "slow":
-        this.#slow(effect);
+        this.#throttle(effect);
         return;
       case "ack":
-        this.#tellHeld(effect.peer);
+        this.#sendAck(effect.peer);
         return;
       case "pull":
         this.#begin(effect.peer, async (member) => await this.#pull(member));
@@ -280,7 +283,7 @@ export class Replicate {
         this.#alarm.setTo(effect.atMs);
         return;
       case "contradict":
-        this.#tasks.begin(async () => await this.#contradict(effect.origin, effect.seq));
+        this.#tasks.begin(async () => await this.#checkRollback(effect.origin, effect.seq));
         return;
       default:
         unreachable(effect);
@@ -288,14 +291,14 @@ export class Replicate {
   }
 
   /** Rechecks a suspected rollback. The state machine knows only finished commits; one in flight may explain the op. */
-  async #contradict(origin: Origin, seq: number): Promise<void> {
+  async #checkRollback(origin: Origin, seq: number): Promise<void> {
     const { metadata, onContradicted } = this.#deps;
-    const judge = (): void => {
+    const check = (): void => {
       if (seq > metadata.ownHead() && !this.#stopping.signal.aborted) onContradicted(origin, seq);
     };
-    if (seq > metadata.ownHead()) return judge();
+    if (seq > metadata.ownHead()) return check();
     try {
-      await metadata.settled(judge);
+      await metadata.settled(check);
     } catch (cause) {
       if (!(cause instanceof RegistryError)) throw cause;
     }
@@ -306,16 +309,16 @@ export class Replicate {
     if (member !== undefined) this.#tasks.begin(async () => await work(member));
   }
 
-  #tellWanted(peer: string): void {
+  #sendWanted(peer: string): void {
     const { metadata } = this.#deps;
     const wanted = this.#machine.wantedFrom(peer).map((origin) => ({ origin, after: metadata.upto(origin) }));
-    this.#streams.get(peer)?.say({ kind: "want", wanted });
+    this.#streams.get(peer)?.send({ kind: "want", wanted });
   }
 
-  #tellHeld(peer: string): void {
+  #sendAck(peer: string): void {
     const { metadata } = this.#deps;
     const wanted = this.#machine.wantedFrom(peer).map((origin) => [origin, metadata.upto(origin)] as const);
-    this.#streams.get(peer)?.say({ kind: "ack", held: VersionVector.upto(wanted) });
+    this.#streams.get(peer)?.send({ kind: "ack", held: VersionVector.upto(wanted) });
   }
 
   async #follow(member: ReachablePeer): Promise<void> {
@@ -323,8 +326,8 @@ export class Replicate {
     const stream = new FollowedStream(this.#streamDeps(), member);
     this.#streams.set(peer, stream);
     this.#countStreams();
-    this.#tellWanted(peer);
-    this.#tellHeld(peer);
+    this.#sendWanted(peer);
+    this.#sendAck(peer);
 
     const end = await stream.read();
 
@@ -334,15 +337,15 @@ export class Replicate {
     this.#countStreams();
     if (!isOwnEnd) return;
     const nowMs = this.#nowMs();
-    if (end === "refused") this.#give({ kind: "refused", peer, origin: member.nodeInfo.origin, nowMs });
-    else this.#give({ kind: "ended", peer, nowMs });
+    if (end === "refused") this.#dispatch({ kind: "refused", peer, origin: member.nodeInfo.origin, nowMs });
+    else this.#dispatch({ kind: "ended", peer, nowMs });
     if (end === "broken") this.#deps.directory.reportBroken(peer);
   }
 
   #streamDeps(): FollowedStreamDeps {
     return {
       ...this.#deps,
-      give: (input) => this.#give(input),
+      dispatch: (input) => this.#dispatch(input),
       ownHash: () => this.#ownHash(),
       chains: this.#chains,
     };
@@ -353,12 +356,12 @@ export class Replicate {
     if (stream === undefined) return;
     this.#tasks.begin(async () => {
       if (await stream.apply(batch)) this.#lag.observe(batch, this.#regionOf(batch.origin));
-      else this.#give({ kind: "refused", peer, origin: batch.origin, nowMs: this.#nowMs() });
+      else this.#dispatch({ kind: "refused", peer, origin: batch.origin, nowMs: this.#nowMs() });
     });
   }
 
-  #slow({ peer, origin, untilMs }: ReplicationEffect & { readonly kind: "slow" }): void {
-    this.#streams.get(peer)?.slow(untilMs);
+  #throttle({ peer, origin, untilMs }: ReplicationEffect & { readonly kind: "slow" }): void {
+    this.#streams.get(peer)?.throttle(untilMs);
     const source = this.#regionOf(origin);
     if (source !== undefined) this.#deps.telemetry.count("meridian_replication_slowed_total", { source });
   }
@@ -370,18 +373,18 @@ export class Replicate {
 
   async #pull(member: ReachablePeer): Promise<void> {
     const peer = member.address;
-    const ending = new AbortController();
-    this.#pulls.set(peer, ending);
+    const controller = new AbortController();
+    this.#pulls.set(peer, controller);
 
     const isHeldElsewhere = (): boolean => this.#machine.isHeldElsewhere(peer);
-    const outcome = await new PullSession({ ...this.#deps, isHeldElsewhere }, member, ending).run();
+    const outcome = await new PullSession({ ...this.#deps, isHeldElsewhere }, member, controller).run();
 
     const source = member.nodeInfo.region;
-    const result = ending.signal.aborted ? "aborted" : PULL_RESULTS[outcome];
+    const result = controller.signal.aborted ? "aborted" : PULL_RESULTS[outcome];
     this.#deps.telemetry.count("meridian_replication_pulls_total", { source, result });
-    if (this.#pulls.get(peer) !== ending) return;
+    if (this.#pulls.get(peer) !== controller) return;
     this.#pulls.delete(peer);
-    this.#give({ kind: "pulled", peer, outcome, nowMs: this.#nowMs() });
+    this.#dispatch({ kind: "pulled", peer, outcome, nowMs: this.#nowMs() });
   }
 
   #regionOf(origin: Origin): Region | undefined {
@@ -406,7 +409,10 @@ export class Replicate {
 }
 
 /** Whether the peer is the same process, with about the same round trip. */
-function isAlike(told: ReachablePeer, now: ReachablePeer): boolean {
-  const isSameLife = told.nodeInfo.origin === now.nodeInfo.origin && told.nodeInfo.boot === now.nodeInfo.boot;
-  return isSameLife && Math.abs(now.roundTripMs - told.roundTripMs) <= DISTANCE_CHANGE_SHARE * told.roundTripMs;
+function isUnchanged(reported: ReachablePeer, now: ReachablePeer): boolean {
+  const isSameProcess =
+    reported.nodeInfo.origin === now.nodeInfo.origin && reported.nodeInfo.boot === now.nodeInfo.boot;
+  return (
+    isSameProcess && Math.abs(now.roundTripMs - reported.roundTripMs) <= DISTANCE_CHANGE_SHARE * reported.roundTripMs
+  );
 }

@@ -11,9 +11,9 @@ import { Notifier } from "../runtime/notifier.ts";
 import type { Workers } from "../runtime/worker.ts";
 
 const ACTOR = "repair: immutable tag";
-const PAGE = 100;
+const PAGE_SIZE = 100;
 /** The pause between two scans of the conflicts while changes keep arriving. */
-const REST_MS = 2_000;
+const SCAN_PAUSE_MS = 2_000;
 
 type Deps = Pick<Ports, "telemetry"> & { readonly metadata: Metadata; readonly policy: Pick<PolicyView, "current"> };
 
@@ -55,7 +55,7 @@ export function watchForOlderTags(deps: WatchDeps, createdMs: number): void {
     },
     waitForWork: async (signal) => {
       await changed.next(signal);
-      await pause(timers, REST_MS, signal);
+      await pause(timers, SCAN_PAUSE_MS, signal);
     },
   });
 }
@@ -69,7 +69,7 @@ async function restoreAll(deps: Deps, choose: Choice): Promise<void> {
   const { metadata, policy } = deps;
   let after: string | undefined;
   for (;;) {
-    const conflicts = await metadata.reader.conflicts({ limit: PAGE, ...(after === undefined ? {} : { after }) });
+    const conflicts = await metadata.reader.conflicts({ limit: PAGE_SIZE, ...(after === undefined ? {} : { after }) });
     for (const { repo, tag, winner, losers } of conflicts) {
       expectKnown(policy.current());
       const isImmutable = firstMatch(policy.current().immutable, repo, tag) !== undefined;
@@ -77,7 +77,7 @@ async function restoreAll(deps: Deps, choose: Choice): Promise<void> {
       if (chosen !== undefined && chosen !== winner) await restore(deps, { repo, tag }, choose);
       after = `${repo}:${tag}`;
     }
-    if (conflicts.length < PAGE) return;
+    if (conflicts.length < PAGE_SIZE) return;
   }
 }
 

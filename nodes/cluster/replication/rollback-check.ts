@@ -20,8 +20,9 @@ import { Tasks } from "../runtime/tasks.ts";
 
 const ASK_TIMEOUT_MS = 2_000;
 const ROTATE_ORIGIN_RETRY_MS = 10_000;
-const DOUBTED = "its data directory may have been restored or copied, and it can't write under a new origin yet";
-const SEALED = {
+const ROLLBACK_SUSPECTED =
+  "its data directory may have been restored or copied, and it can't write under a new origin yet";
+const RETIREMENT_MESSAGES = {
   contradicted: "an older data directory was restored: continuing under a new origin",
   unconfirmed: "not every member has confirmed that this node's data is up to date: continuing under a new origin",
 } as const satisfies Record<Doubt["kind"], string>;
@@ -47,7 +48,7 @@ export class RollbackCheck {
   readonly #tasks = new Tasks();
   readonly #stopping = new AbortController();
   /** Origins that this process has retired, or is about to. */
-  readonly #sealed = new Set<Origin>();
+  readonly #retired = new Set<Origin>();
   #onContradicted = (): void => undefined;
   #retry: Timer | undefined;
   #stopListening = (): void => undefined;
@@ -58,22 +59,22 @@ export class RollbackCheck {
     this.#origin = metadata.self.origin;
     const machine = new RollbackDetector(metadata.versionVector().upto(this.#origin), clock.monotonicMs());
     this.#driver = new Driver(machine, (effect) => this.#perform(effect));
-    this.#alarm = new Alarm(deps, () => this.#give({ kind: "woke", nowMs: this.#nowMs() }));
+    this.#alarm = new Alarm(deps, () => this.#dispatch({ kind: "woke", nowMs: this.#nowMs() }));
   }
 
   /** Makes all writes wait. To be called before anything can be written. */
-  hold(): void {
-    this.#deps.metadata.writeGate.defer(() => this.#give({ kind: "write", nowMs: this.#nowMs() }));
+  deferWrites(): void {
+    this.#deps.metadata.writeGate.defer(() => this.#dispatch({ kind: "write", nowMs: this.#nowMs() }));
   }
 
   start(): void {
     if (!this.#deps.metadata.writeGate.isDeferring) return;
     const { directory, membership } = this.#deps;
-    const endings = [directory, membership].map((source) => source.onChanged(() => this.#lookAround()));
+    const unsubscribers = [directory, membership].map((source) => source.onChanged(() => this.#reportMembers()));
     this.#stopListening = () => {
-      for (const end of endings) end();
+      for (const end of unsubscribers) end();
     };
-    this.#lookAround();
+    this.#reportMembers();
   }
 
   async stop(): Promise<void> {
@@ -92,8 +93,8 @@ export class RollbackCheck {
   }
 
   /** Called when a peer holds `head` ops of this node's own `origin`, and the local ones are fewer or different. */
-  contradicted(origin: Origin, head: number): void {
-    this.#seal(origin, { kind: "contradicted", retained: head });
+  reportRollback(origin: Origin, head: number): void {
+    this.#retire(origin, { kind: "contradicted", retained: head });
   }
 
   /** Calls `listener` when this node turns out to run on an older copy of its data directory. */
@@ -101,22 +102,22 @@ export class RollbackCheck {
     this.#onContradicted = listener;
   }
 
-  #seal(origin: Origin, doubt: Doubt): void {
+  #retire(origin: Origin, doubt: Doubt): void {
     if (doubt.kind === "contradicted") this.#onContradicted();
-    if (origin !== this.#deps.metadata.self.origin || this.#sealed.has(origin)) return;
-    this.#sealed.add(origin);
+    if (origin !== this.#deps.metadata.self.origin || this.#retired.has(origin)) return;
+    this.#retired.add(origin);
     this.#tasks.begin(async () => await this.#rotateOrigin(origin, doubt));
   }
 
-  #give(input: RollbackInput): void {
-    if (!this.#stopping.signal.aborted) this.#driver.give(input);
+  #dispatch(input: RollbackInput): void {
+    if (!this.#stopping.signal.aborted) this.#driver.dispatch(input);
   }
 
   #nowMs(): number {
     return this.#deps.clock.monotonicMs();
   }
 
-  #lookAround(): void {
+  #reportMembers(): void {
     const { directory, membership } = this.#deps;
     const gone = formerMembers(membership);
     const others = membership.members().filter(({ isSelf }) => !isSelf);
@@ -129,7 +130,7 @@ export class RollbackCheck {
     });
     // Former members count too: one may have rejoined or outlived its eviction, which only the lost state recorded.
     const witnesses = others.map(({ node }) => node);
-    this.#give({ kind: "looked", members, witnesses, nowMs: this.#nowMs() });
+    this.#dispatch({ kind: "looked", members, witnesses, nowMs: this.#nowMs() });
   }
 
   #perform(effect: RollbackEffect): void {
@@ -143,8 +144,8 @@ export class RollbackCheck {
       case "settle":
         this.#alarm.cancel();
         this.#stopListening();
-        if (effect.doubt !== undefined) this.#seal(this.#origin, effect.doubt);
-        else if (this.#sealed.size === 0) this.#deps.metadata.writeGate.resume();
+        if (effect.doubt !== undefined) this.#retire(this.#origin, effect.doubt);
+        else if (this.#retired.size === 0) this.#deps.metadata.writeGate.resume();
     }
   }
 
@@ -153,40 +154,40 @@ export class RollbackCheck {
     const asked = directory.peers().find(({ address }) => address === peer);
     const report = await askReport(this.#deps, asked, { timeoutMs: ASK_TIMEOUT_MS, signal: this.#stopping.signal });
     const nowMs = this.#nowMs();
-    if (report === undefined) return this.#give({ kind: "failed", peer, nowMs });
+    if (report === undefined) return this.#dispatch({ kind: "failed", peer, nowMs });
     const head = Math.max(report.held.highest(this.#origin), report.parked.upto(this.#origin));
     const witnesses = report.lag.map(({ source }) => source).filter((node) => node !== metadata.self.node);
-    this.#give({ kind: "told", peer, node: report.nodeInfo.node, head, witnesses, nowMs });
+    this.#dispatch({ kind: "told", peer, node: report.nodeInfo.node, head, witnesses, nowMs });
   }
 
-  async #rotateOrigin(sealed: Origin, doubt: Doubt): Promise<void> {
+  async #rotateOrigin(retired: Origin, doubt: Doubt): Promise<void> {
     const { metadata, timers, telemetry, onNewOrigin } = this.#deps;
-    const held = metadata.versionVector().upto(sealed);
-    if (metadata.fenceReason() !== undefined) return this.#refuseWrites(DOUBTED);
+    const held = metadata.versionVector().upto(retired);
+    if (metadata.fenceReason() !== undefined) return this.#refuseWrites(ROLLBACK_SUSPECTED);
     // Defer writes again: they have resumed if the rollback is found after the startup check.
-    this.hold();
+    this.deferWrites();
     let origin: Origin | undefined;
     try {
-      origin = await metadata.rotateOrigin(sealed);
+      origin = await metadata.rotateOrigin(retired);
     } catch (cause) {
       if (cause instanceof InvariantError) throw cause;
       // The disk is full, or a row could not be read: writes stay blocked until a later attempt succeeds.
-      this.#refuseWrites(DOUBTED);
+      this.#refuseWrites(ROLLBACK_SUSPECTED);
       telemetry.log("warn", "could not switch to a new origin yet", { problem: messageOf(cause) });
       if (this.#stopping.signal.aborted) return;
       this.#retry = timers.after(ROTATE_ORIGIN_RETRY_MS, () => {
-        this.#tasks.begin(async () => await this.#rotateOrigin(sealed, doubt));
+        this.#tasks.begin(async () => await this.#rotateOrigin(retired, doubt));
       });
       return;
     }
     if (origin === undefined) {
       const problem = "a peer holds changes of this node, which has written different ones under the same numbers";
       metadata.fence(new Error(`${problem}: its data directory was restored or copied`));
-      return this.#refuseWrites(DOUBTED);
+      return this.#refuseWrites(ROLLBACK_SUSPECTED);
     }
     const { kind: reason, ...evidence } = doubt;
     telemetry.count("meridian_origins_sealed_total", { reason });
-    telemetry.log("warn", SEALED[reason], { sealed, held, ...evidence, origin });
+    telemetry.log("warn", RETIREMENT_MESSAGES[reason], { sealed: retired, held, ...evidence, origin });
     onNewOrigin();
     metadata.writeGate.lift("identity");
     metadata.writeGate.resume();

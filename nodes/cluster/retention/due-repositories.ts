@@ -53,8 +53,8 @@ export class DueRepositories {
   async list(): Promise<readonly RepositoryName[]> {
     const { kv, clock } = this.#deps;
     const nowMs = Math.floor(clock.wallMs());
-    const ofWrongClock = await readQueue(kv, nowMs + 2 * RECHECK_MS, Number.MAX_SAFE_INTEGER);
-    this.#listed = Map.groupBy([...(await readQueue(kv, 0, nowMs + 1)), ...ofWrongClock], ({ repo }) => repo);
+    const farFuture = await readQueue(kv, nowMs + 2 * RECHECK_MS, Number.MAX_SAFE_INTEGER);
+    this.#listed = Map.groupBy([...(await readQueue(kv, 0, nowMs + 1)), ...farFuture], ({ repo }) => repo);
     return [...this.#listed.keys()];
   }
 

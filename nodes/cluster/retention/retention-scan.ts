@@ -23,11 +23,11 @@ import type { StoredFacts } from "../../storage/images/retention-facts.ts";
 import { putMark, readRetentionFacts } from "../../storage/images/retention-facts.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { Store } from "../../storage/rows/view.ts";
-import { askLastPulls, askNotedPushes, type LastPulls, type LastPullsDeps } from "../pulls/last-pulls.ts";
+import { askLastPulls, askLastPushes, type LastPulls, type LastPullsDeps } from "../pulls/last-pulls.ts";
 
 const PAGE_REPOSITORIES = 500;
 /** Scans run concurrently, because one that finds something waits for the farthest member. */
-const PLANNED_AT_ONCE = 16;
+const PLAN_CONCURRENCY = 16;
 const MARKS_PER_TRANSACTION = 500;
 const LISTED_MAX = 1_000;
 const DATE_MS_MAX = 8.64e15;
@@ -102,7 +102,7 @@ export async function scanRepository(
   const scanned = decide(NO_PULLS);
   if (isMarkingOnly || scanned.expired.length === 0) return scanned;
   if (scanned.expired.every(({ pulledForMs }) => pulledForMs === 0)) {
-    const pushes = await askNotedPushes(deps, repo, scanned.expired.flatMap(namesOf), signal);
+    const pushes = await askLastPushes(deps, repo, scanned.expired.flatMap(namesOf), signal);
     return { ...decide(pushes), pulls: pushes };
   }
 
@@ -176,7 +176,7 @@ export async function planRetention(
   );
   const deletes: RetentionPlanJson["deletes"] = [];
   const scan = async (repo: RepositoryName) => await scanRepository(deps, policy, repo, { signal });
-  const scans = mapAhead(repositoriesWithRetention(deps.metadata, policy), PLANNED_AT_ONCE, scan);
+  const scans = mapAhead(repositoriesWithRetention(deps.metadata, policy), PLAN_CONCURRENCY, scan);
   for await (const { repo, expired, unreachable, pulls, atMs, tags = [] } of scans) {
     onRead?.("repositories", 1);
     waitingFor ??= whyIncomplete(pulls);

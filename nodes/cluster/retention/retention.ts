@@ -26,7 +26,7 @@ import { DamagedRowError } from "../../storage/schema/envelope.ts";
 import { currentRing } from "../membership/current-ring.ts";
 import type { MemberSources } from "../membership/outdated-members.ts";
 import { outdatedMembers } from "../membership/outdated-members.ts";
-import { askLastPulls, askNotedPushes, type LastPulls } from "../pulls/last-pulls.ts";
+import { askLastPulls, askLastPushes, type LastPulls } from "../pulls/last-pulls.ts";
 import type { SyncBarrierDeps } from "../replication/sync-barrier.ts";
 import { syncBarrier } from "../replication/sync-barrier.ts";
 import { pause } from "../runtime/deadline.ts";
@@ -48,7 +48,7 @@ const PERIOD_MS_MAX = 3_600_000;
 /** The pause between two scans, in multiples of the time that a scan takes. */
 const PAUSE_FACTOR = 100;
 /** After each repository, a background scan pauses for as long as that took, up to this limit. */
-const REST_MS_MAX = 250;
+const THROTTLE_MS_MAX = 250;
 const BARRIER_TIMEOUT_MS = 5_000;
 const BARRIER_VALID_MS = 10_000;
 /** Levels that one run deletes. The next run goes on with deeper ones. */
@@ -86,7 +86,7 @@ export class Retention {
   readonly #deps: RetentionDeps;
   readonly #ring: () => Ring;
   readonly #due: DueRepositories;
-  readonly #runs = new Mutex();
+  readonly #mutex = new Mutex();
   #scanMs = 0;
   #waitingFor: string | undefined;
 
@@ -98,7 +98,7 @@ export class Retention {
       name: "retention",
       startDelayMs: PERIOD_MS_MIN,
       retry: { firstMs: PERIOD_MS_MIN, maxMs: PERIOD_MS_MAX },
-      work: async (signal) => await this.#runs.run(async () => await this.#runDue(signal)),
+      work: async (signal) => await this.#mutex.run(async () => await this.#runDue(signal)),
       waitForWork: async (signal) =>
         await pause(deps.timers, Math.min(PERIOD_MS_MAX, Math.max(PERIOD_MS_MIN, PAUSE_FACTOR * this.#scanMs)), signal),
       backlog: () => this.#due.size,
@@ -110,13 +110,13 @@ export class Retention {
     const plan = await planRetention(this.#deps, policy, signal, onRead);
     const { doubted } = this.#deps.ageClock.now();
     if (doubted !== undefined) plan.clockJump = { byMs: doubted.byMs, until: new Date(doubted.untilMs).toISOString() };
-    const waitingFor = plan.deletes.length === 0 ? undefined : await this.#obstacle(signal);
+    const waitingFor = plan.deletes.length === 0 ? undefined : await this.#findBlocker(signal);
     return waitingFor === undefined ? plan : { ...plan, waitingFor };
   }
 
   /** Deletes what has expired in the repositories that this node is responsible for. */
   async run(signal: AbortSignal, onRead?: OnRead): Promise<RetentionRun> {
-    return await this.#runs.run(async () => await this.#run(undefined, signal, onRead));
+    return await this.#mutex.run(async () => await this.#run(undefined, signal, onRead));
   }
 
   async #runDue(signal: AbortSignal): Promise<"idle"> {
@@ -169,7 +169,7 @@ export class Retention {
       const tookMs = clock.monotonicMs() - startedMs;
       if (due === undefined || tookMs === 0) continue;
       this.#scanMs += tookMs;
-      await timers.sleep(Math.min(tookMs, REST_MS_MAX), progress.signal);
+      await timers.sleep(Math.min(tookMs, THROTTLE_MS_MAX), progress.signal);
     }
     return expiring;
   }
@@ -189,7 +189,7 @@ export class Retention {
     const scanned = await scanRepository(this.#deps, policy, repo, { signal, isMarkingOnly });
     await storeMarks(this.#deps.metadata, scanned);
     expectComplete(scanned.pulls);
-    const top = isMarkingOnly ? [] : scanned.expired.filter(isTop);
+    const top = isMarkingOnly ? [] : scanned.expired.filter(isTopLevel);
     if (top.length === 0) await this.#due.postpone(repo, policy, scanned.nextMs);
     return top;
   }
@@ -217,7 +217,7 @@ export class Retention {
       const reason = "prefix" in rule ? `unusedFor of ${rule.prefix}` : formatRule(ruleJson(rule));
       const actor = `${RETENTION_ACTOR_PREFIX}${reason}`.slice(0, ACTOR_LENGTH_MAX);
       const { result } = await metadata.transact(actor, async (transaction) => {
-        if (policy.current() !== progress.policy) throw waiting("the policy has changed during the run");
+        if (policy.current() !== progress.policy) throw blockedError("the policy has changed during the run");
         const deleted: Expired[] = [];
         for (const one of own) if (await deleteExpired(transaction, repo, one, progress.settled)) deleted.push(one);
         return deleted;
@@ -236,7 +236,7 @@ export class Retention {
     batch: readonly Expired[],
     { signal, scannedAtMs }: Progress,
   ): Promise<readonly Expired[]> {
-    const ask = batch.every(({ pulledForMs }) => pulledForMs === 0) ? askNotedPushes : askLastPulls;
+    const ask = batch.every(({ pulledForMs }) => pulledForMs === 0) ? askLastPushes : askLastPulls;
     const pulls = await ask(this.#deps, repo, batch.flatMap(namesOf), signal);
     expectComplete(pulls);
     const ages = this.#deps.ageClock.now();
@@ -250,12 +250,12 @@ export class Retention {
 
   async #passBarrier(progress: Progress): Promise<void> {
     progress.settled = this.#deps.metadata.versionVector();
-    const obstacle = await this.#obstacle(progress.signal);
-    if (obstacle !== undefined) throw waiting(obstacle);
+    const blocker = await this.#findBlocker(progress.signal);
+    if (blocker !== undefined) throw blockedError(blocker);
     progress.barrierAtMs = this.#deps.clock.monotonicMs();
   }
 
-  async #obstacle(signal: AbortSignal): Promise<string | undefined> {
+  async #findBlocker(signal: AbortSignal): Promise<string | undefined> {
     const { metadata, policy } = this.#deps;
     const behind = await syncBarrier(this.#deps, BARRIER_TIMEOUT_MS, signal);
     if (behind.length > 0) return `not caught up with ${behind.join(", ")}`;
@@ -266,15 +266,15 @@ export class Retention {
   }
 }
 
-function isTop(expired: Expired): boolean {
+function isTopLevel(expired: Expired): boolean {
   return expired.kind === "tag" || (expired.parents.length === 0 && expired.followsTags !== true);
 }
 
 function expectComplete(pulls: LastPulls | undefined): void {
   const reason = whyIncomplete(pulls);
-  if (reason !== undefined) throw waiting(reason);
+  if (reason !== undefined) throw blockedError(reason);
 }
 
-function waiting(message: string): RegistryError {
+function blockedError(message: string): RegistryError {
   return new RegistryError("UNAVAILABLE", undefined, { message });
 }

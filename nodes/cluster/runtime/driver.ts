@@ -16,7 +16,7 @@ export class Driver<Input, Effect> {
     this.#perform = perform;
   }
 
-  give(input: Input): void {
+  dispatch(input: Input): void {
     this.#inputs.push(input);
     if (this.#isDraining) return;
     this.#isDraining = true;

@@ -8,22 +8,22 @@ import type { Timer, Timers } from "../../ports/timers.ts";
 export class IdleTimeout {
   readonly #deps: { readonly clock: Clock; readonly timers: Timers };
   readonly #limitMs: number;
-  readonly #tell: () => void;
-  #heardAtMs: number;
+  readonly #onIdle: () => void;
+  #lastActiveMs: number;
   #isPaused = false;
   #timer: Timer;
 
-  constructor(deps: { readonly clock: Clock; readonly timers: Timers }, limitMs: number, tell: () => void) {
+  constructor(deps: { readonly clock: Clock; readonly timers: Timers }, limitMs: number, onIdle: () => void) {
     this.#deps = deps;
     this.#limitMs = limitMs;
-    this.#tell = tell;
-    this.#heardAtMs = deps.clock.monotonicMs();
-    this.#timer = deps.timers.after(limitMs, () => this.#look());
+    this.#onIdle = onIdle;
+    this.#lastActiveMs = deps.clock.monotonicMs();
+    this.#timer = deps.timers.after(limitMs, () => this.#check());
   }
 
   /** Records activity, and ends a pause. */
-  heard(): void {
-    this.#heardAtMs = this.#deps.clock.monotonicMs();
+  reset(): void {
+    this.#lastActiveMs = this.#deps.clock.monotonicMs();
     this.#isPaused = false;
   }
 
@@ -35,11 +35,11 @@ export class IdleTimeout {
     this.#timer.cancel();
   }
 
-  #look(): void {
-    const quietMs = this.#isPaused ? 0 : this.#deps.clock.monotonicMs() - this.#heardAtMs;
+  #check(): void {
+    const quietMs = this.#isPaused ? 0 : this.#deps.clock.monotonicMs() - this.#lastActiveMs;
     const leftMs = this.#limitMs - quietMs;
     // Rounded up: a fraction too small to move the clock would be waited for again and again.
-    if (leftMs <= 0) this.#tell();
-    else this.#timer = this.#deps.timers.after(Math.ceil(leftMs), () => this.#look());
+    if (leftMs <= 0) this.#onIdle();
+    else this.#timer = this.#deps.timers.after(Math.ceil(leftMs), () => this.#check());
   }
 }

@@ -12,7 +12,7 @@ import { Tasks } from "./tasks.ts";
 
 const RETRY: Backoff = { firstMs: 1_000, maxMs: 30_000 };
 /** The longest pause between busy steps. A longer step has mostly waited for I/O, not used the CPU. */
-const REST_MS_MAX = 250;
+const THROTTLE_MS_MAX = 250;
 
 /** `busy`: more work is ready. `idle`: wait for more. `done`: the worker has finished for good. */
 export type Progress = "busy" | "idle" | "done";
@@ -166,7 +166,7 @@ export class Workers {
     this.#setState(entry, progress);
     if (progress === "idle") await entry.worker.waitForWork(this.signal);
     if (progress !== "busy") return;
-    await pause(timers, Math.min(REST_MS_MAX, Math.max(1, clock.monotonicMs() - startedMs)), this.signal);
+    await pause(timers, Math.min(THROTTLE_MS_MAX, Math.max(1, clock.monotonicMs() - startedMs)), this.signal);
   }
 
   /** Rethrows an `InvariantError`, which is a bug and ends the process. */

@@ -23,12 +23,12 @@ import {
   mayBeImage,
 } from "../../../shared/security/content-kind.ts";
 import type { BlobContent } from "./blob-content.ts";
-import type { ImageReader, Labelled } from "./image-reader.ts";
+import type { LabelledManifest, ScanReader } from "./scan-reader.ts";
 
 const CONFIG_BYTES_MAX = 4 * 1024 * 1024;
 const CACHE = { maxSize: 50_000, sizeCalculation: () => 1 };
 
-type Source = { readonly images: ImageReader; readonly signal: AbortSignal };
+type Source = { readonly images: ScanReader; readonly signal: AbortSignal };
 
 /** A blob that is needed to classify the manifest cannot be read now. */
 export class UnclassifiedError extends Error {}
@@ -43,7 +43,7 @@ export class Classifier {
   }
 
   /** Reports whether a runtime may be able to run the manifest. @throws {UnclassifiedError} */
-  async isImage(source: Source, { digest, kind, manifest }: Labelled): Promise<boolean> {
+  async isImage(source: Source, { digest, kind, manifest }: LabelledManifest): Promise<boolean> {
     if (kind === "image") return true;
     if (manifest?.kind !== "image" || !mayBeImage(manifest)) return false;
     const { result, isNoImage } = (await source.images.ownVerdict(digest)) ?? {};
@@ -59,7 +59,7 @@ export class Classifier {
   }
 
   /** Whether it claims to be a signature, SBOM or similar, and has only documents. @throws {UnclassifiedError} */
-  async isAttachment(source: Source, leaf: Labelled): Promise<boolean> {
+  async isAttachment(source: Source, leaf: LabelledManifest): Promise<boolean> {
     const { kind, manifest } = leaf;
     if (kind !== "attachment" || manifest?.kind !== "image" || (await this.isImage(source, leaf))) return false;
     for (const part of [manifest.config, ...manifest.layers]) {
@@ -69,7 +69,7 @@ export class Classifier {
   }
 
   /** Whether it claims to be a BuildKit cache, and has no runnable config. @throws {UnclassifiedError} */
-  async isBuildCache(source: Source, { manifest }: Labelled): Promise<boolean> {
+  async isBuildCache(source: Source, { manifest }: LabelledManifest): Promise<boolean> {
     const cache = buildCacheOf(manifest);
     if (cache === undefined) return false;
     // Cached, because the pull of each layer checks all earlier build caches that share it.
@@ -109,7 +109,7 @@ export class Classifier {
       return matches(await this.#content.bytes(images.repo, config.digest, CONFIG_BYTES_MAX, signal));
     } catch (cause) {
       if (cause instanceof RegistryError && cause.code === "SIZE_INVALID") return true;
-      throw unclassified(config.digest, cause);
+      throw toUnclassifiedError(config.digest, cause);
     }
   }
 
@@ -124,12 +124,12 @@ export class Classifier {
       this.#formats.set(key, format);
       return format;
     } catch (cause) {
-      throw unclassified(part.digest, cause);
+      throw toUnclassifiedError(part.digest, cause);
     }
   }
 }
 
-function unclassified(blob: Digest, cause: unknown): Error {
+function toUnclassifiedError(blob: Digest, cause: unknown): Error {
   if (cause instanceof InvariantError) return cause;
   return new UnclassifiedError(`it may be an image, and ${blob} cannot be read: ${messageOf(cause)}`, { cause });
 }

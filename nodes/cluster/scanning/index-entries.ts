@@ -13,8 +13,8 @@ import type { Store } from "../../storage/rows/view.ts";
 import { unlessDamaged } from "../../storage/schema/envelope.ts";
 import { entryName, type IndexEdits, type IndexEntry } from "../../storage/vulnerabilities/index-blocks.ts";
 import { filterOf } from "./finding-filter.ts";
-import { ImageReader } from "./image-reader.ts";
 import { isTruncated, listedFindings } from "./packed-findings.ts";
+import { ScanReader } from "./scan-reader.ts";
 import { copiesOf, storedVerdict } from "./shared-results.ts";
 
 const READ_CONCURRENCY = 8;
@@ -25,19 +25,23 @@ export const ENTRY_FLAGS = { unscanned: 1, withGaps: 2, truncated: 4, withoutPac
 export async function editsFor(store: Store, names: readonly ManifestName[]): Promise<IndexEdits> {
   const reader = new MetadataReader((await unlessDamaged(PrefetchedView.around(store, inKeyOrder(names)))) ?? store);
   const edits: IndexEdits = new Map();
-  await forEachConcurrently(Map.groupBy(names, ({ digest }) => digest).values(), READ_CONCURRENCY, async (open) => {
-    for (const image of open) {
+  await forEachConcurrently(Map.groupBy(names, ({ digest }) => digest).values(), READ_CONCURRENCY, async (worklist) => {
+    for (const image of worklist) {
       if (edits.has(entryName(image))) continue;
-      const further = await unlessDamaged(edit(reader, image, edits));
+      const further = await unlessDamaged(addEdits(reader, image, edits));
       if (further === undefined) edits.set(entryName(image), entryOf(image, undefined));
-      else open.push(...further);
+      else worklist.push(...further);
     }
   });
   return edits;
 }
 
 /** Adds one image's edits. For a deleted image, returns the copies that may have relied on its result. */
-async function edit(reader: MetadataReader, image: ManifestName, edits: IndexEdits): Promise<readonly ManifestName[]> {
+async function addEdits(
+  reader: MetadataReader,
+  image: ManifestName,
+  edits: IndexEdits,
+): Promise<readonly ManifestName[]> {
   if ((await reader.manifestLink(image.repo, image.digest)) === undefined) {
     edits.set(entryName(image), undefined);
     return await possibleCopies(reader, image.digest);
@@ -66,7 +70,7 @@ async function possibleCopies(reader: MetadataReader, digest: Digest): Promise<r
 /** Trusts the manifest's media types until a scanner has read the content. */
 async function needsScan(reader: MetadataReader, image: ManifestName, verdict: Verdict = {}): Promise<boolean> {
   if (verdict.isNoImage === true) return false;
-  const labelled = await new ImageReader(reader, image.repo).labelled(image.digest);
+  const labelled = await new ScanReader(reader, image.repo).readLabelled(image.digest);
   if (labelled === undefined || labelled.kind === "image" || verdict.failure !== undefined) return true;
   return labelled.kind !== "attachment" && mayBeImage(labelled.manifest);
 }

@@ -95,14 +95,14 @@ async function scan(context: Context, name: ScanTarget): Promise<ObtainedResult>
 
   // Trivy timestamps its output, so keep the old bytes while the findings are unchanged.
   const isSame = last?.fingerprint === fingerprint && JSON.stringify(last.gaps) === JSON.stringify(gaps);
-  const kept = async (part: "report" | "sbom"): Promise<Uint8Array | undefined> =>
+  const reuseStored = async (part: "report" | "sbom"): Promise<Uint8Array | undefined> =>
     isSame && last.sbomSuffices === sbomSuffices ? await readIfPossible(context, repo, last[part]) : undefined;
   return {
     how: storedSbom === undefined ? "scanned" : "rescanned",
     summary,
-    report: (await kept("report")) ?? report,
+    report: (await reuseStored("report")) ?? report,
     // A newer scanner may have found packages that have no vulnerability yet.
-    sbom: isRequested ? sbom : (storedSbom ?? (await kept("sbom")) ?? sbom),
+    sbom: isRequested ? sbom : (storedSbom ?? (await reuseStored("sbom")) ?? sbom),
   };
 }
 

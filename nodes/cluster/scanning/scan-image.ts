@@ -8,8 +8,8 @@ import { formatManifestName } from "../../storage/images/images.ts";
 import { type MemberSources, outdatedMembers } from "../membership/outdated-members.ts";
 import { within } from "../runtime/deadline.ts";
 import type { Classifier } from "./classifier.ts";
-import { ImageReader } from "./image-reader.ts";
 import { type ObtainResultDeps, obtainResult, type ScanTarget } from "./obtain-result.ts";
+import { ScanReader } from "./scan-reader.ts";
 import type { VerdictStore } from "./verdict-store.ts";
 
 const CAUSE_LENGTH_MAX = 600;
@@ -56,8 +56,8 @@ export async function scanImage(
 
 async function scan(deps: ScanImageDeps, name: ScanTarget, database: Database, signal: AbortSignal): Promise<void> {
   const { metadata, classifier, verdicts, telemetry } = deps;
-  const images = new ImageReader(metadata.reader, name.repo);
-  const labelled = await images.labelled(name.digest);
+  const images = new ScanReader(metadata.reader, name.repo);
+  const labelled = await images.readLabelled(name.digest);
   if (labelled === undefined) throw new RegistryError("MANIFEST_UNKNOWN");
   if (!(await classifier.isImage({ images, signal }, labelled))) {
     return await verdicts.recordNoImage(name);

@@ -6,7 +6,7 @@ import { winnerOf } from "../../../shared/crdt/register.ts";
 import { mayBeImage } from "../../../shared/security/content-kind.ts";
 import type { ManifestName } from "../../storage/images/repository-graph.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
-import { ImageReader } from "./image-reader.ts";
+import { ScanReader } from "./scan-reader.ts";
 import { bestResult, isSettled, scanRequests } from "./shared-results.ts";
 
 const RETRY: Backoff = { firstMs: 10_000, maxMs: 6 * 60 * 60_000 };
@@ -32,7 +32,7 @@ export async function jobFor(
   { repo, digest }: ManifestName,
   databaseMs: number,
 ): Promise<ScanJob | undefined> {
-  const images = new ImageReader(reader, repo);
+  const images = new ScanReader(reader, repo);
   const written = winnerOf(await reader.register({ kind: "manifest", repo, digest }));
   if (written === undefined) return undefined;
   const verdict = await images.ownVerdict(digest);
@@ -57,7 +57,7 @@ export async function jobFor(
 
   const { result, failure } = verdict ?? {};
   if (await isSettled(reader, job, databaseMs)) return undefined;
-  const labelled = await images.labelled(digest);
+  const labelled = await images.readLabelled(digest);
   if (labelled?.kind !== "image" && !mayBeImage(labelled?.manifest)) return undefined;
   const isFirst = result === undefined || result.isInherited === true;
   if (failure === undefined) return { ...job, lastTriedMs: isFirst ? undefined : result.atMs };

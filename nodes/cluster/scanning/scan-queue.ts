@@ -71,7 +71,7 @@ export class ScanQueue implements Worker {
     const planned = job && this.#plan(job, this.#find(key)?.sinceMs ?? this.#deps.clock.wallMs());
     this.#due.delete(key);
     this.#waiting.delete(key);
-    if (planned !== undefined) this.#keep(planned);
+    if (planned !== undefined) this.#enqueue(planned);
   }
 
   wake(): void {
@@ -98,7 +98,7 @@ export class ScanQueue implements Worker {
   async work(signal: AbortSignal): Promise<Progress> {
     const { metadata, clock, telemetry, concurrency } = this.#deps;
     this.#refreshScanners();
-    for (const planned of this.#waiting.upTo(clock.wallMs())) this.#keep(planned);
+    for (const planned of this.#waiting.upTo(clock.wallMs())) this.#enqueue(planned);
     while (this.#running.size < concurrency && !this.#isPaused && isStaying(metadata)) {
       const next = this.#due.first(({ job }) => !this.#running.has(job.digest));
       if (next === undefined) break;
@@ -136,7 +136,7 @@ export class ScanQueue implements Worker {
       if (!signal.aborted) telemetry.log("warn", "a scan is put off", { image: key, error });
       later = { ...taken, dueMs: clock.wallMs() + RETRY_MS };
     }
-    if (later !== undefined && this.#find(key) === undefined) this.#keep(later);
+    if (later !== undefined && this.#find(key) === undefined) this.#enqueue(later);
     this.#running.delete(taken.job.digest);
     this.wake();
   }
@@ -173,7 +173,7 @@ export class ScanQueue implements Worker {
     return this.#due.get(key) ?? this.#waiting.get(key);
   }
 
-  #keep(planned: PlannedScan): void {
+  #enqueue(planned: PlannedScan): void {
     const key = formatManifestName(planned.job);
     this.#waiting.delete(key);
     if (planned.dueMs > this.#deps.clock.wallMs()) this.#waiting.set(key, planned, planned.dueMs);

@@ -17,11 +17,11 @@ import type { Membership } from "../membership/membership.ts";
 import { outdatedMembers } from "../membership/outdated-members.ts";
 import { pause, within } from "../runtime/deadline.ts";
 import type { Progress, Workers } from "../runtime/worker.ts";
-import { ImageReader } from "./image-reader.ts";
 import type { Database } from "./scan-image.ts";
 import { jobFor } from "./scan-job.ts";
 import { SCANNER_FEATURE } from "./scan-owner.ts";
 import { POLL_PERIOD_MS, ScanQueue, type ScanQueueDeps } from "./scan-queue.ts";
+import { ScanReader } from "./scan-reader.ts";
 
 const BATCH_MS = 20;
 const RETRY_MS = 30_000;
@@ -47,7 +47,7 @@ export class ScanWatcher {
       name: "scans",
       batchMs: BATCH_MS,
       fingerprint: () => this.#fingerprint(),
-      hasRoom: () => outdatedMembers(deps).length === 0,
+      hasCapacity: () => outdatedMembers(deps).length === 0,
       handle: async (page) => await this.#handle(page),
     });
     this.#queue = new ScanQueue(deps, this.#subscription);
@@ -78,15 +78,15 @@ export class ScanWatcher {
   }
 
   async #handle({ source, names, changes }: FeedPage): Promise<void> {
-    const judged = changes.flatMap(({ kind, repo, digest }) => (kind === "verdict" ? [{ repo, digest }] : []));
-    for (const name of distinct([...names, ...judged])) {
-      await this.#consider(name);
-      if (source === "sweep") await this.#considerDeletedSubject(name);
+    const withNewVerdict = changes.flatMap(({ kind, repo, digest }) => (kind === "verdict" ? [{ repo, digest }] : []));
+    for (const name of distinct([...names, ...withNewVerdict])) {
+      await this.#updateJob(name);
+      if (source === "sweep") await this.#updateJobOfDeletedSubject(name);
     }
     this.#queue.wake();
   }
 
-  async #consider(name: ManifestName): Promise<void> {
+  async #updateJob(name: ManifestName): Promise<void> {
     const { metadata, policy } = this.#deps;
     const isBarred = isNever(policy.current(), name.repo, metadata.self.region);
     const job = isBarred ? undefined : await jobFor(metadata.reader, name, this.#lastBuiltMs ?? 0);
@@ -98,13 +98,13 @@ export class ScanWatcher {
   }
 
   /** Sweeps leave out deleted images. One that was deleted while no scanner watched is found by its report. */
-  async #considerDeletedSubject({ repo, digest }: ManifestName): Promise<void> {
+  async #updateJobOfDeletedSubject({ repo, digest }: ManifestName): Promise<void> {
     const { reader } = this.#deps.metadata;
-    const manifest = await new ImageReader(reader, repo).manifest(digest);
+    const manifest = await new ScanReader(reader, repo).manifest(digest);
     const subject = manifest?.artifactType === TRIVY_REPORT ? manifest.subject : undefined;
     if (subject === undefined || !isSupported(subject)) return;
     if ((await reader.manifestLink(repo, subject.digest)) === undefined) {
-      await this.#consider({ repo, digest: subject.digest });
+      await this.#updateJob({ repo, digest: subject.digest });
     }
   }
 

@@ -64,7 +64,7 @@ export async function* copiesOf(reader: MetadataReader, { repo, digest }: Manife
   const record = await reader.manifest(repo, digest);
   const manifest = record && readManifest(record.bytes, record.mediaType);
   if (manifest?.external.length !== 0 || !mayBeImage(manifest)) return;
-  const isWholeIn = async (one: RepositoryName): Promise<boolean> => {
+  const isCompleteIn = async (one: RepositoryName): Promise<boolean> => {
     const link = await reader.register({ kind: "manifest", repo: one, digest });
     if (winnerOf(link)?.value.kind !== "manifest" || absentPartsOf(link).length > 0) return false;
     // A cached manifest has the layers only once its upstream has sent them.
@@ -73,12 +73,12 @@ export async function* copiesOf(reader: MetadataReader, { repo, digest }: Manife
     }
     return true;
   };
-  if (!(await isWholeIn(repo))) return;
+  if (!(await isCompleteIn(repo))) return;
 
   // Repositories are indexed by their blobs, and few other images have the same config.
   const [config] = manifest.blobs;
   for await (const other of config === undefined ? [] : reader.repositoriesOfBlob(config.digest)) {
-    if (other !== repo && (await isWholeIn(other))) yield { repo: other, digest };
+    if (other !== repo && (await isCompleteIn(other))) yield { repo: other, digest };
   }
 }
 

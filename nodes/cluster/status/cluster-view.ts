@@ -56,7 +56,7 @@ export type ClusterViewDeps = Pick<Ports, "clock" | "timers" | "certificates"> &
   readonly membership: Pick<Membership, "members" | "membersByAddress">;
   readonly replicate: Replicate;
   readonly pools: Pick<PeerPools, "throughputFrom">;
-  readonly newNode: Pick<NewNode, "isWaiting" | "soloSinceMs" | "whyRefusing">;
+  readonly newNode: Pick<NewNode, "isWaiting" | "standaloneSinceMs" | "refusalReason">;
   readonly impairments: Pick<WatchImpairments, "isImpaired" | "certificateProblem">;
   readonly watchOutcomes: Pick<WatchOutcomes, "report" | "writeRefusal">;
   readonly isolation: Pick<WatchIsolation, "checks">;
@@ -173,13 +173,13 @@ export class ClusterView {
       refusesBlobs: metadata.fenceReason() !== undefined || watchDisk.shortage !== undefined,
       ...(metadata.fenceReason() === undefined && watchDisk.shortage !== undefined ? { streamsBlobs: true } : {}),
       isCatchingUp: newNode.isWaiting,
-      ...(newNode.soloSinceMs === undefined ? {} : { soloSinceMs: newNode.soloSinceMs }),
+      ...(newNode.standaloneSinceMs === undefined ? {} : { soloSinceMs: newNode.standaloneSinceMs }),
       ...(impairments.isImpaired || this.#deps.isolation.checks().length > 0 ? { isImpaired: true } : {}),
       ...(caller !== undefined && directory.peer(caller)?.reachability === "reachable" ? { reachesCaller: true } : {}),
       uploadingTo: this.#deps.pushes.repositories(),
       writeRefusal:
         writeRefusal(this.#deps) ??
-        newNode.whyRefusing() ??
+        newNode.refusalReason() ??
         impairments.certificateProblem ??
         watchOutcomes.writeRefusal,
       uptimeMs: clock.monotonicMs() - this.#startedMs,

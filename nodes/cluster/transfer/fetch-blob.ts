@@ -26,9 +26,9 @@ import { BlobTransfer, type BlobTransferDeps } from "./single/blob-transfer.ts";
 import { joinTransfer, type StoringTransfer } from "./single/join-transfer.ts";
 import { StagedCopy } from "./single/staged-copy.ts";
 import { StreamThrough } from "./single/stream-through.ts";
-import { type Priority, TransferScheduler } from "./transfer-scheduler.ts";
+import { type TransferPriority, TransferScheduler } from "./transfer-scheduler.ts";
 import type { SentMarksDeps } from "./upstream/sent-marks.ts";
-import type { Proof, UpstreamRoutesDeps } from "./upstream/upstream-routes.ts";
+import type { UpstreamRoutesDeps, UpstreamVerification } from "./upstream/upstream-routes.ts";
 
 const MISMATCHED_MAX = 100;
 
@@ -60,7 +60,7 @@ export type PrefetchHints = {
 type Demand = {
   readonly repo: RepositoryName | undefined;
   readonly digest: Digest;
-  readonly priority: Priority;
+  readonly priority: TransferPriority;
   /** `fetcher`: a peer asks this node to download the blob from the upstream. The default is `pull`. */
   readonly purpose?: "pull" | "copy" | "fetcher";
   readonly isRelay?: boolean;
@@ -102,7 +102,7 @@ export class FetchBlob {
       stopping: signal,
       gatewayFor: (digest) => gatewayFor({ ...deps, self }, digest),
       fetchSingly: async (demand) => await this.#fetchSingly({ ...demand, priority: "background" }, signal),
-      onSizeChanged: () => this.#showInProgress(),
+      onSizeChanged: () => this.#updateGauge(),
     });
   }
 
@@ -126,15 +126,15 @@ export class FetchBlob {
   async openUncounted(repo: RepositoryName, digest: Digest, signal: AbortSignal): Promise<FetchedBlob> {
     // Checked first, and by repository: a transfer for one repository must not give the blob to another.
     const isLinked = await this.#deps.metadata.reader.linksBlob(repo, digest);
-    if (!isLinked && !(await this.#isLinkedAtPeer(repo, digest, signal))) throw unknown(digest);
+    if (!isLinked && !(await this.#isLinkedAtPeer(repo, digest, signal))) throw blobUnknownError(digest);
     return await this.#open({ repo, digest, priority: "client", needsGrant: isLinked }, signal);
   }
 
   /** Reads `span` from the blob's other holders, without this node's disk or bucket. Transfers the whole blob. */
   stream(repo: RepositoryName, blob: SizedBlob, span: ByteSpan, signal: AbortSignal): AsyncIterable<Uint8Array> {
     const { digest, size } = blob;
-    const read = { digest, size, span, beginning: undefined };
-    return this.#streamThrough.read({ repo, digest, proof: undefined }, read, signal);
+    const read = { digest, size, span, prefix: undefined };
+    return this.#streamThrough.read({ repo, digest, verification: undefined }, read, signal);
   }
 
   /** Opens a blob for a peer that uses this node as the blob's gateway, or to download it from the upstream. */
@@ -153,7 +153,7 @@ export class FetchBlob {
   }
 
   /** Verifies, by downloading it, that the upstream has a blob of a not yet stored manifest. Outlives `signal`. */
-  async prove(from: UpstreamRepository, { digest, size }: SizedBlob, signal: AbortSignal): Promise<void> {
+  async verifyAtUpstream(from: UpstreamRepository, { digest, size }: SizedBlob, signal: AbortSignal): Promise<void> {
     const { metadata, clock } = this.#deps;
     const claimed = { from, digest, size, authors: [metadata.self.node], cachedAtMs: clock.wallMs() };
     const demand = { repo: from.repo, digest, priority: "client", purpose: "copy" } as const;
@@ -167,7 +167,7 @@ export class FetchBlob {
 
   /** Begins a background transfer for which nobody waits. */
   beginTransfer(repo: RepositoryName, digest: Digest): void {
-    if (!this.isUnderWay(digest) && !this.#stopping.signal.aborted) this.#begin(repo, digest);
+    if (!this.isFetching(digest) && !this.#stopping.signal.aborted) this.#begin(repo, digest);
   }
 
   /** Waits for transfers that are verified, so that clients may have all bytes, but are not yet committed. */
@@ -176,7 +176,7 @@ export class FetchBlob {
     await unlessAborted(Promise.allSettled(verified.map(async ({ finished }) => await finished)), signal);
   }
 
-  isUnderWay(digest: Digest): boolean {
+  isFetching(digest: Digest): boolean {
     return this.#transfers.has(digest) || this.#batches.has(digest);
   }
 
@@ -193,7 +193,7 @@ export class FetchBlob {
   async prefetch(
     digest: Digest,
     signal: AbortSignal,
-    priority: Priority = "background",
+    priority: TransferPriority = "background",
     hints: PrefetchHints = {},
   ): Promise<void> {
     const { size, repo, lane, isBackfill = false } = hints;
@@ -249,7 +249,7 @@ export class FetchBlob {
 
   /** Ends every transfer and its readers. Resolves when nothing runs any more. */
   async stop(): Promise<void> {
-    this.#stopping.abort(stopping());
+    this.#stopping.abort(shutdownError());
     const transfers = [...this.#unfinished].map(async (transfer) => await transfer.stop());
     await Promise.all([...transfers, this.#batches.stop()]);
     await this.partials.stop();
@@ -272,8 +272,8 @@ export class FetchBlob {
     const { metadata, residency } = this.#deps;
     const { digest, repo } = demand;
     await residency.expectNotBarred(digest, metadata.self.region, repo);
-    if ((await this.#proofFor({ repo, digest })) !== undefined) return false;
-    const stored = this.isUnderWay(digest) ? undefined : await this.#openStored(digest);
+    if ((await this.#verificationFor({ repo, digest })) !== undefined) return false;
+    const stored = this.isFetching(digest) ? undefined : await this.#openStored(digest);
     if (stored !== undefined) {
       await stored.close();
       return true;
@@ -308,14 +308,18 @@ export class FetchBlob {
   }
 
   /** Returns the upstream that must verify the blob. @throws {RegistryError} `BLOB_UNKNOWN` if none is allowed. */
-  async #proofFor({ repo, digest, needsGrant }: Omit<Demand, "priority">): Promise<Proof | undefined> {
+  async #verificationFor({
+    repo,
+    digest,
+    needsGrant,
+  }: Omit<Demand, "priority">): Promise<UpstreamVerification | undefined> {
     if (repo === undefined) return undefined;
     const { reader } = this.#deps.metadata;
     const access = await reader.accessTo(repo, digest);
     const rule = this.#deps.cachedBlobs.upstreamOf(repo)?.rule;
     const isUnknown = access === "none" && needsGrant === true && !(await reader.isProven(repo, digest));
     if (access === "unproven" || isUnknown) {
-      if (rule === undefined) throw unknown(digest);
+      if (rule === undefined) throw blobUnknownError(digest);
       return { rule };
     }
     // A faster node's verification record may arrive while this node is still receiving the bytes.
@@ -324,28 +328,32 @@ export class FetchBlob {
   }
 
   async #open(demand: Demand, signal: AbortSignal): Promise<FetchedBlob> {
-    const proof = await this.#proofFor(demand);
-    if (proof !== undefined) return await this.#join(demand, proof, signal);
+    const verification = await this.#verificationFor(demand);
+    if (verification !== undefined) return await this.#join(demand, verification, signal);
     const { digest, priority, purpose = "pull", isRelay = false } = demand;
-    const isPatient = priority === "background" && !isRelay;
+    const waitsForBatch = priority === "background" && !isRelay;
     // Loop, because a batch may start to fetch the blob during the store lookup.
     do {
-      if (this.#batches.has(digest)) await this.#batches.withdraw(digest, isPatient, signal);
+      if (this.#batches.has(digest)) await this.#batches.withdraw(digest, waitsForBatch, signal);
       const stored = this.#transfers.has(digest) ? undefined : await this.#openStored(digest, purpose !== "copy");
       if (stored !== undefined) return localBlob(stored);
     } while (this.#batches.has(digest));
     return await this.#join(demand, undefined, signal);
   }
 
-  async #join(demand: Demand, proof: Proof | undefined, signal: AbortSignal): Promise<FetchedBlob> {
+  async #join(
+    demand: Demand,
+    verification: UpstreamVerification | undefined,
+    signal: AbortSignal,
+  ): Promise<FetchedBlob> {
     const { repo, digest, priority, purpose = "pull", isRelay = false, isBackfill = false } = demand;
     this.#throwIfStopping();
     signal.throwIfAborted();
 
-    const underWay = this.#transfers.get(keyOf(digest, proof));
-    if (underWay !== undefined) this.#deps.telemetry.count("meridian_blob_fetches_joined_total", {});
-    const transfer = underWay ?? this.#begin(repo, digest, proof);
-    if (isBackfill && underWay === undefined) this.#scheduler.markAsBackfill(transfer);
+    const running = this.#transfers.get(keyOf(digest, verification));
+    if (running !== undefined) this.#deps.telemetry.count("meridian_blob_fetches_joined_total", {});
+    const transfer = running ?? this.#begin(repo, digest, verification);
+    if (isBackfill && running === undefined) this.#scheduler.markAsBackfill(transfer);
     if (purpose === "fetcher") return await this.#joinAsFetcher(transfer, demand, signal);
     transfer.want(repo, purpose);
     if (isRelay) transfer.relay();
@@ -365,24 +373,28 @@ export class FetchBlob {
     return found.has(digest);
   }
 
-  #begin(repo: RepositoryName | undefined, digest: Digest, proof?: Proof): StoringTransfer {
-    const key = keyOf(digest, proof);
+  #begin(repo: RepositoryName | undefined, digest: Digest, verification?: UpstreamVerification): StoringTransfer {
+    const key = keyOf(digest, verification);
     const transfer: StoringTransfer = new BlobTransfer(
       this.#transferDeps,
-      { repo, digest, proof },
+      { repo, digest, verification },
       // A verification must not resume partial bytes, which may be from a peer. An edge has no peers, so it may.
-      new StagedCopy({ ...this.#deps, partials: this.partials }, digest, proof === undefined || isHub(proof.rule)),
+      new StagedCopy(
+        { ...this.#deps, partials: this.partials },
+        digest,
+        verification === undefined || isHub(verification.rule),
+      ),
       {
-        onOver: () => {
+        onEnded: () => {
           this.#transfers.delete(key);
-          this.#showInProgress();
+          this.#updateGauge();
         },
-        onCleared: () => this.#unfinished.delete(transfer),
+        onCleanedUp: () => this.#unfinished.delete(transfer),
       },
     );
     this.#transfers.set(key, transfer);
     this.#unfinished.add(transfer);
-    this.#showInProgress();
+    this.#updateGauge();
     transfer.begin();
     return transfer;
   }
@@ -398,23 +410,23 @@ export class FetchBlob {
     return { ...blob, read: (span, reading) => blob.read(span, AbortSignal.any([reading, serving])) };
   }
 
-  #showInProgress(): void {
+  #updateGauge(): void {
     this.#deps.telemetry.set("meridian_blob_fetches_in_progress", {}, this.#transfers.size + this.#batches.size);
   }
 
   #throwIfStopping(): void {
-    if (this.#stopping.signal.aborted) throw stopping();
+    if (this.#stopping.signal.aborted) throw shutdownError();
   }
 }
 
-function keyOf(digest: Digest, proof: Proof | undefined): string {
-  return proof === undefined ? digest : `${proof.rule.prefix} ${digest}`;
+function keyOf(digest: Digest, verification: UpstreamVerification | undefined): string {
+  return verification === undefined ? digest : `${verification.rule.prefix} ${digest}`;
 }
 
-function unknown(digest: Digest): RegistryError {
+function blobUnknownError(digest: Digest): RegistryError {
   return new RegistryError("BLOB_UNKNOWN", { digest });
 }
 
-function stopping(): RegistryError {
+function shutdownError(): RegistryError {
   return new RegistryError("UNAVAILABLE", undefined, { message: "the node is shutting down" });
 }

@@ -15,7 +15,7 @@ import { IdleTimeout } from "../runtime/idle-timeout.ts";
 import { countWanBytes } from "../runtime/wan-bytes.ts";
 import type { FetchBlob, FetchBlobDeps } from "./fetch-blob.ts";
 import type { FetchedBlob, FetchedFrom } from "./fetched-blob.ts";
-import { findHolders, type HolderFound, type HolderQuestion } from "./find-holders.ts";
+import { findHolders, type HolderFound, type HolderQuery } from "./find-holders.ts";
 import { findReadableCopy } from "./find-readable-copy.ts";
 import { isLarge, RangeDemand } from "./range/range-demand.ts";
 import { SharedRange } from "./range/shared-range.ts";
@@ -31,7 +31,7 @@ export type FetchRangeDeps = Pick<
 > & {
   readonly fetchBlob: Pick<
     FetchBlob,
-    "open" | "openUncounted" | "stream" | "isUnderWay" | "beginTransfer" | "receivedBytes"
+    "open" | "openUncounted" | "stream" | "isFetching" | "beginTransfer" | "receivedBytes"
   >;
 };
 
@@ -72,17 +72,17 @@ export class FetchRange {
    * Opens another node's copy of a blob that is here too, and stores nothing. The caller has checked that `repo` has it.
    * Returns `undefined` if no reachable node can read one.
    */
-  async openElsewhere(repo: RepositoryName, digest: Digest, signal: AbortSignal): Promise<FetchedBlob | undefined> {
+  async openRemoteCopy(repo: RepositoryName, digest: Digest, signal: AbortSignal): Promise<FetchedBlob | undefined> {
     const holder = await findReadableCopy(this.#deps, repo, digest, signal);
     if (holder === undefined || signal.aborted) return undefined;
     const source: FetchedFrom = `peer:${holder.member.nodeInfo.region}`;
     this.#deps.telemetry.count("meridian_blob_source_total", { source });
-    const read: FetchedBlob["read"] = (span, reading) => this.#readElsewhere({ ...holder, repo }, span, reading);
+    const read: FetchedBlob["read"] = (span, reading) => this.#readRemoteCopy({ ...holder, repo }, span, reading);
     return { size: holder.blob.size, source, read, close: async () => {} };
   }
 
   /** A whole blob is hashed here, as in any transfer. */
-  async *#readElsewhere(remote: RemoteBlob, span: ByteSpan, signal: AbortSignal): AsyncGenerator<Uint8Array> {
+  async *#readRemoteCopy(remote: RemoteBlob, span: ByteSpan, signal: AbortSignal): AsyncGenerator<Uint8Array> {
     const { repo, blob } = remote;
     if (span.end - span.start === blob.size || (isLarge(span) && this.#largeReads >= LARGE_READS_MAX)) {
       yield* this.#deps.fetchBlob.stream(repo, blob, span, signal);
@@ -99,7 +99,7 @@ export class FetchRange {
   async #nearestHolder(repo: RepositoryName, digest: Digest, signal: AbortSignal): Promise<HolderFound | undefined> {
     const { directory, timers } = this.#deps;
     const first = Promise.withResolvers<HolderFound>();
-    const onFound: HolderQuestion["onFound"] = (member, [blob]) => first.resolve({ member, blob });
+    const onFound: HolderQuery["onFound"] = (member, [blob]) => first.resolve({ member, blob });
     const question = { repo, digests: [digest], peers: directory.reachable(), onFound };
     return await Promise.race([first.promise, findHolders(question, timers, signal).then(() => undefined)]);
   }
@@ -107,8 +107,8 @@ export class FetchRange {
   async *#read(remote: RemoteBlob, span: ByteSpan, signal: AbortSignal): AsyncGenerator<Uint8Array> {
     const { fetchBlob, timers } = this.#deps;
     const { repo, blob } = remote;
-    const range = new SharedRange(timers, blob.digest, span, (few, waiting) =>
-      this.#readFewBytes(remote, few, waiting),
+    const range = new SharedRange(timers, blob.digest, span, (keepAliveSpan, waiting) =>
+      this.#readKeepAliveBytes(remote, keepAliveSpan, waiting),
     );
     if ((await this.#shouldShare(remote, span, signal)) && (yield* this.#readIfStored(remote, range, signal))) return;
 
@@ -131,15 +131,15 @@ export class FetchRange {
   async #shouldShare({ member, blob }: RemoteBlob, span: ByteSpan, signal: AbortSignal): Promise<boolean> {
     const { fetchBlob, metadata } = this.#deps;
     const { digest, size } = blob;
-    const [receivedBytes, isUnderWay] = [fetchBlob.receivedBytes(digest), fetchBlob.isUnderWay(digest)];
+    const [receivedBytes, isFetching] = [fetchBlob.receivedBytes(digest), fetchBlob.isFetching(digest)];
     // A client that resumes a download needs just what the transfer of the whole blob has not received yet.
     if (span.end === size && span.start <= receivedBytes) return true;
     if (!isLarge(span) || member.nodeInfo.region === metadata.self.region) return false;
     // The transfer may have ended during the search.
-    if (!isUnderWay && (await metadata.reader.blobSize(digest)) !== undefined) return true;
-    const missing = { digest, size, missingBytes: size - receivedBytes, isUnderWay };
+    if (!isFetching && (await metadata.reader.blobSize(digest)) !== undefined) return true;
+    const missing = { digest, size, missingBytes: size - receivedBytes, isFetching };
     if (!(await this.#demand.noteRequest(missing, span, signal))) return false;
-    return isUnderWay || (await this.#canStore(size)) || fetchBlob.isUnderWay(digest);
+    return isFetching || (await this.#canStore(size)) || fetchBlob.isFetching(digest);
   }
 
   async #canStore(bytes: number): Promise<boolean> {
@@ -184,7 +184,7 @@ export class FetchRange {
   }
 
   /** Searches again, because the first holder may be gone after a long wait. */
-  async *#readFewBytes(remote: RemoteBlob, span: ByteSpan, signal: AbortSignal): AsyncGenerator<Uint8Array> {
+  async *#readKeepAliveBytes(remote: RemoteBlob, span: ByteSpan, signal: AbortSignal): AsyncGenerator<Uint8Array> {
     const holder = await this.#nearestHolder(remote.repo, remote.blob.digest, signal);
     if (!signal.aborted) yield* this.#readDirect({ ...remote, ...holder }, span, signal, true);
   }
@@ -215,7 +215,7 @@ export class FetchRange {
         at += part.length;
         idle.pause();
         if (part.length > 0) yield part;
-        idle.heard();
+        idle.reset();
         if (at === span.end) break;
       }
     } catch (cause) {

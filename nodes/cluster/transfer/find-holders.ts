@@ -16,12 +16,12 @@ type SearchDeps = {
   readonly timers: Timers;
 };
 
-export type HolderQuestion = {
+export type HolderQuery = {
   readonly repo?: RepositoryName | undefined;
   readonly digests: readonly Digest[];
   /** In the order in which they are to be asked. */
   readonly peers: readonly ReachablePeer[];
-  readonly askedAtOnce?: number;
+  readonly fanout?: number;
   readonly timeoutMs?: number;
   /** Whether only a peer at which `repo` links the blob counts as a holder. */
   readonly needsLink?: boolean;
@@ -40,18 +40,14 @@ type SearchResult = {
  * Asks the nearest peers in parallel, and the next group only for the blobs that none of these holds, so that a pull in
  * a large cluster doesn't ask everybody. Resolves when all that were asked have answered or timed out.
  */
-export async function findHolders(
-  question: HolderQuestion,
-  timers: Timers,
-  signal: AbortSignal,
-): Promise<SearchResult> {
-  const { repo, askedAtOnce = HOLDERS_QUERIED_MAX, needsLink = false, onFound } = question;
-  const peers = [...question.peers];
-  const missing = new Set(question.digests);
+export async function findHolders(query: HolderQuery, timers: Timers, signal: AbortSignal): Promise<SearchResult> {
+  const { repo, fanout = HOLDERS_QUERIED_MAX, needsLink = false, onFound } = query;
+  const peers = [...query.peers];
+  const missing = new Set(query.digests);
   const found = new Map<Digest, BlobFound>();
   const ask = async (member: ReachablePeer): Promise<void> => {
     const asked = new Set(missing);
-    const have = { repo, digests: [...asked], timeoutMs: question.timeoutMs ?? HOLDER_SEARCH_TIMEOUT_MS };
+    const have = { repo, digests: [...asked], timeoutMs: query.timeoutMs ?? HOLDER_SEARCH_TIMEOUT_MS };
     const answer = await askHave(timers, member, have, signal);
     const held = answer.found.filter(({ digest, isLinked }) => asked.delete(digest) && (isLinked || !needsLink));
     const [first, ...others] = held;
@@ -60,7 +56,7 @@ export async function findHolders(
     onFound?.(member, [first, ...others]);
   };
   while (peers.length > 0 && missing.size > 0 && !signal.aborted) {
-    await Promise.all(peers.splice(0, askedAtOnce).map(ask));
+    await Promise.all(peers.splice(0, fanout).map(ask));
   }
   return { found, peersLeft: peers.length };
 }
@@ -71,23 +67,23 @@ export async function findHolders(
  * Resolves when a holder is found, nobody is left to wait for, or the search times out.
  */
 export async function findHoldersAmongNew(
-  question: HolderQuestion,
+  query: HolderQuery,
   { directory, timers }: SearchDeps,
   signal: AbortSignal,
 ): Promise<void> {
-  const asked = new Set(question.peers.map(({ nodeInfo }) => nodeInfo.node));
+  const asked = new Set(query.peers.map(({ nodeInfo }) => nodeInfo.node));
   const changed = new Notifier();
-  const search = async (either: AbortSignal): Promise<void> => {
-    while (!either.aborted) {
+  const search = async (limit: AbortSignal): Promise<void> => {
+    while (!limit.aborted) {
       const peers = directory.reachable().filter(({ nodeInfo }) => !asked.has(nodeInfo.node));
       for (const { nodeInfo } of peers) asked.add(nodeInfo.node);
       if (peers.length > 0) {
-        const { found } = await findHolders({ ...question, peers, askedAtOnce: peers.length }, timers, either);
+        const { found } = await findHolders({ ...query, peers, fanout: peers.length }, timers, limit);
         if (found.size > 0) return;
         continue;
       }
       if (directory.peers().every(({ reachability }) => reachability !== "connecting")) return;
-      await changed.next(either);
+      await changed.next(limit);
     }
   };
   const stopListening = directory.onChanged(() => changed.notify());

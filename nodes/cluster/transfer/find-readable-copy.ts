@@ -11,7 +11,7 @@ import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { PeerDirectory } from "../membership/peer-directory.ts";
 import { within } from "../runtime/deadline.ts";
 import { countWanBytes } from "../runtime/wan-bytes.ts";
-import { findHolders, type HolderFound, type HolderQuestion } from "./find-holders.ts";
+import { findHolders, type HolderFound, type HolderQuery } from "./find-holders.ts";
 
 type SearchDeps = Pick<Ports, "timers" | "telemetry"> & {
   readonly metadata: Pick<Metadata, "self">;
@@ -33,7 +33,7 @@ export async function findReadableCopy(
       if (await sendsByte(deps, repo, holder, limit)) first.resolve(holder);
     };
     const tries: Promise<void>[] = [];
-    const onFound: HolderQuestion["onFound"] = (member, [blob]) => {
+    const onFound: HolderQuery["onFound"] = (member, [blob]) => {
       tries.push(tryHolder({ member, blob }).catch(first.reject));
     };
     await findHolders({ repo, digests: [digest], peers: directory.reachable(), onFound }, timers, limit);

@@ -25,7 +25,7 @@ export type GatewayDeps = {
 };
 
 /** Returns the reachable peers of `region` whose version can relay blobs and share a bandwidth limit. */
-export function neighbours(directory: GatewayDeps["directory"], region: Region): readonly ReachablePeer[] {
+export function regionPeers(directory: GatewayDeps["directory"], region: Region): readonly ReachablePeer[] {
   return directory.reachable().filter(({ nodeInfo }) => nodeInfo.region === region && supports(nodeInfo, "relay"));
 }
 
@@ -34,7 +34,7 @@ export function gatewayFor(
   { self, directory, ring, followers }: GatewayDeps,
   digest: Digest,
 ): ReachablePeer | undefined {
-  const peers = neighbours(directory, self.region);
+  const peers = regionPeers(directory, self.region);
   const follower = followers?.peek(digest);
   if (peers.length === 0 || follower === self.node) return undefined;
   return (

@@ -20,13 +20,13 @@ import type { ByteSpan } from "../../../shared/oci/byte-range.ts";
 import type { StoredBlob } from "../../ports/blob-store.ts";
 import type { Staging } from "../../ports/staging.ts";
 import { readStored, type Sendfile } from "./sendfile.ts";
-import type { Arriving } from "./single/target.ts";
-import { startedOver, tryAgain } from "./unavailable.ts";
+import type { ArrivingBlob } from "./single/target.ts";
+import { restartedError, retryableError } from "./unavailable.ts";
 
 /** Bytes at the end of each reader's span that it gets only when the blob is verified. */
 const HELD_BACK_BYTES = BLOB_READ_CHUNK_BYTES;
 /** For shorter spans, repeated `sendfile` calls cost more than they save. */
-const SENT_BY_SYSTEM_BYTES_MIN = 8 * 1024 * 1024;
+const SENDFILE_BYTES_MIN = 8 * 1024 * 1024;
 
 type State =
   | { readonly kind: "growing" }
@@ -42,7 +42,7 @@ export type GrowingBlobDeps = {
   readonly refusalOf: (cause: unknown) => unknown;
 };
 
-export class GrowingBlob implements Arriving {
+export class GrowingBlob implements ArrivingBlob {
   readonly #staging: Staging;
   readonly #deps: GrowingBlobDeps;
   readonly #waiting = new Set<() => void>();
@@ -92,7 +92,7 @@ export class GrowingBlob implements Arriving {
   }
 
   /** Called when the digest matches: readers may now get their last bytes. */
-  verified(): void {
+  markVerified(): void {
     this.#settle({ kind: "verified" });
   }
 
@@ -108,19 +108,19 @@ export class GrowingBlob implements Arriving {
 
   async *read(
     span: ByteSpan,
-    sizeTold: number,
+    announcedSize: number,
     signal: AbortSignal,
     sendfile?: Sendfile,
   ): AsyncGenerator<Uint8Array, void, undefined> {
-    invariant(0 <= span.start && span.start <= span.end && span.end <= sizeTold, "a span lies within its blob");
+    invariant(0 <= span.start && span.start <= span.end && span.end <= announcedSize, "a span lies within its blob");
     let at = span.start;
     let copy = this.#copy;
-    let bypass = span.end - span.start >= SENT_BY_SYSTEM_BYTES_MIN ? sendfile : undefined;
+    let zeroCopy = span.end - span.start >= SENDFILE_BYTES_MIN ? sendfile : undefined;
     while (true) {
       signal.throwIfAborted();
       if (this.#state.kind === "failed") throw this.#state.error;
       const hasBegun = at > span.start;
-      if (this.#size !== sizeTold || (this.#copy !== copy && hasBegun)) throw startedOver();
+      if (this.#size !== announcedSize || (this.#copy !== copy && hasBegun)) throw restartedError();
       if (this.#state.kind === "durable") break;
 
       copy = this.#copy;
@@ -128,27 +128,27 @@ export class GrowingBlob implements Arriving {
       const isVerified = state.kind === "verified";
       const end = isVerified ? span.end : Math.min(this.#readable, span.end - HELD_BACK_BYTES);
       if (!isVerified && end <= at) {
-        await this.#news(signal);
+        await this.#waitForChange(signal);
         continue;
       }
-      if (bypass !== undefined && hasBegun && at < end) {
-        if (await this.#send({ start: at, end }, bypass)) at = end;
-        else bypass = undefined;
+      if (zeroCopy !== undefined && hasBegun && at < end) {
+        if (await this.#send({ start: at, end }, zeroCopy)) at = end;
+        else zeroCopy = undefined;
         if (isVerified && at === span.end) return;
         continue;
       }
       // The response headers go out with the first chunk, so that one is not sent by `sendfile`.
-      const byHand = { start: at, end: bypass === undefined ? end : Math.min(end, at + BLOB_READ_CHUNK_BYTES) };
-      for await (const chunk of this.#landed(byHand, copy)) {
+      const buffered = { start: at, end: zeroCopy === undefined ? end : Math.min(end, at + BLOB_READ_CHUNK_BYTES) };
+      for await (const chunk of this.#readStaged(buffered, copy)) {
         at += chunk.length;
         yield chunk;
         signal.throwIfAborted();
       }
       if (isVerified && at === span.end) return;
       // The commit has closed the file, so the rest comes from the store.
-      if (isVerified && at < byHand.end && this.#state === state) await this.#news(signal);
+      if (isVerified && at < buffered.end && this.#state === state) await this.#waitForChange(signal);
     }
-    yield* this.#stored({ start: at, end: span.end }, signal, sendfile);
+    yield* this.#readStored({ start: at, end: span.end }, signal, sendfile);
   }
 
   /** Sends staged bytes by `sendfile`, which saves two memory copies. Returns whether it did. */
@@ -165,7 +165,7 @@ export class GrowingBlob implements Arriving {
    * Yields bytes of copy number `copy`. Ends early, without an error, when that copy is no longer the one being
    * fetched.
    */
-  async *#landed(span: ByteSpan, copy: number): AsyncGenerator<Uint8Array, void, undefined> {
+  async *#readStaged(span: ByteSpan, copy: number): AsyncGenerator<Uint8Array, void, undefined> {
     try {
       for await (const chunk of this.#staging.read(span)) {
         if (this.#copy !== copy || this.#state.kind === "failed") return;
@@ -178,14 +178,14 @@ export class GrowingBlob implements Arriving {
     }
   }
 
-  async *#stored(
+  async *#readStored(
     span: ByteSpan,
     signal: AbortSignal,
     sendfile?: Sendfile,
   ): AsyncGenerator<Uint8Array, void, undefined> {
     if (span.start === span.end) return;
     const stored = await this.#deps.openStored(span);
-    if (stored === undefined) throw tryAgain("the blob was removed while it was read");
+    if (stored === undefined) throw retryableError("the blob was removed while it was read");
     try {
       for await (const chunk of readStored(stored, span, sendfile)) {
         signal.throwIfAborted();
@@ -197,7 +197,7 @@ export class GrowingBlob implements Arriving {
   }
 
   /** Resolves when anything about the blob has changed. */
-  async #news(signal: AbortSignal): Promise<void> {
+  async #waitForChange(signal: AbortSignal): Promise<void> {
     const { promise, resolve } = Promise.withResolvers<undefined>();
     const wake = (): void => resolve(undefined);
     this.#waiting.add(wake);

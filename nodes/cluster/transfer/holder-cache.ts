@@ -8,11 +8,11 @@ import type { BlobFound } from "../../ports/peers.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { PeerDirectory } from "../membership/peer-directory.ts";
 import { unlessAborted } from "../runtime/deadline.ts";
-import { findHolders, type HolderQuestion } from "./find-holders.ts";
+import { findHolders, type HolderQuery } from "./find-holders.ts";
 import type { Fetchers } from "./upstream/fetchers.ts";
 
 /** Short, because reading from a holder that is now unreachable takes far longer to fail than a search. */
-export const HOLDERS_KEPT_MS = 5_000;
+export const HOLDERS_TTL_MS = 5_000;
 const ENTRIES_MAX = 4_000;
 const NEW_BLOBS_MAX = 128;
 
@@ -67,14 +67,14 @@ export class HolderCache {
    * Like `findHolders` for one blob, but from the cache if it can. Returns the number of peers that were not asked. A
    * cached "no" may be outdated, so its peer counts among them.
    */
-  async find(question: HolderQuestion & { readonly digests: readonly [Digest] }, signal: AbortSignal): Promise<number> {
-    const { repo, digests, peers, onFound } = question;
+  async find(query: HolderQuery & { readonly digests: readonly [Digest] }, signal: AbortSignal): Promise<number> {
+    const { repo, digests, peers, onFound } = query;
     const entry = this.#fresh(repo, digests[0]);
     if (entry?.fetcher !== undefined && (await entry.first) === undefined) return peers.length;
 
     const isKnown = entry !== undefined && peers.some(({ nodeInfo }) => entry.holders.has(nodeInfo.node));
     if (!isKnown || entry.onHolder !== undefined) {
-      return (await findHolders(question, this.#deps.timers, signal)).peersLeft;
+      return (await findHolders(query, this.#deps.timers, signal)).peersLeft;
     }
 
     const left = new Set(peers);
@@ -93,13 +93,13 @@ export class HolderCache {
 
   #fresh(repo: RepositoryName | undefined, digest: Digest): Entry | undefined {
     const entry = repo === undefined ? undefined : this.#entries.get(`${repo} ${digest}`);
-    return entry !== undefined && this.#deps.clock.monotonicMs() - entry.askedMs < HOLDERS_KEPT_MS ? entry : undefined;
+    return entry !== undefined && this.#deps.clock.monotonicMs() - entry.askedMs < HOLDERS_TTL_MS ? entry : undefined;
   }
 
   #search(repo: RepositoryName, digests: readonly Digest[], signal: AbortSignal): ReadonlyMap<Digest, Entry> {
     const { directory, clock, timers } = this.#deps;
     const entries = new Map<Digest, Entry & { readonly resolve: (first: BlobFound) => void }>();
-    const onFound: HolderQuestion["onFound"] = ({ nodeInfo }, blobs) => {
+    const onFound: HolderQuery["onFound"] = ({ nodeInfo }, blobs) => {
       for (const blob of blobs) {
         const entry = entries.get(blob.digest);
         entry?.holders.set(nodeInfo.node, blob);

@@ -5,9 +5,9 @@ import type { StoredBlob } from "../../ports/blob-store.ts";
 import type { Sendable } from "../../ports/sendable.ts";
 
 /** Below this size, `sendfile` costs more than it saves. */
-export const SENT_BY_SYSTEM_BYTES_MIN = 1024 * 1024;
+export const SENDFILE_BYTES_MIN = 1024 * 1024;
 /** The first bytes are read normally and sent with the response headers, to check that the file is readable. */
-export const SENT_BY_HAND_BYTES = 4 * 1024;
+export const BUFFERED_PREFIX_BYTES = 4 * 1024;
 
 /**
  * Sends `span` of `file` to the client, after the chunks that were yielded so far, of which there must be at least one.
@@ -18,7 +18,7 @@ export type Sendfile = (file: Sendable, span: ByteSpan) => Promise<boolean>;
 
 /** Yields those bytes of `span` that `sendfile` does not send, each chunk valid until the next is asked for. */
 export function readStored(blob: StoredBlob, span: ByteSpan, sendfile?: Sendfile): AsyncIterable<Uint8Array> {
-  const isWorthIt = blob.sendTo !== undefined && span.end - span.start >= SENT_BY_SYSTEM_BYTES_MIN;
+  const isWorthIt = blob.sendTo !== undefined && span.end - span.start >= SENDFILE_BYTES_MIN;
   return isWorthIt && sendfile !== undefined ? untilSendfile(blob, span, sendfile) : blob.read(span);
 }
 
@@ -27,7 +27,7 @@ async function* untilSendfile(
   { start, end }: ByteSpan,
   sendfile: Sendfile,
 ): AsyncGenerator<Uint8Array> {
-  let at = start + SENT_BY_HAND_BYTES;
+  let at = start + BUFFERED_PREFIX_BYTES;
   // Copied, so that no read buffer stays in use while the client takes them.
   yield* await Array.fromAsync(blob.read({ start, end: at }), (part) => Buffer.from(part));
   if (await sendfile(blob, { start: at, end })) return;

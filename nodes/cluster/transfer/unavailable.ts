@@ -27,17 +27,18 @@ export function blobUnavailable(
     .map(({ node, region }) => ({ node, region, reachable: directory.peer(node)?.reachability === "reachable" }));
   const detail = { digest, holders };
   // A node that can't be reached may have it, even if nobody knows that it does.
-  const isAway = reason === "unreachable" || (reason === "absent" && !directory.peers().every(isReachable));
+  const mayBeOnUnreachableNode =
+    reason === "unreachable" || (reason === "absent" && !directory.peers().every(isReachable));
   return new RegistryError("UNAVAILABLE", detail, {
-    ...(isAway ? {} : { message: reason === "wrong" ? DAMAGED : LOST }),
+    ...(mayBeOnUnreachableNode ? {} : { message: reason === "wrong" ? DAMAGED : LOST }),
     retryAfterSeconds: UNAVAILABLE_RETRY_AFTER_SECONDS,
   });
 }
 
-export function startedOver(): RegistryError {
-  return tryAgain("another node sent wrong bytes; the transfer started over");
+export function restartedError(): RegistryError {
+  return retryableError("another node sent wrong bytes; the transfer started over");
 }
 
-export function tryAgain(message: string): RegistryError {
+export function retryableError(message: string): RegistryError {
   return new RegistryError("UNAVAILABLE", undefined, { message, retryAfterSeconds: UNAVAILABLE_RETRY_AFTER_SECONDS });
 }

@@ -6,7 +6,7 @@ import type { Fault } from "../../protocol/blob-fetch.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
 import type { IncomingBytes } from "../../storage/blobs/incoming-bytes.ts";
 
-export type Sender = Pick<NodeIdentity, "node" | "region">;
+export type BlobSender = Pick<NodeIdentity, "node" | "region">;
 
 export type CommitCopyDeps = { readonly blobs: Pick<Blobs, "commit">; readonly telemetry: Telemetry };
 
@@ -14,7 +14,7 @@ type Copy = {
   readonly staging: IncomingBytes;
   readonly digest: Digest;
   /** The peers that are to blame if the bytes are wrong. */
-  readonly senders: readonly Sender[];
+  readonly senders: readonly BlobSender[];
   /** Called between the hash and the commit. It may throw to refuse the copy. */
   readonly onVerified?: () => Promise<void> | void;
 };
@@ -35,7 +35,7 @@ export async function commitCopy(
   return true;
 }
 
-export function blameSenders(telemetry: Telemetry, digest: Digest, senders: readonly Sender[], fault: Fault): void {
+export function blameSenders(telemetry: Telemetry, digest: Digest, senders: readonly BlobSender[], fault: Fault): void {
   if (senders.length === 0) return;
   const nodes = senders.map(({ node }) => node);
   telemetry.log("error", "a peer sent wrong bytes for a blob", { digest, nodes, fault });

@@ -21,15 +21,15 @@ export type Push = {
   readonly repo: RepositoryName;
   /** The requests to the repository that are running. All its pushes share the set. */
   readonly running: Set<Request>;
-  heardMs: number;
+  lastActiveMs: number;
   wasRefused: boolean;
 };
 
 export class Pushes {
   readonly #clock: Clock;
   /** The latest first. */
-  readonly #ofRepo = new LRUCache<RepositoryName, readonly Push[]>(CACHE_OPTIONS);
-  readonly #ofSession = new LRUCache<string, Push>(CACHE_OPTIONS);
+  readonly #byRepo = new LRUCache<RepositoryName, readonly Push[]>(CACHE_OPTIONS);
+  readonly #bySession = new LRUCache<string, Push>(CACHE_OPTIONS);
 
   constructor({ clock }: { readonly clock: Clock }) {
     this.#clock = clock;
@@ -37,19 +37,19 @@ export class Pushes {
 
   /** Returns the push that a request belongs to, and marks it as active. */
   join(repo: RepositoryName, session?: string): Push {
-    const own = session === undefined ? undefined : this.#ofSession.get(session);
+    const own = session === undefined ? undefined : this.#bySession.get(session);
     const push = own?.repo === repo ? own : this.#current(repo);
-    this.hear(push);
-    if (session !== undefined) this.#ofSession.set(session, push);
+    this.touch(push);
+    if (session !== undefined) this.#bySession.set(session, push);
     return push;
   }
 
-  hear(push: Push): void {
-    push.heardMs = this.#clock.monotonicMs();
+  touch(push: Push): void {
+    push.lastActiveMs = this.#clock.monotonicMs();
   }
 
   /** Runs a request of the push. `isRefusal` tells whether it has failed for lack of space. */
-  async during<Result>(
+  async runRequest<Result>(
     push: Push,
     work: () => Promise<Result>,
     isRefusal: (cause: unknown) => boolean,
@@ -66,37 +66,37 @@ export class Pushes {
       push.running.delete(request);
       if (wasRefused) push.wasRefused = true;
       else this.#deductTimeOf(request);
-      this.hear(push);
+      this.touch(push);
     }
   }
 
-  silenceMs(push: Push): number {
+  idleMs(push: Push): number {
     let untilMs = this.#clock.monotonicMs();
     for (const request of push.running) {
       if (request.push === push) return 0;
       untilMs = Math.min(untilMs, request.startedMs);
     }
-    return Math.max(0, untilMs - push.heardMs);
+    return Math.max(0, untilMs - push.lastActiveMs);
   }
 
-  isOver(push: Push): boolean {
-    return this.silenceMs(push) >= UPLOAD_ABANDONED_MS;
+  isAbandoned(push: Push): boolean {
+    return this.idleMs(push) >= UPLOAD_ABANDONED_MS;
   }
 
   /** Subtracts a request's duration from all idle times. Running requests shift too, so an overlap counts once. */
   #deductTimeOf({ push, startedMs }: Request): void {
     const nowMs = this.#clock.monotonicMs();
-    const moved = (ms: number): number => nowMs - Math.max(0, startedMs - ms);
-    for (const other of this.#ofRepo.get(push.repo) ?? []) other.heardMs = moved(other.heardMs);
-    for (const other of push.running) other.startedMs = moved(other.startedMs);
+    const shift = (ms: number): number => nowMs - Math.max(0, startedMs - ms);
+    for (const other of this.#byRepo.get(push.repo) ?? []) other.lastActiveMs = shift(other.lastActiveMs);
+    for (const other of push.running) other.startedMs = shift(other.startedMs);
   }
 
   #current(repo: RepositoryName): Push {
-    const known = this.#ofRepo.get(repo) ?? [];
+    const known = this.#byRepo.get(repo) ?? [];
     const [latest] = known;
-    if (latest !== undefined && !latest.wasRefused && !this.isOver(latest)) return latest;
-    const push = { repo, running: latest?.running ?? new Set<Request>(), heardMs: 0, wasRefused: false };
-    this.#ofRepo.set(repo, [push, ...known.filter((one) => !this.isOver(one)).slice(-EARLIER_PUSHES_MAX)]);
+    if (latest !== undefined && !latest.wasRefused && !this.isAbandoned(latest)) return latest;
+    const push = { repo, running: latest?.running ?? new Set<Request>(), lastActiveMs: 0, wasRefused: false };
+    this.#byRepo.set(repo, [push, ...known.filter((one) => !this.isAbandoned(one)).slice(-EARLIER_PUSHES_MAX)]);
     return push;
   }
 }

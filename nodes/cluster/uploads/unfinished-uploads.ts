@@ -42,17 +42,17 @@ export type UnfinishedUploadsDeps = Pick<Ports, "timers" | "telemetry"> & {
 
 export class UnfinishedUploads {
   readonly #deps: UnfinishedUploadsDeps;
-  readonly #hasGivenUp = new Notifier();
+  readonly #removalRequested = new Notifier();
   #seen: ReadonlySet<UnnamedBlob> = new Set();
   /** Aborts when the next removal has ended. */
   #removed = new AbortController();
-  #makingRoom: Promise<boolean> | undefined;
+  #reclaiming: Promise<boolean> | undefined;
 
   constructor(deps: UnfinishedUploadsDeps) {
     const { blobs, workers, unnamed, timers } = deps;
     this.#deps = deps;
-    blobs.space.makeRoom = async (lackingBytes) => await this.#makeRoomOnce(lackingBytes);
-    blobs.space.spareBytes = async () => await this.#spareBytes();
+    blobs.space.makeRoom = async (neededBytes) => await this.#reclaimOnce(neededBytes);
+    blobs.space.spareBytes = async () => await this.#reclaimableBytes();
     workers.every(WATCH_MS, {
       name: "unfinished-uploads",
       work: async (signal) => await this.#watch(signal),
@@ -64,8 +64,8 @@ export class UnfinishedUploads {
     workers.add({
       name: "abandoned-uploads",
       work: async (signal) => await this.#remove(signal),
-      waitForWork: async (signal) => await this.#hasGivenUp.nextWithin(timers, REMOVAL_RETRY_MS, signal),
-      backlog: () => this.#givenUp().length,
+      waitForWork: async (signal) => await this.#removalRequested.nextWithin(timers, REMOVAL_RETRY_MS, signal),
+      backlog: () => this.#scheduledForRemoval().length,
     });
   }
 
@@ -82,9 +82,9 @@ export class UnfinishedUploads {
   }
 
   /** Schedules abandoned blobs for removal in the background. */
-  giveUp(blobs: readonly UnnamedBlob[]): void {
-    for (const blob of blobs) blob.isGivenUp = true;
-    if (blobs.length > 0) this.#hasGivenUp.notify();
+  scheduleRemoval(blobs: readonly UnnamedBlob[]): void {
+    for (const blob of blobs) blob.isBeingRemoved = true;
+    if (blobs.length > 0) this.#removalRequested.notify();
   }
 
   async #watch(signal: AbortSignal): Promise<void> {
@@ -94,61 +94,63 @@ export class UnfinishedUploads {
     telemetry.set("meridian_unfinished_upload_bytes", { state: "abandoned" }, abandonedBytes);
     await unnamed.save((blob) => this.#seen.has(blob));
     this.#seen = new Set(unnamed.list());
-    await this.#hearFromPeers(signal);
-    const isShort = watchDisk.shortage !== undefined || placement.budget.pauseReason !== undefined;
-    if (isShort && abandonedBytes > 0) await this.#makeRoomOnce(Number.POSITIVE_INFINITY);
+    await this.#pollPeerActivity(signal);
+    const isLowOnSpace = watchDisk.shortage !== undefined || placement.budget.pauseReason !== undefined;
+    if (isLowOnSpace && abandonedBytes > 0) await this.#reclaimOnce(Number.POSITIVE_INFINITY);
   }
 
   /** A push that is idle here may be sending its next layer to another node. */
-  async #hearFromPeers(signal: AbortSignal): Promise<void> {
+  async #pollPeerActivity(signal: AbortSignal): Promise<void> {
     const { unnamed, directory } = this.#deps;
     const { pushes } = unnamed;
-    const silent = [...new Set(unnamed.list().flatMap((blob) => [...blob.pushes]))].filter(
-      (push) => !push.wasRefused && pushes.silenceMs(push) >= WATCH_MS && !pushes.isOver(push),
+    const idle = [...new Set(unnamed.list().flatMap((blob) => [...blob.pushes]))].filter(
+      (push) => !push.wasRefused && pushes.idleMs(push) >= WATCH_MS && !pushes.isAbandoned(push),
     );
-    if (silent.length === 0) return;
+    if (idle.length === 0) return;
     const answers = await Promise.all(
       directory.reachable().map(async (peer) => await this.#deps.pushes.repositoriesAt(peer, signal)),
     );
     const repos = new Set(answers.flat());
-    for (const push of silent) if (repos.has(push.repo)) pushes.hear(push);
+    for (const push of idle) if (repos.has(push.repo)) pushes.touch(push);
   }
 
   /** Returns the most that `#reclaim` can free. */
-  async #spareBytes(): Promise<number> {
+  async #reclaimableBytes(): Promise<number> {
     const { uploads, fetchBlob } = this.#deps;
     const refused = uploads.unfinished().filter(({ isOutOfSpace, isAbandoned }) => isOutOfSpace && !isAbandoned);
     return (await this.total()).abandonedBytes + totalSize(refused) + fetchBlob.partials.spareBytes();
   }
 
-  async #makeRoomOnce(lackingBytes: number): Promise<boolean> {
-    this.#makingRoom ??= this.#makeRoom(lackingBytes).finally(() => {
-      this.#makingRoom = undefined;
+  async #reclaimOnce(neededBytes: number): Promise<boolean> {
+    this.#reclaiming ??= this.#reclaim(neededBytes).finally(() => {
+      this.#reclaiming = undefined;
     });
-    return await this.#makingRoom;
+    return await this.#reclaiming;
   }
 
   /** Discards the first category of unfinished data that is not empty. Returns whether there was one. */
-  async #makeRoom(lackingBytes: number): Promise<boolean> {
+  async #reclaim(neededBytes: number): Promise<boolean> {
     const { metadata, uploads, fetchBlob, unnamed, timers, workers } = this.#deps;
     if (metadata.fenceReason() !== undefined) return false;
     const sessions = uploads.unfinished();
     if ((await uploads.giveUp(sessions.filter(({ isAbandoned }) => isAbandoned))).length > 0) return true;
     // The client of a refused session was asked to retry, so discard it only if that lets another upload succeed.
-    const refused = sessions.find(({ isOutOfSpace, size }) => isOutOfSpace && size >= lackingBytes);
+    const refused = sessions.find(({ isOutOfSpace, size }) => isOutOfSpace && size >= neededBytes);
     if (refused !== undefined && (await uploads.giveUp([refused])).length > 0) return true;
-    if (Number.isFinite(lackingBytes) && (await fetchBlob.partials.giveUp(lackingBytes))) return true;
+    if (Number.isFinite(neededBytes) && (await fetchBlob.partials.giveUp(neededBytes))) return true;
 
     await unnamed.update();
-    const abandoned = unnamed.list().filter(({ digest, isGivenUp }) => !isGivenUp && unnamed.isAbandoned(digest));
+    const abandoned = unnamed
+      .list()
+      .filter(({ digest, isBeingRemoved }) => !isBeingRemoved && unnamed.isAbandoned(digest));
     if (abandoned.length === 0) return false;
-    this.giveUp(abandoned);
+    this.scheduleRemoval(abandoned);
     await pause(timers, REMOVAL_WAIT_MS, AbortSignal.any([this.#removed.signal, workers.signal]));
     return true;
   }
 
   async #remove(signal: AbortSignal): Promise<"idle"> {
-    const [digests, removed] = [this.#givenUp(), this.#removed];
+    const [digests, removed] = [this.#scheduledForRemoval(), this.#removed];
     this.#removed = new AbortController();
     try {
       if (digests.length > 0) await this.#deps.removeAbandoned(digests, signal);
@@ -158,7 +160,7 @@ export class UnfinishedUploads {
     return "idle";
   }
 
-  #givenUp(): readonly Digest[] {
-    return this.#deps.unnamed.list().flatMap(({ digest, isGivenUp }) => (isGivenUp ? [digest] : []));
+  #scheduledForRemoval(): readonly Digest[] {
+    return this.#deps.unnamed.list().flatMap(({ digest, isBeingRemoved }) => (isBeingRemoved ? [digest] : []));
   }
 }

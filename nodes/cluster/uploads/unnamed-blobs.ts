@@ -23,7 +23,7 @@ export type UnnamedBlob = SizedBlob & {
   /** The pushes that rely on the blob. */
   readonly pushes: Set<Push>;
   /** Whether it is about to be removed. Then it counts against no quota, unless a client asks for it again. */
-  isGivenUp: boolean;
+  isBeingRemoved: boolean;
 };
 
 type UnnamedBlobsDeps = {
@@ -35,7 +35,7 @@ export class UnnamedBlobs {
   readonly pushes: Pushes;
   readonly #deps: UnnamedBlobsDeps;
   readonly #blobs = new Map<Digest, UnnamedBlob>();
-  readonly #updates = new Mutex();
+  readonly #mutex = new Mutex();
   /** New blobs and manifests that `update` has yet to match against each other. */
   readonly #newBlobs = new Set<UnnamedBlob>();
   readonly #newManifests = new Set<ManifestName>();
@@ -45,7 +45,7 @@ export class UnnamedBlobs {
   private constructor(deps: UnnamedBlobsDeps) {
     this.#deps = deps;
     this.pushes = new Pushes(deps);
-    deps.metadata.changeLog.onAppended((changes) => this.#note(changes));
+    deps.metadata.changeLog.onAppended((changes) => this.#onChanges(changes));
   }
 
   static async open(deps: UnnamedBlobsDeps): Promise<UnnamedBlobs> {
@@ -70,7 +70,7 @@ export class UnnamedBlobs {
       size,
       repos: new Set(),
       pushes: new Set(),
-      isGivenUp: false,
+      isBeingRemoved: false,
     });
     blob.repos.add(push.repo);
     this.#use(blob, push);
@@ -100,22 +100,22 @@ export class UnnamedBlobs {
       this.#blobs
         .get(digest)
         ?.pushes.values()
-        .every((push) => this.pushes.isOver(push)) ?? false
+        .every((push) => this.pushes.isAbandoned(push)) ?? false
     );
   }
 
   /** Drops the blobs that have got a manifest. */
   async update(): Promise<void> {
-    await this.#updates.run(async () => {
+    await this.#mutex.run(async () => {
       for (const name of takeAll(this.#newManifests)) if (this.#blobs.size > 0) await this.#dropPartsOf(name);
       for (const blob of takeAll(this.#newBlobs)) if (this.#blobs.get(blob.digest) === blob) await this.#check(blob);
     });
   }
 
   /** Saves the blobs that `shouldSave` selects for the next start, unless the list is unchanged. */
-  async save(isLasting: (blob: UnnamedBlob) => boolean, { isFinal = false } = {}): Promise<void> {
+  async save(shouldSave: (blob: UnnamedBlob) => boolean, { isFinal = false } = {}): Promise<void> {
     const largest = this.list()
-      .filter(isLasting)
+      .filter(shouldSave)
       .toSorted((left, right) => right.size - left.size);
     const blobs = largest.slice(0, SAVED_MAX).map(({ digest, size, repos }) => ({ digest, size, repos: [...repos] }));
     const text = JSON.stringify(blobs);
@@ -125,12 +125,12 @@ export class UnnamedBlobs {
   }
 
   #use(blob: UnnamedBlob, push: Push): void {
-    for (const earlier of blob.pushes) if (this.pushes.isOver(earlier)) blob.pushes.delete(earlier);
+    for (const earlier of blob.pushes) if (this.pushes.isAbandoned(earlier)) blob.pushes.delete(earlier);
     blob.pushes.add(push);
-    blob.isGivenUp = false;
+    blob.isBeingRemoved = false;
   }
 
-  #note(changes: readonly ImageChange[]): void {
+  #onChanges(changes: readonly ImageChange[]): void {
     if (this.#blobs.size === 0) return;
     for (const { kind, repo, digest } of changes) {
       if (kind === "blob-removed") this.forget(digest);

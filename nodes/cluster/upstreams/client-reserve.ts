@@ -53,10 +53,10 @@ export class ClientReserve {
   }
 
   #refusal({ url, remote }: UpstreamSource): string | undefined {
-    const told = this.#deps.upstreams?.rateLimit(url, remote);
-    if (told === undefined) return undefined;
-    const reserved = Math.floor(((told.limit ?? ASSUMED_LIMIT) * RESERVED_PERCENT) / 100);
-    if (told.remaining - (this.#inFlight.get(url) ?? 0) > reserved) return undefined;
+    const rateLimit = this.#deps.upstreams?.rateLimit(url, remote);
+    if (rateLimit === undefined) return undefined;
+    const reserved = Math.floor(((rateLimit.limit ?? ASSUMED_LIMIT) * RESERVED_PERCENT) / 100);
+    if (rateLimit.remaining - (this.#inFlight.get(url) ?? 0) > reserved) return undefined;
     return `its rate limit is nearly used up, and the last ${reserved} pulls are left to clients; copying resumes when it allows more`;
   }
 

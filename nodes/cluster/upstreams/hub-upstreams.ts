@@ -12,7 +12,7 @@ import type { Metadata } from "../../storage/metadata/metadata.ts";
 import { within } from "../runtime/deadline.ts";
 import type { UpstreamAccess } from "./upstream-access.ts";
 
-const ANSWER_MS_MAX = 30_000;
+const TIMEOUT_MS = 30_000;
 
 type HubUpstreamsDeps = Pick<Ports, "timers" | "telemetry"> & {
   readonly metadata: Pick<Metadata, "self" | "reader" | "transact">;
@@ -45,7 +45,7 @@ export class HubUpstreams {
     if (!isHub(rule) || !upstreamAccess.isMeridian(rule)) return false;
     try {
       const ask = async (limit: AbortSignal) => await upstreamAccess.upstreamsOf(rule, limit);
-      const upstreams = await within(timers, ANSWER_MS_MAX, ask, signal);
+      const upstreams = await within(timers, TIMEOUT_MS, ask, signal);
       if (upstreams === undefined || isDeepStrictEqual(upstreams, this.#current)) return true;
       await metadata.transact(metadata.self.node, async (transaction) => {
         await transaction.putDocument(HUB_UPSTREAMS, rule.url, { upstreams: [...upstreams] });

@@ -20,7 +20,7 @@ import type { PeerDirectory, ReachablePeer } from "../membership/peer-directory.
 import { pause } from "../runtime/deadline.ts";
 
 /** Longer than the first call to a distant upstream takes, with its handshakes and login. A second GET would be metered. */
-const OVERDUE_MS = 3_000;
+const HEDGE_DELAY_MS = 3_000;
 
 export type PeerRoutesDeps = {
   readonly metadata: Pick<Metadata, "self">;
@@ -54,18 +54,18 @@ export class PeerRoutes {
     const limit = AbortSignal.any([signal, answered.signal]);
     let isReached = false;
     const own = direct.then((answer) => {
-      isReached = hasReached(answer);
+      isReached = hasReachedUpstream(answer);
       if (isReached) this.#relays.delete(url);
       ownEnded.abort();
       return answer;
     });
     const throughPeers = async (): Promise<UpstreamAnswer> => {
-      if (!isRelayed) await pause(this.#deps.timers, OVERDUE_MS, AbortSignal.any([limit, ownEnded.signal]));
+      if (!isRelayed) await pause(this.#deps.timers, HEDGE_DELAY_MS, AbortSignal.any([limit, ownEnded.signal]));
       const relayed = isReached ? undefined : await this.#askPeers(call, limit);
       if (relayed === undefined || isReached) return await own;
       this.#relays.set(url, relayed.node);
       // A peer's rate limit or credentials say nothing about this node's, whose call may only be slow.
-      if (relayed.answer.failure !== undefined && !isRelayed && hasReached(await own)) return await own;
+      if (relayed.answer.failure !== undefined && !isRelayed && hasReachedUpstream(await own)) return await own;
       return relayed.answer;
     };
     const relaying = throughPeers();
@@ -84,13 +84,13 @@ export class PeerRoutes {
     const calls: Promise<undefined>[] = [];
     const askOne = async (peer: ReachablePeer): Promise<undefined> => {
       const { answer } = await askPeer(this.#deps, peer, { needs: "askUpstream", signal }, ask);
-      if (answer !== undefined && hasReached(answer)) first.resolve({ node: peer.nodeInfo.node, answer });
+      if (answer !== undefined && hasReachedUpstream(answer)) first.resolve({ node: peer.nodeInfo.node, answer });
     };
     for (const peer of this.#peersFor(from)) {
       if (signal.aborted) break;
       const asking = askOne(peer);
       calls.push(asking);
-      const found = await Promise.race([first.promise, asking, pause(this.#deps.timers, OVERDUE_MS, signal)]);
+      const found = await Promise.race([first.promise, asking, pause(this.#deps.timers, HEDGE_DELAY_MS, signal)]);
       if (found !== undefined) return found;
     }
     return await Promise.race([first.promise, Promise.all(calls).then(() => undefined)]);
@@ -99,16 +99,16 @@ export class PeerRoutes {
   /** The last relay, then the nearest peer of each region. This region is last: it probably has the same route. */
   #peersFor({ rule, repo }: UpstreamRepository): readonly ReachablePeer[] {
     const { directory, policy, metadata } = this.#deps;
-    const able = directory
+    const capable = directory
       .reachable()
       .filter(({ nodeInfo }) => supports(nodeInfo, "askUpstream") && !isNever(policy.current(), repo, nodeInfo.region));
-    const remembered = able.filter(({ nodeInfo }) => nodeInfo.node === this.#relays.get(rule.url));
+    const remembered = capable.filter(({ nodeInfo }) => nodeInfo.node === this.#relays.get(rule.url));
     const isNear = ({ nodeInfo }: ReachablePeer): boolean => nodeInfo.region === metadata.self.region;
-    const ordered = [...remembered, ...able.filter((peer) => !isNear(peer)), ...able.filter(isNear)];
+    const ordered = [...remembered, ...capable.filter((peer) => !isNear(peer)), ...capable.filter(isNear)];
     return [...Map.groupBy(ordered, ({ nodeInfo }) => nodeInfo.region).values()].flatMap((peers) => peers.slice(0, 1));
   }
 }
 
-function hasReached({ failure }: UpstreamAnswer): boolean {
+function hasReachedUpstream({ failure }: UpstreamAnswer): boolean {
   return failure?.kind !== "unreachable";
 }

@@ -51,7 +51,7 @@ const CATALOG = parseRepositoryName("catalog");
 
 type Deps = Pick<Ports, "upstreams" | "clock" | "telemetry"> & PeerRoutesDeps & { readonly isRescue: boolean };
 
-type Asked = UpstreamRepository & Pick<UpstreamSource, "isFollowing">;
+type RequestedRepository = UpstreamRepository & Pick<UpstreamSource, "isFollowing">;
 type OwnQuestion = UpstreamQuestion & { readonly onProgress?: (() => void) | undefined };
 type Request = Pick<UpstreamCall, "method" | "item">;
 
@@ -65,7 +65,7 @@ export class UpstreamAccess {
   readonly #deps: Deps;
   readonly #backoff: UpstreamBackoff;
   readonly #reserve: ClientReserve;
-  #hubAnswersMs: readonly number[] = [];
+  #hubRoundTripsMs: readonly number[] = [];
 
   constructor(deps: Deps) {
     this.#deps = deps;
@@ -77,7 +77,7 @@ export class UpstreamAccess {
 
   /** The shortest of the latest calls to an edge's hub, because others include handshakes and logins. 0 before the first. */
   get hubRoundTripMs(): number {
-    return this.#hubAnswersMs.length === 0 ? 0 : Math.min(...this.#hubAnswersMs);
+    return this.#hubRoundTripsMs.length === 0 ? 0 : Math.min(...this.#hubRoundTripsMs);
   }
 
   /** Returns an access that obeys a policy which is not in force, and counts nothing. */
@@ -93,11 +93,15 @@ export class UpstreamAccess {
     this.#reserve.expireReadings();
   }
 
-  async resolve(from: Asked, reference: Reference, signal: AbortSignal): Promise<Digest | undefined> {
+  async resolve(from: RequestedRepository, reference: Reference, signal: AbortSignal): Promise<Digest | undefined> {
     return (await this.#ask(from, { method: "resolve", reference, ...purposeOf(from) }, signal)).digest;
   }
 
-  async manifest(from: Asked, reference: Reference, signal: AbortSignal): Promise<UpstreamManifest | undefined> {
+  async manifest(
+    from: RequestedRepository,
+    reference: Reference,
+    signal: AbortSignal,
+  ): Promise<UpstreamManifest | undefined> {
     return (await this.#ask(from, { method: "manifest", reference, ...purposeOf(from) }, signal)).manifest;
   }
 
@@ -115,7 +119,7 @@ export class UpstreamAccess {
     return (await this.#ask(from, { method: "tags", onProgress }, signal)).tags;
   }
 
-  async referrers(from: Asked, subject: Digest, signal: AbortSignal): Promise<readonly JsonObject[]> {
+  async referrers(from: RequestedRepository, subject: Digest, signal: AbortSignal): Promise<readonly JsonObject[]> {
     return (await this.#ask(from, { method: "referrers", subject, ...purposeOf(from) }, signal)).referrers ?? [];
   }
 
@@ -161,7 +165,7 @@ export class UpstreamAccess {
 
   /** Asks the upstream for a peer in `region`, by this node's own route, policy and credentials. */
   async answerPeer(region: Region, question: RelayedQuestion, signal: AbortSignal): Promise<UpstreamAnswer> {
-    const from = this.#allowed(question, question, region);
+    const from = this.#expectAllowed(question, question, region);
     if (from.rule.url === question.url) return await this.#askDirectly(from, question, signal);
     const message = `the policy of this node has another upstream for ${from.repo}`;
     throw new RegistryError("DENIED", { repository: from.repo }, { message });
@@ -233,7 +237,7 @@ export class UpstreamAccess {
 
   async #ask(asked: UpstreamRepository, own: OwnQuestion, signal: AbortSignal): Promise<UpstreamAnswer> {
     const { onProgress: _notForPeers, ...question } = own;
-    const from = this.#allowed(asked, question);
+    const from = this.#expectAllowed(asked, question);
     const answer = await this.routes.ask({ from, question }, this.#askDirectly(from, own, signal), signal);
     if (answer.failure !== undefined) throw answer.failure;
     return answer;
@@ -247,7 +251,7 @@ export class UpstreamAccess {
       return await this.#call(
         from,
         request,
-        async (port, source) => await answerOf(port, { ...source, ...rootOf(from.rule) }, question, signal),
+        async (port, source) => await callPort(port, { ...source, ...rootOf(from.rule) }, question, signal),
         signal,
       );
     } catch (cause) {
@@ -277,7 +281,7 @@ export class UpstreamAccess {
         const askedMs = this.#deps.clock.monotonicMs();
         const answer = await ask(port, source);
         const tookMs = this.#deps.clock.monotonicMs() - askedMs;
-        if (isHub(from.rule)) this.#hubAnswersMs = [...this.#hubAnswersMs, tookMs].slice(-ROUND_TRIPS_KEPT);
+        if (isHub(from.rule)) this.#hubRoundTripsMs = [...this.#hubRoundTripsMs, tookMs].slice(-ROUND_TRIPS_KEPT);
         this.#backoff.succeeded(call);
         noteRateLimit();
         return answer;
@@ -303,7 +307,7 @@ export class UpstreamAccess {
   }
 
   #begin(from: UpstreamRepository, request: Request) {
-    const { rule, remote } = this.#allowed(from, request);
+    const { rule, remote } = this.#expectAllowed(from, request);
     const port = this.#deps.upstreams;
     if (port === undefined) throw new UpstreamError("unreachable", "this node has no client for other registries");
     const source = sourceOf(rule, remote);
@@ -314,7 +318,7 @@ export class UpstreamAccess {
   }
 
   /** Looks the repository up again, because the caller's rule may be from an earlier policy. */
-  #allowed(
+  #expectAllowed(
     { repo }: Pick<UpstreamRepository, "repo">,
     { method }: Pick<Request, "method">,
     region = this.#deps.metadata.self.region,
@@ -347,7 +351,7 @@ function rootOf(rule: UpstreamRule): UpstreamRoot {
   return { url: url.origin, project: projectOf(url) };
 }
 
-function purposeOf({ isFollowing }: Asked): { readonly isFollowing?: true } {
+function purposeOf({ isFollowing }: RequestedRepository): { readonly isFollowing?: true } {
   return isFollowing === true ? { isFollowing } : {};
 }
 
@@ -357,7 +361,7 @@ function itemOf(question: UpstreamQuestion): string {
   return question.reference.kind === "tag" ? question.reference.tag : question.reference.digest;
 }
 
-async function answerOf(
+async function callPort(
   port: Upstreams,
   source: UpstreamSource & UpstreamRoot,
   question: OwnQuestion,

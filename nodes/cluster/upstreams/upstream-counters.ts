@@ -30,66 +30,66 @@ export class UpstreamCounters {
 
   report(): readonly UpstreamReport[] {
     const { upstreams } = this.#deps.policy.current();
-    return upstreams.filter(({ prefix }) => this.#byPrefix.has(prefix)).map((rule) => ({ ...this.#of(rule) }));
+    return upstreams.filter(({ prefix }) => this.#byPrefix.has(prefix)).map((rule) => ({ ...this.#reportOf(rule) }));
   }
 
   noteManifest(rule: UpstreamRule, result: ManifestResult): void {
-    this.#of(rule)[COUNTER_OF[result]] += 1;
+    this.#reportOf(rule)[COUNTER_OF[result]] += 1;
     this.#deps.telemetry.count("meridian_upstream_manifests_total", { upstream: upstreamName(rule), result });
   }
 
   noteRequest(rule: UpstreamRule): void {
-    this.#of(rule).requests += 1;
+    this.#reportOf(rule).requests += 1;
     this.#deps.telemetry.count("meridian_upstream_requests_total", { upstream: upstreamName(rule) });
   }
 
   noteFetched(rule: UpstreamRule, bytes: number): void {
-    this.#of(rule).fetchedBytes += bytes;
+    this.#reportOf(rule).fetchedBytes += bytes;
     this.#deps.telemetry.count("meridian_upstream_fetched_bytes_total", { upstream: upstreamName(rule) }, bytes);
   }
 
   noteServed(rule: UpstreamRule, bytes: number): void {
-    this.#of(rule).servedBytes += bytes;
+    this.#reportOf(rule).servedBytes += bytes;
     this.#deps.telemetry.count("meridian_upstream_served_bytes_total", { upstream: upstreamName(rule) }, bytes);
   }
 
   noteError(from: UpstreamRepository, { kind, message }: UpstreamError): void {
-    this.#of(from.rule).errors += 1;
-    this.showError(from, kind, message);
+    this.#reportOf(from.rule).errors += 1;
+    this.setLastError(from, kind, message);
     this.#deps.telemetry.count("meridian_upstream_errors_total", { upstream: upstreamName(from.rule), kind });
   }
 
   /** Sets the last error without counting a failed call. */
-  showError({ rule, repo }: UpstreamRepository, kind: UpstreamFailure | "quota", text: string): void {
+  setLastError({ rule, repo }: UpstreamRepository, kind: UpstreamFailure | "quota", text: string): void {
     const message = text.slice(0, MESSAGE_LENGTH_MAX);
-    this.#of(rule).lastError = { ...this.#observed(), kind, repository: repo, message };
+    this.#reportOf(rule).lastError = { ...this.#stamp(), kind, repository: repo, message };
   }
 
   noteLogin({ rule, repo }: UpstreamRepository, entry: string | undefined): void {
-    const report = this.#of(rule);
+    const report = this.#reportOf(rule);
     const others = (report.logins ?? []).filter((login) => login.entry !== entry);
-    const used = { ...this.#observed(), repository: repo, ...(entry === undefined ? {} : { entry }) };
+    const used = { ...this.#stamp(), repository: repo, ...(entry === undefined ? {} : { entry }) };
     report.logins = [used, ...others].slice(0, LOGINS_MAX);
   }
 
-  noteRateLimit(rule: UpstreamRule, told: RateLimit | undefined): void {
+  noteRateLimit(rule: UpstreamRule, reported: RateLimit | undefined): void {
     this.#deps.telemetry.set(
       "meridian_upstream_rate_limit_remaining",
       { upstream: upstreamName(rule) },
-      told?.remaining,
+      reported?.remaining,
     );
     // JSON has no infinity, and peers would refuse this node's whole report.
-    if (told === undefined || !Number.isFinite(told.remaining + (told.limit ?? 0))) return;
-    const { limit, remaining } = told;
-    this.#of(rule).rateLimit = { ...this.#observed(), remaining, ...(limit === undefined ? {} : { limit }) };
+    if (reported === undefined || !Number.isFinite(reported.remaining + (reported.limit ?? 0))) return;
+    const { limit, remaining } = reported;
+    this.#reportOf(rule).rateLimit = { ...this.#stamp(), remaining, ...(limit === undefined ? {} : { limit }) };
   }
 
-  #observed(): { readonly node: string; readonly at: string } {
+  #stamp(): { readonly node: string; readonly at: string } {
     return { node: this.#deps.metadata.self.node, at: new Date(this.#deps.clock.wallMs()).toISOString() };
   }
 
   /** The counts survive a change of `url`; the last error, rate limit and credentials are reset. */
-  #of({ prefix, url }: UpstreamRule): UpstreamReport {
+  #reportOf({ prefix, url }: UpstreamRule): UpstreamReport {
     const known = this.#byPrefix.getOrInsertComputed(prefix, () => ({ prefix, url, ...ZERO }));
     if (known.url === url) return known;
     const { lastError: _error, rateLimit: _limit, logins: _logins, ...counts } = known;

@@ -27,7 +27,7 @@ const BACKUPS_MAX = 16;
 
 export type BackupsDeps = Pick<Ports, "kv" | "random" | "timers" | "telemetry"> &
   CatchUpDeps & {
-    readonly newNode: Pick<NewNode, "giveTime">;
+    readonly newNode: Pick<NewNode, "waitBriefly">;
     readonly residency: Pick<Residency, "allows">;
     readonly metadata: Pick<Metadata, "self" | "reader">;
     readonly blobs: Pick<Blobs, "open" | "suspendRemoval">;
@@ -75,7 +75,7 @@ export class Backups {
   /** Dumps the metadata, after the initial sync: an earlier dump would restore a node that waits for its cluster. */
   async metadata(id: string, signal: AbortSignal): Promise<AsyncIterable<Uint8Array>> {
     this.#lease(id);
-    await this.#deps.newNode.giveTime(signal);
+    await this.#deps.newNode.waitBriefly(signal);
     // A pull can finish before its blob is stored and marked as verified, so wait for those writes.
     await this.#deps.fetchBlob.settled(signal);
     return dumpMetadata(this.#deps.kv);

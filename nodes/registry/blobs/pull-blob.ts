@@ -43,7 +43,7 @@ export type PullBlobDeps = {
   readonly held: HeldBlobs;
   readonly blobs: Pick<Blobs, "open" | "getCached" | "lost">;
   readonly fetchBlob: Pick<FetchBlob, "open">;
-  readonly fetchRange: Pick<FetchRange, "open" | "openElsewhere">;
+  readonly fetchRange: Pick<FetchRange, "open" | "openRemoteCopy">;
   readonly cachedBlobs: Pick<CachedBlobs, "counterFor">;
   readonly fetchAhead: Pick<FetchAhead, "afterBlob">;
   readonly layerReads: Pick<LayerReads, "note">;
@@ -126,7 +126,7 @@ export class PullBlob {
       (isHeld ? await this.#openLocal(digest, options.plan) : undefined) ??
       (await this.#openMissing(repo, digest, options, signal));
     const peers = async (asking: AbortSignal): Promise<PulledBlob | undefined> =>
-      await fetchRange.openElsewhere(repo, digest, asking);
+      await fetchRange.openRemoteCopy(repo, digest, asking);
     return await ownOrPeers({ own, peers, isFailing: failing !== undefined, timers, signal });
   }
 

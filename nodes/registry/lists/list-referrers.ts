@@ -11,7 +11,7 @@ import {
   upstreamOf,
 } from "../../../shared/policy/sections/upstreams.ts";
 import { isSignatureArtifact } from "../../../shared/security/cosign.ts";
-import { ImageReader } from "../../cluster/scanning/image-reader.ts";
+import { ScanReader } from "../../cluster/scanning/scan-reader.ts";
 import { RepositoryGraph } from "../../storage/images/repository-graph.ts";
 import type { Lists, Referrer } from "../../storage/reader/lists.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
@@ -96,7 +96,7 @@ async function hasWantedType(
     artifactTypes.length === 0 ? isSignatureArtifact(type) : artifactTypes.includes(type);
   if (own.some(({ artifactType }) => isWanted(artifactType))) return true;
   // Docker lists the referrers of an image's attestation during a pull, and aborts the pull if that fails.
-  return (await new ImageReader(deps.reader, repo).labelled(subject))?.kind === "attachment";
+  return (await new ScanReader(deps.reader, repo).readLabelled(subject))?.kind === "attachment";
 }
 
 export async function pageOfReferrers(

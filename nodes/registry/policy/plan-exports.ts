@@ -14,7 +14,7 @@ import { referencesFor, targetFor } from "../../cluster/exports/exported-names.t
 import { within } from "../../cluster/runtime/deadline.ts";
 import { BlobContent } from "../../cluster/scanning/blob-content.ts";
 import { Classifier } from "../../cluster/scanning/classifier.ts";
-import { ImageReader } from "../../cluster/scanning/image-reader.ts";
+import { ScanReader } from "../../cluster/scanning/scan-reader.ts";
 import type { Transfers } from "../../cluster/transfer/transfers.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { Image, Images } from "../../storage/images/images.ts";
@@ -102,7 +102,7 @@ export class PlanExports {
     const { reader, clock, timers } = this.#deps;
     const rules = securityRulesFor(draft, repo).filter(({ isEnforced }) => isEnforced);
     if (rules.length === 0) return false;
-    const sources = { images: new ImageReader(reader, repo), verifier: this.#verifier, classifier: this.#classifier };
+    const sources = { images: new ScanReader(reader, repo), verifier: this.#verifier, classifier: this.#classifier };
     const context = { ...sources, timers, rules, day: dayOf(clock.wallMs()) };
     const check = async (limit: AbortSignal) => await checkManifest({ ...context, signal: limit }, digest);
     return (await within(timers, IMAGE_MS_MAX, check, signal)) !== undefined;

@@ -62,7 +62,7 @@ export class QuotaTotals {
       fingerprint: () => (this.#quotas().length === 0 ? "off" : { global: "", rules: [] }),
       handle: async (page) => await this.#handle(page),
       rows: store,
-      hasRoom: () => store.unsavedEdits < UNSAVED_ROWS_MAX,
+      hasCapacity: () => store.unsavedEdits < UNSAVED_ROWS_MAX,
       batchMs: BATCH_MS,
     });
     deps.workers.add(this.#subscription);

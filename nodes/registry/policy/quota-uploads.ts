@@ -60,7 +60,7 @@ export type Refusal = UploadUsage & { readonly reason: "exceeded" | "crowded" };
 export type QuotaUploadsDeps = {
   readonly uploads: Pick<Uploads, "unfinished" | "giveUp">;
   readonly unnamed: Pick<UnnamedBlobs, "list" | "totalBytes" | "update" | "isAbandoned">;
-  readonly unfinished: Pick<UnfinishedUploads, "giveUp">;
+  readonly unfinished: Pick<UnfinishedUploads, "scheduleRemoval">;
 };
 
 export class QuotaUploads {
@@ -107,7 +107,7 @@ export class QuotaUploads {
     if (view.usedBytesMax + totalSize(this.#pending(view, undefined).blobs) <= view.limitBytes) return;
     const { pending, counted } = await this.#read(view, undefined);
     if (totalsOf(counted, pending).storedBytes <= view.limitBytes) return;
-    unfinished.giveUp(pending.blobs.filter(({ digest }) => unnamed.isAbandoned(digest)));
+    unfinished.scheduleRemoval(pending.blobs.filter(({ digest }) => unnamed.isAbandoned(digest)));
   }
 
   /** A cheap upper bound on any quota's `#claimedBytes`, which would visit thousands of blobs on a busy node. */
@@ -143,7 +143,7 @@ export class QuotaUploads {
       kept = { blobs, open: pending.open.filter(({ session }) => session?.isAbandoned !== true) };
       const refusal = refusalWith(kept);
       if (refusal !== undefined || stage === "stated") return refusal;
-      unfinished.giveUp([...new Set(pending.blobs).difference(new Set(blobs))]);
+      unfinished.scheduleRemoval([...new Set(pending.blobs).difference(new Set(blobs))]);
       await uploads.giveUp(all.open.flatMap(({ session }) => (session?.isAbandoned === true ? [session] : [])));
     }
     arrival.isInDoubt = own.digest === undefined && totalsOf(counted, kept).storedBytes + size > view.limitBytes;
@@ -163,7 +163,7 @@ export class QuotaUploads {
     const arriving = new Set([...arrivals, except].map((arrival) => arrival?.id));
     const sessions = uploads.unfinished().filter(({ repo, id }) => covers(repo) && !arriving.has(id));
     return {
-      blobs: unnamed.list().filter(({ repos, isGivenUp }) => !isGivenUp && repos.values().some(covers)),
+      blobs: unnamed.list().filter(({ repos, isBeingRemoved }) => !isBeingRemoved && repos.values().some(covers)),
       open: [
         ...arrivals.filter((arrival) => arrival !== except),
         ...sessions.map((session) => ({ ...session, digest: undefined, isWhole: false, session })),

@@ -17,7 +17,7 @@ import type { Policy, PolicyView } from "../../../shared/policy/policy.ts";
 import { firstMatch } from "../../../shared/policy/rule.ts";
 import type { SecurityRule } from "../../../shared/policy/sections/security.ts";
 import { within } from "../../cluster/runtime/deadline.ts";
-import { ImageReader } from "../../cluster/scanning/image-reader.ts";
+import { ScanReader } from "../../cluster/scanning/scan-reader.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Timers } from "../../ports/timers.ts";
 import { RepositoryGraph, subjectOfTag } from "../../storage/images/repository-graph.ts";
@@ -44,7 +44,7 @@ type Verify = (layer: SupportedDescriptor, subject: Digest) => Promise<boolean>;
 type Check = {
   readonly reader: MetadataReader;
   readonly graph: RepositoryGraph;
-  readonly images: ImageReader;
+  readonly images: ScanReader;
   readonly policy: Policy;
   readonly verify: Verify;
   readonly timers: Timers;
@@ -89,7 +89,7 @@ export class SignatureGuard {
           verify,
           timers,
           graph: new RepositoryGraph(reader.view, repo),
-          images: new ImageReader(reader, repo),
+          images: new ScanReader(reader, repo),
         };
         for (const write of writes) {
           await (write.kind === "tag" ? checkTag(check, write.tag, write.to) : checkDelete(check, write.digest));

@@ -18,8 +18,8 @@ import { bySeverity, type ScanResult, type Verdict } from "../../../shared/secur
 import { type MemberSources, outdatedMembers } from "../../cluster/membership/outdated-members.ts";
 import type { BlobContent } from "../../cluster/scanning/blob-content.ts";
 import { type Classifier, UnclassifiedError } from "../../cluster/scanning/classifier.ts";
-import { ImageReader, isListedAttestation, type Leaf } from "../../cluster/scanning/image-reader.ts";
 import { hasScanner, scannersFor } from "../../cluster/scanning/scan-owner.ts";
+import { isListedAttestation, type LeafManifest, ScanReader } from "../../cluster/scanning/scan-reader.ts";
 import { bestResult, type SharedResult, scanRequests } from "../../cluster/scanning/shared-results.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { ManifestName } from "../../storage/images/repository-graph.ts";
@@ -46,7 +46,7 @@ export async function describeScan(
   signal: AbortSignal,
 ): Promise<Omit<ScanJson, "image">> {
   const { metadata, policy } = deps;
-  const images = new ImageReader(metadata.reader, repo);
+  const images = new ScanReader(metadata.reader, repo);
   const platforms: PlatformScanJson[] = [];
   const results: ScanResult[] = [];
   const leaves = await images.leavesOf(digest);
@@ -108,8 +108,8 @@ async function decisionOn(
 
 async function mayBeImage(
   deps: DescribeScanDeps,
-  images: ImageReader,
-  leaf: Leaf,
+  images: ScanReader,
+  leaf: LeafManifest,
   signal: AbortSignal,
 ): Promise<boolean> {
   try {
@@ -120,7 +120,7 @@ async function mayBeImage(
   }
 }
 
-function statusWithoutVerdict(deps: DescribeScanDeps, repo: RepositoryName, { manifest }: Leaf): Status {
+function statusWithoutVerdict(deps: DescribeScanDeps, repo: RepositoryName, { manifest }: LeafManifest): Status {
   if (manifest?.kind === "index") return { status: "unscanned", reason: "it lists images that are hosted elsewhere" };
   const members = deps.membership.members();
   const scanners = scannersFor(members, deps.policy.current(), repo);

@@ -9,7 +9,7 @@ import type { Policy, PolicyView } from "../../../shared/policy/policy.ts";
 import { dayOf, type SecurityRule } from "../../../shared/policy/sections/security.ts";
 import { within } from "../../cluster/runtime/deadline.ts";
 import type { Classifier } from "../../cluster/scanning/classifier.ts";
-import { ImageReader } from "../../cluster/scanning/image-reader.ts";
+import { ScanReader } from "../../cluster/scanning/scan-reader.ts";
 import type { Ports } from "../../ports/ports.ts";
 import { type Images, inKeyOrder } from "../../storage/images/images.ts";
 import type { ManifestName } from "../../storage/images/repository-graph.ts";
@@ -58,7 +58,7 @@ export async function planGate(
   const plan: GatePlanJson = { examined: 0, blocked: 0, warned: 0, undecided: 0, stillBlocked: 0, images: [] };
   let limitMs = SIGNATURE_FETCH_MS_MAX;
   const judgeImage = async ({ repo, digest }: ManifestName, limit: AbortSignal): Promise<Judged | undefined> => {
-    const context = { ...deps, images: new ImageReader(reader, repo), day: dayOf(clock.wallMs()) };
+    const context = { ...deps, images: new ScanReader(reader, repo), day: dayOf(clock.wallMs()) };
     const inForce = securityRulesFor(current, repo);
     const check: Check = async (rules) => {
       if (rules.length === 0) return undefined;

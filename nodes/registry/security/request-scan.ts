@@ -2,8 +2,8 @@ import type { CausalToken } from "../../../shared/crdt/causal-token.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
 import { expectNoOutdatedMembers, type MemberSources } from "../../cluster/membership/outdated-members.ts";
-import { ImageReader } from "../../cluster/scanning/image-reader.ts";
 import { scannersFor } from "../../cluster/scanning/scan-owner.ts";
+import { ScanReader } from "../../cluster/scanning/scan-reader.ts";
 import type { VerdictStore } from "../../cluster/scanning/verdict-store.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { ManifestName } from "../../storage/images/repository-graph.ts";
@@ -31,7 +31,7 @@ export async function requestScan(
     throw new RegistryError("UNSUPPORTED", { hint: "see docs/scanning.md" }, { status: 409, message });
   }
 
-  const images = new ImageReader(metadata.reader, repo);
+  const images = new ScanReader(metadata.reader, repo);
   const platforms: ManifestName[] = [];
   for (const leaf of await images.leavesOf(digest)) {
     // Record the request even for an image without a verdict: an old verdict may still be replicating here.

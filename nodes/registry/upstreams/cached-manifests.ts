@@ -16,7 +16,7 @@ import { followRuleOf, type UpstreamRepository, upstreamName } from "../../../sh
 import { EMPTY_JSON } from "../../../shared/security/content-kind.ts";
 import { endDeferral, markPlatform } from "../../cluster/placement/mark-platform.ts";
 import type { ProbeMiss } from "../../cluster/replication/probe-miss.ts";
-import { ImageReader } from "../../cluster/scanning/image-reader.ts";
+import { ScanReader } from "../../cluster/scanning/scan-reader.ts";
 import type { Residency } from "../../cluster/transfer/residency.ts";
 import type { Clock } from "../../ports/clock.ts";
 import { isDeferred } from "../../storage/images/platform-use.ts";
@@ -179,7 +179,7 @@ export class CachedManifests {
     if (!(outcome.failure instanceof QuotaExceededError)) return;
     // Pulls go on with the old image, and few clients show their warning.
     const message = `the tag ${tag} cannot follow the upstream: ${outcome.failure.message}`;
-    this.#deps.upstreamAccess.counters.showError(from, "quota", message);
+    this.#deps.upstreamAccess.counters.setLastError(from, "quota", message);
   }
 
   /** Returns a failure only where an earlier absence stands, and throws any other. */
@@ -309,7 +309,7 @@ export class CachedManifests {
     if (isTag(signature) && (await wasAbsent(reader, from.repo, { subject: successor.old, where: ".sig" }))) {
       await this.#fetchTag(from, signature, signal, {});
     }
-    const images = new ImageReader(reader, from.repo);
+    const images = new ScanReader(reader, from.repo);
     const kept = new Set((await images.manifest(successor.old))?.blobs.map(({ digest }) => digest));
     const blobs: SizedBlob[] = [];
     for (const blob of (await images.manifest(successor.next))?.blobs ?? []) {

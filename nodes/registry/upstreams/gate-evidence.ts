@@ -15,8 +15,8 @@ import type { UpstreamRepository } from "../../../shared/policy/sections/upstrea
 import { mayBeSignature } from "../../../shared/security/cosign.ts";
 import type { Membership } from "../../cluster/membership/membership.ts";
 import { waitAtMost } from "../../cluster/runtime/deadline.ts";
-import { ImageReader } from "../../cluster/scanning/image-reader.ts";
 import { scannersFor } from "../../cluster/scanning/scan-owner.ts";
+import { ScanReader } from "../../cluster/scanning/scan-reader.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { Gate } from "../security/gate/gate.ts";
@@ -65,11 +65,11 @@ export class GateEvidence {
     const { metadata, membership, policy, clock, timers } = this.#deps;
     const version = (await metadata.reader.manifestLink(repo, digest))?.version;
     if (version === undefined || !isFromUpstream(version)) return;
-    const images = new ImageReader(metadata.reader, repo);
+    const images = new ScanReader(metadata.reader, repo);
     const endMs = clock.monotonicMs() + SCAN_WAIT_MS_MAX - Math.abs(clock.wallMs() - wallMsOf(version.hlc));
     const isExpected = async (): Promise<boolean> =>
       scannersFor(membership.members(), policy.current(), repo).some(({ status }) => status === "alive") &&
-      (await images.labelled(digest))?.kind === "image" &&
+      (await images.readLabelled(digest))?.kind === "image" &&
       (await images.verdict(digest)) === undefined;
     while (clock.monotonicMs() < endMs && (await isExpected())) await timers.sleep(SCAN_POLL_MS);
   }
@@ -79,7 +79,7 @@ export class GateEvidence {
     const { gate, metadata } = this.#deps;
     const reason = async (): Promise<string | undefined> =>
       ((await gate.check("manifest", from.repo, digest)) ?? (await gate.check("warning", from.repo, digest)))?.reason;
-    const images = new ImageReader(metadata.reader, from.repo);
+    const images = new ScanReader(metadata.reader, from.repo);
     const failures: RegistryError[] = [];
     const subjects = new Set([digest]);
     for (const subject of subjects) {

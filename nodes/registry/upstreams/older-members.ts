@@ -18,7 +18,7 @@ export type OlderMembersDeps = MemberSources & {
   readonly metadata: Pick<Metadata, "reader">;
   readonly policy: Pick<PolicyView, "current">;
   readonly holderCache: Pick<HolderCache, "get">;
-  readonly fetchBlob: Pick<FetchBlob, "prove">;
+  readonly fetchBlob: Pick<FetchBlob, "verifyAtUpstream">;
 };
 
 /** @throws {RegistryError} if the upstream does not send such a blob. After `signal` aborts, the download goes on. */
@@ -30,7 +30,7 @@ export async function proveForOlderMembers(
 ): Promise<void> {
   if (!outdatedMembers(deps, "sentMarks").some(({ reason }) => reason === "too-old")) return;
   await forEachConcurrently(blobs, BLOBS_AT_ONCE, async (blob) => {
-    if (await isFromElsewhere(deps, from, blob.digest)) await deps.fetchBlob.prove(from, blob, signal);
+    if (await isFromElsewhere(deps, from, blob.digest)) await deps.fetchBlob.verifyAtUpstream(from, blob, signal);
   });
 }
 

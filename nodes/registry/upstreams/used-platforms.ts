@@ -6,7 +6,7 @@ import type { IndexManifest } from "../../../shared/oci/manifest.ts";
 import { isIndexMediaType } from "../../../shared/oci/media-types.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import { isReachable, type PeerDirectory } from "../../cluster/membership/peer-directory.ts";
-import { ImageReader } from "../../cluster/scanning/image-reader.ts";
+import { ScanReader } from "../../cluster/scanning/scan-reader.ts";
 import { type PlatformUse, platformUse } from "../../storage/images/platform-use.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 
@@ -31,7 +31,7 @@ export async function usedPlatforms(
 ): Promise<readonly Successor[]> {
   const byUse: Record<PlatformUse, Successor[]> = { read: [], expected: [], idle: [] };
   const indexes: Successor[] = [];
-  for (const platform of await cachedPlatforms(new ImageReader(reader, repo), successor)) {
+  for (const platform of await cachedPlatforms(new ScanReader(reader, repo), successor)) {
     // An inner index has no layers, and its own platforms are judged when it has been fetched.
     const isIndex = isIndexMediaType((await reader.manifestLink(repo, platform.old))?.mediaType ?? "");
     (isIndex ? indexes : byUse[await platformUse(reader, repo, platform.old)]).push(platform);
@@ -41,7 +41,7 @@ export async function usedPlatforms(
   return [...indexes, ...byUse.read, ...(canTell ? [] : byUse.expected)];
 }
 
-async function cachedPlatforms(images: ImageReader, { old, next }: Successor): Promise<readonly Successor[]> {
+async function cachedPlatforms(images: ScanReader, { old, next }: Successor): Promise<readonly Successor[]> {
   const [before, after] = [await images.manifest(old), await images.manifest(next)];
   if (before?.kind !== "index" || after?.kind !== "index") return [];
   const successors = childrenByRole(after);

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { EVICTION_FREE_BYTES_MIN } from "../../../nodes/cluster/gc/evictor.ts";
-import { HOLDERS_KEPT_MS } from "../../../nodes/cluster/transfer/holder-cache.ts";
+import { HOLDERS_TTL_MS } from "../../../nodes/cluster/transfer/holder-cache.ts";
 import { IMAGE_KEPT_MS } from "../../../nodes/registry/fetch-ahead/recent-images.ts";
 import { parseDigest } from "../../../shared/oci/digest.ts";
 import { parseReference, parseRepositoryName } from "../../../shared/oci/reference.ts";
@@ -86,7 +86,7 @@ describe("a pull in a lazy region", () => {
 
   test.each([
     ["asks a peer once for all blobs", 1_000, [4]],
-    ["asks again when the answers are old", HOLDERS_KEPT_MS + 1, [4, 1, 1, 1]],
+    ["asks again when the answers are old", HOLDERS_TTL_MS + 1, [4, 1, 1, 1]],
   ])("%s", async (_, pauseMs, expected) => {
     const { cluster, eu, us, push, get, pull, held } = await start();
     const digest = await push([a, b, c]);
@@ -121,7 +121,7 @@ describe("a pull in a lazy region", () => {
   test("has the link to itself for a large layer, and waits one round trip for the next", async () => {
     const { cluster, push, get, pull } = await start();
     await get(await push([large, medium]));
-    await cluster.world.runFor(2 * HOLDERS_KEPT_MS);
+    await cluster.world.runFor(2 * HOLDERS_TTL_MS);
 
     await pull(large);
     expect(cluster.wanBytes("eu", "us")).toBe(BLOBS.config.bytes.length + large.bytes.length);

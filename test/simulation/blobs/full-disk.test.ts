@@ -58,10 +58,10 @@ test("a node whose data directory was restored from a backup takes a new origin 
   const { world, kv, metadata, deps } = await startNode();
   const { origin } = metadata.self;
   const rollbackCheck = new RollbackCheck({ ...deps, onNewOrigin: () => undefined });
-  rollbackCheck.hold();
+  rollbackCheck.deferWrites();
 
   kv.isFull = true;
-  rollbackCheck.contradicted(origin, 100);
+  rollbackCheck.reportRollback(origin, 100);
   await world.runFor(60_000);
   expect([metadata.self.origin, metadata.writeGate.reason("identity")]).toEqual([origin, expect.any(String)]);
   kv.isFull = false;
@@ -75,11 +75,11 @@ test("a node whose data directory was restored from a backup takes a new origin 
 test("a node that has taken a new origin still notices when a copy writes under that one", async () => {
   const { world, metadata, deps } = await startNode();
   const rollbackCheck = new RollbackCheck({ ...deps, onNewOrigin: () => undefined });
-  rollbackCheck.contradicted(metadata.self.origin, 100);
+  rollbackCheck.reportRollback(metadata.self.origin, 100);
   await world.runFor(1_000);
   await world.run(push(metadata, imageNamed("two")));
 
-  rollbackCheck.contradicted(metadata.self.origin, 3);
+  rollbackCheck.reportRollback(metadata.self.origin, 3);
   await world.runFor(1_000);
 
   expect(metadata.fenceReason()?.message).toMatch(/restored or copied/);
@@ -89,10 +89,10 @@ test("a node that has taken a new origin still notices when a copy writes under 
 test("a restored node holds its writes until it has a new origin, even if no peer remembers more ops than it has", async () => {
   const { world, kv, metadata, deps } = await startNode();
   const rollbackCheck = new RollbackCheck({ ...deps, onNewOrigin: () => undefined });
-  rollbackCheck.hold();
+  rollbackCheck.deferWrites();
 
   kv.isFull = true;
-  rollbackCheck.contradicted(metadata.self.origin, 1);
+  rollbackCheck.reportRollback(metadata.self.origin, 1);
   rollbackCheck.start();
   await world.runFor(1_000);
 
@@ -106,7 +106,7 @@ test("a restored node that has reused sequence numbers holds its writes while it
   await world.run(push(metadata, imageNamed("two")));
 
   kv.isFull = true;
-  rollbackCheck.contradicted(metadata.self.origin, 3);
+  rollbackCheck.reportRollback(metadata.self.origin, 3);
   await world.runFor(60_000);
   expect([metadata.fenceReason(), metadata.writeGate.reason("identity")]).toEqual([undefined, expect.any(String)]);
   kv.isFull = false;

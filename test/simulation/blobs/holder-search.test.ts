@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { SimClock } from "../../../cluster-sim/ports/sim-clock.ts";
-import type { HolderQuestion } from "../../../nodes/cluster/transfer/find-holders.ts";
+import type { HolderQuery } from "../../../nodes/cluster/transfer/find-holders.ts";
 import { HolderCache } from "../../../nodes/cluster/transfer/holder-cache.ts";
 import { REPO } from "../../support/fixtures/metadata-fixture.ts";
 import { bytesOf, PullingNode } from "../../support/simulated/pulling-node.ts";
@@ -25,7 +25,7 @@ test.each([
   await world.runFor(200);
 
   const [startedMs, foundMs] = [world.nowMs, new Map<string, number>()];
-  const onFound: HolderQuestion["onFound"] = ({ nodeInfo }) => void foundMs.set(nodeInfo.node, world.nowMs - startedMs);
+  const onFound: HolderQuery["onFound"] = ({ nodeInfo }) => void foundMs.set(nodeInfo.node, world.nowMs - startedMs);
   await world.run(cache.find({ repo: REPO, digests, peers: directory.reachable(), onFound }, NEVER));
 
   expect(Object.fromEntries(foundMs)).toEqual(expected);

@@ -6,7 +6,7 @@ import { SimTimers } from "../../../cluster-sim/ports/sim-timers.ts";
 import { World } from "../../../cluster-sim/world.ts";
 import { unlessAborted } from "../../../nodes/cluster/runtime/deadline.ts";
 import { ConnectionPool } from "../../../nodes/cluster/transfer/pool/connection-pool.ts";
-import { PieceReader, type PiecesWanted, WINDOW_BYTES } from "../../../nodes/cluster/transfer/pool/piece-reader.ts";
+import { PieceReader, type PieceReadOptions, WINDOW_BYTES } from "../../../nodes/cluster/transfer/pool/piece-reader.ts";
 import { sampleSeeds } from "../../support/runner/effort.ts";
 import { bytesOf } from "../../support/simulated/pulling-node.ts";
 
@@ -32,7 +32,7 @@ function link(quality: Partial<LineQuality> = LONG, seed = 1) {
   const faults = new Map<number, "broken" | "silent" | "slow">();
   const seen = { requestedBytes: 0, backgroundBytes: 0, running: 0 };
 
-  const open: PiecesWanted["open"] = async function* ({ start, end }, { connection, isBackground }, signal) {
+  const open: PieceReadOptions["open"] = async function* ({ start, end }, { connection, isBackground }, signal) {
     if (faults.get(connection) === "broken") throw BROKEN;
     seen.requestedBytes += end - start;
     if (isBackground) seen.backgroundBytes += end - start;

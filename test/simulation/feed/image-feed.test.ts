@@ -100,7 +100,7 @@ test("a sweep goes on where a stop has ended it", async () => {
   const handle: Subscriber["handle"] = async ({ names }) => {
     seen += names.length;
   };
-  node.follow({ handle, hasRoom: () => seen === 0 });
+  node.follow({ handle, hasCapacity: () => seen === 0 });
   await node.settle();
   await node.stop();
 
@@ -171,10 +171,13 @@ test("so is a start of an older release, which kept no log", async () => {
 
 test("values that were kept at a stop reach the next start only", async () => {
   const first = await open();
-  first.feed.keepAtStop("test", () => ({ answer: "42" }));
+  first.feed.persistOnStop("test", () => ({ answer: "42" }));
   await first.stop();
   const second = await open(first.kv);
   const afterCrash = await open(second.kv);
 
-  expect([second, afterCrash].map(({ feed }) => feed.keepAtStop("test", () => ({})))).toEqual([{ answer: "42" }, {}]);
+  expect([second, afterCrash].map(({ feed }) => feed.persistOnStop("test", () => ({})))).toEqual([
+    { answer: "42" },
+    {},
+  ]);
 });

@@ -1,7 +1,7 @@
 /** A node that reaches no member, beside others of its region. A cut blocks only the peer ports. */
 import { describe, expect, test } from "vitest";
 import { allowsReadiness, allowsServing } from "../../../nodes/cluster/health/health-checks.ts";
-import { ANSWER_KEPT_MS } from "../../../nodes/cluster/health/watch-isolation.ts";
+import { ANSWER_TTL_MS } from "../../../nodes/cluster/health/watch-isolation.ts";
 import { BlobCluster, type Member } from "../../support/simulated/blob-cluster.ts";
 
 const BALANCER = "http://us.test";
@@ -102,7 +102,7 @@ describe("an isolated node beside a healthy one", () => {
       1_500,
       async ({ us1 }) => await us1.run(async ({ drain }) => await drain.set(us1.name, true, "test")),
     ],
-    ["is down", ANSWER_KEPT_MS + 1_500, async ({ us1 }) => await us1.crash()],
+    ["is down", ANSWER_TTL_MS + 1_500, async ({ us1 }) => await us1.crash()],
   ])("takes clients again when the healthy one %s", async (_, withinMs, fail) => {
     const setting = await start();
     const { cluster, world, us2 } = setting;

@@ -1,6 +1,6 @@
 /** Each state in which a node fails its clients, with the request that fails and the checks behind `/healthz/region`. */
 import { describe, expect, test } from "vitest";
-import { RED_KEPT_MS } from "../../../nodes/cluster/health/watch-impairments.ts";
+import { FAILURE_HOLD_MS } from "../../../nodes/cluster/health/watch-impairments.ts";
 import { UPLOAD_FREE_BYTES_MIN } from "../../../shared/limits.ts";
 import { BlobCluster, Member, SIGNAL } from "../../support/simulated/blob-cluster.ts";
 import { AUTH } from "../accounts/secure-cluster.ts";
@@ -77,7 +77,7 @@ describe("a node is red, and its neighbours green,", () => {
     expect(red(eu)).toEqual(["impairment"]);
 
     leaveFree(eu, UPLOAD_FREE_BYTES_MIN + 10 * MIB);
-    await world.runFor(RED_KEPT_MS + 1_000);
+    await world.runFor(FAILURE_HOLD_MS + 1_000);
     expect(red(eu)).toEqual([]);
   });
 

@@ -256,7 +256,7 @@ describe("verifying the state", () => {
 
     const found = await cluster.world.run(differencesIn(0, deps, endless, NEVER));
 
-    expect({ found: found.named.length, frames }).toEqual({
+    expect({ found: found.differences.length, frames }).toEqual({
       found: VERIFY_DIFFERENCES_MAX + 1,
       frames: VERIFY_DIFFERENCES_MAX,
     });

@@ -29,7 +29,7 @@ test.for(["v1", DIGEST])("a HEAD of %s downloads no layer, and that is no fault"
   await cluster.world.runFor(SETTLE_MS);
 
   expect(downloads(hub)).toEqual([]);
-  expect((await censusAt(eu)).tally.isInOrder).toBe(true);
+  expect((await censusAt(eu)).tally.isHealthy).toBe(true);
 });
 
 test("a tag that only HEADs have asked for moves without a download, and is not resident", async () => {

@@ -93,7 +93,7 @@ test("a platform is placed by the tags of its index, and the absent one is no fa
 
   expect(cluster.holders(LAYER)).toEqual(THREE);
   expect(await residentEventsAt(eu)).toBe(1);
-  expect((await censusAt(eu)).tally.isInOrder).toBe(true);
+  expect((await censusAt(eu)).tally.isHealthy).toBe(true);
   expect(await levelsAt(eu)).toEqual({ eu: "resident", us: "resident", ap: "resident" });
   expect(await eu.run(async ({ changeMember }) => await changeMember.run(eu.name, "leave", SIGNAL))).toBe("left");
   expect(hub.sentBytes(OTHER_LAYER)).toBe(0);
@@ -121,7 +121,7 @@ test("a layer that is stored for a pushed image counts only once the upstream ha
   hub.kill();
   for (const member of [eu, us]) await member.pull(APP, LAYER);
   await cluster.world.runFor(SETTLE_MS);
-  expect((await censusAt(eu)).tally.isInOrder).toBe(true);
+  expect((await censusAt(eu)).tally.isHealthy).toBe(true);
   expect(await events()).toBe(2 * before);
 });
 
@@ -152,7 +152,7 @@ test("a layer that never comes is asked for ever more rarely, and makes its imag
 
   hub.publish("app", manifestOf(BLOBS), BLOBS);
   await eu.pull(APP, LAYER);
-  expect((await censusAt(eu)).tally.isInOrder).toBe(true);
+  expect((await censusAt(eu)).tally.isHealthy).toBe(true);
 });
 
 test("a region that is cut off downloads older images only for its clients", async () => {

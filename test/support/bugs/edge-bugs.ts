@@ -62,7 +62,7 @@ export const EDGE_BUGS = [
   {
     name: "export a tag from a node that is behind",
     file: `${EXPORTS}/image-export.ts`,
-    correct: "if (wasHere && this.#isRecent) return;",
+    correct: "if (isInLocalHistory && this.#isRecent) return;",
     wrong: "return;",
     breaks: "no exported tag goes back",
     scenario,

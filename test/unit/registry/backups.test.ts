@@ -19,7 +19,7 @@ test("no blob is removed until the last backup has ended or is no longer renewed
     metadata,
     blobs,
     ...alone,
-    newNode: { giveTime: async () => await Promise.resolve() },
+    newNode: { waitBriefly: async () => await Promise.resolve() },
     random: world.prngFor("ids"),
   });
   const [ended, abandoned] = [await backups.begin(), await backups.begin()];

@@ -95,7 +95,7 @@ test("a deleted blob stays deleted, whatever is claimed by a region that has not
     gate: { isKnownToPass: () => true, expectBlob: async () => undefined },
     layerReads: { note: () => undefined },
     rules: { check: never },
-    fetchRange: { open: never, openElsewhere: never },
+    fetchRange: { open: never, openRemoteCopy: never },
     outcomes: { failing: () => undefined },
     timers: new SimTimers(new World()),
     fetchAhead: { afterBlob: () => undefined },

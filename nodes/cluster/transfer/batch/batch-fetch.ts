@@ -19,7 +19,7 @@ import type { Metadata } from "../../../storage/metadata/metadata.ts";
 import type { ReachablePeer } from "../../membership/peer-directory.ts";
 import { pause, unlessAborted, within } from "../../runtime/deadline.ts";
 import { Tasks } from "../../runtime/tasks.ts";
-import { findHolders, type HolderQuestion } from "../find-holders.ts";
+import { findHolders, type HolderQuery } from "../find-holders.ts";
 import { BatchQueue } from "./batch-queue.ts";
 import type { BatchPart } from "./batch-stream.ts";
 import { type BatchDemand, BatchedBlob, type BatchedBlobDeps } from "./batched-blob.ts";
@@ -33,13 +33,13 @@ const FAR_SEARCH_TIMEOUT_MS = 10_000;
 const GATHER_MS = 5;
 /** How long a promoted blob stays in its batch. Most batches arrive by then, sooner than single transfers would. */
 const PROMOTION_DELAY_MS = 1_000;
-const SEARCHES = { concurrency: 8, blobs: BATCH_BLOBS_MAX, bytes: Number.POSITIVE_INFINITY };
+const SEARCH_LIMITS = { concurrency: 8, blobs: BATCH_BLOBS_MAX, bytes: Number.POSITIVE_INFINITY };
 /** For each peer. Together they ask for twice its flow-control window, and leave enough of its streams to clients. */
-const READS = { concurrency: 4, blobs: BATCH_BLOBS_MAX, bytes: 8 * 1024 * 1024 };
+const READ_LIMITS = { concurrency: 4, blobs: BATCH_BLOBS_MAX, bytes: 8 * 1024 * 1024 };
 /** For each gateway and region of origin, because a relayed batch waits for as long as that link takes. */
-const RELAYS = { ...READS, concurrency: 2 };
+const RELAY_LIMITS = { ...READ_LIMITS, concurrency: 2 };
 /** For each lane. Each single transfer asks all peers, and opens its file before it has a slot. */
-const FALLBACKS = { concurrency: 8, blobs: 1, bytes: Number.POSITIVE_INFINITY };
+const FALLBACK_LIMITS = { concurrency: 8, blobs: 1, bytes: Number.POSITIVE_INFINITY };
 const FILE_COMMITS_MAX = 32;
 
 export type BatchFetchDeps = BatchedBlobDeps &
@@ -88,14 +88,14 @@ export class BatchFetch {
    * Takes a blob out of its batch for a single transfer, unless it has arrived by then. Bytes already requested arrive
    * anyway, so this waits for them: until they are due, or with `waitsForBatch` without a timeout.
    */
-  async withdraw(digest: Digest, isPatient: boolean, signal: AbortSignal): Promise<void> {
+  async withdraw(digest: Digest, waitsForBatch: boolean, signal: AbortSignal): Promise<void> {
     const { clock, timers } = this.#deps;
     const blob = this.#blobs.get(digest);
     if (blob === undefined) return;
     if (blob.read !== undefined && !blob.isReleased) {
       const wait = async (limit: AbortSignal): Promise<unknown> => await unlessAborted(blob.outcome.promise, limit);
       const dueInMs = Math.ceil(blob.read.dueAtMs - clock.monotonicMs());
-      if (isPatient) await wait(signal);
+      if (waitsForBatch) await wait(signal);
       // The single transfer will hit the same error, and report it.
       else if (dueInMs > 0) await within(timers, dueInMs, wait, signal).catch(() => signal.throwIfAborted());
     }
@@ -132,7 +132,8 @@ export class BatchFetch {
     this.#blobs.set(blob.digest, blob);
     this.#deps.onSizeChanged();
     if (this.#gathered.push(blob) > 1) return blob;
-    const create = (): BatchQueue => new BatchQueue(this.#tasks, SEARCHES, async (batch) => await this.#locate(batch));
+    const create = (): BatchQueue =>
+      new BatchQueue(this.#tasks, SEARCH_LIMITS, async (batch) => await this.#locate(batch));
     this.#gathering = this.#deps.timers.after(GATHER_MS, () =>
       this.#enqueue("search", this.#gathered.splice(0), create),
     );
@@ -148,22 +149,22 @@ export class BatchFetch {
   /** Assigns each blob to the first peer that holds it. Other regions are queried only for blobs not found here. */
   async #locate(batch: readonly BatchedBlob[]): Promise<void> {
     const { self, directory, timers, stopping } = this.#deps;
-    const left = new Map(batch.filter(({ isReleased }) => !isReleased).map((blob) => [blob.digest, blob]));
+    const unlocated = new Map(batch.filter(({ isReleased }) => !isReleased).map((blob) => [blob.digest, blob]));
     const located = Promise.withResolvers<undefined>();
-    const onFound: HolderQuestion["onFound"] = (holder, blobs) => {
-      const held = blobs.flatMap(({ digest }) => left.get(digest) ?? []);
-      for (const { digest } of held) left.delete(digest);
+    const onFound: HolderQuery["onFound"] = (holder, blobs) => {
+      const held = blobs.flatMap(({ digest }) => unlocated.get(digest) ?? []);
+      for (const { digest } of held) unlocated.delete(digest);
       this.#route(holder, held);
-      if (left.size === 0) located.resolve(undefined);
+      if (unlocated.size === 0) located.resolve(undefined);
     };
     const reachable = directory.reachable();
     const near = reachable.filter(({ nodeInfo }) => nodeInfo.region === self.region);
     const far = reachable.filter(({ nodeInfo }) => nodeInfo.region !== self.region && supports(nodeInfo, "readBatch"));
     for (const asked of [{ peers: near }, { peers: far, timeoutMs: FAR_SEARCH_TIMEOUT_MS }]) {
-      const question = { ...asked, digests: [...left.keys()], onFound };
+      const question = { ...asked, digests: [...unlocated.keys()], onFound };
       await Promise.race([located.promise, findHolders(question, timers, stopping)]);
     }
-    for (const blob of left.values()) this.#fallBack(blob);
+    for (const blob of unlocated.values()) this.#fallBack(blob);
   }
 
   #route(holder: ReachablePeer, held: readonly BatchedBlob[]): void {
@@ -175,14 +176,16 @@ export class BatchFetch {
       const isFromGateway = node !== holder.nodeInfo.node;
       for (const blob of blobs) blob.isFromGateway = isFromGateway;
       // Relayed reads have separate streams, or two nodes could use up theirs waiting for each other.
-      const [step, limits] = isFromGateway ? [`relay from ${holder.nodeInfo.region}`, RELAYS] : ["read", READS];
+      const [step, limits] = isFromGateway
+        ? [`relay from ${holder.nodeInfo.region}`, RELAY_LIMITS]
+        : ["read", READ_LIMITS];
       const create = (): BatchQueue =>
-        new BatchQueue(this.#tasks, limits, async (batch, letNextBegin) => await this.#read(node, batch, letNextBegin));
+        new BatchQueue(this.#tasks, limits, async (batch, releaseSlot) => await this.#read(node, batch, releaseSlot));
       this.#enqueue(`${step} ${node}`, blobs, create);
     }
   }
 
-  async #read(node: NodeId, batch: readonly BatchedBlob[], letNextBegin: () => void): Promise<void> {
+  async #read(node: NodeId, batch: readonly BatchedBlob[], releaseSlot: () => void): Promise<void> {
     const bytes = batch.reduce((sum, { size }) => sum + size, 0);
     const canStore = await this.#canStore(bytes);
     const peer = this.#deps.directory.reachable().find(({ nodeInfo }) => nodeInfo.node === node);
@@ -192,7 +195,7 @@ export class BatchFetch {
       await readBatch(this.#deps, peer, wanted, async (part) => {
         if (part.kind === "bytes") receivedBytes += part.bytes.length;
         // Start the next batch early: streams that share a link end together, which would idle it for a round trip.
-        if (receivedBytes > bytes / 2) letNextBegin();
+        if (receivedBytes > bytes / 2) releaseSlot();
         await this.#receive(part, peer);
       });
     }
@@ -216,10 +219,11 @@ export class BatchFetch {
     const { blob } = part;
     if (blob.isReleased) return;
     if (part.kind === "absent") return this.#fallBack(blob);
-    if (part.kind === "bytes") return await this.#onDisk(blob, async () => await blob.append(part.bytes));
+    if (part.kind === "bytes") return await this.#runDiskOperation(blob, async () => await blob.append(part.bytes));
 
     // Not waited for, so that the syncs of files overlap, and the rows share a batch of the metadata.
-    const commit = async (): Promise<void> => await this.#onDisk(blob, async () => await this.#commit(blob, source));
+    const commit = async (): Promise<void> =>
+      await this.#runDiskOperation(blob, async () => await this.#commit(blob, source));
     const { hasFile } = blob;
     blob.storing = hasFile ? this.#fileCommits.add(commit) : commit();
     this.#tasks.begin(async () => await blob.storing);
@@ -237,7 +241,7 @@ export class BatchFetch {
   }
 
   /** Runs a disk operation. A local error fails the blob, since no other holder could help. */
-  async #onDisk(blob: BatchedBlob, work: () => Promise<void>): Promise<void> {
+  async #runDiskOperation(blob: BatchedBlob, work: () => Promise<void>): Promise<void> {
     try {
       await work();
     } catch (cause) {
@@ -262,7 +266,11 @@ export class BatchFetch {
     this.#tasks.begin(async () => {
       // Keep a partial blob for resuming. A complete one that was not committed is corrupt.
       await blob.release(blob.storing === undefined);
-      this.#enqueue(`single ${blob.lane ?? "relayed"}`, [blob], () => new BatchQueue(this.#tasks, FALLBACKS, run));
+      this.#enqueue(
+        `single ${blob.lane ?? "relayed"}`,
+        [blob],
+        () => new BatchQueue(this.#tasks, FALLBACK_LIMITS, run),
+      );
     });
   }
 

@@ -6,7 +6,7 @@ import type { BatchedBlob } from "./batched-blob.ts";
 export type BatchLimits = { readonly concurrency: number; readonly blobs: number; readonly bytes: number };
 
 /** `releaseSlot` lets the next batch start early. At most twice `concurrency` batches run in total. */
-type Run = (batch: readonly BatchedBlob[], letNextBegin: () => void) => Promise<void>;
+type Run = (batch: readonly BatchedBlob[], releaseSlot: () => void) => Promise<void>;
 
 /** Runs a few batches at a time. Blobs that arrive meanwhile are queued, so batches grow with the load. */
 export class BatchQueue {
@@ -14,7 +14,7 @@ export class BatchQueue {
   readonly #limits: BatchLimits;
   readonly #run: Run;
   readonly #waiting = new TwoEndedQueue<BatchedBlob>();
-  readonly #places = new Set<readonly BatchedBlob[]>();
+  readonly #slots = new Set<readonly BatchedBlob[]>();
   #running = 0;
 
   constructor(tasks: Tasks, limits: BatchLimits, run: Run) {
@@ -30,18 +30,18 @@ export class BatchQueue {
 
   #fill(): void {
     const { concurrency } = this.#limits;
-    while (this.#places.size < concurrency && this.#running < 2 * concurrency && this.#waiting.size > 0) {
+    while (this.#slots.size < concurrency && this.#running < 2 * concurrency && this.#waiting.size > 0) {
       const batch = this.#take();
-      const letNextBegin = (): void => {
-        this.#places.delete(batch);
+      const releaseSlot = (): void => {
+        this.#slots.delete(batch);
         this.#fill();
       };
-      this.#places.add(batch);
+      this.#slots.add(batch);
       this.#running += 1;
       this.#tasks.begin(async () => {
-        await this.#run(batch, letNextBegin);
+        await this.#run(batch, releaseSlot);
         this.#running -= 1;
-        letNextBegin();
+        releaseSlot();
       });
     }
   }

@@ -8,7 +8,7 @@ import type { Blobs } from "../../../storage/blobs/blobs.ts";
 import type { IncomingBytes } from "../../../storage/blobs/incoming-bytes.ts";
 import type { PartialBlobs } from "../../../storage/blobs/partial-blobs.ts";
 import type { Residency } from "../residency.ts";
-import { commitCopy, type Sender } from "../verified-copy.ts";
+import { type BlobSender, commitCopy } from "../verified-copy.ts";
 
 export type BatchedBlobDeps = Pick<Ports, "clock" | "telemetry"> & {
   readonly self: { readonly region: Region };
@@ -41,7 +41,7 @@ export class BatchedBlob {
   /** Set once all bytes have come. Never rejects. */
   storing: Promise<void> | undefined;
   readonly #deps: BatchedBlobDeps;
-  readonly #disk = new Mutex();
+  readonly #diskMutex = new Mutex();
   #staging: IncomingBytes | undefined;
   #isReleased = false;
 
@@ -66,17 +66,17 @@ export class BatchedBlob {
   }
 
   async append(bytes: Uint8Array): Promise<void> {
-    await this.#disk.run(async () => {
+    await this.#diskMutex.run(async () => {
       if (!this.#isReleased) await (this.#staging ?? (await this.#stage())).append(bytes);
     });
   }
 
   /** Reports whether the blob is durable now. It is not if the bytes are wrong, or it was released. */
-  async commit(sender: Sender): Promise<boolean> {
+  async commit(sender: BlobSender): Promise<boolean> {
     const { residency, self } = this.#deps;
     const { digest, repo } = this;
     const onVerified = async (): Promise<void> => await residency.expectNotBarred(digest, self.region, repo);
-    return await this.#disk.run(async () => {
+    return await this.#diskMutex.run(async () => {
       if (this.#isReleased) return false;
       const staging = this.#staging ?? (await this.#stage());
       return await commitCopy(this.#deps, { staging, digest, senders: [sender], onVerified });
@@ -88,7 +88,7 @@ export class BatchedBlob {
     const { partials, telemetry } = this.#deps;
     if (!this.#isReleased && this.storing === undefined) this.read?.onReleased();
     this.#isReleased = true;
-    await this.#disk.run(async () => {
+    await this.#diskMutex.run(async () => {
       const staging = this.#staging;
       this.#staging = undefined;
       try {

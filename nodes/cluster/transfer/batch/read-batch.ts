@@ -51,7 +51,9 @@ export async function readBatch(
   const storedBytes = request.isRelayed ? undefined : () => bytes;
 
   const parser = new BatchParser(blobs);
-  const silence = new IdleTimeout(deps, BLOB_FETCH_LAST_STALL_MS, () => reading.abort(new Error("the batch stalled")));
+  const idleTimeout = new IdleTimeout(deps, BLOB_FETCH_LAST_STALL_MS, () =>
+    reading.abort(new Error("the batch stalled")),
+  );
   const stopListening = directory.onChanged(() => {
     if (directory.reachable().some(({ nodeInfo }) => nodeInfo.node === node)) return;
     reading.abort(new Error("the peer is unreachable"));
@@ -61,7 +63,7 @@ export async function readBatch(
   try {
     for await (const chunk of pools.stream(peer, open, { isBackground: true, storedBytes })) {
       if (chunk.length === 0) continue;
-      silence.pause();
+      idleTimeout.pause();
       for (const part of parser.parse(chunk)) {
         if (part.kind === "bytes") {
           countWanBytes(telemetry, { source: region, target: self.region, kind: "blob" }, part.bytes.length);
@@ -71,13 +73,13 @@ export async function readBatch(
         await onPart(part);
       }
       if (awaited.size === 0 && !parser.isAtEnd) break;
-      silence.heard();
+      idleTimeout.reset();
     }
   } catch (cause) {
     if (cause instanceof InvariantError) throw cause;
     if (awaited.size > 0) telemetry.log("warn", "a peer broke off a batch of blobs", { node, cause });
   } finally {
-    silence.cancel();
+    idleTimeout.cancel();
     stopListening();
     stopping.removeEventListener("abort", stop);
   }

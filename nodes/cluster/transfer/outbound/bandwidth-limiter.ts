@@ -18,7 +18,7 @@ import type { PeerCall } from "../../membership/ask-members.ts";
 import { askPeer } from "../../membership/ask-members.ts";
 import { owningPeer } from "../../membership/owning-peer.ts";
 import type { PeerDirectory } from "../../membership/peer-directory.ts";
-import { neighbours } from "../gateway.ts";
+import { regionPeers } from "../gateway.ts";
 
 const SLOT_MS = 50;
 /** The burst makes up for late timers. */
@@ -97,7 +97,7 @@ export class BandwidthLimiter {
 
   async #reserveAtCoordinator(target: Region, signal: AbortSignal): Promise<number> {
     const { self, directory } = this.#deps;
-    const coordinator = owningPeer({ kind: "singleton" }, self, neighbours(directory, self.region));
+    const coordinator = owningPeer({ kind: "singleton" }, self, regionPeers(directory, self.region));
     const reserve: PeerCall<number> = async (link, limit) => await link.reserveBandwidth(target, limit);
     const { answer } = await askPeer(this.#deps, coordinator, { timeoutMs: RESERVE_TIMEOUT_MS, signal }, reserve);
     // Fall back to a local slot if the coordinator fails. The next node takes over once it counts as unreachable.

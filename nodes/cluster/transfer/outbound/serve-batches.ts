@@ -51,7 +51,7 @@ export class ServeBatches {
       return item.size > RPC_BLOB_CHUNK_BYTES ? pieces : await Array.fromAsync(pieces, (piece) => Buffer.from(piece));
     };
     const bytesMax = request.blobs.reduce((bytes, { size }) => bytes + 1 + size, 0);
-    const chunks = packed(mapAhead(request.blobs, READ_AHEAD, prepare), bytesMax);
+    const chunks = packChunks(mapAhead(request.blobs, READ_AHEAD, prepare), bytesMax);
     for await (const chunk of isNear ? chunks : pacer.inBackground(chunks, region, signal)) {
       if (signal.aborted) return;
       // Checked after the pacer: under a low limit, one chunk of many blobs takes minutes.
@@ -100,7 +100,7 @@ export class ServeBatches {
 }
 
 /** Joins pieces of at most `bytesMax` in all into full chunks, each valid until the next is asked for. */
-async function* packed(blobs: AsyncIterable<Pieces>, bytesMax: number): AsyncGenerator<Uint8Array, void> {
+async function* packChunks(blobs: AsyncIterable<Pieces>, bytesMax: number): AsyncGenerator<Uint8Array, void> {
   const chunk = Buffer.allocUnsafeSlow(Math.min(bytesMax, RPC_BLOB_CHUNK_BYTES));
   let filled = 0;
   for await (const pieces of blobs) {

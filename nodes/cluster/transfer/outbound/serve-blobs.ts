@@ -145,10 +145,10 @@ export class ServeBlobs {
         checkedPolicy = policy.current();
         await residency.expectNotBarred(digest, region, repo);
       }
-      const cut = isFirst && chunk.length > BLOB_FIRST_BYTES ? BLOB_FIRST_BYTES : 0;
+      const splitAt = isFirst && chunk.length > BLOB_FIRST_BYTES ? BLOB_FIRST_BYTES : 0;
       isFirst = false;
-      if (cut > 0) yield chunk.subarray(0, cut);
-      yield chunk.subarray(cut);
+      if (splitAt > 0) yield chunk.subarray(0, splitAt);
+      yield chunk.subarray(splitAt);
     }
   }
 

@@ -53,7 +53,7 @@ export type StreamOptions = {
 export class ConnectionPool {
   readonly meter = new ThroughputMeter();
   /** When the last byte arrived on any connection, or the pool ceased to be idle. */
-  heardMs = 0;
+  lastReceivedMs = 0;
   readonly #clock: Clock;
   readonly #options: PoolOptions;
   readonly #size: PoolSize;
@@ -99,7 +99,7 @@ export class ConnectionPool {
     // While the pool is busy, its own queues add to the round trip.
     const knownMs = this.#users.size === 0 ? Number.POSITIVE_INFINITY : this.#roundTripMs;
     this.#roundTripMs = Math.min(knownMs, this.#options.roundTripMs());
-    if (this.#users.size === 0) this.heardMs = this.#clock.monotonicMs();
+    if (this.#users.size === 0) this.lastReceivedMs = this.#clock.monotonicMs();
     this.#users.add(user);
     return { [Symbol.dispose]: () => this.#leave(user) };
   }
@@ -170,7 +170,7 @@ export class ConnectionPool {
   #onReceived(connection: PooledConnection, bytes: number): void {
     if (this.#users.size === 0) return;
     const nowMs = this.#clock.monotonicMs();
-    this.heardMs = nowMs;
+    this.lastReceivedMs = nowMs;
     connection.onReceived(bytes, nowMs, this.periodMs);
     if (this.#isMeasured()) this.meter.add(bytes, nowMs, this.#roundTripMs);
     if (this.#roundTripMs >= FAR_ROUND_TRIP_MS) this.#addToSample(connection, bytes, nowMs);
@@ -200,7 +200,7 @@ export class ConnectionPool {
     this.#users.delete(user);
     // Cancelled pieces still cross the link. On a slow one, each retry of a large pool would stall behind those of the
     // last.
-    if (this.#clock.monotonicMs() - this.heardMs >= BLOB_FETCH_STALL_MS) this.#size.startOver();
+    if (this.#clock.monotonicMs() - this.lastReceivedMs >= BLOB_FETCH_STALL_MS) this.#size.startOver();
     if (!this.#isMeasured()) this.meter.pause(this.#clock.monotonicMs());
     if (this.#users.size > 0) return;
     this.#sample = undefined;

@@ -4,15 +4,15 @@ import type { ConnectionPool } from "./connection-pool.ts";
 import type { PooledConnection } from "./pooled-connection.ts";
 
 /** Longer than a handshake with a lost packet, and than the pauses of a holder that is hashing its copy. */
-const SILENCE = { ms: 1_200, periods: 5 };
+const STALL_TIMEOUT = { ms: 1_200, periods: 5 };
 /** Assumed of a link that has not been measured. */
 const SLOW_LINK_BYTES_PER_MS = 100;
 /** Another connection has to finish this many times sooner. Bytes arrive in bursts, so rates are rough. */
 const SPEEDUP_MIN = 3;
 
 /** Reports whether the connection has delivered nothing for so long that it is probably dead, and another is not. */
-export function isSilent(pool: ConnectionPool, connection: PooledConnection, nowMs: number): boolean {
-  const pauseMs = SILENCE.ms + SILENCE.periods * pool.periodMs;
+export function isStalled(pool: ConnectionPool, connection: PooledConnection, nowMs: number): boolean {
+  const pauseMs = STALL_TIMEOUT.ms + STALL_TIMEOUT.periods * pool.periodMs;
   if (connection.silentMs(nowMs) < pauseMs) return false;
   const others = pool.usable().filter((other) => other.silentMs(nowMs) < pauseMs);
   if (others.length === 0) return false;
@@ -20,7 +20,7 @@ export function isSilent(pool: ConnectionPool, connection: PooledConnection, now
   const silentSinceMs = nowMs - connection.silentMs(nowMs);
   if (others.some(({ answeredRequestMs }) => answeredRequestMs > silentSinceMs + pool.periodMs)) return true;
   const chunkMs = RPC_BLOB_CHUNK_BYTES / (pool.meter.typicalBytesPerMs ?? SLOW_LINK_BYTES_PER_MS);
-  return nowMs - pool.heardMs > 2 * pool.periodMs + chunkMs;
+  return nowMs - pool.lastReceivedMs > 2 * pool.periodMs + chunkMs;
 }
 
 /** Reports whether the others would deliver all that is left before `connection` has delivered another piece. */
@@ -39,7 +39,7 @@ export function wouldFinishLast(
 }
 
 /** Returns an idle connection that would deliver `bytes` much sooner than `connection` will. */
-export function fasterThan(
+export function findFasterConnection(
   pool: ConnectionPool,
   connection: PooledConnection,
   bytes: number,

@@ -16,7 +16,7 @@ import { CONNECTIONS_MIN } from "../../../protocol/pool-size.ts";
 import { Alarm } from "../../runtime/alarm.ts";
 import { Tasks } from "../../runtime/tasks.ts";
 import { type ConnectionPool, PENDING_BYTES_MIN } from "./connection-pool.ts";
-import { fasterThan, isSilent, wouldFinishLast } from "./lagging-pieces.ts";
+import { findFasterConnection, isStalled, wouldFinishLast } from "./lagging-pieces.ts";
 import { type Piece, PieceWindow } from "./piece-window.ts";
 import type { Load, PooledConnection } from "./pooled-connection.ts";
 
@@ -42,7 +42,7 @@ const SLOW_AFTER_PERIODS = 6;
 /** A paced piece that its sender has written already arrives within this time. */
 const PACED_DUE_PERIODS = 2 * PENDING_PERIODS;
 
-export type PiecesWanted = {
+export type PieceReadOptions = {
   /** Absent while the size of the blob is unknown: only its first piece is requested then. */
   readonly span?: ByteSpan | undefined;
   readonly isBackground: boolean;
@@ -66,8 +66,8 @@ export type PieceRead = {
 
 type Read = {
   readonly window: PieceWindow;
-  readonly open: PiecesWanted["open"];
-  readonly limitBytesPerSecond: PiecesWanted["limitBytesPerSecond"];
+  readonly open: PieceReadOptions["open"];
+  readonly limitBytesPerSecond: PieceReadOptions["limitBytesPerSecond"];
   readonly requests: Set<PieceRequest>;
   isBackground: boolean;
   readonly isClientPaced: boolean;
@@ -107,7 +107,7 @@ export class PieceReader {
 
   /** Begins at once. It ends with the iteration of its chunks, or when `signal` aborts. */
   read(
-    { span, isBackground, isClientPaced = false, limitBytesPerSecond, open }: PiecesWanted,
+    { span, isBackground, isClientPaced = false, limitBytesPerSecond, open }: PieceReadOptions,
     signal: AbortSignal,
   ): PieceRead {
     const { start, end: firstEnd } = span ?? { start: 0, end: this.#firstPieceBytes() };
@@ -213,12 +213,12 @@ export class PieceReader {
       while (connection.pendingBytes(isBackground) < Math.max(pendingBytesMin, PENDING_PERIODS * recentBytes)) {
         if (this.#isAtLimit(first)) return this.#keepAlive(reads, PIECE_BYTES.min);
         const [read] = reads
-          .filter((one) => one.window.unrequestedBytes > 0 && this.#roomFor(one) >= PIECE_BYTES.min)
+          .filter((one) => one.window.unrequestedBytes > 0 && this.#freeWindowBytes(one) >= PIECE_BYTES.min)
           .toSorted((left, right) => left.window.reservedBytes - right.window.reservedBytes);
         if (read === undefined) return;
         const unrequestedBytes = reads.reduce((sum, { window }) => sum + window.unrequestedBytes, 0);
         if (wouldFinishLast(this.pool, connection, { pieceBytes, unrequestedBytes, isBackground }, nowMs)) break;
-        this.#request(read, read.window.nextPiece(Math.min(pieceBytes, this.#roomFor(read))), connection);
+        this.#request(read, read.window.nextPiece(Math.min(pieceBytes, this.#freeWindowBytes(read))), connection);
       }
     }
     this.#keepAlive(reads, GUARANTEED.pieceBytes);
@@ -243,7 +243,7 @@ export class PieceReader {
     }
   }
 
-  #roomFor(read: Read): number {
+  #freeWindowBytes(read: Read): number {
     let { total } = WINDOW_BYTES;
     let partial = read.isClientPaced ? WINDOW_BYTES.clientPaced : WINDOW_BYTES.partial;
     for (const other of this.#reads) {
@@ -284,7 +284,7 @@ export class PieceReader {
     } catch (error) {
       if (error instanceof InvariantError) throw error;
       if (signal.aborted) return;
-      if (this.pool.failOver(connection, error)) this.#repeat(request, this.pool.leastLoaded());
+      if (this.pool.failOver(connection, error)) this.#reissue(request, this.pool.leastLoaded());
       else read.window.finish(piece, { error });
     }
     read.requests.delete(request);
@@ -301,7 +301,7 @@ export class PieceReader {
     const awaited = [...this.#reads].flatMap((read) => (limitOf(read) === undefined ? [...read.requests] : []));
     for (const request of awaited) {
       const connection = this.#betterConnectionFor(request, nowMs);
-      if (connection !== undefined) this.#repeat(request, connection);
+      if (connection !== undefined) this.#reissue(request, connection);
     }
     this.#isAlarmSet = false;
     this.#dispatch();
@@ -317,20 +317,20 @@ export class PieceReader {
     }
     if (nowMs - sentMs < SLOW_AFTER_PERIODS * pool.periodMs) return undefined;
     // While nothing arrives at all, the link may be congested, and repeated requests add to that. So they back off.
-    const isDue = nowMs - pool.heardMs >= 2 * (this.#suspendedMs - pool.heardMs);
-    if (isDue && isSilent(pool, connection, nowMs)) {
+    const isDue = nowMs - pool.lastReceivedMs >= 2 * (this.#suspendedMs - pool.lastReceivedMs);
+    if (isDue && isStalled(pool, connection, nowMs)) {
       this.#suspendedMs = nowMs;
       connection.suspend(nowMs);
       return pool.leastLoaded();
     }
     if (read.isBackground) return undefined;
     const bytes = piece.end - piece.offset;
-    const faster = bytes <= this.#repeatableBytes ? fasterThan(pool, connection, bytes, nowMs) : undefined;
+    const faster = bytes <= this.#repeatableBytes ? findFasterConnection(pool, connection, bytes, nowMs) : undefined;
     if (faster !== undefined) this.#repeatableBytes -= bytes;
     return faster;
   }
 
-  #repeat(request: PieceRequest, connection: PooledConnection): void {
+  #reissue(request: PieceRequest, connection: PooledConnection): void {
     const { read, piece } = request;
     this.#cancel(request);
     if (piece.offset < piece.end) this.#request(read, piece, connection);

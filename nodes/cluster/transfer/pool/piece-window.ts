@@ -20,7 +20,7 @@ export class PieceWindow {
   readonly #changed = new Notifier();
   #requestedTo: number;
   #yieldedTo: number;
-  #isCutShort = false;
+  #isTruncated = false;
   #hasReceived = false;
 
   constructor(start: number, end: number) {
@@ -35,7 +35,7 @@ export class PieceWindow {
   }
 
   get unrequestedBytes(): number {
-    return this.#isCutShort ? 0 : Math.max(0, this.end - this.#requestedTo);
+    return this.#isTruncated ? 0 : Math.max(0, this.end - this.#requestedTo);
   }
 
   nextPiece(bytesMax: number): Piece {
@@ -64,7 +64,7 @@ export class PieceWindow {
   finish(piece: Piece, outcome: NonNullable<Piece["outcome"]>): void {
     if (piece.offset === piece.end) return;
     piece.outcome = outcome;
-    this.#isCutShort = true;
+    this.#isTruncated = true;
     this.#changed.notify();
   }
 

@@ -4,7 +4,7 @@ import { POOL_IDLE_MS } from "../../../../shared/limits.ts";
 /** Longer than an idle connection lives, so that the next request gets a new one. */
 const SUSPENSION = { firstMs: POOL_IDLE_MS + 1_000, maxMs: 60_000 };
 /** TCP forgets its congestion window about this soon. Source: RFC 5681, 4.1. */
-const RATE_KEPT_MS = 1_000;
+const RATE_TTL_MS = 1_000;
 
 /** A piece or a whole stream, while it is on a connection. */
 export type Load = { pendingBytes: number; readonly isBackground: boolean };
@@ -17,7 +17,7 @@ export class PooledConnection {
   readonly #loads = new Set<Load>();
   /** An exponentially decaying sum of received bytes, as of `#lastReceivedMs`. Decays only while in use. */
   #recentBytes = 0;
-  #heardMs = 0;
+  #lastReceivedMs = 0;
   #failures = 0;
   #suspendedUntilMs = Number.NEGATIVE_INFINITY;
 
@@ -38,12 +38,12 @@ export class PooledConnection {
 
   /** About the bytes of the last `periodMs` in which it was in use. */
   recentBytes(nowMs: number, periodMs: number): number {
-    if (this.isIdle) return nowMs - this.#heardMs < RATE_KEPT_MS ? this.#recentBytes : 0;
+    if (this.isIdle) return nowMs - this.#lastReceivedMs < RATE_TTL_MS ? this.#recentBytes : 0;
     return this.#recentBytes * Math.exp(-this.silentMs(nowMs) / periodMs);
   }
 
   silentMs(nowMs: number): number {
-    return this.isIdle ? 0 : nowMs - this.#heardMs;
+    return this.isIdle ? 0 : nowMs - this.#lastReceivedMs;
   }
 
   isSuspended(nowMs: number): boolean {
@@ -52,8 +52,8 @@ export class PooledConnection {
 
   add(load: Load, nowMs: number): void {
     if (this.isIdle) {
-      if (nowMs - this.#heardMs >= RATE_KEPT_MS) this.#recentBytes = 0;
-      this.#heardMs = nowMs;
+      if (nowMs - this.#lastReceivedMs >= RATE_TTL_MS) this.#recentBytes = 0;
+      this.#lastReceivedMs = nowMs;
     }
     this.#loads.add(load);
   }
@@ -64,7 +64,7 @@ export class PooledConnection {
 
   onReceived(bytes: number, nowMs: number, periodMs: number): void {
     this.#recentBytes = this.recentBytes(nowMs, periodMs) + bytes;
-    this.#heardMs = nowMs;
+    this.#lastReceivedMs = nowMs;
     this.#failures = 0;
   }
 

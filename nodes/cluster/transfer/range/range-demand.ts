@@ -17,16 +17,16 @@ const SMALL_BYTES_MAX = MIB;
 const MEDIUM_BYTES_MAX = 4 * MIB;
 const PART_SHARE = 1 / 16;
 /** A range with this fraction of the missing bytes is a download by itself: other nodes may get the other parts. */
-const LONE_SHARE = 1 / 8;
+const SINGLE_RANGE_SHARE = 1 / 8;
 /** The fraction of the missing bytes at which several ranges count as a download. This much may be fetched twice. */
 const DOWNLOAD_SHARE = 1 / 32;
 /** How long to wait for a client's parallel range requests. */
 const GATHER_MS = 25;
-const PARTS_KEPT_MS = 10 * 60_000;
+const PARTS_TTL_MS = 10 * 60_000;
 const BLOBS_MAX = 10_000;
 
 type RangeDemandDeps = Pick<Ports, "clock" | "timers">;
-type MissingBlob = SizedBlob & { readonly missingBytes: number; readonly isUnderWay: boolean };
+type MissingBlob = SizedBlob & { readonly missingBytes: number; readonly isFetching: boolean };
 type Demand = { directBytes: number; partBytes: number; lastPartMs: number };
 
 export class RangeDemand {
@@ -39,18 +39,18 @@ export class RangeDemand {
 
   /** Notes a request for `span`, and reports whether it is a part of a download. */
   async noteRequest(blob: MissingBlob, span: ByteSpan, signal: AbortSignal): Promise<boolean> {
-    const { digest, size, missingBytes, isUnderWay } = blob;
+    const { digest, size, missingBytes, isFetching } = blob;
     const bytes = span.end - span.start;
     // containerd begins the transfer with `bytes=0-`. Then it asks for `bytes=N-`, and hangs up after each part.
-    if (span.end === size && isUnderWay) return isLarge(span) && bytes >= missingBytes * DOWNLOAD_SHARE;
+    if (span.end === size && isFetching) return isLarge(span) && bytes >= missingBytes * DOWNLOAD_SHARE;
     if (bytes <= SMALL_BYTES_MAX || (bytes <= MEDIUM_BYTES_MAX && bytes < size * PART_SHARE)) return false;
 
     const demand = this.#demandFor(digest);
     const nowMs = this.#deps.clock.monotonicMs();
-    const isEnough = bytes >= missingBytes * LONE_SHARE;
+    const isEnough = bytes >= missingBytes * SINGLE_RANGE_SHARE;
     // A download that is resumed near its end again and again must not add up.
     const countedBytes = span.end === size && !isEnough ? 0 : bytes;
-    demand.partBytes = countedBytes + (nowMs - demand.lastPartMs < PARTS_KEPT_MS ? demand.partBytes : 0);
+    demand.partBytes = countedBytes + (nowMs - demand.lastPartMs < PARTS_TTL_MS ? demand.partBytes : 0);
     demand.lastPartMs = nowMs;
     if (isEnough) return true;
     await this.#deps.timers.sleep(GATHER_MS, signal);

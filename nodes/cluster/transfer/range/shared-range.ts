@@ -14,7 +14,7 @@ import type { Timers } from "../../../ports/timers.ts";
 import { pause } from "../../runtime/deadline.ts";
 import type { FetchedBlob } from "../fetched-blob.ts";
 
-const SILENCE_MS = 10_000;
+const KEEP_ALIVE_MS = 10_000;
 /** A buffering proxy forwards the headers only with a full buffer (4 or 8 KiB in nginx). Later, one byte is enough. */
 const FIRST_BYTES = 8 * 1024;
 
@@ -81,7 +81,7 @@ export class SharedRange {
     const stop = (): void => waiting.abort("the transfer has answered");
     until.then(stop, stop);
     for (;;) {
-      await pause(this.#timers, SILENCE_MS, signal);
+      await pause(this.#timers, KEEP_ALIVE_MS, signal);
       const start = this.#sentTo;
       const end = Math.min(Math.max(start + 1, this.#span.start + FIRST_BYTES), this.#span.end - 1);
       if (signal.aborted || end <= start) return;

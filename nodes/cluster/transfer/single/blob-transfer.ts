@@ -1,6 +1,6 @@
 /**
  * Transfers one blob from other nodes or an upstream. `protocol/blob-fetch` decides what to do, and this file does it:
- * it moves bytes from a `Source` to the `Target`, which the clients read.
+ * it moves bytes from a `Source` to a `TransferTarget`, which the clients read.
  *
  * The source is asked for the next chunk when the target has the last. Work on the target is done in the order in which
  * the state machine asked for it.
@@ -26,14 +26,14 @@ import { Tasks } from "../../runtime/tasks.ts";
 import { countWanBytes } from "../../runtime/wan-bytes.ts";
 import type { FetchedFrom } from "../fetched-blob.ts";
 import { gatewayFor } from "../gateway.ts";
-import type { Priority, ScheduledTransfer, TransferScheduler } from "../transfer-scheduler.ts";
+import type { ScheduledTransfer, TransferPriority, TransferScheduler } from "../transfer-scheduler.ts";
 import { blobUnavailable, type GiveUpReason } from "../unavailable.ts";
 import { markAsSent, type SentMarksDeps } from "../upstream/sent-marks.ts";
-import { type Proof, UpstreamRoutes, type UpstreamRoutesDeps } from "../upstream/upstream-routes.ts";
+import { UpstreamRoutes, type UpstreamRoutesDeps, type UpstreamVerification } from "../upstream/upstream-routes.ts";
 import { blameSenders } from "../verified-copy.ts";
 import { HolderSources, type HolderSourcesDeps } from "./holder-sources.ts";
-import { type Read, type Source, type Stream, upstreamSource } from "./source.ts";
-import type { Arriving, Target } from "./target.ts";
+import { type Source, type SourceRead, type Stream, upstreamSource } from "./source.ts";
+import type { ArrivingBlob, TransferTarget } from "./target.ts";
 
 export type BlobTransferDeps = UpstreamRoutesDeps &
   HolderSourcesDeps &
@@ -52,15 +52,15 @@ export type WantedBlob = {
   /** The first reader's repository; `undefined` for a blob that is only to be stored. */
   readonly repo: RepositoryName | undefined;
   readonly digest: Digest;
-  readonly proof?: Proof | undefined;
+  readonly verification?: UpstreamVerification | undefined;
 };
 
 /** Each is called once. */
 export type TransferListener = {
   /** Called when no reader may join any more. */
-  readonly onOver: () => void;
+  readonly onEnded: () => void;
   /** Called when the cleanup has finished. */
-  readonly onCleared: () => void;
+  readonly onCleanedUp: () => void;
 };
 
 /** Values of the label `result` of `meridian_blob_fetches_total`. */
@@ -73,7 +73,7 @@ const COMPARE_EVERY_MS = 500;
 /** About what the buffers of a connection to an upstream hold. */
 const IN_FLIGHT_BYTES = 4 * 1024 * 1024;
 
-export class BlobTransfer<Into extends Target = Target> implements ScheduledTransfer {
+export class BlobTransfer<Into extends TransferTarget = TransferTarget> implements ScheduledTransfer {
   readonly wanted: WantedBlob;
   readonly target: Into;
   readonly #deps: BlobTransferDeps;
@@ -85,13 +85,13 @@ export class BlobTransfer<Into extends Target = Target> implements ScheduledTran
   readonly #driver: Driver<BlobFetchInput, BlobFetchEffect>;
   readonly #alarm: Alarm;
   readonly #tasks = new Tasks();
-  readonly #targetWork = new Mutex();
+  readonly #targetMutex = new Mutex();
   readonly #ending = new AbortController();
   readonly #finished = Promise.withResolvers<undefined>();
-  #opened = Promise.withResolvers<Arriving>();
+  #opened = Promise.withResolvers<ArrivingBlob>();
 
-  #current: { readonly read: Read; readonly source: Source } | undefined;
-  #arrived: Uint8Array = new Uint8Array();
+  #current: { readonly read: SourceRead; readonly source: Source } | undefined;
+  #lastChunk: Uint8Array = new Uint8Array();
   #readers = 0;
   #hasHadClient = false;
   /** Whether a peer reads through this node, which then must not use a gateway itself: the two could deadlock. */
@@ -100,11 +100,11 @@ export class BlobTransfer<Into extends Target = Target> implements ScheduledTran
   #paced: Stream | undefined;
   /** Whether a background copy wants the blob, and will try again if this transfer fails. */
   #isResumable = false;
-  #isOver = false;
-  #cleared = Promise.resolve();
+  #hasEnded = false;
+  #cleanup = Promise.resolve();
 
   constructor(deps: BlobTransferDeps, wanted: WantedBlob, target: Into, listener: TransferListener) {
-    const { digest, proof } = wanted;
+    const { digest, verification } = wanted;
     const ending = this.#ending.signal;
     this.#deps = deps;
     this.wanted = wanted;
@@ -115,31 +115,31 @@ export class BlobTransfer<Into extends Target = Target> implements ScheduledTran
       ...wanted,
       ending,
       tasks: this.#tasks,
-      onFound: (holder) => this.#give({ kind: "found", holder }),
+      onFound: (holder) => this.#dispatch({ kind: "found", holder }),
     });
     this.#routes = new UpstreamRoutes(deps, {
       digest,
-      proof,
+      verification,
       ending,
       isWaitedFor: () => this.isWaitedFor,
       gateway: () => (this.#isRelaying ? undefined : gatewayFor(deps, digest)),
     });
     this.#driver = new Driver(new BlobFetch(), (effect) => this.#perform(effect));
-    this.#alarm = new Alarm(deps, () => this.#give({ kind: "woke" }));
+    this.#alarm = new Alarm(deps, () => this.#dispatch({ kind: "woke" }));
     // Avoids an unhandled rejection: only callers that need the blob stored await this.
     this.#finished.promise.catch(() => undefined);
   }
 
   begin(): void {
-    this.#reopen();
-    this.#give({ kind: "begun" });
+    this.#resetOpened();
+    this.#dispatch({ kind: "begun" });
   }
 
   /**
    * Resolves with the blob as soon as one holder is known, or an upstream sends.
    * @throws {RegistryError} `UNAVAILABLE` when there is none.
    */
-  get opened(): Promise<Arriving> {
+  get opened(): Promise<ArrivingBlob> {
     return this.#opened.promise;
   }
 
@@ -172,23 +172,23 @@ export class BlobTransfer<Into extends Target = Target> implements ScheduledTran
     return this.#readers > 0;
   }
 
-  addReader(priority: Priority): void {
+  addReader(priority: TransferPriority): void {
     this.#isResumable ||= priority === "background";
     if (priority === "background") return;
     this.#readers += 1;
-    if (this.#readers === 1) this.#deps.scheduler.reconsider(this);
+    if (this.#readers === 1) this.#deps.scheduler.reprioritize(this);
     this.#endPacing();
-    if (this.#hasHadClient || this.wanted.proof !== undefined || this.#needsOneStream) return;
-    if (!this.#holders.mayAnticipate) return;
+    if (this.#hasHadClient || this.wanted.verification !== undefined || this.#needsOneStream) return;
+    if (!this.#holders.maySpeculate) return;
     this.#hasHadClient = true;
-    this.#tasks.begin(async () => await this.#attempt(async () => await this.#anticipate()));
+    this.#tasks.begin(async () => await this.#runOrFail(async () => await this.#startSpeculativeRead()));
   }
 
   /** See `UpstreamRoutes.want`. */
   want(repo: RepositoryName | undefined, purpose: "pull" | "copy"): void {
     this.#routes.want(repo, purpose);
     if (repo === undefined || this.#deps.cachedBlobs.upstreamOf(repo) === undefined) return;
-    this.#tasks.begin(async () => await this.#attempt(async () => void (await this.#routes.prepare())));
+    this.#tasks.begin(async () => await this.#runOrFail(async () => void (await this.#routes.prepare())));
   }
 
   /** See `UpstreamRoutes.serve`. */
@@ -201,31 +201,31 @@ export class BlobTransfer<Into extends Target = Target> implements ScheduledTran
   /** Makes this node the gateway, whatever its own ring says. */
   relay(): void {
     this.#isRelaying = true;
-    if (this.#current === undefined || !this.#mustLeave(this.#current.read)) return;
-    this.#leave("this node is the gateway now");
-    this.#give({ kind: "broke", read: this.#current.read.read });
+    if (this.#current === undefined || !this.#mayDeadlock(this.#current.read)) return;
+    this.#abortRead("this node is the gateway now");
+    this.#dispatch({ kind: "broke", read: this.#current.read.read });
   }
 
   /**
    * Without readers the transfer continues until another needs its slot: a blob that was requested once is likely to be
    * requested again.
    */
-  removeReader(priority: Priority): void {
+  removeReader(priority: TransferPriority): void {
     if (priority === "background") return;
     this.#readers -= 1;
-    if (this.#readers === 0) this.#deps.scheduler.reconsider(this);
+    if (this.#readers === 0) this.#deps.scheduler.reprioritize(this);
   }
 
   /** Ends the current read to free its slot, and keeps the received bytes. */
-  giveWay(): void {
-    this.#holders.abandonAnticipated();
-    this.#give({ kind: "interrupted" });
+  preempt(): void {
+    this.#holders.abandonSpeculativeRead();
+    this.#dispatch({ kind: "interrupted" });
   }
 
   /** Ends the transfer and its readers. Resolves when nothing of it runs any more. */
   async stop(message = "the node is shutting down"): Promise<void> {
     this.#end("aborted", new RegistryError("UNAVAILABLE", undefined, { message }));
-    await this.#cleared;
+    await this.#cleanup;
   }
 
   get #needsOneStream(): boolean {
@@ -236,11 +236,11 @@ export class BlobTransfer<Into extends Target = Target> implements ScheduledTran
     const paced = this.#paced;
     this.#paced = undefined;
     if (paced?.promote !== undefined) paced.promote();
-    else if (paced !== undefined) this.#give({ kind: "interrupted" });
+    else if (paced !== undefined) this.#dispatch({ kind: "interrupted" });
   }
 
-  #give(event: WithoutTime<BlobFetchInput>): void {
-    if (!this.#isOver) this.#driver.give({ ...event, nowMs: this.#deps.clock.monotonicMs() });
+  #dispatch(event: WithoutTime<BlobFetchInput>): void {
+    if (!this.#hasEnded) this.#driver.dispatch({ ...event, nowMs: this.#deps.clock.monotonicMs() });
   }
 
   #perform(effect: BlobFetchEffect): void {
@@ -248,19 +248,19 @@ export class BlobTransfer<Into extends Target = Target> implements ScheduledTran
       case "search":
         return this.#tasks.begin(async () => await this.#search(effect.round));
       case "fall-back":
-        return this.#tasks.begin(async () => await this.#attempt(async () => await this.#fallBack()));
+        return this.#tasks.begin(async () => await this.#runOrFail(async () => await this.#fallBack()));
       case "read":
         return this.#beginReading({ ...effect, needsOneStream: this.#needsOneStream });
       case "keep":
-        return this.#keep(this.#arrived);
+        return this.#append(this.#lastChunk);
       case "leave":
-        return this.#leave("this holder is left");
+        return this.#abortRead("this holder is left");
       case "restart":
-        return this.#onTarget(async () => await this.target.restart());
+        return this.#queueOnTarget(async () => await this.target.restart());
       case "blame":
         return this.#blame(effect);
       case "finish":
-        return this.#onTarget(async () => await this.#finish());
+        return this.#queueOnTarget(async () => await this.#finish());
       case "done":
         return this.#end("fetched");
       case "give-up":
@@ -273,46 +273,47 @@ export class BlobTransfer<Into extends Target = Target> implements ScheduledTran
   }
 
   async #search(round: number): Promise<void> {
-    const peersLeft = this.wanted.proof === undefined ? await this.#holders.search(round) : 0;
-    this.#give({ kind: "searched", peersLeft, mayFallBack: this.#deps.cachedBlobs.hasUpstreams });
+    const peersLeft = this.wanted.verification === undefined ? await this.#holders.search(round) : 0;
+    this.#dispatch({ kind: "searched", peersLeft, mayFallBack: this.#deps.cachedBlobs.hasUpstreams });
   }
 
   async #fallBack(): Promise<void> {
     const source = await this.#routes.next();
-    if (source === undefined) return this.#give({ kind: "fallback", holder: undefined });
+    if (source === undefined) return this.#dispatch({ kind: "fallback", holder: undefined });
     const { error } = this.#routes;
     if (error !== undefined && this.#deps.clock.monotonicMs() - this.#startedMs > FIRST_BYTE_MS) {
       this.#opened.reject(error);
-      this.#reopen();
+      this.#resetOpened();
     }
     // Placement fetches all blobs of a cached image, so a failed download will be retried.
     this.#isResumable = true;
     const unmeasured = { isNear: false, roundTripMs: undefined, bytesPerMs: undefined };
-    this.#give({ kind: "fallback", holder: { ...unmeasured, node: source.name, size: source.route.blob.size } });
+    this.#dispatch({ kind: "fallback", holder: { ...unmeasured, node: source.name, size: source.route.blob.size } });
   }
 
   /** A speculative read needs a slot like any other, but never waits for one. */
-  async #anticipate(): Promise<void> {
+  async #startSpeculativeRead(): Promise<void> {
     const author = await this.#holders.nearestAuthor();
     if (author === undefined) return;
-    const places = this.#deps.scheduler.placesOf(`peer:${author.nodeInfo.region}`);
-    if (places.isOneFree) await places.take(this, async () => await this.#holders.anticipate(author, this.isWaitedFor));
+    const slots = this.#deps.scheduler.slotsOf(`peer:${author.nodeInfo.region}`);
+    if (slots.hasFreeSlot)
+      await slots.take(this, async () => await this.#holders.startSpeculativeRead(author, this.isWaitedFor));
   }
 
   /** Reports whether the read goes through a node that may be waiting for this one. */
-  #mustLeave({ node }: Read): boolean {
+  #mayDeadlock({ node }: SourceRead): boolean {
     if (this.#holders.has(node)) return this.#isRelaying && this.#holders.isGateway(node);
     const attempt = this.#routes.sourceNamed(node);
     // An unknown source was dropped as circular while its bytes were being hashed.
     return attempt === undefined || this.#routes.dropIfCircular(attempt);
   }
 
-  #leave(why: string): void {
+  #abortRead(why: string): void {
     this.#current?.source.reading.abort(new Error(why));
   }
 
-  #beginReading(read: Read): void {
-    if (this.#mustLeave(read)) return this.#give({ kind: "broke", read: read.read });
+  #beginReading(read: SourceRead): void {
+    if (this.#mayDeadlock(read)) return this.#dispatch({ kind: "broke", read: read.read });
     const attempt = this.#routes.sourceNamed(read.node);
     const source = attempt === undefined ? this.#holders.sourceFor(read) : upstreamSource(attempt, read);
     this.#current = { read, source };
@@ -322,10 +323,10 @@ export class BlobTransfer<Into extends Target = Target> implements ScheduledTran
       if (!source.reading.signal.aborted) await this.#read(read, source);
     };
     // Queued, because this read may be interrupted, and the next one begin, while the target is being opened.
-    this.#onTarget(async () => await this.#openTarget(read.size, source));
+    this.#queueOnTarget(async () => await this.#openTarget(read.size, source));
     this.#tasks.begin(async () => {
-      await this.#targetWork.run(async () => {});
-      if (!this.#isOver) await (source.needsPlace ? this.#deps.scheduler.placesOf(source.from).take(this, run) : run());
+      await this.#targetMutex.run(async () => {});
+      if (!this.#hasEnded) await (source.needsSlot ? this.#deps.scheduler.slotsOf(source.from).take(this, run) : run());
       await source.close?.();
     });
   }
@@ -334,15 +335,15 @@ export class BlobTransfer<Into extends Target = Target> implements ScheduledTran
     const { target } = this;
     const isNew = target.blob === undefined;
     if (isNew) await target.open(size, this.#isResumable);
-    if (isHolder) this.#letReadersIn();
-    if (isNew && target.receivedBytes > 0) this.#give({ kind: "resumed", bytes: target.receivedBytes });
+    if (isHolder) this.#admitReaders();
+    if (isNew && target.receivedBytes > 0) this.#dispatch({ kind: "resumed", bytes: target.receivedBytes });
   }
 
-  #letReadersIn(): void {
+  #admitReaders(): void {
     if (this.target.blob !== undefined) this.#opened.resolve(this.target.blob);
   }
 
-  async #read({ read }: Read, { peer, isHolder, reading: { signal }, open }: Source): Promise<void> {
+  async #read({ read }: SourceRead, { peer, isHolder, reading: { signal }, open }: Source): Promise<void> {
     const { clock, telemetry, self } = this.#deps;
     const stream = open(this.isWaitedFor ? "client" : "background");
     const { chunks, graceMs, isSplit = false } = stream;
@@ -351,7 +352,7 @@ export class BlobTransfer<Into extends Target = Target> implements ScheduledTran
     const link = { source: peer?.nodeInfo.region ?? self.region, target: self.region, kind: "blob" } as const;
     let comparedMs = clock.monotonicMs();
     try {
-      this.#give({ kind: "asked", read, graceMs, isSplit });
+      this.#dispatch({ kind: "asked", read, graceMs, isSplit });
       for await (const chunk of chunks) {
         // An empty chunk counts as progress only in a read that is split into pieces.
         if (chunk.length === 0 && !isSplit) continue;
@@ -363,47 +364,48 @@ export class BlobTransfer<Into extends Target = Target> implements ScheduledTran
         comparedMs += 2 * (clock.monotonicMs() - arrivedMs);
         if (clock.monotonicMs() - comparedMs >= COMPARE_EVERY_MS) {
           comparedMs = clock.monotonicMs();
-          this.#give({ kind: "measured", read, bytesPerMs: this.#holders.speeds(this.#paced !== undefined) });
+          this.#dispatch({ kind: "measured", read, bytesPerMs: this.#holders.speeds(this.#paced !== undefined) });
         }
         if (signal.aborted) return;
-        this.#give({ kind: "asked", read, graceMs });
+        this.#dispatch({ kind: "asked", read, graceMs });
       }
-      this.#give({ kind: "ended", read });
+      this.#dispatch({ kind: "ended", read });
     } catch (cause) {
       if (cause instanceof InvariantError) throw cause;
       if (signal.aborted) return;
       const fields = { digest: this.wanted.digest, node: holder, cause };
       if (holder !== undefined) telemetry.log("warn", "a peer broke off the transfer of a blob", fields);
       const isRetracted = isHolder && cause instanceof PeerError && cause.code === "DIGEST_INVALID";
-      this.#give({ kind: isRetracted ? "retracted" : "broke", read });
+      this.#dispatch({ kind: isRetracted ? "retracted" : "broke", read });
     }
   }
 
   /** Resolves when the chunk's memory may be used again. */
   async #receive(read: number, chunk: Uint8Array): Promise<void> {
-    this.#arrived = chunk;
-    this.#give({ kind: "received", read, bytes: chunk.length });
-    await this.#targetWork.run(async () => {});
+    this.#lastChunk = chunk;
+    this.#dispatch({ kind: "received", read, bytes: chunk.length });
+    await this.#targetMutex.run(async () => {});
   }
 
-  #keep(chunk: Uint8Array): void {
-    this.#onTarget(async () => {
+  #append(chunk: Uint8Array): void {
+    this.#queueOnTarget(async () => {
       await this.target.append(chunk);
-      this.#letReadersIn();
+      this.#admitReaders();
     });
   }
 
   async #finish(): Promise<void> {
-    this.#letReadersIn();
-    const { digest, proof } = this.wanted;
+    this.#admitReaders();
+    const { digest, verification } = this.wanted;
     const isRight = await this.target.finish();
     if (isRight) this.#deps.mismatched.delete(digest);
-    if (isRight && proof !== undefined) await markAsSent(this.#deps, proof.rule, digest, this.#ending.signal);
-    this.#give({ kind: "finished", isRight });
+    if (isRight && verification !== undefined)
+      await markAsSent(this.#deps, verification.rule, digest, this.#ending.signal);
+    this.#dispatch({ kind: "finished", isRight });
   }
 
   async #giveUp(reason: GiveUpReason): Promise<void> {
-    await this.#attempt(async () => {
+    await this.#runOrFail(async () => {
       const error =
         this.#routes.error ?? blobUnavailable(this.#deps, this.wanted.digest, await this.#holders.authors(), reason);
       this.#end(reason === "wrong" ? "mismatched" : "unavailable", error);
@@ -411,15 +413,15 @@ export class BlobTransfer<Into extends Target = Target> implements ScheduledTran
   }
 
   /** Queues work on the target. It is done in the order of the calls. */
-  #onTarget(work: () => Promise<void>): void {
+  #queueOnTarget(work: () => Promise<void>): void {
     const run = async (): Promise<void> => {
-      if (!this.#isOver) await this.#attempt(work);
+      if (!this.#hasEnded) await this.#runOrFail(work);
     };
-    this.#tasks.begin(async () => await this.#targetWork.run(run));
+    this.#tasks.begin(async () => await this.#targetMutex.run(run));
   }
 
   /** Runs `work`, and fails the transfer on a local error, since no other holder could help. */
-  async #attempt(work: () => Promise<void>): Promise<void> {
+  async #runOrFail(work: () => Promise<void>): Promise<void> {
     try {
       await work();
     } catch (cause) {
@@ -429,17 +431,17 @@ export class BlobTransfer<Into extends Target = Target> implements ScheduledTran
 
   /** Ends the transfer. After this, only the cleaning up is left. */
   #end(result: Result, error?: unknown): void {
-    if (this.#isOver) return;
-    this.#isOver = true;
-    this.#listener.onOver();
+    if (this.#hasEnded) return;
+    this.#hasEnded = true;
+    this.#listener.onEnded();
     if (result === "fetched") this.#finished.resolve(undefined);
     else this.target.fail(error);
     this.#finished.reject(error);
     this.#opened.reject(error);
     this.#alarm.cancel();
     this.#ending.abort(new Error("the transfer is over"));
-    this.#leave("the transfer is over");
-    this.#holders.abandonAnticipated();
+    this.#abortRead("the transfer is over");
+    this.#holders.abandonSpeculativeRead();
 
     const { telemetry, clock } = this.#deps;
     telemetry.count("meridian_blob_fetches_total", { result });
@@ -453,10 +455,10 @@ export class BlobTransfer<Into extends Target = Target> implements ScheduledTran
       telemetry.log("warn", "could not fetch a blob", { repo, digest, result, ...why });
     }
     const isInterrupted = result === "unavailable" || result === "aborted";
-    this.#cleared = this.#clear(isInterrupted && !this.#routes.mayHaveSentWrongBytes);
+    this.#cleanup = this.#cleanUp(isInterrupted && !this.#routes.mayHaveSentWrongBytes);
   }
 
-  async #clear(isInterrupted: boolean): Promise<void> {
+  async #cleanUp(isInterrupted: boolean): Promise<void> {
     await this.#tasks.ended();
     try {
       await this.target.release(isInterrupted);
@@ -467,7 +469,7 @@ export class BlobTransfer<Into extends Target = Target> implements ScheduledTran
         cause,
       });
     }
-    this.#listener.onCleared();
+    this.#listener.onCleanedUp();
   }
 
   #blame({ nodes, fault, isSplit }: BlobFetchEffect & { readonly kind: "blame" }): void {
@@ -476,10 +478,10 @@ export class BlobTransfer<Into extends Target = Target> implements ScheduledTran
     else this.#deps.mismatched.delete(this.wanted.digest);
     blameSenders(this.#deps.telemetry, this.wanted.digest, this.#holders.senders(nodes), fault);
     // The size was wrong as well, so readers that join from here on wait until the next holder is read from.
-    if (fault !== "wrong-digest") this.#reopen();
+    if (fault !== "wrong-digest") this.#resetOpened();
   }
 
-  #reopen(): void {
+  #resetOpened(): void {
     const earlier = this.#opened;
     this.#opened = Promise.withResolvers();
     earlier.resolve(this.#opened.promise);

@@ -6,7 +6,7 @@ import type { RepositoryName } from "../../../../shared/oci/reference.ts";
 import type { ReachablePeer } from "../../membership/peer-directory.ts";
 import type { OpenStream } from "../pool/connection-pool.ts";
 import type { PeerPools } from "../pool/peer-pools.ts";
-import type { PieceRead, PiecesWanted } from "../pool/piece-reader.ts";
+import type { PieceRead, PieceReadOptions } from "../pool/piece-reader.ts";
 
 export type HolderRead = {
   readonly pools: PeerPools;
@@ -28,7 +28,7 @@ export function readInPieces(
   { pools, peer, repo, digest, isBackground, isClientPaced, signal }: HolderRead,
   span?: ByteSpan,
 ): PieceRead {
-  const open: PiecesWanted["open"] = ({ start, end }, via, reading) =>
+  const open: PieceReadOptions["open"] = ({ start, end }, via, reading) =>
     peer.link.readBlob(digest, start, reading, { ...via, repo, length: end - start, isPiece: true });
   return pools
     .readerOf(peer)

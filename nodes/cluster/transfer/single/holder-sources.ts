@@ -10,15 +10,15 @@ import type { Holder } from "../../../protocol/blob-fetch.ts";
 import type { MetadataReader } from "../../../storage/reader/metadata-reader.ts";
 import type { PeerDirectory, ReachablePeer } from "../../membership/peer-directory.ts";
 import type { Tasks } from "../../runtime/tasks.ts";
-import { findHolders, findHoldersAmongNew, type HolderFound, type HolderQuestion } from "../find-holders.ts";
+import { findHolders, findHoldersAmongNew, type HolderFound, type HolderQuery } from "../find-holders.ts";
 import { type GatewayDeps, gatewayFor } from "../gateway.ts";
 import type { HolderCache } from "../holder-cache.ts";
 import type { PeerPools } from "../pool/peer-pools.ts";
 import { SPLIT_BYTES_MIN } from "../pool/piece-reader.ts";
-import type { Priority } from "../transfer-scheduler.ts";
-import type { Sender } from "../verified-copy.ts";
+import type { TransferPriority } from "../transfer-scheduler.ts";
+import type { BlobSender } from "../verified-copy.ts";
 import { canSplit, readInOneStream, readInPieces } from "./holder-read.ts";
-import type { Read, Source } from "./source.ts";
+import type { Source, SourceRead } from "./source.ts";
 import { SpeculativeRead } from "./speculative-read.ts";
 
 export type HolderSourcesDeps = GatewayDeps & {
@@ -42,7 +42,7 @@ type Transfer = {
 };
 
 /** Extra stall timeout for a gateway, whose transfer may be queued or throttled. Skipping it costs a WAN copy. */
-const GATEWAY_GRACE_MS: Readonly<Record<Priority, number>> = { client: 10_000, background: 60_000 };
+const GATEWAY_GRACE_MS: Readonly<Record<TransferPriority, number>> = { client: 10_000, background: 60_000 };
 
 export class HolderSources {
   readonly #deps: HolderSourcesDeps;
@@ -50,7 +50,7 @@ export class HolderSources {
   readonly #members = new Map<string, ReachablePeer>();
   /** The node of this region that fetches the blob from other regions for this one. */
   #gateway: ReachablePeer | undefined;
-  #anticipated: SpeculativeRead | undefined;
+  #speculative: SpeculativeRead | undefined;
 
   constructor(deps: HolderSourcesDeps, transfer: Transfer) {
     this.#deps = deps;
@@ -59,7 +59,7 @@ export class HolderSources {
   }
 
   /** Whether a speculative read could save time: no holder is known, and none has to be read through a gateway. */
-  get mayAnticipate(): boolean {
+  get maySpeculate(): boolean {
     return this.#members.size === 0 && this.#gateway === undefined;
   }
 
@@ -72,7 +72,7 @@ export class HolderSources {
   }
 
   /** Returns those of `names` that are nodes. */
-  senders(names: readonly string[]): readonly Sender[] {
+  senders(names: readonly string[]): readonly BlobSender[] {
     return names.flatMap((name) => this.#members.get(name)?.nodeInfo ?? []);
   }
 
@@ -100,14 +100,14 @@ export class HolderSources {
   async search(round: number): Promise<number> {
     const { directory, holderCache, timers } = this.#deps;
     const { repo, digest, ending } = this.#transfer;
-    const onFound: HolderQuestion["onFound"] = (member, [blob]) => this.#found({ member, blob });
-    const askedAtOnce = HOLDERS_QUERIED_MAX * 2 ** (round - 1);
-    const question = { repo, digests: [digest], peers: directory.reachable(), askedAtOnce, onFound } as const;
+    const onFound: HolderQuery["onFound"] = (member, [blob]) => this.#onHolderFound({ member, blob });
+    const fanout = HOLDERS_QUERIED_MAX * 2 ** (round - 1);
+    const query = { repo, digests: [digest], peers: directory.reachable(), fanout, onFound } as const;
     const peersLeft =
-      round === 1 ? await holderCache.find(question, ending) : (await findHolders(question, timers, ending)).peersLeft;
+      round === 1 ? await holderCache.find(query, ending) : (await findHolders(query, timers, ending)).peersLeft;
     // An unused speculative read means that its node has not answered. Free its slot for others.
-    this.abandonAnticipated();
-    if (this.#members.size === 0) await findHoldersAmongNew(question, this.#deps, ending);
+    this.abandonSpeculativeRead();
+    if (this.#members.size === 0) await findHoldersAmongNew(query, this.#deps, ending);
     return peersLeft;
   }
 
@@ -117,36 +117,36 @@ export class HolderSources {
   }
 
   /** Begins to read from `author` while it is still being asked whether it holds the blob. Resolves when that read is over. */
-  async anticipate(author: ReachablePeer, isWaitedFor: boolean): Promise<void> {
+  async startSpeculativeRead(author: ReachablePeer, isWaitedFor: boolean): Promise<void> {
     const { repo, digest, ending } = this.#transfer;
     if (ending.aborted || this.#members.size > 0 || !isWaitedFor) return;
     const { pools, isClientPaced } = this.#deps;
-    this.#anticipated = new SpeculativeRead({ pools, isClientPaced, peer: author, repo, digest });
-    await this.#anticipated.over;
+    this.#speculative = new SpeculativeRead({ pools, isClientPaced, peer: author, repo, digest });
+    await this.#speculative.ended;
   }
 
-  abandonAnticipated(): undefined {
-    const anticipated = this.#anticipated;
-    this.#anticipated = undefined;
-    if (anticipated !== undefined) this.#transfer.tasks.begin(async () => await anticipated.abandon());
+  abandonSpeculativeRead(): undefined {
+    const speculative = this.#speculative;
+    this.#speculative = undefined;
+    if (speculative !== undefined) this.#transfer.tasks.begin(async () => await speculative.abandon());
   }
 
-  sourceFor(read: Read): Source {
+  sourceFor(read: SourceRead): Source {
     const { repo, digest } = this.#transfer;
     const peer = this.#members.get(read.node);
     invariant(peer !== undefined, "a machine reads from whom it was told of");
     const isRelayed = this.isGateway(read.node);
-    const anticipated = this.#anticipatedFor(read);
-    const reading = anticipated?.reading ?? new AbortController();
+    const speculative = this.#takeSpeculativeRead(read);
+    const reading = speculative?.reading ?? new AbortController();
     return {
       from: `peer:${peer.nodeInfo.region}`,
       peer,
       isHolder: true,
       // A relayed read takes a slot only at the gateway, or two nodes could use up theirs waiting for each other.
-      needsPlace: anticipated === undefined && !isRelayed,
+      needsSlot: speculative === undefined && !isRelayed,
       reading,
       open: (priority) => {
-        if (anticipated !== undefined) return anticipated.stream(read.size);
+        if (speculative !== undefined) return speculative.stream(read.size);
         const isPaced = priority === "background";
         const wanted = {
           pools: this.#deps.pools,
@@ -165,24 +165,25 @@ export class HolderSources {
         const graceMs = isRelayed ? GATEWAY_GRACE_MS[priority] : 0;
         return { chunks: readInOneStream(wanted, read.offset, () => read.size), graceMs, isPaced };
       },
-      close: async () => await anticipated?.abandon(),
+      close: async () => await speculative?.abandon(),
     };
   }
 
   /** Returns the speculative read if it is the one that `read` asks for, and ends it otherwise. */
-  #anticipatedFor({ node, offset }: Read): SpeculativeRead | undefined {
-    const anticipated = this.#anticipated;
-    if (anticipated?.node !== node || offset !== 0) return this.abandonAnticipated();
-    this.#anticipated = undefined;
-    return anticipated;
+  #takeSpeculativeRead({ node, offset }: SourceRead): SpeculativeRead | undefined {
+    const speculative = this.#speculative;
+    if (speculative?.node !== node || offset !== 0) return this.abandonSpeculativeRead();
+    this.#speculative = undefined;
+    return speculative;
   }
 
-  #found({ member, blob }: HolderFound): void {
+  #onHolderFound({ member, blob }: HolderFound): void {
     const gateway = this.#gateway;
     if (this.isGateway(member.nodeInfo.node)) this.#gateway = undefined;
     // The state machine sees the gateway as a near holder: it prefers it, and falls back to other regions.
-    const isAbroad = member.nodeInfo.region !== this.#deps.self.region;
-    if (isAbroad && gateway !== undefined && !this.#members.has(gateway.nodeInfo.node)) this.#add(gateway, blob.size);
+    const isRemoteRegion = member.nodeInfo.region !== this.#deps.self.region;
+    if (isRemoteRegion && gateway !== undefined && !this.#members.has(gateway.nodeInfo.node))
+      this.#add(gateway, blob.size);
     this.#add(member, blob.size);
   }
 

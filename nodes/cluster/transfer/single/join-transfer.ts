@@ -1,6 +1,6 @@
 import { unlessAborted } from "../../runtime/deadline.ts";
 import type { FetchedBlob } from "../fetched-blob.ts";
-import type { Priority } from "../transfer-scheduler.ts";
+import type { TransferPriority } from "../transfer-scheduler.ts";
 import type { BlobTransfer } from "./blob-transfer.ts";
 import type { StagedCopy } from "./staged-copy.ts";
 
@@ -9,7 +9,7 @@ export type StoringTransfer = BlobTransfer<StagedCopy>;
 /** Becomes a reader of the transfer until the result is closed. @throws as `BlobTransfer.opened` does. */
 export async function joinTransfer(
   transfer: StoringTransfer,
-  priority: Priority,
+  priority: TransferPriority,
   signal: AbortSignal,
 ): Promise<FetchedBlob> {
   // Once the blob is verified, an earlier client may have all of it, so report it as local to later ones.

@@ -3,10 +3,10 @@ import { upstreamName } from "../../../../shared/policy/sections/upstreams.ts";
 import type { BlobFetchEffect } from "../../../protocol/blob-fetch.ts";
 import type { ReachablePeer } from "../../membership/peer-directory.ts";
 import type { FetchedFrom } from "../fetched-blob.ts";
-import type { Priority } from "../transfer-scheduler.ts";
+import type { TransferPriority } from "../transfer-scheduler.ts";
 import type { RouteAttempt } from "../upstream/route-attempt.ts";
 
-export type Read = BlobFetchEffect & { readonly kind: "read"; readonly needsOneStream: boolean };
+export type SourceRead = BlobFetchEffect & { readonly kind: "read"; readonly needsOneStream: boolean };
 
 export type Stream = {
   /** Each is valid until the next is asked for. */
@@ -28,25 +28,25 @@ export type Source = {
   /** Whether the source has confirmed that it has the blob. An upstream shows that only by sending. */
   readonly isHolder: boolean;
   /** Whether the read has to wait for a slot in the `TransferScheduler`. */
-  readonly needsPlace: boolean;
+  readonly needsSlot: boolean;
   /** Aborting it ends the read. */
   readonly reading: AbortController;
-  readonly open: (priority: Priority) => Stream;
+  readonly open: (priority: TransferPriority) => Stream;
   /** To be called at the end, whether or not it was opened. */
   readonly close?: () => Promise<void>;
 };
 
 /** Extra stall timeout for a peer whose upstream download may be queued. Skipping it costs a second download. */
-const FETCHER_GRACE_MS: Readonly<Record<Priority, number>> = { client: 10_000, background: 600_000 };
+const FETCHER_GRACE_MS: Readonly<Record<TransferPriority, number>> = { client: 10_000, background: 600_000 };
 
-export function upstreamSource(attempt: RouteAttempt, { offset, needsOneStream }: Read): Source {
+export function upstreamSource(attempt: RouteAttempt, { offset, needsOneStream }: SourceRead): Source {
   const { peer, blob } = attempt.route;
   const reading = new AbortController();
   return {
     from: peer === undefined ? `upstream:${upstreamName(blob.from.rule)}` : `peer:${peer.nodeInfo.region}`,
     peer,
     isHolder: false,
-    needsPlace: peer === undefined,
+    needsSlot: peer === undefined,
     reading,
     open: (priority) => {
       const isPaced = peer !== undefined && priority === "background";

@@ -12,46 +12,49 @@ import { FIRST_PIECE_BYTES_MIN, type PieceRead } from "../pool/piece-reader.ts";
 import { canSplit, type HolderRead, readInOneStream, readInPieces } from "./holder-read.ts";
 import type { Stream } from "./source.ts";
 
-type Begun = { readonly chunks: AsyncIterator<Uint8Array>; readonly first: Promise<IteratorResult<Uint8Array>> };
+type StartedStream = {
+  readonly chunks: AsyncIterator<Uint8Array>;
+  readonly first: Promise<IteratorResult<Uint8Array>>;
+};
 
 export class SpeculativeRead {
   readonly node: NodeId;
   readonly reading = new AbortController();
-  readonly #begun: Begun | PieceRead;
-  readonly #over = Promise.withResolvers<undefined>();
+  readonly #started: StartedStream | PieceRead;
+  readonly #ended = Promise.withResolvers<undefined>();
   #size = 0;
 
   constructor(wanted: Pick<HolderRead, "pools" | "peer" | "repo" | "digest" | "isClientPaced">) {
     const read = { ...wanted, isBackground: false, isRelayed: false, signal: this.reading.signal };
     this.node = wanted.peer.nodeInfo.node;
-    this.#begun = canSplit(read) ? readInPieces(read) : begin(readInOneStream(read, 0, () => this.#size));
+    this.#started = canSplit(read) ? readInPieces(read) : begin(readInOneStream(read, 0, () => this.#size));
   }
 
-  get over(): Promise<undefined> {
-    return this.#over.promise;
+  get ended(): Promise<undefined> {
+    return this.#ended.promise;
   }
 
   /** Returns the blob from its first byte on. To be called once. */
   stream(size: number): Stream {
-    const begun = this.#begun;
+    const started = this.#started;
     this.#size = size;
-    if ("first" in begun) return { chunks: resume(begun), graceMs: 0, isPaced: false };
-    return { chunks: begun.chunks(size), graceMs: 0, isPaced: false, isSplit: size > FIRST_PIECE_BYTES_MIN };
+    if ("first" in started) return { chunks: resume(started), graceMs: 0, isPaced: false };
+    return { chunks: started.chunks(size), graceMs: 0, isPaced: false, isSplit: size > FIRST_PIECE_BYTES_MIN };
   }
 
   /** Ends the read at any stage. Never rejects. */
   async abandon(): Promise<void> {
     this.reading.abort(new Error("this read was not needed"));
     try {
-      if ("first" in this.#begun) await this.#begun.chunks.return?.();
+      if ("first" in this.#started) await this.#started.chunks.return?.();
     } catch {
       // The abort makes the read fail.
     }
-    this.#over.resolve(undefined);
+    this.#ended.resolve(undefined);
   }
 }
 
-function begin(stream: AsyncIterable<Uint8Array>): Begun {
+function begin(stream: AsyncIterable<Uint8Array>): StartedStream {
   const chunks = stream[Symbol.asyncIterator]();
   const first = chunks.next();
   // A failure reaches the reader of the chunks; without a reader it does not matter.
@@ -59,7 +62,7 @@ function begin(stream: AsyncIterable<Uint8Array>): Begun {
   return { chunks, first };
 }
 
-async function* resume({ chunks, first }: Begun): AsyncGenerator<Uint8Array, void> {
+async function* resume({ chunks, first }: StartedStream): AsyncGenerator<Uint8Array, void> {
   try {
     for (let next = await first; next.done !== true; next = await chunks.next()) yield next.value;
   } finally {

@@ -7,8 +7,8 @@ import type { PartialBlobs } from "../../../storage/blobs/partial-blobs.ts";
 import { OutOfSpaceError } from "../../../storage/writer/disk-full.ts";
 import { GrowingBlob } from "../growing-blob.ts";
 import { type CommitCopyDeps, commitCopy } from "../verified-copy.ts";
-import type { Beginning } from "./streamed-copy.ts";
-import type { Target } from "./target.ts";
+import type { HashedPrefix } from "./streamed-copy.ts";
+import type { TransferTarget } from "./target.ts";
 
 export type StagedCopyDeps = CommitCopyDeps & {
   readonly blobs: Pick<Blobs, "open" | "refusalOf">;
@@ -17,13 +17,13 @@ export type StagedCopyDeps = CommitCopyDeps & {
 
 type Opened = { readonly staging: IncomingBytes; readonly blob: GrowingBlob };
 
-export class StagedCopy implements Target {
+export class StagedCopy implements TransferTarget {
   readonly #deps: StagedCopyDeps;
   readonly #digest: Digest;
   readonly #mayResume: boolean;
   #opened: Opened | undefined;
   /** The bytes that had arrived when the disk filled up. Readers that got some of them continue by streaming. */
-  beginning: Beginning | undefined;
+  prefix: HashedPrefix | undefined;
 
   constructor(deps: StagedCopyDeps, digest: Digest, mayResume: boolean) {
     this.#deps = deps;
@@ -63,7 +63,7 @@ export class StagedCopy implements Target {
     } catch (cause) {
       if (this.#deps.blobs.refusalOf(cause) instanceof OutOfSpaceError) {
         const digest = await staging.digest(algorithmOf(this.#digest));
-        this.beginning = { size: staging.size(), digest };
+        this.prefix = { size: staging.size(), digest };
       }
       throw cause;
     }
@@ -77,13 +77,13 @@ export class StagedCopy implements Target {
     const { staging, blob } = this.#expectOpened();
     const digest = this.#digest;
     const onVerified = (): void => {
-      this.beginning = { size: staging.size(), digest };
-      blob.verified();
+      this.prefix = { size: staging.size(), digest };
+      blob.markVerified();
     };
     // No senders: `protocol/blob-fetch` assigns the blame, because several nodes may have sent a part.
-    const isRight = await commitCopy(this.#deps, { staging, digest, senders: [], onVerified });
-    if (isRight) blob.complete();
-    return isRight;
+    const isValid = await commitCopy(this.#deps, { staging, digest, senders: [], onVerified });
+    if (isValid) blob.complete();
+    return isValid;
   }
 
   fail(error: unknown): void {

@@ -31,7 +31,7 @@ export class StreamThrough {
   readonly #unfinished: Set<BlobTransfer>;
   readonly #stopping: AbortSignal;
   /** These transfers go at their clients' pace, and each may hold a flow-control window in memory. */
-  readonly #places = new PQueue({ concurrency: BLOB_FETCHES_MAX });
+  readonly #slots = new PQueue({ concurrency: BLOB_FETCHES_MAX });
 
   /** Transfers are in `unfinished` while they run, so that a purge or the node's stop can end them. */
   constructor(deps: BlobTransferDeps, unfinished: Set<BlobTransfer>, stopping: AbortSignal) {
@@ -56,7 +56,7 @@ export class StreamThrough {
         isUnverified,
         isStreamed: true,
         stored: finished,
-        read: (span, reading) => this.#stream(client, { digest, size, span, beginning: undefined }, cause, reading),
+        read: (span, reading) => this.#stream(client, { digest, size, span, prefix: undefined }, cause, reading),
         close: async () => {},
       };
     }
@@ -92,10 +92,10 @@ export class StreamThrough {
     } catch (cause) {
       const { wanted, target } = client.shared;
       const hasBegun = at > span.start;
-      const beginning = hasBegun ? target.beginning : undefined;
+      const prefix = hasBegun ? target.prefix : undefined;
       // Bytes that were sent and then lost by a failed write can't be compared.
-      if (!(cause instanceof OutOfSpaceError) || (hasBegun && at > (beginning?.size ?? 0))) throw cause;
-      const rest = { digest: wanted.digest, size: blob.size, span: { start: at, end: span.end }, beginning };
+      if (!(cause instanceof OutOfSpaceError) || (hasBegun && at > (prefix?.size ?? 0))) throw cause;
+      const rest = { digest: wanted.digest, size: blob.size, span: { start: at, end: span.end }, prefix };
       yield* this.#stream(client, rest, cause, signal);
     }
   }
@@ -111,7 +111,7 @@ export class StreamThrough {
     client.hasStreamed = true;
     const ended = Promise.withResolvers<undefined>();
     try {
-      if (read.size > SMALL_BYTES_MAX && !(await this.#takePlace(ended.promise, signal))) throw refusal;
+      if (read.size > SMALL_BYTES_MAX && !(await this.#acquireSlot(ended.promise, signal))) throw refusal;
       yield* this.#transfer(client.wanted, read, signal);
     } finally {
       ended.resolve(undefined);
@@ -119,13 +119,13 @@ export class StreamThrough {
   }
 
   /** Reports whether a slot became free in time. It is held until `ended`. */
-  async #takePlace(ended: Promise<undefined>, signal: AbortSignal): Promise<boolean> {
+  async #acquireSlot(ended: Promise<undefined>, signal: AbortSignal): Promise<boolean> {
     const taken = Promise.withResolvers<boolean>();
     const hold = async (): Promise<void> => {
       taken.resolve(true);
       await ended;
     };
-    this.#places.add(hold).catch(taken.reject);
+    this.#slots.add(hold).catch(taken.reject);
     const wait = async (limit: AbortSignal): Promise<boolean> => await unlessAborted(taken.promise, limit);
     return await within(this.#deps.timers, STREAM_WAIT_MS, wait, signal).catch(() => false);
   }
@@ -135,7 +135,7 @@ export class StreamThrough {
     const target = new StreamedCopy(read);
     // A separate scheduler, because a slow client must not hold a slot that stored transfers need.
     const deps = { ...this.#deps, scheduler: new TransferScheduler(), isClientPaced: true };
-    const listener = { onOver: () => undefined, onCleared: () => this.#unfinished.delete(transfer) };
+    const listener = { onEnded: () => undefined, onCleanedUp: () => this.#unfinished.delete(transfer) };
     const transfer: BlobTransfer = new BlobTransfer(deps, wanted, target, listener);
     this.#unfinished.add(transfer);
     transfer.begin();

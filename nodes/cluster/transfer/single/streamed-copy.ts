@@ -9,11 +9,11 @@ import { createHash, type Hash } from "node:crypto";
 import type { ByteSpan } from "../../../../shared/oci/byte-range.ts";
 import { algorithmOf, type Digest, digestFromHex } from "../../../../shared/oci/digest.ts";
 import { Notifier } from "../../runtime/notifier.ts";
-import { startedOver } from "../unavailable.ts";
-import type { Arriving, Target } from "./target.ts";
+import { restartedError } from "../unavailable.ts";
+import type { ArrivingBlob, TransferTarget } from "./target.ts";
 
 /** The digest of the first `size` bytes of a copy. */
-export type Beginning = { readonly size: number; readonly digest: Digest };
+export type HashedPrefix = { readonly size: number; readonly digest: Digest };
 
 export type StreamedRead = {
   readonly digest: Digest;
@@ -21,17 +21,17 @@ export type StreamedRead = {
   readonly size: number;
   readonly span: ByteSpan;
   /** The failed copy that sent the client's earlier bytes. They are valid only if this copy has the same prefix. */
-  readonly beginning: Beginning | undefined;
+  readonly prefix: HashedPrefix | undefined;
 };
 
-export class StreamedCopy implements Target {
+export class StreamedCopy implements TransferTarget {
   readonly #read: StreamedRead;
   readonly #changed = new Notifier();
-  #blob: Arriving | undefined;
+  #blob: ArrivingBlob | undefined;
   #hash: Hash;
   #receivedBytes = 0;
-  #hasSameBeginning = false;
-  #hasGiven = false;
+  #hasSamePrefix = false;
+  #hasSentBytes = false;
   #offered: { readonly bytes: Uint8Array; readonly taken: () => void } | undefined;
   #lastByte = new Uint8Array();
   #isVerified = false;
@@ -42,7 +42,7 @@ export class StreamedCopy implements Target {
     this.#hash = createHash(algorithmOf(read.digest));
   }
 
-  get blob(): Arriving | undefined {
+  get blob(): ArrivingBlob | undefined {
     return this.#blob;
   }
 
@@ -56,13 +56,13 @@ export class StreamedCopy implements Target {
   }
 
   expect(size: number): void {
-    if (size !== this.#read.size) this.fail(startedOver());
+    if (size !== this.#read.size) this.fail(restartedError());
   }
 
   async append(chunk: Uint8Array): Promise<void> {
     const { start, end } = this.#read.span;
     const at = this.#receivedBytes;
-    this.#digest(chunk);
+    this.#hashChunk(chunk);
     const part = (from: number, to: number): Uint8Array => chunk.subarray(Math.max(0, from - at), Math.max(0, to - at));
     const last = part(Math.max(start, end - 1), end);
     if (last.length > 0) this.#lastByte = Uint8Array.from(last);
@@ -70,23 +70,23 @@ export class StreamedCopy implements Target {
     const bytes = part(start, end - 1);
     if (bytes.length === 0 || this.#failure !== undefined) return;
     const { promise, resolve } = Promise.withResolvers<undefined>();
-    this.#hasGiven = true;
+    this.#hasSentBytes = true;
     this.#offered = { bytes, taken: () => resolve(undefined) };
     this.#changed.notify();
     await promise;
   }
 
   async restart(): Promise<void> {
-    if (this.#hasGiven) this.fail(startedOver());
+    if (this.#hasSentBytes) this.fail(restartedError());
     this.#hash = createHash(algorithmOf(this.#read.digest));
     this.#receivedBytes = 0;
-    this.#hasSameBeginning = false;
+    this.#hasSamePrefix = false;
   }
 
   async finish(): Promise<boolean> {
-    const { digest, beginning } = this.#read;
+    const { digest, prefix } = this.#read;
     if (this.#digestSoFar() !== digest) return false;
-    if (beginning !== undefined && !this.#hasSameBeginning) this.fail(startedOver());
+    if (prefix !== undefined && !this.#hasSamePrefix) this.fail(restartedError());
     this.#isVerified = true;
     this.#changed.notify();
     return true;
@@ -118,15 +118,15 @@ export class StreamedCopy implements Target {
     if (this.#lastByte.length > 0) yield this.#lastByte;
   }
 
-  #digest(chunk: Uint8Array): void {
-    const { beginning } = this.#read;
-    const cut = (beginning?.size ?? 0) - this.#receivedBytes;
-    const endsBeginning = cut > 0 && cut <= chunk.length;
-    if (endsBeginning) {
-      this.#hash.update(chunk.subarray(0, cut));
-      this.#hasSameBeginning = this.#digestSoFar() === beginning?.digest;
+  #hashChunk(chunk: Uint8Array): void {
+    const { prefix } = this.#read;
+    const splitAt = (prefix?.size ?? 0) - this.#receivedBytes;
+    const endsPrefix = splitAt > 0 && splitAt <= chunk.length;
+    if (endsPrefix) {
+      this.#hash.update(chunk.subarray(0, splitAt));
+      this.#hasSamePrefix = this.#digestSoFar() === prefix?.digest;
     }
-    this.#hash.update(endsBeginning ? chunk.subarray(cut) : chunk);
+    this.#hash.update(endsPrefix ? chunk.subarray(splitAt) : chunk);
     this.#receivedBytes += chunk.length;
   }
 

@@ -2,7 +2,7 @@ import type { ByteSpan } from "../../../../shared/oci/byte-range.ts";
 import type { Sendfile } from "../sendfile.ts";
 
 /** A blob in transit, as its readers see it. */
-export type Arriving = {
+export type ArrivingBlob = {
   /** As the source announces it. */
   readonly size: number;
   /**
@@ -14,16 +14,16 @@ export type Arriving = {
    */
   readonly read: (
     span: ByteSpan,
-    sizeTold: number,
+    announcedSize: number,
     signal: AbortSignal,
     sendfile?: Sendfile,
   ) => AsyncIterable<Uint8Array>;
 };
 
 /** Where a transfer puts the bytes. Of the calls that return a promise, one runs at a time. */
-export type Target = {
+export type TransferTarget = {
   /** Absent before `open` has succeeded. */
-  readonly blob: Arriving | undefined;
+  readonly blob: ArrivingBlob | undefined;
   readonly receivedBytes: number;
   /** Prepares for `size` bytes, some of which an earlier transfer may have left. */
   readonly open: (size: number, isResumable: boolean) => Promise<void>;

@@ -29,7 +29,7 @@ export class BackgroundFetches {
   }
 
   /** A partitioned region assigns every image to itself, but must not download the whole cache again. */
-  mayBeHeldOutOfReach({ authors, cachedAtMs }: CachedBlob): boolean {
+  mayBeOnUnreachableNode({ authors, cachedAtMs }: CachedBlob): boolean {
     const { metadata, directory, clock } = this.#deps;
     if (authors.includes(metadata.self.node) || clock.wallMs() - cachedAtMs < RECENT_MS) return false;
     return !directory.peers().every(isReachable);

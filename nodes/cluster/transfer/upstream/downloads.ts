@@ -17,7 +17,7 @@ import { IdleTimeout } from "../../runtime/idle-timeout.ts";
 import type { UpstreamAccess } from "../../upstreams/upstream-access.ts";
 import type { BandwidthLimiter } from "../outbound/bandwidth-limiter.ts";
 import { ConnectionPool } from "../pool/connection-pool.ts";
-import { PieceReader, type PiecesWanted } from "../pool/piece-reader.ts";
+import { PieceReader, type PieceReadOptions } from "../pool/piece-reader.ts";
 import type { CachedBlob } from "./cached-blobs.ts";
 
 /** Less would not make up for the round trip of the first request. */
@@ -28,11 +28,14 @@ const LIMIT_BYTES_PER_SECOND_MIN = 1_000_000;
  * After this, fall back to one request. A hub delays a range while it hashes the layer, a proxy may queue further
  * connections, and on a slow link a piece waits behind those of other layers.
  */
-const SILENCE_MS_MAX = 8_000;
+const PIECES_IDLE_TIMEOUT_MS = 8_000;
 /** A proxy that ignores `Range` begins to send the whole layer each time that it is asked. */
 const RANGES_PAUSE_MS = 10 * 60_000;
 
-invariant(2 * SILENCE_MS_MAX < BLOB_FETCH_LAST_STALL_MS, "one request is tried before the hub counts as stalled");
+invariant(
+  2 * PIECES_IDLE_TIMEOUT_MS < BLOB_FETCH_LAST_STALL_MS,
+  "one request is tried before the hub counts as stalled",
+);
 
 export type DownloadsDeps = Pick<Ports, "clock" | "timers"> & {
   readonly upstreamAccess: Pick<UpstreamAccess, "readBlob" | "readRange" | "isMeridian" | "hubRoundTripMs">;
@@ -70,34 +73,34 @@ export class Downloads {
     );
   }
 
-  inOneRequest({ from, digest, size }: CachedBlob, offset: number, signal: AbortSignal): AsyncIterable<Uint8Array> {
+  readInOneRequest({ from, digest, size }: CachedBlob, offset: number, signal: AbortSignal): AsyncIterable<Uint8Array> {
     const { limiter, upstreamAccess } = this.#deps;
     return limiter.download(upstreamAccess.readBlob(from, { digest, size, offset }, signal), signal);
   }
 
   /** An empty chunk means that a later piece has made progress. */
-  async *inPieces(blob: CachedBlob, start: number, signal: AbortSignal): AsyncGenerator<Uint8Array> {
+  async *readInPieces(blob: CachedBlob, start: number, signal: AbortSignal): AsyncGenerator<Uint8Array> {
     const { clock } = this.#deps;
-    const silence = new AbortController();
-    const idleTimeout = new IdleTimeout(this.#deps, SILENCE_MS_MAX, () => silence.abort());
+    const stalled = new AbortController();
+    const idleTimeout = new IdleTimeout(this.#deps, PIECES_IDLE_TIMEOUT_MS, () => stalled.abort());
     let offset = start;
     try {
-      for await (const chunk of this.#pieces(blob, start, AbortSignal.any([signal, silence.signal]))) {
+      for await (const chunk of this.#pieces(blob, start, AbortSignal.any([signal, stalled.signal]))) {
         idleTimeout.pause();
         offset += chunk.length;
         yield chunk;
-        idleTimeout.heard();
+        idleTimeout.reset();
       }
     } catch (cause) {
       const kind = cause instanceof UpstreamError ? cause.kind : undefined;
-      if (signal.aborted || (kind === undefined && !silence.signal.aborted)) throw cause;
+      if (signal.aborted || (kind === undefined && !stalled.signal.aborted)) throw cause;
       // Pieces have worked until the link broke, so the transfer is to resume with them.
       if (kind === "unreachable" && offset - start >= BLOB_FETCH_PROGRESS_BYTES) throw cause;
       if (kind === "invalid") this.#rangesPausedUntilMs = clock.monotonicMs() + RANGES_PAUSE_MS;
     } finally {
       idleTimeout.cancel();
     }
-    if (offset < blob.size) yield* this.inOneRequest(blob, offset, signal);
+    if (offset < blob.size) yield* this.readInOneRequest(blob, offset, signal);
   }
 
   async *#pieces({ from, digest, size }: CachedBlob, start: number, signal: AbortSignal): AsyncGenerator<Uint8Array> {
@@ -107,7 +110,7 @@ export class Downloads {
     yield new Uint8Array();
 
     const limit = this.#limitBytesPerSecond;
-    const wanted: PiecesWanted = {
+    const wanted: PieceReadOptions = {
       span: { start, end: size },
       // A hub knows no priorities. But pieces under a limit are paced, and so must not count as late.
       isBackground: limit !== undefined,

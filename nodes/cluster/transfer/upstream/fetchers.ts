@@ -26,7 +26,7 @@ import type { UpstreamAccess } from "../../upstreams/upstream-access.ts";
 import type { CachedBlob } from "./cached-blobs.ts";
 
 const CHOICES_MAX = 10_000;
-const CHOICE_KEPT_MS = 60 * 60_000;
+const CHOICE_TTL_MS = 60 * 60_000;
 
 type FetchersDeps = Pick<Ports, "clock" | "timers"> & {
   readonly metadata: Pick<Metadata, "self">;
@@ -51,7 +51,7 @@ export class Fetchers {
     const nowMs = this.#deps.clock.monotonicMs();
     const known = this.#choices.get(digest);
     if (known !== undefined && nowMs < known.untilMs) return known.node;
-    this.#choices.set(digest, { node: proposed, untilMs: nowMs + CHOICE_KEPT_MS });
+    this.#choices.set(digest, { node: proposed, untilMs: nowMs + CHOICE_TTL_MS });
     return proposed;
   }
 
@@ -85,7 +85,7 @@ export class Fetchers {
   }
 
   /** Returns `first`, then one node of each region, then this one. All nodes move on to the same when one fails. */
-  inOrder(blob: CachedBlob, first: NodeId): readonly (ReachablePeer | "self")[] {
+  failoverOrder(blob: CachedBlob, first: NodeId): readonly (ReachablePeer | "self")[] {
     const { self } = this.#deps.metadata;
     const ring = this.#deps.ring();
     const peers = this.#peersFor(blob);

@@ -24,7 +24,7 @@ export type RouteAttemptDeps = {
 };
 
 /** A `fetcher` peer must download from the upstream itself. A `gateway` chooses the route for its region. */
-export type Route = { readonly blob: CachedBlob; readonly isProof?: boolean } & (
+export type UpstreamRoute = { readonly blob: CachedBlob; readonly isVerification?: boolean } & (
   | { readonly kind: "direct"; readonly peer?: undefined }
   | { readonly kind: "fetcher" | "gateway"; readonly peer: ReachablePeer }
 );
@@ -35,12 +35,12 @@ type RouteRead = { readonly offset: number; readonly isPaced: boolean; readonly 
 export class RouteAttempt {
   /** Unique within the transfer, and distinct from all node names. */
   readonly name: string;
-  readonly route: Route;
+  readonly route: UpstreamRoute;
   readonly #deps: RouteAttemptDeps;
   #receivedBytes = 0;
   #error: unknown;
 
-  constructor(deps: RouteAttemptDeps, name: string, route: Route) {
+  constructor(deps: RouteAttemptDeps, name: string, route: UpstreamRoute) {
     this.#deps = deps;
     this.name = name;
     this.route = route;
@@ -94,7 +94,7 @@ export class RouteAttempt {
     const { downloads } = this.#deps;
     const { peer, blob } = this.route;
     if (peer !== undefined) return this.#readThrough(peer, offset, isPaced, signal);
-    return isSplit ? downloads.inPieces(blob, offset, signal) : downloads.inOneRequest(blob, offset, signal);
+    return isSplit ? downloads.readInPieces(blob, offset, signal) : downloads.readInOneRequest(blob, offset, signal);
   }
 
   /** No idle timeout: the peer's own transfer may be queued for long. The peer directory reports its loss. */
@@ -106,7 +106,7 @@ export class RouteAttempt {
   ): AsyncGenerator<Uint8Array> {
     const { directory, pools } = this.#deps;
     const { node } = peer.nodeInfo;
-    const { kind, blob, isProof = false } = this.route;
+    const { kind, blob, isVerification = false } = this.route;
     const lost = new AbortController();
     const stopListening = directory.onChanged(() => {
       if (directory.peer(node)?.reachability !== "reachable") lost.abort(new Error(`${node} cannot be reached`));
@@ -116,7 +116,7 @@ export class RouteAttempt {
         repo: blob.from.repo,
         isBackground,
         isRelayed: kind === "gateway",
-        isFromUpstream: kind === "fetcher" || isProof,
+        isFromUpstream: kind === "fetcher" || isVerification,
       };
       const reading = AbortSignal.any([signal, lost.signal]);
       const open: OpenStream = (via) => peer.link.readBlob(blob.digest, offset, reading, { ...options, ...via });

@@ -21,7 +21,7 @@ import type { HolderCache } from "../holder-cache.ts";
 import type { BackgroundFetches } from "./background-fetches.ts";
 import type { CachedBlob } from "./cached-blobs.ts";
 import type { Fetchers } from "./fetchers.ts";
-import { type Route, RouteAttempt, type RouteAttemptDeps } from "./route-attempt.ts";
+import { RouteAttempt, type RouteAttemptDeps, type UpstreamRoute } from "./route-attempt.ts";
 
 /** How often a download that broke off is resumed by the same route, without progress in between. */
 const RESUMPTIONS_MAX = 4;
@@ -34,7 +34,7 @@ export type UpstreamRoutesDeps = RouteAttemptDeps & {
 };
 
 /** Restricts a transfer to one upstream, to verify that this upstream has the blob. */
-export type Proof = {
+export type UpstreamVerification = {
   readonly rule: UpstreamRule;
   /** Stands in for a manifest that is not stored yet. */
   readonly claimed?: CachedBlob;
@@ -42,7 +42,7 @@ export type Proof = {
 
 type Transfer = {
   readonly digest: Digest;
-  readonly proof: Proof | undefined;
+  readonly verification: UpstreamVerification | undefined;
   readonly ending: AbortSignal;
   readonly isWaitedFor: () => boolean;
   readonly gateway: () => ReachablePeer | undefined;
@@ -83,8 +83,8 @@ export class UpstreamRoutes {
    * trusted like a peer, because on a poor link a large layer might otherwise never arrive.
    */
   get mayHaveSentWrongBytes(): boolean {
-    const { proof } = this.#transfer;
-    if (proof !== undefined && isHub(proof.rule)) return false;
+    const { verification } = this.#transfer;
+    if (verification !== undefined && isHub(verification.rule)) return false;
     return this.#hasReceived || (this.#current?.receivedBytes ?? 0) > 0;
   }
 
@@ -141,7 +141,7 @@ export class UpstreamRoutes {
 
   /** Treats the current attempt as failed, and returns the next. */
   async next(): Promise<RouteAttempt | undefined> {
-    await this.#leaveCurrent();
+    await this.#abandonCurrent();
     if (this.#isForAnyRepository) {
       for (const repo of await this.#deps.cachedBlobs.repositoriesWith(this.#transfer.digest)) this.#repos.add(repo);
     }
@@ -152,12 +152,12 @@ export class UpstreamRoutes {
   }
 
   async #find(repo: RepositoryName): Promise<readonly CachedBlob[]> {
-    const { digest, proof } = this.#transfer;
+    const { digest, verification } = this.#transfer;
     const found = await this.#deps.cachedBlobs.find(repo, digest);
-    return found.length === 0 && proof?.claimed?.from.repo === repo ? [proof.claimed] : found;
+    return found.length === 0 && verification?.claimed?.from.repo === repo ? [verification.claimed] : found;
   }
 
-  async #leaveCurrent(): Promise<void> {
+  async #abandonCurrent(): Promise<void> {
     const source = this.#current;
     if (source === undefined) return;
     this.#current = undefined;
@@ -175,44 +175,49 @@ export class UpstreamRoutes {
     if (failure instanceof UpstreamError) this.#deps.backgroundFetches.noteFailure(route.blob, failure);
   }
 
-  #choose(firstFetcher: NodeId | undefined): Route | undefined {
+  #choose(firstFetcher: NodeId | undefined): UpstreamRoute | undefined {
     const blobs = [...this.#blobs.values()].flat();
     if (this.#serving !== undefined) {
-      const direct = blobs.map((blob): Route => ({ kind: "direct", blob })).find((route) => this.#isOpen(route));
+      const direct = blobs
+        .map((blob): UpstreamRoute => ({ kind: "direct", blob }))
+        .find((route) => this.#isUsable(route));
       if (direct !== undefined) return direct;
       this.#serving.abort(this.#refusal());
       this.#serving = undefined;
     }
     if (!this.#isWantedHere || firstFetcher === undefined) return undefined;
     return blobs
-      .filter((blob) => this.#transfer.isWaitedFor() || !this.#deps.backgroundFetches.mayBeHeldOutOfReach(blob))
+      .filter((blob) => this.#transfer.isWaitedFor() || !this.#deps.backgroundFetches.mayBeOnUnreachableNode(blob))
       .flatMap((blob) => this.#routesTo(blob, firstFetcher))
-      .find((route) => this.#isOpen(route));
+      .find((route) => this.#isUsable(route));
   }
 
-  #routesTo(blob: CachedBlob, firstFetcher: NodeId): readonly Route[] {
+  #routesTo(blob: CachedBlob, firstFetcher: NodeId): readonly UpstreamRoute[] {
     const gateway = this.#transfer.gateway();
-    return this.#deps.fetchers.inOrder(blob, firstFetcher).flatMap((peer): readonly Route[] => {
+    return this.#deps.fetchers.failoverOrder(blob, firstFetcher).flatMap((peer): readonly UpstreamRoute[] => {
       if (peer === "self") return [{ kind: "direct", blob }];
       const route = { kind: "fetcher", peer, blob } as const;
       if (gateway === undefined || gateway.nodeInfo.region === peer.nodeInfo.region) return [route];
-      return [{ kind: "gateway", peer: gateway, blob, isProof: this.#transfer.proof !== undefined }, route];
+      return [
+        { kind: "gateway", peer: gateway, blob, isVerification: this.#transfer.verification !== undefined },
+        route,
+      ];
     });
   }
 
-  #isOpen(route: Route): boolean {
+  #isUsable(route: UpstreamRoute): boolean {
     const rule = this.#deps.cachedBlobs.upstreamOf(route.blob.from.repo)?.rule;
-    if (this.#failed.has(keyOf(route)) || rule === undefined || !this.#servesProof(route, rule)) return false;
+    if (this.#failed.has(keyOf(route)) || rule === undefined || !this.#canVerify(route, rule)) return false;
     return (
       route.kind !== "direct" || this.#transfer.isWaitedFor() || !this.#deps.backgroundFetches.isPaused(route.blob)
     );
   }
 
   /** A verification must use its own upstream, and no older peer, which would send any copy that it finds. */
-  #servesProof({ peer }: Route, { prefix }: UpstreamRule): boolean {
-    const { proof } = this.#transfer;
-    if (proof === undefined) return true;
-    return prefix === proof.rule.prefix && (peer === undefined || supports(peer.nodeInfo, "sentMarks"));
+  #canVerify({ peer }: UpstreamRoute, { prefix }: UpstreamRule): boolean {
+    const { verification } = this.#transfer;
+    if (verification === undefined) return true;
+    return prefix === verification.rule.prefix && (peer === undefined || supports(peer.nodeInfo, "sentMarks"));
   }
 
   #refusal(): RegistryError {
@@ -221,6 +226,6 @@ export class UpstreamRoutes {
   }
 }
 
-function keyOf({ kind, peer, blob }: Route): string {
+function keyOf({ kind, peer, blob }: UpstreamRoute): string {
   return `${kind} ${peer?.nodeInfo.node ?? ""} ${blob.from.repo} ${blob.size}`;
 }

@@ -5,7 +5,11 @@ import type { SecurityRule } from "../../../../shared/policy/sections/security.t
 import { type BuildCache, buildCacheOf } from "../../../../shared/security/build-cache.ts";
 import { EMPTY_JSON } from "../../../../shared/security/content-kind.ts";
 import { type Classifier, UnclassifiedError } from "../../../cluster/scanning/classifier.ts";
-import { isListedAttestation, type Labelled, type Leaf } from "../../../cluster/scanning/image-reader.ts";
+import {
+  isListedAttestation,
+  type LabelledManifest,
+  type LeafManifest,
+} from "../../../cluster/scanning/scan-reader.ts";
 import { checkSignatures, type SignatureSource } from "./check-signatures.ts";
 import { scanViolation, type Violation, violation } from "./violation.ts";
 
@@ -18,7 +22,7 @@ export type CheckContext = SignatureSource & {
 type Check = (manifest: Digest) => Promise<Violation | undefined>;
 /** `caches` lists the blob's parents if they are all build caches, and is empty otherwise. */
 type BlobCheck = { readonly found: Violation | undefined; readonly caches: readonly BuildCache[] };
-type Counted = Pick<BlobCheck, "caches"> & { readonly parents: readonly Labelled[] };
+type Counted = Pick<BlobCheck, "caches"> & { readonly parents: readonly LabelledManifest[] };
 
 const PASSED: BlobCheck = { found: undefined, caches: [] };
 const NONE_COUNTED: Counted = { parents: [], caches: [] };
@@ -43,7 +47,7 @@ export async function checkWithPlatforms(context: CheckContext, digest: Digest):
 async function checkLeaves(
   context: CheckContext,
   digest: Digest,
-  leaves: readonly Leaf[],
+  leaves: readonly LeafManifest[],
 ): Promise<Violation | undefined> {
   const isCachedIndex = leaves.every((leaf) => leaf.digest !== digest) && (await context.images.isCached(digest));
   const found = await (isCachedIndex ? checkFetchedPlatforms : checkScans)(context, leaves);
@@ -54,13 +58,16 @@ async function checkLeaves(
  * The platforms of an upstream's index arrive when somebody asks for them, and each is gated by itself. One that comes
  * later must not stop those who pull another, so the index is blocked only if scans have rejected all that are here.
  */
-async function checkFetchedPlatforms(context: CheckContext, leaves: readonly Leaf[]): Promise<Violation | undefined> {
+async function checkFetchedPlatforms(
+  context: CheckContext,
+  leaves: readonly LeafManifest[],
+): Promise<Violation | undefined> {
   const platforms = leaves.filter(({ kind }) => kind === "image");
   const found = await Array.fromAsync(platforms, async (leaf) => await checkScans(context, [leaf]));
   return found.every((one) => one !== undefined && one.reason !== "unscanned") ? found[0] : undefined;
 }
 
-async function checkScans(context: CheckContext, leaves: readonly Leaf[]): Promise<Violation | undefined> {
+async function checkScans(context: CheckContext, leaves: readonly LeafManifest[]): Promise<Violation | undefined> {
   const { images, classifier, rules, day } = context;
   for (const leaf of leaves) {
     const verdict = await images.verdict(leaf.digest);
@@ -74,7 +81,7 @@ async function checkScans(context: CheckContext, leaves: readonly Leaf[]): Promi
 async function checkSigned(
   context: CheckContext,
   digest: Digest,
-  leaves: readonly Leaf[],
+  leaves: readonly LeafManifest[],
 ): Promise<Violation | undefined> {
   for (const { signers } of context.rules) {
     const found = signers && (await checkSignatures(context, digest, signers));
@@ -115,7 +122,7 @@ async function checkByParents(context: CheckContext, check: Check, blob: Digest)
     return found === undefined;
   };
 
-  const others: Labelled[] = [];
+  const others: LabelledManifest[] = [];
   for await (const parent of context.images.parentsOf(blob)) {
     if (parent.kind !== "image") others.push(parent);
     else if (await passes(parent.digest)) return PASSED;
@@ -133,7 +140,7 @@ async function checkByParents(context: CheckContext, check: Check, blob: Digest)
 }
 
 /** Selects the parent manifests that decide access to a blob that is in no image. */
-async function countedOf(context: CheckContext, blob: Digest, parents: readonly Labelled[]): Promise<Counted> {
+async function countedOf(context: CheckContext, blob: Digest, parents: readonly LabelledManifest[]): Promise<Counted> {
   const caches = parents.flatMap(({ manifest }) => buildCacheOf(manifest) ?? []);
   let isCacheOnly = caches.length > 0 && caches.length === parents.length;
   for (const parent of parents) isCacheOnly &&= await context.classifier.isBuildCache(context, parent);
@@ -153,7 +160,10 @@ async function checkAsForeignLayer(context: CheckContext, blob: Digest): Promise
 }
 
 /** Returns the parents of the strictest kind present: images in disguise, artifacts, attached files, attachments. */
-async function strictestOf(context: CheckContext, parents: readonly Labelled[]): Promise<readonly Labelled[]> {
+async function strictestOf(
+  context: CheckContext,
+  parents: readonly LabelledManifest[],
+): Promise<readonly LabelledManifest[]> {
   if (parents.length <= 1) return parents;
   const ranks = await Array.fromAsync(parents, async (parent): Promise<number> => {
     if (await context.classifier.isImage(context, parent)) return 0;

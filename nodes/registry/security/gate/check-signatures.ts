@@ -11,7 +11,7 @@ import type { Manifest } from "../../../../shared/oci/manifest.ts";
 import { isSignatureType, type SignatureCheck } from "../../../../shared/security/cosign.ts";
 import { isLabelledProvenance } from "../../../../shared/security/provenance.ts";
 import type { Signers } from "../../../../shared/security/signers.ts";
-import type { ImageReader } from "../../../cluster/scanning/image-reader.ts";
+import type { ScanReader } from "../../../cluster/scanning/scan-reader.ts";
 import type { Timers } from "../../../ports/timers.ts";
 import { type Requirement, SIGNATURE_BYTES_MAX, type SignatureVerifier } from "./signature-verifier.ts";
 import { type Violation, violation } from "./violation.ts";
@@ -24,7 +24,7 @@ const LAYERS_PER_TURN = 250;
 const NAMED_FAULTS_MAX = 3;
 
 export type SignatureSource = {
-  readonly images: ImageReader;
+  readonly images: ScanReader;
   readonly verifier: SignatureVerifier;
   readonly timers: Timers;
   readonly signal: AbortSignal;
@@ -153,7 +153,7 @@ function tooMany(checked: number): Violation {
 }
 
 async function whyUnsigned(
-  images: ImageReader,
+  images: ScanReader,
   digest: Digest,
   { checked, provenances, faults }: Search,
   { identities }: Signers,
@@ -167,7 +167,7 @@ async function whyUnsigned(
   return `the image has no valid cosign signature by a trusted signer${named.length === 0 ? "" : ": "}${named.join("; ")}`;
 }
 
-async function hasLabelledProvenance(images: ImageReader, digest: Digest): Promise<boolean> {
+async function hasLabelledProvenance(images: ScanReader, digest: Digest): Promise<boolean> {
   for (const candidate of await images.attestationCandidatesOf(digest)) {
     if (isLabelledProvenance(await images.manifest(candidate))) return true;
   }

@@ -13,7 +13,7 @@ import { expectKnown, type Policy, type PolicyView } from "../../../../shared/po
 import { dayOf, type SecurityRule } from "../../../../shared/policy/sections/security.ts";
 import { within } from "../../../cluster/runtime/deadline.ts";
 import type { Classifier } from "../../../cluster/scanning/classifier.ts";
-import { ImageReader } from "../../../cluster/scanning/image-reader.ts";
+import { ScanReader } from "../../../cluster/scanning/scan-reader.ts";
 import type { Ports } from "../../../ports/ports.ts";
 import { QueryCache } from "../../../storage/reader/query-cache.ts";
 import type { RowSource } from "../../../storage/rows/view.ts";
@@ -109,7 +109,7 @@ export class Gate {
     let found: Violation | undefined;
     const cached = await this.#decisions.get(key, async (reader) => {
       const context = {
-        images: new ImageReader(reader, repo),
+        images: new ScanReader(reader, repo),
         verifier,
         classifier,
         rules,

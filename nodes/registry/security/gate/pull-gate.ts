@@ -13,7 +13,7 @@ import type { Digest } from "../../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../../shared/oci/reference.ts";
 import { buildCacheOf } from "../../../../shared/security/build-cache.ts";
 import type { Accounts } from "../../../cluster/accounts.ts";
-import { ImageReader } from "../../../cluster/scanning/image-reader.ts";
+import { ScanReader } from "../../../cluster/scanning/scan-reader.ts";
 import type { MetadataReader } from "../../../storage/reader/metadata-reader.ts";
 import type { Gate } from "./gate.ts";
 import type { Violation } from "./violation.ts";
@@ -84,7 +84,7 @@ export class PullGate {
 
   /** The blob must be only a config: otherwise a pusher could read a blocked layer by declaring it a config. */
   async #isExemptConfig(repo: RepositoryName, blob: Digest): Promise<boolean> {
-    const images = new ImageReader(this.#deps.reader, repo);
+    const images = new ScanReader(this.#deps.reader, repo);
     let isConfig = false;
     for await (const parent of images.parentsOf(blob)) {
       const manifest = await images.manifest(parent.digest);

@@ -2,13 +2,13 @@ import type { AffectedImageJson } from "../../../../shared/api/vulnerabilities.t
 import { formatPlatform, type Platform } from "../../../../shared/oci/descriptor.ts";
 import type { Digest } from "../../../../shared/oci/digest.ts";
 import type { RepositoryName, Tag } from "../../../../shared/oci/reference.ts";
-import type { ImageReader } from "../../../cluster/scanning/image-reader.ts";
+import type { ScanReader } from "../../../cluster/scanning/scan-reader.ts";
 import type { MetadataReader } from "../../../storage/reader/metadata-reader.ts";
 
 type ImageNames = Pick<AffectedImageJson, "name" | "digest" | "tags" | "platform" | "indexes">;
 
 /** Results belong to the manifest of one platform, while users know the tags on it and on the indexes above it. */
-export async function imageNames(reader: MetadataReader, images: ImageReader, digest: Digest): Promise<ImageNames> {
+export async function imageNames(reader: MetadataReader, images: ScanReader, digest: Digest): Promise<ImageNames> {
   const { repo } = images;
   const indexes: ImageNames["indexes"] = [];
   let platform: Platform | undefined;

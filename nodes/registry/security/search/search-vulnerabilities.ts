@@ -7,8 +7,8 @@ import type { PolicyView } from "../../../../shared/policy/policy.ts";
 import { dayOf, markIgnored } from "../../../../shared/policy/sections/security.ts";
 import { askLastPulls, type LastPulls, type LastPullsDeps } from "../../../cluster/pulls/last-pulls.ts";
 import { type FindingQuery, matches, mayMatch } from "../../../cluster/scanning/finding-filter.ts";
-import { ImageReader } from "../../../cluster/scanning/image-reader.ts";
 import { listedFindings } from "../../../cluster/scanning/packed-findings.ts";
+import { ScanReader } from "../../../cluster/scanning/scan-reader.ts";
 import { bestResult } from "../../../cluster/scanning/shared-results.ts";
 import type { VulnerabilityIndex } from "../../../cluster/scanning/vulnerability-index.ts";
 import type { ClusterView } from "../../../cluster/status/cluster-view.ts";
@@ -53,11 +53,11 @@ export class SearchVulnerabilities {
     const isStale = clusterView.stalenessMs() > STALE_MS;
     const { candidates, ...basis } = await this.#propose(search, signal);
     const images: AffectedImageJson[] = [];
-    const readers = new Map<string, ImageReader>();
+    const readers = new Map<string, ScanReader>();
     let last: string | undefined;
     for (const [at, image] of candidates.entries()) {
       signal.throwIfAborted();
-      const reader = readers.getOrInsertComputed(image.repo, () => new ImageReader(metadata.reader, image.repo));
+      const reader = readers.getOrInsertComputed(image.repo, () => new ScanReader(metadata.reader, image.repo));
       const found = await this.#describe(reader, image, search);
       if (at === search.limit + MISSES_MAX || (found !== undefined && images.length === search.limit)) {
         return { images, ...basis, isStale, ...(last === undefined ? {} : { next: last }) };
@@ -107,7 +107,7 @@ export class SearchVulnerabilities {
   }
 
   async #describe(
-    images: ImageReader,
+    images: ScanReader,
     image: ManifestName,
     query: FindingQuery,
   ): Promise<AffectedImageJson | undefined> {

@@ -8,7 +8,7 @@ const REFUSED = expect.objectContaining({ code: "TOOMANYREQUESTS" });
 function full() {
   const places = new BootstrapSlots();
   const sessions = [{ bytes: 0 }, { bytes: 0 }, { bytes: 0 }] as const;
-  for (const session of sessions) places.read(session, OP_BATCH_BYTES_MAX);
+  for (const session of sessions) places.recordRead(session, OP_BATCH_BYTES_MAX);
   return { places, sessions };
 }
 
@@ -17,16 +17,16 @@ describe("a node that serves three bootstraps", () => {
     const { places } = full();
     const session = { bytes: 0 };
 
-    places.read(session, OP_BATCH_BYTES_MAX - 1);
+    places.recordRead(session, OP_BATCH_BYTES_MAX - 1);
 
-    expect(() => places.read(session, 1)).toThrow(REFUSED);
+    expect(() => places.recordRead(session, 1)).toThrow(REFUSED);
   });
 
   test("takes another when one has ended", () => {
     const { places, sessions } = full();
 
-    places.leave(sessions[0]);
+    places.release(sessions[0]);
 
-    expect(() => places.read({ bytes: 0 }, OP_BATCH_BYTES_MAX)).not.toThrow();
+    expect(() => places.recordRead({ bytes: 0 }, OP_BATCH_BYTES_MAX)).not.toThrow();
   });
 });

@@ -25,7 +25,7 @@ async function heard(us: Metadata, from: Metadata): Promise<void> {
   const tasks = new Tasks();
   const { origin } = from.self;
   const chains = new CompareChains({ metadata: us, telemetry: SILENT, tasks, onContradicted: () => undefined });
-  chains.told(AP, from.versionVector(), new Map([[origin, from.chain(origin)]]));
+  chains.receive(AP, from.versionVector(), new Map([[origin, from.chain(origin)]]));
   await tasks.ended();
 }
 
@@ -51,9 +51,9 @@ describe("heads with another hash chain than this node knows", () => {
     const tasks = new Tasks();
     const { origin } = first.self;
     const chains = new CompareChains({ metadata: us, telemetry: SILENT, tasks, onContradicted: () => undefined });
-    chains.told(AP, second.versionVector(), new Map([[origin, second.chain(origin)]]));
+    chains.receive(AP, second.versionVector(), new Map([[origin, second.chain(origin)]]));
     const before = us.parked().length;
-    us.onCommitted((news) => chains.arrived(news));
+    us.onCommitted((news) => chains.onCommitted(news));
 
     await sync(first, us);
     await tasks.ended();
@@ -72,15 +72,15 @@ describe("heads with another hash chain than this node knows", () => {
       const tasks = new Tasks();
       const { origin } = first.self;
       const chains = new CompareChains({ metadata: us, telemetry: SILENT, tasks, onContradicted: () => undefined });
-      us.onCommitted((news) => chains.arrived(news));
+      us.onCommitted((news) => chains.onCommitted(news));
       const invented = Array.from({ length: VECTOR_ORIGINS_MAX }, (_, at) =>
         parseOrigin(at.toString(16).padStart(16, "0")),
       );
       const held = VersionVector.from(invented.map((one) => ({ origin: one, upto: 1, beyond: [] })));
-      chains.told(AP, held, new Map(invented.map((one) => [one, second.chain(origin)])));
+      chains.receive(AP, held, new Map(invented.map((one) => [one, second.chain(origin)])));
 
       const sender = { nodeInfo: { ...AP.nodeInfo, node: parseNodeId(by) } };
-      chains.told(sender, second.versionVector(), new Map([[origin, second.chain(origin)]]));
+      chains.receive(sender, second.versionVector(), new Map([[origin, second.chain(origin)]]));
       await sync(first, us);
       await tasks.ended();
 

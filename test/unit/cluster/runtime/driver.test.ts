@@ -24,10 +24,10 @@ describe("the driver", () => {
     const machine = { step: (input: string): readonly string[] => [`${input}1`, `${input}2`] };
     const driver: Driver<string, string> = new Driver(machine, (effect) => {
       performed.push(effect);
-      if (effect === "a1") driver.give("b");
+      if (effect === "a1") driver.dispatch("b");
     });
 
-    driver.give("a");
+    driver.dispatch("a");
 
     expect(performed).toEqual(["a1", "a2", "b1", "b2"]);
   });
@@ -39,8 +39,8 @@ describe("the driver", () => {
       performed.push(effect);
     });
 
-    expect(() => driver.give("bad")).toThrow("bad");
-    driver.give("good");
+    expect(() => driver.dispatch("bad")).toThrow("bad");
+    driver.dispatch("good");
 
     expect(performed).toEqual(["good"]);
   });
@@ -146,7 +146,7 @@ describe("a silence detector", () => {
     const { world, clock, timers } = parts();
     const told: number[] = [];
     const idleTimeout = new IdleTimeout({ clock, timers }, 100, () => told.push(world.nowMs));
-    timers.after(90, () => idleTimeout.heard());
+    timers.after(90, () => idleTimeout.reset());
 
     await world.runUntilIdle();
 
@@ -157,7 +157,7 @@ describe("a silence detector", () => {
     const { world, clock, timers } = parts();
     const told: number[] = [];
     const idleTimeout = new IdleTimeout({ clock, timers }, 100, () => told.push(world.nowMs));
-    timers.after(38.135620575063015, () => idleTimeout.heard());
+    timers.after(38.135620575063015, () => idleTimeout.reset());
 
     await world.runFor(200);
 
@@ -169,7 +169,7 @@ describe("a silence detector", () => {
     const told: number[] = [];
     const idleTimeout = new IdleTimeout({ clock, timers }, 100, () => told.push(world.nowMs));
     timers.after(50, () => idleTimeout.pause());
-    timers.after(1_000, () => idleTimeout.heard());
+    timers.after(1_000, () => idleTimeout.reset());
 
     await world.runUntilIdle();
 

@@ -40,7 +40,7 @@ describe("a reader of a growing blob", () => {
   test("gets the last chunk once the blob is verified, although it is not durable", async () => {
     const { blob, got, reading } = await landed();
 
-    blob.verified();
+    blob.markVerified();
     await reading;
 
     expect(got).toHaveLength(40);
@@ -50,7 +50,7 @@ describe("a reader of a growing blob", () => {
     const { blob, staging, got, reading } = await landed();
 
     await staging.commit(digestOf(BYTES));
-    blob.verified();
+    blob.markVerified();
     await new World().runUntilIdle();
     const before = got.length;
     blob.complete();
@@ -88,7 +88,7 @@ describe("a reader to whose connection the system can send", () => {
     const { blob, got, reading } = await sending();
     const before = got.splice(0);
 
-    blob.verified();
+    blob.markVerified();
     await reading;
 
     expect([before, got]).toEqual([["1 by hand", "38 by the system"], ["1 by the system"]]);
@@ -99,7 +99,7 @@ describe("a reader to whose connection the system can send", () => {
     const replacing = blob
       .restart()
       .then(async () => await blob.append(BYTES))
-      .then(() => blob.verified());
+      .then(() => blob.markVerified());
 
     await expect(Promise.all([reading, replacing])).rejects.toMatchObject({ code: "UNAVAILABLE" });
     expect(got).toHaveLength(2);

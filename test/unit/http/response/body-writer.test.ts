@@ -5,11 +5,7 @@ import { connect, Socket } from "node:net";
 import { setTimeout as delay, setImmediate as nextTurn } from "node:timers/promises";
 import { TLSSocket } from "node:tls";
 import { describe, expect, test } from "vitest";
-import {
-  readStored,
-  SENT_BY_HAND_BYTES,
-  SENT_BY_SYSTEM_BYTES_MIN,
-} from "../../../../nodes/cluster/transfer/sendfile.ts";
+import { BUFFERED_PREFIX_BYTES, readStored, SENDFILE_BYTES_MIN } from "../../../../nodes/cluster/transfer/sendfile.ts";
 import { LoopBudget } from "../../../../nodes/http/limits/loop-budget.ts";
 import { MemoryBudget } from "../../../../nodes/http/limits/memory-budget.ts";
 import { RequestBody } from "../../../../nodes/http/request/request-body.ts";
@@ -27,7 +23,7 @@ import { needs } from "../../../support/runner/requirements.ts";
 
 type Stream = Body & { readonly kind: "stream" };
 
-const TEXT = "meridian".repeat(SENT_BY_SYSTEM_BYTES_MIN / 4);
+const TEXT = "meridian".repeat(SENDFILE_BYTES_MIN / 4);
 const CHUNK_BYTES = TEXT.length / 4;
 const IDLE_MS = 1_000;
 
@@ -92,8 +88,8 @@ async function answers(body: Stream): Promise<{ readonly texts: readonly string[
 
 describe("a body that the operating system can send", () => {
   test.each([
-    ["after the first chunk", SENT_BY_HAND_BYTES],
-    ["as soon as it can", SENT_BY_HAND_BYTES + 2 * CHUNK_BYTES],
+    ["after the first chunk", BUFFERED_PREFIX_BYTES],
+    ["as soon as it can", BUFFERED_PREFIX_BYTES + 2 * CHUNK_BYTES],
   ])("is handed to it %s, once everything before has been sent", async (_when, from) => {
     const body = streamed((span, outlet) => (span.start < from ? undefined : inCapitals(span, outlet)));
 
@@ -115,7 +111,7 @@ describe("a body that the operating system can send", () => {
     });
 
     expect(await answers(body)).toEqual({ texts: [TEXT, TEXT], sent: [TEXT.length, TEXT.length] });
-    expect(asked).toEqual([SENT_BY_HAND_BYTES, SENT_BY_HAND_BYTES]);
+    expect(asked).toEqual([BUFFERED_PREFIX_BYTES, BUFFERED_PREFIX_BYTES]);
   });
 });
 

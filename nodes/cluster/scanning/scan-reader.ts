@@ -13,19 +13,23 @@ import { REPAIR_ACTOR } from "../../storage/registers/pending-deletes.ts";
 import { bestResult, storedVerdict } from "./shared-results.ts";
 
 /** `kind` is what the manifest claims to be. The `Classifier` checks that. */
-export type Labelled = { readonly digest: Digest; readonly kind: ContentKind; readonly manifest: Manifest | undefined };
-export type Leaf = Labelled & { readonly platform: Platform | undefined };
+export type LabelledManifest = {
+  readonly digest: Digest;
+  readonly kind: ContentKind;
+  readonly manifest: Manifest | undefined;
+};
+export type LeafManifest = LabelledManifest & { readonly platform: Platform | undefined };
 
 /**
  * Reports whether an index lists the leaf as BuildKit lists attestations. No runtime selects such an entry, and it is
  * gated by itself, so the index need not wait for its content, which a region that pulls only images does not have.
  */
-export function isListedAttestation({ kind, platform }: Leaf, leaves: readonly Leaf[]): boolean {
+export function isListedAttestation({ kind, platform }: LeafManifest, leaves: readonly LeafManifest[]): boolean {
   return kind === "attachment" && platform?.os === "unknown" && leaves.some((leaf) => leaf.kind === "image");
 }
 
 /** The metadata queries that scans and pull gates make in one repository. */
-export class ImageReader {
+export class ScanReader {
   readonly repo: RepositoryName;
   manifestsRead = 0;
   readonly #reader: MetadataReader;
@@ -43,7 +47,7 @@ export class ImageReader {
     return record === undefined ? undefined : await this.#reader.presentParts(this.repo, record);
   }
 
-  async labelled(digest: Digest): Promise<Labelled | undefined> {
+  async readLabelled(digest: Digest): Promise<LabelledManifest | undefined> {
     this.manifestsRead += 1;
     const record = await this.#reader.manifest(this.repo, digest);
     if (record === undefined) return undefined;
@@ -72,11 +76,11 @@ export class ImageReader {
    * Returns the manifest itself, or for an index all its non-index descendants. It follows what a runtime may
    * select, not the graph's parts: those omit entries that are hosted elsewhere, and descend into unknown types.
    */
-  async leavesOf(root: Digest): Promise<readonly Leaf[]> {
-    const leaves: Labelled[] = [];
+  async leavesOf(root: Digest): Promise<readonly LeafManifest[]> {
+    const leaves: LabelledManifest[] = [];
     const visited = new Map<Digest, Platform | undefined>([[root, undefined]]);
     for (const digest of visited.keys()) {
-      const found = (await this.labelled(digest)) ?? { digest, kind: "artifact", manifest: undefined };
+      const found = (await this.readLabelled(digest)) ?? { digest, kind: "artifact", manifest: undefined };
       if (found.manifest?.kind !== "index") {
         leaves.push(found);
         continue;
@@ -95,7 +99,7 @@ export class ImageReader {
   }
 
   /** Yields the manifests that name a blob or a manifest as one of their parts. */
-  async *parentsOf(part: Digest): AsyncIterable<Labelled> {
+  async *parentsOf(part: Digest): AsyncIterable<LabelledManifest> {
     for await (const digest of this.#graph.parentsOf(part)) yield* await this.#asParent(digest);
     for await (const digest of this.#graph.parentsUnlessRequired(part)) yield* await this.#asParent(digest);
   }
@@ -151,7 +155,7 @@ export class ImageReader {
   }
 
   /** Reports whether a manifest other than these has the blob as an optional part, such as a foreign layer. */
-  async isOptionalElsewhere(blob: Digest, known: readonly Labelled[]): Promise<boolean> {
+  async isOptionalElsewhere(blob: Digest, known: readonly LabelledManifest[]): Promise<boolean> {
     for await (const parent of this.#graph.optionalParentsOf(blob)) {
       if (known.every(({ digest }) => digest !== parent)) return true;
     }
@@ -174,7 +178,7 @@ export class ImageReader {
   }
 
   /** A manifest of an unknown type is not inspected, so it must not grant access to the blobs that it lists. */
-  async #asParent(digest: Digest): Promise<readonly Labelled[]> {
+  async #asParent(digest: Digest): Promise<readonly LabelledManifest[]> {
     const manifest = await this.manifest(digest);
     return manifest === undefined || manifest.kind === "opaque"
       ? []

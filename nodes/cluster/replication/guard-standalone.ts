@@ -3,21 +3,21 @@ import type { PeerService } from "../../ports/peers.ts";
 import type { NewNode } from "./new-node.ts";
 
 /** Delays every call that would send changes, until a node that has run standalone has caught up with the cluster. */
-export function guardSolo(service: PeerService, newNode: NewNode): PeerService {
+export function guardStandalone(service: PeerService, newNode: NewNode): PeerService {
   return (caller) => {
     const calls = service(caller);
     // A peer that inspects this node for admission merges nothing.
-    if (newNode.soloSinceMs === undefined || caller.domain === INSPECTING) return calls;
-    async function* shared<Frame>(open: () => AsyncIterable<Frame>, signal: AbortSignal): AsyncGenerator<Frame> {
+    if (newNode.standaloneSinceMs === undefined || caller.domain === INSPECTING) return calls;
+    async function* afterCatchUp<Frame>(open: () => AsyncIterable<Frame>, signal: AbortSignal): AsyncGenerator<Frame> {
       await newNode.awaitSharing(caller.node, signal);
       yield* open();
     }
 
     return {
       ...calls,
-      replicate: (acks, signal) => shared(() => calls.replicate(acks, signal), signal),
-      pull: (have, signal) => shared(() => calls.pull(have, signal), signal),
-      auditLane: (lane, known, signal) => shared(() => calls.auditLane(lane, known, signal), signal),
+      replicate: (acks, signal) => afterCatchUp(() => calls.replicate(acks, signal), signal),
+      pull: (have, signal) => afterCatchUp(() => calls.pull(have, signal), signal),
+      auditLane: (lane, known, signal) => afterCatchUp(() => calls.auditLane(lane, known, signal), signal),
       lookup: async (repo, reference, signal) => {
         await newNode.awaitSharing(caller.node, signal);
         return await calls.lookup(repo, reference, signal);

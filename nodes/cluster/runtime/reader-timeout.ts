@@ -12,36 +12,36 @@ const UNREAD_MS_MAX = 60_000;
  * when the frames end or the reader times out.
  * @throws {RegistryError} `TOOMANYREQUESTS` if the caller reads after the timeout; it may retry.
  */
-export async function* whileRead<Frame>(
+export async function* withReaderTimeout<Frame>(
   deps: { readonly clock: Clock; readonly timers: Timers },
   frames: AsyncGenerator<Frame, void>,
   release: () => void,
   { signal, stopping }: { readonly signal: AbortSignal; readonly stopping: AbortSignal },
 ): AsyncGenerator<Frame, void, void> {
-  const isOver = (): boolean => signal.aborted || stopping.aborted;
-  const session = { isGivenUp: false };
-  const unread = new IdleTimeout(deps, UNREAD_MS_MAX, () => {
-    session.isGivenUp = true;
+  const isAborted = (): boolean => signal.aborted || stopping.aborted;
+  const session = { hasTimedOut: false };
+  const timeout = new IdleTimeout(deps, UNREAD_MS_MAX, () => {
+    session.hasTimedOut = true;
     release();
     // Closing a scan can fail with a read error, which no longer matters.
     frames.return().catch(() => undefined);
   });
   // The node may stop while the caller is not reading.
-  const cancel = (): void => unread.cancel();
+  const cancel = (): void => timeout.cancel();
   stopping.addEventListener("abort", cancel);
   try {
-    if (isOver()) return;
-    unread.pause();
+    if (isAborted()) return;
+    timeout.pause();
     for await (const frame of frames) {
-      if (isOver()) return;
-      unread.heard();
+      if (isAborted()) return;
+      timeout.reset();
       yield frame;
-      unread.pause();
-      if (session.isGivenUp) throw new RegistryError("TOOMANYREQUESTS", { unreadMsMax: UNREAD_MS_MAX });
+      timeout.pause();
+      if (session.hasTimedOut) throw new RegistryError("TOOMANYREQUESTS", { unreadMsMax: UNREAD_MS_MAX });
     }
   } finally {
     stopping.removeEventListener("abort", cancel);
     cancel();
-    if (!session.isGivenUp) release();
+    if (!session.hasTimedOut) release();
   }
 }

@@ -9,9 +9,9 @@ test("a backlog gives half of the places to new copies, and no more", async () =
   const running = { backlog: 0, new: 0 };
   const begin = async (kind: keyof typeof running): Promise<void> => {
     const left = Promise.withResolvers<undefined>();
-    const transfer = { isWaitedFor: false, giveWay: () => left.resolve(undefined) };
+    const transfer = { isWaitedFor: false, preempt: () => left.resolve(undefined) };
     if (kind === "backlog") scheduler.markAsBackfill(transfer);
-    await scheduler.placesOf("peer:eu").take(transfer, async () => {
+    await scheduler.slotsOf("peer:eu").take(transfer, async () => {
       running[kind] += 1;
       await left.promise;
       running[kind] -= 1;

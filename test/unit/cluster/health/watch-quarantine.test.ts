@@ -4,7 +4,7 @@ import { SimKv } from "../../../../cluster-sim/ports/sim-kv.ts";
 import { SimTelemetry } from "../../../../cluster-sim/ports/sim-telemetry.ts";
 import { SimTimers } from "../../../../cluster-sim/ports/sim-timers.ts";
 import { World } from "../../../../cluster-sim/world.ts";
-import { WatchParked } from "../../../../nodes/cluster/health/watch-parked.ts";
+import { WatchQuarantine } from "../../../../nodes/cluster/health/watch-quarantine.ts";
 import { Workers } from "../../../../nodes/cluster/runtime/worker.ts";
 import type { OpBatch } from "../../../../nodes/ports/peers.ts";
 import { chainAfter, genesis } from "../../../../nodes/storage/replication/hash-chain.ts";
@@ -26,7 +26,7 @@ test("a parked origin is reported at startup, unless its time has come and it is
     const telemetry = new SimTelemetry();
     const timers = new SimTimers(world);
     const workers = new Workers({ clock, timers, telemetry });
-    void new WatchParked({ metadata: us, clock, timers, workers, telemetry });
+    void new WatchQuarantine({ metadata: us, clock, timers, workers, telemetry });
     workers.start();
     await world.run(workers.stop());
     return telemetry.told.map(({ event }) => event);
@@ -58,7 +58,7 @@ test("an origin stays parked, which is logged once, if it has more ops of a late
   const [world, telemetry] = [new World(1), new SimTelemetry()];
   const timers = new SimTimers(world);
   const workers = new Workers({ clock, timers, telemetry });
-  void new WatchParked({ metadata: us, clock, timers, workers, telemetry });
+  void new WatchQuarantine({ metadata: us, clock, timers, workers, telemetry });
 
   workers.start();
   await world.runFor(3_000);

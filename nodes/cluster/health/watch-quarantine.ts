@@ -7,49 +7,50 @@ import { Notifier } from "../runtime/notifier.ts";
 import type { Workers } from "../runtime/worker.ts";
 
 /** Polled, because quarantines end by the wall clock, which may be stepped at any time. */
-const LOOK_PERIOD_MS = 1_000;
+const POLL_PERIOD_MS = 1_000;
 
-export type WatchParkedDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
+export type WatchQuarantineDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
   readonly metadata: Pick<Metadata, "parked" | "onParked" | "release" | "fenceReason">;
   readonly workers: Workers;
 };
 
 /** Logs each quarantined origin (one whose ops are stored but not merged), and releases those that are due. */
-export class WatchParked {
-  readonly #deps: WatchParkedDeps;
-  readonly #told = new Set<string>();
+export class WatchQuarantine {
+  readonly #deps: WatchQuarantineDeps;
+  readonly #logged = new Set<string>();
   readonly #changed = new Notifier();
 
-  constructor(deps: WatchParkedDeps) {
+  constructor(deps: WatchQuarantineDeps) {
     this.#deps = deps;
-    deps.metadata.onParked(() => this.#tell());
-    this.#tell();
+    deps.metadata.onParked(() => this.#report());
+    this.#report();
     deps.workers.add({
       name: "release-parked",
       work: async () => await this.#releaseDue(),
       waitForWork: async (signal) =>
         deps.metadata.parked().some(({ reason }) => reason === "clock")
-          ? await deps.timers.sleep(LOOK_PERIOD_MS, signal)
+          ? await deps.timers.sleep(POLL_PERIOD_MS, signal)
           : await this.#changed.next(signal),
-      retryMs: () => LOOK_PERIOD_MS,
+      retryMs: () => POLL_PERIOD_MS,
       backlog: () => deps.metadata.parked().length,
     });
   }
 
-  #tell(): void {
+  #report(): void {
     const { metadata, telemetry } = this.#deps;
-    const parked = metadata.parked();
+    const quarantined = metadata.parked();
     for (const reason of PARKED_REASONS) {
-      const count = parked.filter((one) => one.reason === reason).length;
+      const count = quarantined.filter((one) => one.reason === reason).length;
       telemetry.set("meridian_parked_origins", { reason }, count);
     }
-    for (const one of parked) if (!this.#told.has(nameOfParked(one)) && !this.#isDue(one)) this.#alarm(one);
-    this.#told.clear();
-    for (const one of parked) this.#told.add(nameOfParked(one));
+    for (const one of quarantined)
+      if (!this.#logged.has(nameOfParked(one)) && !this.#isDue(one)) this.#logQuarantine(one);
+    this.#logged.clear();
+    for (const one of quarantined) this.#logged.add(nameOfParked(one));
     this.#changed.notify();
   }
 
-  #alarm({ origin, reason, at, untilMs, proof }: Parked): void {
+  #logQuarantine({ origin, reason, at, untilMs, proof }: Parked): void {
     const until = reason === "clock" ? new Date(untilMs).toISOString() : "an operator releases it";
     const seen = proof === undefined ? {} : { seq: proof.seq, held: hex(proof.held), told: hex(proof.told) };
     const event = "changes of an origin are held back and not merged";
