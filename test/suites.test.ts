@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { isInSuite, matches, PATTERNS, suiteOf } from "./support/runner/suites.ts";
-import { listFiles, readSources } from "./support/tidy/source-file.ts";
+import { listFiles, readSources, readText } from "./support/tidy/source-file.ts";
 
 const tests = listFiles().filter((file) => file.endsWith(".test.ts"));
 const basic = tests.filter((file) => isInSuite(file, "basic"));
@@ -12,7 +12,8 @@ function areaOf(file: string): string {
 
 describe("make test", () => {
   test("has no test that declares a need", () => {
-    const needing = readSources(tests).filter(({ scan }) => /(?<![.\w$])needs\(/.test(scan.code));
+    const candidates = tests.filter((file) => readText(file).includes("needs("));
+    const needing = readSources(candidates).filter(({ scan }) => /(?<![.\w$])needs\(/.test(scan.code));
 
     expect(needing.map(({ path }) => path)).toContain("test/torture/power-cut.test.ts");
     expect(needing.map(({ path }) => path).filter((path) => basic.includes(path))).toEqual([]);

@@ -67,6 +67,10 @@ describe("the input of the rules below", () => {
     expect(imports).toEqual([]);
   });
 
+  test("is never a file that cannot be parsed", () => {
+    expect(() => sourceFile("shared/a.ts", 'import { b from "./b.ts";')).toThrow("shared/a.ts: ");
+  });
+
   test("includes every form of import", () => {
     const text = [
       'import { a, type B } from "./a.ts";',
@@ -219,7 +223,7 @@ describe("below tier 6", () => {
     ["await fetch(url)", "goes to the network (fetch)"],
     ["globalThis.setTimeout", "reaches for globalThis"],
   ])("%s is a breach, but not above it", (code, why) => {
-    const text = `export const a = (x) =>\n  ${code};\n`;
+    const text = `export const a = async (x) =>\n  ${code};\n`;
 
     expect(breachesOfDeterminism(fixture({ "nodes/cluster/a.ts": text }))).toEqual([`nodes/cluster/a.ts:2: ${why}`]);
     expect(breachesOfDeterminism(fixture({ "nodes/platform/a.ts": text }))).toEqual([]);

@@ -14,7 +14,7 @@ export type Breach = string;
 const TOP = fileURLToPath(new URL("../../..", import.meta.url));
 
 export function sourceFile(filePath: string, text: string): SourceFile {
-  return { path: filePath, text, scan: scanSource(text) };
+  return { path: filePath, text, scan: scanSource(text, filePath) };
 }
 
 /** Lists every file of the repository, tracked or not, except for those that git ignores. */

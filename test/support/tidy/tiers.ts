@@ -70,6 +70,7 @@ const ALLOWED_IMPORTS: readonly { readonly packages: RegExp; readonly paths: rea
   { packages: /^(?:@aws-sdk\/client-s3|jose)$/, paths: ["test/"] },
   { packages: /^(?:svelte|vite|@sveltejs\/.+|eventsource-parser|typebox)$/, paths: ["nodes/console/"] },
   { packages: /^rolldown$/, paths: ["nodes/bundle/", "test/support/bugs/"] },
+  { packages: /^oxc-parser$/, paths: ["test/support/tidy/"] },
   { packages: /^p-queue$/, paths: ["nodes/cluster/", "nodes/registry/"] },
   { packages: /^@noble\/curves$/, paths: ["shared/security/"] },
   {
