@@ -9,19 +9,13 @@ import type { Node } from "../../nodes/node.ts";
 import { ADMIN } from "../../shared/auth/account.ts";
 import { invariant } from "../../shared/invariant.ts";
 import { RegistryError } from "../../shared/oci/errors.ts";
-import { Bounds } from "../host/bounds.ts";
-import { Footprints } from "../host/footprint.ts";
-import { type HostDeps, NodeHost, ProcessGoneError, reportOf } from "../host/node-host.ts";
+import { type NodeHost, reportOf } from "../host/node-host.ts";
 import { NAMES, NEWCOMER, REPOS } from "../model/account-plan.ts";
 import type { AccountStep, Setup } from "../model/account-step.ts";
-import { Findings } from "../model/findings.ts";
-import { Probes } from "../model/probes.ts";
-import { latencyMsBetween } from "../network/regions.ts";
-import { SimNetwork } from "../network/sim-network.ts";
 import type { RunOutcome, Telling } from "../report/outcome.ts";
+import { StepRun } from "../steps/step-run.ts";
 import type { Story } from "../stories/story.ts";
-import { Trace } from "../trace.ts";
-import { World } from "../world.ts";
+import type { World } from "../world.ts";
 import { AccessOracle } from "./access-oracle.ts";
 import { AccountRequests, FOUNDER, isMember } from "./account-requests.ts";
 
@@ -33,101 +27,55 @@ const EXPOSURE_MS = 4_000;
 const FOUNDERS = "founders";
 const AUTH = { adminPasswordFile: "password" };
 
-const ignore = (): void => undefined;
-
 export class AccountsRun {
-  readonly #story: Story;
+  readonly #run: StepRun;
   readonly #world: World;
-  readonly #network: SimNetwork;
-  readonly #trace: Trace;
-  readonly #note: HostDeps["note"];
-  readonly #findings: Findings;
   readonly #hosts: readonly NodeHost[];
   readonly #requests: AccountRequests;
   readonly #oracle = new AccessOracle();
-  readonly #probes = new Probes();
-  readonly #counts: Record<string, number> = {};
-  #foundAtMs: number | undefined;
   #agreedAfterMs: number | undefined;
   #ops = 0;
 
-  constructor(story: Story, { eventLog }: Telling) {
-    const { settings, seed } = story;
-    const world = new World(seed);
-    const network = new SimNetwork(world, { witness: eventLog?.carried });
-    [this.#story, this.#world, this.#network] = [story, world, network];
-    this.#trace = new Trace(() => world.nowMs);
-    this.#note = (subject, event) => {
-      this.#trace.note(subject, event);
-      eventLog?.note({ atMs: world.nowMs, subject, event });
-    };
-    this.#findings = new Findings(({ invariant: broken, what }) => {
-      this.#foundAtMs ??= world.nowMs;
-      this.#note("FOUND", `${broken}: ${what}`);
-    });
-    this.#requests = new AccountRequests(this.#oracle, world);
-    const unused = { onDurable: ignore, onHeld: ignore, onStarted: ignore, onPromised: ignore, onNamed: ignore };
-    const checkers = {
-      probes: this.#probes,
-      bounds: new Bounds(this.#findings),
-      footprints: new Footprints(this.#findings),
-    };
-    const onRisk = (what: string): void => this.#findings.add("I3 no lost acknowledged op", what);
-    const deps = { world, network, settings, note: this.#note, onRisk, ...checkers, ...unused };
-    const { places, jitterMs } = settings;
-    this.#hosts = places.map((place) => new NodeHost(deps, place, []));
-    for (const left of places) {
-      for (const right of places) {
-        network.set(left.name, right.name, { latencyMs: latencyMsBetween(left.region, right.region), jitterMs });
-      }
-    }
+  constructor(story: Story, telling: Telling) {
+    this.#run = new StepRun(story, telling);
+    this.#world = this.#run.deps.world;
+    this.#requests = new AccountRequests(this.#oracle, this.#world);
+    this.#hosts = this.#run.createCluster();
   }
 
   mistake(what: string, cause: unknown): void {
-    if (cause instanceof ProcessGoneError) return;
-    this.#findings.add("no mistake of ours", `${what}: ${cause instanceof Error ? cause.stack : String(cause)}`);
+    this.#run.mistake(what, cause);
   }
 
   async play(): Promise<RunOutcome> {
-    await this.#world.run(this.#phases()).catch((cause: unknown) => this.mistake("the run came to no end", cause));
-    return {
-      story: this.#story,
-      findings: this.#findings.all,
-      lines: this.#trace.lines(),
-      traceHash: this.#trace.end(),
-      virtualMs: this.#world.nowMs,
-      ops: this.#ops,
-      requests: this.#counts,
-      probes: this.#probes.counts,
-      agreedAfterMs: this.#agreedAfterMs,
-      foundAtMs: this.#foundAtMs,
-    };
+    const outcome = await this.#run.outcomeOf(this.#phases());
+    return { ...outcome, ops: this.#ops, agreedAfterMs: this.#agreedAfterMs };
   }
 
   async #phases(): Promise<void> {
     if (!(await this.#found())) return;
-    const { accountSteps = [], safetyMs } = this.#story.settings;
+    const { accountSteps = [], safetyMs } = this.#run.deps.settings;
     let lastMs = 0;
     for (const step of accountSteps.filter(({ atMs }) => atMs < safetyMs)) {
       await this.#world.delay(step.atMs - lastMs);
       lastMs = step.atMs;
       await (step.kind === "check" ? this.#healAndCheck() : this.#perform(step));
-      if (this.#findings.all.length > 0) return;
+      if (!this.#run.isClean()) return;
     }
     await this.#healAndCheck();
     await Promise.all(this.#hosts.map(async (host) => await host.stop()));
   }
 
   async #healAndCheck(): Promise<void> {
-    this.#note("run", "everything is healed");
+    this.#run.deps.note("run", "everything is healed");
     const healedMs = this.#world.nowMs;
-    for (const host of this.#hosts) this.#heal(host);
+    for (const host of this.#hosts) this.#run.heal(host);
     if (this.#oracle.outside.length > 0) await this.#world.delay(EXPOSURE_MS);
     if (!(await this.#agree((host) => !this.#isKeptOut(host)))) return;
     this.#agreedAfterMs = this.#world.nowMs - healedMs;
     this.#checkNothingEntered();
     await this.#checkAccess();
-    if (this.#findings.all.length > 0 || this.#oracle.outside.length === 0) return;
+    if (!this.#run.isClean() || this.#oracle.outside.length === 0) return;
 
     await this.#admitOrDiscard();
     this.#oracle.outside.length = 0;
@@ -155,14 +103,14 @@ export class AccountsRun {
     if (host === undefined || (host.node === undefined && step.kind !== "wipe")) return;
     if ("name" in step) return await host.ask(async (node) => await this.#request(node, step));
     if (step.kind === "wipe" && host === this.#hosts[0]) return;
-    this.#count(host.node === undefined ? "join" : step.kind);
-    this.#note(host.name, JSON.stringify(step));
-    if (step.kind === "heal") return this.#heal(host);
+    this.#run.count(host.node === undefined ? "join" : step.kind);
+    this.#run.deps.note(host.name, JSON.stringify(step));
+    if (step.kind === "heal") return this.#run.heal(host);
     if (step.kind === "crash") {
       host.kill("power");
       return await host.start();
     }
-    for (const other of step.from) this.#network.cut(host.name, other);
+    for (const other of step.from) this.#run.deps.network.cut(host.name, other);
     if (step.kind === "wipe") await this.#startEmpty(host, step.setup);
   }
 
@@ -171,11 +119,11 @@ export class AccountsRun {
     try {
       if (isInside) await this.#requests.atMember(node, kind, name, repo);
       else if (!(await this.#requests.atOutsider(node, kind))) return;
-      this.#count(isInside ? kind : "accepted outside");
-      this.#note(node.self.node, `${kind} ${isInside ? `${name} ${repo}` : "outside"}`);
+      this.#run.count(isInside ? kind : "accepted outside");
+      this.#run.deps.note(node.self.node, `${kind} ${isInside ? `${name} ${repo}` : "outside"}`);
     } catch (cause) {
       if (!(cause instanceof RegistryError)) throw cause;
-      this.#count("refused");
+      this.#run.count("refused");
     }
   }
 
@@ -198,7 +146,7 @@ export class AccountsRun {
   #checkNothingEntered(): void {
     for (const host of this.#hosts.filter(({ node }) => node !== undefined && isMember(node))) {
       const entered = this.#oracle.outside.filter((dot) => host.holds(dot));
-      this.#findings.expect(
+      this.#run.findings.expect(
         entered.length === 0,
         "nothing enters unadmitted",
         () => `${host.name} holds ${JSON.stringify(entered)}`,
@@ -210,18 +158,18 @@ export class AccountsRun {
     const examined: string[] = [];
     for (const node of this.#hosts.flatMap((host) => host.node ?? []).filter(isMember)) {
       const { held, stateHash } = await reportOf(node);
-      this.#note(node.self.node, `is checked at ${stateHash}`);
+      this.#run.deps.note(node.self.node, `is checked at ${stateHash}`);
       this.#ops = held.entries().reduce((sum, { upto }) => sum + upto, 0);
-      examined.push(...this.#oracle.check(node, held, this.#findings));
+      examined.push(...this.#oracle.check(node, held, this.#run.findings));
       const { rights, keys } = node.operations.accounts.directory.current;
       const works =
         keys.length > 0 &&
         rights.find(FOUNDER, "pull", REPOS[0]) !== undefined &&
         rights.groupsOf(FOUNDER).includes(FOUNDERS);
-      this.#findings.expect(works, "I22 liveness", () => `access that nobody ended fails at ${node.self.node}`);
+      this.#run.findings.expect(works, "I22 liveness", () => `access that nobody ended fails at ${node.self.node}`);
     }
-    for (const what of examined) this.#count(`ended ${what}s examined`);
-    this.#findings.expect(examined.length > 0, "ended access stays ended", () => "nothing was examined");
+    for (const what of examined) this.#run.count(`ended ${what}s examined`);
+    this.#run.findings.expect(examined.length > 0, "ended access stays ended", () => "nothing was examined");
   }
 
   async #admitOrDiscard(): Promise<void> {
@@ -229,8 +177,8 @@ export class AccountsRun {
     const isAdmitted = this.#world.prngFor(`administrator at ${this.#world.nowMs}`).chance(0.7);
     if (!isAdmitted) for (const host of waiting) host.kill("power");
     for (const host of waiting) {
-      this.#count(isAdmitted ? "admitted" : "discarded");
-      this.#note(host.name, isAdmitted ? "is admitted" : "is wiped");
+      this.#run.count(isAdmitted ? "admitted" : "discarded");
+      this.#run.deps.note(host.name, isAdmitted ? "is admitted" : "is wiped");
       if (isAdmitted) {
         await this.#until(
           `${host.name} is admitted`,
@@ -256,7 +204,7 @@ export class AccountsRun {
       await this.#world.delay(SLICE_MS);
     }
     const states = this.#hosts.map(({ name, node }) => [name, node?.self.domain, node?.operations.accounts.checks()]);
-    this.#findings.add("I22 liveness", `it never happens that ${what}: ${JSON.stringify(states)}`);
+    this.#run.findings.add("I22 liveness", `it never happens that ${what}: ${JSON.stringify(states)}`);
     return false;
   }
 
@@ -268,14 +216,6 @@ export class AccountsRun {
     const node = this.#hosts[0]?.node;
     invariant(node !== undefined, "the first node runs");
     return node;
-  }
-
-  #heal(host: NodeHost): void {
-    for (const other of this.#hosts) this.#network.heal(host.name, other.name);
-  }
-
-  #count(what: string): void {
-    this.#counts[what] = (this.#counts[what] ?? 0) + 1;
   }
 }
 

@@ -17,7 +17,8 @@ const ignore = (): void => undefined;
 
 export class StepRun {
   readonly findings: Findings;
-  readonly deps: HostDeps & { readonly network: SimNetwork; readonly upstreams: SimUpstreams };
+  readonly deps: HostDeps &
+    Pick<Story, "settings"> & { readonly network: SimNetwork; readonly upstreams: SimUpstreams };
   readonly #story: Story;
   readonly #trace: Trace;
   readonly #counts: Record<string, number> = {};
@@ -65,6 +66,11 @@ export class StepRun {
     }
     const join = places.map(({ name }) => `${name}:7000`);
     return places.map((place) => new NodeHost({ ...this.deps, ...deps }, place, join));
+  }
+
+  /** Ends every partition between `host` and the rest of the cluster. */
+  heal(host: NodeHost): void {
+    for (const { name } of this.#story.settings.places) this.deps.network.heal(host.name, name);
   }
 
   readonly count = (what: string): void => {

@@ -8,7 +8,6 @@ import { RPC_BLOB_CHUNK_BYTES } from "../../shared/limits.ts";
 import type { NodeHost } from "../host/node-host.ts";
 import { WELL } from "../host/storage-fault.ts";
 import { type Conduct, LAYERS, type Read, type UpstreamStep } from "../model/upstream-plan.ts";
-import type { SimNetwork } from "../network/sim-network.ts";
 import type { SimUpstream } from "../ports/sim-upstreams.ts";
 import type { RunOutcome, Telling } from "../report/outcome.ts";
 import { StepRun } from "../steps/step-run.ts";
@@ -26,9 +25,7 @@ const FULL_MS = 2_000;
 const ignore = (): void => undefined;
 
 export class UpstreamsRun {
-  readonly #story: Story;
   readonly #world: World;
-  readonly #network: SimNetwork;
   readonly #run: StepRun;
   readonly #hosts: readonly NodeHost[];
   readonly #dishonest: SimUpstream;
@@ -39,8 +36,8 @@ export class UpstreamsRun {
   constructor(story: Story, telling: Telling) {
     const { seed } = story;
     this.#run = new StepRun(story, telling);
-    const { world, network, upstreams } = this.#run.deps;
-    [this.#story, this.#world, this.#network] = [story, world, network];
+    const { world, upstreams } = this.#run.deps;
+    this.#world = world;
     this.#hosts = this.#run.createCluster();
 
     // Only a range of a layer above one chunk is read straight from a holder.
@@ -66,10 +63,10 @@ export class UpstreamsRun {
 
   async #phases(): Promise<void> {
     await this.#found();
-    const { upstreamSteps = [] } = this.#story.settings;
+    const { upstreamSteps = [] } = this.#run.deps.settings;
     const requests = await this.#run.begin(upstreamSteps, async (step) => await this.#perform(step));
     if (!this.#run.isClean()) return;
-    for (const host of this.#hosts) this.#heal(host);
+    for (const host of this.#hosts) this.#run.heal(host);
     await Promise.all(requests);
     await this.#everywhere(
       async (node, layer) => await this.#run.attempt("get", async () => await this.#read(node, layer, "get")),
@@ -117,10 +114,10 @@ export class UpstreamsRun {
     this.#run.deps.note(name, `${kind} ${at}`);
     switch (kind) {
       case "cut":
-        for (const other of this.#hosts) if (other !== host) this.#network.cut(name, other.name);
+        for (const other of this.#hosts) if (other !== host) this.#run.deps.network.cut(name, other.name);
         return;
       case "heal":
-        return this.#heal(host);
+        return this.#run.heal(host);
       case "crash":
         host.kill("power");
         return await host.start();
@@ -167,9 +164,5 @@ export class UpstreamsRun {
     if (conduct === "reveal") this.#revealed.set(layer, this.#dishonest.sentBytes(bytes));
     const unknownBytes = { noise: bytes.length, tail: SECRET_BYTES, reveal: 0 }[conduct];
     this.#dishonest.forge("app", digest, Buffer.from(bytes).fill(0, 0, unknownBytes));
-  }
-
-  #heal(host: NodeHost): void {
-    for (const other of this.#hosts) this.#network.heal(host.name, other.name);
   }
 }
