@@ -326,7 +326,7 @@ describe("an upload session", () => {
       expect(us.node.operations.locateUpload.run(id)).toEqual({
         kind: "elsewhere",
         node: "eu-1",
-        registry: "http://eu.test:5000",
+        registry: "http://eu-1.test:5000",
         peer: eu.node.self.advertise.peer,
       });
       cut();

@@ -1,26 +1,21 @@
 /** Whole nodes, one per region, in a simulated world: wired as in production, on simulated ports, without HTTP. */
 
 import { PLANES, type Plane } from "../../../cluster-sim/network/sim-link.ts";
-import { SimNetwork } from "../../../cluster-sim/network/sim-network.ts";
-import { SimClock } from "../../../cluster-sim/ports/sim-clock.ts";
 import { SimDisk } from "../../../cluster-sim/ports/sim-disk.ts";
-import { SimKv } from "../../../cluster-sim/ports/sim-kv.ts";
-import { SimTelemetry } from "../../../cluster-sim/ports/sim-telemetry.ts";
-import { SimTimers } from "../../../cluster-sim/ports/sim-timers.ts";
-import { World } from "../../../cluster-sim/world.ts";
+import type { World } from "../../../cluster-sim/world.ts";
 import type { ImageReplication } from "../../../nodes/cluster/status/image-replication.ts";
-import { createNode, type Node } from "../../../nodes/node.ts";
-import { parseNodeConfig } from "../../../shared/config/config.ts";
+import type { Node } from "../../../nodes/node.ts";
+import { BLOB_INLINE_BYTES_MAX } from "../../../shared/limits.ts";
 import { type Digest, digestOf } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import { OCI_IMAGE_INDEX, OCI_IMAGE_MANIFEST } from "../../../shared/oci/media-types.ts";
-import { parseReference, parseRepositoryName } from "../../../shared/oci/reference.ts";
+import { parseReference, parseRepositoryName, parseTag } from "../../../shared/oci/reference.ts";
 import { LAZY_POLICY } from "../../support/fixtures/lazy-policy.ts";
+import { BlobCluster, type Member, SIGNAL } from "../../support/simulated/blob-cluster.ts";
 
 export const REPO = parseRepositoryName("team/app");
 
 const UNCONDITIONAL = { oneOf: undefined, noneOf: undefined };
-const NEVER = new AbortController().signal;
 
 export type Region = {
   readonly node: Node;
@@ -98,51 +93,32 @@ export async function inTwoRegions(
   });
 }
 
-type SimContext = { readonly world: World; readonly network: SimNetwork };
-
 /** Runs `story` where each of the regions has one node that knows all others. Blobs move only when they are pulled. */
 export async function inRegions(
   names: readonly string[],
-  story: (regions: readonly Region[], around: SimContext) => Promise<void>,
+  story: (regions: readonly Region[], cluster: BlobCluster) => Promise<void>,
 ): Promise<void> {
-  const world = new World();
-  const network = new SimNetwork(world);
-  const join = names.map((name) => `${name}.test:7000`);
+  const cluster = BlobCluster.unstarted(names.map((name) => `${name}-1`));
+  const { world, members } = cluster;
   const regions: Region[] = [];
-  for (const name of names) regions.push(await world.run(startRegion({ world, network }, name, join)));
+  for (const member of members) regions.push(await startRegion(world, member));
   await world.runFor(5_000);
   for (const { node } of regions.slice(0, 1)) {
     await world.run(node.operations.applyPolicy.run({ text: LAZY_POLICY, actor: "test" }));
   }
   await world.runFor(1_000);
-  await story(regions, { world, network });
+  await story(regions, cluster);
   await world.run(Promise.all(regions.map(async ({ node }) => await node.stop())));
 }
 
-async function startRegion({ world, network }: SimContext, region: string, join: readonly string[]): Promise<Region> {
-  const parsed = parseNodeConfig({ node: `${region}-1`, region, join });
-  if (parsed.kind === "invalid") throw new Error(JSON.stringify(parsed.problems));
-  const prng = world.prngFor(region);
-  const advertise = { registry: `http://${region}.test:5000`, peer: `${region}.test:7000` };
+async function startRegion(world: World, member: Member): Promise<Region> {
   const storageFaults = { isFull: false, isUnreadable: false };
-  const node = await createNode(parsed.config, advertise, {
-    clock: new SimClock(world),
-    timers: new SimTimers(world),
-    random: {
-      bytes: (count) => Uint8Array.from({ length: count }, () => Math.floor(prng.fraction() * 256)),
-      fraction: () => prng.fraction(),
-    },
-    disk: new SimDisk({
-      isFull: () => storageFaults.isFull,
-      fault: (operation) => (operation === "open" && storageFaults.isUnreadable ? new Error("EACCES") : undefined),
-    }),
-    kv: new SimKv(),
-    telemetry: new SimTelemetry(),
-    peers: network.peers,
+  const disk = new SimDisk({
+    isFull: () => storageFaults.isFull,
+    fault: (operation) => (operation === "open" && storageFaults.isUnreadable ? new Error("EACCES") : undefined),
   });
-  network.listen(node.self, node.peerService);
-  node.start();
-  return { ...regionOf(world, node), storageFaults };
+  await member.start({ ports: { disk }, tunables: { blobInlineBytesMax: BLOB_INLINE_BYTES_MAX } });
+  return { ...regionOf(world, member.node), storageFaults };
 }
 
 function regionOf(world: World, node: Node): Omit<Region, "storageFaults"> {
@@ -152,19 +128,19 @@ function regionOf(world: World, node: Node): Omit<Region, "storageFaults"> {
     const bytes = Buffer.from(text);
     const digest = digestOf(bytes);
     const request = { repo: parseRepositoryName(repo), digest, body: once(bytes), actor };
-    return (await world.run(operations.pushBlob(request, NEVER))).digest;
+    return (await world.run(operations.pushBlob(request, SIGNAL))).digest;
   };
   const push = async (tag: string, bytes: Buffer, { tags = [], ...precondition }: PushOptions = {}) => {
     const request = {
       repo: REPO,
       reference: parseReference(tag),
-      tags: tags.map((text) => tagOf(text)),
+      tags: tags.map((text) => parseTag(text)),
       contentType: undefined,
       bytes,
       precondition: { ...UNCONDITIONAL, ...precondition },
       actor,
     };
-    return await told(world.run(operations.pushManifest.run(request, NEVER)).then(({ digest }) => digest));
+    return await orRefusal(world.run(operations.pushManifest.run(request, SIGNAL)).then(({ digest }) => digest));
   };
   return {
     node,
@@ -177,42 +153,38 @@ function regionOf(world: World, node: Node): Omit<Region, "storageFaults"> {
       throw new Error(JSON.stringify(digest));
     },
     headBlob: async (digest, repo = REPO) =>
-      await told(world.run(operations.headBlob.run(parseRepositoryName(repo), digest, NEVER))),
-    pullBlob: async (digest, repo = REPO) => await told(world.run(readBlob(node, parseRepositoryName(repo), digest))),
+      await orRefusal(world.run(operations.headBlob.run(parseRepositoryName(repo), digest, SIGNAL))),
+    pullBlob: async (digest, repo = REPO) =>
+      await orRefusal(world.run(readBlob(node, parseRepositoryName(repo), digest))),
     deleteBlob: async (digest) => {
-      await world.run(operations.deleteBlob({ repo: REPO, digest, actor }, NEVER));
+      await world.run(operations.deleteBlob({ repo: REPO, digest, actor }, SIGNAL));
     },
-    replicationOf: async (tag) => await world.run(operations.clusterView.replication(REPO, parseReference(tag), NEVER)),
+    replicationOf: async (tag) =>
+      await world.run(operations.clusterView.replication(REPO, parseReference(tag), SIGNAL)),
     mount: async (digest, from, to) => {
       const source = from === undefined ? undefined : parseRepositoryName(from);
       const request = { repo: parseRepositoryName(to), digest, from: source, actor };
-      return (await world.run(operations.mountBlob(request, NEVER))) !== undefined;
+      return (await world.run(operations.mountBlob(request, SIGNAL))) !== undefined;
     },
     pullTag: async (tag) =>
-      await told(world.run(operations.pullManifest.run(REPO, parseReference(tag))).then(({ digest }) => digest)),
+      await orRefusal(world.run(operations.pullManifest.run(REPO, parseReference(tag))).then(({ digest }) => digest)),
     headTag: async (tag) =>
-      await told(world.run(operations.pullManifest.head(REPO, parseReference(tag))).then(({ digest }) => digest)),
+      await orRefusal(world.run(operations.pullManifest.head(REPO, parseReference(tag))).then(({ digest }) => digest)),
   };
 }
 
-function tagOf(text: string) {
-  const reference = parseReference(text);
-  if (reference.kind === "tag") return reference.tag;
-  throw new Error(`${text} is no tag`);
-}
-
 async function readBlob(node: Node, repo: ReturnType<typeof parseRepositoryName>, digest: Digest) {
-  const blob = await node.operations.pullBlob.run(repo, digest, NEVER);
+  const blob = await node.operations.pullBlob.run(repo, digest, SIGNAL);
   const parts: Buffer[] = [];
   try {
-    for await (const chunk of blob.read({ start: 0, end: blob.size }, NEVER)) parts.push(Buffer.from(chunk));
+    for await (const chunk of blob.read({ start: 0, end: blob.size }, SIGNAL)) parts.push(Buffer.from(chunk));
   } finally {
     await blob.close();
   }
   return { text: Buffer.concat(parts).toString(), source: blob.source };
 }
 
-async function told<T>(answer: Promise<T>): Promise<T | Refused> {
+async function orRefusal<T>(answer: Promise<T>): Promise<T | Refused> {
   try {
     return await answer;
   } catch (error) {
