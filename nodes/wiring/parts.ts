@@ -321,8 +321,8 @@ async function openRegistry(below: Awaited<ReturnType<typeof openCluster>>) {
   sync.add(follow);
   const isEdgeOnDisk = config.follow !== undefined && ports.blobStore?.isRemote !== true && !below.isRescue;
   const upstreamCache = new UpstreamCache({ ...caching, gate });
-  const cachedManifests = upstreamCache.manifests;
-  sync.add(new Exports({ ...below, ...core, gate, cachedManifests, exportTargets: ports.exportTargets }));
+  const { manifests: cachedManifests, evidence } = upstreamCache;
+  sync.add(new Exports({ ...below, ...core, gate, cachedManifests, evidence, exportTargets: ports.exportTargets }));
   return {
     ...below,
     unfinished,

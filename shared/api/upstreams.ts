@@ -72,6 +72,11 @@ const UpstreamsSchema = Type.Object({
     description: "Those that answered, the one that has counted for longest first.",
   }),
   unanswered: Type.Array(Type.String(), { description: "Members whose counts are missing." }),
+  hubUpstreams: Type.Optional(
+    Type.Array(Type.Object({ prefix: Type.String(), url: Type.String() }), {
+      description: "At an edge: the upstreams of its hub, if it can list them.",
+    }),
+  ),
 });
 export type UpstreamsJson = Static<typeof UpstreamsSchema>;
 

@@ -4,6 +4,15 @@ import type { UpstreamRule } from "./sections/upstreams.ts";
 
 type Upstream = Pick<UpstreamRule, "prefix" | "url">;
 
+const PUBLIC_REGISTRY =
+  /^(?:(?:\w+\.)?gcr\.io|ghcr\.io|quay\.io|registry\.k8s\.io|public\.ecr\.aws|mcr\.microsoft\.com|nvcr\.io)$/;
+
+/** Whether `written` is a well-known registry, and so cannot be another name of a Meridian. */
+export function isPublicRegistry(written: string): boolean {
+  const host = written.toLowerCase().replace(/:443$/, "");
+  return isDockerHub(host) || PUBLIC_REGISTRY.test(host);
+}
+
 /** Also checks the prefix, because `url` may be another mirror of Docker Hub. */
 export function servesDockerHub(upstream: Upstream): boolean {
   return isDockerHub(upstream.prefix) || isDockerHub(hostOf(upstream));

@@ -14,6 +14,8 @@ export type Mirrors = {
   readonly readOnly?: readonly string[];
   /** At an edge: the fallback for the hub's images. It need not have the upstreams of the edge. */
   readonly hub?: URL | undefined;
+  /** At an edge: the prefix under which the hub caches `registry`. */
+  readonly hubPrefix?: string | undefined;
   /** Path of the certificate authority on the client's machine. */
   readonly caPath: string | undefined;
   readonly upstreams?: readonly MirroredUpstream[];
@@ -61,14 +63,14 @@ function originOf({ host, url }: MirroredUpstream): string {
 
 /** Source: containers-registries.conf(5). The primary location is tried last. */
 function podman(mirrors: Mirrors): MirrorFile {
-  const { registry, endpoints, caPath, upstreams = [] } = mirrors;
+  const { registry, endpoints, caPath, hubPrefix, upstreams = [] } = mirrors;
   const ca =
     caPath === undefined
       ? []
       : [`# Copy ${quote(caPath)} to /etc/containers/certs.d/LOCATION/ca.crt for each location.`];
   const own = upstreams.some(({ host }) => host === registry)
     ? []
-    : [podmanRegistry(registry, "", endpointsFor(registry, mirrors))];
+    : [podmanRegistry(registry, hubPrefix === undefined ? "" : `/${hubPrefix}`, endpointsFor(registry, mirrors))];
   const tables = [...own, ...upstreams.map(({ host, prefix }) => podmanRegistry(host, `/${prefix}`, endpoints))];
   const lines = tables.flatMap((table) => table.concat("")).slice(0, -1);
   return { path: "/etc/containers/registries.conf.d/meridian.conf", lines: [...ca, ...lines] };

@@ -47,6 +47,7 @@ export type ImageExportDeps = SyncBarrierDeps & {
   readonly transfers: Pick<Transfers, "fetchBlob" | "residency">;
   readonly gate: { check(part: "manifest", repo: RepositoryName, digest: Digest): Promise<GateViolation | undefined> };
   readonly cachedManifests: { ensure(from: UpstreamRepository, reference: Reference): Promise<unknown> };
+  readonly evidence: { fetchSignaturesOf(from: UpstreamRepository, subject: Digest): Promise<readonly Error[]> };
   readonly targets: ExportTargets;
 };
 
@@ -160,13 +161,17 @@ export class ImageExport {
 
   /** A cache has only the platforms that clients have asked for, and a registry refuses an index without the others. */
   async #fetchAbsentChildren({ manifest, absent }: Linked): Promise<void> {
-    const { policy, metadata, cachedManifests } = this.#deps;
+    const { policy, metadata, cachedManifests, evidence } = this.#deps;
     const from = upstreamOf(policy.current().upstreams, this.#image.repo);
     if (from === undefined || manifest?.kind !== "index") return;
     for (const { digest } of [...manifest.children, ...manifest.others]) {
       if (!absent.includes(digest) || (await metadata.reader.manifestLink(from.repo, digest)) !== undefined) continue;
       // Check the target first, since the upstream may rate-limit each GET.
-      if (!(await this.#existsAtTarget(digest))) await cachedManifests.ensure(from, { kind: "digest", digest });
+      if (await this.#existsAtTarget(digest)) continue;
+      // Signatures come first, because a retry skips a platform that is cached.
+      const [failure] = await evidence.fetchSignaturesOf(from, digest);
+      if (failure !== undefined) throw failure;
+      await cachedManifests.ensure(from, { kind: "digest", digest });
     }
   }
 

@@ -7,55 +7,88 @@ import { HUB_UPSTREAMS, type HubUpstream } from "../../../shared/crdt/hub-upstre
 import { InvariantError } from "../../../shared/invariant.ts";
 import { messageOf } from "../../../shared/oci/errors.ts";
 import { isHub, type UpstreamRule } from "../../../shared/policy/sections/upstreams.ts";
+import { upstreamForHost } from "../../../shared/policy/upstream-names.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import { within } from "../runtime/deadline.ts";
 import type { UpstreamAccess } from "./upstream-access.ts";
 
 const TIMEOUT_MS = 30_000;
+/** A pull waits for a revalidation, so it is brief, and rare while the hub does not answer. */
+const REVALIDATION = { timeoutMs: 1_500, intervalMs: 5_000, backoffMs: 60_000 };
 
-type HubUpstreamsDeps = Pick<Ports, "timers" | "telemetry"> & {
+type StoredList = { upstreams: HubUpstream[]; isUnknown?: boolean };
+
+type HubUpstreamsDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
   readonly metadata: Pick<Metadata, "self" | "reader" | "transact">;
   readonly upstreamAccess: Pick<UpstreamAccess, "isMeridian" | "upstreamsOf">;
 };
 
 export class HubUpstreams {
   readonly #deps: HubUpstreamsDeps;
-  #current: readonly HubUpstream[];
+  readonly #hub: UpstreamRule | undefined;
+  #stored: StoredList | undefined;
+  #revalidation: Promise<void> | undefined;
+  #nextRevalidationMs = -Infinity;
 
-  private constructor(deps: HubUpstreamsDeps, current: readonly HubUpstream[]) {
+  private constructor(deps: HubUpstreamsDeps, hub: UpstreamRule | undefined, stored: StoredList | undefined) {
     this.#deps = deps;
-    this.#current = current;
+    this.#hub = hub;
+    this.#stored = stored;
   }
 
   /** `rules` are the node's upstreams, among them the hub if it is an edge. */
   static async open(deps: HubUpstreamsDeps, rules: readonly UpstreamRule[]): Promise<HubUpstreams> {
     const hub = rules.find(isHub);
     const stored = hub && (await deps.metadata.reader.document(HUB_UPSTREAMS, hub.url));
-    return new HubUpstreams(deps, stored?.value?.upstreams ?? []);
+    return new HubUpstreams(deps, hub, stored?.value);
   }
 
-  current(): readonly HubUpstream[] {
-    return this.#current;
+  /** Returns `undefined` if the hub is a Meridian that has never listed its upstreams to this edge. */
+  current(): readonly HubUpstream[] | undefined {
+    return this.#stored?.isUnknown === true ? undefined : (this.#stored?.upstreams ?? []);
   }
 
-  /** Fetches the list if `rule` is a Meridian hub, and returns whether it is. A failure keeps the old list. */
-  async refresh(rule: UpstreamRule, signal: AbortSignal): Promise<boolean> {
-    const { metadata, upstreamAccess, timers, telemetry } = this.#deps;
-    if (!isHub(rule) || !upstreamAccess.isMeridian(rule)) return false;
-    try {
-      const ask = async (limit: AbortSignal) => await upstreamAccess.upstreamsOf(rule, limit);
-      const upstreams = await within(timers, TIMEOUT_MS, ask, signal);
-      if (upstreams === undefined || isDeepStrictEqual(upstreams, this.#current)) return true;
-      await metadata.transact(metadata.self.node, async (transaction) => {
-        await transaction.putDocument(HUB_UPSTREAMS, rule.url, { upstreams: [...upstreams] });
-      });
-      this.#current = upstreams;
-    } catch (cause) {
-      if (cause instanceof InvariantError || signal.aborted) throw cause;
-      // The caller's follow round already reports an outage or revoked credentials.
-      telemetry.log("debug", "cannot learn the hub's upstreams", { problem: messageOf(cause) });
+  /** Fetches the list if `rule` is a Meridian hub. A failure keeps the old list. */
+  async refresh(rule: UpstreamRule, signal: AbortSignal): Promise<void> {
+    if (isHub(rule) && this.#deps.upstreamAccess.isMeridian(rule)) {
+      await this.#fetch(rule, TIMEOUT_MS, signal);
     }
-    return true;
+  }
+
+  /** Fetches the list if `host` may be an upstream that the hub has added. Returns `undefined` if no fetch is due. */
+  revalidate(host: string | undefined): Promise<void> | undefined {
+    const [hub, { clock }] = [this.#hub, this.#deps];
+    if (hub === undefined || host === undefined || clock.monotonicMs() < this.#nextRevalidationMs) return undefined;
+    if (upstreamForHost([hub, ...(this.current() ?? [])], host) !== undefined) return undefined;
+    const run = async (): Promise<void> => {
+      const isListed = await this.#fetch(hub, REVALIDATION.timeoutMs);
+      this.#nextRevalidationMs = clock.monotonicMs() + (isListed ? REVALIDATION.intervalMs : REVALIDATION.backoffMs);
+      this.#revalidation = undefined;
+    };
+    this.#revalidation ??= run();
+    return this.#revalidation;
+  }
+
+  /** Returns whether the hub sent its list. */
+  async #fetch(rule: UpstreamRule, timeoutMs: number, signal?: AbortSignal): Promise<boolean> {
+    const { metadata, upstreamAccess, timers, telemetry } = this.#deps;
+    const logFailure = (cause: unknown): undefined => {
+      if (cause instanceof InvariantError || signal?.aborted === true) throw cause;
+      // The follow round already reports an outage or revoked credentials.
+      telemetry.log("debug", "cannot learn the hub's upstreams", { problem: messageOf(cause) });
+    };
+    const request = async (limit: AbortSignal) => await upstreamAccess.upstreamsOf(rule, limit);
+    const upstreams = await within(timers, timeoutMs, request, signal).catch(logFailure);
+    if (upstreams === undefined && (this.#stored !== undefined || !upstreamAccess.isMeridian(rule))) return false;
+    const list = upstreams === undefined ? { upstreams: [], isUnknown: true } : { upstreams: [...upstreams] };
+    const store = async (): Promise<void> => {
+      await metadata.transact(metadata.self.node, async (transaction) => {
+        await transaction.putDocument(HUB_UPSTREAMS, rule.url, list);
+      });
+      this.#stored = list;
+    };
+    if (!isDeepStrictEqual(list, this.#stored)) await store().catch(logFailure);
+    return upstreams !== undefined;
   }
 }

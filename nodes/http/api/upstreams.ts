@@ -5,6 +5,9 @@ import { apiRoute } from "./api-route.ts";
 export const UPSTREAMS_ROUTE: Route = apiRoute(UPSTREAMS_API.status, {
   access: "observe",
   summary: "Hits, bytes, errors and the rate limit of each upstream, over all nodes",
-  handle: async ({ caller, signal }, { operations }) =>
-    await operations.describeUpstreams((repo) => caller.may("pull", repo), signal),
+  handle: async ({ caller, signal }, { operations }) => {
+    const status = await operations.describeUpstreams((repo) => caller.may("pull", repo), signal);
+    const ofHub = operations.restrictions.hubUrl === undefined ? undefined : operations.hubUpstreams.current();
+    return ofHub === undefined ? status : { ...status, hubUpstreams: [...ofHub] };
+  },
 });

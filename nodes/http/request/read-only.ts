@@ -1,8 +1,11 @@
 /** Refuses clients' writes at a node in rescue mode, at one with `readOnly`, and at an edge. */
+
+import type { IncomingMessage } from "node:http";
 import type { MemberAction } from "../../../shared/api/cluster.ts";
 import { EDGES_API } from "../../../shared/api/edges.ts";
 import { API_PREFIX, pathOf } from "../../../shared/api/endpoint.ts";
 import { POLICIES_API } from "../../../shared/api/policies.ts";
+import { isLoopbackHost } from "../../../shared/host-port.ts";
 import type { Operations } from "../../wiring/operations.ts";
 import { HttpError } from "../response/reply-error.ts";
 import type { Route } from "./call.ts";
@@ -31,6 +34,10 @@ const MAINTENANCE_PREFIXES = [
   "/lab",
 ].map((path) => `${API_PREFIX}${path}/`);
 
+/** A backup stops collection and reads blobs outside `follow.match`; a release applies quarantined changes. */
+const LOCAL_PREFIXES = [`${API_PREFIX}/backups`, `${API_PREFIX}/release`];
+const PROXY_HEADERS = ["forwarded", "x-forwarded-for", "x-real-ip"];
+
 const EDGE_WITHOUT_ACCOUNTS = "it is an edge without accounts; set auth to change it";
 
 const IMAGE_PREFIXES = ["/v2/", `${API_PREFIX}/repositories/`];
@@ -49,6 +56,19 @@ export function expectPermitted({ method, path }: Route, restrictions: Operation
 export function expectMemberActionPermitted(action: MemberAction, restrictions: Operations["restrictions"]): void {
   const { hubUrl, hasAccounts } = restrictions;
   if (hubUrl !== undefined && !hasAccounts && action !== "undrain") throw readOnlyError(EDGE_WITHOUT_ACCOUNTS);
+}
+
+/** An edge without accounts recognizes its operator only by a direct connection from its machine. @throws {HttpError} 405 */
+export function expectLocalIfRequired(
+  { path }: Route,
+  { socket, headers }: IncomingMessage,
+  { hubUrl, hasAccounts }: Operations["restrictions"],
+): void {
+  if (hubUrl === undefined || hasAccounts || !LOCAL_PREFIXES.some((prefix) => path.startsWith(prefix))) return;
+  const { remoteAddress = "", localAddress } = socket;
+  const isLocal = remoteAddress === localAddress || isLoopbackHost(remoteAddress.replace(/^::ffff:/, ""));
+  if (isLocal && PROXY_HEADERS.every((name) => headers[name] === undefined)) return;
+  throw readOnlyError("it is an edge without accounts; run this on its own machine, or set auth");
 }
 
 function readOnlyError(why: string): HttpError {

@@ -6,11 +6,12 @@
  * There is no fallback between the two, so nobody can shadow a private image with a public one, or the reverse.
  */
 
+import type { HubUpstream } from "../../../shared/crdt/hub-upstreams.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import { isRepositoryName } from "../../../shared/oci/reference.ts";
 import { expectKnown, type Policy } from "../../../shared/policy/policy.ts";
 import type { UpstreamRule } from "../../../shared/policy/sections/upstreams.ts";
-import { canonicalName, upstreamForHost } from "../../../shared/policy/upstream-names.ts";
+import { canonicalName, isPublicRegistry, upstreamForHost } from "../../../shared/policy/upstream-names.ts";
 import type { Operations } from "../../wiring/operations.ts";
 import type { Route } from "../request/call.ts";
 import type { RequestSource } from "../request/request-source.ts";
@@ -39,9 +40,8 @@ export function canonicalRequest(
   if (policy.upstreams.length === 0 && !isMirror) return routed;
 
   const namespace = route.path.startsWith("/v2/") ? target.query.first("ns") : undefined;
-  const hubUpstream =
-    namespace === undefined || isMirror ? undefined : upstreamForHost(hubUpstreams.current(), namespace);
-  const name = canonicalName(policy.upstreams, requested, selectUpstream(policy, namespace, isMirror) ?? hubUpstream);
+  const upstream = selectUpstream(policy, namespace, isMirror) ?? selectHubUpstream(hubUpstreams.current(), namespace);
+  const name = canonicalName(policy.upstreams, requested, upstream);
   // Every handler refuses an invalid name.
   if (name === requested || !isRepositoryName(requested)) return routed;
 
@@ -79,6 +79,18 @@ function selectUpstream(policy: Policy, namespace: string | undefined, isMirror:
   if (selected !== undefined) return selected;
   const missing = namespace === undefined ? "with default: true" : "for the registry that ns names";
   const message = `this is the mirror address, and the policy has no upstream ${missing}`;
+  throw new RegistryError("NAME_UNKNOWN", undefined, { message });
+}
+
+/** Without the hub's list, any host but a public registry counts as a name of the hub, which may have many. */
+function selectHubUpstream(
+  upstreams: readonly HubUpstream[] | undefined,
+  namespace: string | undefined,
+): HubUpstream | undefined {
+  if (namespace === undefined) return undefined;
+  if (upstreams !== undefined) return upstreamForHost(upstreams, namespace);
+  if (!isPublicRegistry(namespace)) return undefined;
+  const message = "this edge cannot list the upstreams of its hub to resolve ns; give it a login in upstreamAuthFile";
   throw new RegistryError("NAME_UNKNOWN", undefined, { message });
 }
 

@@ -29,7 +29,7 @@ import { challengeHeader } from "../request/challenge.ts";
 import { CoalescingRequest } from "../request/coalescing-request.ts";
 import { readJson, validatorOf } from "../request/json-body.ts";
 import { resolveImage } from "../request/parse-image.ts";
-import { expectPermitted } from "../request/read-only.ts";
+import { expectLocalIfRequired, expectPermitted } from "../request/read-only.ts";
 import { ClientGoneError } from "../request/request-body.ts";
 import type { RequestSources } from "../request/request-source.ts";
 import { expectSameOrigin } from "../request/same-origin.ts";
@@ -93,14 +93,27 @@ export class RequestPipeline {
     const exchange = new Exchange(request, reply, this.#deps.sources.of(raw));
     request.setDecorator(EXCHANGE, exchange);
     if (raw instanceof CoalescingRequest) raw.onTinyChunk = this.responder.onTinyChunk;
-    const start = (): void => {
+    const fail = (error: unknown): void => next(asError(error));
+    const proceed = (): void => {
       try {
         this.#authenticate(request, this.#route(request, exchange), next);
       } catch (error) {
-        next(asError(error));
+        fail(error);
       }
     };
+    const start = (): void => {
+      const revalidation = this.#revalidateNamespace(exchange.rawTarget);
+      if (revalidation === undefined) proceed();
+      else void revalidation.then(proceed, fail);
+    };
     if (!this.#deps.pipelining.enter(raw.socket, reply.raw, start)) this.responder.disconnect(raw.socket, "pipeline");
+  }
+
+  /** At an edge, `ns` may name an upstream that the hub has added since the last round. */
+  #revalidateNamespace(rawTarget: string): Promise<void> | undefined {
+    const { restrictions, hubUpstreams } = this.#deps.handlerDeps.operations;
+    if (restrictions.hubUrl === undefined || !rawTarget.includes("ns=")) return undefined;
+    return hubUpstreams.revalidate(new URLSearchParams(rawTarget.slice(rawTarget.indexOf("?"))).get("ns") ?? undefined);
   }
 
   #route(request: FastifyRequest, exchange: Exchange): Routed {
@@ -175,6 +188,7 @@ export class RequestPipeline {
       if (!this.responder.isClosing && this.fastPath.tryRespond(exchange, routed, caller)) return;
     }
     expectPermitted(route, this.#deps.handlerDeps.operations.restrictions);
+    expectLocalIfRequired(route, request.raw, this.#deps.handlerDeps.operations.restrictions);
 
     const { method, body, signal } = this.responder.open(exchange);
     const client = clientOf(source.address);

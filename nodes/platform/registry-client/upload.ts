@@ -71,7 +71,10 @@ async function send(upload: Upload, signal: AbortSignal): Promise<BlobArrival> {
       if (started.status === 201) return "mounted";
       const { refusedBytes } = tooLarge ?? limit;
       const chunkBytes = descriptor.size < refusedBytes ? undefined : chunkBytesFor(started, refusedBytes);
-      if (chunkBytes === undefined && tooLarge !== undefined) throw tooLarge.failure;
+      if (chunkBytes === undefined && tooLarge !== undefined) {
+        await cancelSession(upload, started);
+        throw tooLarge.failure;
+      }
       const outcome = await (chunkBytes === undefined
         ? sendMonolithic(upload, started, isLast)
         : sendChunks(upload, started, chunkBytes, isLast));
@@ -80,6 +83,7 @@ async function send(upload: Upload, signal: AbortSignal): Promise<BlobArrival> {
         return "sent";
       }
       if (outcome !== "fault") {
+        await cancelSession(upload, started);
         // A 413 does not count as an attempt: the chunks shrink each time, down to the minimum size.
         [tooLarge, attempt] = [outcome, attempt - 1];
         continue;
@@ -117,6 +121,12 @@ async function start({ blobs, descriptor, from, expect }: Upload): Promise<HttpR
   const started = await expect(request, [202]);
   started.discard();
   return started;
+}
+
+/** Best effort: some registries cannot cancel an upload, and let it expire. */
+async function cancelSession({ expect }: Upload, started: HttpResponse): Promise<void> {
+  const cancelling = expect({ method: "DELETE", url: sessionUrl(started) }, [200, 202, 204]);
+  (await unlessRemoteFails(FAILURE_KINDS, cancelling))?.discard();
 }
 
 async function sendMonolithic(upload: Upload, started: HttpResponse, isLast: boolean): Promise<Outcome> {

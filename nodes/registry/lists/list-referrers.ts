@@ -76,10 +76,11 @@ export async function listReferrers(deps: ListReferrersDeps, request: ListReferr
   return failure === undefined ? page : { ...page, warning: staleWarning(failure.message) };
 }
 
-/** The referrers of a followed image are copied with it. An edge must serve all that it has without its hub. */
+/** The referrers of a followed image are copied with it. An edge without `follow.tags` follows every image. */
 async function isFollowedImage(deps: ListReferrersDeps, from: UpstreamRepository, subject: Digest): Promise<boolean> {
   if (from.rule.follow.length === 0) return false;
-  if (isHub(from.rule)) return (await deps.reader.manifest(from.repo, subject)) !== undefined;
+  const followsAll = isHub(from.rule) && from.rule.follow.every(({ tags }) => tags === undefined);
+  if (followsAll) return (await deps.reader.manifest(from.repo, subject)) !== undefined;
   const graph = new RepositoryGraph(deps.reader.view, from.repo);
   const isFollowed = (tag: Tag): boolean => followRuleOf(from, tag) !== undefined;
   if ((await graph.tagsOf(subject)).some(isFollowed)) return true;

@@ -85,13 +85,14 @@ export class GateEvidence {
     for (const subject of subjects) {
       // A scan that is still missing hides a missing signature.
       if (!["unsigned", "unscanned"].includes((await reason()) ?? "")) return undefined;
-      failures.push(...(await this.#fetchSignaturesOf(from, subject)));
+      failures.push(...(await this.fetchSignaturesOf(from, subject)));
       for await (const index of images.indexesOf(subject)) subjects.add(index);
     }
     return (await reason()) === "unsigned" ? failures[0] : undefined;
   }
 
-  async #fetchSignaturesOf(from: UpstreamRepository, subject: Digest): Promise<readonly RegistryError[]> {
+  /** Caches the signatures of `subject`, and returns the failures. */
+  async fetchSignaturesOf(from: UpstreamRepository, subject: Digest): Promise<readonly RegistryError[]> {
     const { manifests, lists } = this.#deps;
     const failures: RegistryError[] = [];
     const ensure = async (reference: Reference): Promise<void> => {

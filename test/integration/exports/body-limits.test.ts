@@ -63,6 +63,7 @@ async function start({ bytesMax, chunkBytesMin, resets }: Limit) {
       const { rules }: SyncJson = JSON.parse(out);
       return rules[0];
     },
+    metrics: async () => await (await fetch(`http://${there.ops}/metrics`)).text(),
     isThere: async (tag: string) => (await there.client.getManifest("app", tag)).status === 200,
   };
 }
@@ -102,3 +103,11 @@ test.for<Limit>([{ bytesMax: 4 * KIB }, { bytesMax: 128 * KIB, chunkBytesMin: 20
     expect(await isThere("v1")).toBe(false);
   },
 );
+
+test.for([128 * KIB, 4 * KIB])("attempts over a limit of %i bytes leave no upload session open", async (bytesMax) => {
+  const { push, copy, metrics } = await start({ bytesMax });
+  await push("v1", 300 * KIB);
+  await copy("v1");
+
+  expect(/^meridian_uploads_in_progress (.*)/m.exec(await metrics())?.[1]).toBe("0");
+});

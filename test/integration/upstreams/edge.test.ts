@@ -232,3 +232,47 @@ test("an edge without accounts is open to other machines only by `insecure`, and
     expect.stringContaining("whoever reaches 0.0.0.0:5000 can pull the private images of hub.test"),
   ]);
 });
+
+test("an edge that may not list its hub's upstreams refuses `ns` of a public registry, also offline", async () => {
+  await using hub = await startSecuredNode();
+  await pushImage(hub.admin, "v1");
+  await hub.admin.access("grant anonymous pull **");
+  const keys = { data: newData(), follow: { url: `http://${hub.registry}` } };
+  for (const isOnline of [true, false]) {
+    if (!isOnline) await hub.stop();
+    await using edge = await startConfiguredNode(keys);
+    if (isOnline) await meridian(`sync run --server ${edge.registry}`);
+    const statuses = await Array.fromAsync(
+      ["docker.io", "ghcr.io", hub.registry, "another-name.test"],
+      async (ns) => await statusOf(edge.registry, `/v2/${REPO}/manifests/v1?ns=${ns}`),
+    );
+    expect(statuses).toEqual([404, 404, 200, 200]);
+    const podman = await meridian(`config client podman --registry docker.io --server ${edge.registry}`);
+    expect([podman.out, podman.err]).toEqual(["", expect.stringContaining("upstreams of its hub")]);
+  }
+});
+
+test("an edge maps `ns` to an upstream that the hub added after the last round, and gives podman its prefix", async () => {
+  await using origin = await startConfiguredNode({ data: newData() });
+  await using hub = await startConfiguredNode({ data: newData() });
+  await pushImage(hub.client, "v1");
+  await using edge = await startConfiguredNode({ data: newData(), follow: { url: `http://${hub.registry}` } });
+  await meridian(`sync run --server ${edge.registry}`);
+  const policy = `upstreams: [{ prefix: up.test, url: "http://${origin.registry}" }]`;
+  await meridian(`policy apply - --yes --server ${hub.registry}`, policy);
+
+  expect.soft(await statusOf(edge.registry, `/v2/${REPO}/manifests/v1?ns=up.test`)).toBe(404);
+  const { out } = await meridian(`config client podman --registry up.test --server ${edge.registry}`);
+  expect(out.match(/(?<=location = ")[^"]+/g)).toEqual([edge, edge, hub].map(({ registry }) => `${registry}/up.test`));
+});
+
+test("an edge without accounts takes a backup or a release only from its own machine", async () => {
+  await using edge = await startConfiguredNode({ data: newData(), follow: { url: "http://127.0.0.1:1" } });
+
+  for (const path of ["backups", "release"]) {
+    const headers = { "X-Forwarded-For": "192.0.2.1" };
+    const response = await fetch(`http://${edge.registry}/api/v1/${path}`, { method: "POST", headers });
+    expect([response.status, await response.text()]).toEqual([405, expect.stringContaining("on its own machine")]);
+  }
+  expect(await statusOf(edge.registry, "/api/v1/backups", "POST")).toBe(200);
+});

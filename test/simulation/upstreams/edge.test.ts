@@ -119,3 +119,14 @@ test("an image that was pushed before the node became an edge is reported if it 
     problems: [{ reference: "v1", message: expect.stringContaining("was pushed here") }],
   });
 });
+
+test("an offline edge does not call an image unsigned that it has only fetched on demand", async () => {
+  const { hub, edge, world } = await startEdge({ follow: { url: HUB.url, tags: "release-*" } });
+  await world.run(pullingImage(edge, APP));
+  const { operations } = edge.node;
+  const { digest: subject } = await world.run(operations.pullManifest.run(APP, parseReference("v1")));
+  hub.kill();
+
+  const request = { repo: APP, subject, artifactTypes: [], after: undefined, limit: 10 };
+  await expect(world.run(operations.listReferrers(request))).rejects.toMatchObject({ status: 503 });
+});

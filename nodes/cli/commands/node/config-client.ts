@@ -1,7 +1,8 @@
 import { Argument, type Command, InvalidArgumentError } from "commander";
-import { UPSTREAMS_API } from "../../../../shared/api/upstreams.ts";
+import { UPSTREAMS_API, type UpstreamsJson } from "../../../../shared/api/upstreams.ts";
 import { parseHostPort } from "../../../../shared/host-port.ts";
 import { isHub } from "../../../../shared/policy/sections/upstreams.ts";
+import { isPublicRegistry, upstreamForHost } from "../../../../shared/policy/upstream-names.ts";
 import { endpointsFor, MIRROR_FILES, type Runtime } from "../../config/mirror-files.ts";
 import { neverWarnings, sharedAddressWarnings } from "../../config/mirror-warnings.ts";
 import { inRegions, type NodeAddress, nearestFirst, nodeAddresses, parseRegions } from "../../config/nearest-nodes.ts";
@@ -90,6 +91,7 @@ async function printFile(runtime: Runtime, options: ClientOptions, session: Sess
     caPath: options.registryCa,
     upstreams,
     hub: isDocker ? undefined : hub,
+    hubPrefix: runtime === "podman" && status !== undefined ? findHubPrefix(status, registry) : undefined,
   };
   const { path, lines } = MIRROR_FILES[runtime](mirrors);
   // JSON has no comments.
@@ -102,6 +104,16 @@ async function printFile(runtime: Runtime, options: ClientOptions, session: Sess
     const flags = upstreams.map(({ host }) => `--registry ${host}`).join(", ");
     note(session, options.quiet, `each upstream has a file of its own: ${flags}`);
   }
+}
+
+/** @throws {CliError} if podman might get the hub's own repositories under a public registry's names. */
+function findHubPrefix({ upstreams, hubUpstreams }: UpstreamsJson, registry: string): string | undefined {
+  if (!upstreams.some(isHub) || upstreamForHost(upstreams, registry) !== undefined) return undefined;
+  if (hubUpstreams === undefined && isPublicRegistry(registry)) {
+    const hint = "give the edge a login in upstreamAuthFile, and upgrade it if it runs 0.3.0";
+    throw usageError(`this edge cannot list the upstreams of its hub, so the prefix of ${registry} is unknown`, hint);
+  }
+  return upstreamForHost(hubUpstreams ?? [], registry)?.prefix;
 }
 
 async function warningsOf({ client, region, listed, all }: MirrorList, session: Session): Promise<readonly string[]> {
