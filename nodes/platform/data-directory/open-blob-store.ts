@@ -7,11 +7,11 @@ import { setTimeout as sleep } from "node:timers/promises";
 import type { NodeConfig } from "../../../shared/config/config.ts";
 import { diskCacheBytesOf } from "../../../shared/config/sections/s3.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
+import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { BlobStore } from "../../ports/blob-store.ts";
 import type { DiskCache } from "../../ports/disk-cache.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
-import { readOnlyBlobStore } from "../blobs/read-only-blob-store.ts";
 import { DataDirectoryError } from "../files/data-directory-error.ts";
 import { withDiskErrors } from "../files/disk-failure.ts";
 import { readJson, writeJson } from "../files/json-files.ts";
@@ -132,4 +132,22 @@ async function maintain(
       await sleep(RETRY_MS, undefined, { signal }).catch(() => undefined);
     }
   }
+}
+
+function readOnlyBlobStore(store: BlobStore): BlobStore {
+  return {
+    isRemote: store.isRemote,
+    open: async (digest, first) => await store.open(digest, first),
+    stat: async (digest) => await store.stat(digest),
+    stamp: async (digest) => await store.stamp(digest),
+    blobs: () => store.blobs(),
+    put: rejectWrite,
+    quarantine: rejectWrite,
+    release: rejectWrite,
+    remove: rejectWrite,
+  };
+}
+
+async function rejectWrite(): Promise<void> {
+  await Promise.reject(new RegistryError("UNAVAILABLE", undefined, { message: "the blob store is read-only" }));
 }

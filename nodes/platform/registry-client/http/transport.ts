@@ -7,10 +7,10 @@ import { LRUCache } from "lru-cache";
 import type { Dispatcher } from "undici";
 import { VERSION } from "../../../../shared/version.ts";
 import { type AgentOptions, Agents, defaultCas } from "../../outbound/agents.ts";
-import type { Environment } from "../../outbound/choose-proxy.ts";
+import { chooseProxy, type Environment } from "../../outbound/choose-proxy.ts";
+import { RemoteError } from "../remote-error.ts";
 import { type Body, basicAuthorization, type HttpRequest, type HttpResponse, protocolFailure } from "./message.ts";
 import { isConnectionReset, networkFailure } from "./network-failure.ts";
-import { proxyFor } from "./proxy.ts";
 
 export type TransportOptions = Pick<AgentOptions, "onCertificate"> & {
   /** Connect and idle timeout. */
@@ -125,4 +125,16 @@ async function collect(body: AsyncIterable<Uint8Array>, bytesMax: number, url: U
     chunks.push(chunk);
   }
   return Buffer.concat(chunks);
+}
+
+/** Returns the proxy for `url`, or `undefined` to connect directly. @throws {RemoteError} */
+export function proxyFor(url: URL, environment: Environment): URL | undefined {
+  const proxy = chooseProxy(url, environment);
+  if (proxy === undefined || proxy instanceof URL) return proxy;
+  throw new RemoteError({
+    kind: "usage",
+    what: "not the address of a proxy",
+    where: proxy.invalid,
+    hint: "write http://HOST:PORT, and a % in a password as %25",
+  });
 }

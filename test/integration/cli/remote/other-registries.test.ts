@@ -4,7 +4,7 @@ import { connect } from "node:net";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { retryAfterMs } from "../../../../nodes/platform/outbound/retry-after.ts";
-import { proxyFor } from "../../../../nodes/platform/registry-client/http/proxy.ts";
+import { proxyFor } from "../../../../nodes/platform/registry-client/http/transport.ts";
 import { VERSION } from "../../../../shared/version.ts";
 import { type } from "../../../support/clients/cli-session.ts";
 import { digestOf } from "../../../support/fixtures/oci-fixtures.ts";
