@@ -15,7 +15,7 @@ import { messageOf } from "../../shared/oci/errors.ts";
 import { VERSION } from "../../shared/version.ts";
 import { isReady } from "../cluster/health/health-checks.ts";
 import { canStopParser } from "../http/limits/probe-parser.ts";
-import { startHttp } from "../http/server/server.ts";
+import { type HttpDeps, startHttp } from "../http/server/server.ts";
 import { createNode, type Node, type RunConfig } from "../node.ts";
 import { type DataDirectory, openDataDirectory } from "../platform/data-directory/data-directory.ts";
 import { type OpenedBlobStore, openBlobStore } from "../platform/data-directory/open-blob-store.ts";
@@ -73,6 +73,11 @@ export type RunningNode = {
 
 type CleanupSteps = (() => Promise<void> | void)[];
 
+/** Replaces the system clock, the log and metrics, or the default HTTP timeouts. */
+export type RunOverrides = Partial<Pick<HttpDeps, "clock" | "telemetry" | "idleMs" | "headersTimeoutMs">>;
+
+type StartDeps = { readonly others: OtherConnections; readonly log: Log; readonly overrides: RunOverrides };
+
 /** Another process may bind a free port before this node does, so the start is retried. */
 const FREE_PORT_TRIES_MAX = 5;
 
@@ -80,11 +85,11 @@ const FREE_PORT_TRIES_MAX = 5;
  * Resolves when the node answers on all its listeners.
  * @throws {StartError} when it cannot start; all its resources are then released.
  */
-export async function runNode(configured: RunConfig, log: Log): Promise<RunningNode> {
+export async function runNode(configured: RunConfig, log: Log, overrides: RunOverrides = {}): Promise<RunningNode> {
   const { others, ...fitted } = await limitsOnThisMachine(configured, log);
   for (let triesLeft = FREE_PORT_TRIES_MAX - 1; ; triesLeft -= 1) {
     try {
-      return await tryToRun(await withFreePorts({ ...configured, ...fitted }), others, log);
+      return await tryToRun(await withFreePorts({ ...configured, ...fitted }), { others, log, overrides });
     } catch (cause) {
       if (triesLeft === 0 || !lostPortRace(configured, cause)) throw cause;
     }
@@ -112,10 +117,10 @@ async function limitsOnThisMachine({ limits, peers }: NodeConfig, { log }: Log):
   return { limits: fitted, peers: { ...peers, maxConnections }, others };
 }
 
-async function tryToRun(config: RunConfig, others: OtherConnections, log: Log): Promise<RunningNode> {
+async function tryToRun(config: RunConfig, deps: StartDeps): Promise<RunningNode> {
   const cleanup: CleanupSteps = [];
   try {
-    return await start(config, others, log, cleanup);
+    return await start(config, deps, cleanup);
   } catch (cause) {
     for (const step of cleanup.toReversed()) await step();
     if (cause instanceof DiskFullError) throw diskFullError(config, cause);
@@ -134,14 +139,9 @@ function lostPortRace({ listen }: NodeConfig, cause: unknown): boolean {
 }
 
 /** `cleanup` collects the steps to run, in reverse order, if the start fails. */
-async function start(
-  config: RunConfig,
-  others: OtherConnections,
-  log: Log,
-  cleanup: CleanupSteps,
-): Promise<RunningNode> {
+async function start(config: RunConfig, { others, ...deps }: StartDeps, cleanup: CleanupSteps): Promise<RunningNode> {
   const metrics = new Metrics();
-  const telemetry = telemetryOf(log, metrics);
+  const { clock = systemClock, telemetry = telemetryOf(deps.log, metrics), ...timeouts } = deps.overrides;
   const certificates = await openCertificates(config, telemetry);
   cleanup.push(certificates.close);
   const data = await explainOpenFailure(config.data, openDataDirectory(config.data, telemetry));
@@ -152,7 +152,7 @@ async function start(
   const grpc = createGrpc(telemetry, certificates.peer);
   const { upstreams, exportTargets, authFile } = await openUpstreams(config);
   const ports: Ports = {
-    clock: systemClock,
+    clock,
     timers,
     random: systemRandom,
     disk: data.disk,
@@ -180,7 +180,7 @@ async function start(
   const { self } = node;
   const runtime = `node ${process.versions.node}`;
   telemetry.set("meridian_build_info", { version: VERSION, runtime, node: self.node, region: self.region }, 1);
-  const world = { clock: systemClock, timers, telemetry };
+  const world = { clock, timers, telemetry, ...timeouts };
   const { http, peers } = await openListeners(node, { config, others, certificates, grpc, metrics, world }, cleanup);
   node.start();
   await data.started();
@@ -233,7 +233,7 @@ type ListenerDeps = {
   readonly certificates: Certificates;
   readonly grpc: Grpc;
   readonly metrics: Metrics;
-  readonly world: Pick<Ports, "clock" | "timers" | "telemetry">;
+  readonly world: Pick<Ports, "clock" | "timers" | "telemetry"> & RunOverrides;
 };
 
 async function openListeners(

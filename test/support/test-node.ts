@@ -1,6 +1,6 @@
 /**
- * A running node in this process: real disk and store in a temporary folder, real listeners on loopback, wired as in
- * production. Only its telemetry stays in memory, where tests can read it.
+ * A running node in this process: real disk and store in a temporary folder, real listeners on loopback, started by
+ * `runNode`. Only its telemetry stays in memory, where tests can read it.
  *
  * When any request has ended in an internal error (500), disposing of the node throws, so that no test has to check for
  * it.
@@ -9,27 +9,18 @@ import { mkdtemp, readdir, rm, stat } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { anyPorts } from "../../cluster-sim/lab/free-ports.ts";
-import { type HttpDeps, startHttp } from "../../nodes/http/server/server.ts";
-import { createNode } from "../../nodes/node.ts";
-import { openDataDirectory } from "../../nodes/platform/data-directory/data-directory.ts";
-import { HttpClient } from "../../nodes/platform/outbound/http-client.ts";
 import { systemClock } from "../../nodes/platform/system/system-clock.ts";
-import { systemRandom } from "../../nodes/platform/system/system-random.ts";
-import { SystemTimers } from "../../nodes/platform/system/system-timers.ts";
-import { lazyExportTargets } from "../../nodes/platform/upstreams/lazy-export-targets.ts";
-import { lazyUpstreams } from "../../nodes/platform/upstreams/lazy-upstreams.ts";
+import { createLog } from "../../nodes/platform/telemetry/log.ts";
 import type { Clock } from "../../nodes/ports/clock.ts";
 import type { Labels, LogFields, Telemetry } from "../../nodes/ports/telemetry.ts";
-import { createGrpc } from "../../nodes/rpc/grpc.ts";
-import { startPeerServer } from "../../nodes/rpc/server/server.ts";
+import { type RunningNode, type RunOverrides, runNode } from "../../nodes/server/run-node.ts";
 import type { CounterName, GaugeName } from "../../shared/api/metrics.ts";
-import { advertisedBy, type NodeConfig, parseNodeConfig } from "../../shared/config/config.ts";
+import { type NodeConfig, parseNodeConfig } from "../../shared/config/config.ts";
 import { formatHostPort } from "../../shared/host-port.ts";
 import { RegistryClient } from "./clients/registry-client.ts";
 import { eventually } from "./eventually.ts";
 
 const HOST = "127.0.0.1";
-const STOP_GRACE_MS = 2_000;
 
 type Ports = { readonly registry: number; readonly peer: number };
 
@@ -47,9 +38,7 @@ type Place = {
 };
 
 /** Timeouts and limits for clients; by default, those of production. */
-export type Patience = Pick<HttpDeps, "idleMs" | "headersTimeoutMs" | "limits">;
-
-type Running = { readonly stop: () => Promise<void> };
+export type Patience = Omit<RunOverrides, "clock" | "telemetry"> & { readonly limits?: Partial<NodeConfig["limits"]> };
 
 export class TestNode {
   readonly dataFolder: string;
@@ -59,7 +48,7 @@ export class TestNode {
   readonly #telemetry = new RecordingTelemetry();
   /** Milliseconds by which the node's clock is ahead. */
   #aheadMs = 0;
-  #running: Running | undefined;
+  #running: RunningNode | undefined;
 
   private constructor(config: NodeConfig, patience: Patience) {
     this.dataFolder = config.data;
@@ -133,7 +122,10 @@ export class TestNode {
   async restart({ laterMs = 0 }: { readonly laterMs?: number } = {}): Promise<void> {
     await this.stop();
     this.elapse(laterMs);
-    this.#running = await run(this.#config, this.#clock(), this.#telemetry, this.#patience);
+    const { limits, ...timeouts } = this.#patience;
+    const config = { ...this.#config, limits: { ...this.#config.limits, ...limits } };
+    const overrides = { clock: this.#clock(), telemetry: this.#telemetry, ...timeouts };
+    this.#running = await runNode(config, createLog({ level: "error" }), overrides);
   }
 
   /** @throws when the node has logged an internal error. */
@@ -204,56 +196,14 @@ async function configFor({
     listen: { registry: `${HOST}:${ports.registry}`, peer: `${HOST}:${ports.peer}`, ops: `${HOST}:0` },
     advertise: advertised === undefined ? {} : { peer: advertised },
     join,
+    // Many tests upload blobs that no manifest follows, for which a shutdown would wait.
+    shutdownGrace: "200ms",
     refuseDeletes,
     allowSparse,
     forceSolo,
   });
   if (parsed.kind === "invalid") throw new Error(JSON.stringify(parsed.problems));
   return parsed.config;
-}
-
-/** Starts everything in the order of production. `stop` ends it in reverse. */
-async function run(config: NodeConfig, clock: Clock, telemetry: Telemetry, patience: Patience): Promise<Running> {
-  const { disk, kv } = await openDataDirectory(config.data, telemetry);
-  const timers = new SystemTimers();
-  const advertise = advertisedBy(config, config.listen);
-  const grpc = createGrpc(telemetry);
-  const { peers } = grpc;
-  const upstreams = lazyUpstreams({ environment: {} });
-  const exportTargets = lazyExportTargets({ environment: {} });
-  const ports = { clock, timers, random: systemRandom, disk, kv, peers, upstreams, exportTargets, telemetry };
-  const node = await createNode(config, advertise, ports);
-
-  const { self, operations, health, peerService } = node;
-  const rpc = await startPeerServer({
-    listen: formatHostPort(config.listen.peer),
-    grpc,
-    self,
-    service: peerService,
-    telemetry,
-  });
-  const http = await startHttp({
-    httpGet: new HttpClient({}).get,
-    listen: config.listen,
-    self,
-    operations,
-    health,
-    renderMetrics: async () => ({ contentType: "text/plain", text: "" }),
-    clock,
-    timers,
-    telemetry,
-    stopGraceMs: STOP_GRACE_MS,
-    ...patience,
-  });
-  node.start();
-  return {
-    stop: async () => {
-      await http.stop();
-      await rpc.stop(STOP_GRACE_MS);
-      await node.stop();
-      await Promise.all([upstreams.close(), exportTargets.close()]);
-    },
-  };
 }
 
 class RecordingTelemetry implements Telemetry {
