@@ -60,8 +60,7 @@ export async function makeDurableDirectory(path: string): Promise<boolean> {
   const made = await makeDirectories(path, PRIVATE_DIRECTORY);
   if (made === undefined) return false;
   // Sync the parent of each new directory.
-  for (let directory = path; directory !== dirname(made); directory = dirname(directory))
-    await syncDirectory(dirname(directory));
+  for (let child = path; child !== dirname(made); child = dirname(child)) await syncDirectory(dirname(child));
   return true;
 }
 

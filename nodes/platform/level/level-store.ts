@@ -143,8 +143,8 @@ async function markForSalvage(directory: string): Promise<void> {
 async function findUnsalvaged(path: string): Promise<string | undefined> {
   for (const name of await readdir(dirname(path))) {
     const directory = join(dirname(path), name);
-    if (name.startsWith(`${basename(path)}.damaged-`) && (await exists(join(directory, SALVAGE_MARKER))))
-      return directory;
+    const isDamaged = name.startsWith(`${basename(path)}.damaged-`);
+    if (isDamaged && (await exists(join(directory, SALVAGE_MARKER)))) return directory;
   }
   return undefined;
 }
