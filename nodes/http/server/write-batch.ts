@@ -13,6 +13,7 @@ export class WriteBatch {
   readonly #queued: { readonly exchange: Exchange; readonly body: Uint8Array | undefined }[] = [];
   readonly #written: Exchange[] = [];
   readonly #watched = new WeakSet<Socket>();
+  #isScheduled = false;
 
   /** `onWritten` is called once for each response, when its socket shows how much the kernel has taken. */
   constructor(onWritten: (exchange: Exchange) => void) {
@@ -22,8 +23,13 @@ export class WriteBatch {
   /** Ends a response whose head is set. */
   add(exchange: Exchange, body: Uint8Array | undefined): void {
     this.#watch(exchange.request.socket);
-    if (this.#queued.push({ exchange, body }) > 1) return;
+    this.#queued.push({ exchange, body });
+    if (this.#isScheduled) return;
+    this.#isScheduled = true;
+    // The first response of an iteration is not delayed, because it may be the only one.
+    this.#write();
     setImmediate(() => {
+      this.#isScheduled = false;
       this.#write();
       if (this.#written.length > 0) setImmediate(() => this.#report());
     });

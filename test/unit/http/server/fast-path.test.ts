@@ -1,7 +1,7 @@
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { once } from "node:events";
 import { connect, type Socket } from "node:net";
-import { setTimeout as delay } from "node:timers/promises";
+import { setTimeout as delay, setImmediate as nextTurn } from "node:timers/promises";
 import { connect as connectTls } from "node:tls";
 import { describe, expect, test } from "vitest";
 import { UNSENT_RESPONSES_MAX } from "../../../../nodes/http/server/fast-path.ts";
@@ -369,12 +369,13 @@ describe("over TLS", () => {
     using first = await RawConnection.open(node.port, CERTIFICATE);
     await first.write(requestHead("GET", blob));
     await first.reply();
-    const client = connectTls({ host: "127.0.0.1", port: node.port, ca: CERTIFICATE }).setEncoding("latin1");
-    await once(client, "session");
+    const clients = [1, 2].map(() => connectTls({ host: "127.0.0.1", port: node.port, ca: CERTIFICATE }));
+    await Promise.all(clients.map(async (client) => await once(client.setEncoding("latin1"), "session")));
 
-    client.end(requestHead("GET", blob));
+    // Only the second response of an iteration waits for the batch.
+    for (const client of clients) client.end(requestHead("GET", blob));
 
-    expect((await client.toArray()).join("")).toContain(SMALL.toString());
+    for (const client of clients) expect((await client.toArray()).join("")).toContain(SMALL.toString());
     expect(wasCached(node)).toBe(true);
   });
 
@@ -385,11 +386,18 @@ describe("over TLS", () => {
     await first.write(requestHead("GET", blob));
     await first.reply();
     using connection = await RawConnection.open(node.port, CERTIFICATE);
-    using _ = new AnsweringSockets(() => queueMicrotask(() => void node.http.stop()));
-
     await connection.write(requestHead("GET", blob));
+    await connection.reply();
+    await nextTurn();
+    let requests = 0;
+    using _ = new AnsweringSockets(() => {
+      requests += 1;
+      if (requests === 2) queueMicrotask(() => void node.http.stop());
+    });
 
-    expect((await connection.reply()).body).toEqual(SMALL);
+    await Promise.all([first, connection].map(async (client) => await client.write(requestHead("GET", blob))));
+
+    for (const client of [first, connection]) expect((await client.reply()).body).toEqual(SMALL);
     expect(wasCached(node)).toBe(true);
     await expect.poll(() => node.telemetry.read("meridian_http_connections", { listener: "registry" })).toBe(0);
   });
