@@ -40,8 +40,9 @@ export function auditAnswerToMessage({ isReady, held, sums }: AuditAnswer): Audi
 }
 
 export function auditAnswerFromMessage({ isReady, held, sums }: AuditAnswer__Output): AuditAnswer {
-  if (sums.length > ANTI_ENTROPY_LANES * SUM_BYTES)
+  if (sums.length > ANTI_ENTROPY_LANES * SUM_BYTES) {
     throw new MalformedMessageError("an audit tells more sums than lanes");
+  }
   return { isReady, held: decodeVersionVector(held), sums: sumsFromBytes(sums) };
 }
 

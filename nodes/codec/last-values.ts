@@ -17,8 +17,9 @@ export function lastValuesQuestionFromMessage({
   tags,
 }: LastValuesRequest__Output): LastValuesQuestion {
   if (!isRepositoryName(repo)) throw new MalformedMessageError("a request names no repository");
-  if (digests.length + tags.length > DIGESTS_PER_CALL_MAX)
+  if (digests.length + tags.length > DIGESTS_PER_CALL_MAX) {
     throw new MalformedMessageError("a request has too many names");
+  }
   return { repo, digests: digests.map(parsedDigest), tags: tags.map(parsedTag) };
 }
 

@@ -13,7 +13,7 @@ const REMOVAL = Type.Object({
   /** IDs of htpasswd lines with the same name. The account shadowed them, and its removal must not enable them. */
   hidden: Type.Array(Type.String()),
 });
-export type Removal = Static<typeof REMOVAL>;
+export type AccountRemoval = Static<typeof REMOVAL>;
 /** By the account's name. */
 export const REMOVALS = defineCollection("auth/removals", REMOVAL);
 
@@ -21,7 +21,7 @@ export const REMOVALS = defineCollection("auth/removals", REMOVAL);
 export const RETIRED_CREDENTIALS = defineCollection("auth/retired", Type.Object({}));
 
 type Stamped = { readonly after?: SeenRemovals };
-type Removals = ClusterDocument<Removal> | undefined;
+type Removals = ClusterDocument<AccountRemoval> | undefined;
 
 /** Returns `after` for a new write. It includes the account's, which may name removals that are still in transit. */
 export function seenRemovals(removals: Removals, account: Stamped | undefined): SeenRemovals {
@@ -50,7 +50,7 @@ export function hasSeenAll({ after = {} }: Stamped, removals: SeenRemovals): boo
   return Object.entries(removals).every(([origin, seq]) => (after[origin] ?? 0) >= seq);
 }
 
-function hasSeen({ value, hlc }: DocumentVersion<Stamped>, removal: DocumentVersion<Removal>): boolean {
+function hasSeen({ value, hlc }: DocumentVersion<Stamped>, removal: DocumentVersion<AccountRemoval>): boolean {
   // Older releases write no `after`, so fall back to timestamps.
   if (value?.after === undefined) return hlc > removal.hlc;
   return (value.after[removal.dot.origin] ?? 0) >= removal.dot.seq;

@@ -8,7 +8,7 @@
 import { type Static, Type } from "typebox";
 import { type ClusterDocument, defineCollection } from "../crdt/document.ts";
 import { ACCOUNT } from "./account.ts";
-import { type Removal, valuesInForce } from "./removal.ts";
+import { type AccountRemoval, valuesInForce } from "./removal.ts";
 
 const TEAM_ROBOT = Type.Object({ ...ACCOUNT.properties, name: Type.String(), within: Type.String() });
 export type StoredTeamRobot = Static<typeof TEAM_ROBOT>;
@@ -29,7 +29,7 @@ export function teamRobotId(name: string, nowMs: number, identity: string): stri
 /** `removals` are those of ordinary accounts of the same name. They also remove a robot that the account shadowed. */
 export function teamRobotIn(
   document: ClusterDocument<StoredTeamRobot>,
-  removals: ClusterDocument<Removal> | undefined,
+  removals: ClusterDocument<AccountRemoval> | undefined,
 ): TeamRobot | undefined {
   const versions = valuesInForce(document.versions, removals);
   const [latest] = versions;

@@ -243,8 +243,9 @@ export const FUZZ_TARGETS: readonly FuzzTarget[] = [
       const manifest = refusedOr(() => parseManifest(input, undefined));
       if (manifest === undefined) return;
       const named = manifest.blobs.length + manifest.children.length + manifest.others.length;
-      if (named > MANIFEST_DESCRIPTORS_MAX + ERRORS_LISTED_MAX)
+      if (named > MANIFEST_DESCRIPTORS_MAX + ERRORS_LISTED_MAX) {
         throw new Error("more descriptors than anybody can walk");
+      }
       // Parsing it again under the media type that it was accepted as must give the same.
       expectSame("a manifest", parseManifest(input, manifest.mediaType), manifest);
     },

@@ -123,8 +123,9 @@ export class AllTagsCopy {
 
   /** Runs `step`, which lists and copies the repository `name`, unless a rate limit has been reached. */
   async attemptRepository(name: string, step: () => Promise<void>): Promise<void> {
-    if (this.#rateLimit !== undefined || (await this.#attempt(name, step)) === "limited")
+    if (this.#rateLimit !== undefined || (await this.#attempt(name, step)) === "limited") {
       this.#left.repositories.add(name);
+    }
   }
 
   /** Records a failure of `step`. @throws when a registry cannot be reached, since every other step would fail too. */

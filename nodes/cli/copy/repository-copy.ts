@@ -100,10 +100,11 @@ export class RepositoryCopy {
     try {
       const { signal } = this.#session;
       if (await isReferrersList(tag, original, signal)) await this.#readAttachments(manifestIn(original.root).children);
-      else
+      else {
         await this.#readParts(
           isCosignTag(tag) ? original : await forPlatform(original, this.#settings.platform, signal),
         );
+      }
     } catch (cause) {
       // `copyTag` reports per-image errors later, after it has copied what it can.
       if (!isPerImageError(cause)) throw cause;
@@ -159,8 +160,9 @@ export class RepositoryCopy {
     if (existing === digest && !this.target.client.isMeridian) {
       await listAsReferrer(this.target, image.root, this.#session.signal);
     }
-    if (external > 0)
+    if (external > 0) {
       warn(this.#session, `${name.fullName}: parts left out, which the source does not hold: ${external}`);
+    }
     if (isOrdered) {
       if (isSkipped) await this.#keepOrder(image, tag);
       else this.#previousMs = Infinity;

@@ -26,8 +26,9 @@ export async function startDetachedLab(options: UpOptions, session: Session): Pr
   });
   session.signal.addEventListener("abort", () => child.kill("SIGTERM"));
   const message = await firstMessage(child);
-  if (!isJsonObject(message) || message["ready"] !== true)
+  if (!isJsonObject(message) || message["ready"] !== true) {
     throw startError(isJsonObject(message) ? message["failed"] : undefined);
+  }
   if (child.connected) child.disconnect();
   child.unref();
 

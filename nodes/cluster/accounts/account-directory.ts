@@ -26,9 +26,9 @@ import { Permissions } from "../../../shared/auth/permissions.ts";
 import { mergePerson, PEOPLE, type Person } from "../../../shared/auth/person.ts";
 import { sizeProblem, trimToFit } from "../../../shared/auth/publishable-providers.ts";
 import {
+  type AccountRemoval,
   REMOVALS,
   RETIRED_CREDENTIALS,
-  type Removal,
   seenRemovals,
   valuesInForce,
 } from "../../../shared/auth/removal.ts";
@@ -194,17 +194,20 @@ export class AccountDirectory {
   /** Returns the versions of a user or robot that are in force, the latest first. */
   versionsIn(
     document: ClusterDocument<StoredAccount> | undefined,
-    removals: ClusterDocument<Removal> | undefined,
+    removals: ClusterDocument<AccountRemoval> | undefined,
   ): readonly StoredAccount[] {
     return valuesInForce(this.#ownVersions(document), removals);
   }
 
-  personIn(document: ClusterDocument<Person>, removals: ClusterDocument<Removal> | undefined): Person | undefined {
+  personIn(
+    document: ClusterDocument<Person>,
+    removals: ClusterDocument<AccountRemoval> | undefined,
+  ): Person | undefined {
     return mergePerson(valuesInForce(this.#ownVersions(document), removals));
   }
 
   /** Returns the removals of the person's account, under every name that the person has had. */
-  removalsOfPerson(id: string): readonly ClusterDocument<Removal>[] {
+  removalsOfPerson(id: string): readonly ClusterDocument<AccountRemoval>[] {
     return this.#views.removals.all().filter(({ name }) => name.endsWith(`~${id}`));
   }
 

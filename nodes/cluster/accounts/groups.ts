@@ -8,7 +8,7 @@ import type { Grant, StoredAccount } from "../../../shared/auth/account.ts";
 import { granteeOf, groupIn } from "../../../shared/auth/group.ts";
 import { type GroupMember, identityOf, type StoredGroup } from "../../../shared/auth/local-group.ts";
 import type { GroupsByMember } from "../../../shared/auth/permissions.ts";
-import { hasSeenAll, type Removal, valuesInForce } from "../../../shared/auth/removal.ts";
+import { type AccountRemoval, hasSeenAll, valuesInForce } from "../../../shared/auth/removal.ts";
 import type { ClusterDocument } from "../../../shared/crdt/document.ts";
 import type { DocumentView } from "../../storage/documents/document-view.ts";
 
@@ -17,7 +17,7 @@ export type Group = { readonly kind: "local" | "provider"; readonly members: Rea
 export type GroupViews = {
   readonly groups: DocumentView<StoredGroup>;
   readonly groupMembers: DocumentView<GroupMember>;
-  readonly removals: DocumentView<Removal>;
+  readonly removals: DocumentView<AccountRemoval>;
 };
 
 type Sources = {

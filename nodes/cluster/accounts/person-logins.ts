@@ -13,7 +13,7 @@ import {
   type VerifiedClaims,
 } from "../../../shared/auth/person.ts";
 import { personName } from "../../../shared/auth/person-name.ts";
-import { REMOVALS, type Removal, seenRemovals } from "../../../shared/auth/removal.ts";
+import { type AccountRemoval, REMOVALS, seenRemovals } from "../../../shared/auth/removal.ts";
 import { isSeen, parseCausalToken } from "../../../shared/crdt/causal-token.ts";
 import type { ClusterDocument } from "../../../shared/crdt/document.ts";
 import { wallMsOf } from "../../../shared/crdt/hlc.ts";
@@ -231,7 +231,7 @@ function codeUsedError(): RegistryError {
  * Refuses a login that began before the person's account was removed. A provider may honour an authorization code that
  * was confirmed before it blocked the person, and Dex does so more than once.
  */
-function expectNoRemovalSince(begunMs: number, removals: readonly ClusterDocument<Removal>[]): void {
+function expectNoRemovalSince(begunMs: number, removals: readonly ClusterDocument<AccountRemoval>[]): void {
   if (removals.flatMap(({ versions }) => versions).every(({ hlc }) => wallMsOf(hlc) <= begunMs)) return;
   const message = "your account was removed after this login began";
   throw new RegistryError("DENIED", { hint: "log in again" }, { message });

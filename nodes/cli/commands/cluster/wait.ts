@@ -96,11 +96,12 @@ async function wait(text: string, options: WaitOptions, session: Session): Promi
   await printResult(session, options.format, { value: { ...outcome, tookMs }, text: tables });
   warnOfUnconfirmed(image.fullName, outcome, session);
   if (outcome.reached) note(session, options.quiet, `${options.level} after ${formatDuration(tookMs)}`);
-  else
+  else {
     throw (
       edgeWaitError(request, outcome, options.timeout) ??
       notReachedError(image.fullName, request, outcome, options.timeout)
     );
+  }
 }
 
 /** An unknown region is probably a typo. The wait continues anyway, because the region may be about to join. */

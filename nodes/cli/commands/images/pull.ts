@@ -79,8 +79,9 @@ async function forThisMachine(original: ImageReader, { quiet }: PullOptions, ses
 
 async function openTarget(location: FileLocation, { name }: RegistryImage): Promise<ImageWriter> {
   if (location.kind === "oci") return await createOciLayout(location.path, location.reference ?? name.tag);
-  if (location.kind === "oci-archive")
+  if (location.kind === "oci-archive") {
     return await createArchive({ ...location, reference: location.reference ?? name.tag });
+  }
   // Docker takes no name without a tag.
   const named = name.tag === undefined ? undefined : formatImageName({ ...name, digest: undefined });
   return await createArchive({ ...location, reference: location.reference ?? named });

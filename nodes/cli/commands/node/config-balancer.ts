@@ -191,8 +191,9 @@ async function proxyFile(
     const list = backendListOf(program, region, nodes, options);
     return { shared, nodes, listen, certPath: cert, caPath: registryCa, list };
   };
-  if (program === "haproxy")
+  if (program === "haproxy") {
     return { ...haproxy({ ...proxyOf(all), inDns: await findNodesInDns(all, session) }), nodes: all };
+  }
   expectUniformTls(all);
   if (options.addresses !== true) {
     const nodes = await keepResolvable(all, session);

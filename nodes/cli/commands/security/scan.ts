@@ -61,10 +61,10 @@ export function define(program: Command, session: Session): void {
         ["meridian scan 127.0.0.1:5001/hello:v1 --again", "after an upgrade of Trivy, or a failed scan"],
       ]),
     )
-    .action(async (text: string, options: ScanOptions) => await scan(text, options, session));
+    .action(async (text: string, options: ScanOptions) => await runScan(text, options, session));
 }
 
-async function scan(text: string, options: ScanOptions, session: Session): Promise<void> {
+async function runScan(text: string, options: ScanOptions, session: Session): Promise<void> {
   const { signal } = session;
   const { client, image } = await findManagedImage(text, { ...options, timeout: IDLE_MS_DEFAULT }, session);
   const given = formatForApi(image.name);

@@ -75,8 +75,9 @@ async function waitUntilStored(
   context: WarmContext,
 ): Promise<Warmed> {
   // Wait for each platform: an index counts as resident even if a region has not received some of their manifests.
-  for (const image of images)
+  for (const image of images) {
     await waitForLevel({ ...name, tag: undefined, digest: image }, "resident", endMs, context);
+  }
   while (true) {
     const known = await waitForLevel(name, "known", endMs, context);
     if (known.digest === digest) return { digest, regions: known.regions };

@@ -40,8 +40,9 @@ async function openImage(files: ImageFiles, config: string, layerNames: readonly
   }
   const layers = await Array.fromAsync(layerNames, async (name) => await describeLayer(files, name));
   const wrong = layers.find(({ mediaType, digest }, at) => mediaType === LAYER_TAR && digest !== diffIds[at]);
-  if (wrong !== undefined)
+  if (wrong !== undefined) {
     throw damagedError(files.path, `the layer ${wrong.name} does not match its digest in the config`);
+  }
   return readerOf(files, await readBytes(files, config), layers);
 }
 
@@ -65,8 +66,9 @@ async function openLegacy(files: ImageFiles, top: string): Promise<ImageReader> 
     [...chain.keys()].toReversed(),
     async (id) => await describeLayer(files, `${id}/layer.tar`),
   );
-  if (layers.some(({ mediaType }) => mediaType !== LAYER_TAR))
+  if (layers.some(({ mediaType }) => mediaType !== LAYER_TAR)) {
     throw damagedError(files.path, "a layer.tar is compressed");
+  }
   const { created, author, architecture = "amd64", os = "linux", config } = chain.get(top) ?? {};
   const rootfs = { type: "layers", diff_ids: layers.map(({ digest }) => digest) };
   return readerOf(files, Buffer.from(JSON.stringify({ created, author, architecture, os, config, rootfs })), layers);

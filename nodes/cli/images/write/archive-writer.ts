@@ -83,8 +83,9 @@ class ArchiveWriter implements ImageWriter {
   #dockerEntry(root: ManifestContent): JsonObject {
     const { path, reference } = this.#location;
     const manifest = manifestIn(root);
-    if (manifest.kind !== "image")
+    if (manifest.kind !== "image") {
       throw unsupportedError(path, "a Docker archive can only hold images, and this is not one");
+    }
     const nameOf = (part: Descriptor): string => {
       if (isSupported(part) && this.#written.has(blobName(part.digest))) return blobName(part.digest);
       throw unsupportedError(path, `a Docker archive needs every layer, and ${part.digest} is not in the registry`);
