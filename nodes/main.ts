@@ -7,7 +7,7 @@ import type { Session, Sink } from "./cli/terminal/session.ts";
 import { codeOf } from "./platform/system/system-error.ts";
 
 const COLUMNS_DEFAULT = 100;
-const REMARKS_MS_MAX = 1_000;
+const STDERR_FLUSH_MS_MAX = 1_000;
 
 /** A reader that closes the pipe early, such as `head`, changes no exit code; a result that cannot be written does. */
 process.stdout.on("error", (cause) => {
@@ -26,7 +26,7 @@ function sinkOf(stream: NodeJS.WriteStream): Sink {
   };
 }
 
-async function taken(stream: NodeJS.WriteStream): Promise<void> {
+async function flush(stream: NodeJS.WriteStream): Promise<void> {
   const { promise, resolve } = Promise.withResolvers<undefined>();
   stream.write("", () => resolve(undefined));
   await promise;
@@ -55,8 +55,8 @@ const session: Session = {
 
 const exitCode = await runCli(process.argv.slice(2), session);
 // Exiting before stdout is flushed would truncate the output in a pipe.
-await taken(process.stdout);
+await flush(process.stdout);
 // Flush stderr too, with a timeout: a stalled reader must not keep the process alive.
-await Promise.race([taken(process.stderr), pause(REMARKS_MS_MAX)]);
+await Promise.race([flush(process.stderr), pause(STDERR_FLUSH_MS_MAX)]);
 // Exit without closing what the command left open: Node's own clean-up has been seen to hang on it.
 process.exit(exitCode);

@@ -111,8 +111,8 @@ export function nodeOf(parts: Parts): Node {
 /** Builds the handlers of peer calls, wrapped in the checks for accounts, policy and standalone mode. */
 function guardedPeerService(parts: Parts): PeerService {
   const { core, ownInfo, earlyCopy, transfers, replicate, audit, pushes, departures } = parts;
-  const { placement, pulls, overrule, gc, clusterView, upstreamAccess, edgeExchange } = parts;
-  const asked = { transfers, replicate, audit, pushes, departures, placement, pulls, overrule, gc, clusterView };
-  const service = createPeerService({ ...core, ...earlyCopy, ...asked, upstreamAccess, edgeExchange, ownInfo });
+  const { placement, pulls, addWins, gc, clusterView, upstreamAccess, edgeExchange } = parts;
+  const handlers = { transfers, replicate, audit, pushes, departures, placement, pulls, addWins, gc, clusterView };
+  const service = createPeerService({ ...core, ...earlyCopy, ...handlers, upstreamAccess, edgeExchange, ownInfo });
   return parts.accounts.guard(guardPolicy(guardStandalone(service, parts.newNode), parts.policy, ownInfo()));
 }

@@ -112,7 +112,7 @@ export class AccountRequests {
   async #changeRight(node: Node, action: "grant" | "revoke", name: string, repo: string): Promise<void> {
     const holder = this.#oracle.holders.get(accountAt(node, name)?.hash ?? "");
     const { held: before } = await reportOf(node);
-    await node.operations.changeRights({ action, actor: ADMIN, who: name, rights: ["pull"], match: repo });
+    await node.operations.changePermissions({ action, actor: ADMIN, who: name, rights: ["pull"], match: repo });
     const change = { name, repo, holder, by: await lastDotOf(node) };
     if (action === "revoke") this.#oracle.revoked.push({ ...change, seen: before });
     else this.#oracle.granted.push({ ...change, seen: (await reportOf(node)).held });
@@ -134,7 +134,10 @@ export class AccountRequests {
 
   async #grantToGroup(node: Node, repo: string): Promise<void> {
     const grant = { action: "grant", actor: ADMIN, who: `group:${GROUP}`, match: repo } as const;
-    const span = await spanOf(node, async () => await node.operations.changeRights({ ...grant, rights: ["pull"] }));
+    const span = await spanOf(
+      node,
+      async () => await node.operations.changePermissions({ ...grant, rights: ["pull"] }),
+    );
     this.#oracle.group.granted.push({ ...span, repo });
   }
 

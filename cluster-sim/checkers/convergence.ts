@@ -139,13 +139,13 @@ export class Convergence {
   /** Deletes stay pending while a lost machine counts as a member, a manifest is lost, or the clock forbids writes. */
   async #mayRepair(node: Node): Promise<boolean> {
     const { hosts, oracle } = this.#deps;
-    if (!(await node.operations.overrule.hasPending())) return false;
+    if (!(await node.operations.addWins.hasPending())) return false;
     const isExcused =
       isHeldByClock(node) ||
       hosts.some(({ isGone }) => isGone) ||
       oracle.linked().some(({ repo, digest }) => this.#hasLostPart(repo, digest));
     if (!isExcused) return true;
-    await node.operations.overrule.settle();
+    await node.operations.addWins.settle();
     return false;
   }
 

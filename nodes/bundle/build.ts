@@ -8,9 +8,9 @@ import { THREAD_SOURCES } from "../../shared/package-files.ts";
 import { BUNDLE, FINGERPRINT_FILE, hashOf, isBundleCurrent, lockHash, ROOT, readSource } from "./fingerprint.mjs";
 import { licensesOf } from "./licenses.ts";
 
-const FOLDER = fileURLToPath(BUNDLE);
+const BUNDLE_DIRECTORY = fileURLToPath(BUNDLE);
 /** Temporary builds go here, at the same depth as the bundle, so their source maps stay valid after the move. */
-const DRAFTS = join(ROOT, ".cache");
+const TEMP_DIRECTORY = join(ROOT, ".cache");
 const ENTRIES = { main: "nodes/main.ts", ...THREAD_SOURCES };
 /** Files that shape the bundle without being part of it. */
 const SETTINGS = ["package.json", "nodes/bundle/build.ts"];
@@ -24,7 +24,7 @@ const EXTERNAL = [
 ];
 
 /** Reads each source once, so that the fingerprint is of the bundled text even if the file is edited meanwhile. */
-function readingInto(sources: Map<string, string>): Plugin {
+function recordSources(sources: Map<string, string>): Plugin {
   return {
     name: "read-sources",
     load: {
@@ -34,7 +34,7 @@ function readingInto(sources: Map<string, string>): Plugin {
   };
 }
 
-async function buildInto(folder: string): Promise<void> {
+async function buildInto(directory: string): Promise<void> {
   const sources = new Map(SETTINGS.map((path) => [path, readSource(path)]));
   const libraries = lockHash();
   const modules: string[] = [];
@@ -46,10 +46,10 @@ async function buildInto(folder: string): Promise<void> {
       platform: "node",
       tsconfig: false,
       external: EXTERNAL,
-      plugins: [readingInto(sources)],
+      plugins: [recordSources(sources)],
       checks: { bundlerTimings: false, ineffectiveDynamicImport: false },
       output: {
-        dir: folder,
+        dir: directory,
         // Stable names, so that a running node still finds the chunks that it loads late after a rebuild.
         chunkFileNames: `${name}.[name].js`,
         minifyInternalExports: false,
@@ -61,20 +61,20 @@ async function buildInto(folder: string): Promise<void> {
     });
     modules.push(...output.flatMap((file) => (file.type === "chunk" ? file.moduleIds : [])));
   }
-  await writeFile(join(folder, "LICENSES.txt"), licensesOf(modules));
+  await writeFile(join(directory, "LICENSES.txt"), licensesOf(modules));
   const fingerprint = { sources: [...sources.keys()], sourcesHash: hashOf(sources.values()), lockHash: libraries };
-  await writeFile(join(folder, FINGERPRINT_FILE), JSON.stringify(fingerprint));
+  await writeFile(join(directory, FINGERPRINT_FILE), JSON.stringify(fingerprint));
 }
 
 /** Running nodes load threads and chunks late, so the old bundle stays until the new one is complete. */
 async function replaceBundle(): Promise<void> {
-  await mkdir(DRAFTS, { recursive: true });
-  await using draft = await mkdtempDisposable(join(DRAFTS, "bundle-"));
-  await using replaced = await mkdtempDisposable(join(DRAFTS, "bundle-"));
+  await mkdir(TEMP_DIRECTORY, { recursive: true });
+  await using draft = await mkdtempDisposable(join(TEMP_DIRECTORY, "bundle-"));
+  await using replaced = await mkdtempDisposable(join(TEMP_DIRECTORY, "bundle-"));
   await buildInto(draft.path);
   await chmod(draft.path, 0o755);
-  if (existsSync(FOLDER)) renameSync(FOLDER, join(replaced.path, "dist"));
-  renameSync(draft.path, FOLDER);
+  if (existsSync(BUNDLE_DIRECTORY)) renameSync(BUNDLE_DIRECTORY, join(replaced.path, "dist"));
+  renameSync(draft.path, BUNDLE_DIRECTORY);
 }
 
 if (!isBundleCurrent()) await replaceBundle();

@@ -9,12 +9,12 @@ const LICENSE_FILE = /^(?:licen[cs]e|notice|copying)/i;
 /** `modules` are the paths of the bundled files. For a library without a licence file, its package.json names one. */
 export function licensesOf(modules: readonly string[]): string {
   const files = modules.filter((id) => !id.startsWith("\0"));
-  const folders = new Set(files.flatMap((file) => LIBRARY.exec(relative(ROOT, file))?.[0] ?? []));
-  return [...folders]
+  const directories = new Set(files.flatMap((file) => LIBRARY.exec(relative(ROOT, file))?.[0] ?? []));
+  return [...directories]
     .toSorted()
-    .flatMap((folder) => {
-      const found = readdirSync(join(ROOT, folder)).filter((name) => LICENSE_FILE.test(name));
-      return (found.length > 0 ? found : ["package.json"]).map((name) => join(folder, name));
+    .flatMap((directory) => {
+      const found = readdirSync(join(ROOT, directory)).filter((name) => LICENSE_FILE.test(name));
+      return (found.length > 0 ? found : ["package.json"]).map((name) => join(directory, name));
     })
     .map((file) => `===== ${file.replace(/.*node_modules\//, "")}\n\n${readFileSync(join(ROOT, file), "utf8")}\n`)
     .join("\n");

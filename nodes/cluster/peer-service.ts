@@ -34,7 +34,7 @@ export type PeerServiceDeps = EarlyCopy & {
   readonly transfers: Pick<Transfers, "serveBlobs" | "serveBatches" | "limiter" | "fetchers">;
   readonly upstreamAccess: Pick<UpstreamAccess, "answerPeer">;
   readonly blobs: Blobs;
-  readonly overrule: GcDeps["overrule"];
+  readonly addWins: GcDeps["addWins"];
   readonly gc: Pick<Collector, "perform" | "purgeStep">;
   readonly edgeExchange: Pick<EdgeExchange, "answer">;
   readonly pulls: Pick<PullRecorder, "lastPulls" | "repositoryPulls">;

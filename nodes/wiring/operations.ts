@@ -5,7 +5,7 @@ import type { RepositoryName } from "../../shared/oci/reference.ts";
 import { DEFAULT_POLICY } from "../../shared/policy/policy.ts";
 import { describeEdges } from "../cluster/edges/describe-edges.ts";
 import { RepositoryPulls } from "../cluster/pulls/repository-pulls.ts";
-import { changeRights } from "../registry/accounts/change-rights.ts";
+import { changePermissions } from "../registry/accounts/change-permissions.ts";
 import { ManageAccounts } from "../registry/accounts/manage-accounts.ts";
 import { ManageGroups } from "../registry/accounts/manage-groups.ts";
 import { ManageTeamRobots } from "../registry/accounts/manage-team-robots.ts";
@@ -41,7 +41,7 @@ import { spreadChanges } from "../registry/consistency/spread-changes.ts";
 import { acceptEdgeReport } from "../registry/edges/accept-edge-report.ts";
 import { ManageEdges } from "../registry/edges/manage-edges.ts";
 import { waitForEdges } from "../registry/edges/wait-for-edges.ts";
-import { PlanFollow } from "../registry/follow/plan-follow.ts";
+import { planFollow } from "../registry/follow/plan-follow.ts";
 import { CollectEverywhere } from "../registry/gc/collect-everywhere.ts";
 import { purge } from "../registry/gc/purge.ts";
 import { ListConflicts } from "../registry/lists/list-conflicts.ts";
@@ -59,12 +59,12 @@ import { PushManifest } from "../registry/manifests/push-manifest.ts";
 import { checkRepeatedPush } from "../registry/manifests/repeated-push.ts";
 import { rollbackTag } from "../registry/manifests/rollback-tag.ts";
 import { ApplyPolicy } from "../registry/policy/apply-policy.ts";
-import { expectPushable } from "../registry/policy/cached-names.ts";
 import { listQuotas } from "../registry/policy/list-quotas.ts";
 import { PlanExports } from "../registry/policy/plan-exports.ts";
 import { PolicyAlerts } from "../registry/policy/policy-alerts.ts";
 import { PolicyHistory } from "../registry/policy/policy-history.ts";
 import { countRuleCoverage } from "../registry/policy/rule-coverage.ts";
+import { expectPushable } from "../registry/policy/upstream-prefixes.ts";
 import { refuseDelete } from "../registry/refuse-delete.ts";
 import { PullGate } from "../registry/security/gate/pull-gate.ts";
 import { SearchVulnerabilities } from "../registry/security/search/search-vulnerabilities.ts";
@@ -134,7 +134,7 @@ export function createOperations(parts: Parts) {
 
     ...listings(parts),
     inspectImage: new InspectImage({ ...runtime, reader, pullBlob, gate }),
-    overrule: parts.overrule,
+    addWins: parts.addWins,
 
     /** Runs before a read that carries a causal token. */
     awaitVersion: bind(awaitVersion, { ...runtime, metadata }),
@@ -152,7 +152,7 @@ export function createOperations(parts: Parts) {
     manageAccounts: new ManageAccounts({ ...runtime, metadata, accounts }),
     manageGroups: new ManageGroups({ metadata, accounts }),
     manageTeamRobots: new ManageTeamRobots({ ...runtime, metadata, accounts }),
-    changeRights: bind(changeRights, { metadata, accounts }),
+    changePermissions: bind(changePermissions, { metadata, accounts }),
 
     ...policyOperations(parts),
   };
@@ -230,7 +230,7 @@ function policyOperations(parts: Parts) {
     describeScan,
     requestScan,
     planGate,
-    planFollow: new PlanFollow({ ...core, upstreamAccess: parts.upstreamAccess }),
+    planFollow: bind(planFollow, { ...core, upstreamAccess: parts.upstreamAccess }),
     planExports: new PlanExports({ ...parts.ports, ...storage, transfers: parts.transfers, images: parts.feed.images }),
     searchVulnerabilities: new SearchVulnerabilities({ ...core, pulls, vulnerabilityIndex, clusterView }),
   };

@@ -64,6 +64,7 @@ import type { NodeInfo } from "../ports/peers.ts";
 import type { Ports } from "../ports/ports.ts";
 import { Outcomes } from "../protocol/outcomes.ts";
 import type { Rate } from "../protocol/token-bucket.ts";
+import { AddWinsRepair } from "../registry/add-wins/add-wins-repair.ts";
 import { Backups } from "../registry/backup/backups.ts";
 import { allowedUploads } from "../registry/blobs/allowed-uploads.ts";
 import { pushBlob } from "../registry/blobs/push-blob.ts";
@@ -72,7 +73,6 @@ import { EdgeReporter } from "../registry/edges/edge-reporter.ts";
 import { FetchAhead } from "../registry/fetch-ahead/fetch-ahead.ts";
 import { Follow } from "../registry/follow/follow.ts";
 import { EdgeSpace } from "../registry/gc/edge-space.ts";
-import { OverruleDeletes } from "../registry/overrule/overrule-deletes.ts";
 import { PushedImages } from "../registry/policy/pushed-images.ts";
 import { Quotas } from "../registry/policy/quotas.ts";
 import { SignatureGuard } from "../registry/policy/signature-guard.ts";
@@ -295,7 +295,7 @@ async function openRegistry(below: Awaited<ReturnType<typeof openCluster>>) {
   const security = new Security({ ...core, ...scanning, config, feed, transfers });
   const { gate } = security;
   const askPeers = new AskPeers({ ...runtime, ...storage, ...members, pins: blobs.pins, self: metadata.self });
-  const overrule = new OverruleDeletes({ ...core, askPeers, fetchContent });
+  const addWins = new AddWinsRepair({ ...core, askPeers, fetchContent });
   const signatures = new SignatureGuard({ ...runtime, ...storage, policy, verifier: security.verifier });
   const reported = { replicate, newNode, impairments, pushes, watchDisk, placement, events, upstreamAccess, gate };
   const lateEvents = new LateEvents(runtime);
@@ -313,7 +313,7 @@ async function openRegistry(below: Awaited<ReturnType<typeof openCluster>>) {
   });
   const reports: ClusterView["reports"] = async (signal) => await clusterView.reports(signal, "brief");
   const surveyed = { feed, images: feed.images, map: placement.map, reports, clusterView };
-  const claims = { unfinished, placement, overrule, retention, transfers };
+  const claims = { unfinished, placement, addWins, retention, transfers };
   const gc: Collector = new Collector({ ...core, ...claims, config, feed, evictionWindow });
   const caching = { ...core, ...transfers, quotas, signatures, upstreamAccess, probeMiss };
   const hubUpstreams = await HubUpstreams.open(caching, policy.current().upstreams);
@@ -329,7 +329,7 @@ async function openRegistry(below: Awaited<ReturnType<typeof openCluster>>) {
     quotas,
     security,
     askPeers,
-    overrule,
+    addWins,
     signatures,
     clusterView,
     gc,

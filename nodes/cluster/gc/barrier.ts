@@ -76,19 +76,19 @@ export async function passBarrier(deps: GcDeps, signal: AbortSignal): Promise<Gc
   if (behind.length > 0) return waitingState(`no confirmation from ${behind.join(", ")}`, behind);
   const incomplete = await findIncomplete(metadata.reader.view);
   if (incomplete !== undefined) return waitingState(`the manifest ${incomplete} has not arrived whole`);
-  const unsettled = await deps.overrule.settle();
+  const unsettled = await deps.addWins.settle();
   return unsettled === undefined ? removalState(deps) : waitingState(unsettled);
 }
 
 /** Answers `PeerCalls.settle`. */
 export async function settle(
-  deps: Pick<GcDeps, "metadata" | "blobs" | "directory" | "membership" | "overrule">,
+  deps: Pick<GcDeps, "metadata" | "blobs" | "directory" | "membership" | "addWins">,
   members: readonly NodeId[],
 ): Promise<VersionVector> {
   const { metadata } = deps;
   // Free some disk space if necessary: the caller waits until its deletes are stored here.
   await metadata.writeGate.makeRoom();
-  const unsettled = await deps.overrule.settle();
+  const unsettled = await deps.addWins.settle();
   let held = metadata.versionVector();
   await metadata.settled(() => {
     held = metadata.versionVector();

@@ -30,7 +30,7 @@ export type GcDeps = Pick<Ports, "kv" | "disk" | "clock" | "timers" | "telemetry
   readonly membership: Membership;
   readonly placement: Pick<Placement, "upgradeState" | "map" | "images">;
   /** `settle` returns a reason if a tag may still override a concurrent delete of its image (add-wins). */
-  readonly overrule: { readonly settle: () => Promise<string | undefined> };
+  readonly addWins: { readonly settle: () => Promise<string | undefined> };
   readonly retention: Pick<Retention, "run">;
   readonly transfers: Pick<Transfers, "residency" | "fetchBlob">;
   /** How many surplus copies one scan selects, if a simulation chooses that. */

@@ -8,9 +8,9 @@ import {
 import type { WorkerJson } from "../../../shared/api/workers.ts";
 import type { MemberLabels } from "../../../shared/cluster/member.ts";
 import { unhealthyEdgesOf } from "../../../shared/status/edges.ts";
-import type { MemberDescribed } from "../../registry/cluster/describe-cluster.ts";
-import type { ScrubDescribed } from "../../registry/cluster/describe-scrub.ts";
-import type { UnappliedSum } from "../../registry/cluster/list-unapplied.ts";
+import type { MemberDescription } from "../../registry/cluster/describe-cluster.ts";
+import type { ScrubStatus } from "../../registry/cluster/describe-scrub.ts";
+import type { UnappliedSummary } from "../../registry/cluster/list-unapplied.ts";
 import type { Parked } from "../../storage/replication/parking.ts";
 import type { Operations } from "../../wiring/operations.ts";
 import type { Route } from "../request/call.ts";
@@ -119,7 +119,7 @@ function memberJson(
     address,
     report,
     ...member
-  }: MemberDescribed,
+  }: MemberDescription,
   { drain }: Operations,
 ): MemberJson {
   const { node, region, registry, version, roundTripMs } = member;
@@ -174,7 +174,7 @@ function workersJson({ workers }: Operations, isAdmin: boolean): WorkerJson[] {
     });
 }
 
-function scrubJson({ startedMs, isUnderWay, blobs, bytes, corrupt, lost }: ScrubDescribed): ScrubJson {
+function scrubJson({ startedMs, isUnderWay, blobs, bytes, corrupt, lost }: ScrubStatus): ScrubJson {
   const since = startedMs === undefined ? {} : { since: new Date(startedMs).toISOString() };
   return { ...since, underWay: isUnderWay, blobs, bytes, rotten: corrupt, lost };
 }
@@ -188,6 +188,6 @@ function quarantinedJson({ origin, reason, sinceMs, at, upto, untilMs, proof }: 
   return { ...row, ...defined({ until, proof: divergence }) };
 }
 
-function unappliedJson({ reason, changes, origin, first, sinceMs }: UnappliedSum): UnappliedJson {
+function unappliedJson({ reason, changes, origin, first, sinceMs }: UnappliedSummary): UnappliedJson {
   return { reason, changes, since: new Date(sinceMs).toISOString(), ...defined({ origin, first }) };
 }

@@ -4,7 +4,7 @@ import { parseRepositoryName, type RepositoryName } from "../../../shared/oci/re
 import { firstMatch } from "../../../shared/policy/rule.ts";
 import type { SortedPage } from "../../registry/browse/sorted-tags.ts";
 import type { TaggedDigest } from "../../registry/lists/list-tag-states.ts";
-import { prefixAbove } from "../../registry/policy/cached-names.ts";
+import { upstreamPrefixOf } from "../../registry/policy/upstream-prefixes.ts";
 import type { Operations } from "../../wiring/operations.ts";
 import { type Call, type HandlerDeps, imageOf, type NamedImage, pathParam, type Route } from "../request/call.ts";
 import { type PageRequest, parsePage } from "../request/page.ts";
@@ -124,7 +124,7 @@ async function listJson<Row extends TaggedDigest>(
 }
 
 function permissionsJson({ caller }: Pick<Call, "caller">, { policy }: Operations, repo: RepositoryName) {
-  const isCache = prefixAbove(policy.current(), repo) !== undefined;
+  const isCache = upstreamPrefixOf(policy.current(), repo) !== undefined;
   return { mayPush: !isCache && caller.may("push", repo), mayDelete: caller.may("delete", repo) };
 }
 

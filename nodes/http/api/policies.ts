@@ -60,7 +60,7 @@ export const POLICY_ROUTES: readonly Route[] = [
       const security = await operations.planGate(policy, signal, onRead);
       const exports = await operations.planExports.run(policy, signal, onRead);
       const { coverage, warnings } = await operations.countRuleCoverage(policy, signal, { onRead });
-      const follow = await operations.planFollow.run(policy, signal);
+      const follow = await operations.planFollow(policy, signal);
       const refused = await operations.refusedPulls.warningsOf(operations.policy.current(), policy);
       const removedProtections = operations.applyPolicy.removedBy(policy);
       return {

@@ -96,7 +96,7 @@ export const REPOSITORY_ROUTES: readonly Route[] = [
       const isPastConflicts = page.after?.includes("@") === true;
       const { entries, hasMore } = await operations.listConflicts.run(isPastConflicts ? { limit: 0 } : page, caller);
       const rest = isPastConflicts ? page : { limit: hasMore ? 0 : page.limit };
-      const overruled = await operations.listConflicts.overruled(rest, caller);
+      const overruled = await operations.listConflicts.listOverridden(rest, caller);
       const deletes = overruled.entries.map(({ repo, tag, tagged, deleted }) => ({
         name: repo,
         tag,

@@ -1,7 +1,7 @@
 import { TAGS_API } from "../../../shared/api/tags.ts";
 import { parseDigest } from "../../../shared/oci/digest.ts";
 import { parseRepositoryName, parseTag } from "../../../shared/oci/reference.ts";
-import { prefixAbove } from "../../registry/policy/cached-names.ts";
+import { upstreamPrefixOf } from "../../registry/policy/upstream-prefixes.ts";
 import type { Route } from "../request/call.ts";
 import { pathParam } from "../request/call.ts";
 import { defined } from "../response/json-fields.ts";
@@ -36,7 +36,7 @@ export const TAG_ROUTES: readonly Route[] = [
       const repo = parseRepositoryName(pathParam(call, "name"));
       const policy = operations.policy.current();
       const uses = await operations.inspectImage.uses(repo, parseDigest(pathParam(call, "digest")), policy);
-      return prefixAbove(policy, repo) === undefined ? uses : { ...uses, isCache: true };
+      return upstreamPrefixOf(policy, repo) === undefined ? uses : { ...uses, isCache: true };
     },
   }),
   changeApiRoute(TAGS_API.deleteImage, {
@@ -70,7 +70,7 @@ export const TAG_ROUTES: readonly Route[] = [
         tag: tag === undefined ? undefined : parseTag(tag),
         digest: parseDigest(digest),
       }));
-      return await operations.deleteAsSeen.several({ repo, images, actor: call.actor }, call.signal);
+      return await operations.deleteAsSeen.deleteMany({ repo, images, actor: call.actor }, call.signal);
     },
   }),
 ];

@@ -9,7 +9,7 @@ export async function abortOnNodeLoss<Answer>(
   forward: (call: Call) => Promise<Answer>,
 ): Promise<Answer> {
   const [loss, watch] = [new AbortController(), new AbortController()];
-  operations.locateUpload.awaitLoss(node, watch.signal).then(
+  operations.locateUpload.awaitUnreachable(node, watch.signal).then(
     () => loss.abort(),
     () => undefined,
   );

@@ -14,8 +14,8 @@ import { FORWARDED_READ_BYTES_MAX, READ_FORWARD_MS_MAX } from "../../../shared/l
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import { isRepositoryName, isTag } from "../../../shared/oci/reference.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
-import type { ReadPlace } from "../../registry/consistency/nodes-ahead.ts";
-import type { Read } from "../../registry/consistency/read-behind.ts";
+import type { ForwardTarget } from "../../registry/consistency/nodes-ahead.ts";
+import type { ReadTarget } from "../../registry/consistency/read-behind.ts";
 import type { MemoryBudget } from "../limits/memory-budget.ts";
 import { type Call, type HandlerDeps, headerOf, type Route } from "../request/call.ts";
 import { withOwnRealm } from "../request/challenge.ts";
@@ -75,7 +75,7 @@ async function awaitLocalFreshness(call: Call, path: string, { operations }: Han
  * Returns the tag or list that is read, because only these can be out of date: a digest has one content, and content
  * that is not here yet is refused anyway.
  */
-function readTargetOf({ params }: Call, path: string): Read {
+function readTargetOf({ params }: Call, path: string): ReadTarget {
   const [repo, reference] = [params.get("name"), params.get("reference")];
   if (repo === undefined || !isRepositoryName(repo) || path.includes("/blobs/")) return { tag: undefined };
   if (reference === undefined) return { tag: undefined, listOf: repo };
@@ -100,7 +100,7 @@ async function forwardToFirstAvailable(
 }
 
 async function forwardTo(
-  destination: ReadPlace,
+  destination: ForwardTarget,
   call: Call,
   forwarder: Forwarder,
   budget: MemoryBudget,

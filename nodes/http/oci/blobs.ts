@@ -10,7 +10,7 @@ import { type Digest, parseDigest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import { OCTET_STREAM } from "../../../shared/oci/media-types.ts";
 import { parseRepositoryName } from "../../../shared/oci/reference.ts";
-import type { BlobSeen } from "../../registry/blobs/head-blob.ts";
+import type { BlobStat } from "../../registry/blobs/head-blob.ts";
 import type { PulledBlob } from "../../registry/blobs/pull-blob.ts";
 import { type CacheableRead, type Call, type HandlerDeps, headerOf, pathParam } from "../request/call.ts";
 import { versionHeader } from "../request/meridian-headers.ts";
@@ -80,7 +80,7 @@ export function cachedBlobHead(read: CacheableRead, { operations }: HandlerDeps)
   return seen === undefined ? undefined : headReply(seen, digest);
 }
 
-function headReply({ size, source }: BlobSeen, digest: Digest): Reply {
+function headReply({ size, source }: BlobStat, digest: Digest): Reply {
   const headers = { ...headersOf(digest, source), ...CONTENT_HEADERS };
   return { status: 200, headers, body: { kind: "described", length: size } };
 }

@@ -8,6 +8,7 @@ import {
   type StoredAccount,
 } from "../../../shared/auth/account.ts";
 import { identityOf } from "../../../shared/auth/local-group.ts";
+import { PEOPLE, personIdOf } from "../../../shared/auth/person.ts";
 import { isPersonName } from "../../../shared/auth/person-name.ts";
 import { REMOVALS, seenRemovals } from "../../../shared/auth/removal.ts";
 import type { Accounts } from "../../cluster/accounts.ts";
@@ -15,7 +16,6 @@ import type { Clock } from "../../ports/clock.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { Transaction } from "../../storage/writer/transaction.ts";
 import { conflict, unknownAccount } from "./refusals.ts";
-import { removePerson } from "./remove-person.ts";
 import { type Renewal, renewalEntry, renewRobot } from "./renew-robot.ts";
 import { revokeAll } from "./revoke-all.ts";
 
@@ -42,10 +42,10 @@ export class ManageAccounts {
 
   /** Also revokes the user's tokens. @throws {RegistryError} 409 if the account changes concurrently. */
   async setPassword(actor: string, name: string, hash: string): Promise<void> {
-    const meant = this.#deps.accounts.directory.current.byName.get(name)?.find(({ kind }) => kind === "user");
+    const expected = this.#deps.accounts.directory.current.byName.get(name)?.find(({ kind }) => kind === "user");
     await this.#change(actor, { action: "user.passwd", subject: name }, async (transaction, kind, after, [stored]) => {
       if (name !== ADMIN) expectKind(name, kind, "user");
-      if (stored?.hash !== meant?.hash) throw conflict(`${name} was changed or replaced meanwhile; try again`);
+      if (stored?.hash !== expected?.hash) throw conflict(`${name} was changed or replaced meanwhile; try again`);
       const kept = stored === undefined ? {} : { identity: identityOf(stored) };
       await transaction.putDocument(ACCOUNTS, name, { kind: "user", hash, after, ...kept });
     });
@@ -113,4 +113,25 @@ function expectKind(name: string, kind: AccountKind | undefined, expected: Accou
     throw conflict(`${name} comes from a node's configuration (${kind}); change it there`);
   }
   if (kind !== expected) throw conflict(`${name} is a ${kind}, not a ${expected}`);
+}
+
+/** Removes an SSO user's sessions, grants and local groups. Only the identity provider can prevent a new login. */
+async function removePerson({ metadata, accounts }: Deps, actor: string, given: string): Promise<void> {
+  accounts.expectReady();
+  const { people } = accounts.directory.current;
+  const expected = people.get(given);
+  if (expected === undefined) throw unknownAccount(given);
+  const id = personIdOf(expected);
+
+  await metadata.transact(actor, async (transaction) => {
+    await transaction.useReserve();
+    // First logins on both sides of a partition may have given the person two names.
+    for (const [name, person] of people.entries().filter(([known]) => known.endsWith(id))) {
+      const after = seenRemovals(await transaction.document(REMOVALS, name), person);
+      await transaction.putDocument(REMOVALS, name, { after, hidden: [] });
+      await transaction.deleteDocument(PEOPLE, name);
+      await revokeAll(transaction, name);
+      await accounts.auditLog.append(transaction, { action: "user.remove", subject: name });
+    }
+  });
 }

@@ -20,7 +20,7 @@ export class ManageGroups {
     this.#deps = deps;
   }
 
-  /** Creates the group if need be. Returns the accounts that were not members before. @throws {RegistryError} */
+  /** Creates the group if needed. Returns the accounts that were not members before. @throws {RegistryError} */
   async add(actor: string, group: string, members: readonly string[]): Promise<string[]> {
     const { metadata, accounts } = this.#deps;
     accounts.expectReady();
@@ -37,7 +37,7 @@ export class ManageGroups {
     await metadata.transact(actor, async (transaction) => {
       const { isLocal, after } = await readGroup(transaction, group);
       if (!isLocal) {
-        this.#expectFree(group);
+        this.#expectNameAvailable(group);
         await transaction.putDocument(GROUPS, group, { after });
       }
       for (const one of added) {
@@ -90,7 +90,7 @@ export class ManageGroups {
     return [...before.members];
   }
 
-  #expectFree(group: string): void {
+  #expectNameAvailable(group: string): void {
     if (this.#deps.accounts.directory.current.rights.hasGrants(granteeOf(group))) {
       throw conflict(
         `${group} has grants as a provider's group, which a local group would hide; choose another name, or remove the group first`,

@@ -7,7 +7,7 @@ import type { Accounts } from "../../cluster/accounts.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { Transaction } from "../../storage/writer/transaction.ts";
-import { conflict, expectSoundGlob, lacksAdmin } from "./refusals.ts";
+import { adminRequired, conflict, expectValidGlob } from "./refusals.ts";
 import { type Renewal, renewalEntry, renewRobot } from "./renew-robot.ts";
 import { revokeAll } from "./revoke-all.ts";
 
@@ -32,15 +32,17 @@ export class ManageTeamRobots {
     const { metadata, accounts, clock } = this.#deps;
     accounts.expectReady();
     const within = glob ?? this.#onlyGlobOf(actor);
-    expectSoundGlob(within, "within");
+    expectValidGlob(within, "within");
     accounts.expectUpgradedMembers("a team's robot", "let a cluster administrator add one without a glob");
 
     await metadata.transact(actor, async (transaction) => {
-      if (!this.#covers(actor, within)) throw lacksAdmin(actor, within);
+      if (!this.#covers(actor, within)) throw adminRequired(actor, within);
       const { byName, rights } = accounts.directory.current;
       // Grants without an account reserve the name: its htpasswd line or OIDC rule may be configured again.
       const isTaken = byName.has(name) || rights.hasGrants(name) || rights.groupsOf(name).length > 0;
-      if (isTaken || (await robotsCalled(transaction, name)).length > 0) throw conflict(`the name ${name} is taken`);
+      if (isTaken || (await findRobotsByName(transaction, name)).length > 0) {
+        throw conflict(`the name ${name} is taken`);
+      }
       const after = seenRemovals(await transaction.document(REMOVALS, name), undefined);
       const id = teamRobotId(name, clock.wallMs(), identityOf(robot));
       await transaction.putDocument(TEAM_ROBOTS, id, { ...robot, name, within, after });
@@ -54,7 +56,7 @@ export class ManageTeamRobots {
     const { metadata, accounts } = this.#deps;
     accounts.expectReady();
     const { result } = await metadata.transact(actor, async (transaction) => {
-      const managed = await this.#managed(transaction, actor, name);
+      const managed = await this.#findManaged(transaction, actor, name);
       const stored = managed.find(({ id }) => id === accounts.directory.current.teamRobots.get(name)?.id);
       if (stored === undefined) {
         throw conflict(`another account has the name ${name}; remove the robot and add another`);
@@ -72,7 +74,7 @@ export class ManageTeamRobots {
     const { metadata, accounts } = this.#deps;
     accounts.expectReady();
     await metadata.transact(actor, async (transaction) => {
-      for (const { id, latest } of await this.#managed(transaction, actor, name)) {
+      for (const { id, latest } of await this.#findManaged(transaction, actor, name)) {
         await transaction.deleteDocument(TEAM_ROBOTS, id);
         await revokeAll(transaction, name, id);
         const entry = { action: "robot.remove", subject: name, detail: `within ${latest.within}` };
@@ -82,8 +84,10 @@ export class ManageTeamRobots {
   }
 
   /** @throws {RegistryError} the same error for another team's account as for an unknown name. */
-  async #managed(transaction: Transaction, actor: string, name: string): Promise<readonly TeamRobot[]> {
-    const robots = (await robotsCalled(transaction, name)).filter(({ latest }) => this.#covers(actor, latest.within));
+  async #findManaged(transaction: Transaction, actor: string, name: string): Promise<readonly TeamRobot[]> {
+    const robots = (await findRobotsByName(transaction, name)).filter(({ latest }) =>
+      this.#covers(actor, latest.within),
+    );
     if (robots.length > 0) return robots;
     throw new RegistryError("DENIED", undefined, { message: `${actor} manages no robot called ${name.slice(0, 64)}` });
   }
@@ -95,14 +99,14 @@ export class ManageTeamRobots {
   #onlyGlobOf(actor: string): string {
     const globs = this.#deps.accounts.directory.current.rights.administeredBy(actor);
     const [only] = globs;
-    if (only === undefined) throw lacksAdmin(actor, "any repository");
+    if (only === undefined) throw adminRequired(actor, "any repository");
     if (globs.length === 1) return only;
     const message = `${actor} administers several globs; name the robot's with --within: ${globs.join(" ")}`;
     throw new RegistryError("UNSUPPORTED", { at: "within" }, { status: 400, message });
   }
 }
 
-async function robotsCalled(transaction: Transaction, name: string): Promise<readonly TeamRobot[]> {
+async function findRobotsByName(transaction: Transaction, name: string): Promise<readonly TeamRobot[]> {
   if (!isAccountName(name)) return [];
   const removals = await transaction.document(REMOVALS, name);
   const documents = await Array.fromAsync(transaction.documents(TEAM_ROBOTS, { prefix: `${name} ` }));

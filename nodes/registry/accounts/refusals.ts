@@ -13,12 +13,12 @@ export function conflict(message: string): RegistryError {
   return new RegistryError("UNSUPPORTED", undefined, { status: 409, message });
 }
 
-export function lacksAdmin(actor: string, glob: string): RegistryError {
+export function adminRequired(actor: string, glob: string): RegistryError {
   return new RegistryError("DENIED", undefined, { message: `${actor} lacks the right admin on ${glob}` });
 }
 
 /** `at` names the field of the request. */
-export function expectSoundGlob(glob: string, at: string): void {
+export function expectValidGlob(glob: string, at: string): void {
   const problem = globProblem(glob, "repository");
   if (problem === undefined) return;
   throw new RegistryError("UNSUPPORTED", { at }, { status: 400, message: `the glob ${problem}` });

@@ -48,13 +48,13 @@ export class Backups {
   async begin(): Promise<BackupJson> {
     const { blobs, random } = this.#deps;
     if (this.#leases.size >= BACKUPS_MAX) throw new RegistryError("TOOMANYREQUESTS", { backupsMax: BACKUPS_MAX });
-    return this.#grant(Buffer.from(random.bytes(ID_BYTES)).toString("hex"), await blobs.suspendRemoval());
+    return this.#grantLease(Buffer.from(random.bytes(ID_BYTES)).toString("hex"), await blobs.suspendRemoval());
   }
 
   renew(id: string): BackupJson {
-    const { suspension, expiry } = this.#lease(id);
+    const { suspension, expiry } = this.#expectLease(id);
     expiry.cancel();
-    return this.#grant(id, suspension);
+    return this.#grantLease(id, suspension);
   }
 
   /** Does nothing if the backup has ended. */
@@ -68,22 +68,22 @@ export class Backups {
 
   /** Waits for replication. Returns the nodes whose changes may still be missing here. */
   async catchUp(id: string, signal: AbortSignal): Promise<readonly string[]> {
-    this.#lease(id);
+    this.#expectLease(id);
     return await catchUp(this.#deps, signal);
   }
 
   /** Dumps the metadata, after the initial sync: an earlier dump would restore a node that waits for its cluster. */
   async metadata(id: string, signal: AbortSignal): Promise<AsyncIterable<Uint8Array>> {
-    this.#lease(id);
+    this.#expectLease(id);
     await this.#deps.newNode.waitBriefly(signal);
     // A pull can finish before its blob is stored and marked as verified, so wait for those writes.
     await this.#deps.fetchBlob.settled(signal);
     return dumpMetadata(this.#deps.kv);
   }
 
-  /** Opens a blob, from another node if need be. @throws {RegistryError} `BLOB_UNKNOWN` when none can provide it. */
+  /** Opens a blob, from another node if needed. @throws {RegistryError} `BLOB_UNKNOWN` when none can provide it. */
   async blob(id: string, digest: Digest, signal: AbortSignal): Promise<BackupBlob> {
-    this.#lease(id);
+    this.#expectLease(id);
     const blob = (await this.#deps.blobs.open(digest, { firstSpan: wholeSpan })) ?? (await this.#fetch(digest, signal));
     if (blob === undefined) throw new RegistryError("BLOB_UNKNOWN", { digest });
     return blob;
@@ -95,7 +95,9 @@ export class Backups {
       // Try verified links first: through an unverified link, the blob can only be fetched from the upstream.
       for (const repos of [metadata.reader.repositoriesGranting(digest), metadata.reader.repositoriesOfBlob(digest)]) {
         for await (const repo of repos) {
-          if (residency.allows(repo)) return await whenVerified(await fetchBlob.open(repo, digest, signal), signal);
+          if (residency.allows(repo)) {
+            return await awaitVerification(await fetchBlob.open(repo, digest, signal), signal);
+          }
         }
       }
       return undefined;
@@ -105,7 +107,7 @@ export class Backups {
     }
   }
 
-  #grant(id: string, suspension: Disposable): BackupJson {
+  #grantLease(id: string, suspension: Disposable): BackupJson {
     const { metadata, timers, telemetry } = this.#deps;
     this.#leases.set(id, { suspension, expiry: timers.after(BACKUP_LEASE_MS, () => this.end(id)) });
     telemetry.set("meridian_backups_in_progress", {}, this.#leases.size);
@@ -113,7 +115,7 @@ export class Backups {
     return { id, cluster, node, version: VERSION, dataFormat: DATA_FORMAT };
   }
 
-  #lease(id: string): Lease {
+  #expectLease(id: string): Lease {
     const lease = this.#leases.get(id);
     if (lease !== undefined) return lease;
     const message =
@@ -123,7 +125,7 @@ export class Backups {
 }
 
 /** Awaits an upstream download, so that its failure skips one image. A broken response would abort the backup. */
-async function whenVerified(blob: FetchedBlob, signal: AbortSignal): Promise<FetchedBlob> {
+async function awaitVerification(blob: FetchedBlob, signal: AbortSignal): Promise<FetchedBlob> {
   try {
     // Wait until the blob is stored, because the client then rereads the metadata for its verification mark.
     if (blob.isUnverified === true && blob.stored !== undefined) await unlessAborted(blob.stored, signal);

@@ -21,18 +21,18 @@ export async function catchUp(deps: CatchUpDeps, signal: AbortSignal): Promise<r
     while (clock.monotonicMs() < endMs && (await isPending())) await timers.sleep(POLL_MS, signal);
   };
   // Makes the barrier one-way: a member that refuses writes, as with a full disk, need not have this node's changes.
-  const withOwn = async (link: PeerLink, limit: AbortSignal): Promise<VersionVector> => {
+  const readMergedVector = async (link: PeerLink, limit: AbortSignal): Promise<VersionVector> => {
     const held = (await link.report(limit, "brief")).held.clone();
     held.merge(metadata.versionVector());
     return held;
   };
 
   await waitWhile(() => directory.peers().some(({ reachability }) => reachability === "connecting"));
-  const behind = await syncBarrier(deps, CATCH_UP_MS_MAX, signal, withOwn);
+  const behind = await syncBarrier(deps, CATCH_UP_MS_MAX, signal, readMergedVector);
   await waitWhile(async () => directory.reachable().length > 0 && (await metadata.wantedContents()).length > 0);
 
   // A wiped node knows no member until one of its seeds has answered.
   const peers = directory.peers();
-  const hasMetNobody = membership.members().length <= 1 && peers.every(({ nodeInfo }) => nodeInfo === undefined);
-  return hasMetNobody ? peers.map(({ address }) => address) : behind;
+  const knowsNoPeer = membership.members().length <= 1 && peers.every(({ nodeInfo }) => nodeInfo === undefined);
+  return knowsNoPeer ? peers.map(({ address }) => address) : behind;
 }

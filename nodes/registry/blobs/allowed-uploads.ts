@@ -30,7 +30,7 @@ export function allowedUploads(
     names.expectAllowed(repo);
     const push = unnamed.pushes.join(repo, id);
     try {
-      return await unnamed.pushes.runRequest(push, async () => await request(push), isForLackOfRoom);
+      return await unnamed.pushes.runRequest(push, async () => await request(push), isOutOfSpaceOrQuota);
     } catch (cause) {
       // Clients do not cancel, and the earlier chunks would stay until the session expires.
       if (cause instanceof QuotaExceededError && id !== undefined) await uploads.cancel(repo, id);
@@ -54,6 +54,6 @@ export function allowedUploads(
   };
 }
 
-function isForLackOfRoom(cause: unknown): boolean {
+function isOutOfSpaceOrQuota(cause: unknown): boolean {
   return cause instanceof QuotaExceededError || cause instanceof OutOfSpaceError;
 }

@@ -37,13 +37,13 @@ export async function deleteBlob(
 ): Promise<CausalToken | undefined> {
   const { metadata, askPeers } = deps;
   const linkState = await linkStateOf(metadata.reader, repo, digest);
-  const isAsked = linkState === "unknown";
-  const there = isAsked ? (await askPeers.everybody(repo, [digest], signal)).get(digest) : undefined;
+  const needsPeerLookup = linkState === "unknown";
+  const remote = needsPeerLookup ? (await askPeers.everybody(repo, [digest], signal)).get(digest) : undefined;
   const expectSignaturesKept = await deps.signatures.prepare(repo, [{ kind: "digest", digest }]);
 
   const { token } = await metadata.transact(actor, async (transaction) => {
     const linkStateNow = await linkStateOf(transaction, repo, digest);
-    const isLinked = linkStateNow === "linked" || (linkStateNow === "unknown" && there?.isLinked === true);
+    const isLinked = linkStateNow === "linked" || (linkStateNow === "unknown" && remote?.isLinked === true);
     if (!isLinked) throw new RegistryError("BLOB_UNKNOWN", { digest });
     await expectDeletable(transaction, deps.policy.current(), repo, digest);
     await expectSignaturesKept(transaction);

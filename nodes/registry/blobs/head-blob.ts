@@ -13,7 +13,7 @@ import { linkStateOf } from "./blob-link-state.ts";
 import type { HeldBlobs } from "./held-blobs.ts";
 import type { BlobSource } from "./pull-blob.ts";
 
-export type BlobSeen = { readonly size: number; readonly source: BlobSource };
+export type BlobStat = { readonly size: number; readonly source: BlobSource };
 
 export type HeadBlobDeps = {
   readonly reader: MetadataReader;
@@ -23,7 +23,7 @@ export type HeadBlobDeps = {
   readonly blobs: Pick<Blobs, "pins" | "confirm">;
   readonly pushes: Pick<ActivePushes, "noteFound">;
   readonly cachedBlobs: Pick<CachedBlobs, "find">;
-  readonly askPeers: Pick<AskPeers, "near" | "nearAboutNew">;
+  readonly askPeers: Pick<AskPeers, "near" | "nearBatched">;
 };
 
 /**
@@ -43,16 +43,16 @@ export class HeadBlob {
   }
 
   /** Answers synchronously from memory, or returns `undefined`. */
-  getCached(repo: RepositoryName, digest: Digest): BlobSeen | undefined {
+  getCached(repo: RepositoryName, digest: Digest): BlobStat | undefined {
     const size = this.#deps.held.peek(repo, digest);
     const { residency, blobs } = this.#deps;
     return size === undefined || !residency.allows(repo) || !blobs.pins.coversClient(digest)
       ? undefined
-      : this.#foundHere(repo, digest, size);
+      : this.#recordLocalHit(repo, digest, size);
   }
 
-  /** @throws {RegistryError} `BLOB_UNKNOWN`, with the detail `known` when only its holders are out of reach. */
-  async run(repo: RepositoryName, digest: Digest, signal: AbortSignal): Promise<BlobSeen> {
+  /** @throws {RegistryError} `BLOB_UNKNOWN`, with the detail `known` when only its holders are unreachable. */
+  async run(repo: RepositoryName, digest: Digest, signal: AbortSignal): Promise<BlobStat> {
     const { reader, held, blobs, policy, residency, askPeers } = this.#deps;
     expectFollowed(upstreamOf(policy.current().upstreams, repo));
     residency.expectAllowed(repo);
@@ -61,18 +61,18 @@ export class HeadBlob {
     if (isHeld) await blobs.confirm([digest]);
     const heldBytes = isHeld ? await held.sizeOf(repo, digest) : undefined;
     if (heldBytes !== undefined && (await blobs.pins.pinForClient(digest))) {
-      return this.#foundHere(repo, digest, heldBytes);
+      return this.#recordLocalHit(repo, digest, heldBytes);
     }
 
     const linkState = await linkStateOf(reader, repo, digest);
     if (linkState === "removed") throw new RegistryError("BLOB_UNKNOWN", { digest });
-    if (linkState === "unproven") return await this.#asCached(repo, digest, { digest });
+    if (linkState === "unverified") return await this.#statFromCachedManifest(repo, digest, { digest });
     const isLinked = linkState === "linked";
     const elsewhere = isLinked
       ? (await askPeers.near(repo, [digest], signal)).get(digest)
-      : await askPeers.nearAboutNew(repo, digest, signal);
+      : await askPeers.nearBatched(repo, digest, signal);
     if (elsewhere === undefined || !(isLinked || elsewhere.isLinked)) {
-      return await this.#asCached(repo, digest, isLinked ? { digest, known: true } : { digest });
+      return await this.#statFromCachedManifest(repo, digest, isLinked ? { digest, known: true } : { digest });
     }
     const size = await reader.blobSize(digest);
     return size === undefined
@@ -81,13 +81,17 @@ export class HeadBlob {
   }
 
   /** Takes the size from a cached upstream manifest, so the answer does not reveal what the cluster stores. */
-  async #asCached(repo: RepositoryName, digest: Digest, detail: { digest: Digest; known?: true }): Promise<BlobSeen> {
+  async #statFromCachedManifest(
+    repo: RepositoryName,
+    digest: Digest,
+    detail: { digest: Digest; known?: true },
+  ): Promise<BlobStat> {
     const [cached] = await this.#deps.cachedBlobs.find(repo, digest);
     if (cached === undefined) throw new RegistryError("BLOB_UNKNOWN", detail);
     return { size: cached.size, source: `upstream:${upstreamName(cached.from.rule)}` };
   }
 
-  #foundHere(repo: RepositoryName, digest: Digest, size: number): BlobSeen {
+  #recordLocalHit(repo: RepositoryName, digest: Digest, size: number): BlobStat {
     this.#deps.pushes.noteFound(repo, digest);
     return { size, source: "local" };
   }

@@ -4,7 +4,7 @@ import { QueryCache } from "../../storage/reader/query-cache.ts";
 import type { RowSource } from "../../storage/rows/view.ts";
 import { linkStateOf } from "./blob-link-state.ts";
 
-const BLOB_LINK_MEMORY_BYTES_MAX = 8 * 1024 * 1024;
+const CACHE_BYTES_MAX = 8 * 1024 * 1024;
 
 /**
  * Caches the sizes of blobs that are linked to a repository and stored locally. The key includes the repository,
@@ -17,23 +17,23 @@ export class HeldBlobs {
   /** Blobs in `lost` (missing or corrupt files) count as absent, so that a pushing client uploads them again. */
   constructor({ rows, lost }: { readonly rows: RowSource; readonly lost: ReadonlySet<Digest> }) {
     this.#lost = lost;
-    this.#sizes = new QueryCache(rows, { bytesMax: BLOB_LINK_MEMORY_BYTES_MAX, bytesOf: () => 0 });
+    this.#sizes = new QueryCache(rows, { bytesMax: CACHE_BYTES_MAX, bytesOf: () => 0 });
   }
 
   /** Returns the size in bytes, if it is cached. */
   peek(repo: RepositoryName, digest: Digest): number | undefined {
-    return this.#lost.has(digest) ? undefined : this.#sizes.peek(nameOf(repo, digest));
+    return this.#lost.has(digest) ? undefined : this.#sizes.peek(cacheKey(repo, digest));
   }
 
   /** Size in bytes; `undefined` when the repository is not known to have the blob, or the bytes are elsewhere. */
   async sizeOf(repo: RepositoryName, digest: Digest): Promise<number | undefined> {
     if (this.#lost.has(digest)) return undefined;
-    return await this.#sizes.get(nameOf(repo, digest), async (reader) =>
+    return await this.#sizes.get(cacheKey(repo, digest), async (reader) =>
       (await linkStateOf(reader, repo, digest)) === "linked" ? await reader.blobSize(digest) : undefined,
     );
   }
 }
 
-function nameOf(repo: RepositoryName, digest: Digest): string {
+function cacheKey(repo: RepositoryName, digest: Digest): string {
   return `${repo} ${digest}`;
 }

@@ -8,11 +8,11 @@ import type { Timers } from "../../ports/timers.ts";
 import { nodeOfUpload } from "../../storage/uploads/upload-ids.ts";
 
 /** Consecutive failed polls before a node counts as down. One slow response must not abort a long upload. */
-const LOSS_MISSES = 5;
-const LOSS_POLL_MS = 1_000;
+const FAILED_POLLS_MAX = 5;
+const POLL_MS = 1_000;
 
 /** The node that owns an upload session. All other nodes forward the session's requests to it. */
-export type UploadPlace =
+export type UploadLocation =
   | { readonly kind: "here" }
   | { readonly kind: "elsewhere"; readonly node: NodeId; readonly registry: string; readonly peer: string };
 
@@ -30,8 +30,8 @@ export class LocateUpload {
     this.#deps = deps;
   }
 
-  /** @throws {RegistryError} `BLOB_UPLOAD_UNKNOWN`, or `UNAVAILABLE` when the node that has the session is out of reach. */
-  run(id: string): UploadPlace {
+  /** @throws {RegistryError} `BLOB_UPLOAD_UNKNOWN`, or `UNAVAILABLE` when the node that has the session is unreachable. */
+  run(id: string): UploadLocation {
     const { self, directory, membership } = this.#deps;
     const node = nodeOfUpload(id);
     if (node === undefined) throw new RegistryError("BLOB_UPLOAD_UNKNOWN");
@@ -50,11 +50,11 @@ export class LocateUpload {
     );
   }
 
-  /** Resolves once `node` has stayed out of reach for some seconds. Rejects when `signal` aborts. */
-  async awaitLoss(node: NodeId, signal: AbortSignal): Promise<void> {
+  /** Resolves once `node` has stayed unreachable for some seconds. Rejects when `signal` aborts. */
+  async awaitUnreachable(node: NodeId, signal: AbortSignal): Promise<void> {
     const { directory, timers } = this.#deps;
-    for (let misses = 0; misses < LOSS_MISSES; ) {
-      await timers.sleep(LOSS_POLL_MS, signal);
+    for (let misses = 0; misses < FAILED_POLLS_MAX; ) {
+      await timers.sleep(POLL_MS, signal);
       const peer = directory.peer(node);
       misses = peer !== undefined && isReachable(peer) ? 0 : misses + 1;
     }

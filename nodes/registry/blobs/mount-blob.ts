@@ -12,8 +12,8 @@ import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import type { LinkedBlob } from "../../storage/uploads/uploads.ts";
 import type { AskPeers } from "../consistency/ask-peers.ts";
-import { expectPushable } from "../policy/cached-names.ts";
 import type { Quotas } from "../policy/quotas.ts";
+import { expectPushable } from "../policy/upstream-prefixes.ts";
 import type { Gate } from "../security/gate/gate.ts";
 import { linkStateOf } from "./blob-link-state.ts";
 
@@ -41,7 +41,7 @@ export type MountBlobDeps = {
 
 /**
  * Adds a blob of one repository to another, without a second upload.
- * Durable when it resolves. `undefined` is no error: the client uploads the blob instead.
+ * Durable when it resolves. `undefined` is not an error: the client uploads the blob instead.
  */
 export async function mountBlob(
   deps: MountBlobDeps,
@@ -65,18 +65,18 @@ export async function mountBlob(
   const isHeld = async (reader: MetadataReader): Promise<boolean> =>
     !blobs.lost.has(digest) && (await reader.blobSize(digest)) !== undefined;
   const linkState = await linkStateOf(metadata.reader, from, digest);
-  if (linkState === "removed" || linkState === "unproven") return undefined;
+  if (linkState === "removed" || linkState === "unverified") return undefined;
   const isHere = linkState === "linked" && (await isHeld(metadata.reader));
-  const there = isHere ? undefined : (await askPeers.near(from, [digest], signal)).get(digest);
-  const size = there?.size ?? (await metadata.reader.blobSize(digest)) ?? 0;
+  const remote = isHere ? undefined : (await askPeers.near(from, [digest], signal)).get(digest);
+  const size = remote?.size ?? (await metadata.reader.blobSize(digest)) ?? 0;
   if (!(await deps.quotas.allowsMount(repo, { digest, size }))) return undefined;
 
   const { result: isMounted, token } = await metadata.transact(actor, async (transaction) => {
     const linkStateNow = await linkStateOf(transaction, from, digest);
-    const isLinked = linkStateNow === "linked" || (linkStateNow === "unknown" && there?.isLinked === true);
+    const isLinked = linkStateNow === "linked" || (linkStateNow === "unknown" && remote?.isLinked === true);
     const isHereNow = await isHeld(transaction);
-    const isThere = there?.isPinned(await purgeNoticedAt(transaction.view, digest)) === true;
-    if (!isLinked || !(isHereNow || isThere)) return false;
+    const isPinnedRemotely = remote?.isPinned(await purgeNoticedAt(transaction.view, digest)) === true;
+    if (!isLinked || !(isHereNow || isPinnedRemotely)) return false;
     if (isHereNow) blobs.pins.pinIn(transaction, digest);
     // Peers query the node that stores the bytes. If that is another node, the link has to be replicated to it.
     if (isHereNow) await transaction.linkBlob(repo, digest);

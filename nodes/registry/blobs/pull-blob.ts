@@ -22,9 +22,9 @@ import type { Puller, PullGate } from "../security/gate/pull-gate.ts";
 import type { LayerReads } from "../upstreams/layer-reads.ts";
 import { linkStateOf } from "./blob-link-state.ts";
 import type { HeldBlobs } from "./held-blobs.ts";
-import { ownOrPeers } from "./own-or-peers.ts";
+import { openWithPeerFallback } from "./peer-fallback.ts";
 
-const FROM_HERE = Object.freeze({ source: "local" });
+const LOCAL_SOURCE = Object.freeze({ source: "local" });
 const CACHED_ONLY: ReadPlan = { firstSpan: () => undefined, isCachedOnly: true };
 
 export type BlobSource = FetchedFrom;
@@ -74,7 +74,7 @@ export class PullBlob {
     if (!this.#deps.gate.isKnownToPass("blob", repo, digest)) return undefined;
     const bytes = this.#deps.blobs.getCached(digest);
     if (bytes?.length !== size) return undefined;
-    this.#deps.telemetry.count("meridian_blob_source_total", FROM_HERE);
+    this.#deps.telemetry.count("meridian_blob_source_total", LOCAL_SOURCE);
     if (!isInspecting) this.#deps.fetchAhead.afterBlob(repo, digest);
     if (!isInspecting) this.#deps.layerReads.note(repo, digest);
     this.#deps.cachedBlobs.counterFor(repo)?.(size);
@@ -102,7 +102,7 @@ export class PullBlob {
     const isRead = plan === undefined || plan.firstSpan(blob.size) !== undefined;
     if (isRead && !isPartial && !isInspecting) this.#deps.fetchAhead.afterBlob(repo, digest, arriving);
     const count = this.#deps.cachedBlobs.counterFor(repo);
-    return count === undefined ? blob : counting(blob, count, plan?.firstSpan(blob.size));
+    return count === undefined ? blob : withByteCount(blob, count, plan?.firstSpan(blob.size));
   }
 
   async #open(
@@ -127,7 +127,7 @@ export class PullBlob {
       (await this.#openMissing(repo, digest, options, signal));
     const peers = async (asking: AbortSignal): Promise<PulledBlob | undefined> =>
       await fetchRange.openRemoteCopy(repo, digest, asking);
-    return await ownOrPeers({ own, peers, isFailing: failing !== undefined, timers, signal });
+    return await openWithPeerFallback({ own, peers, isFailing: failing !== undefined, timers, signal });
   }
 
   async #openMissing(
@@ -138,7 +138,7 @@ export class PullBlob {
   ): Promise<PulledBlob> {
     const linkState = await linkStateOf(this.#deps.reader, repo, digest);
     if (linkState === "removed") throw new RegistryError("BLOB_UNKNOWN", { digest });
-    if (linkState === "unproven" && caller !== undefined && (await this.#isHeldFor(caller, digest))) {
+    if (linkState === "unverified" && caller !== undefined && (await this.#isHeldFor(caller, digest))) {
       const shared = await this.#openLocal(digest, plan);
       if (shared !== undefined) return shared;
     }
@@ -159,13 +159,13 @@ export class PullBlob {
   async #openLocal(digest: Digest, plan?: ReadPlan): Promise<PulledBlob | undefined> {
     const stored = await this.#deps.blobs.open(digest, plan);
     if (stored === undefined) return undefined;
-    this.#deps.telemetry.count("meridian_blob_source_total", FROM_HERE);
+    this.#deps.telemetry.count("meridian_blob_source_total", LOCAL_SOURCE);
     return localBlob(stored);
   }
 }
 
 /** Counts the bytes served: each fully read range, or `planned` when the client is redirected to the blob store. */
-function counting(blob: PulledBlob, count: (bytes: number) => void, planned: ByteSpan | undefined): PulledBlob {
+function withByteCount(blob: PulledBlob, count: (bytes: number) => void, planned: ByteSpan | undefined): PulledBlob {
   const read: PulledBlob["read"] = async function* (span, signal, sendfile) {
     let at = span.start;
     for await (const chunk of blob.read(span, signal, sendfile)) {

@@ -33,7 +33,7 @@ type CatalogPage = Pick<CatalogJson, "entries" | "total" | "isCounting"> & {
 };
 
 /** Statistics of one repository, or the sum of several. A time of 0 means never. */
-type Figures = {
+type Stats = {
   readonly tags: number;
   readonly manifests: number;
   /** `undefined` until all the repositories have been counted. */
@@ -41,8 +41,8 @@ type Figures = {
   readonly pushedMs: number;
   readonly pulledMs: number;
 };
-type Repository = CountedRepository & Figures & { readonly rank: bigint };
-type Row = Figures & { readonly name: string; readonly rank: bigint; readonly members: readonly Repository[] };
+type Repository = CountedRepository & Stats & { readonly rank: bigint };
+type Row = Stats & { readonly name: string; readonly rank: bigint; readonly members: readonly Repository[] };
 
 export class Catalog {
   readonly #deps: CatalogDeps;
@@ -57,18 +57,18 @@ export class Catalog {
 
   /**
    * Returns one page of the result of `all`. Repositories that the caller may not list affect no entry or total.
-   * @throws {RegistryError} `UNSUPPORTED` (400) when `after` is no cursor.
+   * @throws {RegistryError} `UNSUPPORTED` (400) when `after` is not a cursor.
    */
   async page(
     all: readonly CountedRepository[],
     request: CatalogRequest,
     caller: Pick<Caller, "mayList">,
   ): Promise<CatalogPage> {
-    const { totals, timers, pulls: asked } = this.#deps;
+    const { totals, timers, pulls: pullTimes } = this.#deps;
     const { text, prefix, isGrouped, order } = request;
-    await waitAtMost(timers, WAIT_MS_MAX, Promise.all([totals.refresh(all), asked.refresh()]));
+    await waitAtMost(timers, WAIT_MS_MAX, Promise.all([totals.refresh(all), pullTimes.refresh()]));
 
-    const pulls = asked.latest;
+    const pulls = pullTimes.latest;
     const matches = matcherOf(text);
     const shown = all
       .filter(({ name }) => name.startsWith(prefix) && matches(name) && caller.mayList(name))
@@ -101,7 +101,7 @@ export class Catalog {
 
   async #entryOf(row: Row, order: CatalogOrder): Promise<CatalogEntryJson> {
     const { name, tags, manifests, sizeBytes, pushedMs, pulledMs, members } = row;
-    const figures = {
+    const stats = {
       name,
       tags,
       manifests,
@@ -111,10 +111,10 @@ export class Catalog {
     };
     const [only, other] = members;
     if (only !== undefined && other === undefined) {
-      return { ...figures, firstTags: [...(await this.#deps.lists.tags(only.name, { limit: FIRST_NAMES }))] };
+      return { ...stats, firstTags: [...(await this.#deps.lists.tags(only.name, { limit: FIRST_NAMES }))] };
     }
     const firstNames = rankedPage(members, order, { limit: FIRST_NAMES }).entries.map((member) => member.name);
-    return { ...figures, group: { repositories: members.length, firstNames } };
+    return { ...stats, group: { repositories: members.length, firstNames } };
   }
 }
 
@@ -131,7 +131,7 @@ function rowOf(group: string, members: readonly Repository[], order: CatalogOrde
   return { ...sum, name: group, rank: rankOf(sum, order), members };
 }
 
-function sumOf(members: readonly Figures[]): Figures {
+function sumOf(members: readonly Stats[]): Stats {
   let [tags, manifests, pushedMs, pulledMs] = [0, 0, 0, 0];
   let sizeBytes: number | undefined = 0;
   for (const one of members) {
@@ -144,10 +144,7 @@ function sumOf(members: readonly Figures[]): Figures {
   return { tags, manifests, sizeBytes, pushedMs, pulledMs };
 }
 
-function rankOf(
-  { sizeBytes = 0, pushedMs, pulledMs }: Omit<Figures, "tags" | "manifests">,
-  order: CatalogOrder,
-): bigint {
+function rankOf({ sizeBytes = 0, pushedMs, pulledMs }: Omit<Stats, "tags" | "manifests">, order: CatalogOrder): bigint {
   if (order.endsWith("size")) return BigInt(sizeBytes);
   if (order.endsWith("pushed")) return BigInt(pushedMs);
   return order.endsWith("pulled") ? BigInt(pulledMs) : 0n;

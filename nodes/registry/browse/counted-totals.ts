@@ -14,7 +14,7 @@ import type { CountedRepository } from "../../storage/reader/lists.ts";
 /** Manifests per worker step. A soft limit: a step always finishes its last repository. */
 const STEP_MANIFESTS = 2_000;
 /** Cooldown before a recount, per 100 manifests, so that a large and busy repository is not scanned constantly. */
-const REST_MS_PER_HUNDRED = 200;
+const COOLDOWN_MS_PER_HUNDRED = 200;
 /** During a recount, the previous totals are reported as complete up to this age. */
 const OVERDUE_MS = 30_000;
 const EMPTY: RepositoryTotal = { sizeBytes: 0, pushedMs: 0 };
@@ -26,14 +26,14 @@ type CountedTotalsDeps = Pick<Ports, "clock"> & {
 
 /** Repositories with adjacent keys, which one range scan reads. */
 type Run = CountedRepository[];
-type Counted = { readonly total: Readonly<RepositoryTotal>; readonly restsUntilMs: number };
+type Counted = { readonly total: Readonly<RepositoryTotal>; readonly cooldownEndsMs: number };
 
 export class CountedTotals {
   readonly #deps: CountedTotalsDeps;
   readonly #totals = new Map<RepositoryName, Counted>();
   /** Repositories that have not changed since their last count began. */
   readonly #current = new Set<RepositoryName>();
-  readonly #asked = new Notifier();
+  readonly #requested = new Notifier();
   #runs: Run[] = [];
   #finishedMs = Number.NEGATIVE_INFINITY;
   #done: PromiseWithResolvers<void> | undefined;
@@ -47,7 +47,7 @@ export class CountedTotals {
     deps.workers.add({
       name: "repository-totals",
       work: async () => await this.#count(),
-      waitForWork: async (signal) => await this.#asked.next(signal),
+      waitForWork: async (signal) => await this.#requested.next(signal),
       backlog: () => this.#runs.reduce((sum, run) => sum + run.length, 0),
     });
   }
@@ -68,7 +68,7 @@ export class CountedTotals {
     this.#runs = this.#runsOf(all);
     if (this.#runs.length > 0) {
       this.#done ??= Promise.withResolvers();
-      this.#asked.notify();
+      this.#requested.notify();
     }
     await this.#done?.promise;
     this.#finishedMs = this.#deps.clock.monotonicMs();
@@ -77,19 +77,19 @@ export class CountedTotals {
   #runsOf(all: readonly CountedRepository[]): Run[] {
     const nowMs = this.#deps.clock.monotonicMs();
     const runs: Run[] = [];
-    let room = 0;
+    let capacity = 0;
     for (const repository of all) {
       const { name, manifests } = repository;
-      if (this.#current.has(name) || nowMs < (this.#totals.get(name)?.restsUntilMs ?? nowMs)) {
-        room = 0;
+      if (this.#current.has(name) || nowMs < (this.#totals.get(name)?.cooldownEndsMs ?? nowMs)) {
+        capacity = 0;
         continue;
       }
-      if (room <= 0) {
+      if (capacity <= 0) {
         runs.push([]);
-        room = STEP_MANIFESTS;
+        capacity = STEP_MANIFESTS;
       }
       runs.at(-1)?.push(repository);
-      room -= manifests;
+      capacity -= manifests;
     }
     return runs;
   }
@@ -117,8 +117,8 @@ export class CountedTotals {
       const totals = await readTotals(metadata.passing, first.name, last.name);
       const nowMs = clock.monotonicMs();
       for (const { name, manifests } of run) {
-        const restsUntilMs = nowMs + REST_MS_PER_HUNDRED * Math.floor(manifests / 100);
-        this.#totals.set(name, { total: totals.get(name) ?? EMPTY, restsUntilMs });
+        const cooldownEndsMs = nowMs + COOLDOWN_MS_PER_HUNDRED * Math.floor(manifests / 100);
+        this.#totals.set(name, { total: totals.get(name) ?? EMPTY, cooldownEndsMs });
       }
     } catch (cause) {
       for (const { name } of run) this.#current.delete(name);

@@ -10,7 +10,7 @@ type Position = { readonly rank: bigint; readonly name: string };
 
 /**
  * `order` is a column, with a minus for descending.
- * @throws {RegistryError} `UNSUPPORTED` (400) when `after` is no cursor.
+ * @throws {RegistryError} `UNSUPPORTED` (400) when `after` is not a cursor.
  */
 export function rankedPage<Entry extends Position>(
   ranked: readonly Entry[],

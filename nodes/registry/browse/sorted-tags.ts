@@ -57,7 +57,7 @@ export class SortedTags {
 
   /**
    * Returns one page of the result of `all`.
-   * @throws {RegistryError} `UNSUPPORTED` (400) when `after` is no cursor.
+   * @throws {RegistryError} `UNSUPPORTED` (400) when `after` is not a cursor.
    */
   async page(tags: readonly DatedTag[], { repo, order, text, ...page }: SortRequest): Promise<SortedPage> {
     const pulls = order.endsWith("pulled") ? await this.#recentPulls(repo, tags) : undefined;
@@ -74,19 +74,19 @@ export class SortedTags {
   /** Caches the members' pull times. Callers share one request, which no caller can cancel. */
   async #recentPulls(repo: RepositoryName, tags: readonly DatedTag[]): Promise<Pulls> {
     const askedMs = this.#deps.clock.monotonicMs();
-    const kept = this.#pulls.get(repo);
-    if (kept !== undefined && askedMs - kept.askedMs < PULLS_AGE_MS_MAX) return await kept.answer;
-    const answer = this.#askPulls(repo, tags);
+    const cached = this.#pulls.get(repo);
+    if (cached !== undefined && askedMs - cached.askedMs < PULLS_AGE_MS_MAX) return await cached.answer;
+    const answer = this.#queryPulls(repo, tags);
     this.#pulls.set(repo, { askedMs, answer }, { size: 1 + tags.length });
     return await answer;
   }
 
-  async #askPulls(repo: RepositoryName, tags: readonly DatedTag[]): Promise<Pulls> {
+  async #queryPulls(repo: RepositoryName, tags: readonly DatedTag[]): Promise<Pulls> {
     const names = new Set(tags.flatMap(({ tag, digest }) => [tag, digest]));
     // Query in parallel: sequentially, 10,000 tags would take twenty round trips to the farthest region.
-    const shares = Map.groupBy(names, (_, index) => Math.floor(index / DIGESTS_PER_CALL_MAX) % PULLS_CONCURRENCY);
+    const batches = Map.groupBy(names, (_, index) => Math.floor(index / DIGESTS_PER_CALL_MAX) % PULLS_CONCURRENCY);
     const answers = await Promise.all(
-      shares.values().map(async (share) => await askLastPulls(this.#deps, repo, share, this.#deps.workers.signal)),
+      batches.values().map(async (batch) => await askLastPulls(this.#deps, repo, batch, this.#deps.workers.signal)),
     );
     return {
       pulledMs: new Map(answers.flatMap(({ pulledMs }) => Array.from(pulledMs))),

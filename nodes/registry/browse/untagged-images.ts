@@ -11,7 +11,7 @@ type UntaggedPage = { readonly entries: readonly Digest[]; readonly next: string
 
 /**
  * Lists the manifests that have no tag and belong to no other, newest first. Reads the whole repository for each page.
- * @throws {RegistryError} `NAME_UNKNOWN`; `UNSUPPORTED` (400) when `after` is no cursor.
+ * @throws {RegistryError} `NAME_UNKNOWN`; `UNSUPPORTED` (400) when `after` is not a cursor.
  */
 export async function listUntaggedImages(
   deps: UntaggedImagesDeps,

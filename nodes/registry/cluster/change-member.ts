@@ -42,9 +42,9 @@ export class ChangeMember {
     const { membership, departures } = this.#deps;
     const { auditLog, admission } = this.#deps.accounts;
     const isKnown = (): boolean => membership.members().some((one) => one.node === node);
-    const stranger = action === "admit" ? await admission.find(node, signal) : undefined;
-    if (stranger !== undefined) {
-      await admission.admit(stranger, actor, signal);
+    const untrusted = action === "admit" ? await admission.find(node, signal) : undefined;
+    if (untrusted !== undefined) {
+      await admission.admit(untrusted, actor, signal);
       if (isKnown()) await membership.setEvicted(node, false);
       return "alive";
     }
@@ -71,8 +71,8 @@ export class ChangeMember {
       return this.find(node).status === "evicted" ? "evicted" : "left";
     }
 
-    const isOwnReturn = action === "admit" && member.isSelf && member.status === "left";
-    if (!isOwnReturn) await membership.setEvicted(node, action === "evict");
+    const isSelfRejoin = action === "admit" && member.isSelf && member.status === "left";
+    if (!isSelfRejoin) await membership.setEvicted(node, action === "evict");
     await auditLog.record(actor, entry);
     const { status } = this.find(node);
     if (action === "evict" || status !== "left") return status;

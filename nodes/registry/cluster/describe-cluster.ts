@@ -1,7 +1,7 @@
 import type { ClusterView, ObservedMember } from "../../cluster/status/cluster-view.ts";
 import type { NodeReport } from "../../ports/peers.ts";
 
-export type MemberDescribed = ObservedMember & {
+export type MemberDescription = ObservedMember & {
   /** What the node reports about itself; `undefined` when it could not be asked. */
   readonly report: NodeReport | undefined;
 };
@@ -9,7 +9,7 @@ export type MemberDescribed = ObservedMember & {
 type Deps = { readonly view: Pick<ClusterView, "members" | "reports"> };
 
 /** Lists all nodes, this one first, with how it reaches them and what they report about themselves. */
-export async function describeCluster({ view }: Deps, signal: AbortSignal): Promise<readonly MemberDescribed[]> {
+export async function describeCluster({ view }: Deps, signal: AbortSignal): Promise<readonly MemberDescription[]> {
   const reports = await view.reports(signal);
   const byNode = new Map(reports.map(({ node, report }) => [node, report]));
   return view.members().map((member) => ({

@@ -1,7 +1,7 @@
 import type { ScrubBlobs } from "../../cluster/health/scrub-blobs.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
 
-export type ScrubDescribed = {
+export type ScrubStatus = {
   /** Wall-clock time in ms at which the current round began, or else the last one; `undefined` before the first. */
   readonly startedMs: number | undefined;
   readonly isUnderWay: boolean;
@@ -16,7 +16,7 @@ export type ScrubDescribed = {
 type Deps = { readonly scrubBlobs: Pick<ScrubBlobs, "progress">; readonly blobs: Pick<Blobs, "lost"> };
 
 /** Reports the progress and findings of the scrub, which rehashes this node's stored blobs. */
-export function describeScrub({ scrubBlobs, blobs: { lost } }: Deps): ScrubDescribed {
+export function describeScrub({ scrubBlobs, blobs: { lost } }: Deps): ScrubStatus {
   const { startedMs, after, blobs, bytes, corrupt } = scrubBlobs.progress;
   const began = startedMs === 0 ? undefined : startedMs;
   return { startedMs: began, isUnderWay: after !== undefined, blobs, bytes, corrupt, lost: lost.size };

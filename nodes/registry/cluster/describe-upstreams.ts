@@ -87,8 +87,8 @@ function loginsOf(reports: readonly UpstreamReport[], mayPull: MayPull): Pick<Up
 
 /** Returns the lowest recent rate limit, because upstreams limit anonymous clients per IP address. */
 function rateLimitOf(reports: readonly UpstreamReport[], nowMs: number): Pick<UpstreamReport, "rateLimit"> {
-  const told = latestFirst(reports.flatMap(({ rateLimit }) => rateLimit ?? []));
-  const [lowest = told[0]] = told
+  const reported = latestFirst(reports.flatMap(({ rateLimit }) => rateLimit ?? []));
+  const [lowest = reported[0]] = reported
     .filter(({ at }) => nowMs - Date.parse(at) < RATE_LIMIT_FRESH_MS)
     .toSorted((left, right) => left.remaining - right.remaining);
   return lowest === undefined ? {} : { rateLimit: lowest };

@@ -3,7 +3,7 @@ import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { UnappliedReason } from "../../storage/replication/unapplied.ts";
 
 /** The changes of one origin (a writing node) that are unapplied for the same reason. */
-export type UnappliedSum = {
+export type UnappliedSummary = {
   readonly reason: UnappliedReason;
   /** `undefined` for changes that arrived by state transfer instead of from an origin's log. */
   readonly origin: Origin | undefined;
@@ -17,7 +17,7 @@ export type UnappliedSum = {
 type Deps = { readonly metadata: Pick<Metadata, "unapplied"> };
 
 /** Summarizes the replicated changes that this node stores but cannot apply, usually until it is upgraded. */
-export function listUnapplied({ metadata }: Deps): readonly UnappliedSum[] {
+export function listUnapplied({ metadata }: Deps): readonly UnappliedSummary[] {
   const held = metadata.unapplied.all();
   const groups = Map.groupBy(held, ({ dot, reason }) => `${dot?.origin ?? ""} ${reason}`);
   return [...groups.values()].flatMap((changes) => {

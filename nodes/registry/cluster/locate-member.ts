@@ -4,7 +4,7 @@ import { formerMembers } from "../../cluster/membership/other-members.ts";
 import type { PeerDirectory } from "../../cluster/membership/peer-directory.ts";
 import type { ClusterView } from "../../cluster/status/cluster-view.ts";
 
-export type MemberPlace = { readonly node: NodeId; readonly registry: string; readonly peer: string };
+export type MemberAddress = { readonly node: NodeId; readonly registry: string; readonly peer: string };
 
 type LocateMemberDeps = {
   readonly directory: Pick<PeerDirectory, "reachable">;
@@ -32,7 +32,7 @@ export class LocateMember {
   }
 
   /** Returns the other members that this node reaches, the nearest first. */
-  reachable(): readonly MemberPlace[] {
+  reachable(): readonly MemberAddress[] {
     const gone = formerMembers(this.#deps.membership);
     return this.#deps.directory
       .reachable()

@@ -4,7 +4,7 @@ import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { Parked } from "../../storage/replication/parking.ts";
 
 /**
- * Lists the parked origins, whose changes are stored here but not merged, and releases one at an operator's request.
+ * Lists the quarantined origins, whose changes are stored here but not merged, and releases one on request.
  */
 export class ReleaseOrigin {
   readonly #metadata: Pick<Metadata, "parked" | "release" | "self">;

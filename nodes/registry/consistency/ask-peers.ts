@@ -22,7 +22,7 @@ import type { Pins } from "../../storage/blobs/pins.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import { SharedMisses } from "./shared-misses.ts";
 
-export type HeldElsewhere = {
+export type RemoteBlob = {
   readonly size: number;
   /** Region of the nearest holder. */
   readonly region: Region;
@@ -55,12 +55,12 @@ export class AskPeers {
     repo: RepositoryName,
     digests: readonly Digest[],
     signal: AbortSignal,
-  ): Promise<ReadonlyMap<Digest, HeldElsewhere>> {
+  ): Promise<ReadonlyMap<Digest, RemoteBlob>> {
     return await this.#ask(await this.#choose(repo, digests), repo, digests, signal);
   }
 
   /** Like `near`, for a blob that no manifest names here. Cheaper if no peer has it, and else up to a round trip slower. */
-  async nearAboutNew(repo: RepositoryName, digest: Digest, signal: AbortSignal): Promise<HeldElsewhere | undefined> {
+  async nearBatched(repo: RepositoryName, digest: Digest, signal: AbortSignal): Promise<RemoteBlob | undefined> {
     const peers = nearPeers(this.#reachable(), this.#deps.self.region);
     const asking = peers.map(async (peer) =>
       (await this.#misses.mayHold(peer, digest))
@@ -79,7 +79,7 @@ export class AskPeers {
     repo: RepositoryName | undefined,
     digests: readonly Digest[],
     signal: AbortSignal,
-  ): Promise<ReadonlyMap<Digest, HeldElsewhere>> {
+  ): Promise<ReadonlyMap<Digest, RemoteBlob>> {
     return await this.#ask(this.#all(), repo, digests, signal);
   }
 
@@ -88,9 +88,9 @@ export class AskPeers {
     repo: RepositoryName,
     digests: readonly Digest[],
     signal: AbortSignal,
-  ): Promise<ReadonlyMap<Digest, HeldElsewhere>> {
+  ): Promise<ReadonlyMap<Digest, RemoteBlob>> {
     const peers = this.#all();
-    return joined(peers, await this.#answers(peers, { repo, digests }, signal), () => false);
+    return mergeResponses(peers, await this.#queryPeers(peers, { repo, digests }, signal), () => false);
   }
 
   async #ask(
@@ -98,21 +98,21 @@ export class AskPeers {
     repo: RepositoryName | undefined,
     digests: readonly Digest[],
     signal: AbortSignal,
-  ): Promise<ReadonlyMap<Digest, HeldElsewhere>> {
+  ): Promise<ReadonlyMap<Digest, RemoteBlob>> {
     if (digests.length === 0 || peers.length === 0) return new Map();
 
     const { pins } = this.#deps;
     const askedMs = pins.nowMs();
     const question = { repo, digests, pinMs: pins.remoteMs };
-    const answers = await this.#answers(peers, question, signal);
-    return joined(
+    const answers = await this.#queryPeers(peers, question, signal);
+    return mergeResponses(
       peers,
       answers,
       (revokedAtMs = -1) => revokedAtMs < askedMs && pins.nowMs() < askedMs + pins.remoteMs,
     );
   }
 
-  async #answers(
+  async #queryPeers(
     peers: readonly ReachablePeer[],
     question: HaveQuery,
     signal: AbortSignal,
@@ -147,12 +147,12 @@ export class AskPeers {
   }
 }
 
-function joined(
+function mergeResponses(
   peers: readonly ReachablePeer[],
   answers: readonly (readonly BlobFound[])[],
-  isPinned: HeldElsewhere["isPinned"],
-): ReadonlyMap<Digest, HeldElsewhere> {
-  const held = new Map<Digest, HeldElsewhere>();
+  isPinned: RemoteBlob["isPinned"],
+): ReadonlyMap<Digest, RemoteBlob> {
+  const held = new Map<Digest, RemoteBlob>();
   for (const [index, peer] of peers.entries()) {
     for (const { digest, size, isLinked } of answers[index] ?? []) {
       const known = held.get(digest);

@@ -3,10 +3,10 @@ import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { ClusterView } from "../../cluster/status/cluster-view.ts";
 import type { Timers } from "../../ports/timers.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
-import { isReadBehind, type Read } from "./read-behind.ts";
+import { isReadBehind, type ReadTarget } from "./read-behind.ts";
 
 const MAX_STALENESS = /^(0|[1-9]\d{0,9})$/;
-const LOOK_MS = 50;
+const POLL_MS = 50;
 
 export type AwaitFreshnessDeps = {
   readonly clusterView: Pick<ClusterView, "stalenessMs">;
@@ -14,7 +14,7 @@ export type AwaitFreshnessDeps = {
   readonly timers: Timers;
 };
 
-export type FreshnessRequest = Read & { readonly maxMs: string };
+export type FreshnessRequest = ReadTarget & { readonly maxMs: string };
 
 /**
  * Bounded staleness: delays a read until this node's state is as recent as the client requires. Where a causal token
@@ -29,7 +29,7 @@ export class AwaitFreshness {
   }
 
   /** Returns how old the answer to a read that begins now may be; infinite when that is unknown. */
-  async stalenessMs(read: Read): Promise<number> {
+  async stalenessMs(read: ReadTarget): Promise<number> {
     const { clusterView, metadata } = this.#deps;
     const heldMs = clusterView.stalenessMs();
     return (await isReadBehind(metadata, read, () => true)) ? Number.POSITIVE_INFINITY : heldMs;
@@ -41,7 +41,7 @@ export class AwaitFreshness {
       const message = "Meridian-Max-Staleness-Ms must be a number of milliseconds";
       throw new RegistryError("UNSUPPORTED", undefined, { status: 400, message });
     }
-    for (let waitedMs = 0; ; waitedMs += LOOK_MS) {
+    for (let waitedMs = 0; ; waitedMs += POLL_MS) {
       const stalenessMs = Math.ceil(await this.stalenessMs(read));
       if (stalenessMs <= Number(maxMs)) return;
       if (waitedMs >= VERSION_WAIT_MS_MAX) {
@@ -50,7 +50,7 @@ export class AwaitFreshness {
           retryAfterSeconds: VERSION_RETRY_AFTER_SECONDS,
         });
       }
-      await this.#deps.timers.sleep(LOOK_MS, signal);
+      await this.#deps.timers.sleep(POLL_MS, signal);
     }
   }
 }

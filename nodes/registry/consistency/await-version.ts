@@ -6,14 +6,14 @@ import { within } from "../../cluster/runtime/deadline.ts";
 import { Notifier } from "../../cluster/runtime/notifier.ts";
 import type { Timers } from "../../ports/timers.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
-import { isReadBehind, type Read } from "./read-behind.ts";
+import { isReadBehind, type ReadTarget } from "./read-behind.ts";
 
 export type AwaitVersionDeps = {
   readonly metadata: Pick<Metadata, "versionVector" | "onCommitted" | "reader" | "unapplied">;
   readonly timers: Timers;
 };
 
-export type VersionRequest = Read & { readonly token: string };
+export type VersionRequest = ReadTarget & { readonly token: string };
 
 /**
  * Monotonic reads: delays a read until the writes in the client's causal token are visible on this node. Having
@@ -27,11 +27,11 @@ export async function awaitVersion(
   signal: AbortSignal,
 ): Promise<void> {
   const dots = parseCausalToken(token);
-  const isMeant = (origin: Origin): boolean => dots.some((dot) => dot.origin === origin);
+  const isRelevant = (origin: Origin): boolean => dots.some((dot) => dot.origin === origin);
   const isHere = async (): Promise<boolean> =>
     isSeen(dots, metadata.versionVector()) &&
     !dots.some((dot) => metadata.unapplied.includes(dot)) &&
-    !(await isReadBehind(metadata, read, isMeant));
+    !(await isReadBehind(metadata, read, isRelevant));
   if (await isHere()) return;
 
   const notifier = new Notifier();

@@ -3,7 +3,7 @@ import type { RepositoryName, TagName } from "../../../shared/oci/reference.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 
 /** The mutable state that a request reads: a tag or a listing. */
-export type Read = {
+export type ReadTarget = {
   readonly tag: TagName | undefined;
   /** The repository whose content will be listed, when a list is read. */
   readonly listOf?: RepositoryName;
@@ -16,12 +16,12 @@ export type Read = {
  */
 export async function isReadBehind(
   { reader, unapplied }: Pick<Metadata, "reader" | "unapplied">,
-  { tag, listOf }: Read,
-  isMeant: (origin: Origin) => boolean,
+  { tag, listOf }: ReadTarget,
+  isRelevant: (origin: Origin) => boolean,
 ): Promise<boolean> {
   if (tag !== undefined) {
-    return unapplied.concern(tag.repo, tag.tag, isMeant) || (await reader.isBehind(tag.repo, tag.tag));
+    return unapplied.concern(tag.repo, tag.tag, isRelevant) || (await reader.isBehind(tag.repo, tag.tag));
   }
   if (listOf === undefined) return false;
-  return unapplied.concern(listOf, undefined, isMeant) || (await reader.listsLack(listOf, isMeant));
+  return unapplied.concern(listOf, undefined, isRelevant) || (await reader.listsLack(listOf, isRelevant));
 }

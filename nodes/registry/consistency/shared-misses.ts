@@ -12,11 +12,11 @@ import type { ReachablePeer } from "../../cluster/membership/peer-directory.ts";
 import type { Timers } from "../../ports/timers.ts";
 
 /** `held` resolves to `undefined` for a batch of one, which is not sent. */
-type Gathering = { readonly digests: Set<Digest>; readonly held: Promise<ReadonlySet<Digest> | undefined> };
+type Batch = { readonly digests: Set<Digest>; readonly held: Promise<ReadonlySet<Digest> | undefined> };
 
 export class SharedMisses {
   readonly #timers: Timers;
-  readonly #gatherings = new Map<NodeId, Gathering>();
+  readonly #batches = new Map<NodeId, Batch>();
 
   constructor(timers: Timers) {
     this.#timers = timers;
@@ -24,17 +24,17 @@ export class SharedMisses {
 
   /** Returns false if the peer lacks the blob or does not answer in time. */
   async mayHold(peer: ReachablePeer, digest: Digest): Promise<boolean> {
-    const gathering = this.#gatherings.getOrInsertComputed(peer.nodeInfo.node, () => {
+    const batch = this.#batches.getOrInsertComputed(peer.nodeInfo.node, () => {
       const digests = new Set<Digest>();
-      return { digests, held: this.#askSoon(peer, digests) };
+      return { digests, held: this.#sendBatch(peer, digests) };
     });
-    gathering.digests.add(digest);
-    return (await gathering.held)?.has(digest) ?? true;
+    batch.digests.add(digest);
+    return (await batch.held)?.has(digest) ?? true;
   }
 
-  async #askSoon(peer: ReachablePeer, digests: ReadonlySet<Digest>): Gathering["held"] {
+  async #sendBatch(peer: ReachablePeer, digests: ReadonlySet<Digest>): Batch["held"] {
     await this.#timers.sleep(0);
-    this.#gatherings.delete(peer.nodeInfo.node);
+    this.#batches.delete(peer.nodeInfo.node);
     if (digests.size === 1) return undefined;
     // The call is shared, so one client's disconnect must not abort it.
     const { signal } = new AbortController();

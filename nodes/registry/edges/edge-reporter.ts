@@ -67,7 +67,7 @@ export class EdgeReporter {
       name: "report-to-hub",
       work: async (signal) => {
         if (upstreams.isMeridian(hub.url)) await this.#reportIfDue(signal);
-        else this.#dueIn(EDGE_PERIOD_MS_MIN);
+        else this.#scheduleIn(EDGE_PERIOD_MS_MIN);
         return "idle";
       },
       waitForWork: async (signal) => {
@@ -89,15 +89,15 @@ export class EdgeReporter {
     const receipt = await this.#send({ instance: this.#instance, status, answers, pulls }, signal);
     if (receipt === undefined || receipt === "failed") {
       this.#failures += 1;
-      return this.#dueIn(backoffMs(receipt === undefined ? RETRY_UNSUPPORTED : RETRY, this.#failures));
+      return this.#scheduleIn(backoffMs(receipt === undefined ? RETRY_UNSUPPORTED : RETRY, this.#failures));
     }
     this.#failures = 0;
     this.#hasWarned = false;
     if (receipt.pullsRecorded) confirm();
     this.#questions = receipt.questions;
-    const isAsked = receipt.questions.some(({ id }) => !answers.some((answer) => answer.id === id));
-    const hasMore = isAsked || (receipt.pullsRecorded && pulls.length === EDGE_PULLS_MAX);
-    this.#dueIn(hasMore ? 0 : Math.min(EDGE_PERIOD_MS_MAX, Math.max(EDGE_PERIOD_MS_MIN, receipt.periodMs)));
+    const hasNewQuestion = receipt.questions.some(({ id }) => !answers.some((answer) => answer.id === id));
+    const hasMore = hasNewQuestion || (receipt.pullsRecorded && pulls.length === EDGE_PULLS_MAX);
+    this.#scheduleIn(hasMore ? 0 : Math.min(EDGE_PERIOD_MS_MAX, Math.max(EDGE_PERIOD_MS_MIN, receipt.periodMs)));
   }
 
   /** Logs one warning if the hub refuses reports. Outages are logged by the follower. */
@@ -150,7 +150,7 @@ export class EdgeReporter {
   }
 
   /** Schedules the next report. Jitter spreads out edges that a new image has caused to report simultaneously. */
-  #dueIn(delayMs: number): void {
+  #scheduleIn(delayMs: number): void {
     const { clock, random } = this.#deps;
     this.#dueMs = clock.monotonicMs() + delayMs * (1 - random.fraction() / 5);
   }

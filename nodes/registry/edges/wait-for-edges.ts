@@ -73,7 +73,7 @@ export async function waitForEdges(
         const answer = edgeTable.get(edge.id)?.answers.find(({ id }) => id === askedId);
         if (answer !== undefined) answers.set(edge.id, answer);
         const { name, state, lastContact } = edge;
-        const why = whyLacking(edge, answers.get(edge.id), digest);
+        const why = whyNotReached(edge, answers.get(edge.id), digest);
         edges.push({
           name,
           state,
@@ -118,7 +118,7 @@ function isDenied(deps: Deps, { robot }: EdgeJson, repo: RepositoryName): boolea
 }
 
 /** Leaves the edge's `problem` out, which may name a repository that the caller may not see. */
-function whyLacking(
+function whyNotReached(
   { state }: EdgeJson,
   answer: EdgeAnswer | undefined,
   digest: Digest | undefined,

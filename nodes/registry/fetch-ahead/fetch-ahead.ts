@@ -64,7 +64,7 @@ export class FetchAhead {
     if (this.#examinations.readyInMs(1, nowMs) > 0 || !this.#deps.residency.allows(repo)) return;
     this.#examinations.spend(1, nowMs);
     this.#examinedMs.set(manifest, nowMs);
-    this.#attempt(async () => await this.#examine(repo, manifest));
+    this.#runInBackground(async () => await this.#examine(repo, manifest));
   }
 
   /** Call this when serving a full blob. Pass `arriving` if the blob is still being fetched. */
@@ -104,7 +104,7 @@ export class FetchAhead {
     if (config === undefined || stored.has(config.digest)) return;
     const found = await holderCache.get(repo, config.digest)?.first;
     if (found !== undefined && isPlainConfig(manifest, found)) {
-      this.#attempt(async () => await this.#fetch(repo, found, "config"));
+      this.#runInBackground(async () => await this.#fetch(repo, found, "config"));
     }
   }
 
@@ -117,7 +117,7 @@ export class FetchAhead {
 
   /** Keeps a layer in the window until `transfer` has ended. */
   #occupy(repo: RepositoryName, window: LayerWindow, digest: Digest, transfer: () => Promise<void>): void {
-    this.#attempt(async () => {
+    this.#runInBackground(async () => {
       try {
         await transfer();
       } finally {
@@ -146,7 +146,7 @@ export class FetchAhead {
     }
   }
 
-  #attempt(work: () => Promise<void>): void {
+  #runInBackground(work: () => Promise<void>): void {
     const { workers } = this.#deps;
     // The workers never start in rescue mode.
     if (!workers.isStarted || workers.signal.aborted) return;

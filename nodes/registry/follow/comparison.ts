@@ -1,6 +1,6 @@
 /**
- * Decides from one list of the upstream what a rule wants in one repository. Only newer versions and recorded deletes change
- * the stored wants, so the result may be newer than the list. It downloads and deletes nothing.
+ * Compares one upstream listing with a repository's "wants": the stored desired state of each followed tag or digest.
+ * Only newer versions and recorded deletes change a want, so a stale listing undoes nothing. Downloads nothing.
  */
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
 import { wallMsOf } from "../../../shared/crdt/hlc.ts";
@@ -14,16 +14,16 @@ import { visitAll } from "../../cluster/runtime/visit-all.ts";
 import type { Ports } from "../../ports/ports.ts";
 import { subjectOfTag } from "../../storage/images/repository-graph.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
-import { type ImagePartsDeps, manifestsIfWhole } from "./image-parts.ts";
-import { answered, digestAtUpstream, followsUntagged, type ListingDeps } from "./listing.ts";
+import { type ImagePartsDeps, manifestsIfComplete } from "./image-parts.ts";
+import { digestAtUpstream, followsUntagged, type ListingDeps, withUpstreamTimeout } from "./listing.ts";
 import { followedTags, newestFirst } from "./newest-first.ts";
 import { OutdatedError, type Problem } from "./problems.ts";
 import type { PruneScope } from "./prune.ts";
 import { StoredWants } from "./stored-wants.ts";
 import { isOutdated, recordedDelete } from "./upstream-versions.ts";
 
-const QUESTIONS_AT_ONCE = 4;
-/** How long an image that has not arrived stays wanted when the nodes that answer know nothing of it. */
+const REQUESTS_AT_ONCE = 4;
+/** How long an image that is not downloaded yet stays wanted although the upstream no longer lists it. */
 const UNLISTED_WANT_MS = 3_600_000;
 
 type Deps = ListingDeps & ImagePartsDeps & Pick<Ports, "clock"> & { readonly metadata: Metadata };
@@ -32,11 +32,11 @@ export type Attachment = { readonly digest: Digest; readonly tag: Tag | undefine
 
 export class Comparison {
   readonly scope: PruneScope;
-  /** Why the list has not settled what is wanted under a name. Its earlier want stands. */
+  /** The error for each name that could not be reconciled with the listing. Its previous want is kept. */
   readonly failures = new Map<Tag | Digest, unknown>();
   readonly #deps: Deps;
   readonly #wants: StoredWants;
-  readonly #settling = new Map<Tag | Digest, Promise<void>>();
+  readonly #reconciling = new Map<Tag | Digest, Promise<void>>();
   /** By subject, the tags and referrers that the list or the stored wants attach to it. */
   readonly #attached = new Map<Digest, Set<Tag | Digest>>();
   readonly #attachments = new Map<Digest, Promise<readonly Attachment[]>>();
@@ -56,7 +56,7 @@ export class Comparison {
     const { from, rule, listing, signal } = this.scope;
     const wants = this.#wants.all;
     await this.#wants.load();
-    await this.#settleUnlisted();
+    await this.#reconcileUnlisted();
     const isHeld = (digest: Digest): boolean => known.get(digest)?.isHeld === true;
     const listed = await followedTags(this.#deps, this.scope, {
       isPulled: (tag) => this.isPulled(tag),
@@ -65,7 +65,7 @@ export class Comparison {
     const withdrawn: Digest[] = [];
     await this.#forEach(listed, async (tag) => {
       const before = wants.get(tag)?.digest;
-      await this.#settle(tag);
+      await this.#reconcile(tag);
       const after = wants.get(tag)?.digest;
       if (before === undefined || after === undefined || before === after || isHeld(before)) return;
       const shown = (await this.#deps.metadata.reader.tag(from.repo, tag))?.digest;
@@ -77,24 +77,24 @@ export class Comparison {
       if (isDigest(name)) return this.#attach(subject, name);
       this.#attach(subjectOfTag(name), name);
       if (!listing.tags.has(name) && followRuleOf(from, name) === rule) unlisted.push(name);
-      else if (version !== undefined && listing.tags.has(name) && !this.#settling.has(name)) unselected.push(name);
+      else if (version !== undefined && listing.tags.has(name) && !this.#reconciling.has(name)) unselected.push(name);
     });
-    // Pulls go by these wants, so they must not get old.
+    // Also update the tags beyond `newest`, because pulls resolve them through their wants.
     await this.#forEach(
-      unselected.filter((tag) => this.#isOurs(tag)),
-      async (tag) => await this.#settle(tag),
+      unselected.filter((tag) => this.#belongsToRule(tag)),
+      async (tag) => await this.#reconcile(tag),
     );
     await visitAll(timers, listing.tags.keys(), (tag) => this.#attach(subjectOfTag(tag), tag));
 
     const images = new Map<Digest, Tag[]>();
     await visitAll(timers, listed.concat(unlisted), (tag) => {
       const [digest, subject] = [wants.get(tag)?.digest, subjectOfTag(tag)];
-      // A signature comes with its image, unless that is in another repository.
+      // A signature is copied as part of its image, unless that image is in another repository.
       if (digest !== undefined && (subject === undefined || !images.has(subject))) {
         images.getOrInsert(digest, []).push(tag);
       }
     });
-    // Clients push the platforms of an index before it, when nothing tells yet which of them the rule leaves out.
+    // With a platform filter, new untagged manifests wait for a full round: their index may be about to be pushed.
     const isDue = (digest: Digest): boolean =>
       rule.platforms === undefined || isRound || known.has(digest) || wants.has(digest);
     if (this.#followsUntagged()) await this.#addUntagged(images, listing.untagged.filter(isDue), withdrawn);
@@ -106,15 +106,15 @@ export class Comparison {
     return this.#wants.all.get(tag)?.isPulled === true;
   }
 
-  /** Stores their wants too. Only a download tells the platforms of an index, so this is asked as a job goes on. */
+  /** Lists a manifest's attachments and stores their wants. Jobs call it as they discover an index's platforms. */
   async attachmentsOf(subject: Digest): Promise<readonly Attachment[]> {
     return await this.#attachments.getOrInsertComputed(subject, async () => {
       const names = new Set(this.#attached.get(subject));
-      for (const tag of names) if (!isDigest(tag) && this.scope.listing.tags.has(tag)) await this.#settle(tag);
+      for (const tag of names) if (!isDigest(tag) && this.scope.listing.tags.has(tag)) await this.#reconcile(tag);
       const attachments: Attachment[] = [];
       for (const digest of await this.#referrersOf(subject)) {
         names.add(digest);
-        if (this.scope.listing.versions?.has(digest) === true) await this.#settle(digest, subject);
+        if (this.scope.listing.versions?.has(digest) === true) await this.#reconcile(digest, subject);
         else if (!this.#wants.all.has(digest)) attachments.push({ digest, tag: undefined });
       }
       for (const name of names) {
@@ -126,10 +126,10 @@ export class Comparison {
     });
   }
 
-  /** Takes what the list says of a name, unless it is outdated. */
-  async #settle(name: Tag | Digest, subject?: Digest): Promise<void> {
+  /** Updates the want for a name from the listing, unless the listing is stale. */
+  async #reconcile(name: Tag | Digest, subject?: Digest): Promise<void> {
     const { from, listing, signal } = this.scope;
-    await this.#settling.getOrInsertComputed(name, async () => {
+    await this.#reconciling.getOrInsertComputed(name, async () => {
       const digest = isDigest(name)
         ? name
         : (listing.tags.get(name) ?? (await digestAtUpstream(this.#deps, from, { kind: "tag", tag: name }, signal)));
@@ -152,16 +152,16 @@ export class Comparison {
     });
   }
 
-  async #settleUnlisted(): Promise<void> {
+  async #reconcileUnlisted(): Promise<void> {
     const { from, listing, signal } = this.scope;
     const unlisted = new Set<Tag | Digest>();
     const add = (name: Tag | Digest): void => {
       const isListed = isDigest(name) ? listing.versions?.has(name) === true : listing.tags.has(name);
-      if (!isListed && (isDigest(name) || this.#isOurs(name))) unlisted.add(name);
+      if (!isListed && (isDigest(name) || this.#belongsToRule(name))) unlisted.add(name);
     };
     await visitAll(this.#deps.timers, this.#wants.all, ([name, { digest }]) => digest !== undefined && add(name));
     if (listing.versions === undefined) {
-      // Behind a balancer, an older node may have answered.
+      // Keep the digests: behind a load balancer, a node too old to list them may have responded.
       for (const name of unlisted) if (!isDigest(name)) this.#wants.set(name, undefined);
       return;
     }
@@ -173,7 +173,7 @@ export class Comparison {
     });
   }
 
-  /** Whether what the upstream may have lost was since deleted here, or has long failed to arrive. */
+  /** Whether an unlisted want can be dropped: it was deleted locally since, or its download is long overdue. */
   async #isAbandoned(name: Tag | Digest): Promise<boolean> {
     const {
       metadata: { reader },
@@ -191,10 +191,10 @@ export class Comparison {
     if (here?.value.kind === "removed" && here.hlc > want.hlc) return true;
     if (Math.abs(clock.wallMs() - wallMsOf(want.hlc)) < UNLISTED_WANT_MS) return false;
     if (!isDigest(name)) return here?.value.kind !== "tag";
-    return (await manifestsIfWhole(this.#deps, from, { digest: name, platforms: rule.platforms })) === undefined;
+    return (await manifestsIfComplete(this.#deps, from, { digest: name, platforms: rule.platforms })) === undefined;
   }
 
-  /** An edge's own retention would delete them again. */
+  /** Untagged images are not copied under a local retention rule, which would delete them again. */
   #followsUntagged(): boolean {
     const { from, rule } = this.scope;
     const hasRetention = firstMatch(this.#deps.policy.current().retention, from.repo) !== undefined;
@@ -209,11 +209,11 @@ export class Comparison {
     const { from, rule, listing } = this.scope;
     const wants = this.#wants.all;
     const untagged = new Set(await newestFirst(this.#deps, listing, listed));
-    await this.#forEach(untagged, async (digest) => await this.#settle(digest));
+    await this.#forEach(untagged, async (digest) => await this.#reconcile(digest));
     for (const digest of withdrawn) {
       if (untagged.has(digest)) this.#wants.set(digest, { ...wants.get(digest), isWithdrawn: true });
     }
-    // A node that is behind lacks an image, or lists it under a tag that it has lost since.
+    // Keep the images that a lagging upstream node omits, or still lists under a former tag.
     const outdated = new Set(this.failures.keys().map((name) => (isDigest(name) ? name : listing.tags.get(name))));
     await visitAll(this.#deps.timers, wants, ([name, { isWithdrawn, ...want }]) => {
       if (!isDigest(name) || want.subject !== undefined) return;
@@ -222,10 +222,10 @@ export class Comparison {
     });
     for (const digest of untagged) {
       const want = wants.get(digest);
-      // The last bytes of a withdrawn image may have been faster than the rollback, or a client has pulled it.
+      // Skip a rolled-back image unless it is complete: its download may have finished first, or a client pulled it.
       const isLeftOut =
         want?.isWithdrawn === true &&
-        (await manifestsIfWhole(this.#deps, from, { digest, platforms: rule.platforms }, "files")) === undefined;
+        (await manifestsIfComplete(this.#deps, from, { digest, platforms: rule.platforms }, "files")) === undefined;
       if (want?.digest !== undefined && !isLeftOut) images.getOrInsert(digest, []);
       await this.#deps.timers.yieldIfDue();
     }
@@ -238,11 +238,12 @@ export class Comparison {
       signal,
     } = this.scope;
     const ask = async (limit: AbortSignal) => await this.#deps.upstreamAccess.referrers(from, subject, limit);
-    const entries = referrers === undefined ? await answered(this.#deps, ask, signal) : (referrers.get(subject) ?? []);
+    const entries =
+      referrers === undefined ? await withUpstreamTimeout(this.#deps, ask, signal) : (referrers.get(subject) ?? []);
     return entries.map(({ digest }) => String(digest)).filter(isDigest);
   }
 
-  #isOurs(tag: Tag): boolean {
+  #belongsToRule(tag: Tag): boolean {
     return subjectOfTag(tag) !== undefined || followRuleOf(this.scope.from, tag) === this.scope.rule;
   }
 
@@ -251,7 +252,7 @@ export class Comparison {
   }
 
   async #forEach<Name extends Tag | Digest>(names: Iterable<Name>, work: (name: Name) => Promise<void>): Promise<void> {
-    await forEachConcurrently(names, QUESTIONS_AT_ONCE, async (name) => {
+    await forEachConcurrently(names, REQUESTS_AT_ONCE, async (name) => {
       await work(name).catch((cause: unknown) => this.failures.set(name, cause));
       this.scope.signal.throwIfAborted();
       await this.#deps.timers.yieldIfDue();

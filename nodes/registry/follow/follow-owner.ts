@@ -1,6 +1,6 @@
 /**
- * Which node follows for the cluster: the first live member by name that can store blobs. A repository that its region may
- * not hold falls to the next. While nodes disagree, two follow, and write the same.
+ * Elects the node that runs the follow rules: the first live member by name that can store blobs. A repository that is
+ * barred from its region goes to the next. While views differ, two nodes may follow, and write the same data.
  */
 import type { NodeId } from "../../../shared/cluster/identity.ts";
 import type { ClusterMember } from "../../../shared/cluster/member.ts";
@@ -31,28 +31,28 @@ export type FollowOwnerDeps = {
 
 export class FollowOwner {
   readonly #deps: FollowOwnerDeps;
-  #passedOver: readonly NodeId[] = [];
+  #skipped: readonly NodeId[] = [];
 
   constructor(deps: FollowOwnerDeps) {
     this.#deps = deps;
   }
 
-  /** Gossip does not tell of a full or failed disk. If all have one, the first goes on, and reports it. */
+  /** Skips candidates with a full or failed disk, which gossip does not report. If all have one, none is skipped. */
   async checkDisks(signal: AbortSignal): Promise<void> {
-    const nodes = this.#inOrder(() => true);
+    const nodes = this.#candidates(() => true);
     for (const [at, node] of nodes.entries()) {
       if (await this.#refusesBlobs(node, signal)) continue;
-      this.#passedOver = nodes.slice(0, at);
+      this.#skipped = nodes.slice(0, at);
       return;
     }
-    this.#passedOver = [];
+    this.#skipped = [];
   }
 
   owns(repo: RepositoryName): boolean {
     return this.#isFirst(({ region }) => !isNever(this.#deps.policy.current(), repo, region));
   }
 
-  /** Whether it may own any of the upstream's repositories. */
+  /** Whether this node may own any of the upstream's repositories. */
   hasShareOf({ match }: UpstreamRule): boolean {
     const { policy, metadata } = this.#deps;
     const isSplit = policy.current().neverRules.some((rule) => mayOverlap(rule.match, match));
@@ -60,11 +60,11 @@ export class FollowOwner {
   }
 
   #isFirst(isEligible: (member: ClusterMember) => boolean): boolean {
-    const nodes = this.#inOrder(isEligible);
-    return (nodes.find((node) => !this.#passedOver.includes(node)) ?? nodes[0]) === this.#deps.metadata.self.node;
+    const nodes = this.#candidates(isEligible);
+    return (nodes.find((node) => !this.#skipped.includes(node)) ?? nodes[0]) === this.#deps.metadata.self.node;
   }
 
-  #inOrder(isEligible: (member: ClusterMember) => boolean): readonly NodeId[] {
+  #candidates(isEligible: (member: ClusterMember) => boolean): readonly NodeId[] {
     const able = this.#deps.membership
       .members()
       .filter((one) => one.status === "alive" && one.labels.role !== "witness" && supports(one, "follow"));

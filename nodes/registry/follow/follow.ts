@@ -1,6 +1,6 @@
 /**
- * Starts and stops the followers of this node. Nothing is handed over when another node takes its place, because a round
- * finds out what is missing.
+ * Starts and stops this node's followers, which mirror upstream images by `follow` rules. When another node takes over,
+ * no state is handed over, because its first full comparison finds what is missing.
  */
 import type { SyncReport, SyncRule } from "../../../shared/api/sync.ts";
 import { decodeKey, decodeRegister } from "../../../shared/crdt/change.ts";
@@ -20,7 +20,7 @@ import type { SyncWork } from "../../cluster/sync/sync-work.ts";
 import type { Replacement } from "../../storage/rows/view.ts";
 import { FollowOwner, type FollowOwnerDeps } from "./follow-owner.ts";
 import { Follower, type FollowerDeps } from "./follower.ts";
-import { manifestsIfWhole } from "./image-parts.ts";
+import { manifestsIfComplete } from "./image-parts.ts";
 import { type ListenDeps, listen } from "./listen.ts";
 import { describeRule, followedIn } from "./listing.ts";
 import type { RepositoryFollower } from "./repository-follower.ts";
@@ -42,7 +42,7 @@ type Running = { readonly followers: readonly Follower[]; readonly stop: AbortCo
 export class Follow implements SyncWork {
   readonly #deps: FollowDeps;
   readonly #owner: FollowOwner;
-  /** By `keyOf` the upstream. */
+  /** Keyed by `keyOf(upstream)`. */
   readonly #running = new Map<string, Running>();
   readonly #listeners: (() => void)[] = [];
 
@@ -63,7 +63,7 @@ export class Follow implements SyncWork {
         if (hasRules && !deps.startCatchUp.check().isPassing) return "idle";
         pauseMs = hasRules ? OWNER_POLL_MS : undefined;
         if (hasRules) await this.#owner.checkDisks(signal);
-        this.#adjust(signal);
+        this.#reconcileFollowers(signal);
         return "idle";
       },
       waitForWork: async (signal) =>
@@ -79,24 +79,24 @@ export class Follow implements SyncWork {
     return this.#followers().map((follower) => follower.report());
   }
 
-  /** How many wanted images are whole here with their attachments. */
+  /** Counts the wanted images that are completely stored, with their attachments. */
   heldCount(): number {
     return this.#repositories()
       .flatMap(({ images }) => [...(images?.values() ?? [])])
       .filter(({ isHeld }) => isHeld).length;
   }
 
-  /** Returns the digest that this edge serves for a tag or digest without its hub, once its disk has shown the layers. */
+  /** Returns the digest that this edge can serve for `reference` without its hub, after checking the layer files. */
   async confirm(repo: RepositoryName, reference: string): Promise<Digest | undefined> {
     const [repository] = this.#following(repo);
     const wanted = repository?.images
       ?.values()
       .find(({ digest, tags }) => digest === reference || tags.some((tag) => tag === reference));
-    // A platform or a replaced release is here without being wanted.
+    // A platform manifest or a superseded image can be stored without being in the wanted set.
     const digest = wanted?.digest ?? reference;
     if (repository?.images === undefined || wanted?.isHeld === false || !isDigest(digest)) return undefined;
     const image = { digest, platforms: repository.from.rule.follow[0]?.platforms };
-    const manifests = await manifestsIfWhole(this.#deps, repository.from, image, "files");
+    const manifests = await manifestsIfComplete(this.#deps, repository.from, image, "files");
     if (manifests === undefined && wanted !== undefined) repository.noteDeleted(digest);
     // An index with none of the rule's platforms has nothing left to copy, but no client can pull it from this disk.
     for (const manifest of manifests ?? []) {
@@ -106,7 +106,7 @@ export class Follow implements SyncWork {
     return undefined;
   }
 
-  /** The top manifests that the rules want, held or not; `undefined` until the repository has been compared. */
+  /** The root manifests that the rules select, stored or not; `undefined` before the repository's first comparison. */
   wantedIn(repo: RepositoryName): ReadonlySet<Digest> | undefined {
     const followed = this.#following(repo);
     if (followed.length === 0 || followed.some(({ images }) => images === undefined)) return undefined;
@@ -135,7 +135,7 @@ export class Follow implements SyncWork {
     return reports;
   }
 
-  /** Clients, on any node, pull followed tags that are not wanted yet, and delete images that are. */
+  /** Schedules a comparison when a client on any node pulls a followed tag that is not copied, or deletes an image. */
   #noteWrite({ scope, key: encoded, before, after }: Replacement): void {
     const followed = isRepositoryName(scope) ? this.#following(scope) : [];
     if (followed.length === 0 && scope !== WANTED_IMAGES.name) return;
@@ -160,7 +160,7 @@ export class Follow implements SyncWork {
     return [...this.#running.values()].flatMap(({ followers }) => followers);
   }
 
-  /** One for each rule that matches the repository. */
+  /** Returns one follower for each rule that matches the repository. */
   #following(repo: RepositoryName): readonly RepositoryFollower[] {
     return this.#followers().flatMap(({ repositories }) => repositories.get(repo) ?? []);
   }
@@ -169,7 +169,7 @@ export class Follow implements SyncWork {
     return this.#followers().flatMap(({ repositories }) => [...repositories.values()]);
   }
 
-  #adjust(stopping: AbortSignal): void {
+  #reconcileFollowers(stopping: AbortSignal): void {
     const own = this.#deps.policy
       .current()
       .upstreams.filter((one) => one.follow.length > 0 && this.#owner.hasShareOf(one));

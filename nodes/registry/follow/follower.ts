@@ -1,6 +1,6 @@
 /**
- * Carries out one follow rule. A round compares all its repositories. Between rounds, a repository is compared again when
- * the upstream tells of a change, or after a failure. Events only say where to look, so a lost one costs time and no image.
+ * Runs one follow rule. A periodic round compares all its repositories with the upstream. Between rounds, a repository
+ * is compared after an upstream event or a failure. Events are only hints, so a lost one merely delays an image.
  */
 
 import { SYNC_PROBLEMS_MAX, type SyncReport } from "../../../shared/api/sync.ts";
@@ -56,7 +56,7 @@ export class Follower {
   #checkedMs: number | undefined;
   #emptySinceMs: number | undefined;
 
-  /** It works until `signal` aborts. */
+  /** The follower runs until `signal` aborts. */
   constructor(deps: FollowerDeps, followed: Followed, { owns, signal, onChanged }: FollowerOptions) {
     this.#deps = deps;
     this.#followed = followed;
@@ -83,7 +83,7 @@ export class Follower {
     const { signal, rule } = this.#context;
     this.#begin(async () => {
       while (!signal.aborted) {
-        await this.#round("round");
+        await this.#runRound("round");
         const pauseMs = this.#problem === undefined ? rule.everyMs : retryPauseMs(this.#context, this.#problem);
         await this.#roundWanted.nextWithin(timers, pauseMs, signal);
       }
@@ -99,22 +99,22 @@ export class Follower {
     });
   }
 
-  /** Compares every repository, whichever node it falls to, and waits for the jobs. */
+  /** Compares every repository, even those that other nodes own, and waits for the copy jobs. */
   async runNow(signal: AbortSignal): Promise<SyncReport> {
     const waiting = AbortSignal.any([signal, this.#context.signal]);
-    await unlessAborted(this.#round("forced"), waiting);
+    await unlessAborted(this.#runRound("forced"), waiting);
     for (const repository of this.repositories.values()) await unlessAborted(repository.settled(), waiting);
     return this.report();
   }
 
-  /** Events may have been missed, so a round begins. */
+  /** Starts a round, because events may have been missed. */
   noteGap(): void {
     this.#isListening = false;
     for (const repository of this.repositories.values()) repository.noteGap();
     this.#roundWanted.notify();
   }
 
-  /** `undefined` only shows that the stream of events is open. */
+  /** Handles an upstream event. `undefined` is a keep-alive of the event stream. */
   note(change: UpstreamChange | undefined): void {
     this.#isListening = true;
     if (change !== undefined) this.repositoryNamed(change.remote)?.noteChange(change.removed);
@@ -124,16 +124,15 @@ export class Follower {
   repositoryNamed(remote: RepositoryName): RepositoryFollower | undefined {
     const from = repositoryFor(this.#deps, this.#followed, remote);
     if (from === undefined || !this.#owns(from.repo)) return undefined;
-    // The last round may have failed for want of any repository.
+    // The last round may have failed because no repository matched.
     if (this.repositories.size === 0) this.#roundWanted.notify();
     return this.#repositoryOf(from);
   }
 
-  /** Computed from what is wanted and what is held. */
   report(): SyncReport {
     const repositories = [...this.repositories.values()];
     const problems = [this.#problem ?? [], ...repositories.map((one) => one.problems())].flat();
-    if (problems.length === 0) problems.push(...this.#emptiness(repositories));
+    if (problems.length === 0) problems.push(...this.#noMatchProblems(repositories));
     let [behind, sinceMs] = [0, Number.POSITIVE_INFINITY];
     for (const { images, unfinishedSinceMs } of repositories) {
       if (this.#checkedMs !== undefined) sinceMs = Math.min(sinceMs, unfinishedSinceMs ?? sinceMs);
@@ -159,8 +158,8 @@ export class Follower {
     };
   }
 
-  /** A rule that finds nothing is not current: its glob is probably wrong. */
-  #emptiness(repositories: readonly RepositoryFollower[]): readonly Problem[] {
+  /** Reports a rule that matches no image as a problem, because its glob is probably wrong. */
+  #noMatchProblems(repositories: readonly RepositoryFollower[]): readonly Problem[] {
     const isEmpty = !this.#isShared && repositories.every(({ images }) => (images?.size ?? 0) === 0);
     this.#emptySinceMs = isEmpty ? (this.#emptySinceMs ?? this.#checkedMs) : undefined;
     if (this.#emptySinceMs === undefined) return [];
@@ -169,11 +168,11 @@ export class Follower {
     return [{ kind: "missing", message, sinceMs: this.#emptySinceMs }];
   }
 
-  async #round(occasion: "round" | "forced"): Promise<void> {
+  async #runRound(occasion: "round" | "forced"): Promise<void> {
     const { clock, hubUpstreams } = this.#deps;
     const { signal, rule } = this.#context;
     const listed = await this.#listRepositories();
-    // What is here already is kept current without a catalogue, but not at each of its retries.
+    // If the catalog fails, local repositories are still compared, but once per period and not on every retry.
     if (listed === undefined && occasion === "round" && clock.monotonicMs() - this.#comparedMs < rule.everyMs) return;
     this.#comparedMs = clock.monotonicMs();
     const all = listed ?? (await repositoriesOf(this.#deps, this.#followed, []).catch(() => []));
@@ -186,7 +185,7 @@ export class Follower {
       await repository.compare(occasion);
       signal.throwIfAborted();
     });
-    // Without a catalogue, only a comparison shows that the hub is a Meridian.
+    // After the comparisons, because without a catalog request only they detect that the hub is a Meridian.
     await hubUpstreams.refresh(this.#followed.upstream, signal);
     if (listed === undefined) return;
     this.#unchecked = new Set(own.filter(({ isCompared }) => !isCompared));
@@ -205,8 +204,8 @@ export class Follower {
         const advice = "check `match`, the login in upstreamAuthFile, and its rights";
         throw new UpstreamError("missing", `it lists no repository that matches ${rule.match.pattern}: ${advice}`);
       }
-      // What was held before an outage says nothing until it is compared again.
-      if (this.#problem !== undefined) for (const from of all) this.repositories.get(from.repo)?.distrust();
+      // After an outage, no repository counts as current until it has been compared again.
+      if (this.#problem !== undefined) for (const from of all) this.repositories.get(from.repo)?.invalidate();
       this.#problem = undefined;
       return all;
     } catch (cause) {
@@ -223,7 +222,7 @@ export class Follower {
     this.#context.onChanged();
   }
 
-  /** Begins the comparisons that are due between rounds, and returns when more will be. */
+  /** Starts the comparisons that are due between rounds, and returns the time at which the next is due. */
   #compareDue(): number {
     const nowMs = this.#deps.clock.monotonicMs();
     let nextMs = Number.POSITIVE_INFINITY;
@@ -248,7 +247,7 @@ export class Follower {
     return this.repositories.getOrInsertComputed(from.repo, () => new RepositoryFollower(this.#context, from));
   }
 
-  /** A repository that an event has just named may be newer than the catalogue. */
+  /** Drops the other repositories, except those with a recent event, which may be newer than the catalog. */
   #keepOnly(kept: ReadonlySet<RepositoryFollower>): void {
     for (const [repo, repository] of this.repositories) {
       if (kept.has(repository) || repository.expectsChange || repository.isBusy) continue;
@@ -257,7 +256,7 @@ export class Follower {
     }
   }
 
-  /** The failures of the world become problems, so any other before the signal aborts is our own mistake. */
+  /** Runs `work` in the background. It reports expected failures as problems, so an error before the abort is a bug. */
   #begin(work: () => Promise<void>): void {
     this.#deps.workers.begin(async () => {
       try {

@@ -1,4 +1,4 @@
-/** Which manifests and blobs a follow rule takes of an image, and whether they are all here. */
+/** Selects the manifests and blobs of an image that a follow rule copies, and checks that all are stored. */
 import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
 import { INDEX_DEPTH_MAX } from "../../../shared/limits.ts";
@@ -54,10 +54,10 @@ export function blobsOf({ blobs, others }: Manifest, absent: readonly Digest[]):
 }
 
 /**
- * Returns the manifests if the store has them with their blobs. An edge must store each blob itself. In a cluster it is
- * enough that the upstream has sent it and that placement, which keeps its copies, counts the image as in use.
+ * Returns the image's manifests if all are stored with their blobs. An edge must store each blob itself. In a cluster
+ * it is enough that the blob is verified and the image is marked as in use, so that placement keeps copies.
  */
-export async function manifestsIfWhole(
+export async function manifestsIfComplete(
   deps: ImagePartsDeps,
   { repo, rule }: UpstreamRepository,
   image: Selection,
@@ -87,7 +87,7 @@ export async function manifestsIfWhole(
   return incomplete.length === 0 ? manifests : undefined;
 }
 
-/** For each platform, the entries that a runtime there would pick, with their attestations and all that has no platform. */
+/** Selects each platform's best-matching entries, their attestations, and all entries without a platform. */
 function childrenFor({ children }: Manifest, platforms: Selection["platforms"]): readonly Digest[] {
   if (platforms === undefined) return children.map(({ digest }) => digest);
   const picked = new Set<string>();

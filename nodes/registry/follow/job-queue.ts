@@ -1,23 +1,23 @@
 /**
- * Runs the jobs of one rule, and only those of the highest priority, so that a release does not share a slow link with a
- * backlog. Where downloads can be resumed, it interrupts lower jobs; a queue that only orders their starts would not do.
+ * Priority queue for the copy jobs of one follow rule. Only the highest priority runs, so that a new release does not
+ * share a slow link with a backlog. Where downloads can be resumed, running jobs of lower priority are preempted.
  */
 import type { Workers } from "../../cluster/runtime/worker.ts";
 
-/** Each untagged job checks the free space only when it begins. */
+/** Concurrency per priority. It is low for untagged images, whose jobs check free space only when they start. */
 const SLOTS = { release: 16, backlog: 16, untagged: 2 };
 
 const PRIORITIES = ["release", "backlog", "untagged"] as const;
 export type Priority = (typeof PRIORITIES)[number];
 
-/** Why a job's signal aborts when its downloads are to end too. */
+/** The abort reason that also cancels a job's downloads. */
 export class CancelledError extends Error {}
 
 export type Job = {
   readonly priority: Priority;
-  /** Whether lower jobs wait for it. They do not for one that is brief, or likely to fail again. */
+  /** Whether the job blocks lower priorities. False for one that is brief, or likely to fail again. */
   readonly isExclusive: boolean;
-  /** Rejects only for our own mistakes. */
+  /** Rejects only on a bug. */
   readonly run: (signal: AbortSignal) => Promise<void>;
 };
 
@@ -56,7 +56,7 @@ export class JobQueue {
       for (const job of jobs) {
         if (this.#running.has(job)) continue;
         if (job.isExclusive && this.#mayInterrupt) this.#interruptBelow(priority);
-        // A download can be resumed only when the cancelled one has let go of its file.
+        // A download can be resumed only when the cancelled one has released its file.
         if (this.#stopping.aborted || this.#running.values().some(({ signal }) => signal.aborted)) return;
         if (this.#runningAt(priority).length >= SLOTS[priority]) return;
         jobs.delete(job);

@@ -1,7 +1,7 @@
 /**
- * Reads the events of an upstream that is a Meridian, for all rules that follow it. The stream ends with each token. It is
- * resumed by time and not by position, which works at any node behind a balancer. After a longer gap, or at another
- * node, a round takes the place of the events that were missed.
+ * Reads the events of an upstream that is a Meridian, for all rules that follow it. The stream ends when its access
+ * token expires. It is resumed by time and not by position, which works at any node behind a load balancer. After a
+ * longer gap, or at another node, a full comparison makes up for missed events.
  */
 import { backoffMs } from "../../../shared/backoff.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
@@ -12,13 +12,13 @@ import type { UpstreamAccess } from "../../cluster/upstreams/upstream-access.ts"
 import type { Ports } from "../../ports/ports.ts";
 import type { Follower } from "./follower.ts";
 
-/** For the time that an event takes from one node of the upstream to another. */
+/** The stream resumes this much earlier, to cover replication lag between the upstream's nodes. */
 const OVERLAP_MS = 30_000;
 const GAP_MS_MAX = 5 * 60_000;
 const RETRY = { firstMs: 1_000, maxMs: 15_000 };
 const RECONNECT_MS = 500;
-/** How often it looks, in memory, whether the upstream has turned out to be a Meridian. */
-const RECOGNIZE = { firstMs: 100, maxMs: 2_000 };
+/** Backoff for polling the in-memory flag that marks the upstream as a Meridian. */
+const DETECT_BACKOFF = { firstMs: 100, maxMs: 2_000 };
 
 export type ListenDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & { readonly upstreamAccess: UpstreamAccess };
 
@@ -30,29 +30,33 @@ export async function listen(
   signal: AbortSignal,
 ): Promise<void> {
   const { upstreamAccess, clock, timers, telemetry } = deps;
-  // By the wall clock, which also runs while the machine is suspended.
-  let heardMs = clock.wallMs();
+  // Uses the wall clock, which also advances while the machine is suspended.
+  let lastEventMs = clock.wallMs();
   let failures = 0;
   let node: string | undefined;
   const noteGap = (): void => {
     for (const follower of followers) follower.noteGap();
   };
-  while (await isRecognized(deps, upstream, signal)) {
-    const gapMs = Math.abs(clock.wallMs() - heardMs);
-    let isLost = failures > 0 || gapMs > GAP_MS_MAX;
+  while (await awaitMeridian(deps, upstream, signal)) {
+    const gapMs = Math.abs(clock.wallMs() - lastEventMs);
+    let mayHaveMissedEvents = failures > 0 || gapMs > GAP_MS_MAX;
     let isOpen = false;
     let problem = "the stream has ended at once";
     try {
-      for await (const change of upstreamAccess.changes(upstream, isLost ? OVERLAP_MS : gapMs + OVERLAP_MS, signal)) {
+      for await (const change of upstreamAccess.changes(
+        upstream,
+        mayHaveMissedEvents ? OVERLAP_MS : gapMs + OVERLAP_MS,
+        signal,
+      )) {
         if (change !== undefined && "node" in change) {
-          // The node before may have been behind by more than the overlap.
-          isLost ||= node !== undefined && node !== change.node;
+          // The previous node may have been behind by more than the overlap.
+          mayHaveMissedEvents ||= node !== undefined && node !== change.node;
           ({ node } = change);
           continue;
         }
-        if (!isOpen && isLost) noteGap();
+        if (!isOpen && mayHaveMissedEvents) noteGap();
         isOpen = true;
-        heardMs = clock.wallMs();
+        lastEventMs = clock.wallMs();
         for (const follower of followers) follower.note(change);
       }
     } catch (cause) {
@@ -62,7 +66,7 @@ export async function listen(
     failures = isOpen ? 0 : failures + 1;
     if (failures === 1 && !signal.aborted) {
       telemetry.log("warn", "cannot read the events of an upstream", { url: upstream.url, problem });
-      // The round that follows shows an outage or a revoked login in `sync status`.
+      // This starts a full comparison, which reports an outage or revoked credentials in `sync status`.
       noteGap();
     }
     await pause(timers, isOpen ? RECONNECT_MS : backoffMs(RETRY, failures), signal);
@@ -70,10 +74,10 @@ export async function listen(
 }
 
 /** Waits until the upstream has shown itself to be a Meridian. Returns false when `signal` aborts. */
-async function isRecognized(deps: ListenDeps, upstream: UpstreamRule, signal: AbortSignal): Promise<boolean> {
-  for (let looks = 1; !signal.aborted; looks += 1) {
+async function awaitMeridian(deps: ListenDeps, upstream: UpstreamRule, signal: AbortSignal): Promise<boolean> {
+  for (let polls = 1; !signal.aborted; polls += 1) {
     if (deps.upstreamAccess.isMeridian(upstream)) return true;
-    await pause(deps.timers, backoffMs(RECOGNIZE, looks), signal);
+    await pause(deps.timers, backoffMs(DETECT_BACKOFF, polls), signal);
   }
   return false;
 }

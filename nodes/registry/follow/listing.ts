@@ -20,8 +20,8 @@ import type { Timers } from "../../ports/timers.ts";
 import type { UpstreamDigests, UpstreamMove } from "../../ports/upstreams.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 
-/** The client gives up on silence much sooner. This is for an answer that trickles. */
-const ANSWER_MS_MAX = 5 * 60_000;
+/** Overall timeout for a response that trickles in. The HTTP client's idle timeout is much shorter. */
+const UPSTREAM_TIMEOUT_MS = 5 * 60_000;
 const PAGE_REPOSITORIES = 500;
 
 export type ListingDeps = {
@@ -36,11 +36,11 @@ export type FollowedRepository = UpstreamRepository & { readonly isFollowing: tr
 
 export type Listing = {
   readonly exists: boolean;
-  /** Only a Meridian tells the digests. */
+  /** Only a Meridian upstream lists the digests. */
   readonly tags: ReadonlyMap<Tag, Digest | undefined>;
-  /** By subject; `undefined` if each has to be asked for. */
+  /** Keyed by subject; `undefined` if the upstream must be queried for each subject. */
   readonly referrers: ReadonlyMap<Digest, readonly { readonly digest: Digest }[]> | undefined;
-  /** Of every tag and manifest; `undefined` unless the upstream is a Meridian after 0.3.0. */
+  /** The version of every tag and manifest; `undefined` unless the upstream is a Meridian newer than 0.3.0. */
   readonly versions: ReadonlyMap<Tag | Digest, ListedVersion | undefined> | undefined;
   readonly untagged: readonly Digest[];
   /** Local tags, read before the upstream's list, so that a tag added meanwhile is not pruned. */
@@ -57,12 +57,12 @@ export function describeRule({ upstream, rule }: Followed): SyncRule {
   return { kind: "follow", rule: name, match: rule.match.pattern, remote: upstream.url };
 }
 
-/** Only an edge does: in a cluster, `unusedFor` and retention would delete such an image as often as it is copied. */
+/** Only edges copy untagged images: in a cluster, `unusedFor` and retention would keep deleting them. */
 export function followsUntagged({ upstream, rule }: Followed): boolean {
   return isHub(upstream) && rule.tags === undefined && rule.newest === undefined;
 }
 
-/** Returns the repository for a name at the upstream, if the rule is about it. */
+/** Maps an upstream repository name to the local repository, if the rule matches it. */
 export function repositoryFor(
   { policy }: Pick<ListingDeps, "policy">,
   { upstream, rule }: Followed,
@@ -74,7 +74,7 @@ export function repositoryFor(
   return isOurs ? { ...from, isFollowing: true } : undefined;
 }
 
-/** Asks for the catalogue only if `match` has a wildcard. */
+/** Asks for the catalog only if `match` has a wildcard. */
 export async function listedNames(
   deps: ListingDeps,
   { upstream, rule }: Followed,
@@ -84,7 +84,7 @@ export async function listedNames(
     "`match` can have a wildcard only with a catalogue, so name the repositories, as in {team/app,team/web}";
   try {
     const list = async (limit: AbortSignal) => await deps.upstreamAccess.catalog(upstream, limit);
-    const names = namesIn(rule.match.pattern) ?? (await answered(deps, list, signal));
+    const names = namesIn(rule.match.pattern) ?? (await withUpstreamTimeout(deps, list, signal));
     if (names !== undefined) return names;
   } catch (cause) {
     if (cause instanceof UpstreamError && cause.kind === "invalid") {
@@ -98,7 +98,7 @@ export async function listedNames(
   throw new UpstreamError("missing", `it has no catalogue of repositories, or is no registry: ${advice}`);
 }
 
-/** Adds the repositories that are here: a catalogue leaves out those that are deleted, and those that the login has lost. */
+/** Adds the local repositories to `listed`: a catalog omits deleted ones, and those that are no longer accessible. */
 export async function repositoriesOf(
   deps: ListingDeps,
   followed: Followed,
@@ -126,15 +126,15 @@ export async function listTags(deps: ListingDeps, from: FollowedRepository, sign
   const { upstreamAccess, metadata } = deps;
   const held = await metadata.lists.tags(from.repo, { limit: Number.POSITIVE_INFINITY });
   const listNames = async (): Promise<Listing> => {
-    const listed = await answered(deps, async (limit) => await upstreamAccess.tags(from, limit), signal);
+    const listed = await withUpstreamTimeout(deps, async (limit) => await upstreamAccess.tags(from, limit), signal);
     const tags = new Map<Tag, undefined>();
     await visitAll(deps.timers, listed ?? [], (tag) => tags.set(tag, undefined));
     return { exists: listed !== undefined, tags, referrers: undefined, versions: undefined, untagged: [], held };
   };
-  // The first answer tells whether it is a Meridian.
+  // The first response reveals whether the upstream is a Meridian.
   const names = upstreamAccess.isMeridian(from.rule) ? undefined : await listNames();
   if (names !== undefined && !upstreamAccess.isMeridian(from.rule)) return names;
-  const digests = await answered(deps, async (limit) => await upstreamAccess.digests(from, limit), signal);
+  const digests = await withUpstreamTimeout(deps, async (limit) => await upstreamAccess.digests(from, limit), signal);
   if (digests === undefined) return names ?? (await listNames());
   const [tags, referrers] = [new Map<Tag, Digest>(), new Map<Digest, { readonly digest: Digest }[]>()];
   await visitAll(deps.timers, digests.tags, ({ tag, digest }) => tags.set(tag, digest));
@@ -158,14 +158,18 @@ async function versionsIn(
   return { versions, untagged };
 }
 
-/** Asks by HEAD, which no registry meters. */
+/** Uses HEAD, which does not count against pull rate limits. */
 export async function digestAtUpstream(
   deps: ListingDeps,
   from: FollowedRepository,
   reference: Reference,
   signal: AbortSignal,
 ): Promise<Digest | undefined> {
-  return await answered(deps, async (limit) => await deps.upstreamAccess.resolve(from, reference, limit), signal);
+  return await withUpstreamTimeout(
+    deps,
+    async (limit) => await deps.upstreamAccess.resolve(from, reference, limit),
+    signal,
+  );
 }
 
 export async function historyAtUpstream(
@@ -174,14 +178,14 @@ export async function historyAtUpstream(
   tag: Tag,
   signal: AbortSignal,
 ): Promise<readonly UpstreamMove[]> {
-  return await answered(deps, async (limit) => await deps.upstreamAccess.history(from, tag, limit), signal);
+  return await withUpstreamTimeout(deps, async (limit) => await deps.upstreamAccess.history(from, tag, limit), signal);
 }
 
-export async function answered<Answer>(
+export async function withUpstreamTimeout<Answer>(
   { timers }: Pick<ListingDeps, "timers">,
   ask: (limit: AbortSignal) => Promise<Answer>,
   signal: AbortSignal,
 ): Promise<Answer> {
   signal.throwIfAborted();
-  return await within(timers, ANSWER_MS_MAX, async (limit) => await unlessAborted(ask(limit), limit), signal);
+  return await within(timers, UPSTREAM_TIMEOUT_MS, async (limit) => await unlessAborted(ask(limit), limit), signal);
 }

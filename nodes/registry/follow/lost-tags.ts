@@ -1,7 +1,7 @@
 /**
- * Tells the tags that an upstream has deleted from those that it may have lost with its storage, of which the follower
- * may hold the last copy. Both are absent from its list, and the first push after a loss makes that list look healthy. So
- * a loss is recorded in replicated marks, which outlast a restart and a change of the node that follows.
+ * Distinguishes the tags that an upstream has deleted from those that it may have lost with its storage, of which the
+ * follower may hold the last copy. Both are absent from its list, and the first push after a loss makes that list look
+ * healthy. So a loss is recorded in replicated marks, which survive a restart and a change of the following node.
  */
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
 import { LOST_TAGS } from "../../../shared/crdt/lost-tags.ts";
@@ -17,13 +17,13 @@ import {
 } from "./listing.ts";
 import { recordedDelete } from "./upstream-versions.ts";
 
-const QUESTIONS_AT_ONCE = 4;
+const REQUESTS_AT_ONCE = 4;
 const MARKS_AT_ONCE = 100;
 
 type Absence = {
   readonly from: FollowedRepository;
   readonly listing: Listing;
-  /** Held here, and not listed there. */
+  /** Local tags that the upstream does not list. */
   readonly unlisted: readonly Tag[];
   /** Whether this node has made no comparison since it began to follow. */
   readonly isFirst: boolean;
@@ -35,13 +35,13 @@ type Absence = {
 export async function lostTags(deps: ListingDeps, absence: Absence): Promise<ReadonlySet<Tag>> {
   const { from, unlisted } = absence;
   if (hasHistory(deps, absence)) return await withoutRecordedDelete(deps, absence);
-  const known = new Set(unlisted).intersection(await markedIn(deps, from.repo));
+  const known = new Set(unlisted).intersection(await readLostMarks(deps, from.repo));
   return (await looksLikeLoss(deps, absence, unlisted.length - known.size)) ? new Set(unlisted) : known;
 }
 
 /**
- * Marks the result of `lostTags`, also before anything is copied. A mark ends when the upstream lists its tag again, or
- * the tag is deleted here. A Meridian's history needs no marks.
+ * Stores the result of `lostTags`; call it before copying. A mark is removed when the upstream lists its tag again, or
+ * the tag is deleted locally. A Meridian upstream needs no marks, because it records its deletes.
  */
 export async function recordLost(
   deps: ListingDeps & { readonly metadata: Pick<Metadata, "self" | "transact"> },
@@ -50,7 +50,7 @@ export async function recordLost(
 ): Promise<void> {
   const { metadata } = deps;
   const { from, listing } = absence;
-  const marked = await markedIn(deps, from.repo);
+  const marked = await readLostMarks(deps, from.repo);
   const held = new Set(marked.size === 0 ? [] : listing.held);
   const ended = [...marked].filter((tag) => listing.tags.has(tag) || !held.has(tag));
   const changed = [...ended, ...(hasHistory(deps, absence) ? [] : lost.difference(marked))];
@@ -66,7 +66,7 @@ export async function recordLost(
   }
 }
 
-async function markedIn({ metadata }: ListingDeps, repo: RepositoryName): Promise<ReadonlySet<Tag>> {
+async function readLostMarks({ metadata }: ListingDeps, repo: RepositoryName): Promise<ReadonlySet<Tag>> {
   const prefix = `${repo}:`;
   const marks = metadata.reader.documents(LOST_TAGS, { prefix });
   return new Set((await Array.fromAsync(marks, ({ name }) => name.slice(prefix.length))).filter(isTag));
@@ -83,7 +83,7 @@ async function withoutRecordedDelete(
   const isDeleted = async (tag: Tag): Promise<boolean> => {
     if (listing.versions !== undefined) {
       if (isPlan) return (await recordedDelete(deps, from, tag, signal)) !== undefined;
-      // Only a delete that the comparison has stored keeps a node that is behind from bringing the tag back.
+      // Require a stored delete: without one, a lagging upstream node could bring the tag back.
       const want = await wantOf(deps.metadata.reader, from.repo, tag);
       return want !== undefined && want.digest === undefined;
     }
@@ -91,7 +91,7 @@ async function withoutRecordedDelete(
     return current !== undefined && current.to === undefined;
   };
   const lost = new Set(unlisted);
-  await forEachConcurrently(unlisted, QUESTIONS_AT_ONCE, async (tag) => {
+  await forEachConcurrently(unlisted, REQUESTS_AT_ONCE, async (tag) => {
     if (await isDeleted(tag)) lost.delete(tag);
   });
   return lost;
@@ -100,7 +100,7 @@ async function withoutRecordedDelete(
 async function looksLikeLoss(deps: ListingDeps, absence: Absence, vanished: number): Promise<boolean> {
   const { from, listing, isFirst, signal } = absence;
   if (listing.tags.size === 0) return true;
-  // One tag that gives way to the next is how some repositories live.
+  // One vanished tag is normal: some repositories keep only their latest tag.
   if (vanished < 2) return false;
   // A follower of 0.3.0, which keeps no marks, may have seen the loss, and have copied what was pushed after it.
   if (isFirst && vanished > listing.held.length / 2) return true;

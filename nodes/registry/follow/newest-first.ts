@@ -11,7 +11,7 @@ import type { PruneScope } from "./prune.ts";
 /** `newest` does not count a tag that a gate at the upstream blocks, or a site could be left without any release. */
 type Exceptions = { readonly isPulled: (tag: Tag) => boolean; readonly isBlocked: (digest: Digest) => boolean };
 
-/** Returns the listed tags that the rule follows, newest first. One that is here or was pulled stays beyond `newest`. */
+/** Returns the followed tags, newest first. Tags that are local or were pulled are included beyond `newest`. */
 export async function followedTags(
   deps: ListingDeps,
   { from, rule, listing }: PruneScope,
@@ -52,8 +52,9 @@ export async function newestFirst<Name extends Tag | Digest>(
 }
 
 /**
- * The OCI API tells no dates, and reading them from each image would spend the rate limit. In the byte order of this key,
- * `nightly` < `v1.9` < `1.10-rc1` < `1.10` < `1.10.1`: each number follows its length, and `-` sorts before the final `.`.
+ * The OCI API lists no dates, and reading them from each image would spend the rate limit. In the byte order of this
+ * key, `nightly` < `v1.9` < `1.10-rc1` < `1.10` < `1.10.1`: each number follows its length, and `-` sorts before the
+ * final `.`.
  */
 function releaseKey(tag: string): string {
   const bare = tag.replace(/^v(?=\d)/, "");

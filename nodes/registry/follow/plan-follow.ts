@@ -26,23 +26,15 @@ const NAMES_MAX = 5;
 
 type Deps = ListingDeps & { readonly store: Store };
 
-/** Tells what the follow rules of a policy would copy and prune. It reads only lists, and asks by HEAD. */
-export class PlanFollow {
-  readonly #deps: Deps;
-
-  constructor(deps: Deps) {
-    this.#deps = deps;
-  }
-
-  async run(draft: Policy, signal: AbortSignal): Promise<FollowPlanJson[]> {
-    const rules = followedIn(draft);
-    if (rules.length === 0) return [];
-    const upstreamAccess = this.#deps.upstreamAccess.forDraft(draft);
-    const deps = { ...this.#deps, upstreamAccess, policy: { current: () => draft } };
-    const planAll = async (limit: AbortSignal): Promise<FollowPlanJson[]> =>
-      await Promise.all(rules.map(async (followed) => await planRule(deps, followed, limit)));
-    return await within(deps.timers, DEADLINE_MS, planAll, signal);
-  }
+/** Dry run: reports what a policy's follow rules would copy and prune, using only listings and HEAD requests. */
+export async function planFollow(deps: Deps, draft: Policy, signal: AbortSignal): Promise<FollowPlanJson[]> {
+  const rules = followedIn(draft);
+  if (rules.length === 0) return [];
+  const upstreamAccess = deps.upstreamAccess.forDraft(draft);
+  const draftDeps = { ...deps, upstreamAccess, policy: { current: () => draft } };
+  const planAll = async (limit: AbortSignal): Promise<FollowPlanJson[]> =>
+    await Promise.all(rules.map(async (followed) => await planRule(draftDeps, followed, limit)));
+  return await within(deps.timers, DEADLINE_MS, planAll, signal);
 }
 
 async function planRule(deps: Deps, followed: Followed, signal: AbortSignal): Promise<FollowPlanJson> {

@@ -11,13 +11,13 @@ import { describeRule, type Followed, followsUntagged } from "./listing.ts";
 const MESSAGE_LENGTH_MAX = 500;
 const UNTAGGED_ADVICE = '; this edge keeps the untagged images of its hub: delete them there, or set follow.tags: "*"';
 
-/** A guard has stopped `prune`. */
+/** A safety check has stopped `prune`. */
 export class UnprunedError extends Error {}
 
-/** The upstream's node that answers lacks a move of a tag that is known here. */
+/** The responding upstream node is stale: it is missing a tag move that this node has seen. */
 export class OutdatedError extends Error {}
 
-/** Without either, it is the whole rule. */
+/** What a problem is about. With neither field, it is about the whole rule. */
 type Subject = { readonly repository?: string; readonly reference?: string };
 export type Problem = Subject & { readonly kind: string; readonly message: string; readonly sinceMs: number };
 
@@ -41,12 +41,12 @@ export class ProblemLog {
     const why =
       isExplained || isBlockedAtUpstream(cause) ? messageOf(cause) : `cannot follow ${remote}: ${messageOf(cause)}`;
     const kind = kindOf(cause);
-    // An outage amid a round fails thousands of tags alike.
+    // Repeats are logged at debug level, because one outage can fail thousands of tags.
     const level = before?.kind === kind || this.#lastLogged === why ? "debug" : "warn";
     this.#lastLogged = why;
     const { repository: repo = "", reference = "" } = subject;
     this.#deps.telemetry.log(level, "following failed", { rule, repo, reference, problem: why });
-    // A blob whose download is paused fails without saying why again.
+    // A blob download in backoff fails without its original cause, so keep the earlier message.
     const isVague = cause instanceof RegistryError && cause.code === "UNAVAILABLE" && cause.cause === undefined;
     const isRepeated = isVague && cause.detail !== undefined;
     if (isRepeated && before !== undefined && kind !== "disk" && before.kind !== "disk") return before;

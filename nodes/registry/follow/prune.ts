@@ -1,7 +1,7 @@
 /**
- * Deletes from one repository what its upstream has deleted. A list only nominates: each tag and manifest is asked for by
- * itself. A Meridian must have recorded the delete, because a node that is behind answers 404 too. If another registry
- * still serves a tag that its list lacks, nothing goes. What the upstream may have lost stays too.
+ * Deletes from one repository what its upstream has deleted. The listing only yields candidates, each of which is then
+ * confirmed. A Meridian must have a tombstone, because a lagging node answers 404 too. If another registry still serves
+ * an unlisted tag, nothing is pruned. Tags that the upstream may have lost by accident are kept.
  */
 import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
@@ -25,8 +25,8 @@ import { lostTags } from "./lost-tags.ts";
 import { UnprunedError } from "./problems.ts";
 import { recordedDelete } from "./upstream-versions.ts";
 
-const QUESTIONS_AT_ONCE = 4;
-/** Like retention, it leaves most of `limits.changesPerSecond` to clients. */
+const REQUESTS_AT_ONCE = 4;
+/** Throttles deletes, to leave most of `limits.changesPerSecond` to clients. */
 const DELETE_PAUSE_MS = 2;
 
 type StaleDeps = ListingDeps & { readonly store: Store };
@@ -36,7 +36,7 @@ export type PruneScope = {
   readonly from: FollowedRepository;
   readonly rule: FollowRule;
   readonly listing: Listing;
-  /** No comparison has stored the wants of this list. */
+  /** A dry run: no comparison has stored the desired state for this listing. */
   readonly isPlan?: boolean;
   readonly signal: AbortSignal;
 };
@@ -45,21 +45,21 @@ type Pruning = PruneScope & {
   readonly absent: Absent;
   /** The manifests of the wanted images. */
   readonly followed: ReadonlySet<Digest>;
-  /** Others that an upstream without versions is known to have. Those that it confirms are added. */
+  /** Other manifests that an upstream without versions is known to have. `prune` adds those that it confirms. */
   readonly confirmed: Set<Digest>;
-  /** Those whose delete, or whose tag's delete, a Meridian without versions has told. Those that are pruned are removed. */
+  /** Manifests that an older Meridian has reported as deleted or untagged. `prune` removes those that it deletes. */
   readonly announced: Set<Digest>;
-  /** Comparisons go on meanwhile. */
+  /** Returns the newest listing, because comparisons continue during a prune. */
   readonly latestListing: () => Listing;
   readonly onPruned: () => void;
 };
 
 type StaleTag = { readonly tag: Tag; readonly digest: Digest };
 
-/** The rule's tags that the list lacks. */
+/** The local tags of the rule that the upstream no longer lists. */
 export type Absent = { readonly deleted: readonly StaleTag[]; readonly lost: ReadonlySet<Tag> };
 
-/** Call it before anything of the list is copied. `isFirst`: this node has not compared the repository before. */
+/** Call it before copying from the listing. `isFirst`: this node has not compared the repository before. */
 export async function absentTags(deps: StaleDeps, scope: PruneScope, isFirst = true): Promise<Absent> {
   const stale = await unlistedTags(deps, scope);
   const lost = await lostTags(deps, { ...scope, unlisted: stale.map(({ tag }) => tag), isFirst });
@@ -73,7 +73,7 @@ export async function expectDeleted(
   { deleted }: Absent,
 ): Promise<void> {
   if (listing.versions !== undefined) return;
-  await forEachConcurrently(deleted, QUESTIONS_AT_ONCE, async ({ tag }) => {
+  await forEachConcurrently(deleted, REQUESTS_AT_ONCE, async ({ tag }) => {
     if ((await digestAtUpstream(deps, from, { kind: "tag", tag }, signal)) === undefined) return;
     throw new UnprunedError(
       `the list of ${from.rule.url} is partial, so nothing is pruned: it lacks ${tag}, which exists`,
@@ -95,7 +95,7 @@ export async function prune(deps: PruneDeps, pruning: Pruning): Promise<void> {
   const isMeridian = deps.upstreamAccess.isMeridian(from.rule);
   const isOlderMeridian = isMeridian && listing.versions === undefined;
   const refusals: string[] = [];
-  // As for retention, the delete loses against whatever was written at the same time.
+  // With retention's actor prefix, the delete loses against any concurrent write.
   const actor = `${RETENTION_ACTOR_PREFIX}prune of ${upstreamName(from.rule)}`.slice(0, ACTOR_LENGTH_MAX);
   const remove = async (request: Omit<DeleteManifestRequest, "repo" | "actor">): Promise<void> => {
     const unsettled = deps.policy.whyUnsettled();
@@ -132,12 +132,12 @@ export async function prune(deps: PruneDeps, pruning: Pruning): Promise<void> {
   if (refusals.length > 0) throw new UnprunedError(`the upstream has deleted what must stay here: ${refusals[0]}`);
 }
 
-/** The tag of a signature goes by its image: it stays if that is not this rule's to delete. */
+/** Finds the tags to prune. A signature's tag is kept if its image is protected from pruning. */
 async function unlistedTags(deps: StaleDeps, scope: PruneScope): Promise<readonly StaleTag[]> {
   const { from, rule, listing } = scope;
   const unlisted = listing.held.filter((tag) => !listing.tags.has(tag));
   const attaching = unlisted.some((tag) => subjectOfTag(tag) !== undefined);
-  const spared = attaching ? sparedIn(await factsOf(deps, scope), scope) : new Set();
+  const spared = attaching ? protectedManifests(await factsOf(deps, scope), scope) : new Set();
   const stale: StaleTag[] = [];
   for (const tag of unlisted) {
     const subject = subjectOfTag(tag);
@@ -165,19 +165,19 @@ async function staleManifests(
   if (unconfirmed.length === 0) return [];
 
   const facts = await factsOf(deps, pruning);
-  const spared = sparedIn(facts, pruning);
+  const spared = protectedManifests(facts, pruning);
   const gone = new Set<Digest>();
   const unspared = new Set(unconfirmed).difference(spared);
-  const asked = needsAnnouncement ? unspared.intersection(withAllBelow(facts, announced)) : unspared;
-  await forEachConcurrently(asked, QUESTIONS_AT_ONCE, async (digest) => {
+  const asked = needsAnnouncement ? unspared.intersection(withDescendants(facts, announced)) : unspared;
+  await forEachConcurrently(asked, REQUESTS_AT_ONCE, async (digest) => {
     if (await isDeleted(deps, pruning, digest)) gone.add(digest);
   });
   const { manifests } = facts;
   const kept = new Set(manifests.keys().filter((one) => !gone.has(one) || manifests.get(one)?.tags.length !== 0));
   for (const digest of kept) for (const child of manifests.get(digest)?.children ?? []) kept.add(child);
   // A deleted image that a tag serves until its successor arrives must stay verifiable.
-  const deleted = [...gone.difference(kept).difference(withAllBelow(facts, gone.intersection(kept)))];
-  // A scanner's report has not come from the upstream, and goes with its image.
+  const deleted = [...gone.difference(kept).difference(withDescendants(facts, gone.intersection(kept)))];
+  // Local scan reports do not come from the upstream, and are deleted with their image.
   const attached = deleted.flatMap((digest) => manifests.get(digest)?.attachments ?? []);
   const reports = attached.filter((digest) => manifests.get(digest)?.fetchedMs === 0 && !spared.has(digest));
   return [...deleted, ...reports];
@@ -189,7 +189,7 @@ async function isDeleted(
   digest: Digest,
 ): Promise<boolean> {
   if (listing.versions !== undefined) {
-    // The delete of what is wanted must be stored first, by a comparison.
+    // A manifest that is still wanted is kept until a comparison has stored its delete.
     if ((await wantOf(deps.metadata.reader, from.repo, digest))?.digest !== undefined) return false;
     return (await recordedDelete(deps, from, digest, signal)) !== undefined;
   }
@@ -197,7 +197,7 @@ async function isDeleted(
     if ((await digestAtUpstream(deps, from, { kind: "digest", digest }, signal)) === undefined) return true;
     confirmed.add(digest);
   } catch (cause) {
-    // The repository could be listed, so it is a gate that holds this manifest back.
+    // The repository could be listed, so a denial means that the upstream's security gate blocks this manifest.
     if (!(cause instanceof UpstreamError) || cause.kind !== "denied") throw cause;
   }
   return false;
@@ -209,17 +209,17 @@ async function factsOf({ store, policy }: StaleDeps, { from, signal }: PruneScop
   throw new UnprunedError("nothing is pruned while a manifest of the repository has not arrived at this node");
 }
 
-/** What was pushed here, is immutable, or has a tag that no rule prunes, with everything below it. */
-function sparedIn({ manifests }: CacheFacts, { from }: PruneScope): ReadonlySet<Digest> {
+/** Returns the manifests that are pushed locally, immutable or tagged outside pruning rules, and their descendants. */
+function protectedManifests({ manifests }: CacheFacts, { from }: PruneScope): ReadonlySet<Digest> {
   const spared = new Set<Digest>();
   for (const [digest, { isPinned, tags }] of manifests) {
     if (isPinned || tags.some(({ tag }) => followRuleOf(from, tag)?.prunes !== true)) spared.add(digest);
   }
-  return withAllBelow({ manifests }, spared);
+  return withDescendants({ manifests }, spared);
 }
 
-function withAllBelow({ manifests }: CacheFacts, tops: ReadonlySet<Digest>): ReadonlySet<Digest> {
-  const all = new Set(tops);
+function withDescendants({ manifests }: CacheFacts, roots: ReadonlySet<Digest>): ReadonlySet<Digest> {
+  const all = new Set(roots);
   for (const digest of all) {
     const { children = [], attachments = [] } = manifests.get(digest) ?? {};
     for (const below of [...children, ...attachments]) all.add(below);

@@ -1,6 +1,6 @@
 /**
- * Follows one repository for one rule. A comparison only says what is wanted, and does not wait for the jobs, so the next one
- * can cancel them. Pruning does wait for those of tags: a site must not lose a release while its successor is on the way.
+ * Follows one repository for one rule. A comparison selects the images and queues copy jobs without awaiting them, so
+ * the next can cancel them. Pruning waits for tagged images: a release must stay until its successor has arrived.
  */
 import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
@@ -15,15 +15,15 @@ import { type FollowedRepository, type Listing, listTags } from "./listing.ts";
 import { recordLost } from "./lost-tags.ts";
 import type { Problem } from "./problems.ts";
 import { type Absent, absentTags, type PruneDeps, type PruneScope, prune } from "./prune.ts";
-import { type Demand, type ImageContext, WantedImage } from "./wanted-image.ts";
+import { type Assignment, type ImageContext, WantedImage } from "./wanted-image.ts";
 
 const INSPECTIONS_AT_ONCE = 4;
-/** One push makes several events. */
-const GATHER_MS = 100;
-/** Behind a balancer, the node that is asked may not have the change yet, so it is looked for a second time. */
-const SECOND_LOOK_MS = 5_000;
+/** Debounces events, because one push causes several. */
+const DEBOUNCE_MS = 100;
+/** Delay of a second comparison: behind a load balancer, the first may reach a node without the change. */
+const RECHECK_MS = 5_000;
 const RETRY_MS_FIRST = 2_000;
-/** While the upstream is away. Other failures are tried ever more rarely, until only the rounds do. */
+/** Caps the backoff during an upstream outage. For other failures it grows to the rule's period. */
 const OUTAGE_RETRY_MS_MAX = 30_000;
 const ANNOUNCED_MAX = 10_000;
 
@@ -39,7 +39,7 @@ export type RuleContext = Omit<ImageContext, "onJobEnded"> & {
   readonly onChanged: () => void;
 };
 
-/** As long as the problem is old, so the pauses double, and an old problem does not delay the retry of a new one. */
+/** Exponential backoff per problem: the delay equals its age, so an old problem does not delay a new one's retry. */
 export function retryPauseMs({ rule, deps }: RuleContext, { kind, sinceMs }: Problem): number {
   const ageMs = Math.abs(deps.clock.wallMs() - sinceMs);
   return Math.min(
@@ -51,15 +51,15 @@ export function retryPauseMs({ rule, deps }: RuleContext, { kind, sinceMs }: Pro
 
 export class RepositoryFollower {
   readonly from: FollowedRepository;
-  /** When it is to be compared before the next round, by the monotonic clock. */
+  /** Monotonic time of the next comparison outside the periodic rounds. */
   dueMs = Number.POSITIVE_INFINITY;
   /** Newest first; `undefined` until a comparison has succeeded. */
   images: ReadonlyMap<Digest, WantedImage> | undefined;
   readonly #context: RuleContext & ImageContext;
   readonly #comparisons = new Mutex();
-  /** Apart from the comparisons, so that thousands of deletes hold up no release. */
+  /** A separate mutex, so that thousands of deletes do not delay the comparison that finds a new release. */
   readonly #prunes = new Mutex();
-  /** Those whose job waits or runs. */
+  /** The images whose copy job is queued or running. */
   readonly #queued = new Set<WantedImage>();
   readonly #confirmed = new Set<Digest>();
   readonly #announced = new Set<Digest>();
@@ -69,18 +69,18 @@ export class RepositoryFollower {
   #listProblem: Problem | undefined;
   #pruneProblem: Problem | undefined;
   #tagProblems: ReadonlyMap<string, Problem> = new Map();
-  #looksLeft = 0;
+  #checksLeft = 0;
   /** Whether a gate has just blocked one of the `newest` tags, so that an older one must take its place. */
   #needsSubstitute = false;
-  #isDistrusted = false;
+  #isInvalidated = false;
   #isComparing = false;
-  /** Since when a comparison, or the prune after its jobs, has been owed. */
+  /** The time since which a comparison, or the prune after its jobs, has been outstanding. */
   #unfinishedSinceMs: number | undefined;
 
   constructor(context: RuleContext, from: FollowedRepository) {
     this.#context = { ...context, onJobEnded: (image, isNewlyBlocked) => this.#afterJob(image, isNewlyBlocked) };
     this.from = from;
-    this.distrust();
+    this.invalidate();
   }
 
   /** Whether its last comparison has succeeded. */
@@ -93,7 +93,7 @@ export class RepositoryFollower {
   }
 
   get expectsChange(): boolean {
-    return this.#looksLeft > 0;
+    return this.#checksLeft > 0;
   }
 
   get unfinishedSinceMs(): number | undefined {
@@ -110,24 +110,24 @@ export class RepositoryFollower {
   noteChange(removed?: Digest): void {
     if (removed !== undefined) this.#confirmed.delete(removed);
     if (removed !== undefined && this.#announced.size < ANNOUNCED_MAX) this.#announced.add(removed);
-    this.#looksLeft = 2;
-    this.compareIn(GATHER_MS);
+    this.#checksLeft = 2;
+    this.compareIn(DEBOUNCE_MS);
   }
 
   noteGap(): void {
     this.#confirmed.clear();
   }
 
-  /** Somebody has deleted the manifest here, or a tag of it. */
+  /** Handles a local delete of the manifest, or of one of its tags. */
   noteDeleted(digest: Digest): void {
     this.images?.get(digest)?.noteDeleted();
-    this.distrust();
-    this.compareIn(SECOND_LOOK_MS);
+    this.invalidate();
+    this.compareIn(RECHECK_MS);
   }
 
-  /** The repository is not current until a comparison has read its images from the store. */
-  distrust(): void {
-    this.#isDistrusted = true;
+  /** Marks the repository as not current until a comparison has rechecked its images in the store. */
+  invalidate(): void {
+    this.#isInvalidated = true;
     this.#unfinishedSinceMs ??= this.#context.deps.clock.wallMs();
   }
 
@@ -136,23 +136,23 @@ export class RepositoryFollower {
     this.#context.onChanged();
   }
 
-  /** The jobs go on after it. */
-  async compare(occasion: Demand["occasion"]): Promise<void> {
+  /** Compares the repository with the upstream and queues copy jobs, without waiting for them. */
+  async compare(occasion: Assignment["occasion"]): Promise<void> {
     await this.#comparisons.run(async () => {
-      let depth = occasion === "change" && this.#isDistrusted ? "round" : occasion;
-      if (depth === "change" && this.#needsSubstitute && this.#looksLeft === 0) depth = "substitute";
+      let depth = occasion === "change" && this.#isInvalidated ? "round" : occasion;
+      if (depth === "change" && this.#needsSubstitute && this.#checksLeft === 0) depth = "substitute";
       this.#needsSubstitute = false;
       this.dueMs = Number.POSITIVE_INFINITY;
-      this.#looksLeft = Math.max(0, this.#looksLeft - 1);
-      this.#isDistrusted = false;
+      this.#checksLeft = Math.max(0, this.#checksLeft - 1);
+      this.#isInvalidated = false;
       this.#isComparing = true;
       this.#listProblem = await this.#attempt(
         async () => await this.#compare(depth, occasion !== "change"),
         this.#listProblem,
       );
       this.#isComparing = false;
-      this.#isDistrusted ||= this.#listProblem !== undefined;
-      if (this.#looksLeft > 0) this.compareIn(SECOND_LOOK_MS);
+      this.#isInvalidated ||= this.#listProblem !== undefined;
+      if (this.#checksLeft > 0) this.compareIn(RECHECK_MS);
       else this.#retry(this.problems());
     });
     this.#beginPrune();
@@ -173,7 +173,7 @@ export class RepositoryFollower {
     for (const image of this.#queued) this.#cancel(image);
   }
 
-  async #compare(occasion: Demand["occasion"], isRound: boolean): Promise<void> {
+  async #compare(occasion: Assignment["occasion"], isRound: boolean): Promise<void> {
     const { deps, rule, signal, problems, isListening } = this.#context;
     const { from } = this;
     this.#toPrune = undefined;
@@ -184,7 +184,7 @@ export class RepositoryFollower {
     const wanted = await comparison.wantedImages(this.images ?? new Map(), isRound);
     const absent = rule.prunes ? await absentTags(deps, scope, this.images === undefined) : undefined;
     if (absent !== undefined) await recordLost(deps, scope, absent.lost);
-    await this.#want(wanted, { comparison, occasion });
+    await this.#queueImages(wanted, { comparison, occasion });
 
     const tagProblems = new Map<string, Problem>();
     await visitAll(deps.timers, comparison.failures, ([reference, cause]) => {
@@ -196,7 +196,7 @@ export class RepositoryFollower {
     this.#tagProblems = tagProblems;
     const { exists, held, versions } = scope.listing;
     if (versions !== undefined) this.#announced.clear();
-    // A node that lacks a release lacks its signatures too, and without versions nothing tells them from deleted ones.
+    // Do not prune by a lagging node's listing: without versions, the signatures that it is missing look deleted.
     const isBehind = versions === undefined && tagProblems.values().some(({ kind }) => kind === "outdated");
     if (absent !== undefined && !isBehind) this.#toPrune = { ...scope, absent };
     if (!exists && held.length === 0 && namesIn(rule.match.pattern) !== undefined) {
@@ -204,13 +204,13 @@ export class RepositoryFollower {
     }
   }
 
-  async #want(
+  async #queueImages(
     wanted: ReadonlyMap<Digest, readonly Tag[]>,
-    common: Pick<Demand, "comparison" | "occasion">,
+    common: Pick<Assignment, "comparison" | "occasion">,
   ): Promise<void> {
     const { timers, clock } = this.#context.deps;
     const [newest] = wanted.keys();
-    const demandFor = (digest: Digest): Demand => ({
+    const demandFor = (digest: Digest): Assignment => ({
       ...common,
       tags: wanted.get(digest) ?? [],
       isUrgent: digest === newest || wanted.get(digest)?.some((tag) => common.comparison.isPulled(tag)) === true,
@@ -267,7 +267,10 @@ export class RepositoryFollower {
     });
   }
 
-  /** A failed job may need the room that pruning makes, so only a release that the upstream fails to send is awaited. */
+  /**
+   * Whether pruning must wait. A failed job may need the space that pruning frees, so it is awaited only if its image
+   * is the newest release and the upstream has failed to send it.
+   */
   #awaitsTags(): boolean {
     const [newest] = this.images?.values() ?? [];
     const isUnavailable = ["unreachable", "limited", "missing"].includes(newest?.problem?.kind ?? "");
@@ -298,8 +301,8 @@ export class RepositoryFollower {
       this.#pruneProblem = await this.#attempt(async () => await prune(deps, pruning), this.#pruneProblem);
       if (this.#pruneProblem !== undefined) this.#retry([this.#pruneProblem]);
     }
-    const isOwed = this.#isDistrusted || this.#needsSubstitute || this.#awaitsTags() || this.#isComparing;
-    if (!isOwed) this.#unfinishedSinceMs = undefined;
+    const isOutstanding = this.#isInvalidated || this.#needsSubstitute || this.#awaitsTags() || this.#isComparing;
+    if (!isOutstanding) this.#unfinishedSinceMs = undefined;
   }
 
   #retry(problems: readonly Problem[]): void {

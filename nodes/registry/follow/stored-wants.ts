@@ -1,4 +1,4 @@
-/** The wants of one repository during one comparison: read once, changed in memory, and written in batches. */
+/** Buffers a repository's wants (the desired state of its followed tags and digests) and writes them in batches. */
 import { Mutex } from "../../../shared/collections/mutex.ts";
 import { WANTED_IMAGES, type Want, wantName } from "../../../shared/crdt/wanted-images.ts";
 import { type Digest, isDigest } from "../../../shared/oci/digest.ts";
@@ -8,7 +8,7 @@ import type { Metadata } from "../../storage/metadata/metadata.ts";
 import { wantOf } from "../upstreams/followed-tags.ts";
 
 const WRITES_AT_ONCE = 100;
-/** Between batches, to leave most of `limits.changesPerSecond` to clients. */
+/** Pause between batches, to leave most of `limits.changesPerSecond` to clients. */
 const WRITE_PAUSE_MS = 100;
 
 type Deps = { readonly metadata: Metadata; readonly timers: Timers };
@@ -17,7 +17,7 @@ export class StoredWants {
   readonly #deps: Deps;
   readonly #repo: RepositoryName;
   readonly #wants = new Map<Tag | Digest, Want>();
-  /** What the store had for each want that has changed since. */
+  /** The stored value of each want that has unsaved changes. */
   readonly #unsaved = new Map<Tag | Digest, Want | undefined>();
   readonly #saves = new Mutex();
 
@@ -58,7 +58,7 @@ export class StoredWants {
   async #write(batch: readonly (readonly [Tag | Digest, Want | undefined])[]): Promise<void> {
     const { metadata } = this.#deps;
     await metadata.transact(metadata.self.node, async (transaction) => {
-      // On a full disk, the deletes that free it depend on these writes.
+      // Use the disk reserve: on a full disk, the deletes that free space depend on these writes.
       await transaction.useReserve();
       for (const [name, before] of batch) {
         // Another comparison has stored a version that this one was not checked against.

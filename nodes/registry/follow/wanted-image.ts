@@ -1,6 +1,6 @@
 /**
- * One image that a rule wants, and its job. The job fetches all that a client needs to pull and verify it, and then moves its
- * tags; nothing else moves a followed tag. Whether it is held is read from the store, never concluded from the job's end.
+ * The copy job of one image that a follow rule selects. It fetches all that a client needs to pull and verify the
+ * image, then moves its tags; nothing else moves a followed tag. `isHeld` (fully stored) is checked in the store.
  */
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
 import { isFromUpstream } from "../../../shared/crdt/register.ts";
@@ -14,12 +14,12 @@ import type { WatchDisk } from "../../cluster/health/watch-disk.ts";
 import type { Ports } from "../../ports/ports.ts";
 import { OutOfSpaceError } from "../../storage/writer/disk-full.ts";
 import { expectTagWritable } from "../policy/immutable-tags.ts";
-import { answersIn, noteAnswers } from "../upstreams/absent-attachments.ts";
+import { lookupsFromTags, recordLookups } from "../upstreams/absent-attachments.ts";
 import type { Attachment, Comparison } from "./comparison.ts";
 import type { Copy, ImageCopier, ImageCopierDeps } from "./image-copier.ts";
-import { type ImagePartsDeps, manifestsIfWhole, type Selection } from "./image-parts.ts";
+import { type ImagePartsDeps, manifestsIfComplete, type Selection } from "./image-parts.ts";
 import type { Job, JobQueue, Priority } from "./job-queue.ts";
-import { answered } from "./listing.ts";
+import { withUpstreamTimeout } from "./listing.ts";
 import { kindOf, type Problem, type ProblemLog } from "./problems.ts";
 
 const ATTACHMENTS_AT_ONCE = 4;
@@ -40,14 +40,14 @@ export type ImageContext = {
   readonly onJobEnded: (image: WantedImage, isNewlyBlocked: boolean) => void;
 };
 
-export type Demand = {
+export type Assignment = {
   readonly comparison: Comparison;
   readonly tags: readonly Tag[];
-  /** It is the newest of its repository, or a client has asked for it. */
+  /** The image is the newest of its repository, or a client has requested it. */
   readonly isUrgent: boolean;
   /**
-   * `change` trusts what was found whole before, `round` reads it again, and `forced` also ends pauses. `substitute` is like
-   * `change`, but leaves blocked images alone.
+   * What triggered the comparison. `change` trusts earlier completeness checks, `round` repeats them, and `forced` also
+   * skips backoff. `substitute` is like `change`, but does not retry blocked images.
    */
   readonly occasion: "substitute" | "change" | "round" | "forced";
 };
@@ -55,36 +55,36 @@ export type Demand = {
 export class WantedImage implements Job {
   readonly digest: Digest;
   priority: Priority = "untagged";
-  /** Since when it has not been held. */
+  /** The time since which the image has been incomplete; `undefined` once it is fully stored. */
   behindSinceMs: number | undefined;
   /** Why its last job failed. */
   problem: Problem | undefined;
-  /** Whether its job waits or runs. */
+  /** Whether the job is queued or running. */
   isQueued = false;
   readonly #context: ImageContext;
-  #demand: Demand;
+  #assignment: Assignment;
   #isForced = false;
-  /** The manifests of the image and of each attachment, by their top, once they were found whole. */
-  #whole = new Map<Digest, readonly Digest[]>();
+  /** The manifests of the image and of each attachment that were found complete, keyed by root digest. */
+  #completeManifests = new Map<Digest, readonly Digest[]>();
 
-  constructor(context: ImageContext, digest: Digest, demand: Demand) {
+  constructor(context: ImageContext, digest: Digest, assignment: Assignment) {
     this.#context = context;
     this.digest = digest;
-    this.#demand = demand;
+    this.#assignment = assignment;
     this.behindSinceMs = context.deps.clock.wallMs();
   }
 
   get tags(): readonly Tag[] {
-    return this.#demand.tags;
+    return this.#assignment.tags;
   }
 
   get isHeld(): boolean {
     return this.behindSinceMs === undefined;
   }
 
-  /** Whether it is whole, apart from its attachments and tags. */
+  /** Whether the image itself is complete, ignoring its attachments and tags. */
   get hasArrived(): boolean {
-    return this.#whole.has(this.digest);
+    return this.#completeManifests.has(this.digest);
   }
 
   get isExclusive(): boolean {
@@ -96,64 +96,64 @@ export class WantedImage implements Job {
     return this.problem !== undefined && this.problem.kind !== "blocked";
   }
 
-  /** While its job tries again, it may be downloading, and counts as behind. */
+  /** False during a retry: the job may be downloading then, so the image counts as behind. */
   get isBlocked(): boolean {
     return this.problem?.kind === "blocked" && !this.isQueued;
   }
 
-  /** Its own and its attachments', as far as they have arrived. */
+  /** The manifests of the image and its attachments that have arrived so far. */
   get manifests(): readonly Digest[] {
-    return [this.digest, ...this.#whole.values().flatMap((manifests) => manifests)];
+    return [this.digest, ...this.#completeManifests.values().flatMap((manifests) => manifests)];
   }
 
-  /** Takes the result of a comparison. `queueUnlessHeld` follows, when all images have theirs. */
-  assign(demand: Demand): void {
+  /** Stores the result of a comparison. Call `queueUnlessHeld` after all images have been assigned. */
+  assign(assignment: Assignment): void {
     const known = new Set(this.tags);
-    if (!demand.tags.every((tag) => known.has(tag))) this.behindSinceMs ??= this.#context.deps.clock.wallMs();
-    this.#demand = demand;
+    if (!assignment.tags.every((tag) => known.has(tag))) this.behindSinceMs ??= this.#context.deps.clock.wallMs();
+    this.#assignment = assignment;
   }
 
   async queueUnlessHeld(): Promise<void> {
     const { deps, queue } = this.#context;
-    const demand = this.#demand;
+    const assignment = this.#assignment;
     const hadJob = this.isQueued;
-    if (this.isBlocked && demand.occasion === "substitute") return;
-    if (!hadJob && ["round", "forced"].includes(demand.occasion)) this.#whole.clear();
-    // The job meets the same failure, and reports it.
-    const isHeld = !hadJob && (await this.#isInStore(demand).catch(() => false));
-    // A new tag or signature for an image that is here takes no time.
-    const isRelease = demand.isUrgent || this.hasArrived || (hadJob && this.priority === "release");
+    if (this.isBlocked && assignment.occasion === "substitute") return;
+    if (!hadJob && ["round", "forced"].includes(assignment.occasion)) this.#completeManifests.clear();
+    // An error is ignored here, because the job will hit it again and report it.
+    const isHeld = !hadJob && (await this.#isInStore(assignment).catch(() => false));
+    // A stored image gets top priority too, because adding a tag or signature is quick.
+    const isRelease = assignment.isUrgent || this.hasArrived || (hadJob && this.priority === "release");
     const before = this.priority;
     if (isHeld) return this.#noteHeld();
     if (this.isHeld || this.isBlocked) this.behindSinceMs = deps.clock.wallMs();
-    this.#isForced ||= demand.occasion === "forced";
-    this.priority = demand.tags.length === 0 ? "untagged" : "backlog";
-    if (isRelease && demand.tags.length > 0) this.priority = "release";
+    this.#isForced ||= assignment.occasion === "forced";
+    this.priority = assignment.tags.length === 0 ? "untagged" : "backlog";
+    if (isRelease && assignment.tags.length > 0) this.priority = "release";
     this.isQueued = true;
     if (!hadJob || this.priority !== before) queue.add(this);
   }
 
-  /** Something of it was deleted here. */
+  /** Handles a local delete of any part of the image. */
   noteDeleted(): void {
-    this.#whole.clear();
+    this.#completeManifests.clear();
     this.behindSinceMs ??= this.#context.deps.clock.wallMs();
   }
 
   async run(signal: AbortSignal): Promise<void> {
     const { problems, onJobEnded } = this.#context;
-    const { from } = this.#demand.comparison.scope;
+    const { from } = this.#assignment.comparison.scope;
     const wasBlocked = this.problem?.kind === "blocked";
     // A comparison during the job may have added a tag or a signature.
     while (this.isQueued) {
-      const [demand, isForced] = [this.#demand, this.#isForced];
+      const [assignment, isForced] = [this.#assignment, this.#isForced];
       this.#isForced = false;
       try {
         await this.#copy({ from, isForced, signal });
-        if (!(await this.#isInStore(this.#demand))) {
-          if (demand !== this.#demand) continue;
+        if (!(await this.#isInStore(this.#assignment))) {
+          if (assignment !== this.#assignment) continue;
           throw new RegistryError("UNAVAILABLE", undefined, { message: "the image has changed here during its copy" });
         }
-        if (demand === this.#demand) this.#noteHeld();
+        if (assignment === this.#assignment) this.#noteHeld();
       } catch (cause) {
         if (signal.aborted && !(cause instanceof InvariantError)) return;
         this.problem = problems.note(
@@ -161,7 +161,7 @@ export class WantedImage implements Job {
           cause,
           this.problem,
         );
-        // `sync run` asks for an attempt that begins after it.
+        // Try again if `sync run` was called during this attempt.
         this.isQueued = this.#isForced;
       }
     }
@@ -174,17 +174,17 @@ export class WantedImage implements Job {
     this.isQueued = false;
   }
 
-  async #isInStore({ comparison, tags }: Demand): Promise<boolean> {
+  async #isInStore({ comparison, tags }: Assignment): Promise<boolean> {
     const { deps } = this.#context;
     const { from, rule } = comparison.scope;
-    const whole = new Map<Digest, readonly Digest[]>();
-    const lacking: Digest[] = [];
+    const complete = new Map<Digest, readonly Digest[]>();
+    const missing: Digest[] = [];
     const inspect = async (image: Selection, names: readonly Tag[]): Promise<readonly Digest[]> => {
-      const manifests = this.#whole.get(image.digest) ?? (await manifestsIfWhole(deps, from, image));
-      if (manifests === undefined) lacking.push(image.digest);
-      else whole.set(image.digest, manifests);
-      for (const tag of lacking.length === 0 ? names : []) {
-        if ((await deps.metadata.reader.tag(from.repo, tag))?.digest !== image.digest) lacking.push(image.digest);
+      const manifests = this.#completeManifests.get(image.digest) ?? (await manifestsIfComplete(deps, from, image));
+      if (manifests === undefined) missing.push(image.digest);
+      else complete.set(image.digest, manifests);
+      for (const tag of missing.length === 0 ? names : []) {
+        if ((await deps.metadata.reader.tag(from.repo, tag))?.digest !== image.digest) missing.push(image.digest);
       }
       return manifests ?? [];
     };
@@ -194,9 +194,9 @@ export class WantedImage implements Job {
       own,
       async ({ digest, tag }) => await inspect({ digest, platforms: undefined }, tag === undefined ? [] : [tag]),
     );
-    if (whole.size !== this.#whole.size) await this.#noteAbsences(comparison, own);
-    this.#whole = whole;
-    return lacking.length === 0;
+    if (complete.size !== this.#completeManifests.size) await this.#noteAbsences(comparison, own);
+    this.#completeManifests = complete;
+    return missing.length === 0;
   }
 
   async #copy(copy: Copy): Promise<void> {
@@ -215,12 +215,12 @@ export class WantedImage implements Job {
     };
     if (this.tags.length > 0 && (await writableTags()).length === 0) throw failures[0];
     const wasHeld = (await deps.metadata.reader.manifest(copy.from.repo, digest)) !== undefined;
-    const wasWhole = this.hasArrived;
-    if (this.tags.length === 0 && !wasWhole) await this.#expectSpaceForUntagged();
-    const own = await this.#complete(copy, { digest, platforms: this.#demand.comparison.scope.rule.platforms });
+    const wasComplete = this.hasArrived;
+    if (this.tags.length === 0 && !wasComplete) await this.#expectSpaceForUntagged();
+    const own = await this.#copyAndCheck(copy, { digest, platforms: this.#assignment.comparison.scope.rule.platforms });
 
-    // A pipeline signs after its push, so these are taken from the latest list.
-    const { comparison, tags } = this.#demand;
+    // CI pipelines sign after they push, so attachments come from the latest listing.
+    const { comparison, tags } = this.#assignment;
     await walkAttachments(comparison, own, async (attachment) => {
       try {
         return await this.#copyAttachment(copy, attachment);
@@ -231,7 +231,7 @@ export class WantedImage implements Job {
       }
     });
     await this.#noteAbsences(comparison, own);
-    if (wasWhole) await this.#expectNotBlocked(copy);
+    if (wasComplete) await this.#expectNotBlocked(copy);
     for (const tag of new Set(await writableTags()).intersection(new Set(tags))) {
       if (await copier.moveTag(copy, tag, digest, wasHeld)) counts.copied += 1;
     }
@@ -242,32 +242,32 @@ export class WantedImage implements Job {
   async #copyAttachment(copy: Copy, { digest, tag }: Attachment): Promise<readonly Digest[]> {
     const { deps, copier, counts } = this.#context;
     const wasHeld = (await deps.metadata.reader.manifest(copy.from.repo, digest)) !== undefined;
-    const manifests = await this.#complete(copy, { digest, platforms: undefined });
+    const manifests = await this.#copyAndCheck(copy, { digest, platforms: undefined });
     if (tag === undefined ? !wasHeld : await copier.moveTag(copy, tag, digest, wasHeld)) counts.copied += 1;
     return manifests;
   }
 
-  async #complete(copy: Copy, image: Selection): Promise<readonly Digest[]> {
+  async #copyAndCheck(copy: Copy, image: Selection): Promise<readonly Digest[]> {
     const { deps, copier } = this.#context;
     await copier.copy(copy, image);
-    const manifests = await manifestsIfWhole(deps, copy.from, image);
+    const manifests = await manifestsIfComplete(deps, copy.from, image);
     if (manifests === undefined) {
       throw new RegistryError("UNAVAILABLE", undefined, { message: `a part of ${image.digest} could not be stored` });
     }
-    this.#whole.set(image.digest, manifests);
+    this.#completeManifests.set(image.digest, manifests);
     return manifests;
   }
 
-  /** An attachment that the upstream will never serve is reported, but must not hold back the release for good. */
+  /** An attachment that the upstream will never serve is reported, but must not hold back the release forever. */
   #isTransient(cause: unknown, { scope }: Comparison): boolean {
-    const lasting = ["invalid", "blocked", ...(scope.listing.versions === undefined ? ["missing"] : [])];
-    return !lasting.includes(kindOf(cause));
+    const permanent = ["invalid", "blocked", ...(scope.listing.versions === undefined ? ["missing"] : [])];
+    return !permanent.includes(kindOf(cause));
   }
 
   async #noteAbsences(comparison: Comparison, manifests: readonly Digest[]): Promise<void> {
     for (const subject of manifests) {
       const tags = new Set((await comparison.attachmentsOf(subject)).flatMap(({ tag }) => tag ?? []));
-      await noteAnswers(this.#context.deps, comparison.scope.from, answersIn(tags, subject));
+      await recordLookups(this.#context.deps, comparison.scope.from, lookupsFromTags(tags, subject));
     }
   }
 
@@ -281,12 +281,16 @@ export class WantedImage implements Job {
     await expectTagWritable(metadata.reader, policy.current(), { repo, tag }, this.digest);
   }
 
-  /** A Meridian's gate may block by now what it let pass when the image was copied. */
+  /** The upstream's security gate may have started to block the image since it was copied. */
   async #expectNotBlocked({ from, signal }: Copy): Promise<void> {
     const { deps } = this.#context;
     if (!deps.upstreamAccess.isMeridian(from.rule) || this.tags.length === 0) return;
     const reference = { kind: "digest", digest: this.digest } as const;
-    await answered(deps, async (limit) => await deps.upstreamAccess.manifest(from, reference, limit), signal);
+    await withUpstreamTimeout(
+      deps,
+      async (limit) => await deps.upstreamAccess.manifest(from, reference, limit),
+      signal,
+    );
   }
 
   async #expectSpaceForUntagged(): Promise<void> {

@@ -23,7 +23,7 @@ const DOWNLOAD_WAIT_MS = 10_000;
 /** A pass scans all tables. After one that has freed too little, the next waits this long. */
 const RESCAN_MS = { changed: 2_000, unchanged: 30_000 };
 /** A download's request for space expires after this time, unless it is repeated. */
-const DEMAND_KEPT_MS = 15 * 60_000;
+const DEMAND_TTL_MS = 15 * 60_000;
 
 type EdgeSpaceDeps = UnwantedImagesDeps &
   Pick<Ports, "disk" | "clock" | "timers" | "telemetry"> & {
@@ -49,8 +49,8 @@ export class EdgeSpace {
     this.#deps = deps;
     const { space } = deps.blobs;
     // Partial transfers are discarded last, because some belong to wanted layers.
-    const giveUpUnfinished = space.makeRoom;
-    space.makeRoom = async (bytes) => (await this.#makeRoom(bytes)) || (await giveUpUnfinished(bytes));
+    const discardUnfinished = space.makeRoom;
+    space.makeRoom = async (bytes) => (await this.#requestSpace(bytes)) || (await discardUnfinished(bytes));
     deps.follow.onChanged(() => {
       this.#hasChanged = true;
     });
@@ -70,10 +70,10 @@ export class EdgeSpace {
   }
 
   /** Reports whether anything was freed. */
-  async #makeRoom(lackingBytes: number): Promise<boolean> {
+  async #requestSpace(shortfallBytes: number): Promise<boolean> {
     const { disk, clock, timers, watchDisk, workers } = this.#deps;
     const purges = this.#purges;
-    const freeBytes = (await disk.freeBytes()) + lackingBytes;
+    const freeBytes = (await disk.freeBytes()) + shortfallBytes;
     if (this.#purges > purges) return true;
     if (freeBytes > (watchDisk.space?.totalBytes ?? Number.POSITIVE_INFINITY)) return false;
     if (freeBytes >= this.#neededBytes()) this.#demand = { freeBytes, atMs: clock.monotonicMs() };
@@ -92,17 +92,17 @@ export class EdgeSpace {
       return;
     }
     this.#wasShort = true;
-    if ((await this.#lackingBytes()) > 0 && this.#isPassDue()) {
+    if ((await this.#shortfallBytes()) > 0 && this.#isPassDue()) {
       this.#hasChanged = false;
       let isEnough = false;
       try {
         await this.#free(signal);
-        isEnough = (await this.#lackingBytes()) <= 0;
+        isEnough = (await this.#shortfallBytes()) <= 0;
       } finally {
         this.#failedPassMs = isEnough ? Number.NEGATIVE_INFINITY : clock.monotonicMs();
       }
     }
-    if ((await this.#lackingBytes()) <= 0) this.#demand = undefined;
+    if ((await this.#shortfallBytes()) <= 0) this.#demand = undefined;
   }
 
   #isPassDue(): boolean {
@@ -112,11 +112,11 @@ export class EdgeSpace {
 
   #neededBytes(): number {
     const demand = this.#demand;
-    const isCurrent = demand !== undefined && this.#deps.clock.monotonicMs() - demand.atMs < DEMAND_KEPT_MS;
+    const isCurrent = demand !== undefined && this.#deps.clock.monotonicMs() - demand.atMs < DEMAND_TTL_MS;
     return isCurrent ? demand.freeBytes : UPLOAD_FREE_BYTES_MIN;
   }
 
-  async #lackingBytes(): Promise<number> {
+  async #shortfallBytes(): Promise<number> {
     const freeBytes = await this.#deps.disk.freeBytes();
     return this.#neededBytes() - freeBytes;
   }
@@ -124,21 +124,21 @@ export class EdgeSpace {
   async #free(signal: AbortSignal): Promise<void> {
     const deps = this.#deps;
     await this.#purgeTrash(signal);
-    let lackingBytes = await this.#lackingBytes();
-    if (lackingBytes <= 0) return;
+    let shortfallBytes = await this.#shortfallBytes();
+    if (shortfallBytes <= 0) return;
 
     let hasTrash = false;
     for (const image of await findUnwanted(deps, new TableScan(deps, signal))) {
       signal.throwIfAborted();
       if (!(await deleteUnwanted(deps, image))) continue;
       deps.telemetry.log("info", "deleted an untagged image to free disk space", { image: formatManifestName(image) });
-      lackingBytes -= await this.#unsharedBytes(image);
+      shortfallBytes -= await this.#unsharedBytes(image);
       // Each purge scans all tables, so delete enough images first and purge them together.
-      hasTrash = lackingBytes > 0 && !image.isPartial;
+      hasTrash = shortfallBytes > 0 && !image.isPartial;
       if (hasTrash) continue;
       await this.#purgeTrash(signal);
-      lackingBytes = await this.#lackingBytes();
-      if (lackingBytes <= 0) return;
+      shortfallBytes = await this.#shortfallBytes();
+      if (shortfallBytes <= 0) return;
     }
     if (hasTrash) await this.#purgeTrash(signal);
   }

@@ -23,7 +23,7 @@ import type { ManifestName } from "../../storage/images/repository-graph.ts";
 import { type DeleteOrphansDeps, deleteOrphans } from "./delete-orphans.ts";
 
 /** Limits retries: pushes and pulls can bring a blob back while it is being purged. */
-const SETBACKS_MAX = 3;
+const RETRIES_MAX = 3;
 /** Maximum number of manifests listed in an error message. */
 const NAMED_MAX = 3;
 const TOO_MANY_UPLOADS = "thousands of uploads wait for a manifest, and other garbage may be left until their pins end";
@@ -71,7 +71,7 @@ class PurgeRun {
   readonly #deleted = new Set<Digest>();
   readonly #kept = new Map<Digest, readonly string[]>();
   readonly #freed = new Map<NodeId, { count: number; bytes: number }>();
-  #setbacks = 0;
+  #retries = 0;
   #hasStarted = false;
 
   constructor(deps: PurgeDeps, request: PurgeRequest, signal: AbortSignal) {
@@ -102,7 +102,7 @@ class PurgeRun {
 
   /** Ends abandoned sessions. A member that does not answer, or is too old for this step, keeps its own. */
   async #removeUploads(): Promise<void> {
-    for (const { node, items } of await this.#ask({ kind: "remove-uploads" })) {
+    for (const { node, items } of await this.#broadcast({ kind: "remove-uploads" })) {
       if (items.length > 0) this.#countFreed(node, items);
     }
     this.#hasStarted = this.#freed.size > 0;
@@ -111,8 +111,8 @@ class PurgeRun {
 
   async #round(): Promise<"again" | "done"> {
     const { target } = this.#request;
-    const lists = await this.#everywhere({ kind: "list", target });
-    const listed = [...lists, ...(await this.#furtherPinned(lists))].flatMap(({ items }) => items);
+    const lists = await this.#runOnAllMembers({ kind: "list", target });
+    const listed = [...lists, ...(await this.#listOmittedPins(lists))].flatMap(({ items }) => items);
     const hasMore = lists.some((list) => list.hasMore === true);
     this.#kept.clear();
     for (const { digest, keptBy } of listed) if (keptBy.length > 0) this.#kept.getOrInsert(digest, keptBy);
@@ -131,12 +131,15 @@ class PurgeRun {
   }
 
   /** Queries pins explicitly if a list was truncated: it may omit the pin on a blob that a peer lists as garbage. */
-  async #furtherPinned(lists: readonly PurgeAnswer[]): Promise<readonly PurgeAnswer[]> {
-    const isCutShort = ({ items }: PurgeAnswer): boolean =>
+  async #listOmittedPins(lists: readonly PurgeAnswer[]): Promise<readonly PurgeAnswer[]> {
+    const isTruncated = ({ items }: PurgeAnswer): boolean =>
       items.filter(({ keptBy }) => keptBy.length > 0).length >= PURGE_LISTED_MAX;
-    if (this.#request.target !== "trash" || !lists.some(isCutShort)) return [];
+    if (this.#request.target !== "trash" || !lists.some(isTruncated)) return [];
     const garbage = lists.flatMap(({ items }) => items.filter(({ keptBy }) => keptBy.length === 0));
-    return await this.#everywhere({ kind: "list-pinned", digests: [...new Set(garbage.map(({ digest }) => digest))] });
+    return await this.#runOnAllMembers({
+      kind: "list-pinned",
+      digests: [...new Set(garbage.map(({ digest }) => digest))],
+    });
   }
 
   /** Deletes one level of children and attachments. Reports whether any were still served. */
@@ -148,26 +151,29 @@ class PurgeRun {
     if (served.length === 0) return false;
 
     // After `notice`, an index push rewrites these children. The barrier in `list` replicates the earlier pushes here.
-    await this.#everywhere({ kind: "notice", digests: served });
+    await this.#runOnAllMembers({ kind: "notice", digests: served });
     const { target, actor } = this.#request;
     const { items, problem } = await this.#deps.gc.purgeStep({ kind: "list", target }, this.#signal);
     if (problem !== undefined) throw new IncompleteError([`${this.#deps.metadata.self.node}: ${problem}`]);
     const unused = served.filter((one) => !items.some(({ digest, keptBy }) => digest === one && keptBy.length > 0));
 
     const deleted = await deleteOrphans(this.#deps, repo, unused, actor);
-    if (deleted.every((digest) => this.#deleted.has(digest))) this.#setBack([`${repo}@${served[0]} is still in use`]);
+    if (deleted.every((digest) => this.#deleted.has(digest))) {
+      this.#countRetry([`${repo}@${served[0]} is still in use`]);
+    }
     for (const digest of deleted) this.#deleted.add(digest);
     return true;
   }
 
   /** Reports whether no member stores any of the digests afterwards. */
   async #remove(what: "blobs" | "manifests", digests: readonly Digest[]): Promise<boolean> {
-    await this.#everywhere({ kind: `remove-${what}`, digests });
+    await this.#runOnAllMembers({ kind: `remove-${what}`, digests });
     // Check in a separate step: until the last node has removed its copy, another can fetch it again.
-    const left = (await this.#everywhere({ kind: `check-${what}`, digests })).flatMap(({ node, items: [first] }) =>
-      first === undefined ? [] : [`${node} still stores ${first.digest}, which was used during the purge`],
+    const left = (await this.#runOnAllMembers({ kind: `check-${what}`, digests })).flatMap(
+      ({ node, items: [first] }) =>
+        first === undefined ? [] : [`${node} still stores ${first.digest}, which was used during the purge`],
     );
-    if (left.length > 0) this.#setBack(left);
+    if (left.length > 0) this.#countRetry(left);
     return left.length === 0;
   }
 
@@ -176,21 +182,21 @@ class PurgeRun {
     await this.#deps.accounts.auditLog.record(actor, { action: "gc.purge", subject: subjectOf(target), detail });
   }
 
-  #setBack(problems: readonly string[]): void {
-    this.#setbacks += 1;
-    if (this.#setbacks === SETBACKS_MAX) throw new IncompleteError(problems);
+  #countRetry(problems: readonly string[]): void {
+    this.#retries += 1;
+    if (this.#retries === RETRIES_MAX) throw new IncompleteError(problems);
   }
 
   /** @throws {IncompleteError} unless every member has done the step. */
-  async #everywhere(step: PurgeStep): Promise<readonly (PurgeAnswer & { readonly node: NodeId })[]> {
-    const answers = await this.#ask(step);
+  async #runOnAllMembers(step: PurgeStep): Promise<readonly (PurgeAnswer & { readonly node: NodeId })[]> {
+    const answers = await this.#broadcast(step);
     for (const { node, items } of step.kind.startsWith("remove-") ? answers : []) this.#countFreed(node, items);
     const problems = answers.flatMap(({ node, problem }) => (problem === undefined ? [] : `${node}: ${problem}`));
     if (problems.length > 0) throw new IncompleteError(problems);
     return answers;
   }
 
-  async #ask(step: PurgeStep): Promise<readonly (PurgeAnswer & { readonly node: NodeId })[]> {
+  async #broadcast(step: PurgeStep): Promise<readonly (PurgeAnswer & { readonly node: NodeId })[]> {
     const { gc, metadata } = this.#deps;
     const options = { timeoutMs: CYCLE_TIMEOUT_MS, signal: this.#signal };
     const [own, { answers, unanswered }] = await Promise.all([

@@ -50,7 +50,7 @@ export async function findUnwanted(deps: UnwantedImagesDeps, tableScan: TableSca
       const [root] = await graph.asRoot(digest);
       // A signature may arrive before its image.
       if (root?.tags.length !== 0 || (await graph.subjectsOf(digest)).length > 0) continue;
-      const manifests = [...(await withAllBelow(graph, [digest]))];
+      const manifests = [...(await withServedDescendants(graph, [digest]))];
       const blobs = await blobsOf(graph, manifests);
       const isPartial = blobs.some((blob) => deps.fetchBlob.hasPartOf(blob));
       const { pulledMs } = await deps.pulls.lastPulls(repo, manifests);
@@ -67,9 +67,9 @@ export async function findUnwanted(deps: UnwantedImagesDeps, tableScan: TableSca
 export async function deleteUnwanted(deps: UnwantedImagesDeps, { repo, digest }: ManifestName): Promise<boolean> {
   const { result } = await deps.metadata.transact(ACTOR, async (transaction) => {
     const graph = new RepositoryGraph(transaction.view, repo);
-    const manifests = await withAllBelow(graph, [digest]);
+    const manifests = await withServedDescendants(graph, [digest]);
     const needed = await neededAmong(deps, transaction.view, repo, manifests);
-    const unneeded = manifests.difference(await withAllBelow(graph, needed));
+    const unneeded = manifests.difference(await withServedDescendants(graph, needed));
     for (const one of unneeded) await removeManifest(transaction, repo, one);
     return unneeded.size > 0;
   });
@@ -108,8 +108,8 @@ async function blobsOf(graph: RepositoryGraph, manifests: readonly Digest[]): Pr
 }
 
 /** Returns the manifests with all their descendants and attachments, except those that are not served. */
-async function withAllBelow(graph: RepositoryGraph, tops: readonly Digest[]): Promise<ReadonlySet<Digest>> {
-  const [visited, served] = [new Set(tops), new Set<Digest>()];
+async function withServedDescendants(graph: RepositoryGraph, roots: readonly Digest[]): Promise<ReadonlySet<Digest>> {
+  const [visited, served] = [new Set(roots), new Set<Digest>()];
   for (const digest of visited) {
     if ((await graph.linked(digest)) === undefined) continue;
     served.add(digest);

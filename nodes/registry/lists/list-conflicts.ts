@@ -1,7 +1,7 @@
 import type { Caller } from "../../../shared/auth/caller.ts";
 import type { Page } from "../../storage/reader/lists.ts";
 import type { Conflict, MetadataReader } from "../../storage/reader/metadata-reader.ts";
-import { type OverruledDelete, overruledDeletes } from "../overrule/overruled-deletes.ts";
+import { type OverriddenDelete, readOverriddenDeletes } from "../add-wins/overridden-deletes.ts";
 import { filteredPageOf, type ListPage, pageOf } from "./list-page.ts";
 
 /** Lists the tags with concurrent writes, and the versions that lost. The tag's next push resolves the conflict. */
@@ -20,10 +20,10 @@ export class ListConflicts {
   }
 
   /** Lists the deletes that a concurrent tag write has overridden. */
-  async overruled(page: Page, caller?: Caller): Promise<ListPage<OverruledDelete>> {
+  async listOverridden(page: Page, caller?: Caller): Promise<ListPage<OverriddenDelete>> {
     return await pageOf(page, async ({ after, limit }) => {
-      const shown: OverruledDelete[] = [];
-      for await (const entry of overruledDeletes(this.#reader, { after })) {
+      const shown: OverriddenDelete[] = [];
+      for await (const entry of readOverriddenDeletes(this.#reader, { after })) {
         if ((caller?.mayList(entry.repo) ?? true) && shown.push(entry) === limit) break;
       }
       return shown;

@@ -15,7 +15,7 @@ import { ScanReader } from "../../cluster/scanning/scan-reader.ts";
 import { RepositoryGraph } from "../../storage/images/repository-graph.ts";
 import type { Lists, Referrer } from "../../storage/reader/lists.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
-import { placeOfReferrers, wasAbsent } from "../upstreams/absent-attachments.ts";
+import { locationOfReferrers, wasAbsent } from "../upstreams/absent-attachments.ts";
 import { staleWarning } from "../upstreams/shared-calls.ts";
 import type { UpstreamCache } from "../upstreams/upstream-cache.ts";
 import { inDigestOrder } from "../upstreams/upstream-lists.ts";
@@ -68,7 +68,7 @@ export async function listReferrers(deps: ListReferrersDeps, request: ListReferr
   const call = upstreamCache.lists.referrers(from, subject);
   const early = await call.timely;
   const isOutage = early.failure?.cause instanceof UpstreamError;
-  const mayBeStale = isOwnEnough || (isOutage && (await wasAbsent(reader, repo, placeOfReferrers(subject))));
+  const mayBeStale = isOwnEnough || (isOutage && (await wasAbsent(reader, repo, locationOfReferrers(subject))));
   const { value: theirs = [], failure } = mayBeStale ? early : await call.ended;
   if (failure !== undefined && !mayBeStale) throw failure;
   const all = inDigestOrder([...theirs, ...own]).filter(({ digest }) => digest > (after ?? ""));

@@ -41,7 +41,7 @@ export class DeleteAsSeen {
    * Deletes each entry separately, so one refusal does not affect the others.
    * @throws {RegistryError} `UNSUPPORTED` at a node that refuses all deletes.
    */
-  async several({ repo, images, actor }: DeleteSeveralRequest, signal: AbortSignal): Promise<SeveralDeletedJson> {
+  async deleteMany({ repo, images, actor }: DeleteSeveralRequest, signal: AbortSignal): Promise<SeveralDeletedJson> {
     await catchUpBriefly(this.#deps, signal);
     const result: SeveralDeletedJson = { deleted: [], refused: [] };
     for (const { tag, digest } of images) {

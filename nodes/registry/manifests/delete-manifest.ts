@@ -9,7 +9,7 @@ import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { Transaction } from "../../storage/writer/transaction.ts";
 import { expectDeletable, expectTagWritable } from "../policy/immutable-tags.ts";
 import type { SignatureGuard } from "../policy/signature-guard.ts";
-import { digestNow, expectPrecondition, type Precondition } from "./precondition.ts";
+import { currentDigest, expectPrecondition, type Precondition } from "./precondition.ts";
 
 export type DeleteManifestRequest = {
   readonly repo: RepositoryName;
@@ -40,11 +40,11 @@ export async function deleteManifest(
 ): Promise<CausalToken | undefined> {
   const { metadata, policy, probeMiss } = deps;
   const { repo, reference } = request;
-  if ((await digestNow(metadata.reader, request)) === undefined) await probeMiss.manifest(repo, reference);
+  if ((await currentDigest(metadata.reader, request)) === undefined) await probeMiss.manifest(repo, reference);
   const expectSignaturesKept = await deps.signatures.prepare(repo, [reference]);
 
   const { token } = await metadata.transact(request.actor, async (transaction) => {
-    if ((await digestNow(transaction, request)) === undefined) throw new RegistryError("MANIFEST_UNKNOWN");
+    if ((await currentDigest(transaction, request)) === undefined) throw new RegistryError("MANIFEST_UNKNOWN");
     if (request.precondition !== undefined) await expectPrecondition(transaction, request, request.precondition);
     await expectSignaturesKept(transaction);
     if (reference.kind === "tag") {

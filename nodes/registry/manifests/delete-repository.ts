@@ -52,7 +52,7 @@ export async function deleteRepository(
     await metadata.transact(actor, async (transaction) => await beginRepositoryDelete(transaction, repo));
   }
   const total = { manifests: 0, tags: 0, kept: 0 };
-  const ordered = inOrder(found);
+  const ordered = inDeleteOrder(found);
   for (let at = 0; at < ordered.length; at += MANIFESTS_PER_TRANSACTION) {
     signal.throwIfAborted();
     const some = ordered.slice(at, at + MANIFESTS_PER_TRANSACTION);
@@ -116,7 +116,7 @@ async function countDeletableTags(
 }
 
 /** Deletes tagged images before their children, and attachments last, or undelete would treat them as revoked. */
-function inOrder(found: Found): readonly Digest[] {
+function inDeleteOrder(found: Found): readonly Digest[] {
   const ranked = Array.from(found, ([digest, { tags }]) => {
     const above = new Set([digest]);
     for (const next of above) for (const subject of found.get(next)?.subjects ?? []) above.add(subject);

@@ -10,10 +10,10 @@ import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import { purgeNoticedAt } from "../../storage/gc/purge-notice.ts";
 import type { Transaction } from "../../storage/writer/transaction.ts";
 import { linkStateOf } from "../blobs/blob-link-state.ts";
-import type { HeldElsewhere } from "../consistency/ask-peers.ts";
-import { outOfReach } from "../consistency/out-of-reach.ts";
+import type { RemoteBlob } from "../consistency/ask-peers.ts";
+import { manifestUnavailable } from "../consistency/manifest-unavailable.ts";
 
-export type Elsewhere = ReadonlyMap<Digest, HeldElsewhere>;
+export type RemoteBlobs = ReadonlyMap<Digest, RemoteBlob>;
 export type Pushed = { readonly repo: RepositoryName; readonly digest: Digest; readonly manifest: Manifest };
 
 /**
@@ -25,7 +25,7 @@ export type Pushed = { readonly repo: RepositoryName; readonly digest: Digest; r
 export async function expectParts(
   transaction: Transaction,
   pushed: Pushed,
-  elsewhere: Elsewhere,
+  elsewhere: RemoteBlobs,
   allowSparse: boolean,
 ): Promise<readonly Digest[]> {
   const { repo, digest, manifest } = pushed;
@@ -50,7 +50,7 @@ export async function expectParts(
 async function* missingParts(
   transaction: Transaction,
   { repo, digest, manifest }: Pushed,
-  elsewhere: Elsewhere,
+  elsewhere: RemoteBlobs,
 ): AsyncGenerator<SupportedDescriptor, void> {
   const hasManifest = async (one: Digest): Promise<boolean> =>
     (await transaction.manifestLink(repo, one)) !== undefined;
@@ -81,20 +81,20 @@ export async function sparseChildren(
 }
 
 /**
- * Refuses an index while the bytes of a child are out of reach. It would not be shown until they are here, and its tag
+ * Refuses an index while the bytes of a child are unreachable. It would not be shown until they are here, and its tag
  * would keep showing the old manifest.
  */
 async function expectLocalChildren(
   transaction: Transaction,
   { repo, manifest }: Pick<Pushed, "repo" | "manifest">,
-  elsewhere: Elsewhere,
+  elsewhere: RemoteBlobs,
 ): Promise<void> {
   for (const { digest } of manifest.children) {
     if ((await transaction.manifest(repo, digest)) !== undefined) continue;
     // A peer confirms only the child's own bytes. If those are local, the child is an index with a missing child.
     if (elsewhere.has(digest) && (await transaction.content(digest)) === undefined) continue;
     const link = await transaction.manifestLink(repo, digest);
-    if (link !== undefined) throw outOfReach({ digest }, link.version);
+    if (link !== undefined) throw manifestUnavailable({ digest }, link.version);
   }
 }
 
@@ -110,18 +110,18 @@ export async function hasBlob(
   transaction: Transaction,
   repo: RepositoryName,
   digest: Digest,
-  { isKnown, elsewhere }: { readonly isKnown: boolean; readonly elsewhere: Elsewhere },
+  { isKnown, elsewhere }: { readonly isKnown: boolean; readonly elsewhere: RemoteBlobs },
 ): Promise<boolean> {
   const linkState = await linkStateOf(transaction, repo, digest);
   const reported = elsewhere.get(digest);
-  const there = reported?.isPinned(await purgeNoticedAt(transaction.view, digest)) === true ? reported : undefined;
+  const pinned = reported?.isPinned(await purgeNoticedAt(transaction.view, digest)) === true ? reported : undefined;
   switch (linkState) {
     case "removed":
-    case "unproven":
+    case "unverified":
       return false;
     case "linked":
-      return isKnown || there !== undefined || (await transaction.blobSize(digest)) !== undefined;
+      return isKnown || pinned !== undefined || (await transaction.blobSize(digest)) !== undefined;
     case "unknown":
-      return there?.isLinked === true;
+      return pinned?.isLinked === true;
   }
 }

@@ -26,8 +26,8 @@ export async function expectPrecondition(
   pushed?: Digest,
 ): Promise<void> {
   if (oneOf === undefined && noneOf === undefined) return;
-  const current = await digestNow(transaction, named);
-  if ((oneOf === undefined || holds(oneOf, current)) && (noneOf === undefined || !holds(noneOf, current))) return;
+  const current = await currentDigest(transaction, named);
+  if ((oneOf === undefined || matches(oneOf, current)) && (noneOf === undefined || !matches(noneOf, current))) return;
   throw new RegistryError(
     "DENIED",
     { current, pushed },
@@ -39,12 +39,12 @@ export async function expectPrecondition(
  * Returns the digest that the next write to the reference replaces. A tag may not show it yet, because its manifest is
  * still being fetched.
  */
-export async function digestNow(reader: MetadataReader, { repo, reference }: Named): Promise<Digest | undefined> {
+export async function currentDigest(reader: MetadataReader, { repo, reference }: Named): Promise<Digest | undefined> {
   if (reference.kind === "tag") return (await reader.lastWrittenTo(repo, reference.tag))?.digest;
   return (await reader.manifestLink(repo, reference.digest)) === undefined ? undefined : reference.digest;
 }
 
-function holds(digests: DigestSet, current: Digest | undefined): boolean {
+function matches(digests: DigestSet, current: Digest | undefined): boolean {
   if (current === undefined) return false;
   return digests === "any" || digests.includes(current);
 }

@@ -20,7 +20,7 @@ import type { Clock } from "../../ports/clock.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import { QueryCache } from "../../storage/reader/query-cache.ts";
 import type { RowSource } from "../../storage/rows/view.ts";
-import { outOfReach, type ToldOfManifest } from "../consistency/out-of-reach.ts";
+import { type ManifestDetail, manifestUnavailable } from "../consistency/manifest-unavailable.ts";
 import type { FetchAhead } from "../fetch-ahead/fetch-ahead.ts";
 import type { Gate } from "../security/gate/gate.ts";
 import type { Puller, PullGate } from "../security/gate/pull-gate.ts";
@@ -68,7 +68,7 @@ export type PullManifestDeps = {
   readonly upstreamAccess: Pick<UpstreamAccess, "noteManifest">;
 };
 
-type Reader = Puller & {
+type PullOptions = Puller & {
   /** A management read, not counted as a pull. Any other HEAD counts: runtimes send it for a cached image. */
   readonly isInspecting?: boolean;
   /** The client is a Meridian that copies the image before anybody pulls it. */
@@ -80,8 +80,8 @@ type Reader = Puller & {
 };
 
 /**
- * Reads a manifest. If it is not here, near peers are asked once: it may have been pushed there a moment ago. After them
- * comes the repository's upstream, if it has one.
+ * Reads a manifest. If it is not here, nearby peers are asked once: it may have been pushed there a moment ago.
+ * After them comes the repository's upstream, if it has one.
  */
 export class PullManifest {
   readonly #deps: PullManifestDeps;
@@ -97,8 +97,8 @@ export class PullManifest {
   }
 
   /** Answers synchronously from memory, if possible. Returns the same object until the manifest's state changes. */
-  getCached(repo: RepositoryName, reference: Reference, puller: Reader = {}): PulledManifest | undefined {
-    const pulled = this.#pulled.peek(nameOf(repo, reference));
+  getCached(repo: RepositoryName, reference: Reference, puller: PullOptions = {}): PulledManifest | undefined {
+    const pulled = this.#pulled.peek(cacheKey(repo, reference));
     if (pulled === undefined || !this.#deps.gate.isKnownToPass("manifest", repo, pulled.digest)) return undefined;
     const known = this.#deps.warnings.knownWarning(repo, pulled.digest);
     if (known === undefined) return undefined;
@@ -107,48 +107,48 @@ export class PullManifest {
       if (puller.askUpstream === "now" || !this.#awaited.has(pulled) || !this.#isFresh(from, pulled)) return undefined;
       this.#deps.upstreamAccess.noteManifest(from.rule, "hit");
     }
-    this.#record(repo, pulled, puller);
+    this.#recordPull(repo, pulled, puller);
     return this.#withWarning(pulled, known.violation);
   }
 
   /**
-   * @throws {RegistryError} `MANIFEST_UNKNOWN`; `UNAVAILABLE` when it is known and its bytes cannot be had now; the
+   * @throws {RegistryError} `MANIFEST_UNKNOWN`; `UNAVAILABLE` when it is known and its bytes cannot be fetched now; the
    *   gate's refusal.
    */
-  async run(repo: RepositoryName, reference: Reference, puller: Reader = {}): Promise<PulledManifest> {
+  async run(repo: RepositoryName, reference: Reference, puller: PullOptions = {}): Promise<PulledManifest> {
     const from = this.#upstreamFor(repo, puller);
     if (from !== undefined) return await this.#pullThrough(from, reference, puller);
-    const found = await this.#expect(repo, reference);
+    const found = await this.#findOrThrow(repo, reference);
     await this.#deps.gate.expectManifest(repo, found.digest, puller);
-    this.#record(repo, found, puller);
-    return await this.#warned(repo, found);
+    this.#recordPull(repo, found, puller);
+    return await this.#addGateWarning(repo, found);
   }
 
   /** Like `run`, but gives no content, so the gate does not apply. No upstream is asked. */
   async resolve(repo: RepositoryName, reference: Reference): Promise<Digest> {
-    return (await this.#expect(repo, reference)).digest;
+    return (await this.#findOrThrow(repo, reference)).digest;
   }
 
   /**
    * Like `run`, but for a HEAD. Its client is often about to push, and continues only after a 200 or a 404. So a manifest
-   * that is known, but whose bytes are out of reach, is reported as unknown, as blobs are.
+   * that is known, but whose bytes are unreachable, is reported as unknown, as blobs are.
    * @throws {RegistryError} `MANIFEST_UNKNOWN`, with the detail `known` in that case; `UNAVAILABLE` when a peer has it and
    *   this node refuses writes, and so would refuse the push too.
    */
-  async head(repo: RepositoryName, reference: Reference, puller: Reader = {}): Promise<PulledManifest> {
+  async head(repo: RepositoryName, reference: Reference, puller: PullOptions = {}): Promise<PulledManifest> {
     const from = this.#upstreamFor(repo, puller);
     if (from !== undefined) return await this.#pullThrough(from, reference, { ...puller, isHead: true });
     const found = await this.#find(repo, reference);
     if (found !== undefined) {
       await this.#deps.gate.expectManifest(repo, found.digest, puller);
-      this.#record(repo, found, { ...puller, isHead: true });
-      return await this.#warned(repo, found);
+      this.#recordPull(repo, found, { ...puller, isHead: true });
+      return await this.#addGateWarning(repo, found);
     }
-    const isKnown = (await this.#writeBehind(repo, reference)) !== undefined;
-    throw new RegistryError("MANIFEST_UNKNOWN", { ...toldOf(reference), ...(isKnown ? { known: true } : {}) });
+    const isKnown = (await this.#pendingWrite(repo, reference)) !== undefined;
+    throw new RegistryError("MANIFEST_UNKNOWN", { ...errorDetailOf(reference), ...(isKnown ? { known: true } : {}) });
   }
 
-  #upstreamFor(repo: RepositoryName, { askUpstream }: Reader): UpstreamRepository | undefined {
+  #upstreamFor(repo: RepositoryName, { askUpstream }: PullOptions): UpstreamRepository | undefined {
     return askUpstream === "never" ? undefined : upstreamOf(this.#deps.policy.current().upstreams, repo);
   }
 
@@ -158,7 +158,7 @@ export class PullManifest {
     );
   }
 
-  async #pullThrough(from: UpstreamRepository, reference: Reference, puller: Reader): Promise<PulledManifest> {
+  async #pullThrough(from: UpstreamRepository, reference: Reference, puller: PullOptions): Promise<PulledManifest> {
     const { upstreamCache, upstreamAccess, gate } = this.#deps;
     const { repo, rule } = from;
     const { isHead = false } = puller;
@@ -174,28 +174,28 @@ export class PullManifest {
         unconfirmedAbsence === undefined
           ? "does not have it"
           : `did not have it when it last answered; ${unconfirmedAbsence}`;
-      throw await this.#absence(repo, reference, `the upstream ${upstreamName(rule)} ${why}`);
+      throw await this.#notFoundError(repo, reference, `the upstream ${upstreamName(rule)} ${why}`);
     }
 
     const isNoted = await upstreamCache.manifests.noteRead(from, found.digest, isHead);
-    const doubt = await upstreamCache.evidence.gather(from, found.digest, result === "miss");
+    const signatureError = await upstreamCache.evidence.gather(from, found.digest, result === "miss");
     if (isNoted) this.#awaited.add(found);
     try {
       // No gate exemption during an upstream outage, or the first layer would be refused as "unsigned", misleadingly.
-      await gate.expectManifest(repo, found.digest, doubt?.cause instanceof UpstreamError ? {} : puller);
+      await gate.expectManifest(repo, found.digest, signatureError?.cause instanceof UpstreamError ? {} : puller);
     } catch (cause) {
-      throw cause instanceof RegistryError && cause.code === "DENIED" ? (doubt ?? cause) : cause;
+      throw cause instanceof RegistryError && cause.code === "DENIED" ? (signatureError ?? cause) : cause;
     }
     upstreamAccess.noteManifest(rule, result);
     // Record a pull of the tag, so that its old image does not expire while the new one downloads.
     if (arriving !== undefined && reference.kind === "tag" && puller.isInspecting !== true) {
       this.#deps.pulls.record(repo, reference.tag);
     }
-    this.#record(repo, found, puller);
-    return await this.#warned(repo, warning === undefined ? found : { ...found, warning });
+    this.#recordPull(repo, found, puller);
+    return await this.#addGateWarning(repo, warning === undefined ? found : { ...found, warning });
   }
 
-  async #warned(repo: RepositoryName, pulled: PulledManifest): Promise<PulledManifest> {
+  async #addGateWarning(repo: RepositoryName, pulled: PulledManifest): Promise<PulledManifest> {
     const { warnings } = this.#deps;
     const known = warnings.knownWarning(repo, pulled.digest);
     return this.#withWarning(
@@ -209,7 +209,7 @@ export class PullManifest {
     return gateWarning === undefined ? pulled : { ...pulled, gateWarning };
   }
 
-  #record(repo: RepositoryName, pulled: PulledManifest, { isInspecting, isFollowing, isHead }: Reader): void {
+  #recordPull(repo: RepositoryName, pulled: PulledManifest, { isInspecting, isFollowing, isHead }: PullOptions): void {
     if (isInspecting === true) return;
     const { digest, tag, version } = pulled;
     if (isFollowing !== true || this.#deps.clock.wallMs() - wallMsOf(version.hlc) < NEW_IMAGE_MS) {
@@ -219,22 +219,22 @@ export class PullManifest {
     if (isHead !== true) this.#deps.fetchAhead.afterManifest(repo, pulled);
   }
 
-  async #expect(repo: RepositoryName, reference: Reference): Promise<PulledManifest> {
+  async #findOrThrow(repo: RepositoryName, reference: Reference): Promise<PulledManifest> {
     const found = await this.#find(repo, reference);
     if (found !== undefined) return found;
     const hasUpstream = upstreamOf(this.#deps.policy.current().upstreams, repo) !== undefined;
-    throw await this.#absence(
+    throw await this.#notFoundError(
       repo,
       reference,
       hasUpstream ? "it is not cached, and only a pull fetches it" : undefined,
     );
   }
 
-  async #absence(repo: RepositoryName, reference: Reference, why: string | undefined): Promise<RegistryError> {
-    const written = await this.#writeBehind(repo, reference);
-    if (written !== undefined) return outOfReach(toldOf(reference), written);
+  async #notFoundError(repo: RepositoryName, reference: Reference, why: string | undefined): Promise<RegistryError> {
+    const written = await this.#pendingWrite(repo, reference);
+    if (written !== undefined) return manifestUnavailable(errorDetailOf(reference), written);
     const options = why === undefined ? {} : { message: `manifest unknown: ${why}` };
-    return new RegistryError("MANIFEST_UNKNOWN", toldOf(reference), options);
+    return new RegistryError("MANIFEST_UNKNOWN", errorDetailOf(reference), options);
   }
 
   async #find(repo: RepositoryName, reference: Reference): Promise<PulledManifest | undefined> {
@@ -248,11 +248,11 @@ export class PullManifest {
   }
 
   async #read(repo: RepositoryName, reference: Reference): Promise<PulledManifest | undefined> {
-    return await this.#pulled.get(nameOf(repo, reference), async (reader) => await readFrom(reader, repo, reference));
+    return await this.#pulled.get(cacheKey(repo, reference), async (reader) => await readFrom(reader, repo, reference));
   }
 
   /** Returns the write of a tag or manifest whose metadata has replicated here, but not its bytes. */
-  async #writeBehind(repo: RepositoryName, reference: Reference): Promise<Version | undefined> {
+  async #pendingWrite(repo: RepositoryName, reference: Reference): Promise<Version | undefined> {
     const { reader } = this.#deps;
     if (reference.kind === "digest") return (await reader.manifestLink(repo, reference.digest))?.version;
     return (await reader.lastWrittenTo(repo, reference.tag))?.version;
@@ -260,7 +260,7 @@ export class PullManifest {
 }
 
 /** A forced revalidation uses up the upstream's rate limit, so it needs push permission. */
-function isRefresh(repo: RepositoryName, { askUpstream, caller }: Reader): boolean {
+function isRefresh(repo: RepositoryName, { askUpstream, caller }: PullOptions): boolean {
   if (askUpstream !== "now") return false;
   if (caller === undefined || caller.may("push", repo)) return true;
   caller.requireScope("push", repo, "a refresh from the upstream needs the right to push");
@@ -291,10 +291,10 @@ async function readFrom(
 }
 
 /** Returns a unique key: every digest contains a colon, no tag does, and no repository name contains a space. */
-function nameOf(repo: RepositoryName, reference: Reference): string {
+function cacheKey(repo: RepositoryName, reference: Reference): string {
   return `${repo} ${reference.kind === "tag" ? reference.tag : reference.digest}`;
 }
 
-function toldOf(reference: Reference): ToldOfManifest {
+function errorDetailOf(reference: Reference): ManifestDetail {
   return reference.kind === "tag" ? { tag: reference.tag } : { digest: reference.digest };
 }

@@ -36,11 +36,11 @@ import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import type { Transaction } from "../../storage/writer/transaction.ts";
 import { linkStateOf } from "../blobs/blob-link-state.ts";
 import type { AskPeers } from "../consistency/ask-peers.ts";
-import { expectPushable } from "../policy/cached-names.ts";
 import { expectTagWritable } from "../policy/immutable-tags.ts";
 import type { Quotas } from "../policy/quotas.ts";
 import type { SignatureGuard } from "../policy/signature-guard.ts";
-import { type Elsewhere, expectParts, hasBlob, type Pushed, sparseChildren } from "./manifest-parts.ts";
+import { expectPushable } from "../policy/upstream-prefixes.ts";
+import { expectParts, hasBlob, type Pushed, type RemoteBlobs, sparseChildren } from "./manifest-parts.ts";
 import { expectPrecondition, type Precondition } from "./precondition.ts";
 
 export type PushManifestRequest = {
@@ -124,7 +124,7 @@ export class PushManifest {
     const manifest = parseManifest(bytes, request.contentType);
     const digest = digestFor(reference, bytes);
 
-    const elsewhere = await this.#askForMissing(repo, manifest, signal);
+    const elsewhere = await this.#locateMissingParts(repo, manifest, signal);
     const tags = reference.kind === "tag" ? [reference.tag, ...request.tags] : request.tags;
     await this.askForImmutable(repo, tags);
     const moves = tags.map((tag) => ({ kind: "tag", tag, to: manifest }) as const);
@@ -154,7 +154,7 @@ export class PushManifest {
   async write(
     transaction: Transaction,
     { repo, digest, manifest, bytes, tags }: Pushed & Pick<PushManifestRequest, "bytes" | "tags">,
-    elsewhere: Elsewhere,
+    elsewhere: RemoteBlobs,
     allowSparse: boolean,
   ): Promise<readonly Digest[]> {
     const policy = this.#deps.policy.current();
@@ -195,12 +195,12 @@ export class PushManifest {
   }
 
   /**
-   * Asks the near peers once for everything that is not here, and the others only before the push would be refused.
+   * Asks the nearby peers once for everything that is not here, and the others only before the push would be refused.
    * Manifests that a peer has are fetched, because an index is shown only with its children.
    */
-  async #askForMissing(repo: RepositoryName, manifest: Manifest, signal: AbortSignal): Promise<Elsewhere> {
+  async #locateMissingParts(repo: RepositoryName, manifest: Manifest, signal: AbortSignal): Promise<RemoteBlobs> {
     const { metadata, askPeers, probeMiss } = this.#deps;
-    await expectModestChildren(metadata.reader, { repo, manifest });
+    await expectChildrenWithinLimit(metadata.reader, { repo, manifest });
     // `confirm` drops blobs whose files are lost, so the push is refused while the client can still upload them.
     const named = [...manifest.blobs, ...manifest.others, ...manifest.external.filter(isSupported)];
     await this.#deps.blobs.confirm(named.map(({ digest }) => digest));
@@ -227,7 +227,7 @@ export class PushManifest {
       const probes = wanted.slice(at, at + PROBES_AT_ONCE);
       await Promise.all(probes.map(async (digest) => await probeMiss.manifest(repo, { kind: "digest", digest })));
     }
-    if (wanted.length > 0) await expectModestChildren(metadata.reader, { repo, manifest });
+    if (wanted.length > 0) await expectChildrenWithinLimit(metadata.reader, { repo, manifest });
     return elsewhere;
   }
 }
@@ -241,7 +241,10 @@ function digestFor(reference: Reference, bytes: Uint8Array): Digest {
 }
 
 /** Limits the total size of an index's children, by stored sizes. @throws {RegistryError} `MANIFEST_INVALID` */
-async function expectModestChildren(reader: MetadataReader, { repo, manifest }: Omit<Pushed, "digest">): Promise<void> {
+async function expectChildrenWithinLimit(
+  reader: MetadataReader,
+  { repo, manifest }: Omit<Pushed, "digest">,
+): Promise<void> {
   let bytes = 0;
   for (const { digest } of [...manifest.children, ...manifest.others]) {
     bytes += (await reader.manifestLink(repo, digest))?.size ?? 0;
@@ -270,7 +273,13 @@ async function renewChildren(
     if (!mayExpire && !isOld && (await purgeNoticedAt(transaction.view, child.digest)) === undefined) continue;
     const bytes = await transaction.content(child.digest);
     // Rewriting this child would restore its deleted layers, or grant access to unverified upstream blobs.
-    if (await lacksBlob(transaction, repo, bytes === undefined ? undefined : readManifest(bytes, link.mediaType))) {
+    if (
+      await hasInaccessibleBlob(
+        transaction,
+        repo,
+        bytes === undefined ? undefined : readManifest(bytes, link.mediaType),
+      )
+    ) {
       continue;
     }
     const key = { kind: "manifest", repo, digest: child.digest } as const;
@@ -278,13 +287,13 @@ async function renewChildren(
   }
 }
 
-async function lacksBlob(
+async function hasInaccessibleBlob(
   transaction: Transaction,
   repo: RepositoryName,
   manifest: Manifest | undefined,
 ): Promise<boolean> {
   for (const { digest } of [...(manifest?.blobs ?? []), ...(manifest?.others ?? [])]) {
-    if (["removed", "unproven"].includes(await linkStateOf(transaction, repo, digest))) return true;
+    if (["removed", "unverified"].includes(await linkStateOf(transaction, repo, digest))) return true;
   }
   return false;
 }
@@ -293,7 +302,11 @@ async function lacksBlob(
  * Links foreign (non-distributable) layers that were uploaded anyway, as Docker can be configured to do. The manifest
  * alone does not link them in other regions, and must not: that would expose blobs of other repositories.
  */
-async function linkExternal(transaction: Transaction, { repo, manifest }: Pushed, elsewhere: Elsewhere): Promise<void> {
+async function linkExternal(
+  transaction: Transaction,
+  { repo, manifest }: Pushed,
+  elsewhere: RemoteBlobs,
+): Promise<void> {
   for (const { digest, urls } of manifest.external.filter(isSupported)) {
     if (await hasBlob(transaction, repo, digest, { isKnown: false, elsewhere })) {
       await transaction.set({ kind: "blob", repo, digest }, { kind: "linked" }, undefined, true);

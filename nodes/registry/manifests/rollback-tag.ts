@@ -9,7 +9,7 @@ import type { SyncBarrierDeps } from "../../cluster/replication/sync-barrier.ts"
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import type { CheckedMove } from "../../storage/registers/history.ts";
 import { catchUpBriefly } from "../consistency/catch-up-briefly.ts";
-import { expectPushable } from "../policy/cached-names.ts";
+import { expectPushable } from "../policy/upstream-prefixes.ts";
 import type { Gate } from "../security/gate/gate.ts";
 import type { Precondition } from "./precondition.ts";
 import type { PushedManifest, PushManifest, PushManifestRequest } from "./push-manifest.ts";

@@ -104,7 +104,7 @@ export class ApplyPolicy {
 
   /** Like `draftOrCurrent`, but a prefix that covers pushed repositories is a mistake too. */
   async applicableOrCurrent(text: string | undefined): Promise<Policy> {
-    return text === undefined ? this.current() : (await this.#applicable(text)).value;
+    return text === undefined ? this.current() : (await this.#validateForApply(text)).value;
   }
 
   /** @throws {RegistryError} `UNAVAILABLE` without a readable policy. */
@@ -146,7 +146,7 @@ export class ApplyPolicy {
   async run({ text: written, actor, ifRevision, rollbackOf }: ApplyPolicyRequest): Promise<AppliedPolicy> {
     const { metadata } = this.#deps;
     expectNoOutdatedMembers(this.#deps, "apply the policy");
-    const { text, value } = await this.#applicable(written);
+    const { text, value } = await this.#validateForApply(written);
     const removed = this.removedBy(value);
     const storedText = storedTextOf(text, value.document);
     for (const { keys, protocol } of extensionsOf(storedText).toReversed()) {
@@ -180,7 +180,7 @@ export class ApplyPolicy {
     return { ...result, removed, policy: value, token };
   }
 
-  async #applicable(text: string): Promise<YamlDocument<Policy>> {
+  async #validateForApply(text: string): Promise<YamlDocument<Policy>> {
     const read = await this.validate(text);
     const problems = await this.#deps.pushedImages.problemsOf(read.value);
     const hint = "meridian repos lists them; meridian copy and meridian rm --all move one";

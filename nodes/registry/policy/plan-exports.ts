@@ -55,17 +55,17 @@ export class PlanExports {
     const plan: ExportPlanJson = { rule: ruleJson(rule), to: rule.to, ...counts };
     const blobs = new Set<Digest>();
     /** Repositories to skip because the target refused them. "" means all, after the target itself has failed. */
-    const unasked = new Set<string>();
-    const isThere = async (image: Image, references: readonly Reference[]): Promise<boolean> => {
-      if (unasked.has("") || unasked.has(image.repo)) return false;
+    const skipped = new Set<string>();
+    const existsAtTarget = async (image: Image, references: readonly Reference[]): Promise<boolean> => {
+      if (skipped.has("") || skipped.has(image.repo)) return false;
       try {
-        const ask = async (limit: AbortSignal) => await this.#isThere(rule, image, references, limit);
+        const ask = async (limit: AbortSignal) => await this.#existsAtTarget(rule, image, references, limit);
         return await within(timers, IMAGE_MS_MAX, ask, signal);
       } catch (cause) {
         const { kind, scope, message } = failureOf(cause);
-        const isSilent = kind === "unreachable" && scope === "image";
-        plan.problem ??= isSilent ? `${new URL(rule.to).host} does not answer` : message;
-        unasked.add(scope === "repository" ? image.repo : "");
+        const isTimeout = kind === "unreachable" && scope === "image";
+        plan.problem ??= isTimeout ? `${new URL(rule.to).host} does not answer` : message;
+        skipped.add(scope === "repository" ? image.repo : "");
         return false;
       }
     };
@@ -78,7 +78,7 @@ export class PlanExports {
         if (references.length === 0) return;
         plan.images += 1;
         if (whyBarred(rule, draft.neverRules, image.repo) !== undefined) plan.barred += 1;
-        else if (await isThere(image, references)) return;
+        else if (await existsAtTarget(image, references)) return;
         else if (await this.#isBlocked(draft, image, signal)) plan.blocked += 1;
         else {
           plan.toCopy += 1;
@@ -90,7 +90,12 @@ export class PlanExports {
     return plan;
   }
 
-  async #isThere(rule: ExportRule, image: Image, all: readonly Reference[], signal: AbortSignal): Promise<boolean> {
+  async #existsAtTarget(
+    rule: ExportRule,
+    image: Image,
+    all: readonly Reference[],
+    signal: AbortSignal,
+  ): Promise<boolean> {
     const target = targetFor(rule, image.repo);
     for (const reference of all) {
       if ((await this.#deps.exportTargets?.resolve(target, { reference }, signal)) !== image.digest) return false;

@@ -24,7 +24,7 @@ import type { QuotaLedger } from "../../storage/quotas/quota-ledger.ts";
 import { batchesOf } from "../../storage/quotas/quota-parts.ts";
 
 /** Sweep pages that requests process inline, in total, so that a small registry never sees a partial total. */
-const HELPED_PAGES_MAX = 4;
+const INLINE_PAGES_MAX = 4;
 /** A request leaves a longer backlog of changes to the worker. */
 const CATCH_UP_CHANGES_MAX = 4_096;
 /** With more unsaved rows than this, sweeps wait for the next checkpoint. */
@@ -46,8 +46,8 @@ export class QuotaTotals {
   readonly #deps: QuotaTotalsDeps;
   readonly #store: LedgerStore;
   readonly #subscription: Subscription;
-  readonly #helpers = new Mutex();
-  #helpedPages = 0;
+  readonly #inlineSweep = new Mutex();
+  #inlinePages = 0;
   #known:
     | { readonly rules: readonly QuotaRule[]; readonly epoch: string; readonly quotas: readonly Quota[] }
     | undefined;
@@ -96,7 +96,7 @@ export class QuotaTotals {
     const quota = find();
     if (quota === undefined) return undefined;
     const { ledger } = quota;
-    if (!ledger.isBuilt) await this.#helpers.run(async () => await this.#helpToBuild(ledger));
+    if (!ledger.isBuilt) await this.#inlineSweep.run(async () => await this.#sweepInline(ledger));
     try {
       const result = await ledger.queue.run(async () => await read(quota, !(await this.#catchUp(ledger))));
       if (find()?.ledger === ledger) return result;
@@ -106,9 +106,9 @@ export class QuotaTotals {
     return await this.withQuota(find, read);
   }
 
-  async #helpToBuild(ledger: QuotaLedger): Promise<void> {
-    while (!ledger.isBuilt && this.#helpedPages < HELPED_PAGES_MAX) {
-      this.#helpedPages += 1;
+  async #sweepInline(ledger: QuotaLedger): Promise<void> {
+    while (!ledger.isBuilt && this.#inlinePages < INLINE_PAGES_MAX) {
+      this.#inlinePages += 1;
       await this.#subscription.work(this.#deps.workers.signal);
       this.#quotas();
     }
@@ -179,7 +179,7 @@ export class QuotaTotals {
   }
 
   #beginLedger({ match }: QuotaRule, scope: string): QuotaLedger {
-    this.#helpedPages = 0;
+    this.#inlinePages = 0;
     this.#subscription.requestSweep([match.pattern]);
     return this.#store.create(scope);
   }

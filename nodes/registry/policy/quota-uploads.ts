@@ -18,10 +18,10 @@ const STEP_BYTES = 16 * 1024 * 1024;
 /** Limit on the bytes in a quota's open sessions, as a multiple of the quota. */
 const STAGED_FACTOR_MAX = 2;
 /** Up to this many uploads with equal first bytes count as one: parallel jobs and retries send the same layer. */
-const ALIKE_MAX = 16;
+const DUPLICATES_MAX = 16;
 
 /** An upload or peer copy in progress. It counts from its first check until `release`. */
-export type Arrival = {
+export type ActiveUpload = {
   readonly repo: RepositoryName;
   /** The upload session's ID, if there is one. */
   readonly id: string | undefined;
@@ -37,7 +37,7 @@ export type Arrival = {
 };
 
 /** `stated`: the size is only declared, so nothing is reserved. `whole`: the upload is complete. */
-export type Check = { readonly size: number; readonly stage: "stated" | "growing" | "whole" };
+export type SizeCheck = { readonly size: number; readonly stage: "stated" | "growing" | "whole" };
 
 /** A view of one quota, valid while its ledger is locked. */
 export type QuotaView = {
@@ -50,12 +50,14 @@ export type QuotaView = {
 };
 
 type Counted = { readonly usedBytes: number; readonly sizes: ReadonlyMap<Digest, number> };
-type Open = Pick<Arrival, "digest" | "beginning" | "size" | "isWhole"> & { readonly session?: UnfinishedSession };
-type Pending = { readonly blobs: readonly UnnamedBlob[]; readonly open: readonly Open[] };
+type OpenUpload = Pick<ActiveUpload, "digest" | "beginning" | "size" | "isWhole"> & {
+  readonly session?: UnfinishedSession;
+};
+type Pending = { readonly blobs: readonly UnnamedBlob[]; readonly open: readonly OpenUpload[] };
 
 /** `usedBytes` includes `uploadBytes`. */
 export type UploadUsage = { readonly usedBytes: number; readonly uploadBytes: number };
-export type Refusal = UploadUsage & { readonly reason: "exceeded" | "crowded" };
+export type QuotaRefusal = UploadUsage & { readonly reason: "exceeded" | "crowded" };
 
 export type QuotaUploadsDeps = {
   readonly uploads: Pick<Uploads, "unfinished" | "giveUp">;
@@ -65,33 +67,33 @@ export type QuotaUploadsDeps = {
 
 export class QuotaUploads {
   readonly #deps: QuotaUploadsDeps;
-  readonly #arrivals = new Set<Arrival>();
+  readonly #active = new Set<ActiveUpload>();
 
   constructor(deps: QuotaUploadsDeps) {
     this.#deps = deps;
   }
 
   /** Admits the upload at the size in `check`. Discards abandoned uploads if it fits only without them. */
-  async admit(view: QuotaView, arrival: Arrival, check: Check): Promise<Refusal | undefined> {
-    const roomBytes = view.limitBytes - view.usedBytesMax - check.size - STEP_BYTES;
-    const isFar = this.#nodeBytesMax() <= roomBytes || this.#claimedBytes(view, arrival) <= roomBytes;
-    if (!isFar) {
-      for (const other of this.#othersIn(view, arrival)) other.allowedBytes = 0;
-      const refusal = await this.#checkExactly(view, arrival, check);
-      if (refusal !== undefined) this.release(arrival);
+  async admit(view: QuotaView, upload: ActiveUpload, check: SizeCheck): Promise<QuotaRefusal | undefined> {
+    const headroomBytes = view.limitBytes - view.usedBytesMax - check.size - STEP_BYTES;
+    const isFarFromLimit = this.#nodeBytesMax() <= headroomBytes || this.#claimedBytes(view, upload) <= headroomBytes;
+    if (!isFarFromLimit) {
+      for (const other of this.#othersIn(view, upload)) other.allowedBytes = 0;
+      const refusal = await this.#checkExactly(view, upload, check);
+      if (refusal !== undefined) this.release(upload);
       if (refusal !== undefined) return refusal;
     }
     if (check.stage === "stated") return undefined;
-    arrival.size = check.size;
-    arrival.allowedBytes = isFar ? check.size + STEP_BYTES : 0;
-    arrival.isWhole = check.stage === "whole";
-    this.#arrivals.add(arrival);
+    upload.size = check.size;
+    upload.allowedBytes = isFarFromLimit ? check.size + STEP_BYTES : 0;
+    upload.isWhole = check.stage === "whole";
+    this.#active.add(upload);
     return undefined;
   }
 
   /** Stops counting the upload. Its session or its blob, if there is one, counts from now on. */
-  release(arrival: Arrival): void {
-    this.#arrivals.delete(arrival);
+  release(upload: ActiveUpload): void {
+    this.#active.delete(upload);
   }
 
   async usage(view: QuotaView): Promise<UploadUsage> {
@@ -102,7 +104,7 @@ export class QuotaUploads {
   }
 
   /** Discards the abandoned blobs of an exceeded quota, as when pushes at other nodes have filled it. */
-  async giveUpExcess(view: QuotaView): Promise<void> {
+  async discardExcess(view: QuotaView): Promise<void> {
     const { unnamed, unfinished } = this.#deps;
     if (view.usedBytesMax + totalSize(this.#pending(view, undefined).blobs) <= view.limitBytes) return;
     const { pending, counted } = await this.#read(view, undefined);
@@ -114,28 +116,32 @@ export class QuotaUploads {
   #nodeBytesMax(): number {
     const { unnamed, uploads } = this.#deps;
     let bytes = unnamed.totalBytes + totalSize(uploads.unfinished());
-    for (const { allowedBytes, size } of this.#arrivals) bytes += Math.max(allowedBytes, size);
+    for (const { allowedBytes, size } of this.#active) bytes += Math.max(allowedBytes, size);
     return bytes;
   }
 
   /** Sums the bytes that the quota's other uploads have received, or may receive without a further check. */
-  #claimedBytes(view: QuotaView, arrival: Arrival): number {
-    const { blobs, open } = this.#pending(view, arrival);
-    const ahead = this.#othersIn(view, arrival).map(({ allowedBytes, size }) => Math.max(0, allowedBytes - size));
+  #claimedBytes(view: QuotaView, upload: ActiveUpload): number {
+    const { blobs, open } = this.#pending(view, upload);
+    const ahead = this.#othersIn(view, upload).map(({ allowedBytes, size }) => Math.max(0, allowedBytes - size));
     return ahead.reduce((sum, bytes) => sum + bytes, totalSize([...blobs, ...open]));
   }
 
-  #othersIn({ covers }: QuotaView, arrival: Arrival): readonly Arrival[] {
-    return [...this.#arrivals].filter((other) => other !== arrival && covers(other.repo));
+  #othersIn({ covers }: QuotaView, upload: ActiveUpload): readonly ActiveUpload[] {
+    return [...this.#active].filter((other) => other !== upload && covers(other.repo));
   }
 
-  async #checkExactly(view: QuotaView, arrival: Arrival, { size, stage }: Check): Promise<Refusal | undefined> {
+  async #checkExactly(
+    view: QuotaView,
+    upload: ActiveUpload,
+    { size, stage }: SizeCheck,
+  ): Promise<QuotaRefusal | undefined> {
     const { unnamed, unfinished, uploads } = this.#deps;
-    const { pending: all, counted } = await this.#read(view, arrival);
+    const { pending: all, counted } = await this.#read(view, upload);
     // Incomplete uploads count only against a growing one: the first to finish wins, and a declared size ignores them.
     const pending = stage === "growing" ? all : { ...all, open: all.open.filter(({ isWhole }) => isWhole) };
-    const own = { ...arrival, size, isWhole: false };
-    const refusalWith = (others: Pending): Refusal | undefined => refusalOf(view.limitBytes, counted, others, own);
+    const own = { ...upload, size, isWhole: false };
+    const refusalWith = (others: Pending): QuotaRefusal | undefined => refusalOf(view.limitBytes, counted, others, own);
 
     let kept = pending;
     if (refusalWith(pending) !== undefined) {
@@ -146,33 +152,33 @@ export class QuotaUploads {
       unfinished.scheduleRemoval([...new Set(pending.blobs).difference(new Set(blobs))]);
       await uploads.giveUp(all.open.flatMap(({ session }) => (session?.isAbandoned === true ? [session] : [])));
     }
-    arrival.isInDoubt = own.digest === undefined && totalsOf(counted, kept).storedBytes + size > view.limitBytes;
+    upload.isInDoubt = own.digest === undefined && totalsOf(counted, kept).storedBytes + size > view.limitBytes;
     return undefined;
   }
 
-  async #read(view: QuotaView, except: Arrival | undefined): Promise<{ pending: Pending; counted: Counted }> {
+  async #read(view: QuotaView, except: ActiveUpload | undefined): Promise<{ pending: Pending; counted: Counted }> {
     await this.#deps.unnamed.update();
     const pending = this.#pending(view, except);
     const digests = [...pending.blobs, ...pending.open, except].flatMap((one) => one?.digest ?? []);
     return { pending, counted: await view.read(digests) };
   }
 
-  #pending({ covers }: QuotaView, except: Arrival | undefined): Pending {
+  #pending({ covers }: QuotaView, except: ActiveUpload | undefined): Pending {
     const { unnamed, uploads } = this.#deps;
-    const arrivals = [...this.#arrivals].filter(({ repo }) => covers(repo));
-    const arriving = new Set([...arrivals, except].map((arrival) => arrival?.id));
+    const active = [...this.#active].filter(({ repo }) => covers(repo));
+    const arriving = new Set([...active, except].map((upload) => upload?.id));
     const sessions = uploads.unfinished().filter(({ repo, id }) => covers(repo) && !arriving.has(id));
     return {
       blobs: unnamed.list().filter(({ repos, isBeingRemoved }) => !isBeingRemoved && repos.values().some(covers)),
       open: [
-        ...arrivals.filter((arrival) => arrival !== except),
+        ...active.filter((upload) => upload !== except),
         ...sessions.map((session) => ({ ...session, digest: undefined, isWhole: false, session })),
       ],
     };
   }
 }
 
-function refusalOf(limitBytes: number, counted: Counted, others: Pending, own: Open): Refusal | undefined {
+function refusalOf(limitBytes: number, counted: Counted, others: Pending, own: OpenUpload): QuotaRefusal | undefined {
   const before = totalsOf(counted, others);
   // The first bytes of a session from before a restart or the rule are unknown, so any upload may be its duplicate.
   const open = [...others.open.filter(({ session }) => session?.beginning !== ""), own];
@@ -205,16 +211,16 @@ function totalsOf(counted: Counted, { blobs, open }: Pending) {
 
   let [namedBytes, unnamedBytes] = [0, 0];
   const growing = open.filter(({ isWhole }) => !isWhole);
-  for (const alike of Map.groupBy(growing, (one) => (one.beginning === "" ? one : one.beginning)).values()) {
-    const added = alike.map(({ digest, size }) => size - (digest === undefined ? 0 : (sizes.get(digest) ?? 0)));
-    if (alike.some(({ digest }) => digest === undefined)) unnamedBytes += Math.max(0, ...added);
+  for (const duplicates of Map.groupBy(growing, (one) => (one.beginning === "" ? one : one.beginning)).values()) {
+    const added = duplicates.map(({ digest, size }) => size - (digest === undefined ? 0 : (sizes.get(digest) ?? 0)));
+    if (duplicates.some(({ digest }) => digest === undefined)) unnamedBytes += Math.max(0, ...added);
     else namedBytes += Math.max(0, ...added);
   }
   return { storedBytes, namedBytes, unnamedBytes, sizes };
 }
 
-function stagedBytesOf(open: readonly Open[]): number {
+function stagedBytesOf(open: readonly OpenUpload[]): number {
   const largestFirst = open.toSorted((left, right) => right.size - left.size);
   const groups = [...Map.groupBy(largestFirst, ({ beginning }) => beginning).values()];
-  return totalSize(groups.flatMap((alike) => alike.filter((_, index) => index % ALIKE_MAX === 0)));
+  return totalSize(groups.flatMap((duplicates) => duplicates.filter((_, index) => index % DUPLICATES_MAX === 0)));
 }

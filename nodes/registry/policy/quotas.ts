@@ -23,7 +23,13 @@ import { LedgerStore } from "../../storage/quotas/ledger-store.ts";
 import { countBytes, partsOf, type QuotaPart, type SizedManifest } from "../../storage/quotas/quota-parts.ts";
 import type { UploadMeter } from "../../storage/uploads/upload-observer.ts";
 import { type Quota, QuotaTotals, type QuotaTotalsDeps } from "./quota-totals.ts";
-import { type Arrival, type Check, QuotaUploads, type QuotaUploadsDeps, type QuotaView } from "./quota-uploads.ts";
+import {
+  type ActiveUpload,
+  QuotaUploads,
+  type QuotaUploadsDeps,
+  type QuotaView,
+  type SizeCheck,
+} from "./quota-uploads.ts";
 
 export type QuotasDeps = QuotaTotalsDeps &
   QuotaUploadsDeps & { readonly kv: Kv; readonly workers: Pick<Workers, "every"> };
@@ -40,7 +46,7 @@ type Reservation = {
 type Usage = { readonly usedBytes: number; readonly isBuilt: boolean; readonly sizes: Map<Digest, number> };
 
 /** What peers have reported about the blobs that are not stored locally. */
-type Elsewhere = ReadonlyMap<Digest, { readonly size: number; readonly isLinked: boolean }>;
+type RemoteBlobs = ReadonlyMap<Digest, { readonly size: number; readonly isLinked: boolean }>;
 
 export class QuotaExceededError extends RegistryError {}
 
@@ -54,7 +60,7 @@ export class Quotas {
     this.#deps = deps;
     this.#totals = totals;
     this.#uploads = new QuotaUploads(deps);
-    deps.workers.every(UPLOAD_ABANDONED_MS, { name: "quota-uploads", work: async () => await this.#giveUpExcess() });
+    deps.workers.every(UPLOAD_ABANDONED_MS, { name: "quota-uploads", work: async () => await this.#discardExcess() });
   }
 
   static async open(deps: QuotasDeps): Promise<Quotas> {
@@ -67,7 +73,7 @@ export class Quotas {
    * @throws {RegistryError} `DENIED` when that would exceed the quota. A push that adds nothing always fits.
    *   `MANIFEST_INVALID` when it understates a blob that is only `elsewhere`: this node would count the stated size.
    */
-  async reserve(pushed: SizedManifest, elsewhere: Elsewhere = new Map()): Promise<Disposable | undefined> {
+  async reserve(pushed: SizedManifest, elsewhere: RemoteBlobs = new Map()): Promise<Disposable | undefined> {
     const { repo, digest } = pushed;
     if (!this.appliesTo(repo)) return undefined;
     const parts = await partsOf(this.#deps.metadata.passing, pushed);
@@ -87,7 +93,7 @@ export class Quotas {
         );
         const addedBytes = addParts(usage.sizes, parts);
         if (addedBytes > 0 && usage.usedBytes + addedBytes > limitBytes) {
-          throw isBehind ? undecided(quota) : exceeded(quota, usage, addedBytes);
+          throw isBehind ? stillCounting(quota) : quotaExceeded(quota, usage, addedBytes);
         }
       }
       this.#reservations.add(reservation);
@@ -112,19 +118,21 @@ export class Quotas {
     repo,
     id,
     digest,
-  }: Pick<Arrival, "repo"> & Partial<Pick<Arrival, "id" | "digest">>): (UploadMeter & Disposable) | undefined {
+  }: Pick<ActiveUpload, "repo"> & Partial<Pick<ActiveUpload, "id" | "digest">>):
+    | (UploadMeter & Disposable)
+    | undefined {
     if (!this.appliesTo(repo)) return undefined;
-    const arrival = { repo, id, digest, beginning: "", size: 0, allowedBytes: 0, isInDoubt: false, isWhole: false };
+    const upload = { repo, id, digest, beginning: "", size: 0, allowedBytes: 0, isInDoubt: false, isWhole: false };
     return {
-      expectStated: async (size) => await this.#admit(arrival, { size, stage: "stated" }),
+      expectStated: async (size) => await this.#admit(upload, { size, stage: "stated" }),
       expectGrown: async (size, beginning) => {
-        arrival.beginning = beginning;
-        if (size <= arrival.allowedBytes) arrival.size = size;
-        else await this.#admit(arrival, { size, stage: "growing" });
+        upload.beginning = beginning;
+        if (size <= upload.allowedBytes) upload.size = size;
+        else await this.#admit(upload, { size, stage: "growing" });
       },
-      expectWhole: async (size) => await this.#admit(arrival, { size, stage: "whole" }),
-      isInDoubt: () => arrival.isInDoubt,
-      [Symbol.dispose]: () => this.#uploads.release(arrival),
+      expectWhole: async (size) => await this.#admit(upload, { size, stage: "whole" }),
+      isInDoubt: () => upload.isInDoubt,
+      [Symbol.dispose]: () => this.#uploads.release(upload),
     };
   }
 
@@ -162,24 +170,26 @@ export class Quotas {
     return usage;
   }
 
-  async #admit(arrival: Arrival, check: Check): Promise<void> {
+  async #admit(upload: ActiveUpload, check: SizeCheck): Promise<void> {
     const admit = async (quota: Quota, isBehind: boolean): Promise<void> => {
-      const refusal = await this.#uploads.admit(this.#viewOf(quota), arrival, check);
+      const refusal = await this.#uploads.admit(this.#viewOf(quota), upload, check);
       if (refusal === undefined) return;
-      if (refusal.reason === "crowded") throw crowded(quota);
-      throw isBehind ? undecided(quota) : exceeded(quota, { ...refusal, isBuilt: quota.ledger.isBuilt }, check.size);
+      if (refusal.reason === "crowded") throw tooManyOpenUploads(quota);
+      throw isBehind
+        ? stillCounting(quota)
+        : quotaExceeded(quota, { ...refusal, isBuilt: quota.ledger.isBuilt }, check.size);
     };
-    await this.#totals.withQuota(() => this.#totals.quotaOf(arrival.repo), admit);
+    await this.#totals.withQuota(() => this.#totals.quotaOf(upload.repo), admit);
   }
 
-  async #giveUpExcess(): Promise<void> {
+  async #discardExcess(): Promise<void> {
     const { unnamed } = this.#deps;
     const abandoned = unnamed.list().filter(({ digest }) => unnamed.isAbandoned(digest));
     const repos = new Set(abandoned.flatMap((blob) => [...blob.repos]));
     for (const repo of new Map(repos.values().map((one) => [this.#totals.quotaOf(one), one])).values()) {
       await this.#totals.withQuota(
         () => this.#totals.quotaOf(repo),
-        async (quota) => await this.#uploads.giveUpExcess(this.#viewOf(quota)),
+        async (quota) => await this.#uploads.discardExcess(this.#viewOf(quota)),
       );
     }
   }
@@ -195,7 +205,7 @@ export class Quotas {
     };
   }
 
-  async #expectNotUnderstated({ repo, manifest }: SizedManifest, elsewhere: Elsewhere): Promise<void> {
+  async #expectNotUnderstated({ repo, manifest }: SizedManifest, elsewhere: RemoteBlobs): Promise<void> {
     const named = manifest === undefined ? [] : [...manifest.blobs, ...manifest.others, ...manifest.external];
     for (const { digest, size } of named.filter(isSupported)) {
       const held = elsewhere.get(digest);
@@ -233,7 +243,7 @@ function addParts(sizes: Map<Digest, number>, parts: readonly QuotaPart[]): numb
   return addedBytes;
 }
 
-function exceeded(
+function quotaExceeded(
   quota: Quota,
   usage: Omit<Usage, "sizes"> & { uploadBytes?: number },
   addedBytes: number,
@@ -248,7 +258,7 @@ function exceeded(
   return new QuotaExceededError("DENIED", uploadBytes > 0 ? { ...detail, uploadBytes } : detail, { message });
 }
 
-function crowded({ match }: Quota): RegistryError {
+function tooManyOpenUploads({ match }: Quota): RegistryError {
   return new RegistryError("TOOMANYREQUESTS", undefined, {
     message: `open uploads hold twice the quota for ${match.pattern}; try again when they have ended`,
     retryAfterSeconds: UPLOAD_RETRY_AFTER_SECONDS,
@@ -256,7 +266,7 @@ function crowded({ match }: Quota): RegistryError {
 }
 
 /** A retryable error, because deletes that are not counted yet may have freed space. */
-function undecided({ match }: Quota): RegistryError {
+function stillCounting({ match }: Quota): RegistryError {
   return new RegistryError("UNAVAILABLE", undefined, {
     message: `the quota for ${match.pattern} may be exceeded, and this node is still counting recent changes; try again`,
     retryAfterSeconds: UNAVAILABLE_RETRY_AFTER_SECONDS,

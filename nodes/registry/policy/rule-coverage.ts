@@ -18,17 +18,17 @@ const PAGE_NAMES = 1_000;
 const READS_AT_ONCE = 32;
 const SAMPLE_TAGS_MAX = 200;
 /** Limits "did you mean" suggestions, each of which tries several globs on all repository names. */
-const RESPELLINGS_MAX = 20;
+const SUGGESTIONS_MAX = 20;
 
 type RuleCoverageDeps = Pick<Ports, "clock" | "timers"> & { readonly metadata: Pick<Metadata, "lists"> };
 
-export type Coverage = { readonly coverage: RuleCoverageJson[]; readonly warnings: PolicyWarningJson[] };
+export type PolicyCoverage = { readonly coverage: RuleCoverageJson[]; readonly warnings: PolicyWarningJson[] };
 
 type Tally = {
   readonly section: string;
   readonly rule: Rule;
   /** `immutable` and `never` rules apply even if an earlier rule matches. */
-  readonly holdsAnywhere: boolean;
+  readonly ignoresOrder: boolean;
   /** Repositories that the rule's glob matches, including those for which an earlier rule takes precedence. */
   matched: number;
   repositories: number;
@@ -51,17 +51,17 @@ export async function countRuleCoverage(
   policy: Policy,
   signal: AbortSignal,
   { tagsMsMax = Infinity, onRead }: Options = {},
-): Promise<Coverage> {
+): Promise<PolicyCoverage> {
   const tallies = talliesOf(policy);
   const scan = { signal, onRead, tagsUntilMs: deps.clock.monotonicMs() + tagsMsMax };
   const names = tallies.length === 0 ? [] : await countRepositories(deps, policy, tallies, scan);
 
   const warnings: PolicyWarningJson[] = [];
   for (const tally of tallies.filter(isEmptyProtection)) {
-    const mayRespell = warnings.length < RESPELLINGS_MAX && names.length > 0;
-    if (mayRespell) await deps.timers.sleep(0, signal);
+    const maySuggest = warnings.length < SUGGESTIONS_MAX && names.length > 0;
+    if (maySuggest) await deps.timers.sleep(0, signal);
     const { section, rule } = tally;
-    const message = `${section} ${formatRule(ruleJson(rule))} ${whyEmpty(tally, mayRespell ? names : [])}`;
+    const message = `${section} ${formatRule(ruleJson(rule))} ${whyEmpty(tally, maySuggest ? names : [])}`;
     warnings.push({ section, message });
   }
   return { coverage: tallies.map(coverageJson), warnings };
@@ -135,7 +135,7 @@ function countRepository(tallies: readonly Tally[], repo: RepositoryName): reado
   for (const tally of tallies) {
     if (!tally.rule.match.matches(repo)) continue;
     tally.matched += 1;
-    if (isTaken && !tally.holdsAnywhere) continue;
+    if (isTaken && !tally.ignoresOrder) continue;
     if (tally.rule.tags !== undefined) byTag.push(tally);
     else [tally.repositories, isTaken] = [tally.repositories + 1, true];
   }
@@ -147,7 +147,7 @@ function countTag(tallies: readonly Tally[], tag: Tag): readonly Tally[] {
   const covering: Tally[] = [];
   for (const tally of tallies) {
     if (tally.sample.length < SAMPLE_TAGS_MAX) tally.sample.push(tag);
-    const isTaken = !tally.holdsAnywhere && covering.at(-1)?.section === tally.section;
+    const isTaken = !tally.ignoresOrder && covering.at(-1)?.section === tally.section;
     if (isTaken || tally.rule.tags?.matches(tag) !== true) continue;
     tally.tags += 1;
     covering.push(tally);
@@ -155,7 +155,7 @@ function countTag(tallies: readonly Tally[], tag: Tag): readonly Tally[] {
   return covering;
 }
 
-function isEmptyProtection({ section, holdsAnywhere, repositories }: Tally): boolean {
+function isEmptyProtection({ section, ignoresOrder: holdsAnywhere, repositories }: Tally): boolean {
   return (holdsAnywhere || section === "security") && repositories === 0;
 }
 

@@ -22,7 +22,7 @@ import type { Clock } from "../../ports/clock.ts";
 import type { Timers } from "../../ports/timers.ts";
 import { RepositoryGraph, subjectOfTag } from "../../storage/images/repository-graph.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
-import { inTurns, SIGNATURES_ALWAYS_CHECKED, signatureLayersIn } from "../security/gate/check-signatures.ts";
+import { iterateYielding, SIGNATURES_ALWAYS_CHECKED, signatureLayersIn } from "../security/gate/check-signatures.ts";
 import { SIGNATURE_FETCH_MS_MAX } from "../security/gate/gate.ts";
 import { identityOf, type Requirement, type SignatureVerifier } from "../security/gate/signature-verifier.ts";
 import { immutableRefusal } from "./immutable-tags.ts";
@@ -77,9 +77,9 @@ export class SignatureGuard {
         const results = verified.getOrInsert(rule, new Map());
         const verify: Verify = async (layer, subject) =>
           await results.getOrInsertComputed(`${subject} ${identityOf(layer)}`, async () => {
-            if (!mayFetch) throw undecided("the signatures have changed just now");
+            if (!mayFetch) throw cannotVerify("the signatures have changed just now");
             if (results.size >= SIGNATURES_ALWAYS_CHECKED && clock.monotonicMs() > endMs) {
-              throw undecided("there are too many signatures to check at once; try again to continue");
+              throw cannotVerify("there are too many signatures to check at once; try again to continue");
             }
             return await this.#isValid({ repo, subject, signers }, layer);
           });
@@ -110,7 +110,7 @@ export class SignatureGuard {
       const code = cause instanceof RegistryError ? cause.code : undefined;
       if (cause instanceof InvariantError || code === "DENIED") throw cause;
       if (code === "SIZE_INVALID" || !(await reader.linksBlob(required.repo, layer.digest))) return false;
-      throw undecided(messageOf(cause));
+      throw cannotVerify(messageOf(cause));
     }
   }
 }
@@ -120,9 +120,9 @@ async function checkTag(check: Check, tag: Tag, to: Manifest | undefined): Promi
   const subject = tag.endsWith(".sig") ? subjectOfTag(tag) : undefined;
   const current = subject && (await reader.tag(images.repo, tag));
   if (subject === undefined || current === undefined) return;
-  const kept = new Set(await Array.fromAsync(inTurns(signatureLayersIn(to), timers), identityOf));
+  const kept = new Set(await Array.fromAsync(iterateYielding(signatureLayersIn(to), timers), identityOf));
   const dropped: SupportedDescriptor[] = [];
-  for await (const layer of inTurns(signatureLayersIn(await images.manifest(current.digest)), timers)) {
+  for await (const layer of iterateYielding(signatureLayersIn(await images.manifest(current.digest)), timers)) {
     if (!kept.has(identityOf(layer))) dropped.push(layer);
   }
   if (dropped.length === 0) return;
@@ -190,11 +190,11 @@ async function isSigned(check: Check, subject: Digest): Promise<boolean> {
 }
 
 async function anySigns(check: Check, layers: readonly SupportedDescriptor[], subject: Digest): Promise<boolean> {
-  for await (const layer of inTurns(layers, check.timers)) if (await check.verify(layer, subject)) return true;
+  for await (const layer of iterateYielding(layers, check.timers)) if (await check.verify(layer, subject)) return true;
   return false;
 }
 
-function undecided(reason: string): RegistryError {
+function cannotVerify(reason: string): RegistryError {
   const message = `cannot tell whether an immutable tag needs this signature: ${reason}`;
   return new RegistryError("UNAVAILABLE", undefined, { message, retryAfterSeconds: UNAVAILABLE_RETRY_AFTER_SECONDS });
 }

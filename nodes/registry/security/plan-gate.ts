@@ -24,7 +24,7 @@ import { shownTags } from "./search/image-names.ts";
 const LISTED_MAX = 1_000;
 const CHECKS_AT_ONCE = 8;
 /** The shorter timeout after one check has timed out, so that a partition does not stall every signature. */
-const HURRIED_MS = 500;
+const SHORT_TIMEOUT_MS = 500;
 const SIGNATURES_NOT_FETCHED = violation(
   "unverified",
   "the first pull under this rule asks the upstream for signatures",
@@ -63,15 +63,16 @@ export async function planGate(
     const check: Check = async (rules) => {
       if (rules.length === 0) return undefined;
       const found = await checkWithPlatforms({ ...context, rules, signal: limit }, digest);
-      const isUnasked = found?.reason === "unsigned" && inForce.every(({ signers }) => signers === undefined);
-      return isUnasked && (await context.images.isCached(digest)) ? SIGNATURES_NOT_FETCHED : found;
+      const wereSignaturesSkipped =
+        found?.reason === "unsigned" && inForce.every(({ signers }) => signers === undefined);
+      return wereSignaturesSkipped && (await context.images.isCached(digest)) ? SIGNATURES_NOT_FETCHED : found;
     };
     const judged = await judge(check, securityRulesFor(draft, repo), inForce);
-    if (limit.aborted) limitMs = HURRIED_MS;
+    if (limit.aborted) limitMs = SHORT_TIMEOUT_MS;
     return judged;
   };
 
-  for await (const page of images.all({ isWanted: (repo) => isConcerned(draft, current, repo) })) {
+  for await (const page of images.all({ isWanted: (repo) => isAffected(draft, current, repo) })) {
     const outcomes = new Map<ManifestName, Judged | undefined>(inKeyOrder(page).map((image) => [image, undefined]));
     await forEachConcurrently(page, CHECKS_AT_ONCE, async (image) => {
       signal.throwIfAborted();
@@ -90,7 +91,7 @@ export async function planGate(
   return plan.examined === 0 ? undefined : plan;
 }
 
-function isConcerned(draft: Policy, current: Policy, repo: RepositoryName): boolean {
+function isAffected(draft: Policy, current: Policy, repo: RepositoryName): boolean {
   const rules = securityRulesFor(draft, repo);
   if (draft === current) return rules.some(({ isEnforced }) => !isEnforced);
   return rules.length > 0 && fingerprintOf(rules).hash !== fingerprintOf(securityRulesFor(current, repo)).hash;

@@ -17,7 +17,7 @@ import type { Blobs } from "../../storage/blobs/blobs.ts";
 import { lastLink, type TagRemoval, tagRemovalsIn } from "../../storage/images/deletions.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
-import type { AskPeers, HeldElsewhere } from "../consistency/ask-peers.ts";
+import type { AskPeers, RemoteBlob } from "../consistency/ask-peers.ts";
 
 export type DeletedContentDeps = AskMembersDeps & {
   readonly metadata: Metadata;
@@ -37,9 +37,9 @@ export type FoundManifest = {
 };
 
 /** Maximum digests or tags per peer request, which has a short timeout. */
-export const NAMES_ASKED_MAX = 128;
-const QUESTIONS_AT_ONCE = 4;
-const ANSWER_MS_MAX = 5_000;
+export const NAMES_PER_REQUEST = 128;
+const REQUESTS_AT_ONCE = 4;
+const PEER_TIMEOUT_MS = 5_000;
 
 export class DeletedContent {
   readonly repo: RepositoryName;
@@ -48,7 +48,7 @@ export class DeletedContent {
   readonly #deps: DeletedContentDeps;
   readonly #linksOfPeers = new Map<Digest, LastLink>();
   /** Peers to skip: they have failed once, or do not support the call. */
-  readonly #silent = new Set<string>();
+  readonly #failedPeers = new Set<string>();
   #unreachable: Promise<readonly string[]> | undefined;
 
   constructor(deps: DeletedContentDeps, repo: RepositoryName, signal: AbortSignal) {
@@ -71,11 +71,11 @@ export class DeletedContent {
       .filter(({ from, author }) => from === undefined || author.node !== this.#deps.metadata.self.node);
     const tags = [...new Set(doubtful.map(({ tag }) => tag))];
     const starts = Array.from(
-      { length: Math.ceil(tags.length / NAMES_ASKED_MAX) },
-      (_, page) => page * NAMES_ASKED_MAX,
+      { length: Math.ceil(tags.length / NAMES_PER_REQUEST) },
+      (_, page) => page * NAMES_PER_REQUEST,
     );
-    await forEachConcurrently(starts, QUESTIONS_AT_ONCE, async (at) => {
-      const answers = await this.#lastValues([], tags.slice(at, at + NAMES_ASKED_MAX));
+    await forEachConcurrently(starts, REQUESTS_AT_ONCE, async (at) => {
+      const answers = await this.#lastValues([], tags.slice(at, at + NAMES_PER_REQUEST));
       for (const { tag, removed, ...from } of answers.flatMap(({ targets }) => targets)) {
         const known = removals.get(`${tag} ${removed}`);
         if (known !== undefined && from.written > (known.from?.written ?? -1n)) {
@@ -87,7 +87,7 @@ export class DeletedContent {
   }
 
   /** Returns the manifests whose bytes some node has. Asks peers for the last links that this node lacks. */
-  async uncollected(digests: readonly Digest[]): Promise<readonly Digest[]> {
+  async filterUncollected(digests: readonly Digest[]): Promise<readonly Digest[]> {
     const missing = new Set<Digest>();
     for (const digest of digests) if ((await this.reader.content(digest)) === undefined) missing.add(digest);
     const elsewhere = await this.heldByPeers([...missing], "look");
@@ -126,11 +126,11 @@ export class DeletedContent {
   }
 
   /** A restore uses `pin`. A listing uses `look`, which pins nothing, so that it cannot starve garbage collection. */
-  async heldByPeers(digests: readonly Digest[], mode: "look" | "pin"): Promise<ReadonlyMap<Digest, HeldElsewhere>> {
+  async heldByPeers(digests: readonly Digest[], mode: "look" | "pin"): Promise<ReadonlyMap<Digest, RemoteBlob>> {
     const { askPeers } = this.#deps;
-    const held = new Map<Digest, HeldElsewhere>();
-    for (let at = 0; at < digests.length; at += NAMES_ASKED_MAX) {
-      const some = digests.slice(at, at + NAMES_ASKED_MAX);
+    const held = new Map<Digest, RemoteBlob>();
+    for (let at = 0; at < digests.length; at += NAMES_PER_REQUEST) {
+      const some = digests.slice(at, at + NAMES_PER_REQUEST);
       const found = await askPeers[mode === "pin" ? "everybody" : "withoutPins"](this.repo, some, this.signal);
       for (const [digest, there] of found) held.set(digest, there);
     }
@@ -155,15 +155,15 @@ export class DeletedContent {
 
   async #lastValues(digests: readonly Digest[], tags: readonly Tag[]): Promise<readonly LastValues[]> {
     if (digests.length + tags.length === 0) return [];
-    const peers = this.#deps.directory.reachable().filter(({ nodeInfo }) => !this.#silent.has(nodeInfo.node));
-    const options = { timeoutMs: ANSWER_MS_MAX, signal: this.signal };
+    const peers = this.#deps.directory.reachable().filter(({ nodeInfo }) => !this.#failedPeers.has(nodeInfo.node));
+    const options = { timeoutMs: PEER_TIMEOUT_MS, signal: this.signal };
     const ask: PeerCall<LastValues> = async (link, limit) =>
       await link.lastValues({ repo: this.repo, digests, tags }, limit);
     const answers = peers.map(async (peer) => {
       const { answer, failure } = await askPeer(this.#deps, peer, options, ask);
       if (failure === undefined) return [answer];
       if (this.signal.aborted) throw failure.error;
-      this.#silent.add(peer.nodeInfo.node);
+      this.#failedPeers.add(peer.nodeInfo.node);
       return [];
     });
     return (await Promise.all(answers)).flat();

@@ -12,7 +12,7 @@ import type { Tag } from "../../../shared/oci/reference.ts";
 import { SCANNER_ACTOR } from "../../../shared/security/verdict.ts";
 import type { TagRemoval } from "../../storage/images/deletions.ts";
 import { RepositoryGraph, subjectOfTag } from "../../storage/images/repository-graph.ts";
-import { type DeletedContent, NAMES_ASKED_MAX } from "./deleted-content.ts";
+import { type DeletedContent, NAMES_PER_REQUEST } from "./deleted-content.ts";
 
 type Deletion = Pick<Version, "hlc" | "author">;
 export type FormerTag = Omit<TagRemoval, "from"> & NonNullable<TagRemoval["from"]>;
@@ -51,7 +51,7 @@ export class DeletedImages {
       if (winner?.value.kind === "manifest") await deleted.#noteUntagged(digest, winner.hlc);
       // The scanner replaces its own reports, and makes new ones for a restored image.
       else if (winner !== undefined && winner.author.actor !== SCANNER_ACTOR) page.set(digest, winner);
-      if (page.size < NAMES_ASKED_MAX) continue;
+      if (page.size < NAMES_PER_REQUEST) continue;
       await deleted.#readManifests(graph, page);
       page.clear();
     }
@@ -64,8 +64,8 @@ export class DeletedImages {
    * of another such image is left out, unless it had a tag of its own.
    */
   roots(after: string | undefined, since?: Hlc): readonly DeletedImage[] {
-    const isMeant = ({ hlc }: Deletion): boolean => since === undefined || hlc >= since;
-    const manifests = [...this.#manifests.values()].filter(isMeant);
+    const isInRange = ({ hlc }: Deletion): boolean => since === undefined || hlc >= since;
+    const manifests = [...this.#manifests.values()].filter(isInRange);
     const below = new Set<Digest>();
     for (const { digest, children, hlc } of manifests) {
       for (const child of children) below.add(child);
@@ -73,7 +73,7 @@ export class DeletedImages {
     }
     const hadOwnTag = (digest: Digest): boolean =>
       this.tagsOf(digest).some(({ tag }) => subjectOfTag(tag) === undefined);
-    return [...manifests, ...this.#untagged.values().filter(isMeant)]
+    return [...manifests, ...this.#untagged.values().filter(isInRange)]
       .filter(({ digest }) => !below.has(digest) || hadOwnTag(digest))
       .filter((image) => after === undefined || after === "" || cursorOf(image) < after)
       .toSorted((left, right) => (cursorOf(left) < cursorOf(right) ? 1 : -1));
@@ -124,18 +124,22 @@ export class DeletedImages {
   }
 
   async #readManifests(graph: RepositoryGraph, page: ReadonlyMap<Digest, Deletion>): Promise<void> {
-    await forEachConcurrently(await this.content.uncollected([...page.keys()]), IMAGES_AT_ONCE, async (digest) => {
-      const manifest = (await this.content.manifest(digest))?.manifest;
-      const deletion = page.get(digest);
-      if (manifest === undefined || deletion === undefined) return;
-      const { hlc, author } = deletion;
-      const parts = await graph.directPartsOf({ manifest, absent: [] });
-      const children = parts.flatMap((part) => (part.kind === "manifest" ? part.digest : []));
-      const named = manifest.subject?.digest;
-      if (named !== undefined) this.#attachments.getOrInsert(named, []).push({ digest, hlc });
-      const [tagged] = this.#removedWith(digest, deletion).flatMap(({ tag }) => subjectOfTag(tag) ?? []);
-      this.#manifests.set(digest, { digest, hlc, author, children, subject: named ?? tagged });
-    });
+    await forEachConcurrently(
+      await this.content.filterUncollected([...page.keys()]),
+      IMAGES_AT_ONCE,
+      async (digest) => {
+        const manifest = (await this.content.manifest(digest))?.manifest;
+        const deletion = page.get(digest);
+        if (manifest === undefined || deletion === undefined) return;
+        const { hlc, author } = deletion;
+        const parts = await graph.directPartsOf({ manifest, absent: [] });
+        const children = parts.flatMap((part) => (part.kind === "manifest" ? part.digest : []));
+        const named = manifest.subject?.digest;
+        if (named !== undefined) this.#attachments.getOrInsert(named, []).push({ digest, hlc });
+        const [tagged] = this.#removedWith(digest, deletion).flatMap(({ tag }) => subjectOfTag(tag) ?? []);
+        this.#manifests.set(digest, { digest, hlc, author, children, subject: named ?? tagged });
+      },
+    );
   }
 }
 

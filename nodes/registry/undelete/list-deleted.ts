@@ -6,11 +6,11 @@ import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { Page } from "../../storage/reader/lists.ts";
 import { DeletedContent } from "./deleted-content.ts";
 import { cursorOf, type DeletedImage, DeletedImages, IMAGES_AT_ONCE } from "./deleted-images.ts";
-import { type FreeTags, freeTags } from "./free-tags.ts";
 import { planRestore } from "./plan-restore.ts";
+import { type RestorableTags, selectRestorableTags } from "./restorable-tags.ts";
 import type { UndeleteDeps } from "./undelete.ts";
 
-type Restorable = DeletedImage & FreeTags;
+type Restorable = DeletedImage & RestorableTags;
 type RestorablePage = { readonly entries: readonly Restorable[]; readonly next: string | undefined };
 
 /** @throws {RegistryError} `DENIED` in a region that may not have the repository's blobs. */
@@ -25,7 +25,9 @@ export async function listDeleted(
   const deleted = await DeletedImages.read(content);
   const check = async (image: DeletedImage): Promise<readonly Restorable[]> => {
     if ((await planRestore(content, image.digest, "look")).kind !== "plan") return [];
-    return [{ ...image, ...(await freeTags(deps, content.reader, { repo }, deleted.tagsOf(image.digest))) }];
+    return [
+      { ...image, ...(await selectRestorableTags(deps, content.reader, { repo }, deleted.tagsOf(image.digest))) },
+    ];
   };
 
   const roots = deleted.roots(after);

@@ -1,6 +1,6 @@
 /**
  * Finds every manifest and blob that a deleted image needs, and a node that holds each, or else the part that is
- * missing. Undelete and the repairs of `../overrule/` write what the plan says. `listDeleted` uses the same plan, so it
+ * missing. Undelete and the repairs of `../add-wins/` write what the plan says. `listDeleted` uses the same plan, so it
  * lists only images whose parts undelete can find.
  */
 import { type Version, winnerOf } from "../../../shared/crdt/register.ts";
@@ -8,7 +8,7 @@ import { GRANTS_NO_BLOB } from "../../../shared/crdt/upstream-verification.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { RepositoryGraph } from "../../storage/images/repository-graph.ts";
 import { linkStateOf } from "../blobs/blob-link-state.ts";
-import type { HeldElsewhere } from "../consistency/ask-peers.ts";
+import type { RemoteBlob } from "../consistency/ask-peers.ts";
 import type { DeletedContent, FoundManifest } from "./deleted-content.ts";
 
 export type PlannedManifest = FoundManifest & {
@@ -20,27 +20,27 @@ export type RestorePlan = {
   readonly kind: "plan";
   /** Children come before their index, as in a push. */
   readonly manifests: readonly PlannedManifest[];
-  readonly blobs: ReadonlyMap<Digest, HeldElsewhere | "here">;
+  readonly blobs: ReadonlyMap<Digest, RemoteBlob | "here">;
 };
 
-/** `gone`: no node that answers has the part. `unproven`: nothing shows that the repository ever had the part. */
-export type Obstacle = { readonly kind: "gone" | "unproven"; readonly digest: Digest };
+/** `gone`: no node that answers has the part. `unverified`: nothing shows that the repository ever had the part. */
+export type MissingPart = { readonly kind: "gone" | "unverified"; readonly digest: Digest };
 
 export async function planRestore(
   content: DeletedContent,
   root: Digest,
   mode: "look" | "pin",
-): Promise<RestorePlan | Obstacle> {
+): Promise<RestorePlan | MissingPart> {
   const { reader, repo } = content;
   const graph = new RepositoryGraph(reader.view, repo);
   const manifests = new Map<Digest, PlannedManifest>();
   const blobs = new Set<Digest>();
-  const proven = new Set<Digest>();
+  const verified = new Set<Digest>();
 
-  const visit = async (digest: Digest): Promise<Obstacle | undefined> => {
+  const visit = async (digest: Digest): Promise<MissingPart | undefined> => {
     if (manifests.has(digest)) return undefined;
     const winner = winnerOf(await reader.register({ kind: "manifest", repo, digest }));
-    if (winner === undefined) return { kind: "unproven", digest };
+    if (winner === undefined) return { kind: "unverified", digest };
     const found = await content.manifest(digest);
     if (found === undefined) return { kind: "gone", digest };
     for (const part of await graph.directPartsOf({ ...found, absent: await absentFrom(content, found) })) {
@@ -50,7 +50,7 @@ export async function planRestore(
         continue;
       }
       blobs.add(part.digest);
-      if (await wasReadable(content, found, part.digest)) proven.add(part.digest);
+      if (await wasReadable(content, found, part.digest)) verified.add(part.digest);
     }
     manifests.set(digest, { ...found, tombstone: winner.value.kind === "removed" ? winner : undefined });
     return undefined;
@@ -58,13 +58,13 @@ export async function planRestore(
   const obstacle = await visit(root);
   if (obstacle !== undefined) return obstacle;
 
-  const holders = new Map<Digest, HeldElsewhere | "here">();
-  for (const digest of await content.heldHere([...proven])) holders.set(digest, "here");
+  const holders = new Map<Digest, RemoteBlob | "here">();
+  for (const digest of await content.heldHere([...verified])) holders.set(digest, "here");
   const missing = [...blobs.difference(holders)];
   const elsewhere = await content.heldByPeers(missing, mode);
   for (const digest of missing) {
     const there = elsewhere.get(digest);
-    if (!proven.has(digest) && there?.isLinked !== true) return { kind: "unproven", digest };
+    if (!verified.has(digest) && there?.isLinked !== true) return { kind: "unverified", digest };
     if (there === undefined) return { kind: "gone", digest };
     holders.set(digest, there);
   }

@@ -17,13 +17,13 @@ import { markRestored, restoreTag } from "../../storage/images/restore-marks.ts"
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { Transaction } from "../../storage/writer/transaction.ts";
 import { linkStateOf } from "../blobs/blob-link-state.ts";
-import type { HeldElsewhere } from "../consistency/ask-peers.ts";
+import type { RemoteBlob } from "../consistency/ask-peers.ts";
 import type { PushManifest } from "../manifests/push-manifest.ts";
-import { prefixAbove } from "../policy/cached-names.ts";
 import type { Quotas } from "../policy/quotas.ts";
+import { upstreamPrefixOf } from "../policy/upstream-prefixes.ts";
 import type { DeletedImages, FormerTag } from "./deleted-images.ts";
-import { freeTags, type SkippedTag } from "./free-tags.ts";
-import { type Obstacle, type PlannedManifest, planRestore, type RestorePlan } from "./plan-restore.ts";
+import { type MissingPart, type PlannedManifest, planRestore, type RestorePlan } from "./plan-restore.ts";
+import { type SkippedTag, selectRestorableTags } from "./restorable-tags.ts";
 
 export type RestoreDeps = MemberSources & {
   readonly metadata: Metadata;
@@ -44,7 +44,7 @@ export type Undeleted = {
   readonly token: CausalToken | undefined;
 };
 
-type Wanted = {
+type RestoreRequest = {
   readonly digest: Digest;
   readonly actor: string;
   /** The tag that the user named. It comes back even if it was removed long before the image. */
@@ -53,19 +53,23 @@ type Wanted = {
   readonly isOneOfMany?: boolean;
 };
 
-type Restore = Wanted & {
+type Restore = RestoreRequest & {
   readonly repo: RepositoryName;
   readonly manifests: Map<Digest, PlannedManifest>;
-  readonly blobs: Map<Digest, HeldElsewhere | "here">;
+  readonly blobs: Map<Digest, RemoteBlob | "here">;
   readonly tags: Map<Tag, FormerTag>;
   readonly warnings: string[];
 };
 
 /** @throws {RegistryError} `MANIFEST_UNKNOWN` once a part is collected; and as a push does. */
-export async function restoreImage(deps: RestoreDeps, deleted: DeletedImages, wanted: Wanted): Promise<Undeleted> {
+export async function restoreImage(
+  deps: RestoreDeps,
+  deleted: DeletedImages,
+  wanted: RestoreRequest,
+): Promise<Undeleted> {
   const { repo, reader, signal } = deleted.content;
   const { digest } = wanted;
-  const restore = await gather(deleted, wanted);
+  const restore = await planWithAttachments(deleted, wanted);
   await deps.pushManifest.askForImmutable(repo, [...restore.tags.keys()]);
   using reservations = new DisposableStack();
   for (const one of restore.manifests.values()) {
@@ -77,7 +81,7 @@ export async function restoreImage(deps: RestoreDeps, deleted: DeletedImages, wa
     async (transaction) => await write(deps, transaction, restore),
   );
   const warnings = new Set(restore.warnings);
-  if (result.manifests.length > 0 && prefixAbove(deps.policy.current(), repo) !== undefined) {
+  if (result.manifests.length > 0 && upstreamPrefixOf(deps.policy.current(), repo) !== undefined) {
     warnings.add("it now counts as pushed below an upstream's prefix; copy it to another name, then remove it");
   }
   for (const one of new Set([digest, ...result.manifests])) {
@@ -92,7 +96,7 @@ export async function restoreImage(deps: RestoreDeps, deleted: DeletedImages, wa
 }
 
 /** Plans and pins the image and the attachments that were deleted with or after it, and collects their tags. */
-async function gather(deleted: DeletedImages, wanted: Wanted): Promise<Restore> {
+async function planWithAttachments(deleted: DeletedImages, wanted: RestoreRequest): Promise<Restore> {
   const { content } = deleted;
   const { repo } = content;
   const restore: Restore = { ...wanted, repo, manifests: new Map(), blobs: new Map(), tags: new Map(), warnings: [] };
@@ -133,7 +137,7 @@ async function write(
   const { repo } = restore;
   const manifests = await stillDeleted(transaction, restore);
   const { blobs, held } = await relinkBlobs(deps, transaction, restore);
-  const { free, skippedTags } = await freeTags(deps, transaction, restore, [...restore.tags.values()]);
+  const { free, skippedTags } = await selectRestorableTags(deps, transaction, restore, [...restore.tags.values()]);
   const result = { manifests, blobs, skippedTags, tags: free.map(({ tag, digest }) => ({ tag, digest })) };
   if (manifests.length + blobs.length + free.length === 0) return result;
 
@@ -169,10 +173,10 @@ async function relinkBlobs(
   { metadata }: RestoreDeps,
   transaction: Transaction,
   restore: Restore,
-): Promise<{ readonly blobs: readonly Digest[]; readonly held: ReadonlyMap<Digest, HeldElsewhere> }> {
+): Promise<{ readonly blobs: readonly Digest[]; readonly held: ReadonlyMap<Digest, RemoteBlob> }> {
   const { repo } = restore;
   const blobs: Digest[] = [];
-  const held = new Map<Digest, HeldElsewhere>();
+  const held = new Map<Digest, RemoteBlob>();
   for (const [digest, holder] of restore.blobs) {
     const size = holder === "here" ? await transaction.blobSize(digest) : holder.size;
     const { region, isPinned } = holder === "here" ? { ...metadata.self, isPinned: () => true } : holder;
@@ -187,7 +191,7 @@ async function relinkBlobs(
   return { blobs, held };
 }
 
-function refusal({ repo, digest }: Restore, obstacle: Obstacle, unreachable: readonly string[]): RegistryError {
+function refusal({ repo, digest }: Restore, obstacle: MissingPart, unreachable: readonly string[]): RegistryError {
   const failure = `${repo}@${digest} cannot be restored`;
   if (unreachable.length > 0) {
     return tryAgain(`${failure} now: ${obstacle.digest} may be on ${unreachable.join(", ")}, which cannot be reached`);
@@ -196,7 +200,7 @@ function refusal({ repo, digest }: Restore, obstacle: Obstacle, unreachable: rea
   return new RegistryError("MANIFEST_UNKNOWN", detail, { message: `${failure}: ${explain(obstacle)}` });
 }
 
-function explain({ kind, digest }: Obstacle): string {
+function explain({ kind, digest }: MissingPart): string {
   return kind === "gone" ? `no node has ${digest} any more` : `no node has ${digest} for this repository`;
 }
 

@@ -15,7 +15,7 @@ import {
   repositoryDeletes,
 } from "../../storage/images/repository-deletes.ts";
 import { catchUpBriefly } from "../consistency/catch-up-briefly.ts";
-import { expectPushable } from "../policy/cached-names.ts";
+import { expectPushable } from "../policy/upstream-prefixes.ts";
 import { DeletedContent } from "./deleted-content.ts";
 import { cursorAt, cursorOf, type DeletedImage, DeletedImages, IMAGES_AT_ONCE } from "./deleted-images.ts";
 import { planRestore } from "./plan-restore.ts";
@@ -80,13 +80,13 @@ async function rootsToRestore(
   after: string | undefined,
 ): Promise<readonly DeletedImage[]> {
   const { content } = deleted;
-  const rootsOf = async (whole: RepositoryDelete | undefined): Promise<readonly DeletedImage[]> => {
+  const rootsOf = async (repoDelete: RepositoryDelete | undefined): Promise<readonly DeletedImage[]> => {
     // Undoing the latest delete of the repository also restores the images that were deleted since.
-    const until = whole === deletes[0] ? undefined : whole?.ended;
+    const until = repoDelete === deletes[0] ? undefined : repoDelete?.ended;
     const roots: DeletedImage[] = [];
-    for (const root of deleted.roots(after, whole?.began)) {
+    for (const root of deleted.roots(after, repoDelete?.began)) {
       if (until !== undefined && root.hlc > until) continue;
-      if (!(await mayBeRevoked(content, root, whole?.ended))) roots.push(root);
+      if (!(await mayBeRevoked(content, root, repoDelete?.ended))) roots.push(root);
     }
     return roots;
   };
@@ -96,8 +96,8 @@ async function rootsToRestore(
     return await rootsOf(deletes.find(({ began }) => cursorAt(began) <= after) ?? deletes[0]);
   }
 
-  for (const whole of deletes) {
-    const roots = await rootsOf(whole);
+  for (const repoDelete of deletes) {
+    const roots = await rootsOf(repoDelete);
     for (const { digest } of roots) {
       // An unreachable member may hold the images of this delete, so an earlier delete is not tried instead.
       const isRestorable = (await planRestore(content, digest, "look")).kind === "plan";

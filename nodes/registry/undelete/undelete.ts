@@ -9,7 +9,7 @@ import type { Reference, RepositoryName, Tag } from "../../../shared/oci/referen
 import type { Residency } from "../../cluster/transfer/residency.ts";
 import { RepositoryGraph } from "../../storage/images/repository-graph.ts";
 import { catchUpBriefly } from "../consistency/catch-up-briefly.ts";
-import { expectPushable } from "../policy/cached-names.ts";
+import { expectPushable } from "../policy/upstream-prefixes.ts";
 import { DeletedContent, type DeletedContentDeps } from "./deleted-content.ts";
 import { DeletedImages, type FormerTag } from "./deleted-images.ts";
 import { type RestoreDeps, restoreImage, type Undeleted } from "./restore-image.ts";
@@ -51,9 +51,11 @@ async function imageOf(deleted: DeletedImages, tag: Tag): Promise<{ digest: Dige
   const current = targetOf(winnerOf(await reader.register({ kind: "tag", repo, tag })));
   if (current !== undefined) {
     const graph = new RepositoryGraph(reader.view, repo);
-    const isWhole =
+    const isIntact =
       (await graph.linked(current)) !== undefined && (await graph.contentsOf(current)).unserved.length === 0;
-    if (!isWhole || former === undefined || !deleted.tagsOf(former.digest).includes(former)) return { digest: current };
+    if (!isIntact || former === undefined || !deleted.tagsOf(former.digest).includes(former)) {
+      return { digest: current };
+    }
   }
   if (former === undefined) throw unknown(`no deleted image of ${repo} is known to have had the tag ${tag}`);
   return { digest: former.digest, tag: former };

@@ -1,6 +1,6 @@
 /**
- * Records which signatures and other attachments an upstream lacks. Some clients look for them in every pull and fail
- * unless they get a yes or a no, so a cached image is of no use to them in an outage without this record.
+ * A persistent negative cache of an upstream's signatures and other attachments. Some clients request them on every
+ * pull and fail on anything but a 200 or a 404, so without it they could not pull a cached image during an outage.
  */
 import { ABSENT_ATTACHMENTS } from "../../../shared/crdt/absent-attachments.ts";
 import { UPSTREAM_ACTOR_PREFIX } from "../../../shared/crdt/register.ts";
@@ -14,54 +14,58 @@ import { subjectOfTag } from "../../storage/images/repository-graph.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 
-/** The tag without a suffix lists the referrers in registries that lack their API. */
+/** The tag without a suffix is the fallback for registries without the referrers API. */
 const SUFFIXES = ["", ...COSIGN_SUFFIXES];
 const REFERRERS = "referrers";
 
 export type AbsenceDeps = { readonly metadata: Pick<Metadata, "reader" | "transact"> };
 
-/** A place where an attachment of `subject` can be: the suffix of a tag, or the list of referrers. */
-type Place = { readonly subject: Digest; readonly where: string };
-type Answer = Place & { readonly isAbsent: boolean };
+/** A location for attachments of `subject`. `where` is a tag suffix, or "referrers". */
+type AttachmentLocation = { readonly subject: Digest; readonly where: string };
+type Lookup = AttachmentLocation & { readonly isAbsent: boolean };
 
 /** Returns `undefined` for a tag that attaches nothing. */
-export function placeOfTag(tag: Tag): Place | undefined {
+export function locationOfTag(tag: Tag): AttachmentLocation | undefined {
   const subject = subjectOfTag(tag);
   const where = tag.slice(subject?.length);
   return subject !== undefined && SUFFIXES.includes(where) ? { subject, where } : undefined;
 }
 
-export function placeOfReferrers(subject: Digest): Place {
+export function locationOfReferrers(subject: Digest): AttachmentLocation {
   return { subject, where: REFERRERS };
 }
 
-/** Returns what a whole list of the upstream's tags says about a manifest. */
-export function answersIn(listed: ReadonlySet<Tag>, subject: Digest): readonly Answer[] {
+/** Derives from a complete list of the upstream's tags which attachment tags of `subject` are absent. */
+export function lookupsFromTags(listed: ReadonlySet<Tag>, subject: Digest): readonly Lookup[] {
   const tags = SUFFIXES.map((suffix) => subject.replace(":", "-") + suffix).filter(isTag);
   return tags.flatMap((tag) => {
-    const place = placeOfTag(tag);
-    return place === undefined ? [] : { ...place, isAbsent: !listed.has(tag) };
+    const location = locationOfTag(tag);
+    return location === undefined ? [] : { ...location, isAbsent: !listed.has(tag) };
   });
 }
 
-export async function wasAbsent(reader: MetadataReader, repo: RepositoryName, place: Place): Promise<boolean> {
-  return (await readRecord(reader, repo, place.subject)).absent.has(place.where);
+export async function wasAbsent(
+  reader: MetadataReader,
+  repo: RepositoryName,
+  location: AttachmentLocation,
+): Promise<boolean> {
+  return (await readRecord(reader, repo, location.subject)).absent.has(location.where);
 }
 
 /**
  * Writes only what has changed, and only for manifests that the repository has, so that clients cannot fill the store.
- * @throws {RegistryError} if an absence that has ended cannot be taken back. A new one is left to the next answer.
+ * @throws {RegistryError} if an obsolete entry cannot be removed. A failure to add one is ignored.
  */
-export async function noteAnswers(
+export async function recordLookups(
   { metadata }: AbsenceDeps,
   { repo, rule }: UpstreamRepository,
-  answers: readonly Answer[],
+  lookups: readonly Lookup[],
 ): Promise<void> {
-  const due = await changesFor(metadata.reader, repo, answers);
+  const due = await changesFor(metadata.reader, repo, lookups);
   if (due.length === 0) return;
   try {
     await metadata.transact(UPSTREAM_ACTOR_PREFIX + upstreamName(rule), async (transaction) => {
-      for (const { digest, record } of await changesFor(transaction, repo, answers)) {
+      for (const { digest, record } of await changesFor(transaction, repo, lookups)) {
         await transaction.putDocument(ABSENT_ATTACHMENTS, formatManifestName({ repo, digest }), record);
       }
     });
@@ -70,9 +74,9 @@ export async function noteAnswers(
   }
 }
 
-async function changesFor(reader: MetadataReader, repo: RepositoryName, answers: readonly Answer[]) {
+async function changesFor(reader: MetadataReader, repo: RepositoryName, lookups: readonly Lookup[]) {
   const changes = [];
-  for (const [digest, own] of Map.groupBy(answers, ({ subject }) => subject)) {
+  for (const [digest, own] of Map.groupBy(lookups, ({ subject }) => subject)) {
     const { absent: before, appeared } = await readRecord(reader, repo, digest);
     const after = new Set(before);
     for (const { where, isAbsent } of own) after[isAbsent ? "add" : "delete"](where);

@@ -1,6 +1,6 @@
 /**
- * Brings the manifests under an upstream's prefix up to date before they are read. When a tag was checked is kept in
- * memory, by each node for itself, so that a check which finds no change writes nothing.
+ * The pull-through cache for manifests: fetches them on a miss, and revalidates tags before they are read. Each node
+ * keeps its revalidation times in memory, so that an unchanged tag causes no write.
  */
 
 import { LRUCache } from "lru-cache";
@@ -23,7 +23,7 @@ import { isDeferred } from "../../storage/images/platform-use.ts";
 import type { SizedBlob } from "../../storage/images/repository-graph.ts";
 import { expectTagWritable } from "../policy/immutable-tags.ts";
 import { QuotaExceededError } from "../policy/quotas.ts";
-import { noteAnswers, placeOfTag, wasAbsent } from "./absent-attachments.ts";
+import { locationOfTag, recordLookups, wasAbsent } from "./absent-attachments.ts";
 import { type FetchDeps, fetchManifest } from "./fetch-manifest.ts";
 import { digestToServe, isInFollowedRepository, notePulledTag } from "./followed-tags.ts";
 import {
@@ -35,41 +35,41 @@ import {
   type SharedCallsDeps,
   staleWarning,
 } from "./shared-calls.ts";
-import { expectWritable, type Fetched, type StoreDeps, storeManifest } from "./store-manifest.ts";
+import { expectWritable, type FetchedManifest, type StoreDeps, storeManifest } from "./store-manifest.ts";
 import { TagMoves, type TagMovesDeps } from "./tag-moves.ts";
 import { type Successor, type UsedPlatformsDeps, usedPlatforms } from "./used-platforms.ts";
 
-/** How long a miss or a failure is remembered, unless `tagTtl` is shorter. */
+/** How long a miss or a failure is cached, unless `tagTtl` is shorter. */
 const RETRY_MS = 10_000;
 const CHECKS_MAX = 50_000;
 const MISSES_MAX = 5_000;
 const PLATFORMS_AT_ONCE = 4;
 
-/** `held`: the cluster had it. A digest: the image of a followed tag, which only the follower writes. */
-type Finding = "held" | "fetched" | "absent" | Digest;
-type Remembered = Outcome<Finding> & { readonly atMs: number; readonly policy: Policy };
+/** `held`: already cached. A digest: the image to serve for a followed tag, which only the follower may write. */
+type FetchResult = "held" | "fetched" | "absent" | Digest;
+type CachedOutcome = Outcome<FetchResult> & { readonly atMs: number; readonly policy: Policy };
 
 type Freshness = {
   readonly result: "hit" | "miss" | "stale";
   readonly warning?: string;
-  /** To be served in place of what the tag shows. */
+  /** The image that is still downloading, to be served instead of the tag's stored target. */
   readonly arriving?: Digest;
-  /** Why the upstream has not confirmed that it still lacks the tag. */
+  /** The upstream's error, if the miss was answered from the negative cache. */
   readonly unconfirmedAbsence?: string;
 };
 const HIT: Freshness = { result: "hit" };
 const MISS: Freshness = { result: "miss" };
 
 type EnsureOptions = {
-  /** Nothing that is remembered is trusted. */
+  /** Ignores cached revalidations, misses and failures. */
   readonly isForced?: boolean;
-  /** If the upstream fails, its last answer that it lacks the tag of an attachment stands. */
+  /** If the upstream fails, an attachment tag that it last reported missing counts as missing. */
   readonly trustsAbsence?: boolean;
-  /** The layers of an image that is not cached yet wait for `noteRead`. */
+  /** Defers the download of a new image's layers until `noteRead`. */
   readonly isHead?: boolean;
 };
 
-/** `shown` and `onMoved` are for a tag that is cached. */
+/** Only for a cached tag: `shown` is its local target, and `onMoved` is called if the upstream's differs. */
 type TagCheck = { readonly shown?: Digest; readonly onMoved?: (next: Digest) => void; readonly isHead?: boolean };
 
 export type CachedManifestsDeps = StoreDeps &
@@ -85,10 +85,10 @@ export type CachedManifestsDeps = StoreDeps &
 export class CachedManifests {
   readonly #deps: CachedManifestsDeps;
   readonly #moves: TagMoves;
-  readonly #calls: SharedCalls<Finding>;
-  readonly #checks = new LRUCache<string, Remembered>({ maxSize: CHECKS_MAX, sizeCalculation: () => 1 });
-  /** Kept apart, so that requests for names that don't exist push out no checks. */
-  readonly #misses = new LRUCache<string, Remembered>({ maxSize: MISSES_MAX, sizeCalculation: () => 1 });
+  readonly #calls: SharedCalls<FetchResult>;
+  readonly #checks = new LRUCache<string, CachedOutcome>({ maxSize: CHECKS_MAX, sizeCalculation: () => 1 });
+  /** A separate cache, so that requests for nonexistent names cannot evict revalidations. */
+  readonly #misses = new LRUCache<string, CachedOutcome>({ maxSize: MISSES_MAX, sizeCalculation: () => 1 });
   /** For each tag, the last new image that pulls have waited for. */
   readonly #awaited = new LRUCache<string, Digest>({ maxSize: MISSES_MAX, sizeCalculation: () => 1 });
 
@@ -98,14 +98,14 @@ export class CachedManifests {
     this.#calls = new SharedCalls(deps);
   }
 
-  /** Returns `undefined` if the tag, which shows `version`, is due for a check. */
+  /** Returns `undefined` if the tag, whose visible write is `version`, needs revalidation. */
   freshnessOf(from: UpstreamRepository, tag: Tag, version: Version): Freshness | undefined {
-    // A followed tag is checked in the background, so that no pull waits for an upstream that is away.
+    // A followed tag is checked in the background, so that no pull waits for an unreachable upstream.
     if (!isFromUpstream(version) || followRuleOf(from, tag) !== undefined) return HIT;
     const moving = this.#moving(from, tag, version);
     if (moving !== undefined) return moving;
     const { tagTtlMs } = from.rule;
-    // The write was a check too, on whichever node. Its clock may be ahead.
+    // The tag's write counts as a revalidation. The writing node's clock may be ahead.
     const writtenAgoMs = Math.abs(this.#deps.clock.wallMs() - wallMsOf(version.hlc));
     if (writtenAgoMs < tagTtlMs) return HIT;
     const check = this.#checks.get(keyOf(from, tag));
@@ -115,7 +115,7 @@ export class CachedManifests {
   }
 
   /**
-   * Afterwards the repository has the manifest, unless nobody has it.
+   * Fetches or revalidates the manifest, so that the repository has it if it exists.
    * @throws {RegistryError} if it is not cached and cannot be fetched.
    */
   async ensure(from: UpstreamRepository, reference: Reference, options: EnsureOptions = {}): Promise<Freshness> {
@@ -128,12 +128,12 @@ export class CachedManifests {
     if (reference.kind === "digest") return HIT;
 
     const { tag } = reference;
-    // A check that is under way may have asked before the tag moved.
+    // A revalidation in flight may have queried the upstream before the tag moved.
     if (isForced) await this.#calls.running(from, tag)?.ended;
     const shown = await this.#deps.metadata.reader.tag(from.repo, tag);
     if (shown === undefined || !isFromUpstream(shown.version)) return HIT;
     const known = isForced ? undefined : this.freshnessOf(from, tag, shown.version);
-    // A delete may have taken the image that was arriving.
+    // The image that was downloading may have been deleted.
     const isGone =
       known?.arriving !== undefined && !(await this.#isHeld(from, { kind: "digest", digest: known.arriving }));
     if (isGone) this.#moves.cancel(keyOf(from, tag));
@@ -147,10 +147,10 @@ export class CachedManifests {
     );
   }
 
-  /** A read of the content makes the cluster fetch the image. Reports whether later reads need not be noted. */
+  /** On a GET, starts the deferred download of the image's layers. Returns true if later reads can skip this call. */
   async noteRead(from: UpstreamRepository, digest: Digest, isHead: boolean): Promise<boolean> {
     const { metadata } = this.#deps;
-    // A rollback can cancel the follower's download but not placement's, so there only a layer read ends the deferral.
+    // A followed image stays deferred until a layer is read, because a rollback cannot cancel placement's download.
     if (isHead || isInFollowedRepository(from)) return !(await isDeferred(metadata.reader, from.repo, digest));
     return await endDeferral(metadata, { repo: from.repo, digest });
   }
@@ -160,9 +160,9 @@ export class CachedManifests {
     return arriving === undefined ? undefined : { ...MISS, arriving };
   }
 
-  #check(from: UpstreamRepository, tag: Tag, shown: Digest): SharedCall<Finding> {
+  #check(from: UpstreamRepository, tag: Tag, shown: Digest): SharedCall<FetchResult> {
     const key = keyOf(from, tag);
-    const check = async (signal: AbortSignal, keepWaiting: () => void): Promise<Finding> =>
+    const check = async (signal: AbortSignal, keepWaiting: () => void): Promise<FetchResult> =>
       await this.#fetchTag(from, tag, signal, {
         shown,
         onMoved: (next) => {
@@ -174,44 +174,46 @@ export class CachedManifests {
     return this.#calls.join(from, tag, check, (outcome) => this.#noteCheck(from, tag, outcome));
   }
 
-  #noteCheck(from: UpstreamRepository, tag: Tag, outcome: Outcome<Finding>): void {
-    this.#checks.set(keyOf(from, tag), this.#stamped(outcome));
+  #noteCheck(from: UpstreamRepository, tag: Tag, outcome: Outcome<FetchResult>): void {
+    this.#checks.set(keyOf(from, tag), this.#withTimestamp(outcome));
     if (!(outcome.failure instanceof QuotaExceededError)) return;
-    // Pulls go on with the old image, and few clients show their warning.
+    // Report it in the upstream's status: pulls keep getting the old image, and few clients show the warning.
     const message = `the tag ${tag} cannot follow the upstream: ${outcome.failure.message}`;
     this.#deps.upstreamAccess.counters.setLastError(from, "quota", message);
   }
 
-  /** Returns a failure only where an earlier absence stands, and throws any other. */
+  /** Returns a failure only if the negative cache can answer instead, and throws any other. */
   async #fetchMissing(
     from: UpstreamRepository,
     reference: Reference,
     { isForced = false, trustsAbsence = false, isHead = false }: EnsureOptions,
-  ): Promise<Outcome<Finding>> {
+  ): Promise<Outcome<FetchResult>> {
     const item = `missing ${reference.kind === "tag" ? reference.tag : reference.digest}`;
     const key = keyOf(from, item);
-    const fetch = async (signal: AbortSignal): Promise<Finding> => {
+    const fetch = async (signal: AbortSignal): Promise<FetchResult> => {
       await this.#deps.probeMiss.manifest(from.repo, reference);
       if (await this.#isHeld(from, reference)) return "held";
       if (reference.kind === "tag") return await this.#fetchTag(from, reference.tag, signal, { isHead });
       return await this.#fetchDigest(from, reference.digest, signal, isHead);
     };
-    const remember = (outcome: Outcome<Finding>): void => {
-      if (outcome.value === "absent" || isLasting(outcome.failure)) this.#misses.set(key, this.#stamped(outcome));
-      else this.#misses.delete(key);
+    const remember = (outcome: Outcome<FetchResult>): void => {
+      if (outcome.value === "absent" || isPermanent(outcome.failure)) {
+        this.#misses.set(key, this.#withTimestamp(outcome));
+      } else this.#misses.delete(key);
     };
     const last = isForced ? undefined : this.#misses.get(key);
     const isRemembered = last !== undefined && this.#isRecent(from, last);
-    const call = isRemembered ? endedWith<Finding>(last) : this.#calls.join(from, item, fetch, remember);
-    const place = trustsAbsence && !isForced && reference.kind === "tag" ? placeOfTag(reference.tag) : undefined;
+    const call = isRemembered ? endedWith<FetchResult>(last) : this.#calls.join(from, item, fetch, remember);
+    const location = trustsAbsence && !isForced && reference.kind === "tag" ? locationOfTag(reference.tag) : undefined;
     const early = await call.timely;
     const isOutage = early.failure?.cause instanceof UpstreamError;
-    const stands = isOutage && place !== undefined && (await wasAbsent(this.#deps.metadata.reader, from.repo, place));
-    const outcome = stands ? early : await call.ended;
+    const isKnownAbsent =
+      isOutage && location !== undefined && (await wasAbsent(this.#deps.metadata.reader, from.repo, location));
+    const outcome = isKnownAbsent ? early : await call.ended;
     if (outcome.failure === undefined) return outcome;
     // Another node may have fetched it meanwhile.
     if (await this.#isHeld(from, reference)) return { value: "held" };
-    if (stands) return outcome;
+    if (isKnownAbsent) return outcome;
     throw outcome.failure;
   }
 
@@ -220,7 +222,7 @@ export class CachedManifests {
     digest: Digest,
     signal: AbortSignal,
     defersBlobs = false,
-  ): Promise<Finding> {
+  ): Promise<FetchResult> {
     this.#expectMayFetch(from);
     const fetched = await fetchManifest(this.#deps, from, digest, signal);
     if (fetched === undefined) return "absent";
@@ -233,13 +235,15 @@ export class CachedManifests {
     tag: Tag,
     signal: AbortSignal,
     { shown, onMoved, isHead = false }: TagCheck,
-  ): Promise<Finding> {
+  ): Promise<FetchResult> {
     const { upstreamAccess, metadata, policy } = this.#deps;
     this.#expectMayFetch(from);
-    const answered = await upstreamAccess.resolve(from, { kind: "tag", tag }, signal);
-    const digest = answered && (await digestToServe(metadata.reader, from, tag, answered));
-    const place = placeOfTag(tag);
-    if (place !== undefined) await noteAnswers(this.#deps, from, [{ ...place, isAbsent: digest === undefined }]);
+    const resolved = await upstreamAccess.resolve(from, { kind: "tag", tag }, signal);
+    const digest = resolved && (await digestToServe(metadata.reader, from, tag, resolved));
+    const location = locationOfTag(tag);
+    if (location !== undefined) {
+      await recordLookups(this.#deps, from, [{ ...location, isAbsent: digest === undefined }]);
+    }
     if (digest === undefined) return "absent";
     const key = keyOf(from, tag);
     if (digest === shown) {
@@ -253,18 +257,18 @@ export class CachedManifests {
     const wasHeld = await this.#isHeld(from, { kind: "digest", digest });
     // The gate finds a signature by its tag, so that is written here, once its blobs have arrived.
     const isFollowed = followRuleOf(from, tag) !== undefined;
-    if (isFollowed && place === undefined) {
-      if (!wasHeld && (await this.#fetchDigest(from, digest, signal, true)) === "absent") throw lacking(digest);
+    if (isFollowed && location === undefined) {
+      if (!wasHeld && (await this.#fetchDigest(from, digest, signal, true)) === "absent") throw missingManifest(digest);
       await notePulledTag(metadata, from, tag, digest);
       return digest;
     }
-    const needsBlobs = place !== undefined && isInFollowedRepository(from);
-    // A deferred image has no layers for whose sake the tag would have to stay.
+    const needsBlobs = location !== undefined && isInFollowedRepository(from);
+    // The tag of a deferred image can move at once, because it has no cached layers to fall back on.
     const isUnused = shown === undefined ? isHead : await isDeferred(metadata.reader, from.repo, shown);
     const defersBlobs = isUnused && !needsBlobs;
     const write = async (limit: AbortSignal): Promise<void> => {
       const fetched = await fetchManifest(this.#deps, from, digest, limit);
-      if (fetched === undefined) throw lacking(digest);
+      if (fetched === undefined) throw missingManifest(digest);
       if (needsBlobs) await this.#storeWithBlobs(from, fetched, limit);
       await storeManifest(this.#deps, from, { ...fetched, defersBlobs }, { tag, shown, wasHeld });
     };
@@ -278,15 +282,15 @@ export class CachedManifests {
       repo: from.repo,
       blobs: await this.#fetchSuccessor(from, successor, signal),
       write: async (limit) => {
-        // A delete during the download stands.
+        // Do not restore an image that was deleted during the download.
         if (await this.#isHeld(from, { kind: "digest", digest })) await write(limit);
       },
-      onFailed: (cause) => this.#noteCheck(from, tag, this.#calls.failed(from, cause)),
+      onFailed: (cause) => this.#noteCheck(from, tag, this.#calls.toFailure(from, cause)),
     });
     return "fetched";
   }
 
-  async #storeWithBlobs(from: UpstreamRepository, fetched: Fetched, signal: AbortSignal): Promise<void> {
+  async #storeWithBlobs(from: UpstreamRepository, fetched: FetchedManifest, signal: AbortSignal): Promise<void> {
     await storeManifest(this.#deps, from, fetched);
     const blobs = fetched.manifest.blobs.filter(({ digest }) => digest !== EMPTY_JSON);
     await forEachConcurrently(blobs, PLATFORMS_AT_ONCE, async ({ digest }) => {
@@ -302,7 +306,9 @@ export class CachedManifests {
   ): Promise<readonly SizedBlob[]> {
     const reference = { kind: "digest", digest: successor.next } as const;
     const isHeld = await this.#isHeld(from, reference);
-    if (!isHeld && (await this.#fetchDigest(from, successor.next, signal)) === "absent") throw lacking(successor.next);
+    if (!isHeld && (await this.#fetchDigest(from, successor.next, signal)) === "absent") {
+      throw missingManifest(successor.next);
+    }
     const { reader } = this.#deps.metadata;
     // Clients that looked up the old image's signature need an answer for the new one in an outage too.
     const signature = `${successor.next.replace(":", "-")}.sig`;
@@ -337,37 +343,37 @@ export class CachedManifests {
     return (await held) !== undefined;
   }
 
-  #stamped(outcome: Outcome<Finding>): Remembered {
+  #withTimestamp(outcome: Outcome<FetchResult>): CachedOutcome {
     return { ...outcome, atMs: this.#deps.clock.monotonicMs(), policy: this.#deps.policy.current() };
   }
 
-  #ageOf({ atMs }: Remembered): number {
+  #ageOf({ atMs }: CachedOutcome): number {
     return this.#deps.clock.monotonicMs() - atMs;
   }
 
   /** A new policy may have lifted what caused a refusal. */
-  #isRecent({ rule }: UpstreamRepository, last: Remembered): boolean {
+  #isRecent({ rule }: UpstreamRepository, last: CachedOutcome): boolean {
     return last.policy === this.#deps.policy.current() && this.#ageOf(last) < Math.min(RETRY_MS, rule.tagTtlMs);
   }
 }
 
-function missOf(finding: Finding | undefined): Freshness {
-  return finding !== undefined && isDigest(finding) ? { ...MISS, arriving: finding } : MISS;
+function missOf(result: FetchResult | undefined): Freshness {
+  return result !== undefined && isDigest(result) ? { ...MISS, arriving: result } : MISS;
 }
 
-function stalenessOf({ rule }: UpstreamRepository, { value, failure }: Outcome<Finding>): Freshness | undefined {
+function stalenessOf({ rule }: UpstreamRepository, { value, failure }: Outcome<FetchResult>): Freshness | undefined {
   const why = value === "absent" ? `the upstream ${upstreamName(rule)} no longer has this tag` : failure?.message;
   return why === undefined ? undefined : { result: "stale", warning: staleWarning(why) };
 }
 
-/** Each retry of a lasting failure would spend a metered GET. `UpstreamAccess` paces the retries of other failures. */
-function isLasting(failure: RegistryError | undefined): boolean {
+/** Whether to cache the failure, because each retry would cost a rate-limited GET. `UpstreamAccess` paces others. */
+function isPermanent(failure: RegistryError | undefined): boolean {
   return (
     failure instanceof QuotaExceededError ||
     (failure?.cause instanceof UpstreamError && failure.cause.kind === "invalid")
   );
 }
 
-function lacking(digest: Digest): UpstreamError {
+function missingManifest(digest: Digest): UpstreamError {
   return new UpstreamError("invalid", `it names the manifest ${digest}, but does not have it`);
 }

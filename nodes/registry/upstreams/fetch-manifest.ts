@@ -9,10 +9,10 @@ import type { UpstreamRepository } from "../../../shared/policy/sections/upstrea
 import type { HolderCache } from "../../cluster/transfer/holder-cache.ts";
 import type { UpstreamAccess } from "../../cluster/upstreams/upstream-access.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
-import { type OlderMembersDeps, proveForOlderMembers } from "./older-members.ts";
-import type { Fetched } from "./store-manifest.ts";
+import { type OlderMembersDeps, verifyForOlderMembers } from "./older-members.ts";
+import type { FetchedManifest } from "./store-manifest.ts";
 
-const QUESTIONS_AT_ONCE = 16;
+const REQUESTS_AT_ONCE = 16;
 
 export type FetchDeps = OlderMembersDeps & {
   readonly metadata: Pick<Metadata, "reader">;
@@ -20,13 +20,13 @@ export type FetchDeps = OlderMembersDeps & {
   readonly holderCache: Pick<HolderCache, "prefetchNew">;
 };
 
-/** Takes what the repository has from there, but nothing from another repository. @throws {UpstreamError} */
+/** Uses this repository's cached copy if there is one, but never another repository's. @throws {UpstreamError} */
 export async function fetchManifest(
   deps: FetchDeps,
   from: UpstreamRepository,
   digest: Digest,
   signal: AbortSignal,
-): Promise<Fetched | undefined> {
+): Promise<FetchedManifest | undefined> {
   const { metadata, upstreamAccess } = deps;
   const held = await metadata.reader.manifest(from.repo, digest);
   if (held !== undefined) {
@@ -43,7 +43,7 @@ export async function fetchManifest(
     return error;
   };
   if (!hasDigest(bytes, digest)) throw unusable("the bytes have another digest");
-  const manifest = parseSent(bytes, mediaType, unusable);
+  const manifest = parseUpstreamManifest(bytes, mediaType, unusable);
 
   const blobs = manifest.blobs.concat(manifest.others);
   deps.holderCache.prefetchNew(
@@ -51,18 +51,18 @@ export async function fetchManifest(
     blobs.map((blob) => blob.digest),
     signal,
   );
-  const lacking = await entriesThatAreNoBlobs(deps, from, manifest, signal);
-  await proveForOlderMembers(
+  const nonBlobs = await findNonBlobEntries(deps, from, manifest, signal);
+  await verifyForOlderMembers(
     deps,
     from,
-    blobs.filter((blob) => !lacking.includes(blob.digest)),
+    blobs.filter((blob) => !nonBlobs.includes(blob.digest)),
     signal,
   );
-  return { digest, bytes, manifest, absent: [...childrenOf(manifest), ...lacking] };
+  return { digest, bytes, manifest, absent: [...childrenOf(manifest), ...nonBlobs] };
 }
 
-/** A refusal would blame the client for what the upstream has sent. */
-function parseSent(bytes: Uint8Array, mediaType: string, unusable: (why: string) => Error): Manifest {
+/** Converts parse errors to upstream errors, because a 400 would blame the client. */
+function parseUpstreamManifest(bytes: Uint8Array, mediaType: string, unusable: (why: string) => Error): Manifest {
   try {
     checkFieldCount(bytes);
     const manifest = parseManifest(bytes, mediaType === "" ? undefined : mediaType);
@@ -79,20 +79,20 @@ function childrenOf({ children }: Manifest): readonly Digest[] {
   return children.map(({ digest }) => digest);
 }
 
-/** An entry of an unknown type may be a manifest. If the upstream will not say, it counts as a blob. */
-async function entriesThatAreNoBlobs(
+/** An index entry of unknown type may be a manifest. If the upstream refuses the blob HEAD, it counts as a blob. */
+async function findNonBlobEntries(
   { upstreamAccess }: FetchDeps,
   from: UpstreamRepository,
   { others }: Manifest,
   signal: AbortSignal,
 ): Promise<readonly Digest[]> {
-  const lacking = new Set<Digest>();
-  await forEachConcurrently(others, QUESTIONS_AT_ONCE, async ({ digest }) => {
+  const nonBlobs = new Set<Digest>();
+  await forEachConcurrently(others, REQUESTS_AT_ONCE, async ({ digest }) => {
     try {
-      if ((await upstreamAccess.blobSize(from, digest, signal)) === undefined) lacking.add(digest);
+      if ((await upstreamAccess.blobSize(from, digest, signal)) === undefined) nonBlobs.add(digest);
     } catch (cause) {
       if (!(cause instanceof UpstreamError) || cause.kind === "unreachable" || cause.kind === "limited") throw cause;
     }
   });
-  return others.map(({ digest }) => digest).filter((digest) => lacking.has(digest));
+  return others.map(({ digest }) => digest).filter((digest) => nonBlobs.has(digest));
 }

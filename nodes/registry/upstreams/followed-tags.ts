@@ -1,4 +1,4 @@
-/** A pull never writes a followed tag. It is served the image by digest, and leaves a want for the follower. */
+/** A pull never writes a followed tag. It gets the image by digest, and records a want (desired state) to copy. */
 
 import { UPSTREAM_ACTOR_PREFIX } from "../../../shared/crdt/register.ts";
 import { WANTED_IMAGES, type Want, wantName } from "../../../shared/crdt/wanted-images.ts";
@@ -21,20 +21,20 @@ export function isInFollowedRepository({ rule, remote }: UpstreamRepository): bo
   return rule.follow.some(({ match }) => match.matches(remote));
 }
 
-/** A node that is behind may have `answered`, so a version that the follower has accepted decides, also a delete's. */
+/** Prefers the version or delete that the follower has accepted, because a lagging upstream node may respond. */
 export async function digestToServe(
   reader: MetadataReader,
   from: UpstreamRepository,
   tag: Tag,
-  answered: Digest,
+  resolved: Digest,
 ): Promise<Digest | undefined> {
   const isCompared =
     subjectOfTag(tag) === undefined ? followRuleOf(from, tag) !== undefined : isInFollowedRepository(from);
   const want = isCompared ? await wantOf(reader, from.repo, tag) : undefined;
-  return want?.version === undefined ? answered : want.digest;
+  return want?.version === undefined ? resolved : want.digest;
 }
 
-/** The node that follows knows this write by its actor, and compares the repository at once. */
+/** Records a want for a pulled tag. The following node recognizes the actor, and compares the repository at once. */
 export async function notePulledTag(
   metadata: Metadata,
   { repo, rule }: UpstreamRepository,

@@ -1,6 +1,6 @@
 /**
- * Gets what the gate needs to judge a cached image. A pushed image is signed and scanned before anybody deploys it,
- * whereas the first pull of a cached one is what brings it here.
+ * Obtains the signatures and scan that the security gate needs for a cached image. A pushed image is signed and scanned
+ * before anybody deploys it, whereas the first pull of a cached one is what brings it here.
  */
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
 import { wallMsOf } from "../../../shared/crdt/hlc.ts";
@@ -23,12 +23,12 @@ import type { Gate } from "../security/gate/gate.ts";
 import type { CachedManifests } from "./cached-manifests.ts";
 import type { UpstreamLists } from "./upstream-lists.ts";
 
-/** From when the image was cached. containerd waits 30 s for the headers of an answer. */
+/** Measured from when the image was cached. containerd waits 30 s for response headers. */
 const SCAN_WAIT_MS_MAX = 20_000;
 const SCAN_POLL_MS = 100;
-/** With the check of the tag, this stays below the 2 s in which a cached image is served. */
+/** Together with the tag's revalidation, this stays within the 2 s target for serving a cached image. */
 const WARNING_WAIT_MS_MAX = 300;
-/** For one subject. Each costs a metered GET. */
+/** Limit per subject, because each signature costs a rate-limited GET. */
 const SIGNATURES_MAX = 32;
 const SIGNATURES_AT_ONCE = 4;
 
@@ -48,7 +48,7 @@ export class GateEvidence {
     this.#deps = deps;
   }
 
-  /** Returns why the upstream's signatures are not known, if the gate finds the image unsigned without them. */
+  /** Returns the error from fetching the upstream's signatures, if the image counts as unsigned without them. */
   async gather(from: UpstreamRepository, digest: Digest, isMiss: boolean): Promise<RegistryError | undefined> {
     const rules = securityRulesFor(this.#deps.policy.current(), from.repo);
     if (rules.some((rule) => rule.isEnforced && needsScan(rule))) await this.#awaitFirstScan(from.repo, digest);
@@ -57,7 +57,7 @@ export class GateEvidence {
     const fetching = this.#fetchSignatures(from, digest);
     if (isBlocked || isMiss) return await fetching;
 
-    // Only a warning is at stake, and the fetch goes on for the next pull.
+    // Only a warning is at stake, and the fetch continues for the next pull.
     return await waitAtMost(this.#deps.timers, WARNING_WAIT_MS_MAX, fetching);
   }
 

@@ -1,4 +1,4 @@
-/** Marks a cached platform as read when a client reads a layer that tells it from the other platforms of its index. */
+/** Marks a cached platform as read when a client reads a layer that is unique to it within its index. */
 import { LRUCache } from "lru-cache";
 import { InvariantError } from "../../../shared/invariant.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
@@ -13,10 +13,10 @@ import { platformUse } from "../../storage/images/platform-use.ts";
 import { RepositoryGraph } from "../../storage/images/repository-graph.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 
-/** A layer that is read again within this time is not looked at again. */
+/** Repeated reads of a layer within this time are ignored. */
 const FRESH_MS = 10_000;
 const READS_MAX = 5_000;
-/** Very many manifests name a base layer. They have layers of their own too. */
+/** Limits the work for a widely shared base layer. Its images get marked through their other layers. */
 const PARENTS_MAX = 8;
 
 type LayerReadsDeps = Pick<Ports, "clock" | "telemetry"> & {
@@ -33,7 +33,7 @@ export class LayerReads {
     this.#deps = deps;
   }
 
-  /** Never waits and never fails. */
+  /** Records the read in the background, and never throws. */
   note(repo: RepositoryName, blob: Digest): void {
     const { policy, workers, clock, telemetry } = this.#deps;
     if (upstreamOf(policy.current().upstreams, repo) === undefined) return;
@@ -57,7 +57,7 @@ export class LayerReads {
     let parentsLeft = PARENTS_MAX;
     for await (const digest of graph.parentsOf(blob)) {
       const isUnread = (await platformUse(metadata.reader, repo, digest)) !== "read";
-      if (isUnread && (await tellingLayers(graph, digest)).has(blob)) {
+      if (isUnread && (await distinctiveLayers(graph, digest)).has(blob)) {
         await markPlatform(metadata, { repo, digest }, "read");
       }
       parentsLeft -= 1;
@@ -67,7 +67,7 @@ export class LayerReads {
 }
 
 /** Returns the layers that no other cached platform of its indexes has, or all if there is none such. */
-async function tellingLayers(graph: RepositoryGraph, platform: Digest): Promise<ReadonlySet<string>> {
+async function distinctiveLayers(graph: RepositoryGraph, platform: Digest): Promise<ReadonlySet<string>> {
   const layersOf = async (digest: Digest): Promise<ReadonlySet<string>> => {
     const { manifest } = (await graph.linked(digest)) ?? {};
     return new Set(manifest?.kind === "image" ? manifest.layers.map((layer) => layer.digest) : []);

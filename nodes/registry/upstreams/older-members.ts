@@ -1,6 +1,6 @@
 /**
- * A node of release 0.2.0 lets every manifest grant its blobs. While one is a member, a blob that the cluster has from
- * elsewhere is therefore downloaded before the manifest is stored, as that release does it.
+ * Release 0.2.0 grants access to every blob that a manifest references. While such a node is a member, a blob that the
+ * cluster has from another source is verified, by downloading it from the upstream, before the manifest is stored.
  */
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
@@ -21,8 +21,8 @@ export type OlderMembersDeps = MemberSources & {
   readonly fetchBlob: Pick<FetchBlob, "verifyAtUpstream">;
 };
 
-/** @throws {RegistryError} if the upstream does not send such a blob. After `signal` aborts, the download goes on. */
-export async function proveForOlderMembers(
+/** @throws {RegistryError} if the upstream does not send such a blob. After `signal` aborts, the download continues. */
+export async function verifyForOlderMembers(
   deps: OlderMembersDeps,
   from: UpstreamRepository,
   blobs: readonly SizedBlob[],

@@ -1,6 +1,6 @@
 /**
- * Work for an upstream that all requests for the same thing share. It outlives them: a client that has been given the
- * cached answer, or has left, still leaves the next one a fresh answer.
+ * Deduplicates concurrent calls to an upstream (single flight). A call outlives its requests: it still refreshes the
+ * cache after its client has disconnected or been served a stale response.
  */
 import { isBlockedAtUpstream, UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
@@ -11,21 +11,21 @@ import type { Workers } from "../../cluster/runtime/worker.ts";
 import type { UpstreamAccess } from "../../cluster/upstreams/upstream-access.ts";
 import type { Timers } from "../../ports/timers.ts";
 
-/** containerd waits 30 s for the headers of an answer. */
+/** containerd waits 30 s for response headers. */
 const CALL_MS_MAX = 25_000;
-/** For a call whose answer keeps arriving, from its first part. */
-const ADVANCING_MS_MAX = 5 * 60_000;
-/** How long a request waits for the upstream if the cache has an answer. */
-const PATIENCE_MS = 1_500;
+/** Overall timeout for a call that keeps making progress, measured from its first progress. */
+const TOTAL_MS_MAX = 5 * 60_000;
+/** Soft timeout: how long a request waits for the upstream if it can be served from the cache. */
+const SOFT_TIMEOUT_MS = 1_500;
 
-/** `failure` is what a client is told if the cache has nothing for it. */
+/** `failure` is the error for the client if nothing is cached. */
 export type Outcome<Value> =
   | { readonly value: Value; readonly failure?: undefined }
   | { readonly value?: undefined; readonly failure: RegistryError };
 
 export type SharedCall<Value> = {
   readonly ended: Promise<Outcome<Value>>;
-  /** Like `ended`, but a failure once the call is overdue. That counts from its start, so later requests don't wait. */
+  /** Like `ended`, but fails at the soft timeout. That runs from the call's start, so later requests don't wait. */
   readonly timely: Promise<Outcome<Value>>;
 };
 
@@ -37,12 +37,12 @@ export type SharedCallsDeps = {
 
 export class SharedCalls<Value> {
   readonly #deps: SharedCallsDeps;
-  readonly #patienceMs: number;
+  readonly #softTimeoutMs: number;
   readonly #running = new Map<string, SharedCall<Value>>();
 
-  constructor(deps: SharedCallsDeps, patienceMs = PATIENCE_MS) {
+  constructor(deps: SharedCallsDeps, softTimeoutMs = SOFT_TIMEOUT_MS) {
     this.#deps = deps;
-    this.#patienceMs = patienceMs;
+    this.#softTimeoutMs = softTimeoutMs;
   }
 
   running(from: UpstreamRepository, item: string): SharedCall<Value> | undefined {
@@ -50,9 +50,9 @@ export class SharedCalls<Value> {
   }
 
   /**
-   * Begins `work` unless the same call is under way. Once that calls `keepWaiting`, it does not become overdue. Each
-   * call of `onProgress` also starts its time again, and makes requests wait again if it was overdue. `onEnded` is called
-   * before any request learns the outcome.
+   * Starts `work`, or joins the same call in flight. `keepWaiting` cancels the soft timeout. `onProgress` also restarts
+   * the hard timeout, and makes new requests wait even after a soft timeout. `onEnded` is called before any request
+   * sees the outcome.
    */
   join(
     from: UpstreamRepository,
@@ -65,28 +65,28 @@ export class SharedCalls<Value> {
       const limit = new AbortController();
       const signal = AbortSignal.any([limit.signal, workers.signal]);
       const overdue = Promise.withResolvers<Outcome<Value>>();
-      const giveUp = (): void => limit.abort(silence(CALL_MS_MAX));
-      let deadline = timers.after(CALL_MS_MAX, giveUp);
+      const abort = (): void => limit.abort(timeoutError(CALL_MS_MAX));
+      let deadline = timers.after(CALL_MS_MAX, abort);
       let lastDeadline: typeof deadline | undefined;
-      const patience = timers.after(this.#patienceMs, () =>
-        overdue.resolve(this.failed(from, silence(this.#patienceMs))),
+      const softTimeout = timers.after(this.#softTimeoutMs, () =>
+        overdue.resolve(this.toFailure(from, timeoutError(this.#softTimeoutMs))),
       );
-      const keepWaiting = (): void => patience.cancel();
+      const keepWaiting = (): void => softTimeout.cancel();
       let hasEnded = false;
       const onProgress = (): void => {
         if (hasEnded) return;
         keepWaiting();
         deadline.cancel();
-        deadline = timers.after(CALL_MS_MAX, giveUp);
-        lastDeadline ??= timers.after(ADVANCING_MS_MAX, () => limit.abort(unfinished()));
+        deadline = timers.after(CALL_MS_MAX, abort);
+        lastDeadline ??= timers.after(TOTAL_MS_MAX, () => limit.abort(totalTimeoutError()));
       };
       const run = async (): Promise<Outcome<Value>> => {
         const outcome = await unlessAborted(work(signal, keepWaiting, onProgress), signal).then(
           (value): Outcome<Value> => ({ value }),
-          (cause: unknown) => this.failed(from, cause),
+          (cause: unknown) => this.toFailure(from, cause),
         );
         hasEnded = true;
-        for (const timer of [deadline, lastDeadline, patience]) timer?.cancel();
+        for (const timer of [deadline, lastDeadline, softTimeout]) timer?.cancel();
         this.#running.delete(key);
         onEnded?.(outcome);
         return outcome;
@@ -102,10 +102,11 @@ export class SharedCalls<Value> {
     });
   }
 
-  failed({ rule }: UpstreamRepository, cause: unknown): Outcome<Value> {
+  toFailure({ rule }: UpstreamRepository, cause: unknown): Outcome<Value> {
     if (cause instanceof InvariantError) throw cause;
     return {
-      failure: cause instanceof RegistryError ? cause : this.#deps.upstreamAccess.unavailable(rule, explained(cause)),
+      failure:
+        cause instanceof RegistryError ? cause : this.#deps.upstreamAccess.unavailable(rule, withDenialHint(cause)),
     };
   }
 }
@@ -115,7 +116,7 @@ export function endedWith<Value>(outcome: Outcome<Value>): SharedCall<Value> {
   return { ended, timely: ended };
 }
 
-/** Includes the address, so that nothing is remembered of an upstream that the policy has replaced. */
+/** Includes the URL, so that cached results do not survive a change of the upstream in the policy. */
 export function keyOf({ rule, repo }: UpstreamRepository, item: string): string {
   return `${rule.url} ${repo} ${item}`;
 }
@@ -126,18 +127,18 @@ export function staleWarning(why: string): string {
 }
 
 /**
- * Docker Hub and GHCR deny missing and private images alike. A 404 would report an expired login as a missing image.
+ * Adds a hint to a denial, which Docker Hub and GHCR also send for missing images. A 404 would hide bad credentials.
  */
-function explained(cause: unknown): unknown {
+function withDenialHint(cause: unknown): unknown {
   if (!(cause instanceof UpstreamError) || cause.kind !== "denied" || isBlockedAtUpstream(cause)) return cause;
   const message = `${cause.message}; either the repository does not exist, or this node has no valid login for it`;
   return new UpstreamError("denied", message, cause.retryAfterMs);
 }
 
-function unfinished(): UpstreamError {
-  return new UpstreamError("unreachable", `its answer is not whole after ${ADVANCING_MS_MAX / 1000} s`);
+function totalTimeoutError(): UpstreamError {
+  return new UpstreamError("unreachable", `its answer is not whole after ${TOTAL_MS_MAX / 1000} s`);
 }
 
-function silence(waitedMs: number): UpstreamError {
+function timeoutError(waitedMs: number): UpstreamError {
   return new UpstreamError("unreachable", `no answer within ${waitedMs / 1000} s`);
 }

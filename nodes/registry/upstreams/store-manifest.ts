@@ -1,7 +1,8 @@
 /**
  * Writes what an upstream has sent, as a push would, under the actor `upstream: PREFIX`. The blobs of an image are
- * linked before their bytes are here, but not granted: see `upstream-verification.ts`. The children of an index are all declared absent for good, so that each can come
- * and go by itself without breaking the index.
+ * linked before their bytes are here, but not readable until verified: see `upstream-verification.ts`. The children of an
+ * index are all permanently marked as optional (`absent`), so that each can be cached and evicted without breaking the
+ * index.
  */
 import { DEFERRED_IMAGES } from "../../../shared/crdt/deferred-images.ts";
 import { isFromUpstream, UPSTREAM_ACTOR_PREFIX } from "../../../shared/crdt/register.ts";
@@ -31,18 +32,18 @@ import type { Quotas } from "../policy/quotas.ts";
 import type { SignatureGuard } from "../policy/signature-guard.ts";
 import { wantOf } from "./followed-tags.ts";
 
-export type Fetched = {
+export type FetchedManifest = {
   readonly digest: Digest;
   readonly bytes: Uint8Array;
   readonly manifest: Manifest;
   readonly absent: readonly Digest[];
-  /** Only a HEAD has asked for it. */
+  /** The layers are not to be downloaded yet, as when only a HEAD has requested the manifest. */
   readonly defersBlobs?: boolean;
 };
 
 type TagMove = {
   readonly tag: Tag;
-  /** What the tag showed before the upstream was asked. */
+  /** The tag's local target before the upstream was queried. */
   readonly shown: Digest | undefined;
   /** Whether the repository had the manifest then. */
   readonly wasHeld: boolean;
@@ -58,7 +59,7 @@ export type StoreDeps = {
   readonly signatures: Pick<SignatureGuard, "prepare">;
 };
 
-/** Spares the upstream's allowance. @throws {RegistryError} `UNAVAILABLE` if this node could not store the answer. */
+/** Call it before a fetch, to save rate limit. @throws {RegistryError} `UNAVAILABLE` if this node refuses writes. */
 export function expectWritable(metadata: Metadata, { rule }: UpstreamRepository): void {
   metadata.writeGate.expectNone();
   if (metadata.fenceReason() === undefined) return;
@@ -68,11 +69,11 @@ export function expectWritable(metadata: Metadata, { rule }: UpstreamRepository)
   });
 }
 
-/** @throws {RegistryError} as a push does for a quota, an immutable tag, or a node that takes no writes. */
+/** @throws {RegistryError} as a push does for a quota, an immutable tag, or a node that refuses writes. */
 export async function storeManifest(
   { metadata, blobs, policy, quotas, signatures }: StoreDeps,
   { rule, repo }: UpstreamRepository,
-  { digest, bytes, manifest, absent, defersBlobs = false }: Fetched,
+  { digest, bytes, manifest, absent, defersBlobs = false }: FetchedManifest,
   move?: TagMove,
 ): Promise<void> {
   const moves = move === undefined ? [] : [{ kind: "tag", tag: move.tag, to: manifest } as const];
@@ -86,19 +87,19 @@ export async function storeManifest(
     const { versions } = register;
     // A write would also replace a concurrent push that has lost by the clock, and so let its image expire.
     if (linked !== undefined && versions.some((one) => one.value.kind === "manifest" && !isFromUpstream(one))) return;
-    // A renewal takes nothing from what an earlier release has cached.
-    const needsNoProof =
+    // Rewriting a manifest must not revoke the blob access that an earlier release granted when caching it.
+    const needsNoVerification =
       manifest.blobs.length + manifest.others.length === 0 || (linked !== undefined && grantsBlobs(register));
-    // Nothing would fetch such a blob again, and it would be lost to this image when the older one expires.
-    for (const blob of needsNoProof ? [] : manifest.blobs) {
+    // Mark blobs cached by an earlier release as verified, or this image would lose them when the older one expires.
+    for (const blob of needsNoVerification ? [] : manifest.blobs) {
       if (!(await transaction.isCachedWithoutMark(repo, blob.digest))) continue;
       await transaction.putDocument(SENT_BLOBS, repositoryMarkName(repo, blob.digest), {});
     }
     const value = linkValue(
       { mediaType: manifest.mediaType, size: bytes.length },
-      needsNoProof ? absent : [...absent, GRANTS_NO_BLOB],
+      needsNoVerification ? absent : [...absent, GRANTS_NO_BLOB],
     );
-    // Renewed for a tag: otherwise an expiry that has not arrived here yet would remove it.
+    // Force a rewrite when tagging, or an expiry that is still replicating would remove the manifest.
     await transaction.set({ kind: "manifest", repo, digest }, value, bytes, move?.wasHeld);
     const name = formatManifestName({ repo, digest });
     if (defersBlobs) {

@@ -41,7 +41,7 @@ export class TagMoves {
     this.#deps = deps;
   }
 
-  /** Returns the image to serve in place of the one that the tag shows. */
+  /** Returns the image that is downloading, to be served instead of the tag's stored target. */
   arriving(key: string, shown: Digest): Digest | undefined {
     const move = this.#moves.get(key);
     return move?.state === "arriving" && move.old === shown ? move.next : undefined;
@@ -51,7 +51,7 @@ export class TagMoves {
     this.#moves.delete(key);
   }
 
-  /** Resolves when the new image may be served. One that has failed before must be whole first. */
+  /** Resolves when the new image may be served. After a failed attempt, that is only once it is complete. */
   async run(key: string, plan: Plan): Promise<void> {
     const last = this.#moves.get(key);
     const isRepeated = last?.old === plan.old && last.next === plan.next;

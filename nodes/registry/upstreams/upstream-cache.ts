@@ -1,4 +1,4 @@
-/** Wires what reads under an upstream's prefix need besides their blobs. See docs/reference/upstreams.md. */
+/** Wires the pull-through cache for manifests, listings and signatures. See docs/reference/upstreams.md. */
 import { CachedManifests, type CachedManifestsDeps } from "./cached-manifests.ts";
 import { GateEvidence, type GateEvidenceDeps } from "./gate-evidence.ts";
 import { UpstreamLists } from "./upstream-lists.ts";

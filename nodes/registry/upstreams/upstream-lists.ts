@@ -1,4 +1,4 @@
-/** An upstream's lists of tags and referrers. They are kept in memory for a moment, so that paging costs one request. */
+/** Fetches an upstream's lists of tags and referrers, and caches them briefly so that paging costs one request. */
 import { LRUCache } from "lru-cache";
 import type { JsonObject } from "../../../shared/encoding/json.ts";
 import { MalformedFieldError } from "../../../shared/encoding/json-fields.ts";
@@ -10,28 +10,28 @@ import { inByteOrder } from "../../cluster/runtime/in-byte-order.ts";
 import { visitAll } from "../../cluster/runtime/visit-all.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Referrer } from "../../storage/reader/lists.ts";
-import { type AbsenceDeps, noteAnswers, placeOfReferrers } from "./absent-attachments.ts";
+import { type AbsenceDeps, locationOfReferrers, recordLookups } from "./absent-attachments.ts";
 import { endedWith, keyOf, type SharedCall, SharedCalls, type SharedCallsDeps } from "./shared-calls.ts";
 
-/** Unless `tagTtl` is shorter. */
-const KEPT_MS = 30_000;
-const KEPT_BYTES_MAX = 16 * 1024 * 1024;
+/** Applies unless `tagTtl` is shorter. */
+const CACHE_TTL_MS = 30_000;
+const CACHE_BYTES_MAX = 16 * 1024 * 1024;
 const LIST_BYTES = 1_024;
 const ENTRY_BYTES = 64;
-/** For the first page. No pull waits for a list, and the cached tags alone would mislead an update bot. */
-const TAGS_PATIENCE_MS = 10_000;
+/** A long timeout for the first page: no pull waits for it, and the cached tags alone would mislead an update bot. */
+const TAGS_SOFT_TIMEOUT_MS = 10_000;
 
 type Deps = SharedCallsDeps & AbsenceDeps & { readonly clock: Clock };
 
 export class UpstreamLists {
   readonly #deps: Deps;
-  readonly #tags: KeptLists<readonly Tag[] | undefined>;
-  readonly #referrers: KeptLists<readonly Referrer[]>;
+  readonly #tags: ListCache<readonly Tag[] | undefined>;
+  readonly #referrers: ListCache<readonly Referrer[]>;
 
   constructor(deps: Deps) {
     this.#deps = deps;
-    this.#tags = new KeptLists(deps, (tags) => bytesOf(tags ?? []), TAGS_PATIENCE_MS);
-    this.#referrers = new KeptLists(deps, (referrers) => bytesOf(referrers.map(({ descriptor }) => descriptor)));
+    this.#tags = new ListCache(deps, (tags) => bytesOf(tags ?? []), TAGS_SOFT_TIMEOUT_MS);
+    this.#referrers = new ListCache(deps, (referrers) => bytesOf(referrers.map(({ descriptor }) => descriptor)));
   }
 
   /** In byte order; `undefined` if the upstream has no such repository. */
@@ -48,21 +48,21 @@ export class UpstreamLists {
       const referrers: Referrer[] = [];
       const listed = await this.#deps.upstreamAccess.referrers(from, subject, signal);
       await visitAll(this.#deps.timers, listed, (json) => referrers.push(...asReferrer(json)));
-      await noteAnswers(this.#deps, from, [{ ...placeOfReferrers(subject), isAbsent: listed.length === 0 }]);
+      await recordLookups(this.#deps, from, [{ ...locationOfReferrers(subject), isAbsent: listed.length === 0 }]);
       return inDigestOrder(referrers);
     });
   }
 }
 
-class KeptLists<List> {
+class ListCache<List> {
   readonly #calls: SharedCalls<List>;
   readonly #clock: Clock;
-  readonly #kept: LRUCache<string, { readonly value: List; readonly atMs: number }>;
+  readonly #cache: LRUCache<string, { readonly value: List; readonly atMs: number }>;
 
-  constructor(deps: Deps, sizeOf: (list: List) => number, patienceMs?: number) {
-    this.#calls = new SharedCalls(deps, patienceMs);
+  constructor(deps: Deps, sizeOf: (list: List) => number, softTimeoutMs?: number) {
+    this.#calls = new SharedCalls(deps, softTimeoutMs);
     this.#clock = deps.clock;
-    this.#kept = new LRUCache({ maxSize: KEPT_BYTES_MAX, sizeCalculation: ({ value }) => sizeOf(value) });
+    this.#cache = new LRUCache({ maxSize: CACHE_BYTES_MAX, sizeCalculation: ({ value }) => sizeOf(value) });
   }
 
   get(
@@ -71,25 +71,25 @@ class KeptLists<List> {
     ask: (signal: AbortSignal, onProgress: () => void) => Promise<List>,
   ): SharedCall<List> {
     const key = keyOf(from, item);
-    const kept = from.rule.allow.matches(from.remote) ? this.#kept.get(key) : undefined;
-    if (kept !== undefined && this.#clock.monotonicMs() - kept.atMs < Math.min(KEPT_MS, from.rule.tagTtlMs)) {
-      return endedWith(kept);
+    const cached = from.rule.allow.matches(from.remote) ? this.#cache.get(key) : undefined;
+    if (cached !== undefined && this.#clock.monotonicMs() - cached.atMs < Math.min(CACHE_TTL_MS, from.rule.tagTtlMs)) {
+      return endedWith(cached);
     }
     return this.#calls.join(from, item, async (signal, _keepWaiting, onProgress) => {
       const value = await ask(signal, onProgress);
-      this.#kept.set(key, { value, atMs: this.#clock.monotonicMs() });
+      this.#cache.set(key, { value, atMs: this.#clock.monotonicMs() });
       return value;
     });
   }
 }
 
-/** Of two with the same digest, the later one stays. */
+/** Sorts and deduplicates by digest. The later duplicate wins. */
 export function inDigestOrder(referrers: readonly Referrer[]): readonly Referrer[] {
   const distinct = new Map(referrers.map((referrer) => [referrer.digest, referrer]));
   return [...distinct.values()].toSorted((left, right) => (left.digest < right.digest ? -1 : 1));
 }
 
-/** Leaves out what is no descriptor, and fields such as `urls`, which would send the client elsewhere. */
+/** Drops invalid descriptors, and fields such as `urls`, which would send the client elsewhere. */
 function asReferrer(json: JsonObject): readonly Referrer[] {
   try {
     const parsed = parseDescriptor(json, "a referrer");

@@ -21,8 +21,8 @@ export type UsedPlatformsDeps = {
 export type Successor = { readonly old: Digest; readonly next: Digest };
 
 /**
- * Of the platforms that are cached, returns those whose layers a client of any member has read. The others were at most
- * fetched ahead, and would otherwise be fetched ahead for ever. Where the marks cannot tell, it returns all but the idle.
+ * Returns the cached platforms whose layers a client of any member has read. The others were at most prefetched, and
+ * would otherwise be prefetched forever. If the usage marks are inconclusive, returns all but the idle ones.
  */
 export async function usedPlatforms(
   { metadata: { reader }, directory }: UsedPlatformsDeps,

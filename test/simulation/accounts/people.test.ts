@@ -70,7 +70,7 @@ test("a removal beats a concurrent login and grant, also if the person has logge
     await remove(eu, first);
     const again = await logIn(eu);
     await settle();
-    await ap.run(async ({ changeRights }) => await changeRights({ ...grant, rights: ["pull"] }));
+    await ap.run(async ({ changePermissions }) => await changePermissions({ ...grant, rights: ["pull"] }));
     return [await logIn(ap), again];
   });
 

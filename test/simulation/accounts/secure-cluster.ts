@@ -33,7 +33,8 @@ export async function setPassword(member: Member, name: string, hash: string): P
 
 export async function change(member: Member, action: "grant" | "revoke", match = "app"): Promise<void> {
   await member.run(
-    async ({ changeRights }) => await changeRights({ action, actor: "admin", who: "alice", rights: ["pull"], match }),
+    async ({ changePermissions }) =>
+      await changePermissions({ action, actor: "admin", who: "alice", rights: ["pull"], match }),
   );
 }
 
@@ -43,7 +44,8 @@ export async function reposOf(member: Member): Promise<readonly string[]> {
 
 export async function grant(member: Member, who: string, match: string, right: Permission = "pull"): Promise<void> {
   await member.run(
-    async ({ changeRights }) => await changeRights({ action: "grant", actor: "admin", who, rights: [right], match }),
+    async ({ changePermissions }) =>
+      await changePermissions({ action: "grant", actor: "admin", who, rights: [right], match }),
   );
 }
 

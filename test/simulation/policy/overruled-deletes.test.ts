@@ -41,7 +41,7 @@ async function remove(at: Repository, part: Content): Promise<void> {
 }
 
 async function overruled({ member }: Repository): Promise<readonly string[]> {
-  const { entries } = await member.run(async ({ listConflicts }) => await listConflicts.overruled({ limit: 100 }));
+  const { entries } = await member.run(async ({ listConflicts }) => await listConflicts.listOverridden({ limit: 100 }));
   return entries.map(({ tag, deleted }) => `${tag} ${deleted.reference} ${deleted.node}`);
 }
 
@@ -95,7 +95,7 @@ test.for(["root", "nested", "blob"] as const)(
       await expect(tagger.member.pull(repo, blob.bytes)).rejects.toMatchObject({ code: "BLOB_UNKNOWN" });
     } else expect(await tagger.has(PARTS[name])).toBe(false);
     for (const member of cluster.members) {
-      expect(await member.run(async ({ overrule }) => await overrule.hasPending())).toBe(false);
+      expect(await member.run(async ({ addWins }) => await addWins.hasPending())).toBe(false);
     }
   },
 );

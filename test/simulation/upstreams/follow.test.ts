@@ -332,7 +332,7 @@ test("a plan tells what a new rule would copy and prune, fetches nothing, and sa
   it.source.withdraw("app:v3");
   it.asked("manifest");
   const draft = parsePolicy(policyOf([{ match: "**", prune: true }]));
-  const plan = async () => await it.first.run(async ({ planFollow }) => await planFollow.run(draft, SIGNAL));
+  const plan = async () => await it.first.run(async ({ planFollow }) => await planFollow(draft, SIGNAL));
 
   const copies = expect.arrayContaining(["hub/app:v2", "hub/web:v1"]);
   const counts = { repositories: 2, tags: 3, toCopy: 2, toPrune: 1 };

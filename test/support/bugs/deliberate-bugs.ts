@@ -550,7 +550,7 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
     name: "let a list wait for the op alone, and not for the manifest behind it",
     breaks: "I8 causality",
     file: "nodes/registry/consistency/read-behind.ts",
-    correct: "(await reader.listsLack(listOf, isMeant))",
+    correct: "(await reader.listsLack(listOf, isRelevant))",
     wrong: "listOf.length === 0",
     scenario: "story-61",
   },

@@ -7,7 +7,7 @@ export const EDGE_BUGS = [
   {
     name: "move a followed tag before its layers have arrived",
     file: `${FOLLOW}/wanted-image.ts`,
-    within: "#complete",
+    within: "#copyAndCheck",
     correct: "await copier.copy(",
     wrong: "for (const tag of this.tags) await copier.moveTag(copy, tag, this.digest, false); await copier.copy(",
     breaks: "a served tag is whole",

@@ -3,7 +3,7 @@ export const RELEASE_BUGS = [
   {
     name: "let a delete of a part win against a tag that it had not seen",
     breaks: "no release is lost",
-    file: "nodes/registry/overrule/tags-needing.ts",
+    file: "nodes/registry/add-wins/tags-needing.ts",
     correct: "for await (const parent of graph.parentsOf(digest)) manifests.add(parent);",
     wrong: "",
     seed: 21,
@@ -21,9 +21,9 @@ export const RELEASE_BUGS = [
     name: "take an index for restored although a child is deleted",
     breaks: "an undelete is whole",
     file: "nodes/registry/undelete/restore-image.ts",
-    correct: "const restore = await gather(deleted, wanted);",
+    correct: "const restore = await planWithAttachments(deleted, wanted);",
     wrong:
-      "if (await reader.manifestLink(repo, digest)) return { digest }; const restore = await gather(deleted, wanted);",
+      "if (await reader.manifestLink(repo, digest)) return { digest }; const restore = await planWithAttachments(deleted, wanted);",
     scenario: "promotions",
   },
   {

@@ -36,7 +36,7 @@ const STREAMS: Readonly<Record<string, string>> = {
 /** Here `link` is the link of a manifest to its repository, so only a call on it is a breach. */
 const MANIFEST_LINKS: readonly string[] = [
   "nodes/cluster/replication/commit-received.ts",
-  "nodes/registry/overrule/relink.ts",
+  "nodes/registry/add-wins/relink.ts",
   "nodes/registry/undelete/plan-restore.ts",
   "nodes/registry/undelete/restore-image.ts",
 ];

@@ -7,7 +7,7 @@ import { isPersonName } from "../../../../shared/auth/person-name.ts";
 import { PAGE_ENTRIES_DEFAULT } from "../../../../shared/limits.ts";
 import { RegistryError } from "../../../../shared/oci/errors.ts";
 import { parseRepositoryName } from "../../../../shared/oci/reference.ts";
-import type { RightsChange } from "../../../registry/accounts/change-rights.ts";
+import type { PermissionChange } from "../../../registry/accounts/change-permissions.ts";
 import { unknownAccount, unknownGroup } from "../../../registry/accounts/refusals.ts";
 import { pageOf } from "../../../registry/lists/list-page.ts";
 import { authorize } from "../../auth/authorize.ts";
@@ -104,12 +104,12 @@ function parseTime(field: string, text = ""): number | undefined {
   throw new RegistryError("UNSUPPORTED", undefined, { status: 400, message });
 }
 
-function changeRoute(action: RightsChange["action"], summary: string): Route {
+function changeRoute(action: PermissionChange["action"], summary: string): Route {
   return changeApiRoute(ACCOUNTS_API[action], {
     access: "account",
     summary,
     handle: async ({ json, actor, headers }, deps) => {
-      const changed = await deps.operations.changeRights({ ...json, action, actor });
+      const changed = await deps.operations.changePermissions({ ...json, action, actor });
       const rights = currentPermissions(deps);
       const warning = action === "grant" ? warningFor(json.who, deps) : undefined;
       const grants = grantsJson(visibleTo(actor, rights.grantsOf(json.who), rights)).map((grant) =>

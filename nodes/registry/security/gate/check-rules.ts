@@ -22,10 +22,10 @@ export type CheckContext = SignatureSource & {
 type Check = (manifest: Digest) => Promise<Violation | undefined>;
 /** `caches` lists the blob's parents if they are all build caches, and is empty otherwise. */
 type BlobCheck = { readonly found: Violation | undefined; readonly caches: readonly BuildCache[] };
-type Counted = Pick<BlobCheck, "caches"> & { readonly parents: readonly LabelledManifest[] };
+type DecidingParents = Pick<BlobCheck, "caches"> & { readonly parents: readonly LabelledManifest[] };
 
 const PASSED: BlobCheck = { found: undefined, caches: [] };
-const NONE_COUNTED: Counted = { parents: [], caches: [] };
+const NO_PARENTS: DecidingParents = { parents: [], caches: [] };
 const UNSIGNED_CACHE: Violation = {
   ...violation("unsigned", "a build cache without a signature can be read only by an account that may push"),
   isBuildCache: true,
@@ -34,14 +34,14 @@ const UNSIGNED_CACHE: Violation = {
 /** An index is blocked if any of its images is. Content is read only where an exemption would change the answer. */
 export async function checkManifest(context: CheckContext, digest: Digest): Promise<Violation | undefined> {
   const leaves = await context.images.leavesOf(digest);
-  return await checkLeaves(context, digest, leaves).catch(unverified);
+  return await checkLeaves(context, digest, leaves).catch(toUnverifiedViolation);
 }
 
 /** Like `checkManifest`, but also rejects an upstream's index of which only some cached platforms are blocked. */
 export async function checkWithPlatforms(context: CheckContext, digest: Digest): Promise<Violation | undefined> {
   if (!(await context.images.isCached(digest))) return await checkManifest(context, digest);
   const platforms = (await context.images.leavesOf(digest)).filter(({ kind }) => kind === "image");
-  return (await checkScans(context, platforms).catch(unverified)) ?? (await checkManifest(context, digest));
+  return (await checkScans(context, platforms).catch(toUnverifiedViolation)) ?? (await checkManifest(context, digest));
 }
 
 async function checkLeaves(
@@ -92,7 +92,7 @@ async function checkSigned(
 }
 
 /**
- * BuildKit goes on without a cache whose config it cannot read, but a layer that is refused later fails the build. So
+ * BuildKit continues without a cache whose config it cannot read, but a layer that is refused later fails the build. So
  * the config of a cache is refused if any of its layers is.
  */
 export async function checkBlob(context: CheckContext, blob: Digest): Promise<Violation | undefined> {
@@ -128,9 +128,12 @@ async function checkByParents(context: CheckContext, check: Check, blob: Digest)
     else if (await passes(parent.digest)) return PASSED;
   }
   if (violations.length === 0 && others.length > 0) violations.push(...(await checkAsForeignLayer(context, blob)));
-  const counted = violations.length === 0 ? await countedOf(context, blob, others).catch(unverified) : NONE_COUNTED;
-  if ("reason" in counted) return { found: counted, caches: [] };
-  const { parents, caches } = counted;
+  const deciding =
+    violations.length === 0
+      ? await selectDecidingParents(context, blob, others).catch(toUnverifiedViolation)
+      : NO_PARENTS;
+  if ("reason" in deciding) return { found: deciding, caches: [] };
+  const { parents, caches } = deciding;
   for (const { digest } of parents) if (await passes(digest)) return { found: undefined, caches };
   if (caches.length > 0 && violations.every(({ reason }) => reason === "unsigned")) {
     return { found: UNSIGNED_CACHE, caches };
@@ -140,7 +143,11 @@ async function checkByParents(context: CheckContext, check: Check, blob: Digest)
 }
 
 /** Selects the parent manifests that decide access to a blob that is in no image. */
-async function countedOf(context: CheckContext, blob: Digest, parents: readonly LabelledManifest[]): Promise<Counted> {
+async function selectDecidingParents(
+  context: CheckContext,
+  blob: Digest,
+  parents: readonly LabelledManifest[],
+): Promise<DecidingParents> {
   const caches = parents.flatMap(({ manifest }) => buildCacheOf(manifest) ?? []);
   let isCacheOnly = caches.length > 0 && caches.length === parents.length;
   for (const parent of parents) isCacheOnly &&= await context.classifier.isBuildCache(context, parent);
@@ -174,7 +181,7 @@ async function strictestOf(
   return parents.filter((_, at) => ranks[at] === first);
 }
 
-function unverified(cause: unknown): Violation {
+function toUnverifiedViolation(cause: unknown): Violation {
   if (cause instanceof UnclassifiedError) return violation("unverified", cause.message);
   throw cause;
 }

@@ -40,19 +40,19 @@ export async function checkSignatures(
 ): Promise<Violation | undefined> {
   const { images, signal } = source;
   const search = new Search(source);
-  const crowded: Requirement[] = [];
+  const withMoreSignatures: Requirement[] = [];
   const subjects = new Set([digest]);
   for (const subject of subjects) {
     const required = { repo: images.repo, subject, signers };
     const found = await tryLikely(source, search, required);
     if (found === "valid") return undefined;
-    if (found === "more") crowded.push(required);
+    if (found === "more") withMoreSignatures.push(required);
     for await (const index of images.indexesOf(subject)) subjects.add(index);
     const attachedTo = await images.attachedTo(subject);
     if (attachedTo !== undefined) subjects.add(attachedTo);
   }
 
-  for (const required of crowded) {
+  for (const required of withMoreSignatures) {
     for await (const { layer, isLikely } of signaturesOf(source, required.subject)) {
       if (signal.aborted && search.checked >= SIGNATURES_ALWAYS_CHECKED) return tooMany(search.checked);
       if (!isLikely && (await search.isValid(required, layer))) return undefined;
@@ -68,7 +68,7 @@ export function signatureLayersIn(manifest: Manifest | undefined): readonly Supp
 }
 
 /** Iterates a long list in batches, yielding to the event loop before each batch. */
-export async function* inTurns(
+export async function* iterateYielding(
   layers: readonly SupportedDescriptor[],
   timers: Timers,
 ): AsyncIterable<SupportedDescriptor> {
@@ -96,13 +96,13 @@ class Search {
     await images.dependOnBlob(layer.digest);
     const { isValid, fault, isProvenance } = await verifier
       .check(required, layer, signal)
-      .catch((cause: unknown) => this.#unread(cause));
+      .catch((cause: unknown) => this.#recordUnreadable(cause));
     if (isProvenance === true) this.provenances += 1;
     if (fault !== undefined && this.faults.size < NAMED_FAULTS_MAX) this.faults.add(fault);
     return isValid;
   }
 
-  #unread(cause: unknown): SignatureCheck {
+  #recordUnreadable(cause: unknown): SignatureCheck {
     if (cause instanceof InvariantError) throw cause;
     this.unverified = violation("unverified", `the image's signature cannot be read: ${messageOf(cause)}`);
     return { isValid: false };
@@ -135,7 +135,7 @@ async function* signaturesOf(
     const layers = signatureLayersIn(await images.manifest(candidate));
     if (layers.length > 0) manifests += 1;
     let at = 0;
-    for await (const layer of inTurns(layers, timers)) {
+    for await (const layer of iterateYielding(layers, timers)) {
       const isLikely = manifests <= LIKELY_MAX && at < LIKELY_MAX;
       yield { layer, isLikely };
       if (isBrief && !isLikely) break;

@@ -29,8 +29,8 @@ export const SIGNATURE_FETCH_MS_MAX = 10_000;
 /** A mere warning must not hold a pull up for long. */
 const WARNING_MS_MAX = 2_000;
 
-type Part = keyof typeof CHECKS;
-type Question = { readonly part: Part; readonly repo: RepositoryName; readonly digest: Digest };
+type CheckKind = keyof typeof CHECKS;
+type CheckRequest = { readonly kind: CheckKind; readonly repo: RepositoryName; readonly digest: Digest };
 type Decision = { readonly violation: Violation | undefined; readonly manifestsRead: number };
 
 const PASSED: Decision = { violation: undefined, manifestsRead: 0 };
@@ -55,27 +55,27 @@ export class Gate {
   }
 
   /** Answers synchronously from the cache. `false` may mean unknown, so call `check` then. */
-  isKnownToPass(part: Part, repo: RepositoryName, digest: Digest): boolean {
+  isKnownToPass(kind: CheckKind, repo: RepositoryName, digest: Digest): boolean {
     const policy = this.#deps.policy.current();
     if (policy.security.length === 0) return !policy.isUnknown;
-    const decision = this.#decisions.peek(this.#keyOf(part, repo, digest));
-    return decision === undefined ? rulesFor(part, policy, repo).length === 0 : decision.violation === undefined;
+    const decision = this.#decisions.peek(this.#keyOf(kind, repo, digest));
+    return decision === undefined ? rulesFor(kind, policy, repo).length === 0 : decision.violation === undefined;
   }
 
   /** Concurrent callers share one check. */
-  async check(part: Part, repo: RepositoryName, digest: Digest): Promise<Violation | undefined> {
+  async check(kind: CheckKind, repo: RepositoryName, digest: Digest): Promise<Violation | undefined> {
     const policy = this.#deps.policy.current();
     expectKnown(policy);
-    const rules = rulesFor(part, policy, repo);
+    const rules = rulesFor(kind, policy, repo);
     if (rules.length === 0) return undefined;
 
-    const key = this.#keyOf(part, repo, digest);
+    const key = this.#keyOf(kind, repo, digest);
     const known = this.#decisions.peek(key);
     if (known !== undefined) return known.violation;
     // A check that began earlier may have missed a write. If it has not, its decision is cached when it ends.
     const earlier = this.#running.has(key) ? await this.#running.get(key) : undefined;
     if (earlier?.reason === "unverified") return earlier;
-    return await singleFlight(this.#running, key, () => this.#decide(key, rules, { part, repo, digest }));
+    return await singleFlight(this.#running, key, () => this.#decide(key, rules, { kind, repo, digest }));
   }
 
   /** Like `check` for a warning, but synchronous. Returns `undefined` on a cache miss. */
@@ -93,7 +93,7 @@ export class Gate {
     return warningOf(violation);
   }
 
-  /** @throws {RegistryError} `DENIED`, or `UNAVAILABLE` if the signature is out of reach. */
+  /** @throws {RegistryError} `DENIED`, or `UNAVAILABLE` if the signature is unreachable. */
   enforce(violation: Violation | undefined): void {
     if (violation === undefined) return;
     this.#deps.telemetry.count("meridian_gate_refusals_total", { reason: violation.reason });
@@ -103,7 +103,7 @@ export class Gate {
   async #decide(
     key: string,
     rules: readonly SecurityRule[],
-    { part, repo, digest }: Question,
+    { kind: part, repo, digest }: CheckRequest,
   ): Promise<Violation | undefined> {
     const { verifier, classifier, clock, timers } = this.#deps;
     let found: Violation | undefined;
@@ -128,17 +128,17 @@ export class Gate {
     return cached?.violation ?? found;
   }
 
-  #keyOf(part: Part, repo: RepositoryName, digest: Digest): string {
+  #keyOf(kind: CheckKind, repo: RepositoryName, digest: Digest): string {
     const rules = this.#fingerprints.getOrInsertComputed(
       this.#deps.policy.current(),
       ({ neverRules, security }) => fingerprintOf(neverRules, ...security).hash,
     );
-    return `${rules} ${dayOf(this.#deps.clock.wallMs())} ${part} ${repo}@${digest}`;
+    return `${rules} ${dayOf(this.#deps.clock.wallMs())} ${kind} ${repo}@${digest}`;
   }
 }
 
-function rulesFor(part: Part, policy: Policy, repo: RepositoryName): readonly SecurityRule[] {
-  return securityRulesFor(policy, repo).filter(({ isEnforced }) => isEnforced !== (part === "warning"));
+function rulesFor(kind: CheckKind, policy: Policy, repo: RepositoryName): readonly SecurityRule[] {
+  return securityRulesFor(policy, repo).filter(({ isEnforced }) => isEnforced !== (kind === "warning"));
 }
 
 function hasWarnings({ security }: Policy): boolean {

@@ -6,7 +6,7 @@ import { type ScanResult, severitiesFrom, type Verdict } from "../../../../share
 const NAMED_IDS_MAX = 5;
 
 export type Violation = {
-  /** `unverified`: a signature, or content that may be exempt, cannot be had now. */
+  /** `unverified`: a signature, or content that may be exempt, cannot be fetched now. */
   readonly reason: "vulnerable" | "unscanned" | "unsupported" | "unsigned" | "unverified";
   readonly why: string;
   readonly message: string;

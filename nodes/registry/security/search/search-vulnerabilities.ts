@@ -1,5 +1,10 @@
 /** Finds the images with a vulnerability. The index yields candidates, which are checked against scan results. */
-import type { AffectedImageJson, VulnerabilitiesJson } from "../../../../shared/api/vulnerabilities.ts";
+
+import type {
+  AffectedImageJson,
+  SearchCoverageJson,
+  VulnerabilitiesJson,
+} from "../../../../shared/api/vulnerabilities.ts";
 import { parseDigest } from "../../../../shared/oci/digest.ts";
 import { parseRepositoryName } from "../../../../shared/oci/reference.ts";
 import { securityRulesFor } from "../../../../shared/policy/evaluate.ts";
@@ -7,6 +12,7 @@ import type { PolicyView } from "../../../../shared/policy/policy.ts";
 import { dayOf, markIgnored } from "../../../../shared/policy/sections/security.ts";
 import { askLastPulls, type LastPulls, type LastPullsDeps } from "../../../cluster/pulls/last-pulls.ts";
 import { type FindingQuery, matches, mayMatch } from "../../../cluster/scanning/finding-filter.ts";
+import { ENTRY_FLAGS } from "../../../cluster/scanning/index-entries.ts";
 import { listedFindings } from "../../../cluster/scanning/packed-findings.ts";
 import { ScanReader } from "../../../cluster/scanning/scan-reader.ts";
 import { bestResult } from "../../../cluster/scanning/shared-results.ts";
@@ -15,13 +21,17 @@ import type { ClusterView } from "../../../cluster/status/cluster-view.ts";
 import { formatManifestName } from "../../../storage/images/images.ts";
 import type { ManifestName } from "../../../storage/images/repository-graph.ts";
 import type { Metadata } from "../../../storage/metadata/metadata.ts";
-import { entryName, imageOfEntry, repositoryOfEntry } from "../../../storage/vulnerabilities/index-blocks.ts";
-import { Coverage } from "./coverage.ts";
+import {
+  entryName,
+  type IndexEntry,
+  imageOfEntry,
+  repositoryOfEntry,
+} from "../../../storage/vulnerabilities/index-blocks.ts";
 import { imageNames } from "./image-names.ts";
 
 const SHOWN_FINDINGS_MAX = 10;
 /** A page ends early after this many false positives from the index. */
-const MISSES_MAX = 500;
+const FALSE_POSITIVES_MAX = 500;
 const STALE_MS = 10_000;
 
 type SearchDeps = LastPullsDeps & {
@@ -51,7 +61,7 @@ export class SearchVulnerabilities {
   async run(search: VulnerabilitySearch, signal: AbortSignal): Promise<VulnerabilitiesJson> {
     const { metadata, clusterView } = this.#deps;
     const isStale = clusterView.stalenessMs() > STALE_MS;
-    const { candidates, ...basis } = await this.#propose(search, signal);
+    const { candidates, ...basis } = await this.#findCandidates(search, signal);
     const images: AffectedImageJson[] = [];
     const readers = new Map<string, ScanReader>();
     let last: string | undefined;
@@ -59,7 +69,7 @@ export class SearchVulnerabilities {
       signal.throwIfAborted();
       const reader = readers.getOrInsertComputed(image.repo, () => new ScanReader(metadata.reader, image.repo));
       const found = await this.#describe(reader, image, search);
-      if (at === search.limit + MISSES_MAX || (found !== undefined && images.length === search.limit)) {
+      if (at === search.limit + FALSE_POSITIVES_MAX || (found !== undefined && images.length === search.limit)) {
         return { images, ...basis, isStale, ...(last === undefined ? {} : { next: last }) };
       }
       if (found !== undefined) images.push(found);
@@ -87,11 +97,11 @@ export class SearchVulnerabilities {
     };
   }
 
-  async #propose({ after, limit, isWanted, ...query }: VulnerabilitySearch, signal: AbortSignal) {
+  async #findCandidates({ after, limit, isWanted, ...query }: VulnerabilitySearch, signal: AbortSignal) {
     const passes = mayMatch(query);
     const coverage = after === undefined ? new Coverage() : undefined;
     const candidates: ManifestName[] = [];
-    const hasRoom = (): boolean => candidates.length <= limit + MISSES_MAX;
+    const needsMore = (): boolean => candidates.length <= limit + FALSE_POSITIVES_MAX;
     const wanted = new Map<string, boolean>();
     const start = after === undefined ? "" : entryName(after);
     const isComplete = await this.#deps.vulnerabilityIndex.read(start, (entries) => {
@@ -99,9 +109,9 @@ export class SearchVulnerabilities {
       for (const entry of entries) {
         if (!wanted.getOrInsertComputed(repositoryOfEntry(entry.name), isWanted)) continue;
         coverage?.add(entry);
-        if (hasRoom() && passes(entry.filter)) candidates.push(imageOfEntry(entry.name));
+        if (needsMore() && passes(entry.filter)) candidates.push(imageOfEntry(entry.name));
       }
-      return coverage !== undefined || hasRoom();
+      return coverage !== undefined || needsMore();
     });
     return { candidates, ...(coverage === undefined ? {} : { coverage: coverage.toJson() }), isIndexing: !isComplete };
   }
@@ -124,6 +134,36 @@ export class SearchVulnerabilities {
       findings: markIgnored(shown, securityRulesFor(policy.current(), image.repo), dayOf(clock.wallMs())),
       moreFindings: findings.length - shown.length,
       scannedAt: new Date(result.atMs).toISOString(),
+    };
+  }
+}
+
+/** Counts the images that a vulnerability search covered, and those with a missing, partial or outdated scan. */
+class Coverage {
+  readonly #byFlags = new Map<number, number>();
+  #images = 0;
+  #newest = { databaseMs: 0, images: 0 };
+
+  add({ flags, databaseMs }: IndexEntry): void {
+    this.#images += 1;
+    if (flags !== 0) this.#byFlags.set(flags, (this.#byFlags.get(flags) ?? 0) + 1);
+    if (flags === ENTRY_FLAGS.unscanned) return;
+    if (databaseMs > this.#newest.databaseMs) this.#newest = { databaseMs, images: 0 };
+    if (databaseMs === this.#newest.databaseMs) this.#newest.images += 1;
+  }
+
+  toJson(): SearchCoverageJson {
+    const countOf = (flag: keyof typeof ENTRY_FLAGS): number =>
+      this.#byFlags.entries().reduce((sum, [flags, count]) => sum + ((flags & ENTRY_FLAGS[flag]) === 0 ? 0 : count), 0);
+    const { databaseMs, images: current } = this.#newest;
+    return {
+      images: this.#images,
+      unscanned: countOf("unscanned"),
+      withGaps: countOf("withGaps"),
+      truncated: countOf("truncated"),
+      withoutPackages: countOf("withoutPackages"),
+      outdated: this.#images - countOf("unscanned") - current,
+      ...(databaseMs === 0 ? {} : { databaseBuiltAt: new Date(databaseMs).toISOString() }),
     };
   }
 }

@@ -1,6 +1,6 @@
 /**
  * Finds the tags that a delete breaks, by walking up from the deleted part: to the manifests that name it, and from a
- * signature or other attachment to the image that it describes. Only these tags can overrule the delete.
+ * signature or other attachment to the image that it describes. Only these tags can override the delete.
  */
 import { targetOf, type Version, winnerOf } from "../../../shared/crdt/register.ts";
 import { type Digest, isDigest } from "../../../shared/oci/digest.ts";
@@ -13,14 +13,14 @@ import type { PartKey } from "../../storage/registers/pending-deletes.ts";
 /**
  * One write of a tag that needs a part. `role` is what the part is to the tag's image; `root` is the tagged manifest.
  */
-export type Need = TagName & {
+export type TagDependency = TagName & {
   readonly version: Version;
   readonly isWinner: boolean;
   readonly role: "root" | "part" | "attachment";
 };
 
 /** The walk ends at a deleted manifest above the part, because that manifest's own repair restores all its parts. */
-export async function* tagsNeeding(reader: MetadataReader, key: PartKey): AsyncGenerator<Need, void> {
+export async function* tagsNeeding(reader: MetadataReader, key: PartKey): AsyncGenerator<TagDependency, void> {
   const { repo } = key;
   const graph = new RepositoryGraph(reader.view, repo);
   const own = new Set(key.kind === "tag" ? [] : [key.digest]);
@@ -44,8 +44,8 @@ async function needsOf(
   reader: MetadataReader,
   name: TagName,
   digest: Digest,
-  role: Need["role"],
-): Promise<readonly Need[]> {
+  role: TagDependency["role"],
+): Promise<readonly TagDependency[]> {
   // A tag such as `sha256-<hex>` is no image by itself, and its list of referrers may name deleted manifests.
   if (role !== "root" && subjectOfTag(name.tag) !== undefined) return [];
   const register = await reader.register({ kind: "tag", ...name });

@@ -12,7 +12,7 @@ import type { FetchedBlob } from "../../cluster/transfer/fetched-blob.ts";
 import type { Timers } from "../../ports/timers.ts";
 
 /** Timeout for opening the local copy, and again for its first bytes, before falling back to peers. */
-const OWN_COPY_WAIT_MS = 3_000;
+const LOCAL_TIMEOUT_MS = 3_000;
 
 type Copies = {
   readonly own: () => Promise<FetchedBlob>;
@@ -25,12 +25,12 @@ type Copies = {
 };
 
 /** If no peer has a copy, waits for the local one without a timeout. */
-export async function ownOrPeers(copies: Copies): Promise<FetchedBlob> {
+export async function openWithPeerFallback(copies: Copies): Promise<FetchedBlob> {
   if (copies.isFailing) return (await copies.peers(copies.signal)) ?? (await copies.own());
   const opening = copies.own();
-  const other = await peersUnless(opening, copies);
+  const other = await openPeerCopyIfNeeded(opening, copies);
   if (other === undefined) return withFallback(await opening, copies);
-  inBackground(opening.then(async (blob) => await blob.close()));
+  detach(opening.then(async (blob) => await blob.close()));
   return other;
 }
 
@@ -39,7 +39,7 @@ function withFallback(blob: FetchedBlob, copies: Copies): FetchedBlob {
   const read: FetchedBlob["read"] = async function* (span, signal, sendfile) {
     const chunks = blob.read(span, signal, sendfile)[Symbol.asyncIterator]();
     const first = chunks.next();
-    const other = await peersUnless(first, copies);
+    const other = await openPeerCopyIfNeeded(first, copies);
     if (other === undefined) {
       try {
         for (let next = await first; next.done !== true; next = await chunks.next()) yield next.value;
@@ -49,37 +49,37 @@ function withFallback(blob: FetchedBlob, copies: Copies): FetchedBlob {
       return;
     }
     isAbandoned = true;
-    inBackground(chunks.return?.());
+    detach(chunks.return?.());
     try {
       yield* other.read(span, signal);
     } finally {
       await other.close();
     }
   };
-  const close = async (): Promise<void> => (isAbandoned ? inBackground(blob.close()) : await blob.close());
+  const close = async (): Promise<void> => (isAbandoned ? detach(blob.close()) : await blob.close());
   return { ...blob, read, close };
 }
 
 /** Opens a peer's copy if the local read `own` times out or fails with a storage error. */
-async function peersUnless(own: Promise<unknown>, copies: Copies): Promise<FetchedBlob | undefined> {
-  const hasFailed = own.then(() => false, isFaultOfCopy);
-  const isNeeded = (await waitAtMost(copies.timers, OWN_COPY_WAIT_MS, hasFailed)) ?? true;
+async function openPeerCopyIfNeeded(own: Promise<unknown>, copies: Copies): Promise<FetchedBlob | undefined> {
+  const hasFailed = own.then(() => false, isStorageError);
+  const isNeeded = (await waitAtMost(copies.timers, LOCAL_TIMEOUT_MS, hasFailed)) ?? true;
   if (!isNeeded || copies.signal.aborted) return undefined;
 
-  const needless = new AbortController();
-  inBackground(own.then(() => needless.abort()));
-  return await copies.peers(AbortSignal.any([copies.signal, needless.signal])).catch((cause: unknown) => {
+  const localSucceeded = new AbortController();
+  detach(own.then(() => localSucceeded.abort()));
+  return await copies.peers(AbortSignal.any([copies.signal, localSucceeded.signal])).catch((cause: unknown) => {
     if (cause instanceof InvariantError) throw cause;
     return undefined;
   });
 }
 
-function isFaultOfCopy(cause: unknown): boolean {
+function isStorageError(cause: unknown): boolean {
   return cause instanceof RegistryError ? cause.code === "UNAVAILABLE" : !(cause instanceof InvariantError);
 }
 
 /** Detaches a call on the abandoned local copy, which may hang. The storage port has recorded any failure. */
-function inBackground(work: Promise<unknown> | undefined): void {
+function detach(work: Promise<unknown> | undefined): void {
   work?.catch((cause: unknown) => {
     if (cause instanceof InvariantError) throw cause;
   });

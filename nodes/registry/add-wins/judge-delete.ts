@@ -1,5 +1,5 @@
 /**
- * Decides whether a tag *overrules* a delete: the tag needs the deleted part, and neither writer had seen the other.
+ * Add-wins: a tag *overrides* a delete if it needs the deleted part (manifest, blob) and neither writer saw the other.
  *
  *   time  region eu                    region us
  *   1     deletes manifest A
@@ -10,14 +10,14 @@
  * cannot have seen the later one. Whether the later one had seen the earlier, its own node has noted
  * (`storage/registers/pending-deletes.ts`). Where that node is gone or too old, other nodes have to presume.
  *
- *   case                     who decides  the tag overrules the delete if
+ *   case                     who decides  the tag overrides the delete if
  *   proven    any order      any node     the delete missed a push of the tagged manifest, which came before the tag
  *             delete first   the tagger   the tag was written before the delete arrived there
  *             tag first      the deleter  the tag had not arrived when the delete was made
  *             tag first      other nodes  the delete missed an earlier push of the part from the tag's origin
  *   presumed  any order      any node     a deleter that saw the tag would have removed the tag, or been refused
  *             delete first   the deleter  the tagger cannot decide
- *             tag first      other nodes  the deleter cannot decide, and the tag has overruled another of its deletes
+ *             tag first      other nodes  the deleter cannot decide, and the tag has overridden another of its deletes
  *
  * Proof counts at once; a presumption only when all concurrent writes have arrived. This file only reads.
  */
@@ -43,14 +43,14 @@ import {
   type PendingDelete,
   REPAIR_ACTOR,
 } from "../../storage/registers/pending-deletes.ts";
-import { isRecorded, overruledBy } from "./overruled-deletes.ts";
-import { type Need, tagsNeeding } from "./tags-needing.ts";
+import { deletesOverriddenBy, isRecorded } from "./overridden-deletes.ts";
+import { type TagDependency, tagsNeeding } from "./tags-needing.ts";
 
 /** Limits the conflicts recorded per delete: one tag suffices to restore, and a base layer may have thousands. */
 const TAGS_RECORDED_MAX = 16;
 
 /** The deciding node's view of the cluster, in addition to its stored metadata. */
-export type Knowledge = {
+export type ClusterState = {
   readonly self: Pick<NodeIdentity, "node" | "origin">;
   readonly policy: Policy;
   /** The writes that have passed a barrier: all that they had seen, and all concurrent writes, have arrived here. */
@@ -59,21 +59,21 @@ export type Knowledge = {
   readonly judging: ReadonlySet<Origin>;
 };
 
-export type Overruling = {
+export type Override = {
   readonly kind: "restore" | "record";
   readonly tombstone: Version;
-  readonly needs: readonly Need[];
+  readonly needs: readonly TagDependency[];
 };
 
 /**
  * What to do about a delete, if anything.
- *   restore  tags overrule the delete: write the part again, and record the conflict
- *   record   tags overrule the delete, but the part is back already: only record the conflict
- *   repeat   a repair has undone a delete that no tag overrules: delete the part again
+ *   restore  tags override the delete: write the part again, and record the conflict
+ *   record   tags override the delete, but the part is back already: only record the conflict
+ *   repeat   a repair has undone a delete that no tag overrides: delete the part again
  */
-export type DeleteDecision = Overruling | { readonly kind: "repeat" | "none" };
+export type DeleteDecision = Override | { readonly kind: "repeat" | "none" };
 
-type Facts = Knowledge &
+type Facts = ClusterState &
   PendingDelete & {
     readonly reader: MetadataReader;
     readonly register: Register;
@@ -84,12 +84,12 @@ type Facts = Knowledge &
 export async function judgeDelete(
   reader: MetadataReader,
   pending: PendingDelete,
-  knowledge: Knowledge,
+  cluster: ClusterState,
 ): Promise<DeleteDecision> {
   const register = await reader.register(pending.key);
-  const isSettled = register.versions.every(({ dot }) => knowledge.settled.includes(dot));
+  const isSettled = register.versions.every(({ dot }) => cluster.settled.includes(dot));
   const facts = {
-    ...knowledge,
+    ...cluster,
     ...pending,
     reader,
     register,
@@ -101,7 +101,7 @@ export async function judgeDelete(
   for (const tombstone of latestFirst(register).filter(isDelete)) {
     // A push that has won against a delete by retention is no conflict for an operator to look at.
     if (!isInForce && isRetentionDelete(tombstone)) continue;
-    const needs = await tagsOverruling(facts, tombstone, isInForce);
+    const needs = await findOverridingTags(facts, tombstone, isInForce);
     if (isInForce && needs.length > 0) return { kind: "restore", tombstone, needs };
     for (const need of needs) {
       if (!(await isRecorded(reader, need, pending.key))) return { kind: "record", tombstone, needs };
@@ -110,21 +110,25 @@ export async function judgeDelete(
   return { kind: isSettled && (await isWronglyUndone(facts)) ? "repeat" : "none" };
 }
 
-async function tagsOverruling(facts: Facts, tombstone: Version, isInForce: boolean): Promise<readonly Need[]> {
-  const needs = new Map<string, Need>();
+async function findOverridingTags(
+  facts: Facts,
+  tombstone: Version,
+  isInForce: boolean,
+): Promise<readonly TagDependency[]> {
+  const needs = new Map<string, TagDependency>();
   for await (const need of tagsNeeding(facts.reader, facts.key)) {
     // This node has deleted the part too, knowing the tag. A repair of the other delete would undo this node's.
     if (facts.own !== undefined && facts.own.hlc !== tombstone.hlc && hasSeen(facts.own, need)) continue;
-    const isOverruling = isProvenConcurrent(facts, tombstone, need)
+    const isOverriding = isProvenConcurrent(facts, tombstone, need)
       ? await isKeptBy(facts, need)
       : isInForce && facts.isSettled && (await isPresumedConcurrent(facts, tombstone, need));
-    if (isOverruling) needs.set(need.tag, need);
+    if (isOverriding) needs.set(need.tag, need);
     if (needs.size === TAGS_RECORDED_MAX) break;
   }
   return [...needs.values()];
 }
 
-function isProvenConcurrent({ self, register, own, arrived }: Facts, tombstone: Version, need: Need): boolean {
+function isProvenConcurrent({ self, register, own, arrived }: Facts, tombstone: Version, need: TagDependency): boolean {
   const { dot, hlc } = need.version;
   // A push writes its manifests just before its tag, so a deleter that missed the manifest has missed the tag.
   const hasMissedPush = register.versions.some(
@@ -135,24 +139,24 @@ function isProvenConcurrent({ self, register, own, arrived }: Facts, tombstone: 
   return own?.hlc === tombstone.hlc ? !hasSeen(own, need) : hasMissedPush;
 }
 
-async function isPresumedConcurrent(facts: Facts, tombstone: Version, need: Need): Promise<boolean> {
+async function isPresumedConcurrent(facts: Facts, tombstone: Version, need: TagDependency): Promise<boolean> {
   const { reader, own, judging, self } = facts;
   if (await wouldHavePrevented(facts, tombstone, need)) return true;
   if (tombstone.hlc < need.version.hlc) {
     // Only the deleter knows that the delete is recent. To a new node, every delete has just arrived.
     const { author, dot } = need.version;
     if (own?.hlc !== tombstone.hlc || author.node === self.node || judging.has(dot.origin)) return false;
-    return need.role !== "attachment" || (await overruledBy(reader, need)).length > 0;
+    return need.role !== "attachment" || (await deletesOverriddenBy(reader, need)).length > 0;
   }
   if (own?.hlc === tombstone.hlc || judging.has(tombstone.dot.origin)) return false;
   // A clean-up deletes an image part by part, so a deleter that missed the tag for one part missed it for the rest.
-  return (await overruledBy(reader, need)).some(
+  return (await deletesOverriddenBy(reader, need)).some(
     ({ deleted, recorded }) => deleted.node === tombstone.author.node && tombstone.hlc < recorded,
   );
 }
 
 /** Whether a deleter that saw the tag would have removed it too or, for an immutable tag, been refused. */
-async function wouldHavePrevented(facts: Facts, { hlc }: Pick<Version, "hlc">, need: Need): Promise<boolean> {
+async function wouldHavePrevented(facts: Facts, { hlc }: Pick<Version, "hlc">, need: TagDependency): Promise<boolean> {
   if (!need.isWinner || need.role === "attachment") return false;
   if (need.role === "root") return true;
   if (!isImmutable(facts, need)) return false;
@@ -160,22 +164,24 @@ async function wouldHavePrevented(facts: Facts, { hlc }: Pick<Version, "hlc">, n
 }
 
 /** To delete a signature without its image revokes the signature, which only an immutable tag forbids. */
-async function isKeptBy(facts: Facts, need: Need): Promise<boolean> {
-  return need.role !== "attachment" || isImmutable(facts, need) || (await overruledBy(facts.reader, need)).length > 0;
+async function isKeptBy(facts: Facts, need: TagDependency): Promise<boolean> {
+  return (
+    need.role !== "attachment" || isImmutable(facts, need) || (await deletesOverriddenBy(facts.reader, need)).length > 0
+  );
 }
 
-function isImmutable({ policy }: Facts, { repo, tag }: Need): boolean {
+function isImmutable({ policy }: Facts, { repo, tag }: TagDependency): boolean {
   return firstMatch(policy.immutable, repo, tag) !== undefined;
 }
 
 /** If no served manifest named a deleted part, the deleter saw no tag above the part, even one that had arrived. */
-function hasSeen({ seen, hadParent }: OwnDelete, { version, role }: Need): boolean {
+function hasSeen({ seen, hadParent }: OwnDelete, { version, role }: TagDependency): boolean {
   return seen.includes(version.dot) && (hadParent || role !== "part");
 }
 
 /**
  * Reports whether a repair has brought back a part that was also deleted on purpose. Repeating that delete causes no
- * loop: the new delete has seen the tags and repairs that are here, so none of them can overrule it.
+ * loop: the new delete has seen the tags and repairs that are here, so none of them can override it.
  */
 async function isWronglyUndone(facts: Facts): Promise<boolean> {
   const { reader, key, register, own } = facts;

@@ -1,5 +1,5 @@
 /**
- * Writes and reads the replicated list of deletes that tags have overruled, which `meridian conflicts` shows. An entry
+ * Writes and reads the replicated list of deletes that tags have overridden, which `meridian conflicts` shows. An entry
  * names one write of its tag and counts only while that write is current, so the tag's next write clears the entry.
  */
 import { type DeletedJson, OVERRIDDEN_DELETES } from "../../../shared/api/overridden-delete.ts";
@@ -10,9 +10,9 @@ import { isRepositoryName, isTag, type TagName } from "../../../shared/oci/refer
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import type { PartKey } from "../../storage/registers/pending-deletes.ts";
 import type { Transaction } from "../../storage/writer/transaction.ts";
-import type { Need } from "./tags-needing.ts";
+import type { TagDependency } from "./tags-needing.ts";
 
-export type OverruledDelete = TagName & {
+export type OverriddenDelete = TagName & {
   /** The entry's name, `repo:tag@reference`, where the reference names the deleted part. */
   readonly cursor: string;
   readonly tagged: Version;
@@ -22,12 +22,14 @@ export type OverruledDelete = TagName & {
 
 /** An entry for any current write of the tag counts, or concurrent taggers would keep replacing each other's entry. */
 export async function isRecorded(reader: MetadataReader, name: TagName, key: PartKey): Promise<boolean> {
-  return (await Array.fromAsync(overruledDeletes(reader, { prefix: prefixOf(name) + nameInScope(key) }))).length > 0;
+  return (
+    (await Array.fromAsync(readOverriddenDeletes(reader, { prefix: prefixOf(name) + nameInScope(key) }))).length > 0
+  );
 }
 
-export async function record(
+export async function recordOverride(
   transaction: Transaction,
-  need: Need,
+  need: TagDependency,
   key: PartKey,
   { hlc, author }: Version,
 ): Promise<void> {
@@ -39,15 +41,15 @@ export async function record(
   });
 }
 
-export async function overruledBy(reader: MetadataReader, name: TagName): Promise<readonly OverruledDelete[]> {
-  return await Array.fromAsync(overruledDeletes(reader, { prefix: prefixOf(name) }));
+export async function deletesOverriddenBy(reader: MetadataReader, name: TagName): Promise<readonly OverriddenDelete[]> {
+  return await Array.fromAsync(readOverriddenDeletes(reader, { prefix: prefixOf(name) }));
 }
 
 /** Yields the entries that are not cleared. */
-export async function* overruledDeletes(
+export async function* readOverriddenDeletes(
   reader: MetadataReader,
   range: { readonly prefix?: string; readonly after?: string | undefined },
-): AsyncGenerator<OverruledDelete, void> {
+): AsyncGenerator<OverriddenDelete, void> {
   for await (const {
     name: cursor,
     versions: [entry],

@@ -1,5 +1,5 @@
 /**
- * Carries out a repair: writes again the manifest, blob or signature tag that an overruled delete removed, with all
+ * Carries out a repair: writes again the manifest, blob or signature tag that an overridden delete removed, with all
  * deleted parts below it, or writes nothing. Unlike a push or an undelete, a repair bypasses the policy.
  */
 import { type RegisterValue, type Version, winnerOf } from "../../../shared/crdt/register.ts";

@@ -3,14 +3,14 @@ import { UNAVAILABLE_RETRY_AFTER_SECONDS } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 
-export type ToldOfManifest = { readonly tag?: string; readonly digest?: Digest };
+export type ManifestDetail = { readonly tag?: string; readonly digest?: Digest };
 
 /**
  * Returns the 503 for a manifest whose metadata has replicated here while no node with its bytes is reachable.
  * `written` is the write of its tag or link, whose author is reported as the holder.
  */
-export function outOfReach(told: ToldOfManifest, written: Version): RegistryError {
+export function manifestUnavailable(manifest: ManifestDetail, written: Version): RegistryError {
   const { node, region } = written.author;
-  const detail = { ...told, holders: [{ node, region }] };
+  const detail = { ...manifest, holders: [{ node, region }] };
   return new RegistryError("UNAVAILABLE", detail, { retryAfterSeconds: UNAVAILABLE_RETRY_AFTER_SECONDS });
 }

@@ -7,17 +7,17 @@ import { documentKey } from "../../../shared/crdt/document.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Accounts } from "../../cluster/accounts.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
-import { conflict, expectSoundGlob, lacksAdmin, unknownAccount } from "./refusals.ts";
+import { adminRequired, conflict, expectValidGlob, unknownAccount } from "./refusals.ts";
 
 type Deps = { readonly metadata: Metadata; readonly accounts: Accounts };
 
-export type RightsChange = GrantJson & { readonly action: "grant" | "revoke"; readonly actor: string };
+export type PermissionChange = GrantJson & { readonly action: "grant" | "revoke"; readonly actor: string };
 
 /**
- * Grants or revokes rights on a glob, for an actor who has `admin` on all of it.
- * Durable when it resolves. Returns the rights that this changed here. @throws {RegistryError}
+ * Grants or revokes permissions on a glob, for an actor who has `admin` on all of it.
+ * Durable when it resolves. Returns the permissions that this changed here. @throws {RegistryError}
  */
-export async function changeRights(deps: Deps, change: RightsChange): Promise<Permission[]> {
+export async function changePermissions(deps: Deps, change: PermissionChange): Promise<Permission[]> {
   const { metadata, accounts } = deps;
   const { action, actor, who, rights, match } = change;
   validate(deps, change);
@@ -44,12 +44,12 @@ export async function changeRights(deps: Deps, change: RightsChange): Promise<Pe
   return result;
 }
 
-function validate({ accounts }: Deps, { action, actor, who, rights, match }: RightsChange): void {
+function validate({ accounts }: Deps, { action, actor, who, rights, match }: PermissionChange): void {
   accounts.expectReady();
   const { current } = accounts.directory;
-  if (current.rights.findCovering(actor, "admin", match) === undefined) throw lacksAdmin(actor, match);
+  if (current.rights.findCovering(actor, "admin", match) === undefined) throw adminRequired(actor, match);
   // Only a grant is validated: a glob that an earlier release accepted must stay revocable.
-  if (action === "grant") expectSoundGlob(match, "match");
+  if (action === "grant") expectValidGlob(match, "match");
   const within = current.teamRobots.get(who)?.latest.within;
   if (within !== undefined && !isWithin(match, within)) {
     if (current.rights.findCovering(actor, "admin", within) === undefined) throw unknownAccount(who);

@@ -2,13 +2,13 @@ import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { Policy } from "../../../shared/policy/policy.ts";
 
-export function prefixAbove({ upstreamPrefixes }: Policy, repo: RepositoryName): string | undefined {
+export function upstreamPrefixOf({ upstreamPrefixes }: Policy, repo: RepositoryName): string | undefined {
   return upstreamPrefixes.find((one) => one === "" || repo.startsWith(`${one}/`));
 }
 
 /** @throws {RegistryError} `DENIED` below an upstream's prefix, where readers expect only what the upstream has. */
 export function expectPushable(policy: Policy, repo: RepositoryName): void {
-  const prefix = prefixAbove(policy, repo);
+  const prefix = upstreamPrefixOf(policy, repo);
   if (prefix === undefined) return;
   const message = `${repo} is a cache of the upstream ${prefix} and cannot be written to`;
   const hint = `push to a name outside ${prefix}/; a deleted image comes back with its next pull or, if the upstream lacks it, with meridian undelete NAME@DIGEST`;

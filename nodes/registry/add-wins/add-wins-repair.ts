@@ -41,8 +41,8 @@ import {
 } from "../../storage/registers/pending-deletes.ts";
 import type { Transaction } from "../../storage/writer/transaction.ts";
 import { DeletedContent, type DeletedContentDeps } from "../undelete/deleted-content.ts";
-import { judgeDelete, type Knowledge } from "./judge-delete.ts";
-import { record } from "./overruled-deletes.ts";
+import { type ClusterState, judgeDelete } from "./judge-delete.ts";
+import { recordOverride } from "./overridden-deletes.ts";
 import { planRelink, type RelinkPlan, relink } from "./relink.ts";
 import { tagsNeeding } from "./tags-needing.ts";
 
@@ -54,23 +54,23 @@ const PAUSE_MS_PER_DELETE = 5;
 /** Attempts to find a repair's bytes before abandoning it. One is not enough, because a holder may time out. */
 const MISSES_MAX = 5;
 
-export type OverruleDeletesDeps = DeletedContentDeps &
+export type AddWinsRepairDeps = DeletedContentDeps &
   SyncBarrierDeps &
   MemberSources &
   Pick<Ports, "telemetry"> & { readonly policy: Pick<PolicyView, "current">; readonly workers: Workers };
 
-/** `isDue`: a repair is outstanding. `isNeeded`: some tag needs the part, whether or not it overrules the delete. */
+/** `isDue`: a repair is outstanding. `isNeeded`: some tag needs the part, whether or not it overrides the delete. */
 type Judged = { readonly key: PartKey; readonly isDue: boolean; readonly isNeeded: boolean };
 
-export class OverruleDeletes {
-  readonly #deps: OverruleDeletesDeps;
+export class AddWinsRepair {
+  readonly #deps: AddWinsRepairDeps;
   readonly #runs = new Mutex();
   readonly #wake = new Notifier();
   #nextRun: Promise<string | undefined> | undefined;
   #pendingCount = 0;
   #isSettled = false;
 
-  constructor(deps: OverruleDeletesDeps) {
+  constructor(deps: AddWinsRepairDeps) {
     this.#deps = deps;
     deps.metadata.rowSource().onWritten((rows) => {
       if (addsPendingDelete(rows)) this.#wake.notify();
@@ -94,7 +94,7 @@ export class OverruleDeletes {
     return (await pendingDeletes(this.#deps.metadata.reader.view).next()).done !== true;
   }
 
-  /** Judges every pending delete. Returns why a tag may still overrule one, or `undefined` if no tag can. */
+  /** Judges every pending delete. Returns why a tag may still override one, or `undefined` if no tag can. */
   async settle(): Promise<string | undefined> {
     return await this.#sharedRun().catch((cause: unknown) => {
       if (cause instanceof InvariantError) throw cause;
@@ -127,23 +127,25 @@ export class OverruleDeletes {
     const { metadata, directory, membership } = this.#deps;
     this.#deps.workers.signal.throwIfAborted();
     if (!(await this.hasPending())) return undefined;
-    await this.#repairAll(this.#knowledge(new VersionVector()));
+    await this.#repairAll(this.#clusterState(new VersionVector()));
 
     const settled = metadata.versionVector();
     const reachable = new Set(directory.reachable().map(({ nodeInfo }) => nodeInfo.node));
-    const away = otherMembers(directory, membership).flatMap(({ node }) => (reachable.has(node) ? [] : node));
+    const unreachable = otherMembers(directory, membership).flatMap(({ node }) => (reachable.has(node) ? [] : node));
     const behind =
-      away.length > 0 ? away : await syncBarrier(this.#deps, BARRIER_TIMEOUT_MS, this.#deps.workers.signal);
+      unreachable.length > 0
+        ? unreachable
+        : await syncBarrier(this.#deps, BARRIER_TIMEOUT_MS, this.#deps.workers.signal);
     if (behind.length > 0) return `${behind.join(", ")} may have tagged a deleted image`;
     const incomplete = await findIncomplete(metadata.reader.view);
 
-    const knowledge = this.#knowledge(settled);
-    await this.#repairAll(knowledge);
+    const cluster = this.#clusterState(settled);
+    await this.#repairAll(cluster);
     if (incomplete !== undefined) return `the manifest ${incomplete} has not arrived whole`;
-    return (await this.#closeAll(knowledge)) ? undefined : "a deleted image that a tag needs is not restored yet";
+    return (await this.#closeAll(cluster)) ? undefined : "a deleted image that a tag needs is not restored yet";
   }
 
-  #knowledge(settled: VersionVector): Knowledge {
+  #clusterState(settled: VersionVector): ClusterState {
     const { metadata, directory, membership, policy } = this.#deps;
     const members = new Set(otherMembers(directory, membership).map(({ node }) => node));
     const origins = directory
@@ -160,37 +162,37 @@ export class OverruleDeletes {
   }
 
   /** Repeats until a pass writes nothing: only a restored image shows that its signatures are needed too. */
-  async #repairAll(knowledge: Knowledge): Promise<void> {
+  async #repairAll(cluster: ClusterState): Promise<void> {
     for (let hasWritten = true; hasWritten; ) {
       hasWritten = false;
       this.#pendingCount = 0;
       for await (const page of pendingDeletes(this.#deps.metadata.reader.view)) {
         this.#pendingCount += page.length;
-        for (const pending of page) if (await this.#repair(pending, knowledge)) hasWritten = true;
+        for (const pending of page) if (await this.#repair(pending, cluster)) hasWritten = true;
       }
     }
   }
 
   /** Acts on the decision about one delete, and reports whether that wrote anything. */
-  async #repair(pending: PendingDelete, knowledge: Knowledge): Promise<boolean> {
+  async #repair(pending: PendingDelete, cluster: ClusterState): Promise<boolean> {
     const { metadata, telemetry } = this.#deps;
     const { signal } = this.#deps.workers;
     const { key } = pending;
     signal.throwIfAborted();
-    const { kind } = await judgeDelete(metadata.reader, pending, knowledge);
+    const { kind } = await judgeDelete(metadata.reader, pending, cluster);
     if (kind === "none") return false;
     const plan = kind === "restore" ? await planRelink(this.#content(key), key) : undefined;
     if (kind === "restore" && plan === undefined) return false;
 
     const { token } = await metadata.transact(
       REPAIR_ACTOR,
-      async (transaction) => await this.#write(transaction, pending, knowledge, plan),
+      async (transaction) => await this.#write(transaction, pending, cluster, plan),
     );
     if (token === undefined) return false;
     telemetry.log(
       "warn",
       kind === "repeat" ? "repeated a delete that a repair had undone" : "a tag has overruled a concurrent delete",
-      factsOf(key),
+      logFieldsOf(key),
     );
     return true;
   }
@@ -213,29 +215,29 @@ export class OverruleDeletes {
   async #write(
     transaction: Transaction,
     pending: PendingDelete,
-    knowledge: Knowledge,
+    cluster: ClusterState,
     plan: RelinkPlan | undefined,
   ): Promise<void> {
     const { key } = pending;
     // Even on a full disk, because collection on every node waits for this repair.
     await transaction.useReserve();
-    const decision = await judgeDelete(transaction, pending, knowledge);
+    const decision = await judgeDelete(transaction, pending, cluster);
     if (decision.kind === "repeat") await transaction.set(key, { kind: "removed" }, undefined, true);
     if (!("needs" in decision) || (decision.kind === "restore") !== (plan !== undefined)) return;
 
     const below = plan === undefined ? [] : (await relink(transaction, key, plan)).slice(0, -1);
     if (outdatedMembers(this.#deps).some(({ reason }) => reason === "too-old")) return;
     for (const undone of [...below, { key, tombstone: decision.tombstone }]) {
-      for (const need of decision.needs) await record(transaction, need, undone.key, undone.tombstone);
+      for (const need of decision.needs) await recordOverride(transaction, need, undone.key, undone.tombstone);
     }
   }
 
   /** Closes the pending deletes that need nothing more, and reports whether no repair is outstanding. */
-  async #closeAll(knowledge: Knowledge): Promise<boolean> {
+  async #closeAll(cluster: ClusterState): Promise<boolean> {
     const { metadata } = this.#deps;
     let isDone = true;
     // Judges as the next run will, because the writes that the barrier has brought may call for another repair.
-    const next = { ...knowledge, settled: metadata.versionVector() };
+    const next = { ...cluster, settled: metadata.versionVector() };
     for await (const page of pendingDeletes(metadata.reader.view)) {
       this.#deps.workers.signal.throwIfAborted();
       // Deletes are judged outside the transaction, so that pushes do not wait.
@@ -247,7 +249,7 @@ export class OverruleDeletes {
         if (kind === "restore" || kind === "repeat") isDone = false;
       }
       await metadata.transact(metadata.self.node, async (transaction) => {
-        for (const one of judged) await this.#close(transaction, one, knowledge.settled);
+        for (const one of judged) await this.#close(transaction, one, cluster.settled);
       });
     }
     return isDone;
@@ -260,13 +262,15 @@ export class OverruleDeletes {
     // The register was written during the barrier. A push does not wake the worker, so ask for another run here.
     if (!register.versions.every(({ dot }) => settled.includes(dot))) return this.#wake.notify();
     if (isDue && pending.misses + 1 < MISSES_MAX) return countMiss(transaction, pending);
-    if (isDue) this.#deps.telemetry.log("error", "a tag needs a deleted image whose bytes no node has", factsOf(key));
+    if (isDue) {
+      this.#deps.telemetry.log("error", "a tag needs a deleted image whose bytes no node has", logFieldsOf(key));
+    }
     dropPending(transaction, key);
     // A deliberate delete of a needed part keeps its `OwnDelete` row: another delete's repair may yet undo it.
     if (!isNeeded || winnerOf(register)?.value.kind !== "removed") dropOwnDelete(transaction, key);
   }
 }
 
-function factsOf(key: PartKey): Readonly<Record<string, string>> {
+function logFieldsOf(key: PartKey): Readonly<Record<string, string>> {
   return { repository: key.repo, [key.kind]: nameInScope(key) };
 }

@@ -8,22 +8,22 @@ import { firstMatch } from "../../../shared/policy/rule.ts";
 import { type MemberSources, outdatedMembers } from "../../cluster/membership/outdated-members.ts";
 import { subjectOfTag } from "../../storage/images/repository-graph.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
-import { prefixAbove } from "../policy/cached-names.ts";
+import { upstreamPrefixOf } from "../policy/upstream-prefixes.ts";
 import type { FormerTag } from "./deleted-images.ts";
 
 export type SkippedTag = { readonly tag: Tag; readonly reason: string };
-export type FreeTags = { readonly free: readonly FormerTag[]; readonly skippedTags: readonly SkippedTag[] };
+export type RestorableTags = { readonly free: readonly FormerTag[]; readonly skippedTags: readonly SkippedTag[] };
 
 type FreeTagsDeps = MemberSources & { readonly policy: Pick<PolicyView, "current"> };
 type Scope = { readonly repo: RepositoryName; readonly isOneOfMany?: boolean };
 
 /** A tag that already points to its former image is in neither list. */
-export async function freeTags(
+export async function selectRestorableTags(
   deps: FreeTagsDeps,
   reader: MetadataReader,
   scope: Scope,
   tags: readonly FormerTag[],
-): Promise<FreeTags> {
+): Promise<RestorableTags> {
   const free: FormerTag[] = [];
   const skippedTags: SkippedTag[] = [];
   for (const former of tags.toSorted((left, right) => (left.tag < right.tag ? -1 : 1))) {
@@ -41,7 +41,7 @@ function reasonToSkip(
   { repo, isOneOfMany }: Scope,
   { tag, isLast }: FormerTag,
 ): string | undefined {
-  if (prefixAbove(deps.policy.current(), repo) !== undefined) return "only the upstream sets tags here";
+  if (upstreamPrefixOf(deps.policy.current(), repo) !== undefined) return "only the upstream sets tags here";
   if (isOneOfMany === true && !isLast) return "another image had it later";
   const keepLast = firstMatch(deps.policy.current().retention, repo, tag)?.keep?.last ?? 0;
   const [old] = outdatedMembers(deps, "restoreMarks");
