@@ -14,7 +14,7 @@ import { PEER_CONNECTIONS_MAX } from "../../shared/limits.ts";
 import { messageOf } from "../../shared/oci/errors.ts";
 import { VERSION } from "../../shared/version.ts";
 import { isReady } from "../cluster/health/health-checks.ts";
-import { canStopParser } from "../http/limits/probe-parser.ts";
+import { canStopParser } from "../http/request/probe-parser.ts";
 import { type HttpDeps, startHttp } from "../http/server/server.ts";
 import { createNode, type Node, type RunConfig } from "../node.ts";
 import { type DataDirectory, openDataDirectory } from "../platform/data-directory/data-directory.ts";

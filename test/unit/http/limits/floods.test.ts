@@ -3,7 +3,7 @@ import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { ITERATION_CHUNKS_MAX, ITERATION_MS_MAX, LoopBudget } from "../../../../nodes/http/limits/loop-budget.ts";
-import { canStopParser } from "../../../../nodes/http/limits/probe-parser.ts";
+import { canStopParser } from "../../../../nodes/http/request/probe-parser.ts";
 import { PIPELINED_REQUESTS_MAX, PIPELINED_TOTAL_MAX } from "../../../../nodes/http/server/pipelining.ts";
 import { OPS_CONNECTIONS_MAX } from "../../../../shared/limits.ts";
 import { RawConnection, requestHead } from "../../../support/clients/raw-http.ts";

@@ -370,7 +370,7 @@ describe("over TLS", () => {
     await first.write(requestHead("GET", blob));
     await first.reply();
     const clients = [1, 2].map(() => connectTls({ host: "127.0.0.1", port: node.port, ca: CERTIFICATE }));
-    await Promise.all(clients.map(async (client) => await once(client.setEncoding("latin1"), "session")));
+    await Promise.all(clients.map(async (client) => void (await once(client.setEncoding("latin1"), "session"))));
 
     // Only the second response of an iteration waits for the batch.
     for (const client of clients) client.end(requestHead("GET", blob));

@@ -2,8 +2,8 @@
 import { createServer } from "node:http";
 import { Duplex } from "node:stream";
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { CoalescingRequest } from "../request/coalescing-request.ts";
-import { destroyAndStopParser } from "./stop-parser.ts";
+import { destroyAndStopParser } from "../limits/stop-parser.ts";
+import { CoalescingRequest } from "./coalescing-request.ts";
 
 const REQUEST = `PUT / HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n${"1\r\nx\r\n".repeat(64)}0\r\n\r\n`;
 
