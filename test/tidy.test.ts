@@ -260,7 +260,7 @@ describe("peers", () => {
     ["nodes/registry/a.ts", "await compare(directory.peer(node)?.link);"],
     ["nodes/cluster/a.ts", "peers.map(async ({ nodeInfo: { node }, link }) => await link.hold(request, signal));"],
     ["nodes/http/a.ts", "const { link: calls } = peer;"],
-    ["nodes/node.ts", "await peers.dial(address).greet(self, signal);"],
+    ["nodes/node.ts", "await peers.dial(address).handshake(self, signal);"],
     ["nodes/cluster/transfer/fetch-range.ts", "await member.link.have(repo, [], signal);"],
     ["nodes/registry/undelete/plan-restore.ts", "await peer.link.lastValues(question, signal);"],
   ])("are not called directly: %s with %s", (path, line) => {

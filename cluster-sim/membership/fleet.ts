@@ -12,8 +12,8 @@
 import { loadProto, type Proto } from "../../nodes/codec/load-proto.ts";
 import {
   compareAnswerToMessage,
-  comparedToMessage,
-  membersToldToMessage,
+  compareRequestToMessage,
+  gossipToMessage,
   probeAnswerToMessage,
   probeToMessage,
 } from "../../nodes/codec/members.ts";
@@ -167,7 +167,7 @@ export class Fleet {
         return this.#help(resident, effect);
       case "tcpProbe":
         return this.#tcpProbe(resident, this.#named(effect.target));
-      case "tell":
+      case "gossip":
         return this.#tell(resident, effect);
       case "compare":
         return this.#compare(resident, effect);
@@ -177,7 +177,7 @@ export class Fleet {
         if (subject === undefined || status === undefined || status === effect.from) return;
         return this.#onBelief({ atMs: this.nowMs, observer: resident.index, subject, status });
       }
-      case "rivalled":
+      case "name-conflict":
       case "report":
         return;
       default:
@@ -224,7 +224,7 @@ export class Fleet {
         const response = { receivedWallMs: 1, answeredWallMs: 1, news: said };
         this.#reply(target, caller, method?.responseSerialize(probeAnswerToMessage(response)), () => end(said));
       };
-      this.#give(target, { kind: "asked", callNumber: this.calls, by: caller.name, news, nowMs: this.nowMs });
+      this.#give(target, { kind: "probed", callNumber: this.calls, by: caller.name, news, nowMs: this.nowMs });
     });
   }
 
@@ -265,10 +265,10 @@ export class Fleet {
     });
   }
 
-  #tell(resident: Resident, { target: name, news }: SwimEffect & { readonly kind: "tell" }): void {
+  #tell(resident: Resident, { target: name, news }: SwimEffect & { readonly kind: "gossip" }): void {
     const target = this.#named(name);
-    this.#send(resident, target, this.#control?.TellMembers.requestSerialize(membersToldToMessage(news)), () => {
-      this.#give(target, { kind: "told", by: resident.name, news, nowMs: this.nowMs });
+    this.#send(resident, target, this.#control?.TellMembers.requestSerialize(gossipToMessage(news)), () => {
+      this.#give(target, { kind: "gossip-received", by: resident.name, news, nowMs: this.nowMs });
       // Nobody waits for the answer.
       this.sentBytes += FRAMING_BYTES.answer;
     });
@@ -277,10 +277,10 @@ export class Fleet {
   #compare(resident: Resident, { target: name, digest, news }: SwimEffect & { readonly kind: "compare" }): void {
     const target = this.#named(name);
     const method = this.#control?.CompareMembers;
-    this.#send(resident, target, method?.requestSerialize(comparedToMessage({ digest, news })), () => {
-      this.#give(target, { kind: "told", by: resident.name, news, nowMs: this.nowMs });
+    this.#send(resident, target, method?.requestSerialize(compareRequestToMessage({ digest, news })), () => {
+      this.#give(target, { kind: "gossip-received", by: resident.name, news, nowMs: this.nowMs });
       const isEqual = Buffer.from(target.swim.digest()).equals(digest);
-      const theirs = isEqual ? undefined : target.swim.everything();
+      const theirs = isEqual ? undefined : target.swim.fullState();
       this.#reply(target, resident, method?.responseSerialize(compareAnswerToMessage(theirs)), () =>
         this.#give(resident, { kind: "compared", by: target.name, news: theirs, nowMs: this.nowMs }),
       );

@@ -32,7 +32,7 @@ export class SimReserve implements Reserve {
 
   readonly heldBytes = (): number => this.#parts * PART_BYTES;
 
-  readonly isWhole = (): boolean => this.#parts === RESERVE_PARTS;
+  readonly isFullyAllocated = (): boolean => this.#parts === RESERVE_PARTS;
 
   readonly release = async (partsKept = 0): Promise<void> => {
     this.#parts = Math.min(this.#parts, partsKept);
@@ -46,7 +46,7 @@ export class SimReserve implements Reserve {
   }
 
   readonly take = async (): Promise<void> => {
-    if (this.isWhole()) return;
+    if (this.isFullyAllocated()) return;
     if (this.#isFailing) throw new DurabilityError("EIO: the reserve cannot be written");
     if (this.freeBytes() < PART_BYTES) throw new DiskFullError("no space left for the reserve");
     this.#parts += 1;

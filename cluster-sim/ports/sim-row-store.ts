@@ -4,14 +4,14 @@
  * allows.
  */
 import type { KvEntries, KvWrite } from "../../nodes/ports/kv.ts";
-import type { Remains, RowStore, RowStorePlace } from "../../nodes/ports/row-store.ts";
+import type { RowStore, RowStoreDirectory, SalvagedRows } from "../../nodes/ports/row-store.ts";
 import { DiskFullError } from "../../shared/disk-errors.ts";
 import { Prng } from "../prng.ts";
 import { type KvImage, type Pause, SimKv, type Watcher } from "./sim-kv.ts";
 
 const AT_ONCE: Pause = async () => await Promise.resolve();
 
-export class SimRowStore implements RowStorePlace {
+export class SimRowStore implements RowStoreDirectory {
   readonly #pause: Pause;
   readonly #prng: Prng;
   #rows: SimKv;
@@ -54,7 +54,8 @@ export class SimRowStore implements RowStorePlace {
   };
 
   /** Returns a copy each time, so that a process which dies while it reads leaves everything to the next. */
-  readonly remains = async (): Promise<Remains | undefined> => await Promise.resolve(this.#aside?.copy(this.#pause));
+  readonly remains = async (): Promise<SalvagedRows | undefined> =>
+    await Promise.resolve(this.#aside?.copy(this.#pause));
 
   readonly forget = async (): Promise<void> => {
     this.#aside = await Promise.resolve(undefined);

@@ -72,13 +72,13 @@ function callsFor(deps: PeerServiceDeps, caller: NodeInfo): PeerCalls {
   const { metadata, replicate, membership, placement } = deps;
   const { serveBlobs, serveBatches, limiter, fetchers } = deps.transfers;
   return {
-    greet: async (nodeInfo) => {
+    handshake: async (nodeInfo) => {
       deps.directory.reportInboundCall(nodeInfo);
       return await Promise.resolve(deps.ownInfo());
     },
     probe: async (probe) => await membership.driver.answerProbe(caller.node, probe),
     probeFor: async (request, signal) => await membership.driver.probeFor(request, signal),
-    tellMembers: async (news) => await Promise.resolve(membership.receiveGossip(caller.node, news)),
+    gossip: async (news) => await Promise.resolve(membership.receiveGossip(caller.node, news)),
     compareMembers: async (compared) => await Promise.resolve(membership.driver.compare(caller.node, compared)),
     replicate: (acks, signal) => replicate.publish(caller, acks, signal),
     pull: (have, signal) => replicate.servePull(have, signal),

@@ -1,16 +1,31 @@
 /** Messages of the Blobs service. */
 import type { BandwidthRequest__Output } from "../../proto/gen/meridian/v1/BandwidthRequest.ts";
+import type {
+  BatchRequest__Output,
+  BatchRequest as BatchRequestMessage,
+} from "../../proto/gen/meridian/v1/BatchRequest.ts";
 import type { BlobFound__Output, BlobFound as BlobFoundMessage } from "../../proto/gen/meridian/v1/BlobFound.ts";
 import type { HaveRequest, HaveRequest__Output } from "../../proto/gen/meridian/v1/HaveRequest.ts";
+import type { HoldRequest as HoldMessage, HoldRequest__Output } from "../../proto/gen/meridian/v1/HoldRequest.ts";
 import type { ReadRequest, ReadRequest__Output } from "../../proto/gen/meridian/v1/ReadRequest.ts";
+import type { StoreCheckPage__Output } from "../../proto/gen/meridian/v1/StoreCheckPage.ts";
+import type { StoreCheckRequest__Output } from "../../proto/gen/meridian/v1/StoreCheckRequest.ts";
 import { isNodeId, isRegion, type NodeId, type Region } from "../../shared/cluster/identity.ts";
-import { MANIFEST_DESCRIPTORS_MAX } from "../../shared/limits.ts";
+import { isCausalToken } from "../../shared/crdt/causal-token.ts";
+import { BATCH_BLOBS_MAX, BATCHED_BLOB_BYTES_MAX, MANIFEST_DESCRIPTORS_MAX } from "../../shared/limits.ts";
 import type { Digest } from "../../shared/oci/digest.ts";
 import { isRepositoryName, type RepositoryName } from "../../shared/oci/reference.ts";
-import type { BlobFound, ReadOptions } from "../ports/peers.ts";
-import { integer, MalformedMessageError, milliseconds, parsedDigest } from "./fields.ts";
+import type {
+  BatchRequest,
+  BlobFound,
+  HoldRequest,
+  ReadOptions,
+  StoreCheckPage,
+  StoreCheckRequest,
+} from "../ports/peers.ts";
+import { decodeDigest, integer, MalformedMessageError, milliseconds, required } from "./fields.ts";
 
-export type AskedBlobs = {
+export type HaveArgs = {
   readonly repo: RepositoryName | undefined;
   readonly digests: readonly Digest[];
   readonly pinMs: number | undefined;
@@ -28,14 +43,14 @@ export function haveRequestToMessage(
   };
 }
 
-export function haveRequestFromMessage({ repository: repo, digests, pinMs }: HaveRequest__Output): AskedBlobs {
+export function haveRequestFromMessage({ repository: repo, digests, pinMs }: HaveRequest__Output): HaveArgs {
   if (repo !== undefined && !isRepositoryName(repo)) throw new MalformedMessageError("a request names no repository");
   if (digests.length > MANIFEST_DESCRIPTORS_MAX) {
     throw new MalformedMessageError(`a request names more than ${MANIFEST_DESCRIPTORS_MAX} digests`);
   }
   return {
     repo,
-    digests: digests.map((text) => parsedDigest(text)),
+    digests: digests.map((text) => decodeDigest(text)),
     pinMs: pinMs === undefined ? undefined : milliseconds(pinMs),
   };
 }
@@ -45,10 +60,10 @@ export function blobFoundToMessage({ digest, size, isLinked }: BlobFound): BlobF
 }
 
 export function blobFoundFromMessage({ digest, size, isLinked }: BlobFound__Output): BlobFound {
-  return { digest: parsedDigest(digest), size: integer(size), isLinked };
+  return { digest: decodeDigest(digest), size: integer(size), isLinked };
 }
 
-export type AskedBytes = { readonly digest: Digest; readonly offset: number; readonly options: ReadOptions };
+export type ReadArgs = { readonly digest: Digest; readonly offset: number; readonly options: ReadOptions };
 
 export function readRequestToMessage(digest: Digest, offset: number, options: ReadOptions): ReadRequest {
   const { repo, length, isBackground = false, isRelayed = false, isFromUpstream = false, isPiece = false } = options;
@@ -56,7 +71,7 @@ export function readRequestToMessage(digest: Digest, offset: number, options: Re
   return { digest, offset, isBackground, isRelayed, isFromUpstream, isPiece, ...optional };
 }
 
-export function readRequestFromMessage(message: ReadRequest__Output): AskedBytes {
+export function readRequestFromMessage(message: ReadRequest__Output): ReadArgs {
   const { repository: repo, length, isBackground, isRelayed, isFromUpstream, isPiece } = message;
   if (repo !== undefined && !isRepositoryName(repo)) throw new MalformedMessageError("a request names no repository");
   const options = {
@@ -67,7 +82,7 @@ export function readRequestFromMessage(message: ReadRequest__Output): AskedBytes
     isFromUpstream,
     isPiece,
   };
-  return { digest: parsedDigest(message.digest), offset: integer(message.offset), options };
+  return { digest: decodeDigest(message.digest), offset: integer(message.offset), options };
 }
 
 export function fetcherFromMessage({ node }: { readonly node: string }): NodeId {
@@ -78,4 +93,50 @@ export function fetcherFromMessage({ node }: { readonly node: string }): NodeId 
 export function bandwidthRequestFromMessage({ targetRegion }: BandwidthRequest__Output): Region {
   if (isRegion(targetRegion)) return targetRegion;
   throw new MalformedMessageError("a request names no region");
+}
+
+export function batchRequestToMessage({ blobs, isRelayed, isBackfill }: BatchRequest): BatchRequestMessage {
+  const items = blobs.map(({ digest, size, repo }) =>
+    repo === undefined ? { digest, size } : { digest, size, repository: repo },
+  );
+  return { blobs: items, isRelayed, isBackfill };
+}
+
+export function batchRequestFromMessage({ blobs, isRelayed, isBackfill }: BatchRequest__Output): BatchRequest {
+  if (blobs.length > BATCH_BLOBS_MAX) throw new MalformedMessageError(`a batch has more than ${BATCH_BLOBS_MAX} blobs`);
+  const items = blobs.map(({ digest, size, repository: repo }) => {
+    if (repo !== undefined && !isRepositoryName(repo)) throw new MalformedMessageError("a request names no repository");
+    if (integer(size) > BATCHED_BLOB_BYTES_MAX) throw new MalformedMessageError("a blob is too large for a batch");
+    return { digest: decodeDigest(digest), size: integer(size), repo };
+  });
+  return { blobs: items, isRelayed, isBackfill };
+}
+
+export function holdRequestToMessage({ repo, manifest, token, blobs, isUrgent }: HoldRequest): HoldMessage {
+  return { blobs: haveRequestToMessage(repo, blobs), manifest, token: token ?? "", isUrgent };
+}
+
+export function holdRequestFromMessage({ blobs, manifest, token, isUrgent }: HoldRequest__Output): HoldRequest {
+  const { repo, digests } = haveRequestFromMessage(required(blobs, "a request names no blobs"));
+  if (token !== "" && !isCausalToken(token)) throw new MalformedMessageError("a request has a malformed causal token");
+  return {
+    repo: required(repo, "a request names no repository"),
+    manifest: decodeDigest(manifest),
+    token: token === "" ? undefined : token,
+    blobs: digests,
+    isUrgent,
+  };
+}
+
+export function storeCheckRequestFromMessage({ after, isDeep }: StoreCheckRequest__Output): StoreCheckRequest {
+  return { after: after === "" ? undefined : decodeDigest(after), isDeep };
+}
+
+export function storeCheckPageFromMessage({ next, blobs, bytes, faults }: StoreCheckPage__Output): StoreCheckPage {
+  return {
+    next: next === "" ? undefined : decodeDigest(next),
+    blobs: integer(blobs),
+    bytes: integer(bytes),
+    faults: integer(faults),
+  };
 }

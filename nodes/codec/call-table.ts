@@ -15,24 +15,36 @@ import {
   auditRequestToMessage,
   laneFrameFromMessage,
   laneFrameToMessage,
-} from "./audit.ts";
-import { batchRequestFromMessage, batchRequestToMessage } from "./batch.ts";
+} from "./anti-entropy.ts";
 import {
   bandwidthRequestFromMessage,
+  batchRequestFromMessage,
+  batchRequestToMessage,
   blobFoundFromMessage,
   blobFoundToMessage,
   fetcherFromMessage,
   haveRequestFromMessage,
   haveRequestToMessage,
+  holdRequestFromMessage,
+  holdRequestToMessage,
   readRequestFromMessage,
   readRequestToMessage,
+  storeCheckPageFromMessage,
+  storeCheckRequestFromMessage,
 } from "./blobs.ts";
 import { type CallClient, type CallRow, type CallServer, download, duplex, stream, unary } from "./call-kinds.ts";
 import { nodeInfoFromMessage, nodeInfoToMessage, reportFromMessage, reportToMessage } from "./control.ts";
-import { departureFromMessage, refusalFromMessage, refusalToMessage } from "./departure.ts";
 import { edgePageFromMessage, edgeRequestFromMessage } from "./edges.ts";
-import { bytes, integer, jsonToMessage, milliseconds, parsedDigest } from "./fields.ts";
-import { collectAnswerFromMessage, collectRequestFromMessage, settleRequestFromMessage } from "./gc.ts";
+import { bytes, decodeDigest, integer, jsonToMessage, milliseconds } from "./fields.ts";
+import {
+  collectAnswerFromMessage,
+  collectRequestFromMessage,
+  purgeAnswerFromMessage,
+  purgeAnswerToMessage,
+  purgeStepFromMessage,
+  purgeStepToMessage,
+  settleRequestFromMessage,
+} from "./gc.ts";
 import {
   historiesFromMessage,
   historiesQuestionFromMessage,
@@ -41,7 +53,6 @@ import {
   historyCoverageFromMessage,
   historyCoverageToMessage,
 } from "./histories.ts";
-import { holdRequestFromMessage, holdRequestToMessage } from "./hold.ts";
 import {
   imageRequestToMessage,
   imageStateFromMessage,
@@ -60,15 +71,18 @@ import type { Proto } from "./load-proto.ts";
 import {
   compareAnswerFromMessage,
   compareAnswerToMessage,
-  comparedFromMessage,
-  comparedToMessage,
-  membersToldFromMessage,
-  membersToldToMessage,
+  compareRequestFromMessage,
+  compareRequestToMessage,
+  departureFromMessage,
+  gossipFromMessage,
+  gossipToMessage,
   probeAnswerFromMessage,
   probeAnswerToMessage,
   probeForFromMessage,
   probeFromMessage,
   probeToMessage,
+  refusalFromMessage,
+  refusalToMessage,
 } from "./members.ts";
 import { offersFromMessage, offersToMessage } from "./offers.ts";
 import {
@@ -79,7 +93,6 @@ import {
   repositoryPullsFromMessage,
   repositoryPullsToMessage,
 } from "./pulls.ts";
-import { purgeAnswerFromMessage, purgeAnswerToMessage, purgeStepFromMessage, purgeStepToMessage } from "./purge.ts";
 import {
   publisherFrameFromMessage,
   publisherFrameToMessage,
@@ -90,7 +103,6 @@ import {
   subscriberFrameFromMessage,
   subscriberFrameToMessage,
 } from "./replication.ts";
-import { storeCheckPageFromMessage, storeCheckRequestFromMessage } from "./store-check.ts";
 import {
   upstreamAnswerFromMessage,
   upstreamAnswerToMessage,
@@ -99,7 +111,7 @@ import {
 } from "./upstream-questions.ts";
 
 const CALLS: { readonly [Name in keyof PeerCalls]: CallRow<PeerCalls[Name]> } = {
-  greet: unary((proto: Proto) => proto.control.Greet, "control", {
+  handshake: unary((proto: Proto) => proto.control.Greet, "control", {
     request: [nodeInfoToMessage, (message, signal) => [nodeInfoFromMessage(message), signal]],
     response: [nodeInfoToMessage, nodeInfoFromMessage],
   }),
@@ -111,12 +123,12 @@ const CALLS: { readonly [Name in keyof PeerCalls]: CallRow<PeerCalls[Name]> } = 
     request: [(request) => request, (message, signal) => [probeForFromMessage(message), signal]],
     response: [(isReached) => ({ isReached }), ({ isReached }) => isReached],
   }),
-  tellMembers: unary((proto: Proto) => proto.control.TellMembers, "control", {
-    request: [membersToldToMessage, (message, signal) => [membersToldFromMessage(message), signal]],
+  gossip: unary((proto: Proto) => proto.control.TellMembers, "control", {
+    request: [gossipToMessage, (message, signal) => [gossipFromMessage(message), signal]],
     response: [() => ({}), () => undefined],
   }),
   compareMembers: unary((proto: Proto) => proto.control.CompareMembers, "control", {
-    request: [comparedToMessage, (message, signal) => [comparedFromMessage(message), signal]],
+    request: [compareRequestToMessage, (message, signal) => [compareRequestFromMessage(message), signal]],
     response: [compareAnswerToMessage, compareAnswerFromMessage],
   }),
   // A departure has no timeout, so it needs a connection whose keepalive pings detect a dead peer.
@@ -241,7 +253,7 @@ const CALLS: { readonly [Name in keyof PeerCalls]: CallRow<PeerCalls[Name]> } = 
   chooseFetcher: unary((proto: Proto) => proto.blobs.ChooseFetcher, "control", {
     request: [
       (digest, node) => ({ digest, node }),
-      (message, signal) => [parsedDigest(message.digest), fetcherFromMessage(message), signal],
+      (message, signal) => [decodeDigest(message.digest), fetcherFromMessage(message), signal],
     ],
     response: [(node) => ({ node }), fetcherFromMessage],
   }),

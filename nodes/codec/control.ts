@@ -11,7 +11,7 @@ import { type DomainReport, isDomainReport } from "../../shared/auth/trust-domai
 import { isClusterId, isNodeId, isOrigin, isRegion } from "../../shared/cluster/identity.ts";
 import { decodeVersionVector, encodeVersionVector, VersionVector } from "../../shared/crdt/version-vector.ts";
 import type { LagFrom, NodeInfo, NodeReport, PlacementReport } from "../ports/peers.ts";
-import { integer, MalformedMessageError, milliseconds, parsedOrigin, present } from "./fields.ts";
+import { decodeOrigin, integer, MalformedMessageError, milliseconds, required } from "./fields.ts";
 
 const STATE_HASH = /^[0-9a-f]{0,128}$/;
 
@@ -47,9 +47,9 @@ export function nodeInfoFromMessage(message: NodeInfo__Output): NodeInfo {
     cluster,
     node,
     region,
-    origin: parsedOrigin(message.origin),
+    origin: decodeOrigin(message.origin),
     boot,
-    nonce: parsedNonce(message.nonce),
+    nonce: decodeNonce(message.nonce),
     protocol: { min: protocolMin, max: protocolMax },
     advertise: { registry: message.advertisedRegistry, peer: message.advertisedPeer },
     version: message.version,
@@ -112,7 +112,7 @@ export function reportFromMessage(message: NodeReport__Output): NodeReport {
   const failing = message.failing.map((one) => ({ ...one, forMs: milliseconds(one.forMs) }));
   if (!STATE_HASH.test(stateHash)) throw new MalformedMessageError("a state's hash is hex");
   return {
-    nodeInfo: nodeInfoFromMessage(present(message.nodeInfo, "a report has no greeting")),
+    nodeInfo: nodeInfoFromMessage(required(message.nodeInfo, "a report has no greeting")),
     held: decodeVersionVector(message.held),
     parked: message.parked.length === 0 ? new VersionVector() : decodeVersionVector(message.parked),
     isLeaving: message.isLeaving,
@@ -137,18 +137,18 @@ export function reportFromMessage(message: NodeReport__Output): NodeReport {
     ...(message.unadmitted.length === 0 ? {} : { unadmitted: message.unadmitted }),
     ...(message.upstreamsJson === ""
       ? {}
-      : { upstreams: present(parseUpstreamReports(message.upstreamsJson), "a report on upstreams is malformed") }),
+      : { upstreams: required(parseUpstreamReports(message.upstreamsJson), "a report on upstreams is malformed") }),
     ...(message.certificatesJson === ""
       ? {}
       : {
-          certificates: present(parseCertificates(message.certificatesJson), "a report on certificates is malformed"),
+          certificates: required(parseCertificates(message.certificatesJson), "a report on certificates is malformed"),
         }),
     ...(message.syncJson === ""
       ? {}
-      : { sync: present(parseSyncReports(message.syncJson), "a report on following or exporting is malformed") }),
+      : { sync: required(parseSyncReports(message.syncJson), "a report on following or exporting is malformed") }),
     ...(message.undialable.length === 0 ? {} : { undialable: message.undialable }),
     ...(message.unlisted.length === 0 ? {} : { unlisted: message.unlisted }),
-    ...(message.domainReportJson === "" ? {} : { domainReport: parsedDomainReport(message.domainReportJson) }),
+    ...(message.domainReportJson === "" ? {} : { domainReport: decodeDomainReport(message.domainReportJson) }),
   };
 }
 
@@ -162,7 +162,7 @@ function webhookFromMessage({ endpoint, waitingSince, error, ...counts }: Webhoo
   };
 }
 
-function parsedDomainReport(json: string): DomainReport {
+function decodeDomainReport(json: string): DomainReport {
   let report: unknown;
   try {
     report = JSON.parse(json);
@@ -204,7 +204,7 @@ function lagFromMessage(message: LagFrom__Output): LagFrom {
 }
 
 /** A nonce has the format of an origin; it is empty from a node whose version has none. */
-function parsedNonce(text: string): string {
+function decodeNonce(text: string): string {
   if (text === "" || isOrigin(text)) return text;
   throw new MalformedMessageError("a greeting's nonce is no nonce");
 }

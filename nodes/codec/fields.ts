@@ -22,17 +22,17 @@ export function jsonToMessage(value: unknown): { readonly json: string } {
   return { json: JSON.stringify(value) };
 }
 
-export function present<Value>(value: Value | null | undefined, complaint: string): Value {
-  if (value === null || value === undefined) throw new MalformedMessageError(complaint);
+export function required<Value>(value: Value | null | undefined, errorMessage: string): Value {
+  if (value === null || value === undefined) throw new MalformedMessageError(errorMessage);
   return value;
 }
 
-export function parsedDigest(text: string): Digest {
+export function decodeDigest(text: string): Digest {
   if (isDigest(text)) return text;
   throw new MalformedMessageError("a message names no digest that this node supports");
 }
 
-export function parsedOrigin(text: string): Origin {
+export function decodeOrigin(text: string): Origin {
   if (isOrigin(text)) return text;
   throw new MalformedMessageError("a message names no origin");
 }

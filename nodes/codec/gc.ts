@@ -1,10 +1,14 @@
-/** Messages about garbage collection. */
+/** Messages about garbage collection and purges. */
 import type { CollectAnswer__Output } from "../../proto/gen/meridian/v1/CollectAnswer.ts";
 import type { CollectRequest__Output } from "../../proto/gen/meridian/v1/CollectRequest.ts";
+import type { PurgeAnswer as AnswerMessage, PurgeAnswer__Output } from "../../proto/gen/meridian/v1/PurgeAnswer.ts";
+import type { PurgeRequest, PurgeRequest__Output } from "../../proto/gen/meridian/v1/PurgeRequest.ts";
 import type { SettleRequest__Output } from "../../proto/gen/meridian/v1/SettleRequest.ts";
 import { GC_ACTIONS, type GcAction, type GcReport, isGcReport } from "../../shared/api/gc.ts";
 import { isNodeId, type NodeId } from "../../shared/cluster/identity.ts";
-import { MalformedMessageError, present } from "./fields.ts";
+import { DIGEST_STEPS, type PurgeAnswer, type PurgeStep } from "../../shared/cluster/purge-step.ts";
+import { isRepositoryName } from "../../shared/oci/reference.ts";
+import { decodeDigest, integer, MalformedMessageError, required } from "./fields.ts";
 
 export function settleRequestFromMessage({ members }: SettleRequest__Output): readonly NodeId[] {
   if (members.every(isNodeId)) return members;
@@ -12,7 +16,7 @@ export function settleRequestFromMessage({ members }: SettleRequest__Output): re
 }
 
 export function collectRequestFromMessage({ action }: CollectRequest__Output): GcAction {
-  return present(
+  return required(
     GC_ACTIONS.find((known) => known === action),
     "a request names no known action",
   );
@@ -27,4 +31,39 @@ export function collectAnswerFromMessage({ reportJson }: CollectAnswer__Output):
   }
   if (isGcReport(report)) return report;
   throw new MalformedMessageError("a report does not fit its schema");
+}
+
+export function purgeStepToMessage(step: PurgeStep): PurgeRequest {
+  if (step.kind === "remove-uploads") return { step: step.kind };
+  if (step.kind !== "list") return { step: step.kind, digests: [...step.digests] };
+  const { kind, target } = step;
+  return target === "trash" ? { step: kind } : { step: kind, repository: target.repo, digests: [target.digest] };
+}
+
+export function purgeStepFromMessage({ step, repository: repo, digests: texts }: PurgeRequest__Output): PurgeStep {
+  const digests = texts.map((text) => decodeDigest(text));
+  if (step === "remove-uploads") return { kind: step };
+  if (step !== "list") {
+    const kind = DIGEST_STEPS.find((known) => known === step);
+    return { kind: required(kind, "a request names no known step"), digests };
+  }
+  if (repo === undefined) return { kind: step, target: "trash" };
+  if (!isRepositoryName(repo)) throw new MalformedMessageError("a request names no repository");
+  return { kind: step, target: { repo, digest: required(digests[0], "a request names no digest") } };
+}
+
+export function purgeAnswerToMessage({ items, hasMore = false, problem }: PurgeAnswer): AnswerMessage {
+  return {
+    items: items.map((item) => ({ ...item, keptBy: [...item.keptBy] })),
+    hasMore,
+    ...(problem === undefined ? {} : { problem }),
+  };
+}
+
+export function purgeAnswerFromMessage({ items, hasMore, problem }: PurgeAnswer__Output): PurgeAnswer {
+  return {
+    items: items.map(({ digest, bytes, keptBy }) => ({ digest: decodeDigest(digest), bytes: integer(bytes), keptBy })),
+    hasMore,
+    problem,
+  };
 }

@@ -9,8 +9,8 @@ import { decodeHistoryGaps, encodeHistoryGaps } from "../../shared/crdt/history-
 import { decodeVersionVector, encodeVersionVector } from "../../shared/crdt/version-vector.ts";
 import { isRepositoryName } from "../../shared/oci/reference.ts";
 import type { HistoriesPage, HistoriesQuestion, HistoryCoverage } from "../ports/histories.ts";
-import { bytes, integer, MalformedMessageError, parsedDigest } from "./fields.ts";
-import { parsedTag } from "./last-values.ts";
+import { bytes, decodeDigest, integer, MalformedMessageError } from "./fields.ts";
+import { decodeTag } from "./last-values.ts";
 
 export function historyCoverageToMessage({ applied, gaps }: HistoryCoverage): HistoryCoverageAnswer {
   return { applied: encodeVersionVector(applied), gaps: encodeHistoryGaps(gaps) };
@@ -40,9 +40,9 @@ export function historiesToMessage({ tags, lastLinks, formerTags, firstPushes, n
 
 export function historiesFromMessage(answer: HistoriesAnswer__Output): HistoriesPage {
   return {
-    tags: answer.tags.map((one) => ({ ...repoOf(one), tag: parsedTag(one.tag), moves: one.moves.map(bytes) })),
+    tags: answer.tags.map((one) => ({ ...repoOf(one), tag: decodeTag(one.tag), moves: one.moves.map(bytes) })),
     lastLinks: answer.lastLinks.map((one) => ({ ...manifestOf(one), link: bytes(one.link) })),
-    formerTags: answer.formerTags.map((one) => ({ ...manifestOf(one), tag: parsedTag(one.tag) })),
+    formerTags: answer.formerTags.map((one) => ({ ...manifestOf(one), tag: decodeTag(one.tag) })),
     firstPushes: answer.firstPushes.map((one) => ({ ...manifestOf(one), atMs: integer(one.atMs) })),
     next: bytes(answer.next),
   };
@@ -54,5 +54,5 @@ function repoOf({ repo }: { readonly repo: string }) {
 }
 
 function manifestOf(name: { readonly repo: string; readonly digest: string }) {
-  return { ...repoOf(name), digest: parsedDigest(name.digest) };
+  return { ...repoOf(name), digest: decodeDigest(name.digest) };
 }

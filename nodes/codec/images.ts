@@ -5,9 +5,9 @@ import { decodeVersionVector, encodeVersionVector } from "../../shared/crdt/vers
 import { isDigest } from "../../shared/oci/digest.ts";
 import { isRepositoryName, isTag, type Reference, type RepositoryName } from "../../shared/oci/reference.ts";
 import type { ImageState, Lease } from "../ports/peers.ts";
-import { integer, MalformedMessageError, parsedDigest } from "./fields.ts";
+import { decodeDigest, integer, MalformedMessageError } from "./fields.ts";
 
-export type AskedImage = { readonly repo: RepositoryName; readonly reference: Reference };
+export type ImageArgs = { readonly repo: RepositoryName; readonly reference: Reference };
 
 export function imageRequestToMessage(repo: RepositoryName, reference: Reference): ImageRequest {
   return { repository: repo, reference: reference.kind === "tag" ? reference.tag : reference.digest };
@@ -16,7 +16,7 @@ export function imageRequestToMessage(repo: RepositoryName, reference: Reference
 export function imageRequestFromMessage({
   repository: repo,
   reference,
-}: Pick<ImageRequest__Output, "repository" | "reference">): AskedImage {
+}: Pick<ImageRequest__Output, "repository" | "reference">): ImageArgs {
   if (!isRepositoryName(repo)) throw new MalformedMessageError("a request names no repository");
   if (isDigest(reference)) return { repo, reference: { kind: "digest", digest: reference } };
   if (isTag(reference)) return { repo, reference: { kind: "tag", tag: reference } };
@@ -52,7 +52,7 @@ export function imageStateToMessage(state: ImageState): ImageStateMessage {
 
 export function imageStateFromMessage(message: ImageState__Output): ImageState {
   return {
-    digest: message.digest === undefined ? undefined : parsedDigest(message.digest),
+    digest: message.digest === undefined ? undefined : decodeDigest(message.digest),
     ...(message.seen.length === 0 ? {} : { seen: decodeVersionVector(message.seen) }),
     ...(message.blocked === undefined ? {} : { blocked: message.blocked }),
     ...(message.defect === undefined ? {} : { defect: message.defect }),
@@ -61,6 +61,6 @@ export function imageStateFromMessage(message: ImageState__Output): ImageState {
     blobsHeld: integer(message.blobsHeld),
     bytesTotal: integer(message.bytesTotal),
     bytesHeld: integer(message.bytesHeld),
-    missing: message.missing.map((blob) => ({ digest: parsedDigest(blob.digest), size: integer(blob.size) })),
+    missing: message.missing.map((blob) => ({ digest: decodeDigest(blob.digest), size: integer(blob.size) })),
   };
 }

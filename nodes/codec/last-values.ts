@@ -5,7 +5,7 @@ import { hlcOf } from "../../shared/crdt/hlc.ts";
 import { DIGESTS_PER_CALL_MAX } from "../../shared/limits.ts";
 import { isRepositoryName, isTag, type Tag } from "../../shared/oci/reference.ts";
 import type { LastValues, LastValuesQuestion } from "../ports/last-values.ts";
-import { MalformedMessageError, parsedDigest } from "./fields.ts";
+import { decodeDigest, MalformedMessageError } from "./fields.ts";
 
 export function lastValuesQuestionToMessage({ repo, digests, tags }: LastValuesQuestion): LastValuesRequest {
   return { repository: repo, digests: [...digests], tags: [...tags] };
@@ -20,7 +20,7 @@ export function lastValuesQuestionFromMessage({
   if (digests.length + tags.length > DIGESTS_PER_CALL_MAX) {
     throw new MalformedMessageError("a request has too many names");
   }
-  return { repo, digests: digests.map(parsedDigest), tags: tags.map(parsedTag) };
+  return { repo, digests: digests.map(decodeDigest), tags: tags.map(decodeTag) };
 }
 
 export function lastValuesToMessage({ links, targets }: LastValues): LastValuesAnswer {
@@ -38,14 +38,14 @@ export function lastValuesToMessage({ links, targets }: LastValues): LastValuesA
 export function lastValuesFromMessage({ links, targets }: LastValuesAnswer__Output): LastValues {
   return {
     links: links.map(({ digest, mediaType, absent, pushed }) => ({
-      digest: parsedDigest(digest),
+      digest: decodeDigest(digest),
       mediaType,
-      absent: absent.map(parsedDigest),
+      absent: absent.map(decodeDigest),
       pushed: hlcOf(BigInt(pushed)),
     })),
     targets: targets.map(({ tag, digest, pushed, written, removed }) => ({
-      tag: parsedTag(tag),
-      digest: parsedDigest(digest),
+      tag: decodeTag(tag),
+      digest: decodeDigest(digest),
       pushed: hlcOf(BigInt(pushed)),
       written: hlcOf(BigInt(written)),
       removed: hlcOf(BigInt(removed)),
@@ -53,7 +53,7 @@ export function lastValuesFromMessage({ links, targets }: LastValuesAnswer__Outp
   };
 }
 
-export function parsedTag(text: string): Tag {
+export function decodeTag(text: string): Tag {
   if (isTag(text)) return text;
   throw new MalformedMessageError("a tag is malformed");
 }

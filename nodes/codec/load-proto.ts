@@ -11,7 +11,7 @@ import type { MetadataDefinition } from "../../proto/gen/meridian/v1/Metadata.ts
 import { invariant } from "../../shared/invariant.ts";
 import { packageFile } from "../../shared/package-files.ts";
 
-const PROTO_FOLDER = fileURLToPath(packageFile("proto/"));
+const PROTO_DIRECTORY = fileURLToPath(packageFile("proto/"));
 const FILES = [
   "meridian/v1/control.proto",
   "meridian/v1/metadata.proto",
@@ -36,7 +36,7 @@ export function loadProto(): Proto {
 
 function readProto(): Proto {
   const loaded = loadSync(FILES, {
-    includeDirs: [PROTO_FOLDER],
+    includeDirs: [PROTO_DIRECTORY],
     longs: String,
     enums: String,
     defaults: true,

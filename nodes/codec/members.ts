@@ -1,6 +1,8 @@
-/** Messages of the SWIM membership protocol. `news` are membership updates. */
+/** Messages of the SWIM membership protocol, and of departures. `news` are membership updates. */
 import type { CompareAnswer, CompareAnswer__Output } from "../../proto/gen/meridian/v1/CompareAnswer.ts";
 import type { CompareRequest, CompareRequest__Output } from "../../proto/gen/meridian/v1/CompareRequest.ts";
+import type { DepartAnswer, DepartAnswer__Output } from "../../proto/gen/meridian/v1/DepartAnswer.ts";
+import type { DepartRequest__Output } from "../../proto/gen/meridian/v1/DepartRequest.ts";
 import type { MembersTold, MembersTold__Output } from "../../proto/gen/meridian/v1/MembersTold.ts";
 import type {
   ProbeAnswer__Output,
@@ -12,7 +14,14 @@ import { isNodeId, type NodeId } from "../../shared/cluster/identity.ts";
 import type { MemberUpdate } from "../../shared/cluster/member.ts";
 import { decodeMemberUpdates, encodeMemberUpdates } from "../../shared/cluster/member-updates.ts";
 import { MEMBER_ADDRESS_LENGTH_MAX } from "../../shared/limits.ts";
-import type { MembersCompared, Probe, ProbeAnswer, ProbeFor } from "../ports/peers.ts";
+import type {
+  CompareMembersRequest,
+  DepartureRefusal,
+  DepartureRequest,
+  Probe,
+  ProbeAnswer,
+  ProbeFor,
+} from "../ports/peers.ts";
 import { bytes, MalformedMessageError, milliseconds } from "./fields.ts";
 
 /** Maximum timeout of an indirect probe: nine probe periods, which a caller with the worst local health uses. */
@@ -25,7 +34,7 @@ export function probeToMessage({ target, sentWallMs, news }: Probe): ProbeReques
 }
 
 export function probeFromMessage({ target, sentWallMs, news }: ProbeRequest__Output): Probe {
-  return { target: nodeFrom(target), sentWallMs: milliseconds(sentWallMs), news: newsFromBytes(news) };
+  return { target: decodeNodeId(target), sentWallMs: milliseconds(sentWallMs), news: newsFromBytes(news) };
 }
 
 export function probeAnswerToMessage({ receivedWallMs, answeredWallMs, news }: ProbeAnswer): ProbeAnswerMessage {
@@ -43,22 +52,22 @@ export function probeAnswerFromMessage({ receivedWallMs, answeredWallMs, news }:
 export function probeForFromMessage({ target, address, withinMs }: ProbeForRequest__Output): ProbeFor {
   if (address.length > MEMBER_ADDRESS_LENGTH_MAX) throw new MalformedMessageError("an address is too long");
   if (withinMs > PROBE_FOR_MS_MAX) throw new MalformedMessageError("a probe must not take so long");
-  return { target: nodeFrom(target), address, withinMs };
+  return { target: decodeNodeId(target), address, withinMs };
 }
 
-export function membersToldToMessage(news: readonly MemberUpdate[]): MembersTold {
+export function gossipToMessage(news: readonly MemberUpdate[]): MembersTold {
   return { news: newsToBytes(news) };
 }
 
-export function membersToldFromMessage({ news }: MembersTold__Output): readonly MemberUpdate[] {
+export function gossipFromMessage({ news }: MembersTold__Output): readonly MemberUpdate[] {
   return newsFromBytes(news);
 }
 
-export function comparedToMessage({ digest, news }: MembersCompared): CompareRequest {
+export function compareRequestToMessage({ digest, news }: CompareMembersRequest): CompareRequest {
   return { digest, news: newsToBytes(news) };
 }
 
-export function comparedFromMessage({ digest, news }: CompareRequest__Output): MembersCompared {
+export function compareRequestFromMessage({ digest, news }: CompareRequest__Output): CompareMembersRequest {
   if (digest.length !== DIGEST_BYTES) throw new MalformedMessageError(`a digest has ${DIGEST_BYTES} bytes`);
   return { digest: bytes(digest), news: newsFromBytes(news) };
 }
@@ -83,7 +92,27 @@ function newsFromBytes(buffer: Buffer): readonly MemberUpdate[] {
   return buffer.length === 0 ? [] : decodeMemberUpdates(bytes(buffer));
 }
 
-function nodeFrom(text: string): NodeId {
+function decodeNodeId(text: string): NodeId {
   if (isNodeId(text)) return text;
   throw new MalformedMessageError("a probe names no node");
+}
+
+export function departureFromMessage({ node, action }: DepartRequest__Output): DepartureRequest {
+  if (action === "leave" || action === "rejoin") return { node, action };
+  throw new MalformedMessageError("a request names no known action");
+}
+
+export function refusalToMessage(refusal: DepartureRefusal | undefined): DepartAnswer {
+  if (refusal === undefined) return {};
+  return { refusal: refusal.message, isConflict: refusal.isConflict, detailJson: JSON.stringify(refusal.detail ?? {}) };
+}
+
+export function refusalFromMessage({
+  refusal,
+  isConflict,
+  detailJson,
+}: DepartAnswer__Output): DepartureRefusal | undefined {
+  if (refusal === undefined) return undefined;
+  const detail: unknown = JSON.parse(detailJson);
+  return { isConflict, message: refusal, detail };
 }

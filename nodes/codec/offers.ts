@@ -4,7 +4,7 @@ import { isNodeId } from "../../shared/cluster/identity.ts";
 import { OFFERS_PER_CALL_MAX } from "../../shared/limits.ts";
 import { isRepositoryName } from "../../shared/oci/reference.ts";
 import type { Offer } from "../ports/offers.ts";
-import { bytes, integer, MalformedMessageError, parsedDigest } from "./fields.ts";
+import { bytes, decodeDigest, integer, MalformedMessageError } from "./fields.ts";
 
 export function offersToMessage(offers: readonly Offer[]): OfferRequest {
   return { offers: offers.map((offer) => offerToMessage(offer)) };
@@ -34,7 +34,7 @@ function offerFromMessage({ repository: repo, digest, size, data, upload, follow
   return {
     kind: "blob",
     repo,
-    digest: parsedDigest(digest),
+    digest: decodeDigest(digest),
     size: integer(size),
     bytes: data === undefined ? undefined : bytes(data),
     followed: follower === undefined ? undefined : { upload: integer(upload), by: follower },

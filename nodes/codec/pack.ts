@@ -29,7 +29,7 @@ export function pack(changes: readonly Uint8Array[]): Uint8Array {
  * many changes. Millions of empty ones would fit into a few kilobytes, and block the event loop for half a minute.
  */
 export function unpack(packed: Uint8Array): readonly Uint8Array[] {
-  const reader = new ByteReader(inflated(packed));
+  const reader = new ByteReader(inflate(packed));
   const count = reader.readVarint();
   if (count > CHANGES_MAX) throw new MalformedBytesError(`a pack has more than ${CHANGES_MAX} changes`);
   const changes = Array.from({ length: count }, () => reader.readBytes());
@@ -37,7 +37,7 @@ export function unpack(packed: Uint8Array): readonly Uint8Array[] {
   return changes;
 }
 
-function inflated(packed: Uint8Array): Uint8Array {
+function inflate(packed: Uint8Array): Uint8Array {
   try {
     const bytes = inflateRawSync(packed, { maxOutputLength: RPC_MESSAGE_BYTES_MAX });
     return new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.length);

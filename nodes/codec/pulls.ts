@@ -9,22 +9,24 @@ import { DIGESTS_PER_CALL_MAX } from "../../shared/limits.ts";
 import type { Digest } from "../../shared/oci/digest.ts";
 import { isRepositoryName, isTag, type RepositoryName, type Tag } from "../../shared/oci/reference.ts";
 import type { PullTimes, RepositoryPullTimes } from "../ports/peers.ts";
-import { integer, MalformedMessageError, parsedDigest } from "./fields.ts";
+import { decodeDigest, integer, MalformedMessageError } from "./fields.ts";
 
-type AskedPulls = [repo: RepositoryName, names: readonly (Tag | Digest)[]];
+type LastPullsArgs = [repo: RepositoryName, names: readonly (Tag | Digest)[]];
 
-export function lastPullsRequestFromMessage({ repository: repo, references }: LastPullsRequest__Output): AskedPulls {
+export function lastPullsRequestFromMessage({ repository: repo, references }: LastPullsRequest__Output): LastPullsArgs {
   if (!isRepositoryName(repo)) throw new MalformedMessageError("a request names no repository");
   if (references.length > DIGESTS_PER_CALL_MAX) throw new MalformedMessageError("a request names too many images");
-  return [repo, references.map((name) => (isTag(name) ? name : parsedDigest(name)))];
+  return [repo, references.map((name) => (isTag(name) ? name : decodeDigest(name)))];
 }
 
 export function pullTimesToMessage(times: PullTimes): LastPullsAnswer {
   return { ...times, pulledMs: [...times.pulledMs], pushedMs: [...times.pushedMs], waitedMs: [...times.waitedMs] };
 }
 
-export function pullTimesFromMessage(message: LastPullsAnswer__Output, asked: number): PullTimes {
-  if (message.pulledMs.length !== asked) throw new MalformedMessageError("an answer has not one time for each image");
+export function pullTimesFromMessage(message: LastPullsAnswer__Output, nameCount: number): PullTimes {
+  if (message.pulledMs.length !== nameCount) {
+    throw new MalformedMessageError("an answer has not one time for each image");
+  }
   return {
     pulledMs: message.pulledMs.map((atMs) => integer(atMs)),
     pushedMs: message.pushedMs.map((atMs) => integer(atMs)),
@@ -36,7 +38,7 @@ export function pullTimesFromMessage(message: LastPullsAnswer__Output, asked: nu
 
 /** Parses `after` and `next`. */
 export function repositoryCursorFromMessage(text: string): RepositoryName | undefined {
-  return text === "" ? undefined : parsedRepository(text);
+  return text === "" ? undefined : decodeRepository(text);
 }
 
 export function repositoryPullsToMessage({ pulledMs, next, ...times }: RepositoryPullTimes): RepositoryPullsAnswer {
@@ -49,14 +51,14 @@ export function repositoryPullsFromMessage(message: RepositoryPullsAnswer__Outpu
     throw new MalformedMessageError("an answer has not one time for each name");
   }
   return {
-    pulledMs: new Map(pulledMs.map((atMs, index) => [parsedRepository(repositories[index] ?? ""), integer(atMs)])),
+    pulledMs: new Map(pulledMs.map((atMs, index) => [decodeRepository(repositories[index] ?? ""), integer(atMs)])),
     completeSinceMs: integer(message.completeSinceMs),
     wallMs: integer(message.wallMs),
     next: repositoryCursorFromMessage(message.next),
   };
 }
 
-function parsedRepository(text: string): RepositoryName {
+function decodeRepository(text: string): RepositoryName {
   if (isRepositoryName(text)) return text;
   throw new MalformedMessageError("a message names no repository");
 }

@@ -24,7 +24,7 @@ import {
 import { unreachable } from "../../shared/invariant.ts";
 import { OP_BATCH_OPS_MAX, UNAPPLIED_MAX, VECTOR_ORIGINS_MAX } from "../../shared/limits.ts";
 import type { OpBatch, PublisherFrame, PullFrame, SubscriberFrame, Wanted } from "../ports/peers.ts";
-import { bytes, integer, MalformedMessageError, milliseconds, parsedOrigin, present } from "./fields.ts";
+import { bytes, decodeOrigin, integer, MalformedMessageError, milliseconds, required } from "./fields.ts";
 import { pack, unpack } from "./pack.ts";
 
 const CHAIN_BYTES = 16;
@@ -49,11 +49,11 @@ export function subscriberFrameToMessage(frame: SubscriberFrame): SubscriberFram
 export function subscriberFrameFromMessage(message: SubscriberFrame__Output): SubscriberFrame {
   switch (message.frame) {
     case "ack":
-      return { kind: "ack", held: decodeVersionVector(present(message.ack, "a frame holds no ack").held) };
+      return { kind: "ack", held: decodeVersionVector(required(message.ack, "a frame holds no ack").held) };
     case "want":
-      return { kind: "want", wanted: wantedFromMessage(present(message.want, "a frame wants nothing")) };
+      return { kind: "want", wanted: wantedFromMessage(required(message.want, "a frame wants nothing")) };
     case "credit":
-      return { kind: "credit", granted: integer(present(message.credit, "a frame grants nothing").granted) };
+      return { kind: "credit", granted: integer(required(message.credit, "a frame grants nothing").granted) };
     case "ask":
       return { kind: "ask" };
     case undefined:
@@ -65,7 +65,7 @@ export function subscriberFrameFromMessage(message: SubscriberFrame__Output): Su
 
 function wantedFromMessage({ origins }: Want__Output): readonly Wanted[] {
   if (origins.length > VECTOR_ORIGINS_MAX) throw new MalformedMessageError("a subscriber wants too many origins");
-  return origins.map(({ origin, after }) => ({ origin: parsedOrigin(origin), after: integer(after) }));
+  return origins.map(({ origin, after }) => ({ origin: decodeOrigin(origin), after: integer(after) }));
 }
 
 export function publisherFrameToMessage(frame: PublisherFrame): PublisherFrameMessage {
@@ -98,19 +98,19 @@ function agesToMessage({ closedAgoMs, sentMs }: Ages): { readonly closedAgoMs?: 
 export function publisherFrameFromMessage(message: PublisherFrame__Output): PublisherFrame {
   switch (message.frame) {
     case "ops":
-      return { kind: "ops", batch: batchFromMessage(present(message.ops, "a frame holds no ops")) };
+      return { kind: "ops", batch: batchFromMessage(required(message.ops, "a frame holds no ops")) };
     case "heads": {
-      const { held, chains, closed, closedAgoMs, wallMs, sentMs } = present(message.heads, "a frame holds no heads");
-      const at = { closed: timestamp(closed), closedAgoMs, wallMs: milliseconds(wallMs), sentMs: sentFrom(sentMs) };
+      const { held, chains, closed, closedAgoMs, wallMs, sentMs } = required(message.heads, "a frame holds no heads");
+      const at = { closed: decodeHlc(closed), closedAgoMs, wallMs: milliseconds(wallMs), sentMs: decodeSentMs(sentMs) };
       return { kind: "heads", held: decodeVersionVector(held), chains: chainsFromMessages(chains), ...at };
     }
     case "heartbeat": {
-      const { hash, closedAgoMs, sentMs } = present(message.heartbeat, "a frame holds no heartbeat");
-      const at = { closedAgoMs, sentMs: sentFrom(sentMs) };
-      return { kind: "heartbeat", hash: hash === undefined ? undefined : parsedVectorHash(hash), ...at };
+      const { hash, closedAgoMs, sentMs } = required(message.heartbeat, "a frame holds no heartbeat");
+      const at = { closedAgoMs, sentMs: decodeSentMs(sentMs) };
+      return { kind: "heartbeat", hash: hash === undefined ? undefined : decodeVectorHash(hash), ...at };
     }
     case "lost":
-      return { kind: "lost", origin: parsedOrigin(present(message.lost, "a frame has lost nothing").origin) };
+      return { kind: "lost", origin: decodeOrigin(required(message.lost, "a frame has lost nothing").origin) };
     case undefined:
       throw new MalformedMessageError("a publisher sent a frame of no known kind");
     default:
@@ -119,7 +119,7 @@ export function publisherFrameFromMessage(message: PublisherFrame__Output): Publ
 }
 
 /** Peers with an older version do not say when they sent a frame. */
-function sentFrom(sentMs: number | undefined): number | undefined {
+function decodeSentMs(sentMs: number | undefined): number | undefined {
   return sentMs === undefined ? undefined : milliseconds(sentMs);
 }
 
@@ -154,13 +154,13 @@ export function pullFrameToMessage(frame: PullFrame): PullFrameMessage {
 export function pullFrameFromMessage(message: PullFrame__Output): PullFrame {
   switch (message.frame) {
     case "ops":
-      return { kind: "ops", batch: batchFromMessage(present(message.ops, "a frame holds no ops")) };
+      return { kind: "ops", batch: batchFromMessage(required(message.ops, "a frame holds no ops")) };
     case "live": {
-      const { packed } = present(message.live, "a frame holds no changes");
+      const { packed } = required(message.live, "a frame holds no changes");
       return { kind: "live", changes: unpack(packed) };
     }
     case "unapplied": {
-      const { ops, registers } = present(message.unapplied, "a frame holds nothing unapplied");
+      const { ops, registers } = required(message.unapplied, "a frame holds nothing unapplied");
       if (ops.length + registers.length > UNAPPLIED_MAX) throw new MalformedMessageError("too much is unapplied");
       return {
         kind: "unapplied",
@@ -169,7 +169,7 @@ export function pullFrameFromMessage(message: PullFrame__Output): PullFrame {
       };
     }
     case "end": {
-      const { held, chains } = present(message.end, "a frame holds no end");
+      const { held, chains } = required(message.end, "a frame holds no end");
       return {
         kind: "end",
         held: decodeVersionVector(held),
@@ -192,12 +192,12 @@ function batchFromMessage(message: OpBatch__Output): OpBatch {
   if (from < 1) throw new MalformedMessageError("ops are numbered from 1");
   if (message.ops.length > OP_BATCH_OPS_MAX) throw new MalformedMessageError("a batch has too many ops");
   return {
-    origin: parsedOrigin(message.origin),
+    origin: decodeOrigin(message.origin),
     from,
     ops: message.packed.length > 0 ? unpack(message.packed) : message.ops.map((op) => bytes(op)),
     // Empty when the sender does not know the chain.
-    chain: message.chain.length === 0 ? new Uint8Array() : parsedChain(message.chain),
-    base: message.base.length === 0 ? new Uint8Array() : parsedChain(message.base),
+    chain: message.chain.length === 0 ? new Uint8Array() : decodeChain(message.chain),
+    base: message.base.length === 0 ? new Uint8Array() : decodeChain(message.base),
   };
 }
 
@@ -206,26 +206,26 @@ function chainsToMessages(chains: ReadonlyMap<Origin, Uint8Array>): { origin: st
 }
 
 function chainsFromMessages(chains: readonly Chain__Output[]): ReadonlyMap<Origin, Uint8Array> {
-  return new Map(chains.map(({ origin, chain }) => [parsedOrigin(origin), parsedChain(chain)]));
+  return new Map(chains.map(({ origin, chain }) => [decodeOrigin(origin), decodeChain(chain)]));
 }
 
 function dotFromMessage(origin: string, text: string): Dot {
   const seq = integer(text);
   if (seq < 1) throw new MalformedMessageError("ops are numbered from 1");
-  return { origin: parsedOrigin(origin), seq };
+  return { origin: decodeOrigin(origin), seq };
 }
 
-function parsedVectorHash(buffer: Buffer): Uint8Array {
+function decodeVectorHash(buffer: Buffer): Uint8Array {
   if (buffer.length === VECTOR_HASH_BYTES) return bytes(buffer);
   throw new MalformedMessageError(`the hash of a vector has ${VECTOR_HASH_BYTES} bytes`);
 }
 
-function parsedChain(buffer: Buffer): Uint8Array {
+function decodeChain(buffer: Buffer): Uint8Array {
   if (buffer.length !== CHAIN_BYTES) throw new MalformedMessageError(`a hash chain has ${CHAIN_BYTES} bytes`);
   return bytes(buffer);
 }
 
-function timestamp(text: string): Hlc {
+function decodeHlc(text: string): Hlc {
   const value = BigInt(text);
   if (isHlc(value)) return value;
   throw new MalformedMessageError("a timestamp does not fit 64 bits");

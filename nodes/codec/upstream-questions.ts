@@ -6,9 +6,9 @@ import { isJsonObject, type JsonObject, parseJson } from "../../shared/encoding/
 import { MANIFEST_JSON_DEPTH_MAX } from "../../shared/limits.ts";
 import { isRepositoryName } from "../../shared/oci/reference.ts";
 import type { RelayedQuestion, UpstreamAnswer } from "../ports/upstream-questions.ts";
-import { bytes, MalformedMessageError, milliseconds, parsedDigest, present } from "./fields.ts";
+import { bytes, decodeDigest, MalformedMessageError, milliseconds, required } from "./fields.ts";
 import { imageRequestFromMessage, imageRequestToMessage } from "./images.ts";
-import { parsedTag } from "./last-values.ts";
+import { decodeTag } from "./last-values.ts";
 
 export function upstreamQuestionToMessage(question: RelayedQuestion): UpstreamRequest {
   const { method, repo, url } = question;
@@ -24,7 +24,7 @@ export function upstreamQuestionFromMessage(message: UpstreamRequest__Output): R
   if (method === "resolve" || method === "manifest") return { method, ...common, ...imageRequestFromMessage(message) };
   if (!isRepositoryName(repo)) throw new MalformedMessageError("a request names no repository");
   if (method === "tags" || method === "catalog") return { method, url, repo };
-  if (method === "referrers") return { method, ...common, repo, subject: parsedDigest(reference) };
+  if (method === "referrers") return { method, ...common, repo, subject: decodeDigest(reference) };
   throw new MalformedMessageError("a request for an upstream has an unknown method");
 }
 
@@ -46,19 +46,19 @@ export function upstreamAnswerFromMessage(message: UpstreamReply__Output): Upstr
   if (failure !== null) {
     const kind = UPSTREAM_FAILURES.find((known) => known === failure.kind);
     const waitMs = failure.retryAfterMs === undefined ? undefined : milliseconds(failure.retryAfterMs);
-    return { failure: new UpstreamError(present(kind, "a failure is of an unknown kind"), failure.message, waitMs) };
+    return { failure: new UpstreamError(required(kind, "a failure is of an unknown kind"), failure.message, waitMs) };
   }
   if (manifest !== null) {
     const { mediaType } = manifest;
-    return { manifest: { digest: parsedDigest(manifest.digest), mediaType, bytes: bytes(manifest.bytes) } };
+    return { manifest: { digest: decodeDigest(manifest.digest), mediaType, bytes: bytes(manifest.bytes) } };
   }
   if (catalog !== null) return { catalog: catalog.entries.filter(isRepositoryName) };
-  if (tags !== null) return { tags: tags.entries.map((tag) => parsedTag(tag)) };
-  if (referrers !== null) return { referrers: referrers.entries.map((entry) => parsedDescriptor(entry)) };
-  return digest === undefined ? {} : { digest: parsedDigest(digest) };
+  if (tags !== null) return { tags: tags.entries.map((tag) => decodeTag(tag)) };
+  if (referrers !== null) return { referrers: referrers.entries.map((entry) => decodeDescriptor(entry)) };
+  return digest === undefined ? {} : { digest: decodeDigest(digest) };
 }
 
-function parsedDescriptor(text: string): JsonObject {
+function decodeDescriptor(text: string): JsonObject {
   try {
     const json = parseJson(Buffer.from(text), MANIFEST_JSON_DEPTH_MAX);
     if (isJsonObject(json)) return json;

@@ -10,7 +10,7 @@ export type UploadNumber = number;
 export type UploadOffer = { readonly kind: "upload"; readonly repo: RepositoryName; readonly upload: UploadNumber };
 
 /** A blob that is durable at the caller. */
-export type BlobOffer = {
+export type StoredBlobOffer = {
   readonly kind: "blob";
   readonly repo: RepositoryName;
   readonly digest: Digest;
@@ -21,4 +21,4 @@ export type BlobOffer = {
   readonly followed?: { readonly upload: UploadNumber; readonly by: NodeId } | undefined;
 };
 
-export type Offer = UploadOffer | BlobOffer;
+export type Offer = UploadOffer | StoredBlobOffer;

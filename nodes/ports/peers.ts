@@ -384,7 +384,7 @@ export type ProbeAnswer = {
 
 export type ProbeFor = { readonly target: NodeId; readonly address: PeerAddress; readonly withinMs: number };
 
-export type MembersCompared = {
+export type CompareMembersRequest = {
   /** A 16-byte hash of the caller's member list. */
   readonly digest: Uint8Array;
   /** The caller's own entry. */
@@ -396,14 +396,14 @@ export type MembersCompared = {
  * aborts.
  */
 export type PeerCalls = {
-  readonly greet: (nodeInfo: NodeInfo, signal: AbortSignal) => Promise<NodeInfo>;
+  readonly handshake: (nodeInfo: NodeInfo, signal: AbortSignal) => Promise<NodeInfo>;
   readonly probe: (probe: Probe, signal: AbortSignal) => Promise<ProbeAnswer>;
   /** Asks the callee to probe a third node; resolves with whether it was reached. */
   readonly probeFor: (request: ProbeFor, signal: AbortSignal) => Promise<boolean>;
-  readonly tellMembers: (news: readonly MemberUpdate[], signal: AbortSignal) => Promise<void>;
+  readonly gossip: (news: readonly MemberUpdate[], signal: AbortSignal) => Promise<void>;
   /** Returns the callee's member list, or `undefined` when the caller's is the same. */
   readonly compareMembers: (
-    compared: MembersCompared,
+    compared: CompareMembersRequest,
     signal: AbortSignal,
   ) => Promise<readonly MemberUpdate[] | undefined>;
   /** Ends when either side ends or `signal` aborts. */

@@ -14,7 +14,7 @@ export type Reserve = {
   readonly totalBytes: () => number;
   readonly heldBytes: () => number;
   /** Whether the entire reserve is allocated. */
-  readonly isWhole: () => boolean;
+  readonly isFullyAllocated: () => boolean;
   /** Frees the reserve, except for `partsKept`. The space can be written to when this resolves. */
   readonly release: (partsKept?: number) => Promise<void>;
   /**

@@ -20,7 +20,7 @@ export type RowStore = Pick<Kv, "get" | "getMany" | "entries" | "close"> & {
 };
 
 /** The directory of a row store, with the operations that recover from damage. */
-export type RowStorePlace = {
+export type RowStoreDirectory = {
   /** Opens the store, which is empty when there was none. Returns `undefined` when it is too damaged to be opened. */
   readonly open: () => Promise<RowStore | undefined>;
   /**
@@ -33,12 +33,12 @@ export type RowStorePlace = {
    * process; the caller closes it. Returns `undefined` when there is none. Rows may be missing, damaged, or older than
    * their last write.
    */
-  readonly remains: () => Promise<Remains | undefined>;
+  readonly remains: () => Promise<SalvagedRows | undefined>;
   /** Marks salvage as finished. The damaged store stays on disk, but is no longer opened. */
   readonly forget: () => Promise<void>;
 };
 
-export type Remains = Pick<Kv, "get" | "entries" | "close"> & {
+export type SalvagedRows = Pick<Kv, "get" | "entries" | "close"> & {
   /** Names of the files of which some rows could not be read. */
   readonly damagedFiles?: readonly string[];
 };

@@ -1,7 +1,7 @@
 import type { ByteSpan } from "../../shared/oci/byte-range.ts";
 
 /** A socket to which the kernel can send a file directly (sendfile). */
-export type Outlet = {
+export type SendTarget = {
   /** File descriptor of the connection; it need only be open during the call. */
   readonly socket: number;
   /** Milliseconds without progress after which the connection is closed. */
@@ -17,5 +17,5 @@ export type Sendable = {
    * the moment; nothing was sent then. Otherwise resolves with whether every byte was sent; if not, or if the bytes
    * can't be read, the connection is ended.
    */
-  readonly sendTo?: (span: ByteSpan, outlet: Outlet) => Promise<boolean | undefined> | undefined;
+  readonly sendTo?: (span: ByteSpan, outlet: SendTarget) => Promise<boolean | undefined> | undefined;
 };

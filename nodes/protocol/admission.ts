@@ -7,7 +7,7 @@
  */
 
 /** One of the two nodes. "Changes" are writes of clients that the other node does not have. */
-export type Party = {
+export type AdmissionParty = {
   /** Whether the node has accounts enabled, and has caught up with them. */
   readonly isReady: boolean;
   readonly hasChanges: boolean;
@@ -17,11 +17,11 @@ export type Party = {
   readonly isListed: boolean;
 };
 
-export type Meeting = {
-  readonly own: Party;
-  readonly stranger: Party;
+export type AdmissionFacts = {
+  readonly own: AdmissionParty;
+  readonly other: AdmissionParty;
   /** Whether the untrusted node's accounts were turned on first. */
-  readonly isStrangerOlder: boolean;
+  readonly isOtherOlder: boolean;
   /** Whether an administrator here has admitted the untrusted node's domain. */
   readonly hasConsent: boolean;
   /** Whether this node knows no other member, and its configuration tells it to join some. */
@@ -29,32 +29,32 @@ export type Meeting = {
 };
 
 /** Whether a ready node drops its own accounts, and waits to join the other's domain. At most one of the two does. */
-export function givesWay({ own, stranger, isStrangerOlder, hasConsent, isNewcomer }: Meeting): boolean {
-  if (!stranger.isReady) return false;
+export function mustDropAccounts({ own, other, isOtherOlder, hasConsent, isNewcomer }: AdmissionFacts): boolean {
+  if (!other.isReady) return false;
   // A member that has forgotten the other lost its disk. Two that know each other enabled accounts in a partition.
-  const hasLostDisk = own.isListed && !stranger.isListed;
-  if (isStrangerOlder) return hasLostDisk || !own.hasChanges || (hasConsent && own.isAdmitted);
-  return !own.hasChanges && stranger.hasChanges && (own.isListed || (isNewcomer && !stranger.isListed));
+  const hasLostDisk = own.isListed && !other.isListed;
+  if (isOtherOlder) return hasLostDisk || !own.hasChanges || (hasConsent && own.isAdmitted);
+  return !own.hasChanges && other.hasChanges && (own.isListed || (isNewcomer && !other.isListed));
 }
 
-export function mayJoin({ own, stranger }: Meeting): boolean {
-  return stranger.isReady && own.isAdmitted;
+export function mayJoin({ own, other }: AdmissionFacts): boolean {
+  return other.isReady && own.isAdmitted;
 }
 
 /**
  * Decides about an untrusted node of a release without trust domains, which checks nothing itself and cannot be
  * admitted. `hasSharedHistory`: it holds part of this node's audit log, so it has been inside the domain.
  */
-export function judgeLegacy(
-  { own, stranger }: Meeting,
+export function decideForLegacyNode(
+  { own, other }: AdmissionFacts,
   position: "founding" | "waiting" | "member",
   hasSharedHistory: boolean,
 ): "trust" | "give-way" | "refuse" {
-  if (position === "waiting") return stranger.isReady && !own.hasChanges ? "trust" : "refuse";
+  if (position === "waiting") return other.isReady && !own.hasChanges ? "trust" : "refuse";
   if (position === "founding") {
-    if (stranger.isReady) return "give-way";
-    return stranger.isListed || !own.hasChanges ? "trust" : "refuse";
+    if (other.isReady) return "give-way";
+    return other.isListed || !own.hasChanges ? "trust" : "refuse";
   }
-  if (hasSharedHistory || !stranger.hasChanges) return "trust";
-  return own.isReady && stranger.isReady && !own.hasChanges && !stranger.isListed ? "give-way" : "refuse";
+  if (hasSharedHistory || !other.hasChanges) return "trust";
+  return own.isReady && other.isReady && !own.hasChanges && !other.isListed ? "give-way" : "refuse";
 }

@@ -15,13 +15,13 @@
  */
 
 const HOUR_MS = 60 * 60 * 1000;
-const JUMP_PER_DOUBT = 7;
-const DOUBT_MS_MIN = HOUR_MS;
+const JUMP_PER_PROBATION = 7;
+const PROBATION_MS_MIN = HOUR_MS;
 /** A new data directory has no earlier clock reading, so its whole first reading counts as a jump. */
-const FIRST_DOUBT_MS = 24 * HOUR_MS;
+const FIRST_PROBATION_MS = 24 * HOUR_MS;
 const JUMPS_MAX = 32;
 /** Smaller jumps are everyday restarts. */
-const NOTABLE_MS_MIN = HOUR_MS;
+const LARGE_JUMP_MS_MIN = HOUR_MS;
 
 export type Jump = {
   /** What the wall clock showed before; 0 for the first reading of a data directory. */
@@ -38,7 +38,7 @@ export function jumpsAfter(before: readonly Jump[], byMs: number, { wallMs, runn
   // The running time starts over if its row is damaged.
   const jumps = before
     .map((jump) => ({ ...jump, atMs: Math.min(jump.atMs, runningMs) }))
-    .filter((jump) => runningMs < jump.atMs + doubtMs(jump));
+    .filter((jump) => runningMs < jump.atMs + probationMs(jump));
   if (byMs > 0) jumps.push({ fromMs: Math.max(0, wallMs - byMs), byMs, atMs: runningMs });
   for (let backMs = -byMs, last = jumps.at(-1); backMs > 0 && last !== undefined; last = jumps.at(-1)) {
     jumps.pop();
@@ -50,8 +50,8 @@ export function jumpsAfter(before: readonly Jump[], byMs: number, { wallMs, runn
   return [...jumps.slice(0, -2), { ...earlier, byMs: earlier.byMs + later.byMs, atMs: later.atMs }];
 }
 
-function doubtMs({ fromMs, byMs }: Jump): number {
-  return fromMs === 0 ? FIRST_DOUBT_MS : Math.max(DOUBT_MS_MIN, Math.ceil(byMs / JUMP_PER_DOUBT));
+function probationMs({ fromMs, byMs }: Jump): number {
+  return fromMs === 0 ? FIRST_PROBATION_MS : Math.max(PROBATION_MS_MIN, Math.ceil(byMs / JUMP_PER_PROBATION));
 }
 
 /** Ages at one moment. All times are Unix times. */
@@ -64,7 +64,7 @@ export class Ages {
     this.nowMs = wallMs;
     this.#jumps = jumps
       .map((jump) => ({ ...jump, agoMs: runningMs - jump.atMs }))
-      .filter((jump) => jump.agoMs < doubtMs(jump));
+      .filter((jump) => jump.agoMs < probationMs(jump));
   }
 
   /** Returns the latest timestamp that is at least `ageMs` old. It may be negative. */
@@ -78,12 +78,14 @@ export class Ages {
 
   /** Returns when the timestamp will be `ageMs` old if the node keeps running; at most now if it already is. */
   dueMs(stampMs: number, ageMs: number): number {
-    const doubts = this.#jumps.flatMap((jump) =>
-      jump.agoMs < ageMs ? { byMs: jump.byMs, endMs: this.nowMs + Math.min(ageMs, doubtMs(jump)) - jump.agoMs } : [],
+    const probations = this.#jumps.flatMap((jump) =>
+      jump.agoMs < ageMs
+        ? { byMs: jump.byMs, endMs: this.nowMs + Math.min(ageMs, probationMs(jump)) - jump.agoMs }
+        : [],
     );
     let lateMs = this.nowMs - this.cutoffMs(ageMs);
     let dueMs = stampMs + lateMs;
-    for (const { byMs, endMs } of doubts.toSorted((left, right) => left.endMs - right.endMs)) {
+    for (const { byMs, endMs } of probations.toSorted((left, right) => left.endMs - right.endMs)) {
       lateMs -= byMs;
       dueMs = Math.min(dueMs, Math.max(endMs, stampMs + lateMs));
     }
@@ -92,19 +94,19 @@ export class Ages {
 
   /** Adds this node's later jumps to one of its timestamps, for a peer that does not know of them. 0 stays 0. */
   forPeerMs(stampMs: number): number {
-    const byMs = this.#notable().reduce((sum, jump) => (stampMs <= jump.fromMs ? sum + jump.byMs : sum), 0);
+    const byMs = this.#largeJumps().reduce((sum, jump) => (stampMs <= jump.fromMs ? sum + jump.byMs : sum), 0);
     return stampMs === 0 || byMs === 0 ? stampMs : Math.max(stampMs, Math.min(this.nowMs, stampMs + byMs));
   }
 
   /** The sum of the jumps that are large enough to report to an operator, and when the last probation ends. */
-  get doubted(): { readonly byMs: number; readonly untilMs: number } | undefined {
-    const jumps = this.#notable();
+  get onProbation(): { readonly byMs: number; readonly untilMs: number } | undefined {
+    const jumps = this.#largeJumps();
     if (jumps.length === 0) return undefined;
     const byMs = jumps.reduce((sum, jump) => sum + jump.byMs, 0);
-    return { byMs, untilMs: this.nowMs + Math.max(...jumps.map((jump) => doubtMs(jump) - jump.agoMs)) };
+    return { byMs, untilMs: this.nowMs + Math.max(...jumps.map((jump) => probationMs(jump) - jump.agoMs)) };
   }
 
-  #notable(): readonly (Jump & { readonly agoMs: number })[] {
-    return this.#jumps.filter(({ fromMs, byMs }) => fromMs > 0 && byMs >= NOTABLE_MS_MIN);
+  #largeJumps(): readonly (Jump & { readonly agoMs: number })[] {
+    return this.#jumps.filter(({ fromMs, byMs }) => fromMs > 0 && byMs >= LARGE_JUMP_MS_MIN);
   }
 }

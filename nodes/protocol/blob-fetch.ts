@@ -70,7 +70,7 @@ export type BlobFetchInput = { readonly nowMs: number } & (
   | { readonly kind: "searched"; readonly peersLeft: number; readonly mayFallBack?: boolean }
   | { readonly kind: "fallback"; readonly holder: Holder | undefined }
   /** The driver is waiting for more bytes. The stall timeout starts after `graceMs`, or at once. */
-  | { readonly kind: "asked"; readonly read: number; readonly graceMs?: number; readonly isSplit?: boolean }
+  | { readonly kind: "waiting"; readonly read: number; readonly graceMs?: number; readonly isSplit?: boolean }
   /** The current speed of each holder that could take over, and of the one that is read from. */
   | {
       readonly kind: "measured";
@@ -134,10 +134,10 @@ type Phase =
       readonly read: number;
       readonly node: HolderName;
       /** Since when this node has been waiting for bytes; `undefined` while it processes the previous ones. */
-      readonly owesSinceMs: number | undefined;
+      readonly waitingSinceMs: number | undefined;
       /** Bytes sent since the last full `RPC_BLOB_CHUNK_BYTES`, and the total time spent waiting for them. */
       readonly sentBytes: number;
-      readonly owedMs: number;
+      readonly waitedMs: number;
     }
   | { readonly kind: "finishing" }
   | { readonly kind: "over" };
@@ -189,8 +189,8 @@ export class BlobFetch implements Machine<BlobFetchInput, BlobFetchEffect> {
         return this.#phase.kind === "seeking" ? this.#proceed(input.nowMs) : [];
       case "fallback":
         return this.#onFallback(input.holder, input.nowMs);
-      case "asked":
-        return this.#onAsked(input.read, input.nowMs + (input.graceMs ?? 0), input.isSplit === true);
+      case "waiting":
+        return this.#onWaiting(input.read, input.nowMs + (input.graceMs ?? 0), input.isSplit === true);
       case "measured":
         return this.#onMeasured(input.read, input.bytesPerMs);
       case "resumed":
@@ -200,7 +200,7 @@ export class BlobFetch implements Machine<BlobFetchInput, BlobFetchEffect> {
       case "ended":
         return this.#onEnded(input.read, input.nowMs);
       case "broke":
-        return this.#isReading(input.read) ? this.#reject(input.nowMs) : [];
+        return this.#isReading(input.read) ? this.#failOver(input.nowMs) : [];
       case "retracted":
         return this.#onRetracted(input.read, input.nowMs);
       case "interrupted":
@@ -243,9 +243,9 @@ export class BlobFetch implements Machine<BlobFetchInput, BlobFetchEffect> {
     return this.step({ kind: "interrupted", nowMs });
   }
 
-  #onAsked(read: number, nowMs: number, isSplit: boolean): readonly BlobFetchEffect[] {
+  #onWaiting(read: number, nowMs: number, isSplit: boolean): readonly BlobFetchEffect[] {
     if (this.#phase.kind !== "reading" || this.#phase.read !== read) return [];
-    this.#phase = { ...this.#phase, owesSinceMs: nowMs };
+    this.#phase = { ...this.#phase, waitingSinceMs: nowMs };
     this.#isSplit ||= isSplit;
     return this.#wakeBy(nowMs + BLOB_FETCH_STALL_MS);
   }
@@ -254,7 +254,9 @@ export class BlobFetch implements Machine<BlobFetchInput, BlobFetchEffect> {
     if (this.#phase.kind !== "reading" || this.#phase.read !== read || this.#switchesLeft === 0) return [];
     for (const [node, holder] of this.#holders) this.#holders.set(node, { ...holder, bytesPerMs: speeds.get(node) });
     const current = this.#holders.get(this.#phase.node);
-    const others = this.#untried().filter((other) => other !== current && speeds.has(other.node) && this.#fits(other));
+    const others = this.#untried().filter(
+      (other) => other !== current && speeds.has(other.node) && this.#canResume(other),
+    );
     const faster = current && fasterHolder(current, others, current.size - this.#received);
     if (faster === undefined) return [];
     this.#switchesLeft -= 1;
@@ -268,9 +270,9 @@ export class BlobFetch implements Machine<BlobFetchInput, BlobFetchEffect> {
     if (received > this.#size) return [{ kind: "leave" }, ...this.#exclude(node, "too-long", nowMs)];
 
     const sentBytes = this.#phase.sentBytes + bytes;
-    const owedMs = this.#phase.owedMs + Math.max(0, nowMs - (this.#phase.owesSinceMs ?? nowMs));
-    const pace = sentBytes < RPC_BLOB_CHUNK_BYTES ? { sentBytes, owedMs } : { sentBytes: 0, owedMs: 0 };
-    this.#phase = { ...this.#phase, ...pace, owesSinceMs: undefined };
+    const waitedMs = this.#phase.waitedMs + Math.max(0, nowMs - (this.#phase.waitingSinceMs ?? nowMs));
+    const pace = sentBytes < RPC_BLOB_CHUNK_BYTES ? { sentBytes, waitedMs } : { sentBytes: 0, waitedMs: 0 };
+    this.#phase = { ...this.#phase, ...pace, waitingSinceMs: undefined };
     this.#received = received;
     this.#senders.add(node);
     if (received >= this.#furthest + BLOB_FETCH_PROGRESS_BYTES) {
@@ -331,17 +333,17 @@ export class BlobFetch implements Machine<BlobFetchInput, BlobFetchEffect> {
   #onWoke(nowMs: number): readonly BlobFetchEffect[] {
     const phase = this.#phase;
     if (phase.kind === "pausing") return nowMs < phase.untilMs ? this.#wakeBy(phase.untilMs) : this.#search();
-    if (phase.kind !== "reading" || phase.owesSinceMs === undefined) return [];
-    const patienceMs = this.#hasOther(phase.node) ? BLOB_FETCH_STALL_MS - phase.owedMs : BLOB_FETCH_LAST_STALL_MS;
-    const stalledAtMs = phase.owesSinceMs + patienceMs;
-    if (nowMs >= stalledAtMs) return [{ kind: "leave" }, ...this.#reject(nowMs)];
+    if (phase.kind !== "reading" || phase.waitingSinceMs === undefined) return [];
+    const timeoutMs = this.#hasOther(phase.node) ? BLOB_FETCH_STALL_MS - phase.waitedMs : BLOB_FETCH_LAST_STALL_MS;
+    const stalledAtMs = phase.waitingSinceMs + timeoutMs;
+    if (nowMs >= stalledAtMs) return [{ kind: "leave" }, ...this.#failOver(nowMs)];
     // Checks again before the timeout, because another holder may be found meanwhile.
     return this.#wakeBy(Math.min(stalledAtMs, nowMs + BLOB_FETCH_STALL_MS));
   }
 
   /** Reports whether another holder could resume where `node` stopped. */
   #hasOther(node: HolderName): boolean {
-    return this.#untried().some((holder) => holder.node !== node && this.#fits(holder));
+    return this.#untried().some((holder) => holder.node !== node && this.#canResume(holder));
   }
 
   #isReading(read: number): boolean {
@@ -349,7 +351,7 @@ export class BlobFetch implements Machine<BlobFetchInput, BlobFetchEffect> {
   }
 
   /** Moves on from a holder that failed or stalled, and keeps the bytes that it sent. */
-  #reject(nowMs: number): readonly BlobFetchEffect[] {
+  #failOver(nowMs: number): readonly BlobFetchEffect[] {
     if (this.#phase.kind === "reading") this.#tried.add(this.#phase.node);
     if (this.#fallback !== undefined && this.#tried.delete(this.#fallback)) this.#holders.delete(this.#fallback);
     return this.#proceed(nowMs);
@@ -374,7 +376,7 @@ export class BlobFetch implements Machine<BlobFetchInput, BlobFetchEffect> {
   #proceed(nowMs: number): readonly BlobFetchEffect[] {
     this.#phase = { kind: "seeking" };
     const untried = this.#untried();
-    const next = this.#best(untried.filter((holder) => this.#fits(holder)));
+    const next = this.#best(untried.filter((holder) => this.#canResume(holder)));
     if (next !== undefined) return [this.#read(next)];
     if (this.#isSearching) return [];
     const other = this.#best(untried);
@@ -389,7 +391,7 @@ export class BlobFetch implements Machine<BlobFetchInput, BlobFetchEffect> {
   }
 
   /** Reports whether bytes from this holder may follow those that are kept. */
-  #fits({ node, size }: Holder): boolean {
+  #canResume({ node, size }: Holder): boolean {
     if (this.#size !== undefined && size !== this.#size) return false;
     return this.#isMixingAllowed || [...this.#senders].every((sender) => sender === node);
   }
@@ -397,7 +399,7 @@ export class BlobFetch implements Machine<BlobFetchInput, BlobFetchEffect> {
   #read({ node, size }: Holder): BlobFetchEffect {
     this.#reads += 1;
     this.#size = size;
-    this.#phase = { kind: "reading", read: this.#reads, node, owesSinceMs: undefined, sentBytes: 0, owedMs: 0 };
+    this.#phase = { kind: "reading", read: this.#reads, node, waitingSinceMs: undefined, sentBytes: 0, waitedMs: 0 };
     return { kind: "read", read: this.#reads, node, offset: this.#received, size };
   }
 
@@ -428,7 +430,7 @@ export class BlobFetch implements Machine<BlobFetchInput, BlobFetchEffect> {
     const expectedMs = ({ size, roundTripMs, bytesPerMs }: Holder): number =>
       (roundTripMs ?? ROUND_TRIP_MS_UNKNOWN) + Math.max(0, size - this.#received) / (bytesPerMs ?? slowest);
 
-    const byWorth = (left: Holder, right: Holder): number => {
+    const byPreference = (left: Holder, right: Holder): number => {
       if (this.#suspected.has(left.node) !== this.#suspected.has(right.node)) {
         return this.#suspected.has(left.node) ? 1 : -1;
       }
@@ -437,7 +439,7 @@ export class BlobFetch implements Machine<BlobFetchInput, BlobFetchEffect> {
       if (difference !== 0) return difference;
       return left.node < right.node ? -1 : 1;
     };
-    const [best] = holders.toSorted(byWorth);
+    const [best] = holders.toSorted(byPreference);
     return best;
   }
 }

@@ -68,7 +68,7 @@ type Comparison = { readonly aheadMs: number; readonly atMs: number };
 
 export class ClockWatch implements Machine<ClockWatchInput, ClockWatchEffect> {
   readonly #samples = new Map<string, readonly Sample[]>();
-  #isDead = false;
+  #isClockUnset = false;
   #isRefusing = false;
   #isWarned = false;
   /** Consecutive rounds that contradict the current decision. */
@@ -93,18 +93,18 @@ export class ClockWatch implements Machine<ClockWatchInput, ClockWatchEffect> {
 
   /** Returns how far this clock is ahead of the median while writes are refused for it, and else 0. */
   errorMs(wallMs: number, nowMs: number): number {
-    return (this.#isRefusing || this.#isDead ? this.#aheadMs(wallMs, nowMs) : undefined) ?? 0;
+    return (this.#isRefusing || this.#isClockUnset ? this.#aheadMs(wallMs, nowMs) : undefined) ?? 0;
   }
 
   #round({ wallMs, nowMs }: ClockWatchInput & { readonly kind: "round" }): readonly ClockWatchEffect[] {
     if (wallMs < CLOCK_EARLIEST_MS) {
-      const isNews = !this.#isDead;
-      this.#isDead = true;
-      return isNews ? [{ kind: "refuse", why: "epoch" }] : [];
+      const isNew = !this.#isClockUnset;
+      this.#isClockUnset = true;
+      return isNew ? [{ kind: "refuse", why: "epoch" }] : [];
     }
     // The clock has now been set. The next rounds check its offset as usual.
-    if (this.#isDead) {
-      this.#isDead = false;
+    if (this.#isClockUnset) {
+      this.#isClockUnset = false;
       this.#isRefusing = false;
       return [{ kind: "take" }];
     }
@@ -119,9 +119,9 @@ export class ClockWatch implements Machine<ClockWatchInput, ClockWatchEffect> {
       return [isWrong ? { kind: "refuse", why: "offset", aheadMs } : { kind: "take" }];
     }
     const isSuspect = Math.abs(aheadMs) > CLOCK_OFFSET_WARNED_MS;
-    const isNews = isSuspect && !this.#isWarned;
+    const isNew = isSuspect && !this.#isWarned;
     this.#isWarned = isSuspect;
-    return isNews ? [{ kind: "warn", aheadMs }] : [];
+    return isNew ? [{ kind: "warn", aheadMs }] : [];
   }
 
   /** Returns how far this clock is ahead of the median; `undefined` when there are too few peers to compare with. */

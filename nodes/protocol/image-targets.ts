@@ -52,14 +52,14 @@ export function targetsByRules(
 ): ImageTargets {
   const allowed = allowedRegions(policy, image.repo, ring.regions);
   const eager = allowed.filter((region) => rules.some((rule) => modeInRule(rule, region) === "eager"));
-  const asked = Math.max(...rules.flatMap(({ minRegions, writeConcern }) => [minRegions, writeConcern.regions]));
-  const minRegions = Math.min(Math.max(asked, eager.length), allowed.length);
+  const requested = Math.max(...rules.flatMap(({ minRegions, writeConcern }) => [minRegions, writeConcern.regions]));
+  const minRegions = Math.min(Math.max(requested, eager.length), allowed.length);
 
   const live = ring.regionsFor(image.repo).filter((region) => allowed.includes(region));
   const fixed = live.filter(
     (region) => eager.includes(region) || image.authors.some((author) => author.region === region),
   );
-  const regions = [...new Set([...fixed, ...live])].slice(0, Math.max(fixed.length, asked));
+  const regions = [...new Set([...fixed, ...live])].slice(0, Math.max(fixed.length, requested));
   return { allowed, eager, minRegions, copies: copiesByRegion(ring, image.repo, rules, allowed), regions };
 }
 
@@ -75,10 +75,10 @@ function copiesByRegion(
   const wanted = Math.max(...rules.map(({ isCopiesSet, minRegions }) => (isCopiesSet ? 0 : minRegions)));
   let missing = ring.isSpreading ? wanted - copies.values().reduce((sum, count) => sum + count, 0) : 0;
   for (let count = each + 1; missing > 0; count += 1) {
-    const takers = ring.allRegionsFor(repo).filter((region) => copies.has(region) && ring.sizeOf(region) >= count);
-    if (takers.length === 0) break;
-    for (const region of takers.slice(0, missing)) copies.set(region, count);
-    missing -= takers.length;
+    const candidates = ring.allRegionsFor(repo).filter((region) => copies.has(region) && ring.sizeOf(region) >= count);
+    if (candidates.length === 0) break;
+    for (const region of candidates.slice(0, missing)) copies.set(region, count);
+    missing -= candidates.length;
   }
   return copies;
 }

@@ -24,7 +24,7 @@ const STALLED_TICKS = 5;
 /** Minimum time from the start of a successful self-test to the next, which bounds their cost. */
 const PAUSE_TICKS = 2;
 
-export type Call = {
+export type StorageCall = {
   readonly operation: CheckedOperation;
   readonly method: string;
   /** Whether the call goes to an object store. */
@@ -34,44 +34,44 @@ export type Call = {
 export type SelfTest = {
   readonly operation: CheckedOperation;
   /** The storage calls of the self-test that are still pending, oldest first. */
-  readonly calls: Attempt[];
+  readonly calls: StorageAttempt[];
   progressTick: number;
 };
 
-export type Attempt = {
-  readonly call: Call;
+export type StorageAttempt = {
+  readonly call: StorageCall;
   readonly begunTick: number;
   readonly selfTest: SelfTest | undefined;
   dueTick: number;
 };
 
 /** `isShared`: the cause is one that all nodes may have at once, such as a bucket or a lack of space. */
-export type Problem = { readonly reason: string; readonly isShared: boolean };
-export type Failing = Problem & { readonly operation: CheckedOperation; readonly sinceTick: number };
+export type OperationProblem = { readonly reason: string; readonly isShared: boolean };
+export type Failing = OperationProblem & { readonly operation: CheckedOperation; readonly sinceTick: number };
 
 export type OutcomeEffect =
   | { readonly kind: "self-test"; readonly selfTest: SelfTest }
   | { readonly kind: "stalled" | "failed"; readonly failing: Failing }
   | { readonly kind: "recovered"; readonly failing: Failing };
 
-export type Tally = { readonly succeeded: number; readonly failed: number; readonly oldestPendingMs: number };
+export type OutcomeCounts = { readonly succeeded: number; readonly failed: number; readonly oldestPendingMs: number };
 
 class OperationState {
   /** The oldest first. */
-  readonly pending = new Set<Attempt>();
+  readonly pending = new Set<StorageAttempt>();
   succeeded = 0;
   failed = 0;
-  isDoubted = false;
+  needsSelfTest = false;
   nextTestTick = 0;
   failing: Failing | undefined;
 }
 
-export class Outcomes {
+export class OperationOutcomes {
   readonly #states = new Map<CheckedOperation, OperationState>();
   readonly #selfTests = new Map<CheckedOperation, SelfTest>();
   #tick = 0;
 
-  begin(call: Call, selfTest?: SelfTest): Attempt {
+  begin(call: StorageCall, selfTest?: SelfTest): StorageAttempt {
     const begunTick = this.#tick;
     const attempt = { call, begunTick, selfTest, dueTick: begunTick + OVERDUE_TICKS };
     if (selfTest === undefined) this.#stateOf(call.operation).pending.add(attempt);
@@ -79,7 +79,7 @@ export class Outcomes {
     return attempt;
   }
 
-  end(attempt: Attempt, isSuccess: boolean): void {
+  end(attempt: StorageAttempt, isSuccess: boolean): void {
     if (isSuccess && this.#selfTests.size > 0) this.#noteProgress(attempt);
     const { call, selfTest } = attempt;
     if (selfTest !== undefined) return void selfTest.calls.splice(selfTest.calls.indexOf(attempt), 1);
@@ -87,12 +87,12 @@ export class Outcomes {
     state.pending.delete(attempt);
     if (isSuccess) state.succeeded += 1;
     else state.failed += 1;
-    state.isDoubted ||= !isSuccess;
+    state.needsSelfTest ||= !isSuccess;
   }
 
   /** Asks for a self-test without counting a failure. */
-  doubt(operation: CheckedOperation): void {
-    this.#stateOf(operation).isDoubted = true;
+  requestSelfTest(operation: CheckedOperation): void {
+    this.#stateOf(operation).needsSelfTest = true;
   }
 
   /** To be called every `TICK_MS`, and only once after a delay. */
@@ -100,12 +100,12 @@ export class Outcomes {
     this.#tick += 1;
     return CHECKED_OPERATIONS.flatMap((operation) => {
       const running = this.#selfTests.get(operation);
-      return running === undefined ? this.#testIfDue(operation) : this.#judge(running);
+      return running === undefined ? this.#testIfDue(operation) : this.#checkStalled(running);
     });
   }
 
   /** Ends a self-test, which has succeeded unless there is a `problem`. */
-  tested({ operation }: SelfTest, problem: Problem | undefined): readonly OutcomeEffect[] {
+  endSelfTest({ operation }: SelfTest, problem: OperationProblem | undefined): readonly OutcomeEffect[] {
     this.#selfTests.delete(operation);
     const state = this.#stateOf(operation);
     if (problem !== undefined) return this.#fail(operation, "failed", problem);
@@ -123,7 +123,7 @@ export class Outcomes {
   }
 
   /** Returns the attempts that have ended since the last call, and the age of the oldest that has not. */
-  takeTally(operation: CheckedOperation): Tally {
+  takeTally(operation: CheckedOperation): OutcomeCounts {
     const state = this.#stateOf(operation);
     const { succeeded, failed, pending } = state;
     const [oldest] = pending;
@@ -135,7 +135,7 @@ export class Outcomes {
     return this.#states.getOrInsertComputed(operation, newState);
   }
 
-  #noteProgress({ call, begunTick, selfTest: own }: Attempt): void {
+  #noteProgress({ call, begunTick, selfTest: own }: StorageAttempt): void {
     const wasOverdue = this.#tick - begunTick >= OVERDUE_TICKS;
     for (const selfTest of this.#selfTests.values()) {
       const awaited = selfTest.calls.at(-1)?.call;
@@ -150,18 +150,18 @@ export class Outcomes {
     const overdue = state.pending.values().filter(({ dueTick }) => dueTick <= this.#tick);
     for (const attempt of overdue) {
       attempt.dueTick = 2 * this.#tick - attempt.begunTick;
-      state.isDoubted = true;
+      state.needsSelfTest = true;
     }
-    if (!state.isDoubted && state.failing === undefined) return [];
+    if (!state.needsSelfTest && state.failing === undefined) return [];
 
-    state.isDoubted = false;
+    state.needsSelfTest = false;
     state.nextTestTick = this.#tick + PAUSE_TICKS;
     const selfTest = { operation, calls: [], progressTick: this.#tick };
     this.#selfTests.set(operation, selfTest);
     return [{ kind: "self-test", selfTest }];
   }
 
-  #judge({ operation, calls, progressTick }: SelfTest): readonly OutcomeEffect[] {
+  #checkStalled({ operation, calls, progressTick }: SelfTest): readonly OutcomeEffect[] {
     if (this.#tick - progressTick < STALLED_TICKS) return [];
     const isShared = calls.at(-1)?.call.isRemote === true;
     return this.#fail(operation, "stalled", {
@@ -170,7 +170,7 @@ export class Outcomes {
     });
   }
 
-  #fail(operation: CheckedOperation, kind: "stalled" | "failed", problem: Problem): readonly OutcomeEffect[] {
+  #fail(operation: CheckedOperation, kind: "stalled" | "failed", problem: OperationProblem): readonly OutcomeEffect[] {
     const state = this.#stateOf(operation);
     const before = state.failing;
     state.failing = { ...problem, operation, sinceTick: before?.sinceTick ?? this.#tick };

@@ -38,7 +38,7 @@ type Trial = {
   readonly size: number;
   bytesPerMs: number;
   bestBytesPerMs: number;
-  lastOfOld: number;
+  lastOldBytesPerMs: number;
   samplesLeft: number;
 };
 
@@ -77,7 +77,7 @@ export class PoolSize {
       this.#samples >= SAMPLES_KEPT && COLLAPSE_FACTOR * Math.max(...this.#latest) < this.#peakBytesPerMs;
     if (isCollapsed) this.startOver();
     else if (this.#trial === undefined) this.#considerTrial(sample, median);
-    else this.#judge(this.#trial, sample, median);
+    else this.#evaluateTrial(this.#trial, sample, median);
   }
 
   #considerTrial({ nowMs, roundTripMs, bytesPerMs }: PoolSample, median: number): void {
@@ -91,13 +91,13 @@ export class PoolSize {
     else if (this.#samples >= SAMPLES_BEFORE_SHRINKING) this.#shrink(median);
   }
 
-  #judge(trial: Trial, { nowMs, bytesPerMs }: PoolSample, median: number): void {
+  #evaluateTrial(trial: Trial, { nowMs, bytesPerMs }: PoolSample, median: number): void {
     const hasGrown = this.#size > trial.size;
     // The old connections may have been in slow start. Their gain must not be credited to the new ones.
-    const ofOld = sum(bytesPerMs.slice(0, trial.size));
+    const oldBytesPerMs = sum(bytesPerMs.slice(0, trial.size));
     // A single sample may be the burst after a retransmission.
-    if (hasGrown) trial.bytesPerMs = Math.max(trial.bytesPerMs, Math.min(ofOld, trial.lastOfOld));
-    trial.lastOfOld = ofOld;
+    if (hasGrown) trial.bytesPerMs = Math.max(trial.bytesPerMs, Math.min(oldBytesPerMs, trial.lastOldBytesPerMs));
+    trial.lastOldBytesPerMs = oldBytesPerMs;
     if (this.#samples < SAMPLES_KEPT) return;
     trial.bestBytesPerMs = Math.max(trial.bestBytesPerMs, median);
     trial.samplesLeft -= 1;
@@ -128,7 +128,13 @@ export class PoolSize {
 
   #beginTrial(size: number, bytesPerMs: number, isLongFat = false): void {
     const samplesLeft = isLongFat ? TRIAL_SAMPLES.longFat : TRIAL_SAMPLES.ordinary;
-    this.#trial = { size: this.#size, bytesPerMs, bestBytesPerMs: 0, lastOfOld: Number.POSITIVE_INFINITY, samplesLeft };
+    this.#trial = {
+      size: this.#size,
+      bytesPerMs,
+      bestBytesPerMs: 0,
+      lastOldBytesPerMs: Number.POSITIVE_INFINITY,
+      samplesLeft,
+    };
     this.#resize(Math.min(size, this.#max));
   }
 

@@ -105,7 +105,7 @@ export function decideRetention(
         usedWithin.getOrInsertComputed(forMs, () => usedSince(facts, pulls, ages.cutoffMs(forMs))).has(name)));
 
   // A push inferred from a HEAD keeps its own tag and displaces no other: looking up old tags must not expire new ones.
-  const renewed = withNotedPushes(facts, pulls);
+  const renewed = withSkippedPushes(facts, pulls);
   const stillExpired = renewed === facts ? undefined : new Set(expiredTags(policy, renewed, ages).map(nameOf));
   const expired = expiredTags(policy, facts, ages).filter(
     (one) => stillExpired?.has(nameOf(one)) !== false && !namesOf(one).some((name) => isInUse(name, one.pulledForMs)),
@@ -139,7 +139,7 @@ export function nextExpiryMs(
   pulls: PullFacts,
   ages: Ages,
 ): number {
-  const { repo, tags, unreachable } = { ...facts, ...withNotedPushes(facts, pulls) };
+  const { repo, tags, unreachable } = { ...facts, ...withSkippedPushes(facts, pulls) };
   const rules = retention.filter(({ match }) => match.matches(repo));
   const pulledMs = [pulls.completeSinceMs, ...pulls.pulledMs.values()];
   return [
@@ -153,7 +153,7 @@ export function nextExpiryMs(
 }
 
 /** Returns the facts as if clients had sent the pushes that they skipped after a HEAD. */
-function withNotedPushes(facts: RepositoryFacts, { pushedMs }: PullFacts): RepositoryFacts {
+function withSkippedPushes(facts: RepositoryFacts, { pushedMs }: PullFacts): RepositoryFacts {
   if (pushedMs.size === 0) return facts;
   // A skipped push counts as later than the writes of the same millisecond.
   const tags = facts.tags.map((one) => ({ ...one, hlc: nextHlc(one.hlc, (pushedMs.get(one.tag) ?? 0) + 1) }));

@@ -30,11 +30,11 @@ export class SeededRandom {
     const rest = [...items];
     const drawn: Item[] = [];
     while (drawn.length < count && rest.length > 0) {
-      const place = this.below(rest.length);
-      const item = rest[place];
+      const index = this.below(rest.length);
+      const item = rest[index];
       const last = rest.pop();
       invariant(item !== undefined && last !== undefined, "what is drawn is there");
-      if (place < rest.length) rest[place] = last;
+      if (index < rest.length) rest[index] = last;
       drawn.push(item);
     }
     return drawn;

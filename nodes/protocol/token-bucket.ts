@@ -11,30 +11,30 @@ export type Rate = { readonly perSecond: number; readonly burst: number };
 export class TokenBucket {
   readonly #rate: Rate;
   #tokens: number;
-  #countedAtMs: number;
+  #refilledAtMs: number;
 
   constructor(rate: Rate, nowMs: number) {
     invariant(rate.perSecond > 0 && rate.burst >= 1, "a bucket lets something through");
     this.#rate = rate;
     this.#tokens = rate.burst;
-    this.#countedAtMs = nowMs;
+    this.#refilledAtMs = nowMs;
   }
 
   spend(count: number, nowMs: number): void {
-    this.#count(nowMs);
+    this.#refill(nowMs);
     this.#tokens -= count;
   }
 
   /** Returns the ms until there are `count` tokens, or a full burst if that is fewer; 0 when there are. */
   readyInMs(count: number, nowMs: number): number {
-    this.#count(nowMs);
-    const lacking = Math.min(count, this.#rate.burst) - this.#tokens;
-    return Math.max(0, (lacking * 1000) / this.#rate.perSecond);
+    this.#refill(nowMs);
+    const deficit = Math.min(count, this.#rate.burst) - this.#tokens;
+    return Math.max(0, (deficit * 1000) / this.#rate.perSecond);
   }
 
-  #count(nowMs: number): void {
-    const elapsedMs = Math.max(0, nowMs - this.#countedAtMs);
+  #refill(nowMs: number): void {
+    const elapsedMs = Math.max(0, nowMs - this.#refilledAtMs);
     this.#tokens = Math.min(this.#rate.burst, this.#tokens + (elapsedMs * this.#rate.perSecond) / 1000);
-    this.#countedAtMs = nowMs;
+    this.#refilledAtMs = nowMs;
   }
 }

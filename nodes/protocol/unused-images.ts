@@ -51,7 +51,7 @@ export function decideUnused(
   for (const [digest, manifest] of manifests) {
     const pulledMs = pulls.pulledMs.get(digest) ?? 0;
     usedMs.set(digest, Math.max(manifest.fetchedMs, pulledMs, pulls.completeSinceMs));
-    for (const below of belowOf(manifest)) parentsOf.getOrInsert(below, []).push(digest);
+    for (const dependent of dependentsOf(manifest)) parentsOf.getOrInsert(dependent, []).push(digest);
   }
 
   const kept = new Set(manifests.entries().flatMap(([digest, { isPinned }]) => (isPinned ? [digest] : [])));
@@ -59,7 +59,7 @@ export function decideUnused(
   for (const digest of kept) for (const parent of parentsOf.get(digest) ?? []) kept.add(parent);
   const used = usedSince({ manifests }, { pulledMs: usedMs }, sinceMs);
   for (const name of used.union(leasedManifests({ manifests }, pulls, ages))) if (isDigest(name)) kept.add(name);
-  for (const digest of kept) for (const below of belowOf(manifests.get(digest))) kept.add(below);
+  for (const digest of kept) for (const dependent of dependentsOf(manifests.get(digest))) kept.add(dependent);
 
   const terms = { rule, pulledForMs: rule.unusedForMs };
   const expired: Expired[] = [];
@@ -80,6 +80,6 @@ export function decideUnused(
   return { expired, nextMs };
 }
 
-function belowOf(manifest: CachedManifest | undefined): readonly Digest[] {
+function dependentsOf(manifest: CachedManifest | undefined): readonly Digest[] {
   return manifest === undefined ? [] : [...manifest.children, ...manifest.attachments];
 }

@@ -62,7 +62,7 @@ import { HubUpstreams } from "../cluster/upstreams/hub-upstreams.ts";
 import { UpstreamAccess } from "../cluster/upstreams/upstream-access.ts";
 import type { NodeInfo } from "../ports/peers.ts";
 import type { Ports } from "../ports/ports.ts";
-import { Outcomes } from "../protocol/outcomes.ts";
+import { OperationOutcomes } from "../protocol/outcomes.ts";
 import type { Rate } from "../protocol/token-bucket.ts";
 import { AddWinsRepair } from "../registry/add-wins/add-wins-repair.ts";
 import { Backups } from "../registry/backup/backups.ts";
@@ -121,9 +121,9 @@ export async function openParts(config: RunConfig, advertise: Advertised, ports:
 async function openStorage(config: RunConfig, ports: Ports, tunables: Tunables) {
   const { node, region, cluster, limits, gc, forceSolo, isRescue = false } = config;
   const { clock, timers, random, telemetry } = ports;
-  const outcomes = new Outcomes();
+  const outcomes = new OperationOutcomes();
   const { disk, blobStore, diskCache, kv } = trackedPorts(ports, trackIn(outcomes));
-  ports.onBlobStoreFailed?.(() => outcomes.doubt("store-layer"));
+  ports.onBlobStoreFailed?.(() => outcomes.requestSelfTest("store-layer"));
   const writeRate = { perSecond: limits.changesPerSecond, burst: limits.changesBurst };
   const store = { kv, clock, timers, random, telemetry, writeRate, outcomes, ...tunables };
   const metadata = await Metadata.open(store, { cluster, node, region });

@@ -59,9 +59,9 @@ export function peersContract(name: string, makePair: () => Promise<PeersUnderTe
       const asked: unknown[] = [];
       const plain = calls();
       const link = await linkTo({
-        greet: async (said, signal) => {
+        handshake: async (said, signal) => {
           asked.push(said);
-          return await plain.greet(said, signal);
+          return await plain.handshake(said, signal);
         },
         lookup: async (repo, reference, signal) => {
           asked.push([repo, reference]);
@@ -85,7 +85,7 @@ export function peersContract(name: string, makePair: () => Promise<PeersUnderTe
       const long = digestOf(new Uint8Array(), "sha512");
 
       await pair.run(async () => {
-        expect(await link.greet(US, NEVER)).toEqual(await plain.greet(US, NEVER));
+        expect(await link.handshake(US, NEVER)).toEqual(await plain.handshake(US, NEVER));
         expect(await link.lookup(REPO, tag, NEVER)).toEqual(await plain.lookup(REPO, tag, NEVER));
         expect(await link.describeImage(REPO, digest, NEVER)).toEqual(await plain.describeImage(REPO, digest, NEVER));
         for (const lease of ["manifests", "blobs"] as const) await link.describeImage(REPO, tag, NEVER, lease);
@@ -331,7 +331,7 @@ export function peersContract(name: string, makePair: () => Promise<PeersUnderTe
           asked.push(said);
           return await Promise.resolve(true);
         },
-        tellMembers: async (said) => {
+        gossip: async (said) => {
           asked.push(said);
           await Promise.resolve();
         },
@@ -340,7 +340,7 @@ export function peersContract(name: string, makePair: () => Promise<PeersUnderTe
       await pair.run(async () => {
         expect(await link.probe(probe, NEVER)).toEqual(answer);
         expect(await link.probeFor(help, NEVER)).toBe(true);
-        expect(await link.tellMembers(news, NEVER)).toBeUndefined();
+        expect(await link.gossip(news, NEVER)).toBeUndefined();
         expect(await link.probe({ ...probe, news: [] }, NEVER)).toEqual(answer);
       });
       expect(asked).toEqual([probe, help, news, { ...probe, news: [] }]);
@@ -554,10 +554,10 @@ export function peersContract(name: string, makePair: () => Promise<PeersUnderTe
 
     test("tells a refused caller where its origin is in use", async () => {
       const link = await linkTo({
-        greet: async () => await Promise.reject(new OriginInUseError("[::1]:7001", "taken")),
+        handshake: async () => await Promise.reject(new OriginInUseError("[::1]:7001", "taken")),
       });
 
-      const failure = await pair.run(async () => await failureOf(link.greet(US, NEVER)));
+      const failure = await pair.run(async () => await failureOf(link.handshake(US, NEVER)));
 
       expect(failure).toMatchObject({ kind: "refused", code: "DENIED", copyAddress: "[::1]:7001" });
     });

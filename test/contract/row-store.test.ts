@@ -8,7 +8,7 @@ import { SimRowStore } from "../../cluster-sim/ports/sim-row-store.ts";
 import { levelStoreAt, StoreInUseError } from "../../nodes/platform/level/level-store.ts";
 import { markDamaged } from "../../nodes/platform/level/level-tables.ts";
 import type { KvWrite } from "../../nodes/ports/kv.ts";
-import type { RowStore, RowStorePlace } from "../../nodes/ports/row-store.ts";
+import type { RowStore, RowStoreDirectory } from "../../nodes/ports/row-store.ts";
 import { DiskFullError } from "../../shared/disk-errors.ts";
 import { needs } from "../support/runner/requirements.ts";
 import { temporaryFolder } from "../support/temporary-folder.ts";
@@ -24,7 +24,7 @@ async function storePath(): Promise<string> {
   return join(folder.path, "meta");
 }
 
-async function levelPlace(): Promise<RowStorePlace> {
+async function levelPlace(): Promise<RowStoreDirectory> {
   return levelStoreAt(await storePath(), () => "2026-01-31");
 }
 
@@ -229,7 +229,7 @@ function put(key: string, value: string): KvWrite {
   return { kind: "put", key: Buffer.from(key), value: Buffer.from(value) };
 }
 
-async function openedAt(place: RowStorePlace): Promise<RowStore> {
+async function openedAt(place: RowStoreDirectory): Promise<RowStore> {
   const store = await place.open();
   if (store === undefined) throw new Error("the store is damaged");
   return store;

@@ -5,15 +5,15 @@ import {
   auditLaneRequestFromMessage,
   auditRequestFromMessage,
   laneFrameFromMessage,
-} from "../../nodes/codec/audit.ts";
+} from "../../nodes/codec/anti-entropy.ts";
 import { blobFoundFromMessage, haveRequestFromMessage, readRequestFromMessage } from "../../nodes/codec/blobs.ts";
 import { nodeInfoFromMessage, reportFromMessage } from "../../nodes/codec/control.ts";
 import { imageRequestFromMessage, imageStateFromMessage } from "../../nodes/codec/images.ts";
 import { loadProto } from "../../nodes/codec/load-proto.ts";
 import {
   compareAnswerFromMessage,
-  comparedFromMessage,
-  membersToldFromMessage,
+  compareRequestFromMessage,
+  gossipFromMessage,
   probeAnswerFromMessage,
   probeForFromMessage,
   probeFromMessage,
@@ -73,8 +73,8 @@ export const WIRE_TARGETS: readonly FuzzTarget[] = [
   wire("probe", control.Probe.requestDeserialize, probeFromMessage),
   wire("probe-answer", control.Probe.responseDeserialize, probeAnswerFromMessage),
   wire("probe-for", control.ProbeFor.requestDeserialize, probeForFromMessage),
-  wire("members-told", control.TellMembers.requestDeserialize, membersToldFromMessage),
-  wire("compare-request", control.CompareMembers.requestDeserialize, comparedFromMessage),
+  wire("members-told", control.TellMembers.requestDeserialize, gossipFromMessage),
+  wire("compare-request", control.CompareMembers.requestDeserialize, compareRequestFromMessage),
   wire("compare-answer", control.CompareMembers.responseDeserialize, compareAnswerFromMessage),
   wire("subscriber-frame", metadata.Replicate.requestDeserialize, subscriberFrameFromMessage),
   wire("publisher-frame", metadata.Replicate.responseDeserialize, publisherFrameFromMessage),

@@ -66,7 +66,7 @@ export class Admission {
   waitingReason(): string | undefined {
     const { untrustedNodes, joinDomain, metadata } = this.#deps;
     const found = untrustedNodes.all().flatMap((untrusted) => joinDomain.inspectionOf(untrusted)?.found ?? []);
-    const refusing = found.filter(({ meeting }) => meeting.stranger.isReady && !meeting.own.isAdmitted);
+    const refusing = found.filter(({ meeting }) => meeting.other.isReady && !meeting.own.isAdmitted);
     if (refusing.length === 0) return undefined;
     const where =
       refusing.find(({ theirs }) => theirs.nodeInfo.domain !== undefined)?.theirs.nodeInfo.node ?? "an upgraded member";
@@ -182,8 +182,8 @@ function isOlderCluster({ own, theirs }: Sides): boolean {
 
 function exclusionReason(node: string, self: string, { found, problem }: Inspection): string | undefined {
   if (problem !== undefined) return `it cannot be asked what it holds: ${problem}`;
-  if (found === undefined || !found.meeting.stranger.hasChanges) return undefined;
-  const { isReady, isAdmitted } = found.meeting.stranger;
+  if (found === undefined || !found.meeting.other.hasChanges) return undefined;
+  const { isReady, isAdmitted } = found.meeting.other;
   const what = "what it accepted before it met this cluster takes no effect here";
   if (found.theirs.nodeInfo.domain === undefined) {
     return `${what}; upgrade it and admit it, or empty its data directory`;

@@ -50,5 +50,9 @@ function handshakeOnly(calls: PeerCalls, { node }: NodeInfo): PeerCalls {
   const refuse = (): never => {
     throw new RegistryError("UNAVAILABLE", undefined, { message: `${node} does not share this node's accounts yet` });
   };
-  return { ...calls, ...Object.fromEntries(Object.keys(calls).map((name) => [name, refuse])), greet: calls.greet };
+  return {
+    ...calls,
+    ...Object.fromEntries(Object.keys(calls).map((name) => [name, refuse])),
+    handshake: calls.handshake,
+  };
 }

@@ -10,7 +10,7 @@ import type { NodeConfig } from "../../../shared/config/sections.ts";
 import { VersionVector } from "../../../shared/crdt/version-vector.ts";
 import type { NodeInfo, NodeReport, PeerAddress, Peers, PullFrame } from "../../ports/peers.ts";
 import type { Ports } from "../../ports/ports.ts";
-import type { Meeting, Party } from "../../protocol/admission.ts";
+import type { AdmissionFacts, AdmissionParty } from "../../protocol/admission.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { AccountDirectory } from "../accounts/account-directory.ts";
 import type { AskOptions, AskResult } from "../membership/ask-members.ts";
@@ -61,7 +61,7 @@ export class Inspector {
     this.#peers ??= peers(handshake);
     const target = { peers: this.#peers, address: untrusted.address };
     return await askPeer(this.#deps, target, options, async (link, signal) => {
-      const { node, domain } = await link.greet(handshake(), signal);
+      const { node, domain } = await link.handshake(handshake(), signal);
       if (node !== untrusted.node) throw new PeerError("failed", `${node} answers at its address`);
       const members =
         domain === undefined ? await link.compareMembers({ digest: new Uint8Array(16), news: [] }, signal) : undefined;
@@ -70,13 +70,13 @@ export class Inspector {
     });
   }
 
-  async compare(sides: Sides): Promise<Meeting> {
+  async compare(sides: Sides): Promise<AdmissionFacts> {
     const { own, theirs } = sides;
     const isAlone = Object.keys(own.domainReport?.evictions ?? {}).every((node) => node === own.nodeInfo.node);
     return {
       own: await partyOf(own, theirs),
-      stranger: await partyOf(theirs, own),
-      isStrangerOlder: isOlder(theirs, own),
+      other: await partyOf(theirs, own),
+      isOtherOlder: isOlder(theirs, own),
       hasConsent: this.#deps.accounts.admissions().some(({ from }) => from === theirs.nodeInfo.domain),
       isNewcomer: isAlone && this.#deps.config.join.length > 0,
     };
@@ -144,7 +144,7 @@ export async function* changesMissingFrom(
   if (!known.covers(source.held)) yield* changesIn(source.pull(known.truncated()), known);
 }
 
-async function partyOf(side: Side, other: Side): Promise<Party> {
+async function partyOf(side: Side, other: Side): Promise<AdmissionParty> {
   const { admissions = [], evictions = {} } = other.domainReport ?? {};
   const hasChanges = await hasAny(changesMissingFrom(side, other));
   return {

@@ -10,7 +10,7 @@ import { DOMAIN_NAME, DOMAINS, NO_DOMAIN, WAITING } from "../../../shared/auth/t
 import type { NodeId } from "../../../shared/cluster/identity.ts";
 import { type Collection, hasLiveVersion } from "../../../shared/crdt/document.ts";
 import type { Ports } from "../../ports/ports.ts";
-import { givesWay, judgeLegacy, type Meeting, mayJoin } from "../../protocol/admission.ts";
+import { type AdmissionFacts, decideForLegacyNode, mayJoin, mustDropAccounts } from "../../protocol/admission.ts";
 import { unlinkUploads } from "../../storage/blobs/unlink-uploads.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { Enforcement } from "../accounts/enforcement.ts";
@@ -32,7 +32,7 @@ export type JoinDomainDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
   readonly inspector: Inspector;
 };
 
-type InspectionResult = Sides & { readonly meeting: Meeting };
+type InspectionResult = Sides & { readonly meeting: AdmissionFacts };
 export type Inspection = { readonly found?: InspectionResult; readonly problem?: string };
 type CachedInspection = Inspection & { readonly state: string; readonly atMs: number };
 
@@ -109,7 +109,7 @@ export class JoinDomain {
       // The other node may have seen writes made here since the inspection, and then both would leave their domains.
       const isCurrent = own.held.covers(metadata.versionVector());
       const party = isCurrent ? meeting.own : { ...meeting.own, hasChanges: true, isAdmitted: false };
-      if (givesWay({ ...meeting, own: party })) await this.#leaveDomain();
+      if (mustDropAccounts({ ...meeting, own: party })) await this.#leaveDomain();
       return;
     }
 
@@ -127,7 +127,7 @@ export class JoinDomain {
     if (theirs.nodeInfo.accounts === undefined) return;
     const outside = enforcement.domain === WAITING ? "waiting" : undefined;
     const position = enforcement.domain === NO_DOMAIN ? "founding" : (outside ?? "member");
-    const verdict = judgeLegacy(meeting, position, await inspector.hasSharedHistory(theirs));
+    const verdict = decideForLegacyNode(meeting, position, await inspector.hasSharedHistory(theirs));
     if (verdict === "give-way") await this.#leaveDomain();
     if (verdict !== "trust") return;
     if (position === "waiting") await this.#dropOwnState(theirs);

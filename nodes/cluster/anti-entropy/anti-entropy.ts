@@ -4,7 +4,12 @@ import { ANTI_ENTROPY_PERIOD_MS, ANTI_ENTROPY_SCAN_PAUSE_MS, ANTI_ENTROPY_TIMEOU
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { AuditAnswer, AuditQuestion, LaneFrame } from "../../ports/peers.ts";
 import type { Ports } from "../../ports/ports.ts";
-import { Audit, type AuditEffect, type AuditInput, type Observation } from "../../protocol/audit.ts";
+import {
+  type AntiEntropyEffect,
+  type AntiEntropyInput,
+  AntiEntropyMachine,
+  type Observation,
+} from "../../protocol/anti-entropy.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { RegisterRow } from "../../storage/metadata/replication-source.ts";
 import { StateSums } from "../../storage/repair/state-sums.ts";
@@ -39,7 +44,7 @@ export type AntiEntropyDeps = Pick<Ports, "clock" | "timers" | "random" | "telem
 export class AntiEntropy {
   readonly #deps: AntiEntropyDeps;
   readonly #state: StateSums;
-  readonly #audit: Audit;
+  readonly #audit: AntiEntropyMachine;
   readonly #sumsRequested = new Notifier();
   #nextRoundAtMs: number;
   #computation: Promise<void> | undefined;
@@ -52,7 +57,7 @@ export class AntiEntropy {
     const { periodMs = ANTI_ENTROPY_PERIOD_MS } = deps;
     this.#deps = deps;
     this.#state = new StateSums(deps.metadata, deps.laneRegistersMax);
-    this.#audit = new Audit(periodMs);
+    this.#audit = new AntiEntropyMachine(periodMs);
     // Jitter, so that the nodes do not all compare at the same time.
     this.#nextRoundAtMs = this.#nowMs() + periodMs * (0.5 + deps.random.fraction());
     deps.workers.add({
@@ -161,11 +166,11 @@ export class AntiEntropy {
     return "idle";
   }
 
-  async #dispatch(input: AuditInput): Promise<void> {
+  async #dispatch(input: AntiEntropyInput): Promise<void> {
     await Promise.all(this.#audit.step(input).map(async (effect) => await this.#perform(effect)));
   }
 
-  async #perform(effect: AuditEffect): Promise<void> {
+  async #perform(effect: AntiEntropyEffect): Promise<void> {
     switch (effect.kind) {
       case "compare":
         return await this.#compare(effect.peer);

@@ -2,7 +2,7 @@ import { decodeChange, encodeKey } from "../../../shared/crdt/change.ts";
 import { EMPTY_REGISTER, type Register, type RegisterKey } from "../../../shared/crdt/register.ts";
 import { ANTI_ENTROPY_GROUPS, ANTI_ENTROPY_LANES_PER_GROUP, VERIFY_DIFFERENCES_MAX } from "../../../shared/limits.ts";
 import type { PeerCalls } from "../../ports/peers.ts";
-import type { LaneSums, Observation } from "../../protocol/audit.ts";
+import type { LaneSums, Observation } from "../../protocol/anti-entropy.ts";
 import type { RegisterRow } from "../../storage/metadata/replication-source.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import type { StateSums } from "../../storage/repair/state-sums.ts";

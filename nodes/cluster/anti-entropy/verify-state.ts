@@ -4,7 +4,7 @@ import { ANTI_ENTROPY_TIMEOUT_MS, VERIFY_DIFFERENCES_MAX } from "../../../shared
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { PeerLink } from "../../ports/peers.ts";
 import type { Ports } from "../../ports/ports.ts";
-import { hasArrived, type Observation, unexplained } from "../../protocol/audit.ts";
+import { haveCaughtUp, type Observation, unexplainedLanes } from "../../protocol/anti-entropy.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import { askMembers } from "../membership/ask-members.ts";
 import type { Membership } from "../membership/membership.ts";
@@ -77,11 +77,11 @@ export class VerifyState {
       const now = await within(timers, ANTI_ENTROPY_TIMEOUT_MS, compare, signal);
       if (now?.lanes.size === 0) return outcomeOf("equal");
       if (now === undefined && isOld && (await this.#hasEqualHash(link, signal))) return outcomeOf("equal");
-      const lanes = first === undefined || now === undefined ? [] : unexplained(first, now);
+      const lanes = first === undefined || now === undefined ? [] : unexplainedLanes(first, now);
       if (lanes.length > 0) return await this.#listDifferences(link, lanes, endMs, signal);
       if (clock.monotonicMs() >= endMs) return outcomeOf(now === undefined ? "unprepared" : "pending");
       // Keep the first observation until all ops that were in flight at that time have arrived.
-      first = first !== undefined && now !== undefined && !hasArrived(first, now) ? first : now;
+      first = first !== undefined && now !== undefined && !haveCaughtUp(first, now) ? first : now;
       await timers.sleep(POLL_PERIOD_MS, signal);
     }
   }

@@ -3,7 +3,7 @@ import type { Region } from "../../../shared/cluster/identity.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { messageOf } from "../../../shared/oci/errors.ts";
-import type { BlobOffer, Offer, UploadNumber, UploadOffer } from "../../ports/offers.ts";
+import type { Offer, StoredBlobOffer, UploadNumber, UploadOffer } from "../../ports/offers.ts";
 import type { NodeInfo } from "../../ports/peers.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
 import type { IncomingBytes } from "../../storage/blobs/incoming-bytes.ts";
@@ -40,7 +40,7 @@ export type AcceptOffersDeps = UploadFollowerDeps & {
   readonly followers: Followers;
   readonly unnamed: Pick<UnnamedBlobs, "pushes" | "add">;
   readonly quotas: {
-    meter(blob: Pick<BlobOffer, "repo" | "digest">): (Pick<UploadMeter, "expectWhole"> & Disposable) | undefined;
+    meter(blob: Pick<StoredBlobOffer, "repo" | "digest">): (Pick<UploadMeter, "expectWhole"> & Disposable) | undefined;
   };
   readonly workers: Workers;
 };
@@ -82,7 +82,7 @@ export class AcceptOffers {
     });
   }
 
-  #accept(caller: NodeInfo, { bytes, ...offer }: BlobOffer): void {
+  #accept(caller: NodeInfo, { bytes, ...offer }: StoredBlobOffer): void {
     const { followers, fetchBlob, queue, workers } = this.#deps;
     const { digest, size, followed } = offer;
     const { region } = caller;
@@ -105,7 +105,7 @@ export class AcceptOffers {
     queue.add({ key: digest, lane: laneOf(region), bytes: size, run });
   }
 
-  #storeInline(offer: BlobOffer, sender: BlobSender, bytes: Uint8Array): void {
+  #storeInline(offer: StoredBlobOffer, sender: BlobSender, bytes: Uint8Array): void {
     const source = sender.region;
     const { metadata, fetchBlob, budget, workers, telemetry } = this.#deps;
     countWanBytes(telemetry, { source, target: metadata.self.region, kind: "blob" }, bytes.length);
@@ -122,7 +122,7 @@ export class AcceptOffers {
     });
   }
 
-  async #fetch(offer: BlobOffer, source: Region, signal: AbortSignal): Promise<void> {
+  async #fetch(offer: StoredBlobOffer, source: Region, signal: AbortSignal): Promise<void> {
     const { fetchBlob, budget } = this.#deps;
     const { repo, digest, size } = offer;
     await fetchBlob.partials.arrival(digest);
@@ -135,7 +135,10 @@ export class AcceptOffers {
   }
 
   /** Verifies and stores the bytes that `fill` stages. An incomplete prefix is kept for a transfer to resume. */
-  async #receive(sender: BlobSender, fill: (staging: IncomingBytes) => Promise<BlobOffer | undefined>): Promise<void> {
+  async #receive(
+    sender: BlobSender,
+    fill: (staging: IncomingBytes) => Promise<StoredBlobOffer | undefined>,
+  ): Promise<void> {
     const source = sender.region;
     const { blobs, fetchBlob } = this.#deps;
     await this.#tryOnce(async () => {
@@ -152,13 +155,13 @@ export class AcceptOffers {
   }
 
   /** Counts the blob against its quota until the result is disposed of. @throws {RegistryError} if it does not fit. */
-  async #reserveQuota({ repo, digest, size }: BlobOffer): Promise<Disposable> {
+  async #reserveQuota({ repo, digest, size }: StoredBlobOffer): Promise<Disposable> {
     using cleanup = new DisposableStack();
     await cleanup.use(this.#deps.quotas.meter({ repo, digest }))?.expectWhole(size);
     return cleanup.move();
   }
 
-  #countCopy(offer: BlobOffer, source: Region): void {
+  #countCopy(offer: StoredBlobOffer, source: Region): void {
     const { telemetry, unnamed } = this.#deps;
     const { size } = offer;
     unnamed.add(unnamed.pushes.join(offer.repo), offer);
@@ -178,7 +181,7 @@ export class AcceptOffers {
     return map.earlyTargets(repo, source).regions.includes(metadata.self.region);
   }
 
-  #isReplica(offer: BlobOffer, source: Region): boolean {
+  #isReplica(offer: StoredBlobOffer, source: Region): boolean {
     const { map } = this.#deps;
     return this.#mayKeep(offer, source) && map.isReplica(map.earlyTargets(offer.repo, source), offer.digest);
   }

@@ -1,6 +1,6 @@
 import { InvariantError } from "../../../shared/invariant.ts";
 import { FOLLOW_TAIL_MS } from "../../../shared/limits.ts";
-import type { BlobOffer, UploadOffer } from "../../ports/offers.ts";
+import type { StoredBlobOffer, UploadOffer } from "../../ports/offers.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { Staging } from "../../ports/staging.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
@@ -40,7 +40,7 @@ export class UploadFollower {
   readonly #blobKnown = new Notifier();
   /** The idle timeout and the deadline after the commit. Either aborts the stream. */
   readonly #timeouts: IdleTimeout[] = [];
-  #blob: BlobOffer | undefined;
+  #blob: StoredBlobOffer | undefined;
 
   constructor(deps: UploadFollowerDeps, source: ReachablePeer, offer: UploadOffer) {
     this.#deps = deps;
@@ -49,14 +49,14 @@ export class UploadFollower {
   }
 
   /** Sets the blob that the upload became. Other work now waits for `follow`, so this also starts a deadline. */
-  setBlob(blob: BlobOffer): void {
+  setBlob(blob: StoredBlobOffer): void {
     this.#blob = blob;
     this.#blobKnown.notify();
     if (!this.#reading.signal.aborted) this.#abortAfter(FOLLOW_TAIL_MS + SKEW_MS_MAX);
   }
 
   /** Returns the blob that the upload became, if any. `staging` then has all or some of its bytes, not verified. */
-  async follow(staging: Staging, stopping: AbortSignal): Promise<BlobOffer | undefined> {
+  async follow(staging: Staging, stopping: AbortSignal): Promise<StoredBlobOffer | undefined> {
     const { metadata, residency, budget, timers } = this.#deps;
     let checkedBytes = 0;
     for await (const chunk of this.#chunks(stopping)) {

@@ -124,7 +124,7 @@ export class WatchDisk {
   #mayGrowReserve(freeBytes: number): boolean {
     const { reserve, metadata, clock } = this.#deps;
     this.#startedMs ??= clock.monotonicMs();
-    if (reserve.isWhole() || metadata.fenceReason() !== undefined) return false;
+    if (reserve.isFullyAllocated() || metadata.fenceReason() !== undefined) return false;
     if (clock.monotonicMs() - this.#startedMs < RESERVE_START_MS) return false;
     return freeBytes - (RESERVE_BYTES - reserve.heldBytes()) >= UPLOAD_FREE_BYTES_MIN;
   }

@@ -1,4 +1,4 @@
-/** Runs the self-tests that the `Outcomes` state machine requests, and reports failures to health, log and metrics. */
+/** Runs the self-tests that the `OperationOutcomes` state machine requests, and reports failures to health, log and metrics. */
 import type { FailingOperationJson } from "../../../shared/api/cluster.ts";
 import {
   CHECKED_OPERATIONS,
@@ -10,7 +10,7 @@ import { BlobStoreUnavailableError, DiskFullError, TooManyFilesError } from "../
 import { InvariantError, unreachable } from "../../../shared/invariant.ts";
 import { messageOf } from "../../../shared/oci/errors.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
-import type { Failing, OutcomeEffect, Outcomes, Problem, SelfTest } from "../../protocol/outcomes.ts";
+import type { Failing, OperationOutcomes, OperationProblem, OutcomeEffect, SelfTest } from "../../protocol/outcomes.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import { trackIn } from "../../storage/outcomes/track.ts";
 import type { Workers } from "../runtime/worker.ts";
@@ -22,7 +22,7 @@ import type { WatchClock } from "./watch-clock.ts";
 const SHARED_ERRORS = [BlobStoreUnavailableError, DiskFullError, TooManyFilesError];
 
 type WatchOutcomesDeps = {
-  readonly outcomes: Outcomes;
+  readonly outcomes: OperationOutcomes;
   readonly selfTests: SelfTests;
   readonly metadata: Pick<Metadata, "fenceReason" | "writeGate">;
   readonly workers: Pick<Workers, "begin" | "signal">;
@@ -104,8 +104,8 @@ export class WatchOutcomes {
   #tick(): void {
     const { outcomes, metadata, telemetry } = this.#deps;
     // A fenced node refuses writes before calling storage, so no failed attempt would trigger the self-test.
-    if (metadata.fenceReason() !== undefined) outcomes.doubt("commit-metadata");
-    if (metadata.writeGate.reason("clock") !== undefined) outcomes.doubt("accept-token");
+    if (metadata.fenceReason() !== undefined) outcomes.requestSelfTest("commit-metadata");
+    if (metadata.writeGate.reason("clock") !== undefined) outcomes.requestSelfTest("accept-token");
     for (const effect of outcomes.tick()) this.#perform(effect);
     if (this.isFailing) this.onFailing();
     if (this.#isStoreFailing) for (const end of this.#waiting) end(undefined);
@@ -138,7 +138,7 @@ export class WatchOutcomes {
   async #test(selfTest: SelfTest): Promise<void> {
     const { outcomes, selfTests, workers, telemetry } = this.#deps;
     const { operation } = selfTest;
-    let problem: Problem | undefined;
+    let problem: OperationProblem | undefined;
     try {
       await selfTests[operation](trackIn(outcomes, selfTest));
     } catch (cause) {
@@ -148,10 +148,10 @@ export class WatchOutcomes {
     // Shutdown aborts the requests to a bucket, which is not a fault.
     if (workers.signal.aborted) return;
     telemetry.count("meridian_self_tests_total", { operation, result: problem === undefined ? "ok" : "failed" });
-    for (const effect of outcomes.tested(selfTest, problem)) this.#perform(effect);
+    for (const effect of outcomes.endSelfTest(selfTest, problem)) this.#perform(effect);
   }
 
-  #problemOf(operation: CheckedOperation, cause: unknown): Problem {
+  #problemOf(operation: CheckedOperation, cause: unknown): OperationProblem {
     const fence = this.#needsRestart(operation) ? this.#deps.metadata.fenceReason() : undefined;
     if (fence !== undefined) return { reason: fence.message, isShared: false };
     const causes = [cause, cause instanceof Error ? cause.cause : undefined];

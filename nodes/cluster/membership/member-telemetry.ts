@@ -3,12 +3,12 @@ import { MEMBER_STATUSES, type MemberStatus } from "../../../shared/cluster/memb
 import type { Clock } from "../../ports/clock.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import type { Swim } from "../../protocol/membership/swim.ts";
-import type { SwimTrouble } from "../../protocol/membership/swim-io.ts";
+import type { SwimProblem } from "../../protocol/membership/swim-io.ts";
 
 /** Minimum time between two log lines about the same problem. */
 const LOG_INTERVAL_MS = 60_000;
 
-const PROBLEM_MESSAGES: Readonly<Record<SwimTrouble, string>> = {
+const PROBLEM_MESSAGES: Readonly<Record<SwimProblem, string>> = {
   "too-many-members": "the cluster has more members than this node can keep; the newest is ignored",
   "same-name": "another node uses this node's name",
   "evicted-self": "this node was evicted from the cluster; others ignore it until an operator admits it again",
@@ -19,7 +19,7 @@ type MemberTelemetryDeps = { readonly clock: Clock; readonly telemetry: Telemetr
 export class MemberTelemetry {
   readonly #deps: MemberTelemetryDeps;
   readonly #swim: Swim;
-  readonly #lastLoggedMs = new Map<SwimTrouble, number>();
+  readonly #lastLoggedMs = new Map<SwimProblem, number>();
 
   constructor(deps: MemberTelemetryDeps, swim: Swim) {
     this.#deps = deps;
@@ -35,7 +35,7 @@ export class MemberTelemetry {
   }
 
   recordProbe(): void {
-    this.#deps.telemetry.set("meridian_membership_doubt", {}, this.#swim.doubt);
+    this.#deps.telemetry.set("meridian_membership_doubt", {}, this.#swim.healthScore);
   }
 
   logStatusChange(peer: NodeId, from: MemberStatus | undefined, status: MemberStatus | undefined): void {
@@ -43,7 +43,7 @@ export class MemberTelemetry {
     this.#deps.telemetry.log(status === "alive" ? "info" : "warn", message, { peer, from, status });
   }
 
-  trouble(trouble: SwimTrouble, peer: NodeId): void {
+  trouble(trouble: SwimProblem, peer: NodeId): void {
     const nowMs = this.#deps.clock.monotonicMs();
     if (nowMs - (this.#lastLoggedMs.get(trouble) ?? Number.NEGATIVE_INFINITY) < LOG_INTERVAL_MS) return;
     this.#lastLoggedMs.set(trouble, nowMs);

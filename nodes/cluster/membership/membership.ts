@@ -136,7 +136,7 @@ export class Membership {
   }
 
   receiveGossip(by: NodeId, news: readonly MemberUpdate[]): void {
-    this.driver.dispatch({ kind: "told", by, news, nowMs: this.#deps.clock.monotonicMs() });
+    this.driver.dispatch({ kind: "gossip-received", by, news, nowMs: this.#deps.clock.monotonicMs() });
   }
 
   #memberOf({ node, description, status, incarnation, sinceMs }: MemberView): ClusterMember {

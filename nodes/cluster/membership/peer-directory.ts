@@ -208,12 +208,12 @@ export class PeerDirectory {
     // A refusal proves that the peer can be dialled.
     const isDialled = peer?.reachability === "reachable" || this.#refusals.has(peer?.address ?? info.advertise.peer);
     if (!isDialled && info.node !== this.#self.node) this.#oneWay.recordInbound(info.node);
-    this.#dispatch({ kind: "heard", said: info, nowMs: this.#nowMs() });
+    this.#dispatch({ kind: "heard", info, nowMs: this.#nowMs() });
   }
 
   /** Reports that others know this node's name under another origin. */
   reportDuplicate(): void {
-    this.#dispatch({ kind: "rivalled", nowMs: this.#nowMs() });
+    this.#dispatch({ kind: "name-conflict", nowMs: this.#nowMs() });
   }
 
   #toPeers(views: readonly AddressView<NodeInfo>[]): readonly Peer[] {
@@ -245,7 +245,7 @@ export class PeerDirectory {
   #perform(effect: ReachabilityEffect): void {
     this.#reachable = undefined;
     switch (effect.kind) {
-      case "greet":
+      case "handshake":
         this.#tasks.begin(async () => await this.#handshake(effect));
         return;
       case "seek":
@@ -274,11 +274,11 @@ export class PeerDirectory {
         return;
       case "fence":
         this.#deps.fence(
-          new Error(`${PROBLEM_MESSAGES[effect.trouble]} (boot ${effect.said.boot} of ${effect.said.origin})`),
+          new Error(`${PROBLEM_MESSAGES[effect.trouble]} (boot ${effect.info.boot} of ${effect.info.origin})`),
         );
         return;
       case "report": {
-        const { node: peer, cluster, origin, boot } = effect.said;
+        const { node: peer, cluster, origin, boot } = effect.info;
         const fields = { address: effect.address, peer, cluster, origin, boot };
         this.#deps.telemetry.log("error", PROBLEM_MESSAGES[effect.trouble], fields);
         return;
@@ -292,10 +292,10 @@ export class PeerDirectory {
     address,
     handshakeNumber,
     timeoutMs,
-  }: ReachabilityEffect & { readonly kind: "greet" }): Promise<void> {
+  }: ReachabilityEffect & { readonly kind: "handshake" }): Promise<void> {
     const link = this.#links.get(address);
     if (link === undefined) return;
-    const call = async (signal: AbortSignal): Promise<NodeInfo> => await link.greet(this.#self, signal);
+    const call = async (signal: AbortSignal): Promise<NodeInfo> => await link.handshake(this.#self, signal);
     const startedMs = this.#nowMs();
     let info: NodeInfo | undefined;
     try {
@@ -320,7 +320,7 @@ export class PeerDirectory {
       this.reportBroken(address);
       return this.#dispatch({ kind: "failed", address, handshakeNumber, nowMs });
     }
-    this.#dispatch({ kind: "answered", address, handshakeNumber, said: info, roundTripMs: nowMs - startedMs, nowMs });
+    this.#dispatch({ kind: "answered", address, handshakeNumber, info, roundTripMs: nowMs - startedMs, nowMs });
     this.#recordRoundTrip(address);
   }
 
@@ -342,7 +342,7 @@ export class PeerDirectory {
       timeoutMs,
       this.#stopping.signal,
     );
-    if (info !== undefined) this.#dispatch({ kind: "found", address, said: info, nowMs: this.#nowMs() });
+    if (info !== undefined) this.#dispatch({ kind: "found", address, info, nowMs: this.#nowMs() });
   }
 
   /** Logs each refusal once: a configuration mistake does not go away on retry. */
@@ -360,10 +360,10 @@ export class PeerDirectory {
 
   #recordRoundTrip(address: PeerAddress): void {
     const view = this.#viewOf(address);
-    if (view?.reachability !== "reachable" || view.said === undefined) return;
+    if (view?.reachability !== "reachable" || view.info === undefined) return;
     if (view.smoothedRoundTripMs === undefined) return;
     const seconds = view.smoothedRoundTripMs / 1000;
-    this.#roundTrips.set(view.said.node, seconds);
+    this.#roundTrips.set(view.info.node, seconds);
   }
 
   #viewOf(address: PeerAddress): AddressView<NodeInfo> | undefined {
@@ -375,7 +375,7 @@ export class PeerDirectory {
     const view = this.#viewOf(address);
     telemetry.log("info", "a peer's reachability changed", {
       address,
-      peer: view?.said?.node,
+      peer: view?.info?.node,
       reachability: view?.reachability,
     });
     this.#hasChanged = true;
@@ -393,8 +393,8 @@ export class PeerDirectory {
   }
 }
 
-function toPeer({ said, address, reachability, roundTripMs, sinceMs }: AddressView<NodeInfo>, link: PeerLink): Peer {
-  return { nodeInfo: said, address, link, reachability, roundTripMs, sinceMs };
+function toPeer({ info, address, reachability, roundTripMs, sinceMs }: AddressView<NodeInfo>, link: PeerLink): Peer {
+  return { nodeInfo: info, address, link, reachability, roundTripMs, sinceMs };
 }
 
 export function isReachable(member: Peer): member is ReachablePeer {

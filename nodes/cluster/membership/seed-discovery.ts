@@ -9,7 +9,7 @@ import type { NodeId } from "../../../shared/cluster/identity.ts";
 import { PEERS_MAX } from "../../../shared/limits.ts";
 import type { NodeInfo, PeerAddress, Peers } from "../../ports/peers.ts";
 import type { Ports } from "../../ports/ports.ts";
-import { GREET_TIMEOUT_MS_MAX } from "../../protocol/reachability/address-state.ts";
+import { HANDSHAKE_TIMEOUT_MS_MAX } from "../../protocol/reachability/address-state.ts";
 import { pause } from "../runtime/deadline.ts";
 import type { Workers } from "../runtime/worker.ts";
 import { handshakeOnce } from "./handshake-once.ts";
@@ -63,7 +63,7 @@ async function findNodes(deps: SeedDiscoveryDeps, signal: AbortSignal): Promise<
   const answers = await Promise.all(
     addresses.map(
       async (address) =>
-        await handshakeOnce({ ...deps, handshake: deps.ownInfo() }, address, GREET_TIMEOUT_MS_MAX, signal),
+        await handshakeOnce({ ...deps, handshake: deps.ownInfo() }, address, HANDSHAKE_TIMEOUT_MS_MAX, signal),
     ),
   );
   return answers

@@ -10,7 +10,7 @@ import { unreachable } from "../../../shared/invariant.ts";
 import { PEERS_MAX } from "../../../shared/limits.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type {
-  MembersCompared,
+  CompareMembersRequest,
   NodeInfo,
   PeerAddress,
   PeerLink,
@@ -19,7 +19,7 @@ import type {
   ProbeFor,
 } from "../../ports/peers.ts";
 import type { Ports } from "../../ports/ports.ts";
-import { isTalkedTo } from "../../protocol/membership/member-table.ts";
+import { isLiveMember } from "../../protocol/membership/member-table.ts";
 import type { Swim } from "../../protocol/membership/swim.ts";
 import type { SwimEffect, SwimInput } from "../../protocol/membership/swim-io.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
@@ -123,7 +123,7 @@ export class SwimDriver {
     const callNumber = this.#calls;
     const reply = Promise.withResolvers<readonly MemberUpdate[]>();
     this.#replies.set(callNumber, reply.resolve);
-    this.dispatch({ kind: "asked", callNumber, by, news, nowMs: this.#nowMs() });
+    this.dispatch({ kind: "probed", callNumber, by, news, nowMs: this.#nowMs() });
     if (this.#stopping.signal.aborted) reply.resolve([]);
     const answer = await reply.promise;
     return { receivedWallMs, answeredWallMs: clock.wallMs(), news: answer };
@@ -140,9 +140,9 @@ export class SwimDriver {
   }
 
   /** Merges the caller's gossip. Returns the full member list, or `undefined` if the caller's digest matches. */
-  compare(by: NodeId, { digest, news }: MembersCompared): readonly MemberUpdate[] | undefined {
-    this.dispatch({ kind: "told", by, news, nowMs: this.#nowMs() });
-    return Buffer.from(this.#swim.digest()).equals(digest) ? undefined : this.#swim.everything();
+  compare(by: NodeId, { digest, news }: CompareMembersRequest): readonly MemberUpdate[] | undefined {
+    this.dispatch({ kind: "gossip-received", by, news, nowMs: this.#nowMs() });
+    return Buffer.from(this.#swim.digest()).equals(digest) ? undefined : this.#swim.fullState();
   }
 
   /** Sends the full member list to `node` on the next connection. `Swim` assumes that known members have it. */
@@ -152,7 +152,7 @@ export class SwimDriver {
 
   /** Announces this node to `target`. If many nodes start together, gossip misses a few until the next full sync. */
   introduceTo(target: NodeId): void {
-    this.#perform({ kind: "tell", target, news: this.#swim.everything().slice(0, 1) });
+    this.#perform({ kind: "gossip", target, news: this.#swim.fullState().slice(0, 1) });
   }
 
   dispatch(input: SwimInput): void {
@@ -177,14 +177,10 @@ export class SwimDriver {
         this.#replies.get(effect.callNumber)?.(effect.news);
         this.#replies.delete(effect.callNumber);
         return;
-      case "tell":
+      case "gossip":
         return this.#tasks.begin(async () => {
           const link = this.#linkTo(effect.target);
-          await this.#tryCall(
-            link,
-            GOSSIP_TIMEOUT_MS,
-            async (calls, limit) => await calls.tellMembers(effect.news, limit),
-          );
+          await this.#tryCall(link, GOSSIP_TIMEOUT_MS, async (calls, limit) => await calls.gossip(effect.news, limit));
         });
       case "compare":
         return this.#tasks.begin(async () => await this.#compare(effect));
@@ -194,7 +190,7 @@ export class SwimDriver {
         return this.#alarm.setTo(effect.atMs);
       case "changed":
         return this.#onMemberChanged(effect.node, effect.from);
-      case "rivalled":
+      case "name-conflict":
         return this.#deps.directory.reportDuplicate();
       case "report":
         return this.#telemetry.trouble(effect.trouble, effect.node);
@@ -258,7 +254,7 @@ export class SwimDriver {
     if (this.#isListed) return writeGate.lift("peers");
     // A peer that is shutting down ignores this node too, although its list is not full. Its list begins with itself.
     const [, ...peers] = theirs ?? [];
-    if (peers.filter((news) => isTalkedTo(news)).length < PEERS_MAX) return;
+    if (peers.filter((news) => isLiveMember(news)).length < PEERS_MAX) return;
     writeGate.hold("peers", `the cluster is full: no node can have more than ${PEERS_MAX} living peers`);
   }
 
@@ -321,9 +317,9 @@ export class SwimDriver {
       const isNew = before?.nodeInfo?.origin !== origin || before.nodeInfo.boot !== boot;
       const wasReachable = before?.reachability === "reachable";
       const hasConnected = reachability === "reachable" && (isNew || !wasReachable);
-      if (hasConnected) this.dispatch({ kind: "met", node, origin, boot, nowMs });
+      if (hasConnected) this.dispatch({ kind: "connected", node, origin, boot, nowMs });
       if (hasConnected && this.#needMemberList.delete(node)) {
-        this.#perform({ kind: "tell", target: node, news: this.#swim.everything() });
+        this.#perform({ kind: "gossip", target: node, news: this.#swim.fullState() });
       }
       if (reachability === "unreachable" && wasReachable) this.dispatch({ kind: "lost", node, nowMs });
     }

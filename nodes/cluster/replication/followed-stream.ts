@@ -143,7 +143,7 @@ export class FollowedStream {
   #frameAgeMs(sentMs: number | undefined): number {
     const { nodeInfo, roundTripMs } = this.#member;
     const oneWayMs = (this.#deps.directory.peer(nodeInfo.node)?.roundTripMs ?? roundTripMs) / 2;
-    return sentMs === undefined ? oneWayMs : this.#ages.arrived(sentMs, oneWayMs, this.#nowMs());
+    return sentMs === undefined ? oneWayMs : this.#ages.onFrame(sentMs, oneWayMs, this.#nowMs());
   }
 
   #receive(batch: OpBatch): void {

@@ -166,7 +166,7 @@ export class Replicate {
     const quarantined = this.#deps.metadata.parked();
     const origins = quarantined.map(({ origin }) => origin);
     const early = quarantined.flatMap(({ origin, reason }) => (reason === "clock" ? [origin] : []));
-    this.#dispatch({ kind: "parked", origins, early, nowMs: this.#nowMs() });
+    this.#dispatch({ kind: "quarantined", origins, early, nowMs: this.#nowMs() });
   }
 
   #dispatch(input: ReplicationInput): void {

@@ -4,7 +4,7 @@ import { messageOf } from "../../../shared/oci/errors.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { Timer } from "../../ports/timers.ts";
 import {
-  type Doubt,
+  type RetireReason,
   RollbackDetector,
   type RollbackEffect,
   type RollbackInput,
@@ -25,7 +25,7 @@ const ROLLBACK_SUSPECTED =
 const RETIREMENT_MESSAGES = {
   contradicted: "an older data directory was restored: continuing under a new origin",
   unconfirmed: "not every member has confirmed that this node's data is up to date: continuing under a new origin",
-} as const satisfies Record<Doubt["kind"], string>;
+} as const satisfies Record<RetireReason["kind"], string>;
 
 export type RollbackCheckDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
   readonly metadata: Metadata;
@@ -102,7 +102,7 @@ export class RollbackCheck {
     this.#onContradicted = listener;
   }
 
-  #retire(origin: Origin, doubt: Doubt): void {
+  #retire(origin: Origin, doubt: RetireReason): void {
     if (doubt.kind === "contradicted") this.#onContradicted();
     if (origin !== this.#deps.metadata.self.origin || this.#retired.has(origin)) return;
     this.#retired.add(origin);
@@ -130,7 +130,7 @@ export class RollbackCheck {
     });
     // Former members count too: one may have rejoined or outlived its eviction, which only the lost state recorded.
     const witnesses = others.map(({ node }) => node);
-    this.#dispatch({ kind: "looked", members, witnesses, nowMs: this.#nowMs() });
+    this.#dispatch({ kind: "members", members, witnesses, nowMs: this.#nowMs() });
   }
 
   #perform(effect: RollbackEffect): void {
@@ -157,10 +157,10 @@ export class RollbackCheck {
     if (report === undefined) return this.#dispatch({ kind: "failed", peer, nowMs });
     const head = Math.max(report.held.highest(this.#origin), report.parked.upto(this.#origin));
     const witnesses = report.lag.map(({ source }) => source).filter((node) => node !== metadata.self.node);
-    this.#dispatch({ kind: "told", peer, node: report.nodeInfo.node, head, witnesses, nowMs });
+    this.#dispatch({ kind: "answered", peer, node: report.nodeInfo.node, head, witnesses, nowMs });
   }
 
-  async #rotateOrigin(retired: Origin, doubt: Doubt): Promise<void> {
+  async #rotateOrigin(retired: Origin, doubt: RetireReason): Promise<void> {
     const { metadata, timers, telemetry, onNewOrigin } = this.#deps;
     const held = metadata.versionVector().upto(retired);
     if (metadata.fenceReason() !== undefined) return this.#refuseWrites(ROLLBACK_SUSPECTED);

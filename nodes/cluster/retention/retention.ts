@@ -108,7 +108,7 @@ export class Retention {
   /** Lists what `policy` would delete now, and what retention would have to wait for. */
   async plan(policy: Policy, signal: AbortSignal, onRead?: OnRead): Promise<RetentionPlanJson> {
     const plan = await planRetention(this.#deps, policy, signal, onRead);
-    const { doubted } = this.#deps.ageClock.now();
+    const { onProbation: doubted } = this.#deps.ageClock.now();
     if (doubted !== undefined) plan.clockJump = { byMs: doubted.byMs, until: new Date(doubted.untilMs).toISOString() };
     const waitingFor = plan.deletes.length === 0 ? undefined : await this.#findBlocker(signal);
     return waitingFor === undefined ? plan : { ...plan, waitingFor };

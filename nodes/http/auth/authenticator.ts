@@ -10,7 +10,7 @@ import { singleFlight } from "../../../shared/collections/single-flight.ts";
 import type { Credential } from "../../cluster/accounts/account-directory.ts";
 import type { HttpGet } from "../../ports/http-get.ts";
 import type { Ports } from "../../ports/ports.ts";
-import type { Outcomes } from "../../protocol/outcomes.ts";
+import type { OperationOutcomes } from "../../protocol/outcomes.ts";
 import { type TokenContext, verifyToken } from "./bearer-token.ts";
 import { LoginThrottle } from "./login-throttle.ts";
 import type { OidcVerifier } from "./oidc.ts";
@@ -27,7 +27,7 @@ export type AuthenticatorDeps = PrincipalDeps &
   Pick<Ports, "timers" | "telemetry"> & {
     readonly cluster: string;
     readonly httpGet: HttpGet;
-    readonly outcomes: Pick<Outcomes, "doubt">;
+    readonly outcomes: Pick<OperationOutcomes, "requestSelfTest">;
   };
 
 export class Authenticator {
@@ -103,7 +103,7 @@ export class Authenticator {
     );
     if (principal instanceof Principal) return principal;
     // Usually the client's mistake, but the node could be at fault. Its self-test decides which.
-    this.#deps.outcomes.doubt("accept-token");
+    this.#deps.outcomes.requestSelfTest("accept-token");
     throw new UnauthorizedError("the token is invalid, expired or revoked", "invalid_token");
   }
 

@@ -69,7 +69,7 @@ export class ReserveFiles implements Reserve {
 
   readonly heldBytes = (): number => this.#held.size * PART_BYTES;
 
-  readonly isWhole = (): boolean => this.#held.size >= RESERVE_PARTS;
+  readonly isFullyAllocated = (): boolean => this.#held.size >= RESERVE_PARTS;
 
   readonly release = async (partsKept = 0): Promise<void> => {
     const names = [...this.#held.values().drop(partsKept), ...this.#unfinished];

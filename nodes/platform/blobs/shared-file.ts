@@ -11,7 +11,7 @@ import type { FileHandle } from "node:fs/promises";
 import { invariant } from "../../../shared/invariant.ts";
 import { BLOB_READ_CHUNK_BYTES } from "../../../shared/limits.ts";
 import type { ByteSpan } from "../../../shared/oci/byte-range.ts";
-import type { Outlet } from "../../ports/sendable.ts";
+import type { SendTarget } from "../../ports/sendable.ts";
 import { classifyDiskError } from "../files/disk-failure.ts";
 import type { FileSender } from "../sendfile/file-sender.ts";
 import type { BufferPool } from "./buffer-pool.ts";
@@ -79,7 +79,7 @@ export class SharedFile {
   }
 
   /** See `Sendable.sendTo`. Holds a reference to the file until sendfile has finished. */
-  sendTo(span: ByteSpan, outlet: Outlet): Promise<boolean | undefined> | undefined {
+  sendTo(span: ByteSpan, outlet: SendTarget): Promise<boolean | undefined> | undefined {
     if (this.#references === 0) throw new Error("the file is closed");
     const sending = this.#sender.send(this.handle.fd, span, outlet);
     return sending === undefined ? undefined : this.#keepOpenDuring(sending);

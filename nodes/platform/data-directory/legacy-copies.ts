@@ -8,7 +8,7 @@ import { open, readdir, readFile, rm, stat } from "node:fs/promises";
 import { join } from "node:path";
 import { MalformedBytesError } from "../../../shared/encoding/bytes.ts";
 import type { KvEntry } from "../../ports/kv.ts";
-import type { Remains } from "../../ports/row-store.ts";
+import type { SalvagedRows } from "../../ports/row-store.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import { decodeBatch } from "../../storage/kv/journal-record.ts";
 import { isSealed } from "../../storage/schema/envelope.ts";
@@ -37,7 +37,7 @@ export async function migrateJournalLinks(root: string, telemetry: Telemetry): P
 }
 
 /** Yields each file in `blobs/spares/` as a small store to salvage from. */
-export async function* legacySpares(root: string): AsyncGenerator<Remains, void> {
+export async function* legacySpares(root: string): AsyncGenerator<SalvagedRows, void> {
   for (const name of (await listIfExists(join(root, LEGACY_SPARES))) ?? []) {
     if (!SPARE_NAME.test(name)) continue;
     const rows = rowsOf(await readFile(join(root, LEGACY_SPARES, name)));

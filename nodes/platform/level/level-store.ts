@@ -26,7 +26,7 @@ import { bufferOf } from "../../../shared/encoding/bytes.ts";
 import { invariant } from "../../../shared/invariant.ts";
 import { JOURNAL_BULK_FACTOR, JOURNAL_SEGMENT_BYTES } from "../../../shared/limits.ts";
 import type { KvEntries, KvEntry, KvRange, KvWrite } from "../../ports/kv.ts";
-import type { Remains, RowStore, RowStorePlace } from "../../ports/row-store.ts";
+import type { RowStore, RowStoreDirectory, SalvagedRows } from "../../ports/row-store.ts";
 import { DamagedRowError } from "../../storage/schema/envelope.ts";
 import { makeDirectory, PRIVATE_FILE, syncDirectory } from "../files/directories.ts";
 import { withDiskErrors } from "../files/disk-failure.ts";
@@ -91,7 +91,12 @@ type OnTorn = (logs: readonly string[]) => void;
 const IGNORE: OnUnreadable = () => undefined;
 
 /** Opens and replaces the store at `path`. A damaged store is renamed to `PATH.damaged-DATE`. */
-export function levelStoreAt(path: string, today: () => string, onUnreadable = IGNORE, onTorn?: OnTorn): RowStorePlace {
+export function levelStoreAt(
+  path: string,
+  today: () => string,
+  onUnreadable = IGNORE,
+  onTorn?: OnTorn,
+): RowStoreDirectory {
   let current: LevelStore | undefined;
   return {
     open: async () => {
@@ -150,7 +155,7 @@ async function findUnsalvaged(path: string): Promise<string | undefined> {
 }
 
 /** Opens a repaired copy of the intact parts, so that the damaged store itself stays unchanged. */
-async function openRepairedCopy(damaged: string, copy: string): Promise<Remains | undefined> {
+async function openRepairedCopy(damaged: string, copy: string): Promise<SalvagedRows | undefined> {
   try {
     await makeDirectory(copy);
     const damagedFiles = await withDiskErrors(

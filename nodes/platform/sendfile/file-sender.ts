@@ -10,7 +10,7 @@
 import { closeSync } from "node:fs";
 import { Worker } from "node:worker_threads";
 import type { ByteSpan } from "../../../shared/oci/byte-range.ts";
-import type { Outlet } from "../../ports/sendable.ts";
+import type { SendTarget } from "../../ports/sendable.ts";
 import { classifyDiskError } from "../files/disk-failure.ts";
 import { cFunctions } from "../system/c-library.ts";
 import { ThreadError } from "../system/system-error.ts";
@@ -43,7 +43,7 @@ export class FileSender {
   #inFlight = 0;
 
   /** Like `Sendable.sendTo`. The file must stay open until it resolves. */
-  send(file: number, span: ByteSpan, { socket, idleMs, signal }: Outlet): Promise<boolean | undefined> | undefined {
+  send(file: number, span: ByteSpan, { socket, idleMs, signal }: SendTarget): Promise<boolean | undefined> | undefined {
     this.#library ??= { functions: cFunctions(SIGNATURES) };
     if (this.#library.functions === undefined || this.#inFlight >= SENDFILE_TRANSFERS_MAX) return undefined;
     const { dup, shutdown } = this.#library.functions;

@@ -24,10 +24,10 @@ const REGIONS_THAT_ACCUSE = 2;
  * goes first, because stale gossip about it is the least likely. A node that left or died announces itself when it
  * returns. One that was evicted while offline may not know, and would be readmitted, so it is dropped last.
  */
-const FORGOTTEN = ["left", "dead", "evicted"] as const satisfies readonly MemberStatus[];
+const DROP_ORDER = ["left", "dead", "evicted"] as const satisfies readonly MemberStatus[];
 
 /** The local record of another node. Only `MemberTable` changes it. */
-export type Subject = {
+export type MemberEntry = {
   readonly node: NodeId;
   description: MemberDescription;
   incarnation: number;
@@ -39,7 +39,7 @@ export type Subject = {
   /** When the suspicion began, plus the pauses of this node since then. */
   suspectedAtMs: number;
   /** Whether this node has probed the suspect itself, as it does shortly before the deadline. */
-  isAskedLast: boolean;
+  hadFinalProbe: boolean;
   /** When this node next checks whether the suspect's host still accepts connections. */
   nextTcpProbeMs: number;
   /** Whether the host accepted a connection since the suspicion began. */
@@ -56,10 +56,10 @@ export type MemberView = {
 
 export class MemberTable {
   readonly #self: { readonly node: NodeId; readonly region: Region };
-  readonly #subjects = new Map<NodeId, Subject>();
-  #all: readonly Subject[] = [];
+  readonly #entries = new Map<NodeId, MemberEntry>();
+  #all: readonly MemberEntry[] = [];
   /** The suspect nodes, so that checking them costs nothing while there are none. */
-  readonly #suspects = new Set<Subject>();
+  readonly #suspects = new Set<MemberEntry>();
   #regions = 1;
   #members = 1;
 
@@ -67,19 +67,19 @@ export class MemberTable {
     this.#self = self;
   }
 
-  get(node: NodeId): Subject | undefined {
-    return this.#subjects.get(node);
+  get(node: NodeId): MemberEntry | undefined {
+    return this.#entries.get(node);
   }
 
-  all(): readonly Subject[] {
+  all(): readonly MemberEntry[] {
     return this.#all;
   }
 
   get size(): number {
-    return this.#subjects.size;
+    return this.#entries.size;
   }
 
-  suspects(): Iterable<Subject> {
+  suspects(): Iterable<MemberEntry> {
     return this.#suspects;
   }
 
@@ -93,24 +93,29 @@ export class MemberTable {
   }
 
   /** Returns the node to drop from a full table for a live one; `undefined` when all others are live too. */
-  nextForgotten(): Subject | undefined {
+  nextToDrop(): MemberEntry | undefined {
     // When there are too many members, only the dead can go: nodes that left or were evicted are not counted.
-    const statuses = this.#members > PEERS_MAX ? (["dead"] as const) : FORGOTTEN;
-    const gone = statuses.map((status) => this.#all.filter((subject) => statusOf(subject) === status));
+    const statuses = this.#members > PEERS_MAX ? (["dead"] as const) : DROP_ORDER;
+    const gone = statuses.map((status) => this.#all.filter((entry) => statusOf(entry) === status));
     return gone
-      .find((subjects) => subjects.length > 0)
-      ?.reduce((first, subject) => (subject.sinceMs < first.sinceMs ? subject : first));
+      .find((entries) => entries.length > 0)
+      ?.reduce((first, entry) => (entry.sinceMs < first.sinceMs ? entry : first));
   }
 
-  forget(subject: Subject): void {
-    this.#subjects.delete(subject.node);
+  forget(entry: MemberEntry): void {
+    this.#entries.delete(entry.node);
     // An evicted node may still be among the suspects.
-    this.#suspects.delete(subject);
+    this.#suspects.delete(entry);
     this.#recount();
   }
 
-  add(node: NodeId, description: MemberDescription, { incarnation, evictions }: MemberUpdate, nowMs: number): Subject {
-    const subject: Subject = {
+  add(
+    node: NodeId,
+    description: MemberDescription,
+    { incarnation, evictions }: MemberUpdate,
+    nowMs: number,
+  ): MemberEntry {
+    const entry: MemberEntry = {
       node,
       description,
       incarnation,
@@ -119,79 +124,79 @@ export class MemberTable {
       evictions,
       sinceMs: nowMs,
       suspectedAtMs: nowMs,
-      isAskedLast: false,
+      hadFinalProbe: false,
       nextTcpProbeMs: nowMs,
       isHostUp: false,
     };
-    this.#subjects.set(node, subject);
+    this.#entries.set(node, entry);
     this.#recount();
-    return subject;
+    return entry;
   }
 
   /** Records a node's own announcement that it is alive. */
-  revive(subject: Subject, incarnation: number, description: MemberDescription, nowMs: number): void {
-    const isCounted = isMember(subject) && subject.description.region === description.region;
-    subject.incarnation = incarnation;
-    subject.description = description;
-    this.#set(subject, "alive", nowMs);
+  revive(entry: MemberEntry, incarnation: number, description: MemberDescription, nowMs: number): void {
+    const isCounted = isMember(entry) && entry.description.region === description.region;
+    entry.incarnation = incarnation;
+    entry.description = description;
+    this.#set(entry, "alive", nowMs);
     if (!isCounted) this.#recount();
   }
 
-  leave(subject: Subject, incarnation: number, nowMs: number, description = subject.description): void {
-    subject.description = description;
-    subject.incarnation = incarnation;
-    this.#set(subject, "left", nowMs);
+  leave(entry: MemberEntry, incarnation: number, nowMs: number, description = entry.description): void {
+    entry.description = description;
+    entry.incarnation = incarnation;
+    this.#set(entry, "left", nowMs);
     this.#recount();
   }
 
-  evict(subject: Subject, evictions: number, nowMs: number): void {
-    const before = statusOf(subject);
-    subject.evictions = evictions;
-    if (statusOf(subject) !== before) subject.sinceMs = nowMs;
+  evict(entry: MemberEntry, evictions: number, nowMs: number): void {
+    const before = statusOf(entry);
+    entry.evictions = evictions;
+    if (statusOf(entry) !== before) entry.sinceMs = nowMs;
     this.#recount();
   }
 
   /** Records an accusation. @returns whether it is new and worth passing on. */
-  accuse(subject: Subject, accuser: NodeId, incarnation: number, nowMs: number): boolean {
-    const order = compareUpdates({ incarnation, standing: "suspect" }, subject);
-    if (order < 0 || accuser === subject.node) return false;
+  accuse(entry: MemberEntry, accuser: NodeId, incarnation: number, nowMs: number): boolean {
+    const order = compareUpdates({ incarnation, standing: "suspect" }, entry);
+    if (order < 0 || accuser === entry.node) return false;
     if (order > 0) {
-      subject.incarnation = incarnation;
-      this.#set(subject, "suspect", nowMs);
-      subject.accusers = [accuser];
-      subject.suspectedAtMs = nowMs;
-      subject.isAskedLast = false;
-      subject.nextTcpProbeMs = nowMs + TCP_PROBE_PERIOD_MS;
-      subject.isHostUp = false;
+      entry.incarnation = incarnation;
+      this.#set(entry, "suspect", nowMs);
+      entry.accusers = [accuser];
+      entry.suspectedAtMs = nowMs;
+      entry.hadFinalProbe = false;
+      entry.nextTcpProbeMs = nowMs + TCP_PROBE_PERIOD_MS;
+      entry.isHostUp = false;
       return true;
     }
-    if (subject.accusers.includes(accuser) || !this.#isUseful(subject, accuser)) return false;
-    subject.accusers = [...subject.accusers, accuser];
+    if (entry.accusers.includes(accuser) || !this.#isUseful(entry, accuser)) return false;
+    entry.accusers = [...entry.accusers, accuser];
     return true;
   }
 
-  declareDead(subject: Subject, incarnation: number, accusers: readonly NodeId[], nowMs: number): void {
-    subject.incarnation = incarnation;
-    subject.accusers = accusers;
-    this.#set(subject, "dead", nowMs);
+  declareDead(entry: MemberEntry, incarnation: number, accusers: readonly NodeId[], nowMs: number): void {
+    entry.incarnation = incarnation;
+    entry.accusers = accusers;
+    this.#set(entry, "dead", nowMs);
   }
 
   /** Gives a suspect more time, because its host is up: the process may only be paused. */
-  spare(node: NodeId): void {
-    const subject = this.#subjects.get(node);
-    if (subject === undefined) return;
-    subject.isHostUp = true;
+  markHostUp(node: NodeId): void {
+    const entry = this.#entries.get(node);
+    if (entry === undefined) return;
+    entry.isHostUp = true;
     // Its deadline has moved, so the last probe is still to come.
-    subject.isAskedLast = false;
+    entry.hadFinalProbe = false;
   }
 
   /** Returns when the suspect's time to refute is over. */
-  deadlineOf({ accusers, suspectedAtMs, isHostUp }: Subject): number {
+  deadlineOf({ accusers, suspectedAtMs, isHostUp }: MemberEntry): number {
     return suspectedAtMs + Math.max(suspicionMs(this.members, accusers.length), isHostUp ? STALL_MS : 0);
   }
 
   /** Reports whether `accusers` are enough to declare a node dead. */
-  areEnough(accusers: readonly NodeId[]): boolean {
+  hasQuorum(accusers: readonly NodeId[]): boolean {
     // Called for every suspect at every wake, so nothing is allocated.
     const needed = this.#regions > REGIONS_THAT_ACCUSE ? REGIONS_THAT_ACCUSE : 1;
     let first: Region | undefined;
@@ -206,13 +211,13 @@ export class MemberTable {
 
   /** Extends every suspicion by a pause of this node, during which it could receive no refutation. */
   extendSuspicions(byMs: number): void {
-    for (const subject of this.#suspects) subject.suspectedAtMs += byMs;
+    for (const entry of this.#suspects) entry.suspectedAtMs += byMs;
   }
 
   /**
    * Reports whether another accuser makes a difference: the timeout can still shrink, or it comes from another region.
    */
-  #isUseful({ accusers }: Subject, accuser: NodeId): boolean {
+  #isUseful({ accusers }: MemberEntry, accuser: NodeId): boolean {
     if (accusers.length <= CONFIRMATIONS) return true;
     if (accusers.length >= MEMBER_ACCUSERS_MAX) return false;
     const regions = this.#regionsOf(accusers);
@@ -227,45 +232,45 @@ export class MemberTable {
   /** Returns the region of an accuser; `undefined` when it is not known as a member, and does not count. */
   #regionOf(accuser: NodeId): Region | undefined {
     if (accuser === this.#self.node) return this.#self.region;
-    const subject = this.#subjects.get(accuser);
-    return subject !== undefined && isMember(subject) ? subject.description.region : undefined;
+    const entry = this.#entries.get(accuser);
+    return entry !== undefined && isMember(entry) ? entry.description.region : undefined;
   }
 
-  #set(subject: Subject, standing: MemberStanding, nowMs: number): void {
-    const before = statusOf(subject);
-    subject.standing = standing;
-    if (standing === "suspect") this.#suspects.add(subject);
-    else this.#suspects.delete(subject);
-    if (standing === "alive" || standing === "left") subject.accusers = [];
-    if (statusOf(subject) !== before) subject.sinceMs = nowMs;
+  #set(entry: MemberEntry, standing: MemberStanding, nowMs: number): void {
+    const before = statusOf(entry);
+    entry.standing = standing;
+    if (standing === "suspect") this.#suspects.add(entry);
+    else this.#suspects.delete(entry);
+    if (standing === "alive" || standing === "left") entry.accusers = [];
+    if (statusOf(entry) !== before) entry.sinceMs = nowMs;
   }
 
   #recount(): void {
-    this.#all = [...this.#subjects.values()];
-    const members = this.#all.filter((subject) => isMember(subject));
+    this.#all = [...this.#entries.values()];
+    const members = this.#all.filter((entry) => isMember(entry));
     this.#members = members.length + 1;
     this.#regions = new Set([this.#self.region, ...members.map(({ description }) => description.region)]).size;
   }
 }
 
-export function statusOf(subject: Pick<Subject, "standing" | "evictions">): MemberStatus {
-  return isEvicted(subject) ? "evicted" : subject.standing;
+export function statusOf(entry: Pick<MemberEntry, "standing" | "evictions">): MemberStatus {
+  return isEvicted(entry) ? "evicted" : entry.standing;
 }
 
 /** Reports whether the node belongs to the cluster, dead or alive. */
-export function isMember(subject: Pick<Subject, "standing" | "evictions">): boolean {
-  return !isEvicted(subject) && subject.standing !== "left";
+export function isMember(entry: Pick<MemberEntry, "standing" | "evictions">): boolean {
+  return !isEvicted(entry) && entry.standing !== "left";
 }
 
-export function isTalkedTo(subject: Pick<Subject, "standing" | "evictions">): boolean {
-  return isMember(subject) && subject.standing !== "dead";
+export function isLiveMember(entry: Pick<MemberEntry, "standing" | "evictions">): boolean {
+  return isMember(entry) && entry.standing !== "dead";
 }
 
-export function newsOf(subject: Subject, isDescribed: boolean): MemberUpdate {
-  const { node, incarnation, standing, accusers, evictions, description } = subject;
+export function newsOf(entry: MemberEntry, isDescribed: boolean): MemberUpdate {
+  const { node, incarnation, standing, accusers, evictions, description } = entry;
   return { node, incarnation, standing, accusers, evictions, description: isDescribed ? description : undefined };
 }
 
-export function viewOf({ node, description, standing, evictions, incarnation, sinceMs }: Subject): MemberView {
+export function viewOf({ node, description, standing, evictions, incarnation, sinceMs }: MemberEntry): MemberView {
   return { node, description, status: statusOf({ standing, evictions }), incarnation, sinceMs };
 }

@@ -69,8 +69,8 @@ export class OwnStatus {
 
   view(): MemberView {
     const status = statusOf({ standing: this.#hasLeft ? "left" : "alive", evictions: this.#evictions });
-    const said = { description: this.#description, incarnation: this.#incarnation };
-    return { node: this.node, ...said, status, sinceMs: this.#startedMs };
+    const own = { description: this.#description, incarnation: this.#incarnation };
+    return { node: this.node, ...own, status, sinceMs: this.#startedMs };
   }
 
   leave(): void {
@@ -79,21 +79,21 @@ export class OwnStatus {
 
   rejoin(): OwnEffects {
     this.#hasLeft = false;
-    return this.#rise(this.#incarnation + 1);
+    return this.#raiseIncarnation(this.#incarnation + 1);
   }
 
-  rename(description: MemberDescription): OwnEffects {
+  setDescription(description: MemberDescription): OwnEffects {
     this.#description = description;
-    return this.#hasLeft ? [] : this.#rise(this.#incarnation + 1);
+    return this.#hasLeft ? [] : this.#raiseIncarnation(this.#incarnation + 1);
   }
 
   /** Processes gossip about this node, and refutes it if it is wrong. */
-  hear({ incarnation, standing, evictions, description }: MemberUpdate, nowMs: number): OwnEffects {
-    const effects = this.#hearOfDecision(evictions);
+  onGossip({ incarnation, standing, evictions, description }: MemberUpdate, nowMs: number): OwnEffects {
+    const effects = this.#onEvictionCount(evictions);
     if (this.#hasLeft || incarnation < this.#incarnation) return effects;
     if (standing !== "alive") {
-      if (standing !== "left") this.#health.note(1);
-      return [...effects, ...this.#rise(incarnation + 1)];
+      if (standing !== "left") this.#health.adjust(1);
+      return [...effects, ...this.#raiseIncarnation(incarnation + 1)];
     }
     const { origin, nonce } = this.#description;
     const isOther = description !== undefined && (description.origin !== origin || description.nonce !== nonce);
@@ -102,20 +102,21 @@ export class OwnStatus {
     if (incarnation < this.#wanted && this.#wanted > this.#reservedUpto) return effects;
     // The news comes from before a restart, or from another node with this name. Two such nodes would outbid each other
     // for ever, as fast as the network is, so the second time within a period is only reported.
-    const told: OwnEffects = isOther && description.origin !== origin ? [...effects, { kind: "rivalled" }] : effects;
+    const withConflict: OwnEffects =
+      isOther && description.origin !== origin ? [...effects, { kind: "name-conflict" }] : effects;
     const isDuplicate = nowMs - this.#duplicateAtMs < PROBE_PERIOD_MS;
-    if (isDuplicate) return [...told, { kind: "report", trouble: "same-name", node: this.node }];
+    if (isDuplicate) return [...withConflict, { kind: "report", trouble: "same-name", node: this.node }];
     this.#duplicateAtMs = nowMs;
-    return [...told, ...this.#rise(incarnation + 1)];
+    return [...withConflict, ...this.#raiseIncarnation(incarnation + 1)];
   }
 
-  reserved(upto: number): OwnEffects {
+  onReserved(upto: number): OwnEffects {
     this.#reservedUpto = Math.max(this.#reservedUpto, upto);
     const isDue = this.#wanted > this.#incarnation && this.#wanted <= this.#reservedUpto;
-    return isDue ? this.#rise(this.#wanted) : [];
+    return isDue ? this.#raiseIncarnation(this.#wanted) : [];
   }
 
-  #hearOfDecision(evictions: number): OwnEffects {
+  #onEvictionCount(evictions: number): OwnEffects {
     if (evictions <= this.#evictions) return [];
     this.#evictions = evictions;
     const changed = { kind: "changed", node: this.node, from: undefined } as const;
@@ -123,7 +124,7 @@ export class OwnStatus {
     return [changed, { kind: "report", trouble: "evicted-self", node: this.node }];
   }
 
-  #rise(incarnation: number): OwnEffects {
+  #raiseIncarnation(incarnation: number): OwnEffects {
     this.#wanted = Math.max(this.#wanted, incarnation);
     if (incarnation > this.#reservedUpto) {
       return [{ kind: "reserve", upto: this.#wanted + INCARNATIONS_RESERVED }];

@@ -7,7 +7,7 @@
 import type { NodeId, Region } from "../../../shared/cluster/identity.ts";
 import type { MemberUpdate } from "../../../shared/cluster/member.ts";
 import type { SeededRandom } from "../seeded-random.ts";
-import { isTalkedTo, type MemberTable, type Subject } from "./member-table.ts";
+import { isLiveMember, type MemberEntry, type MemberTable } from "./member-table.ts";
 import { INDIRECT_PROBES, type LocalHealth, PROBE_PERIOD_MS, probeTimeoutMs } from "./suspicion.ts";
 import type { SwimEffect } from "./swim-io.ts";
 
@@ -23,7 +23,7 @@ type Probe = {
   directUntilMs: number;
   endMs: number;
   helpersAsked: number | undefined;
-  helpersHeard: number;
+  helperReplies: number;
 };
 
 export type ProbeResult = {
@@ -37,81 +37,81 @@ const NOTHING: ProbeResult = { effects: [], silent: [] };
 export class Probes {
   readonly #table: MemberTable;
   readonly #health: LocalHealth;
-  readonly #chance: SeededRandom;
+  readonly #random: SeededRandom;
   readonly #region: Region;
-  readonly #underWay = new Map<number, Probe>();
+  readonly #running = new Map<number, Probe>();
   readonly #roundTrips = new Map<NodeId, number>();
   #last = 0;
 
-  constructor(table: MemberTable, health: LocalHealth, chance: SeededRandom, region: Region) {
+  constructor(table: MemberTable, health: LocalHealth, random: SeededRandom, region: Region) {
     this.#table = table;
     this.#health = health;
-    this.#chance = chance;
+    this.#random = random;
     this.#region = region;
   }
 
   /** The next timeout; infinite when no probe is in progress. */
   get nextMs(): number {
     let nextMs = Number.POSITIVE_INFINITY;
-    for (const { directUntilMs, endMs, helpersAsked } of this.#underWay.values()) {
+    for (const { directUntilMs, endMs, helpersAsked } of this.#running.values()) {
       nextMs = Math.min(nextMs, helpersAsked === undefined ? directUntilMs : endMs);
     }
     return nextMs;
   }
 
-  isUnderWay(target: NodeId): boolean {
-    return [...this.#underWay.values()].some((probe) => probe.target === target);
+  isRunning(target: NodeId): boolean {
+    return [...this.#running.values()].some((probe) => probe.target === target);
   }
 
   /**
    * Begins a probe. It replaces an earlier one of the same target, whose outcome would describe the link as it was
    * before.
    */
-  begin({ node, description }: Subject, news: readonly MemberUpdate[], nowMs: number): SwimEffect {
-    for (const { number, target } of this.#underWay.values()) if (target === node) this.#underWay.delete(number);
+  begin({ node, description }: MemberEntry, news: readonly MemberUpdate[], nowMs: number): SwimEffect {
+    for (const { number, target } of this.#running.values()) if (target === node) this.#running.delete(number);
     this.#last += 1;
-    const timeoutMs = this.#health.stretched(PROBE_PERIOD_MS);
-    this.#underWay.set(this.#last, {
+    const timeoutMs = this.#health.scale(PROBE_PERIOD_MS);
+    this.#running.set(this.#last, {
       number: this.#last,
       target: node,
-      directUntilMs: nowMs + this.#health.stretched(probeTimeoutMs(this.#roundTrips.get(node))),
+      directUntilMs: nowMs + this.#health.scale(probeTimeoutMs(this.#roundTrips.get(node))),
       endMs: nowMs + timeoutMs,
       helpersAsked: undefined,
-      helpersHeard: 0,
+      helperReplies: 0,
     });
     const address = description.advertise.peer;
     return { kind: "probe", probeNumber: this.#last, target: node, address, timeoutMs, news };
   }
 
-  answered(number: number, roundTripMs: number): void {
-    const probe = this.#underWay.get(number);
+  onAnswered(number: number, roundTripMs: number): void {
+    const probe = this.#running.get(number);
     if (probe === undefined) return;
     const smoothed = this.#roundTrips.get(probe.target) ?? roundTripMs;
     this.#roundTrips.set(probe.target, smoothed + SMOOTHING * (roundTripMs - smoothed));
-    this.#succeeded(probe);
+    this.#succeed(probe);
   }
 
-  failed(number: number, nowMs: number): ProbeResult {
-    const probe = this.#underWay.get(number);
+  onFailed(number: number, nowMs: number): ProbeResult {
+    const probe = this.#running.get(number);
     if (probe === undefined) return NOTHING;
     const effects = probe.helpersAsked === undefined ? this.#askHelpers(probe, nowMs) : [];
-    return { effects, silent: this.#silentWhenAllSpoke(probe) };
+    return { effects, silent: this.#failIfAllReplied(probe) };
   }
 
-  helped(number: number, isReached: boolean): ProbeResult {
-    const probe = this.#underWay.get(number);
+  onHelperReply(number: number, isReached: boolean): ProbeResult {
+    const probe = this.#running.get(number);
     if (probe === undefined) return NOTHING;
-    probe.helpersHeard += 1;
-    if (isReached) this.#succeeded(probe);
-    return { effects: [], silent: isReached ? [] : this.#silentWhenAllSpoke(probe) };
+    probe.helperReplies += 1;
+    if (isReached) this.#succeed(probe);
+    return { effects: [], silent: isReached ? [] : this.#failIfAllReplied(probe) };
   }
 
   /** Handles the probes whose timeouts have expired. */
   due(nowMs: number): ProbeResult {
     const effects: SwimEffect[] = [];
     const silent: NodeId[] = [];
-    for (const probe of this.#underWay.values()) {
-      if (nowMs >= probe.endMs) silent.push(this.#unreached(probe));
+    for (const probe of this.#running.values()) {
+      if (nowMs >= probe.endMs) silent.push(this.#fail(probe));
       else if (nowMs >= probe.directUntilMs && probe.helpersAsked === undefined) {
         effects.push(...this.#askHelpers(probe, nowMs));
       }
@@ -121,7 +121,7 @@ export class Probes {
 
   /** Extends all deadlines by a pause of this node, during which it could read no answer. */
   extend(byMs: number): void {
-    for (const probe of this.#underWay.values()) {
+    for (const probe of this.#running.values()) {
       probe.directUntilMs += byMs;
       probe.endMs += byMs;
     }
@@ -131,20 +131,20 @@ export class Probes {
     this.#roundTrips.delete(node);
   }
 
-  #succeeded(probe: Probe): void {
-    this.#underWay.delete(probe.number);
-    this.#health.note(-1);
+  #succeed(probe: Probe): void {
+    this.#running.delete(probe.number);
+    this.#health.adjust(-1);
   }
 
-  #silentWhenAllSpoke(probe: Probe): readonly NodeId[] {
+  #failIfAllReplied(probe: Probe): readonly NodeId[] {
     // By then the target has had time for three of its usual round trips.
-    return probe.helpersHeard === probe.helpersAsked ? [this.#unreached(probe)] : [];
+    return probe.helperReplies === probe.helpersAsked ? [this.#fail(probe)] : [];
   }
 
-  #unreached(probe: Probe): NodeId {
-    this.#underWay.delete(probe.number);
-    const { helpersAsked = 0, helpersHeard } = probe;
-    this.#health.note(helpersAsked === 0 ? 1 : helpersAsked - helpersHeard);
+  #fail(probe: Probe): NodeId {
+    this.#running.delete(probe.number);
+    const { helpersAsked = 0, helperReplies } = probe;
+    this.#health.adjust(helpersAsked === 0 ? 1 : helpersAsked - helperReplies);
     return probe.target;
   }
 
@@ -161,9 +161,11 @@ export class Probes {
    * node's network paths.
    */
   #drawHelpers(target: NodeId): readonly NodeId[] {
-    const able = this.#table.all().filter((one) => isTalkedTo(one) && one.standing === "alive" && one.node !== target);
+    const eligible = this.#table
+      .all()
+      .filter((one) => isLiveMember(one) && one.standing === "alive" && one.node !== target);
     const byRegion = new Map<Region, NodeId[]>();
-    for (const { node, description } of this.#chance.shuffled(able)) {
+    for (const { node, description } of this.#random.shuffled(eligible)) {
       byRegion.set(description.region, [...(byRegion.get(description.region) ?? []), node]);
     }
     const elsewhere = [...byRegion].filter(([region]) => region !== this.#region).map(([, nodes]) => nodes);

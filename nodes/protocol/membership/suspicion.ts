@@ -80,11 +80,11 @@ export class LocalHealth {
     return this.#score;
   }
 
-  note(change: number): void {
+  adjust(change: number): void {
     this.#score = Math.min(HEALTH_MAX, Math.max(0, this.#score + change));
   }
 
-  stretched(durationMs: number): number {
+  scale(durationMs: number): number {
     return durationMs * (this.#score + 1);
   }
 }

@@ -20,13 +20,18 @@ export type SwimInput =
   | { readonly kind: "helped"; readonly probeNumber: number; readonly isReached: boolean; readonly nowMs: number }
   /** Another node probes this one, and waits for the `reply` with the same number. */
   | {
-      readonly kind: "asked";
+      readonly kind: "probed";
       readonly callNumber: number;
       readonly by: NodeId;
       readonly news: readonly MemberUpdate[];
       readonly nowMs: number;
     }
-  | { readonly kind: "told"; readonly by: NodeId; readonly news: readonly MemberUpdate[]; readonly nowMs: number }
+  | {
+      readonly kind: "gossip-received";
+      readonly by: NodeId;
+      readonly news: readonly MemberUpdate[];
+      readonly nowMs: number;
+    }
   /** The peer's full member list; `undefined` when it equals the local one. */
   | {
       readonly kind: "compared";
@@ -38,7 +43,7 @@ export type SwimInput =
   | { readonly kind: "opened"; readonly node: NodeId; readonly nowMs: number }
   /** A handshake with this node succeeded. */
   | {
-      readonly kind: "met";
+      readonly kind: "connected";
       readonly node: NodeId;
       readonly origin: Origin;
       readonly boot: number;
@@ -80,7 +85,7 @@ export type SwimEffect =
   | { readonly kind: "tcpProbe"; readonly target: NodeId }
   | { readonly kind: "reply"; readonly callNumber: number; readonly news: readonly MemberUpdate[] }
   /** Send membership updates. No input follows. */
-  | { readonly kind: "tell"; readonly target: NodeId; readonly news: readonly MemberUpdate[] }
+  | { readonly kind: "gossip"; readonly target: NodeId; readonly news: readonly MemberUpdate[] }
   /** Compare member lists with the target; `compared` follows when it answers. */
   | {
       readonly kind: "compare";
@@ -95,8 +100,8 @@ export type SwimEffect =
   /** The node's entry has changed, or was dropped from a full table. `from` is its former status. */
   | { readonly kind: "changed"; readonly node: NodeId; readonly from: MemberStatus | undefined }
   /** Others know this node's name under another origin: its disk was replaced, or a second node has that name. */
-  | { readonly kind: "rivalled" }
+  | { readonly kind: "name-conflict" }
   /** Log a problem for the operator. Nothing else follows from it. */
-  | { readonly kind: "report"; readonly trouble: SwimTrouble; readonly node: NodeId };
+  | { readonly kind: "report"; readonly trouble: SwimProblem; readonly node: NodeId };
 
-export type SwimTrouble = "too-many-members" | "same-name" | "evicted-self";
+export type SwimProblem = "too-many-members" | "same-name" | "evicted-self";

@@ -1,55 +1,55 @@
-import type { Member } from "./address-state.ts";
-import type { Address, Introduction } from "./reachability-io.ts";
+import type { AddressState } from "./address-state.ts";
+import type { Address, HandshakeInfo } from "./reachability-io.ts";
 
 /**
  * The addresses to which this node sends handshakes, in the order in which they were added. They are also indexed by
  * the name of the node that answered there last, because every call from a peer and every heartbeat looks one up.
  */
-export class AddressBook<Said extends Introduction> {
-  readonly #byAddress = new Map<Address, Member<Said>>();
-  readonly #byName = new Map<string, readonly Member<Said>[]>();
+export class AddressBook<Info extends HandshakeInfo> {
+  readonly #byAddress = new Map<Address, AddressState<Info>>();
+  readonly #byName = new Map<string, readonly AddressState<Info>[]>();
 
   get size(): number {
     return this.#byAddress.size;
   }
 
-  all(): readonly Member<Said>[] {
+  all(): readonly AddressState<Info>[] {
     return [...this.#byAddress.values()];
   }
 
-  at(address: Address): Member<Said> | undefined {
+  at(address: Address): AddressState<Info> | undefined {
     return this.#byAddress.get(address);
   }
 
   /** Returns every address at which the node called `node` was the last to answer. */
-  called(node: string): readonly Member<Said>[] {
+  withName(node: string): readonly AddressState<Info>[] {
     return this.#byName.get(node) ?? [];
   }
 
   /** Adds an address at which no node has answered yet. */
-  add(member: Member<Said>): void {
+  add(member: AddressState<Info>): void {
     this.#byAddress.set(member.address, member);
   }
 
-  remove(member: Member<Said>): void {
+  remove(member: AddressState<Info>): void {
     this.#byAddress.delete(member.address);
     this.#unindex(member);
   }
 
   /** Records which node has answered at an address. */
-  identify(member: Member<Said>, said: Said): void {
-    const isRenamed = member.said?.node !== said.node;
+  identify(member: AddressState<Info>, info: Info): void {
+    const isRenamed = member.info?.node !== info.node;
     if (isRenamed) this.#unindex(member);
-    member.said = said;
+    member.info = info;
     if (!isRenamed) return;
-    const isFirst = !this.#byName.has(said.node);
-    this.#byName.set(said.node, isFirst ? [member] : this.all().filter((one) => one.said?.node === said.node));
+    const isFirst = !this.#byName.has(info.node);
+    this.#byName.set(info.node, isFirst ? [member] : this.all().filter((one) => one.info?.node === info.node));
   }
 
-  #unindex(member: Member<Said>): void {
-    if (member.said === undefined) return;
-    const { node } = member.said;
-    const others = this.called(node).filter((one) => one !== member);
+  #unindex(member: AddressState<Info>): void {
+    if (member.info === undefined) return;
+    const { node } = member.info;
+    const others = this.withName(node).filter((one) => one !== member);
     if (others.length > 0) this.#byName.set(node, others);
     else this.#byName.delete(node);
   }

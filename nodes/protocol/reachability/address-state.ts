@@ -7,34 +7,34 @@ import { backoffMs } from "../../../shared/backoff.ts";
 import type {
   Address,
   AddressView,
-  Introduction,
+  HandshakeInfo,
   LinkState,
   ReachabilityEffect,
   ReachabilityProblem,
 } from "./reachability-io.ts";
 
-export const GREET_PERIOD_MS = 1_000;
+export const HANDSHAKE_PERIOD_MS = 1_000;
 export const RETRY_MS_MIN = 250;
 export const RETRY_MS_MAX = 500;
 /** A handshake includes opening a connection: three round trips with TLS. */
-export const GREET_TIMEOUT_MS_MIN = 500;
-export const GREET_TIMEOUT_MS_MAX = 2_000;
+export const HANDSHAKE_TIMEOUT_MS_MIN = 500;
+export const HANDSHAKE_TIMEOUT_MS_MAX = 2_000;
 /**
  * Time between two new connections to an unreachable peer. One that was being opened when the link broke retries after
  * 1, 3 and 7 s; with a new one every two seconds, a healed link is used within one. A slow link needs the time to open
  * it.
  */
-const REDIAL_PERIOD_MS = GREET_TIMEOUT_MS_MAX;
+const REDIAL_PERIOD_MS = HANDSHAKE_TIMEOUT_MS_MAX;
 const UNREACHABLE_UNTIL_REDIAL_MS = 1_000;
 
-export type Member<Said extends Introduction> = {
+export type AddressState<Info extends HandshakeInfo> = {
   readonly address: Address;
   /** Whether the operator's configuration names the address. */
   readonly isSeed: boolean;
   reachability: LinkState;
   sinceMs: number;
   /** The last handshake response. Only `AddressBook` changes it. */
-  said: Said | undefined;
+  info: Info | undefined;
   roundTrips: number[];
   shortestMs: number | undefined;
   smoothedMs: number | undefined;
@@ -43,7 +43,7 @@ export type Member<Said extends Introduction> = {
   answeredNumber: number;
   inFlight: number;
   failures: number;
-  greetedAtMs: number;
+  lastHandshakeMs: number;
   nextHandshakeMs: number;
   redialedAtMs: number;
   jitter: number;
@@ -51,13 +51,17 @@ export type Member<Said extends Introduction> = {
   reported: string;
 };
 
-export function newMember<Said extends Introduction>(address: Address, isSeed: boolean, nowMs: number): Member<Said> {
+export function newAddressState<Info extends HandshakeInfo>(
+  address: Address,
+  isSeed: boolean,
+  nowMs: number,
+): AddressState<Info> {
   return {
     address,
     isSeed,
     reachability: "connecting",
     sinceMs: nowMs,
-    said: undefined,
+    info: undefined,
     roundTrips: [],
     shortestMs: undefined,
     smoothedMs: undefined,
@@ -65,7 +69,7 @@ export function newMember<Said extends Introduction>(address: Address, isSeed: b
     answeredNumber: 0,
     inFlight: 0,
     failures: 0,
-    greetedAtMs: Number.NEGATIVE_INFINITY,
+    lastHandshakeMs: Number.NEGATIVE_INFINITY,
     nextHandshakeMs: nowMs,
     redialedAtMs: Number.NEGATIVE_INFINITY,
     jitter: 0,
@@ -73,34 +77,34 @@ export function newMember<Said extends Introduction>(address: Address, isSeed: b
   };
 }
 
-export function greet<Said extends Introduction>(
-  member: Member<Said>,
+export function startHandshake<Info extends HandshakeInfo>(
+  member: AddressState<Info>,
   { nowMs, jitter }: { readonly nowMs: number; readonly jitter: number },
-  rarity: number,
+  periodFactor: number,
 ): readonly ReachabilityEffect[] {
   member.jitter = jitter;
-  member.greetedAtMs = nowMs;
-  member.nextHandshakeMs = nowMs + rarity * (RETRY_MS_MIN + jitter * (RETRY_MS_MAX - RETRY_MS_MIN));
+  member.lastHandshakeMs = nowMs;
+  member.nextHandshakeMs = nowMs + periodFactor * (RETRY_MS_MIN + jitter * (RETRY_MS_MAX - RETRY_MS_MIN));
   // A reachable peer has at most one handshake in flight.
   const isWaitedFor = member.reachability === "reachable" && member.inFlight > 0;
   if (isWaitedFor) return [];
   member.handshakeNumber += 1;
   member.inFlight += 1;
   const { address, handshakeNumber } = member;
-  return [{ kind: "greet", address, handshakeNumber, timeoutMs: timeoutOf(member) }];
+  return [{ kind: "handshake", address, handshakeNumber, timeoutMs: timeoutOf(member) }];
 }
 
 /**
  * Returns the timeout of a handshake. It doubles with each failure, so that a link that has become slow stays usable.
  */
-function timeoutOf<Said extends Introduction>({ smoothedMs, failures }: Member<Said>): number {
-  if (smoothedMs === undefined) return GREET_TIMEOUT_MS_MAX;
-  const firstMs = Math.max(GREET_TIMEOUT_MS_MIN, 4 * smoothedMs);
-  return backoffMs({ firstMs, maxMs: GREET_TIMEOUT_MS_MAX }, failures + 1);
+function timeoutOf<Info extends HandshakeInfo>({ smoothedMs, failures }: AddressState<Info>): number {
+  if (smoothedMs === undefined) return HANDSHAKE_TIMEOUT_MS_MAX;
+  const firstMs = Math.max(HANDSHAKE_TIMEOUT_MS_MIN, 4 * smoothedMs);
+  return backoffMs({ firstMs, maxMs: HANDSHAKE_TIMEOUT_MS_MAX }, failures + 1);
 }
 
-export function redialWhenDue<Said extends Introduction>(
-  member: Member<Said>,
+export function redialWhenDue<Info extends HandshakeInfo>(
+  member: AddressState<Info>,
   nowMs: number,
 ): readonly ReachabilityEffect[] {
   const isDue =
@@ -111,7 +115,10 @@ export function redialWhenDue<Said extends Introduction>(
   return [{ kind: "redial", address: member.address }];
 }
 
-export function lose<Said extends Introduction>(member: Member<Said>, nowMs: number): readonly ReachabilityEffect[] {
+export function markUnreachable<Info extends HandshakeInfo>(
+  member: AddressState<Info>,
+  nowMs: number,
+): readonly ReachabilityEffect[] {
   const { address, reachability } = member;
   if (reachability === "unreachable") return [];
   member.reachability = "unreachable";
@@ -119,23 +126,23 @@ export function lose<Said extends Introduction>(member: Member<Said>, nowMs: num
   return [{ kind: "changed", address }];
 }
 
-export function reportOnce<Said extends Introduction>(
-  member: Member<Said>,
+export function reportOnce<Info extends HandshakeInfo>(
+  member: AddressState<Info>,
   trouble: ReachabilityProblem,
-  said: Said,
+  info: Info,
 ): readonly ReachabilityEffect[] {
-  const news = `${trouble} ${said.node} ${said.origin} ${said.boot}`;
-  if (member.reported === news) return [];
-  member.reported = news;
-  return [{ kind: "report", trouble, address: member.address, said }];
+  const key = `${trouble} ${info.node} ${info.origin} ${info.boot}`;
+  if (member.reported === key) return [];
+  member.reported = key;
+  return [{ kind: "report", trouble, address: member.address, info }];
 }
 
-export function viewOf<Said extends Introduction>(member: Member<Said>): AddressView<Said> {
+export function viewOf<Info extends HandshakeInfo>(member: AddressState<Info>): AddressView<Info> {
   return {
     address: member.address,
     reachability: member.reachability,
     sinceMs: member.sinceMs,
-    said: member.said,
+    info: member.info,
     roundTripMs: member.shortestMs,
     smoothedRoundTripMs: member.smoothedMs,
   };

@@ -4,7 +4,7 @@ import type { NodeIdentity } from "../../../shared/cluster/identity.ts";
 /** `host:port` of a peer listener. */
 export type Address = string;
 
-export type Introduction = NodeIdentity & {
+export type HandshakeInfo = NodeIdentity & {
   readonly protocol: { readonly min: number; readonly max: number };
   readonly advertise: { readonly peer: Address };
 };
@@ -12,13 +12,13 @@ export type Introduction = NodeIdentity & {
 export type LinkState = "connecting" | "reachable" | "unreachable";
 
 /** What is known about an address: the node that answers there, and the distance to it. */
-export type AddressView<Said extends Introduction> = {
+export type AddressView<Info extends HandshakeInfo> = {
   readonly address: Address;
   readonly reachability: LinkState;
   /** When the reachability last changed, on the driver's monotonic clock. */
   readonly sinceMs: number;
   /** The last handshake response; kept while the node is unreachable. */
-  readonly said: Said | undefined;
+  readonly info: Info | undefined;
   /** Distance to the node: the shortest of the last `ROUND_TRIPS_KEPT` round trips. */
   readonly roundTripMs: number | undefined;
   /** Usual round trip, for timeouts: an exponentially weighted mean. */
@@ -26,13 +26,13 @@ export type AddressView<Said extends Introduction> = {
 };
 
 /** Times are from one monotonic clock; `jitter` is uniform in [0, 1). */
-export type ReachabilityInput<Said extends Introduction> =
+export type ReachabilityInput<Info extends HandshakeInfo> =
   | { readonly kind: "woke"; readonly nowMs: number; readonly jitter: number }
   | {
       readonly kind: "answered";
       readonly address: Address;
       readonly handshakeNumber: number;
-      readonly said: Said;
+      readonly info: Info;
       readonly roundTripMs: number;
       readonly nowMs: number;
     }
@@ -40,17 +40,17 @@ export type ReachabilityInput<Said extends Introduction> =
   /** A stream with the peer ended with an error, or fell silent. */
   | { readonly kind: "broken"; readonly address: Address; readonly nowMs: number }
   /** This node has switched to a new origin. */
-  | { readonly kind: "renamed"; readonly self: Introduction; readonly nowMs: number }
+  | { readonly kind: "renamed"; readonly self: HandshakeInfo; readonly nowMs: number }
   /** Advertised addresses of the members, and of nodes found behind seeds. This node's own may be among them. */
   | { readonly kind: "known"; readonly addresses: readonly Address[]; readonly nowMs: number }
   /** A peer refused this node, because it knows this node's origin at another address. */
   | { readonly kind: "warned"; readonly address: Address; readonly nowMs: number }
   /** Others know this node's name under another origin. */
-  | { readonly kind: "rivalled"; readonly nowMs: number }
+  | { readonly kind: "name-conflict"; readonly nowMs: number }
   /** The answer to a `seek`. */
-  | { readonly kind: "found"; readonly address: Address; readonly said: Said; readonly nowMs: number }
+  | { readonly kind: "found"; readonly address: Address; readonly info: Info; readonly nowMs: number }
   /** The peer called this node. */
-  | { readonly kind: "heard"; readonly said: Said; readonly nowMs: number };
+  | { readonly kind: "heard"; readonly info: Info; readonly nowMs: number };
 
 export type ReachabilityProblem =
   | "other-cluster"
@@ -64,7 +64,7 @@ export type ReachabilityProblem =
 export type ReachabilityEffect =
   /** Send a handshake. `answered` or `failed` follows with the same number, within `timeoutMs`. */
   | {
-      readonly kind: "greet";
+      readonly kind: "handshake";
       readonly address: Address;
       readonly handshakeNumber: number;
       readonly timeoutMs: number;
@@ -85,11 +85,11 @@ export type ReachabilityEffect =
   /** Send one handshake on a new link, to find a duplicate of this node. `found` follows if any node answers. */
   | { readonly kind: "seek"; readonly address: Address; readonly timeoutMs: number }
   /** Stop this node from writing. */
-  | { readonly kind: "fence"; readonly trouble: ReachabilityProblem; readonly said: Introduction }
+  | { readonly kind: "fence"; readonly trouble: ReachabilityProblem; readonly info: HandshakeInfo }
   /** Log a problem for the operator. Nothing else follows from it. */
   | {
       readonly kind: "report";
       readonly trouble: ReachabilityProblem;
       readonly address: Address;
-      readonly said: Introduction;
+      readonly info: HandshakeInfo;
     };

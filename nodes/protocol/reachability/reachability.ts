@@ -38,32 +38,32 @@ import { unreachable } from "../../../shared/invariant.ts";
 import type { Machine } from "../machine.ts";
 import { AddressBook } from "./address-book.ts";
 import {
-  GREET_PERIOD_MS,
-  GREET_TIMEOUT_MS_MAX,
-  greet,
-  lose,
-  type Member,
-  newMember,
+  type AddressState,
+  HANDSHAKE_PERIOD_MS,
+  HANDSHAKE_TIMEOUT_MS_MAX,
+  markUnreachable,
+  newAddressState,
   redialWhenDue,
   reportOnce,
+  startHandshake,
   viewOf,
 } from "./address-state.ts";
 import type {
   Address,
   AddressView,
-  Introduction,
+  HandshakeInfo,
   ReachabilityEffect,
   ReachabilityInput,
   ReachabilityProblem,
 } from "./reachability-io.ts";
 
 /** Minimum time between handshakes, or a one-way partition would cause them without end. */
-const HEARD_PAUSE_MS = 100;
+const HANDSHAKE_GAP_MS_MIN = 100;
 const FAILURES_UNTIL_UNREACHABLE = 2;
 /** Retry delay for a node that was refused: its cluster and version rarely change. */
 const REFUSED_PERIOD_MS = 5_000;
 /** Number of addresses above which the handshake period grows. */
-const GREETED_OFTEN = 12;
+const FULL_RATE_ADDRESSES_MAX = 12;
 const ROUND_TRIPS_KEPT = 20;
 /** Weight of a new sample. Source: RFC 6298, alpha. */
 const SMOOTHING = 1 / 8;
@@ -73,8 +73,8 @@ export const NAME_KEPT_MS = 5 * 60_000;
 const ECHO_MS_MAX = 5_000;
 
 /** The claim of a second node, at another address, to the name of one that was reachable. */
-type Contest<Said> = {
-  readonly holder: Said;
+type NameConflict<Info> = {
+  readonly holder: Info;
   /** The address of the name's current holder. */
   readonly address: Address;
   /** Number of the last handshake that was sent there when the second node appeared. */
@@ -82,56 +82,56 @@ type Contest<Said> = {
   /**
    * Whether the holder has answered a later handshake. Then it has not moved, and the second is another node or a copy.
    */
-  readonly areTwo: boolean;
+  readonly isConfirmed: boolean;
   /** When the second node last appeared while the holder was reachable. */
   readonly seenMs: number;
 };
 
-export class Reachability<Said extends Introduction> implements Machine<ReachabilityInput<Said>, ReachabilityEffect> {
-  #self: Introduction;
-  readonly #members = new AddressBook<Said>();
+export class Reachability<Info extends HandshakeInfo> implements Machine<ReachabilityInput<Info>, ReachabilityEffect> {
+  #self: HandshakeInfo;
+  readonly #members = new AddressBook<Info>();
   /** Addresses at which this node has found itself. */
   readonly #own: Set<Address>;
   /** Keyed by the second node's name and address: if it is a copy, a third claimant may still be a move. */
-  readonly #contested = new Map<string, Contest<Said>>();
+  readonly #conflicts = new Map<string, NameConflict<Info>>();
   /** Addresses of the cluster's members. */
   #known: ReadonlySet<Address> = new Set();
   /** When a twin last answered at this node's address, unless this node has answered there since. */
   #twinSeenMs = Number.NEGATIVE_INFINITY;
   #wakeAtMs: number | undefined;
   #echoFirstMs: number | undefined;
-  #soughtAtMs = Number.NEGATIVE_INFINITY;
+  #lastSeekMs = Number.NEGATIVE_INFINITY;
 
-  constructor(self: Introduction, join: readonly Address[], nowMs: number) {
+  constructor(self: HandshakeInfo, join: readonly Address[], nowMs: number) {
     this.#self = self;
-    for (const address of join) this.#members.add(newMember(address, true, nowMs));
+    for (const address of join) this.#members.add(newAddressState(address, true, nowMs));
     this.#own = new Set([self.advertise.peer]);
   }
 
   /**
    * Returns the addresses in the order of the list, without this node's own and those that a node has moved away from.
    */
-  members(): readonly AddressView<Said>[] {
+  members(): readonly AddressView<Info>[] {
     const listed = this.#members.all().filter((member) => !this.#isFormer(member) && !this.#isSuperseded(member));
     const viaSeed = new Set(
-      listed.flatMap(({ isSeed, reachability, said }) =>
-        isSeed && reachability === "reachable" ? [said?.advertise.peer] : [],
+      listed.flatMap(({ isSeed, reachability, info }) =>
+        isSeed && reachability === "reachable" ? [info?.advertise.peer] : [],
       ),
     );
     return listed
-      .filter(({ isSeed, said, address }) => isSeed || said !== undefined || !viaSeed.has(address))
+      .filter(({ isSeed, info, address }) => isSeed || info !== undefined || !viaSeed.has(address))
       .map((member) => viewOf(member));
   }
 
   /** Returns every address at which the node called `node` has answered. */
-  membersCalled(node: string): readonly AddressView<Said>[] {
+  membersCalled(node: string): readonly AddressView<Info>[] {
     return this.#members
-      .called(node)
+      .withName(node)
       .filter((member) => !this.#isSuperseded(member))
       .map((member) => viewOf(member));
   }
 
-  memberAt(address: Address): AddressView<Said> | undefined {
+  memberAt(address: Address): AddressView<Info> | undefined {
     const member = this.#members.at(address);
     return member === undefined ? undefined : viewOf(member);
   }
@@ -141,24 +141,24 @@ export class Reachability<Said extends Introduction> implements Machine<Reachabi
    * address at which it has just answered: no other node lives there, because a stable name or a proxy leads to one
    * that has moved.
    */
-  holderOfName(said: Said, nowMs: number, where?: Address): Said | undefined {
-    const { node } = said;
-    const claim = `${node} ${said.advertise.peer}`;
-    for (const [key, { seenMs }] of this.#contested) if (nowMs - seenMs >= NAME_KEPT_MS) this.#contested.delete(key);
-    const contest = this.#contested.get(claim);
+  holderOfName(info: Info, nowMs: number, where?: Address): Info | undefined {
+    const { node } = info;
+    const claim = `${node} ${info.advertise.peer}`;
+    for (const [key, { seenMs }] of this.#conflicts) if (nowMs - seenMs >= NAME_KEPT_MS) this.#conflicts.delete(key);
+    const conflict = this.#conflicts.get(claim);
     const present = this.#members
-      .called(node)
+      .withName(node)
       .filter((one) => one.reachability === "reachable")
-      .find((one) => one.address !== where || (one.said !== undefined && isSameAddress(one.said, said)));
-    const holder = present?.said ?? (contest?.areTwo === true ? contest.holder : undefined);
-    if (holder === undefined) this.#contested.delete(claim);
-    if (holder === undefined || isSameAddress(holder, said)) return undefined;
+      .find((one) => one.address !== where || (one.info !== undefined && isSameAddress(one.info, info)));
+    const holder = present?.info ?? (conflict?.isConfirmed === true ? conflict.holder : undefined);
+    if (holder === undefined) this.#conflicts.delete(claim);
+    if (holder === undefined || isSameAddress(holder, info)) return undefined;
 
     if (present !== undefined) {
       const { address, answeredNumber } = present;
-      const { handshakeNumber } = contest?.address === address ? contest : present;
-      const areTwo = contest?.areTwo === true || answeredNumber > handshakeNumber;
-      this.#contested.set(claim, { holder, address, handshakeNumber, areTwo, seenMs: nowMs });
+      const { handshakeNumber } = conflict?.address === address ? conflict : present;
+      const isConfirmed = conflict?.isConfirmed === true || answeredNumber > handshakeNumber;
+      this.#conflicts.set(claim, { holder, address, handshakeNumber, isConfirmed, seenMs: nowMs });
     }
     return holder;
   }
@@ -168,8 +168,8 @@ export class Reachability<Said extends Introduction> implements Machine<Reachabi
     return nowMs - this.#twinSeenMs < NAME_KEPT_MS;
   }
 
-  step(input: ReachabilityInput<Said>): readonly ReachabilityEffect[] {
-    const effects = this.#judge(input);
+  step(input: ReachabilityInput<Info>): readonly ReachabilityEffect[] {
+    const effects = this.#handle(input);
     let wakeAtMs = Number.POSITIVE_INFINITY;
     for (const { nextHandshakeMs } of this.#members.all()) wakeAtMs = Math.min(wakeAtMs, nextHandshakeMs);
     if (wakeAtMs === this.#wakeAtMs || !Number.isFinite(wakeAtMs)) return effects;
@@ -177,7 +177,7 @@ export class Reachability<Said extends Introduction> implements Machine<Reachabi
     return [...effects, { kind: "wake", atMs: wakeAtMs }];
   }
 
-  #judge(input: ReachabilityInput<Said>): readonly ReachabilityEffect[] {
+  #handle(input: ReachabilityInput<Info>): readonly ReachabilityEffect[] {
     switch (input.kind) {
       case "woke":
         this.#wakeAtMs = undefined;
@@ -185,27 +185,27 @@ export class Reachability<Said extends Introduction> implements Machine<Reachabi
           ...this.#members
             .all()
             .filter(({ nextHandshakeMs }) => nextHandshakeMs <= input.nowMs)
-            .flatMap((member) => greet(member, input, this.#rarity())),
+            .flatMap((member) => startHandshake(member, input, this.#periodFactor())),
           ...(this.hasTwin(input.nowMs) ? this.#seekTwin(input.nowMs) : []),
         ];
       case "answered":
-        return this.#answered(input);
+        return this.#onAnswered(input);
       case "failed":
-        return this.#failed(input);
+        return this.#onFailed(input);
       case "broken":
-        return this.#broken(input);
+        return this.#onBroken(input);
       case "known":
         this.#known = new Set(input.addresses);
         return this.#dialKnown(input.nowMs);
       case "heard":
-        return this.#heard(input);
+        return this.#onIncomingCall(input);
       case "warned":
         return this.#seekCopy(input.address, input.nowMs);
-      case "rivalled":
+      case "name-conflict":
         return this.#seekTwin(input.nowMs);
       case "found":
         this.#noteTwin(input);
-        return this.#found(input.said);
+        return this.#fenceIfCopy(input.info);
       case "renamed":
         this.#self = input.self;
         return [];
@@ -214,41 +214,41 @@ export class Reachability<Said extends Introduction> implements Machine<Reachabi
     }
   }
 
-  #answered(input: ReachabilityInput<Said> & { readonly kind: "answered" }): readonly ReachabilityEffect[] {
-    const { address, said, nowMs } = input;
+  #onAnswered(input: ReachabilityInput<Info> & { readonly kind: "answered" }): readonly ReachabilityEffect[] {
+    const { address, info, nowMs } = input;
     const member = this.#members.at(address);
     if (member === undefined) return [];
     member.inFlight -= 1;
     if (input.handshakeNumber < member.answeredNumber) return [];
     member.answeredNumber = input.handshakeNumber;
 
-    if (isSameLife(said, this.#self)) {
+    if (isSameProcess(info, this.#self)) {
       this.#own.add(address);
       this.#members.remove(member);
-      const told = member.isSeed ? [] : reportOnce(member, "own-address", said);
-      return [...told, { kind: "drop", address }];
+      const reports = member.isSeed ? [] : reportOnce(member, "own-address", info);
+      return [...reports, { kind: "drop", address }];
     }
     this.#noteTwin(input);
     const trouble =
-      this.#troubleWith(said) ?? (this.holderOfName(said, nowMs, address) === undefined ? undefined : "name-taken");
+      this.#findProblem(info) ?? (this.holderOfName(info, nowMs, address) === undefined ? undefined : "name-taken");
     if (trouble !== undefined) {
       const isFatal = trouble === "own-origin-elsewhere";
-      const told = isFatal ? [{ kind: "fence" as const, trouble, said }] : reportOnce(member, trouble, said);
+      const reports = isFatal ? [{ kind: "fence" as const, trouble, info }] : reportOnce(member, trouble, info);
       member.nextHandshakeMs = nowMs + REFUSED_PERIOD_MS;
-      return [...told, ...lose(member, nowMs)];
+      return [...reports, ...markUnreachable(member, nowMs)];
     }
-    return this.#welcome(member, input);
+    return this.#markReachable(member, input);
   }
 
-  #welcome(
-    member: Member<Said>,
-    { said, roundTripMs, nowMs }: ReachabilityInput<Said> & { readonly kind: "answered" },
+  #markReachable(
+    member: AddressState<Info>,
+    { info, roundTripMs, nowMs }: ReachabilityInput<Info> & { readonly kind: "answered" },
   ): readonly ReachabilityEffect[] {
-    const { address, said: before, reachability } = member;
-    const isSameNode = before !== undefined && before.node === said.node && before.origin === said.origin;
-    const hasMoved = before !== undefined && before.node !== said.node && !this.#isSuperseded(member);
-    const told = hasMoved ? reportOnce(member, "moved", said) : [];
-    if (told.length === 0) member.reported = "";
+    const { address, info: before, reachability } = member;
+    const isSameNode = before !== undefined && before.node === info.node && before.origin === info.origin;
+    const hasMoved = before !== undefined && before.node !== info.node && !this.#isSuperseded(member);
+    const reports = hasMoved ? reportOnce(member, "moved", info) : [];
+    if (reports.length === 0) member.reported = "";
 
     if (!isSameNode) member.roundTrips = [];
     member.roundTrips = [...member.roundTrips, roundTripMs].slice(-ROUND_TRIPS_KEPT);
@@ -257,23 +257,23 @@ export class Reachability<Said extends Introduction> implements Machine<Reachabi
       isSameNode && member.smoothedMs !== undefined
         ? member.smoothedMs + SMOOTHING * (roundTripMs - member.smoothedMs)
         : roundTripMs;
-    this.#members.identify(member, said);
+    this.#members.identify(member, info);
     member.failures = 0;
-    member.nextHandshakeMs = nowMs + GREET_PERIOD_MS * this.#rarity() * (1 - member.jitter / 4);
+    member.nextHandshakeMs = nowMs + HANDSHAKE_PERIOD_MS * this.#periodFactor() * (1 - member.jitter / 4);
 
-    if (reachability === "reachable" && isSameNode && before.boot === said.boot) return told;
+    if (reachability === "reachable" && isSameNode && before.boot === info.boot) return reports;
     if (reachability !== "reachable") {
       member.reachability = "reachable";
       member.sinceMs = nowMs;
     }
-    return [...told, { kind: "changed", address }];
+    return [...reports, { kind: "changed", address }];
   }
 
-  #failed({
+  #onFailed({
     address,
     handshakeNumber,
     nowMs,
-  }: ReachabilityInput<Said> & { readonly kind: "failed" }): readonly ReachabilityEffect[] {
+  }: ReachabilityInput<Info> & { readonly kind: "failed" }): readonly ReachabilityEffect[] {
     const member = this.#members.at(address);
     if (member === undefined) return [];
     member.inFlight -= 1;
@@ -284,14 +284,14 @@ export class Reachability<Said extends Introduction> implements Machine<Reachabi
       member.nextHandshakeMs = nowMs;
       return [];
     }
-    return [...lose(member, nowMs), ...redialWhenDue(member, nowMs)];
+    return [...markUnreachable(member, nowMs), ...redialWhenDue(member, nowMs)];
   }
 
-  #broken({ address, nowMs }: ReachabilityInput<Said> & { readonly kind: "broken" }): readonly ReachabilityEffect[] {
+  #onBroken({ address, nowMs }: ReachabilityInput<Info> & { readonly kind: "broken" }): readonly ReachabilityEffect[] {
     const member = this.#members.at(address);
     if (member?.reachability !== "reachable") return [];
-    member.nextHandshakeMs = Math.max(nowMs, member.greetedAtMs + HEARD_PAUSE_MS);
-    return lose(member, nowMs);
+    member.nextHandshakeMs = Math.max(nowMs, member.lastHandshakeMs + HANDSHAKE_GAP_MS_MIN);
+    return markUnreachable(member, nowMs);
   }
 
   #dialKnown(nowMs: number): readonly ReachabilityEffect[] {
@@ -299,7 +299,7 @@ export class Reachability<Said extends Introduction> implements Machine<Reachabi
     const dropped = this.#members.all().filter(({ address, isSeed }) => !isSeed && !wanted.has(address));
     for (const member of dropped) this.#members.remove(member);
     const added = [...wanted].filter((address) => this.#members.at(address) === undefined);
-    for (const address of added) this.#members.add(newMember(address, false, nowMs));
+    for (const address of added) this.#members.add(newAddressState(address, false, nowMs));
     return [
       ...dropped.map(({ address }) => ({ kind: "drop" as const, address })),
       ...added.map((address) => ({ kind: "dial" as const, address })),
@@ -307,33 +307,39 @@ export class Reachability<Said extends Introduction> implements Machine<Reachabi
   }
 
   /** Reports whether this is a seed whose node has also answered at its own address. */
-  #isSuperseded({ address, said }: Member<Said>): boolean {
-    if (said === undefined || this.#known.has(address)) return false;
+  #isSuperseded({ address, info }: AddressState<Info>): boolean {
+    if (info === undefined || this.#known.has(address)) return false;
     return this.#members
-      .called(said.node)
-      .some((other) => this.#known.has(other.address) && other.said?.advertise.peer === said.advertise.peer);
+      .withName(info.node)
+      .some((other) => this.#known.has(other.address) && other.info?.advertise.peer === info.advertise.peer);
   }
 
   /** Reports whether the node that answered at this address was reached later at another. */
-  #isFormer(member: Member<Said>): boolean {
-    if (member.said === undefined || member.reachability === "reachable") return false;
+  #isFormer(member: AddressState<Info>): boolean {
+    if (member.info === undefined || member.reachability === "reachable") return false;
     return this.#members
-      .called(member.said.node)
+      .withName(member.info.node)
       .some((other) => reachedMs(other) > member.sinceMs && !this.#isSuperseded(other));
   }
 
   /** Returns the factor by which the handshake period is longer than in a small cluster. */
-  #rarity(): number {
-    return Math.max(1, this.#members.size / GREETED_OFTEN);
+  #periodFactor(): number {
+    return Math.max(1, this.#members.size / FULL_RATE_ADDRESSES_MAX);
   }
 
-  #heard({ said, nowMs }: ReachabilityInput<Said> & { readonly kind: "heard" }): readonly ReachabilityEffect[] {
-    if (said.origin === this.#self.origin) return this.#heardOwnOrigin(said, nowMs);
+  #onIncomingCall({
+    info,
+    nowMs,
+  }: ReachabilityInput<Info> & { readonly kind: "heard" }): readonly ReachabilityEffect[] {
+    if (info.origin === this.#self.origin) return this.#onCallFromOwnOrigin(info, nowMs);
     const member =
-      this.#members.called(said.node).find((one) => one.said?.origin === said.origin && !this.#isSuperseded(one)) ??
-      this.#members.at(said.advertise.peer);
+      this.#members.withName(info.node).find((one) => one.info?.origin === info.origin && !this.#isSuperseded(one)) ??
+      this.#members.at(info.advertise.peer);
     if (member === undefined || member.reachability === "reachable") return [];
-    member.nextHandshakeMs = Math.min(member.nextHandshakeMs, Math.max(nowMs, member.greetedAtMs + HEARD_PAUSE_MS));
+    member.nextHandshakeMs = Math.min(
+      member.nextHandshakeMs,
+      Math.max(nowMs, member.lastHandshakeMs + HANDSHAKE_GAP_MS_MIN),
+    );
     return [];
   }
 
@@ -341,11 +347,11 @@ export class Reachability<Said extends Introduction> implements Machine<Reachabi
    * Handles a call under this node's own origin. It may come late from this node's previous start, but if such calls
    * continue, or the caller answers at its address, they come from a copy.
    */
-  #heardOwnOrigin(said: Said, nowMs: number): readonly ReachabilityEffect[] {
-    if (isSameLife(said, this.#self)) return [];
+  #onCallFromOwnOrigin(info: Info, nowMs: number): readonly ReachabilityEffect[] {
+    if (isSameProcess(info, this.#self)) return [];
     this.#echoFirstMs ??= nowMs;
-    const isEcho = said.boot < this.#self.boot && nowMs - this.#echoFirstMs < ECHO_MS_MAX;
-    return isEcho ? this.#seekCopy(said.advertise.peer, nowMs) : this.#found(said);
+    const isEcho = info.boot < this.#self.boot && nowMs - this.#echoFirstMs < ECHO_MS_MAX;
+    return isEcho ? this.#seekCopy(info.advertise.peer, nowMs) : this.#fenceIfCopy(info);
   }
 
   #seekCopy(address: Address, nowMs: number): readonly ReachabilityEffect[] {
@@ -357,47 +363,47 @@ export class Reachability<Said extends Introduction> implements Machine<Reachabi
   }
 
   #seek(address: Address, nowMs: number): readonly ReachabilityEffect[] {
-    if (nowMs - this.#soughtAtMs < GREET_PERIOD_MS) return [];
-    this.#soughtAtMs = nowMs;
-    return [{ kind: "seek", address, timeoutMs: GREET_TIMEOUT_MS_MAX }];
+    if (nowMs - this.#lastSeekMs < HANDSHAKE_PERIOD_MS) return [];
+    this.#lastSeekMs = nowMs;
+    return [{ kind: "seek", address, timeoutMs: HANDSHAKE_TIMEOUT_MS_MAX }];
   }
 
   /** Records which node answered at this node's own address. A twin at another address must detect that itself. */
-  #noteTwin({ address, said, nowMs }: ReachabilityInput<Said> & { readonly kind: "answered" | "found" }): void {
-    if (address !== this.#self.advertise.peer || said.node !== this.#self.node) return;
-    this.#twinSeenMs = said.nonce === this.#self.nonce ? Number.NEGATIVE_INFINITY : nowMs;
+  #noteTwin({ address, info, nowMs }: ReachabilityInput<Info> & { readonly kind: "answered" | "found" }): void {
+    if (address !== this.#self.advertise.peer || info.node !== this.#self.node) return;
+    this.#twinSeenMs = info.nonce === this.#self.nonce ? Number.NEGATIVE_INFINITY : nowMs;
   }
 
   /** Fences this node if `info` comes from a running copy of its data directory. */
-  #found(said: Said): readonly ReachabilityEffect[] {
-    const isCopy = said.origin === this.#self.origin && !isSameLife(said, this.#self);
-    return isCopy ? [{ kind: "fence", trouble: "own-origin-elsewhere", said }] : [];
+  #fenceIfCopy(info: Info): readonly ReachabilityEffect[] {
+    const isCopy = info.origin === this.#self.origin && !isSameProcess(info, this.#self);
+    return isCopy ? [{ kind: "fence", trouble: "own-origin-elsewhere", info }] : [];
   }
 
-  #troubleWith(said: Said): ReachabilityProblem | undefined {
-    if (said.cluster !== this.#self.cluster) return "other-cluster";
-    const common = Math.min(said.protocol.max, this.#self.protocol.max);
-    if (common < said.protocol.min || common < this.#self.protocol.min) return "other-protocol";
-    if (said.origin === this.#self.origin) return "own-origin-elsewhere";
-    return said.node === this.#self.node ? "same-name" : undefined;
+  #findProblem(info: Info): ReachabilityProblem | undefined {
+    if (info.cluster !== this.#self.cluster) return "other-cluster";
+    const common = Math.min(info.protocol.max, this.#self.protocol.max);
+    if (common < info.protocol.min || common < this.#self.protocol.min) return "other-protocol";
+    if (info.origin === this.#self.origin) return "own-origin-elsewhere";
+    return info.node === this.#self.node ? "same-name" : undefined;
   }
 }
 
 /** Returns until when the node that has answered at the address was reachable there; infinite while it still is. */
-function reachedMs({ reachability, sinceMs }: Member<Introduction>): number {
+function reachedMs({ reachability, sinceMs }: AddressState<HandshakeInfo>): number {
   return reachability === "reachable" ? Number.POSITIVE_INFINITY : sinceMs;
 }
 
 /** Reports whether both are one node, which may have lost its disk (same address) or moved (same origin). */
-export function isOneNode(left: Introduction, right: Introduction): boolean {
+export function isOneNode(left: HandshakeInfo, right: HandshakeInfo): boolean {
   return left.origin === right.origin || isSameAddress(left, right);
 }
 
-function isSameAddress(left: Introduction, right: Introduction): boolean {
+function isSameAddress(left: HandshakeInfo, right: HandshakeInfo): boolean {
   return left.advertise.peer === right.advertise.peer;
 }
 
-function isSameLife(left: Introduction, right: Introduction): boolean {
+function isSameProcess(left: HandshakeInfo, right: HandshakeInfo): boolean {
   return (
     left.origin === right.origin &&
     left.boot === right.boot &&

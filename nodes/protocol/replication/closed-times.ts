@@ -26,21 +26,21 @@ type Closed = {
 export class ClosedTimes {
   readonly #origins = new Map<Origin, Closed>();
 
-  promised(origin: Origin, mark: Mark, heldUpto: number): void {
+  addPromise(origin: Origin, mark: Mark, heldUpto: number): void {
     let closed = this.#origins.get(origin);
     if (closed === undefined) {
       closed = { marks: [], closedAtMs: Number.NEGATIVE_INFINITY };
       this.#origins.set(origin, closed);
     }
     if (closed.marks.length < MARKS_MAX) closed.marks.push(mark);
-    this.held(origin, heldUpto);
+    this.onDurable(origin, heldUpto);
   }
 
   hasPromised(origin: Origin): boolean {
     return this.#origins.has(origin);
   }
 
-  held(origin: Origin, upto: number): void {
+  onDurable(origin: Origin, upto: number): void {
     const closed = this.#origins.get(origin);
     while (closed?.marks[0] !== undefined && closed.marks[0].upto <= upto) {
       closed.closedAtMs = Math.max(closed.closedAtMs, closed.marks[0].atMs);

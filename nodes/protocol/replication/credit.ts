@@ -44,8 +44,8 @@ export class Credit {
         ? Math.max(CREDIT_BYTES_MIN, this.#windowBytes / 2)
         : Math.min(OP_CREDIT_BYTES, this.#windowBytes * 2);
     const total = Math.floor(this.#applied + this.#windowBytes);
-    const isWorthTelling = total - this.#granted >= this.#windowBytes / 4 || this.#received >= this.#granted;
-    if (!isWorthTelling || total <= this.#granted) return undefined;
+    const isWorthSending = total - this.#granted >= this.#windowBytes / 4 || this.#received >= this.#granted;
+    if (!isWorthSending || total <= this.#granted) return undefined;
     this.#granted = total;
     return total;
   }

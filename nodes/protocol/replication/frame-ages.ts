@@ -22,9 +22,9 @@ export class FrameAges {
   }
 
   /** Returns the age in ms of a frame that arrives now. `latencyMs` is the one-way latency without queueing. */
-  arrived(sentMs: number, wayMs: number, nowMs: number): number {
+  onFrame(sentMs: number, latencyMs: number, nowMs: number): number {
     const { sinceMs, ms, beforeMs } = this.#offset;
-    const offsetMs = nowMs - sentMs - wayMs;
+    const offsetMs = nowMs - sentMs - latencyMs;
     this.#offset =
       nowMs - sinceMs > OFFSET_KEPT_MS
         ? { sinceMs: nowMs, ms: offsetMs, beforeMs: ms }

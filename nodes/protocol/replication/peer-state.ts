@@ -4,7 +4,7 @@ import { type VectorEntry, VersionVector } from "../../../shared/crdt/version-ve
 import type { ReplicationEffect } from "./replication-io.ts";
 import type { PeerKey } from "./spread.ts";
 
-export type Peer = {
+export type ReplicationPeer = {
   readonly key: PeerKey;
   origin: Origin;
   boot: number;
@@ -25,21 +25,21 @@ export type Peer = {
   /** Ops that must be durable locally before the peer's first closed timestamp for an origin counts. */
   readonly beforePromise: Map<Origin, readonly VectorEntry[]>;
   /** The ops that the running pull should deliver; `undefined` when there is none. */
-  promised: ReadonlyMap<Origin, VectorEntry> | undefined;
+  pulling: ReadonlyMap<Origin, VectorEntry> | undefined;
   /** When the running pull may be hedged by one from another peer; may be infinite. */
   overdueAtMs: number;
   pullAtMs: number;
   pullFailures: number;
   /** The peer's most recent retired origins. */
-  readonly sealed: readonly Origin[];
+  readonly retired: readonly Origin[];
   /** Start of the lag until `origin` has a closed timestamp: first contact, or the last one of a retired origin. */
   readonly sinceMs: number;
 };
 
 export function newPeer(
-  given: Pick<Peer, "key" | "origin" | "boot" | "roundTripMs" | "wanted" | "sealed" | "sinceMs">,
+  given: Pick<ReplicationPeer, "key" | "origin" | "boot" | "roundTripMs" | "wanted" | "retired" | "sinceMs">,
   nowMs: number,
-): Peer {
+): ReplicationPeer {
   return {
     ...given,
     isReachable: true,
@@ -51,32 +51,32 @@ export function newPeer(
     known: new VersionVector(),
     missing: new Set(),
     beforePromise: new Map(),
-    promised: undefined,
+    pulling: undefined,
     overdueAtMs: nowMs,
     pullAtMs: nowMs,
     pullFailures: 0,
   };
 }
 
-export function canBeFollowed({ isReachable, isFollowed }: Peer): boolean {
+export function canBeFollowed({ isReachable, isFollowed }: ReplicationPeer): boolean {
   return isReachable && !isFollowed;
 }
 
 /** Ends the subscription and the pull with the peer. `followAtMs` stays the same. */
-export function leave(peer: Peer): readonly ReplicationEffect[] {
+export function disconnect(peer: ReplicationPeer): readonly ReplicationEffect[] {
   const effects: ReplicationEffect[] = [...unfollow(peer)];
-  if (peer.promised !== undefined) effects.push({ kind: "cancel", peer: peer.key });
-  peer.promised = undefined;
+  if (peer.pulling !== undefined) effects.push({ kind: "cancel", peer: peer.key });
+  peer.pulling = undefined;
   return effects;
 }
 
-export function unfollow(peer: Peer): readonly ReplicationEffect[] {
+export function unfollow(peer: ReplicationPeer): readonly ReplicationEffect[] {
   if (!peer.isFollowed) return [];
   peer.isFollowed = false;
   return [{ kind: "unfollow", peer: peer.key }];
 }
 
-export function retryFollowing(peer: Peer, nowMs: number, delayMs: number): readonly ReplicationEffect[] {
+export function retryFollowing(peer: ReplicationPeer, nowMs: number, delayMs: number): readonly ReplicationEffect[] {
   const effects = unfollow(peer);
   peer.followAtMs = nowMs + delayMs;
   return effects;

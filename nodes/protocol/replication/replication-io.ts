@@ -4,7 +4,7 @@ import type { VersionVector } from "../../../shared/crdt/version-vector.ts";
 import type { PeerKey, SpreadPlan } from "./spread.ts";
 
 /** Consecutive ops of one origin; `from` is the first one's number. */
-export type Batch = {
+export type ReplicationBatch = {
   readonly origin: Origin;
   readonly from: number;
   readonly ops: readonly Uint8Array[];
@@ -28,7 +28,7 @@ export type ReplicationInput =
   /** The peer, which has vanished, will not come back under this key. */
   | { readonly kind: "forgotten"; readonly peer: PeerKey; readonly nowMs: number }
   /** From the peer's stream. */
-  | { readonly kind: "received"; readonly peer: PeerKey; readonly batch: Batch; readonly nowMs: number }
+  | { readonly kind: "received"; readonly peer: PeerKey; readonly batch: ReplicationBatch; readonly nowMs: number }
   /** Which peer to ask for which origins. Before the first plan, every peer is asked for its own ops. */
   | { readonly kind: "planned"; readonly plan: SpreadPlan; readonly nowMs: number }
   /**
@@ -74,7 +74,7 @@ export type ReplicationInput =
   | { readonly kind: "origin-rotated"; readonly self: Origin; readonly nowMs: number }
   /** All quarantined origins: their ops are stored but not applied, and missing ones are not waited for. */
   | {
-      readonly kind: "parked";
+      readonly kind: "quarantined";
       readonly origins: readonly Origin[];
       /** The quarantined origins that will be released automatically as time passes. */
       readonly early: readonly Origin[];
@@ -96,7 +96,7 @@ export type ReplicationEffect =
   /** End the stream, and feed no more inputs from it. */
   | { readonly kind: "unfollow"; readonly peer: PeerKey }
   /** Commit the batch. It continues what is durable or being applied, and its first ops may repeat some of that. */
-  | { readonly kind: "apply"; readonly peer: PeerKey; readonly batch: Batch }
+  | { readonly kind: "apply"; readonly peer: PeerKey; readonly batch: ReplicationBatch }
   /** Read no more of the peer's stream before `untilMs`: an origin is ahead of its rate. */
   | { readonly kind: "slow"; readonly peer: PeerKey; readonly origin: Origin; readonly untilMs: number }
   /** Acknowledge the ops that are durable locally. */
@@ -118,7 +118,7 @@ export type Lag = {
   readonly pendingOps: number;
   /**
    * Age in ms: everything that the peer wrote longer ago is here. 0 when nothing is known to be missing, unless no
-   * closed timestamp has confirmed that for `LAG_DOUBT_MS`.
+   * closed timestamp has confirmed that for `CLOSED_TIME_STALE_MS`.
    */
   readonly lagMs: number;
 };

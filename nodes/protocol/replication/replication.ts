@@ -26,13 +26,13 @@ import type { Machine } from "../machine.ts";
 import type { Rate } from "../token-bucket.ts";
 import { ClosedTimes } from "./closed-times.ts";
 import { OriginRates } from "./origin-rates.ts";
-import { canBeFollowed, leave, newPeer, type Peer, retryFollowing, unfollow } from "./peer-state.ts";
+import { canBeFollowed, disconnect, newPeer, type ReplicationPeer, retryFollowing, unfollow } from "./peer-state.ts";
 import { PullScheduler } from "./pull-scheduler.ts";
 import type { Lag, ReplicationEffect, ReplicationInput } from "./replication-io.ts";
 import type { PeerKey, SpreadPlan } from "./spread.ts";
 
 /** A peer whose closed timestamp is older than this counts as lagging; no healthy link is silent for so long. */
-export const LAG_DOUBT_MS = 10_000;
+export const CLOSED_TIME_STALE_MS = 10_000;
 export const FOLLOW_RETRY_MS_MIN = 100;
 export const FOLLOW_RETRY_MS_MAX = 500;
 export const PULL_RETRY_MS_MIN = 250;
@@ -41,16 +41,16 @@ export const PULL_RETRY_MS_MAX = 30_000;
 export const REFUSED_RETRY_MS_MIN = 1_000;
 export const REFUSED_RETRY_MS_MAX = 30_000;
 /** Maximum number of former origins of a peer whose ops count for its lag. */
-const SEALED_KEPT_MAX = 8;
+const RETIRED_KEPT_MAX = 8;
 const RECEIVED_RATE: Rate = { perSecond: RECEIVED_CHANGES_PER_SECOND, burst: RECEIVED_CHANGES_BURST };
 
 export class Replication implements Machine<ReplicationInput, ReplicationEffect> {
   #self: Origin;
-  readonly #peers = new Map<PeerKey, Peer>();
+  readonly #peers = new Map<PeerKey, ReplicationPeer>();
   /** Peers from which some origin is wanted. In a large cluster they are a minority, and a step skips the rest. */
-  readonly #sources = new Set<Peer>();
+  readonly #sources = new Set<ReplicationPeer>();
   /** Peers that hold ops which are missing here; usually none. */
-  readonly #ahead = new Set<Peer>();
+  readonly #ahead = new Set<ReplicationPeer>();
   /** Ops that are durable here. */
   readonly #held: VersionVector;
   /** Highest number of each origin that is being applied. */
@@ -58,7 +58,7 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
   /** Ops that are durable or being applied. */
   #have: VersionVector;
   readonly #pulls: PullScheduler;
-  #parked: ReadonlySet<Origin> = new Set();
+  #quarantined: ReadonlySet<Origin> = new Set();
   #early: readonly Origin[] = [];
   readonly #closed = new ClosedTimes();
   readonly #rates: OriginRates;
@@ -101,7 +101,7 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
     const missing = this.#peers.get(peer)?.missing;
     if (missing === undefined) return false;
     const others = this.#ahead.values().filter(({ key, isReachable }) => key !== peer && isReachable);
-    return others.some((other) => other.promised === undefined && !other.missing.isDisjointFrom(missing));
+    return others.some((other) => other.pulling === undefined && !other.missing.isDisjointFrom(missing));
   }
 
   /** Returns an age in ms: every op that `origin` wrote longer ago is durable here. `undefined` until that is known. */
@@ -114,13 +114,13 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
     // For every other origin, no peer has reported more than is durable here.
     const behind = new Set([
       ...this.#applying.keys(),
-      ...this.#parked,
+      ...this.#quarantined,
       ...this.#ahead.values().flatMap(({ missing }) => missing),
     ]);
     const pendingOf = (origin: Origin): number =>
       behind.has(origin) ? Math.max(0, ...peers.map(({ known }) => known.upto(origin) - this.#held.upto(origin))) : 0;
-    return peers.map(({ key, origin, sealed, isReachable, sinceMs }) => {
-      const pendingOps = sealed.reduce((sum, former) => sum + pendingOf(former), pendingOf(origin));
+    return peers.map(({ key, origin, retired, isReachable, sinceMs }) => {
+      const pendingOps = retired.reduce((sum, former) => sum + pendingOf(former), pendingOf(origin));
       const lagMs = this.lagMs({ origin, pendingOps, sinceMs }, nowMs);
       return { peer: key, origin, isReachable, pendingOps, lagMs };
     });
@@ -135,39 +135,39 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
     nowMs: number,
   ): number {
     const closedAgoMs = this.closedAgoMs(origin, nowMs) ?? Math.max(0, nowMs - sinceMs);
-    return pendingOps > 0 || closedAgoMs > LAG_DOUBT_MS ? closedAgoMs : 0;
+    return pendingOps > 0 || closedAgoMs > CLOSED_TIME_STALE_MS ? closedAgoMs : 0;
   }
 
   #handle(input: ReplicationInput): readonly ReplicationEffect[] {
     switch (input.kind) {
       case "appeared":
-        return this.#appeared(input);
+        return this.#onAppeared(input);
       case "vanished":
-        return this.#vanished(input);
+        return this.#onVanished(input);
       case "forgotten":
-        return this.#forgotten(input);
+        return this.#onForgotten(input);
       case "planned":
-        return this.#planned(input.plan);
+        return this.#onPlanned(input.plan);
       case "received":
-        return this.#received(input);
+        return this.#onReceived(input);
       case "heads":
-        return this.#heads(input);
+        return this.#onHeads(input);
       case "heartbeat":
-        return this.#heartbeat(input);
+        return this.#onHeartbeat(input);
       case "lost":
-        return this.#lost(input);
+        return this.#onLost(input);
       case "committed":
-        return this.#committed(input.held);
+        return this.#onCommitted(input.held);
       case "refused":
-        return this.#refused(input);
+        return this.#onRefused(input);
       case "ended":
-        return this.#ended(input);
+        return this.#onEnded(input);
       case "pulled":
-        return this.#pulled(input);
+        return this.#onPulled(input);
       case "origin-rotated":
-        return this.#originRotated(input);
-      case "parked":
-        return this.#parkedNow(input);
+        return this.#onOriginRotated(input);
+      case "quarantined":
+        return this.#onQuarantined(input);
       case "woke":
         this.#wakeAtMs = undefined;
         return [];
@@ -176,60 +176,64 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
     }
   }
 
-  #appeared({ peer: key, origin, boot, roundTripMs, nowMs }: InputOf<"appeared">): readonly ReplicationEffect[] {
+  #onAppeared({ peer: key, origin, boot, roundTripMs, nowMs }: InputOf<"appeared">): readonly ReplicationEffect[] {
     const known = this.#peers.get(key);
     if (known === undefined || known.origin !== origin) {
-      const effects = known === undefined ? [] : this.#retire(known);
+      const effects = known === undefined ? [] : this.#dropPeer(known);
       const wanted = this.#plan === undefined ? [origin] : (this.#plan.get(key) ?? []);
-      const past = known === undefined ? { sealed: [], sinceMs: nowMs } : this.#pastOf(known, origin, nowMs);
+      const past = known === undefined ? { retired: [], sinceMs: nowMs } : this.#pastOf(known, origin, nowMs);
       const peer = newPeer({ key, origin, boot, roundTripMs, wanted, ...past }, nowMs);
       this.#peers.set(key, peer);
       if (wanted.length > 0) this.#sources.add(peer);
       return effects;
     }
-    const isNewLife = known.boot !== boot;
+    const hasRestarted = known.boot !== boot;
     known.boot = boot;
     known.roundTripMs = roundTripMs;
-    if (known.isReachable && !isNewLife) return [];
+    if (known.isReachable && !hasRestarted) return [];
     // A stream with the peer's previous start may be half open, and would stay silent.
-    const effects = leave(known);
+    const effects = disconnect(known);
     known.isReachable = true;
-    if (isNewLife) this.#forgetKnown(known);
+    if (hasRestarted) this.#forgetKnown(known);
     known.pullFailures = 0;
     known.pullAtMs = nowMs;
     return effects;
   }
 
   /** Returns the state that carries over to a peer's `next` origin, so that a new origin does not reset its lag. */
-  #pastOf({ origin, sealed, sinceMs }: Peer, next: Origin, nowMs: number): Pick<Peer, "sealed" | "sinceMs"> {
+  #pastOf(
+    { origin, retired, sinceMs }: ReplicationPeer,
+    next: Origin,
+    nowMs: number,
+  ): Pick<ReplicationPeer, "retired" | "sinceMs"> {
     const closedAgoMs = this.closedAgoMs(origin, nowMs);
     return {
-      sealed: [...sealed.filter((former) => former !== next), origin].slice(-SEALED_KEPT_MAX),
+      retired: [...retired.filter((former) => former !== next), origin].slice(-RETIRED_KEPT_MAX),
       sinceMs: closedAgoMs === undefined ? sinceMs : nowMs - closedAgoMs,
     };
   }
 
-  #vanished({ peer: key }: InputOf<"vanished">): readonly ReplicationEffect[] {
+  #onVanished({ peer: key }: InputOf<"vanished">): readonly ReplicationEffect[] {
     const peer = this.#peers.get(key);
     if (peer === undefined) return [];
     peer.isReachable = false;
-    return leave(peer);
+    return disconnect(peer);
   }
 
-  #forgotten({ peer: key }: InputOf<"forgotten">): readonly ReplicationEffect[] {
+  #onForgotten({ peer: key }: InputOf<"forgotten">): readonly ReplicationEffect[] {
     const peer = this.#peers.get(key);
     this.#peers.delete(key);
-    return peer === undefined ? [] : this.#retire(peer);
+    return peer === undefined ? [] : this.#dropPeer(peer);
   }
 
   /** Ends the subscription and the pull with a peer that is forgotten or replaced. */
-  #retire(peer: Peer): readonly ReplicationEffect[] {
+  #dropPeer(peer: ReplicationPeer): readonly ReplicationEffect[] {
     this.#sources.delete(peer);
     this.#ahead.delete(peer);
-    return leave(peer);
+    return disconnect(peer);
   }
 
-  #planned(plan: SpreadPlan): readonly ReplicationEffect[] {
+  #onPlanned(plan: SpreadPlan): readonly ReplicationEffect[] {
     this.#plan = plan;
     this.#sources.clear();
     const effects: ReplicationEffect[] = [];
@@ -249,12 +253,12 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
     return effects;
   }
 
-  #received({ peer: key, batch, nowMs }: InputOf<"received">): readonly ReplicationEffect[] {
+  #onReceived({ peer: key, batch, nowMs }: InputOf<"received">): readonly ReplicationEffect[] {
     const peer = this.#peers.get(key);
     if (peer?.isFollowed !== true) return [];
     const { origin, from, ops } = batch;
     const to = from + ops.length - 1;
-    if (from < 1 || to < from) return this.#stopTrusting(peer, nowMs);
+    if (from < 1 || to < from) return this.#backOff(peer, nowMs);
     peer.streamFailures = 0;
     peer.lost.delete(origin);
     if (origin === this.#self) return this.#contradictIfBehind(peer, to);
@@ -262,7 +266,7 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
     const upto = this.#have.upto(origin);
     if (to <= upto) return [];
     if (from > upto + 1) {
-      if (this.#parked.has(origin)) return [];
+      if (this.#quarantined.has(origin)) return [];
       // The ops in between were lost on the way. A new stream begins at what is durable here.
       return retryFollowing(peer, nowMs, FOLLOW_RETRY_MS_MIN);
     }
@@ -274,7 +278,7 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
     return [{ kind: "apply", peer: key, batch }, ...slow];
   }
 
-  #heads({ peer: key, held, closedAgoMs, nowMs }: InputOf<"heads">): readonly ReplicationEffect[] {
+  #onHeads({ peer: key, held, closedAgoMs, nowMs }: InputOf<"heads">): readonly ReplicationEffect[] {
     const peer = this.#peers.get(key);
     if (peer?.isFollowed !== true) return [];
     peer.streamFailures = 0;
@@ -282,21 +286,21 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
     if (peer.known.isOversized) {
       // Each frame is within the limits, but they add up.
       this.#forgetKnown(peer);
-      return this.#stopTrusting(peer, nowMs);
+      return this.#backOff(peer, nowMs);
     }
     this.#noteMissing(peer, held.entries());
-    this.#promised(peer, [peer.origin], held, nowMs - closedAgoMs);
+    this.#recordClosedTime(peer, [peer.origin], held, nowMs - closedAgoMs);
     return this.#contradictIfBehind(peer, held.highest(this.#self));
   }
 
-  #heartbeat({ peer: key, isSame, closedAgoMs, nowMs }: InputOf<"heartbeat">): readonly ReplicationEffect[] {
+  #onHeartbeat({ peer: key, isSame, closedAgoMs, nowMs }: InputOf<"heartbeat">): readonly ReplicationEffect[] {
     const peer = this.#peers.get(key);
     if (peer?.isFollowed !== true) return [];
     peer.streamFailures = 0;
     if (closedAgoMs !== undefined) {
       const origins = peer.wanted.filter((origin) => !peer.lost.has(origin));
       // The stream is in order: what was sent before the heartbeat is here, or being applied.
-      this.#promised(peer, origins, this.#have, nowMs - closedAgoMs);
+      this.#recordClosedTime(peer, origins, this.#have, nowMs - closedAgoMs);
     }
     return isSame === false ? [{ kind: "ask", peer: key }] : [];
   }
@@ -305,60 +309,64 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
    * Records closed timestamps. Readers apply one to all of a node's writes, but it covers only its current origin.
    * Retired origins are not announced, so the first one counts only once all else that the peer held then is here.
    */
-  #promised(peer: Peer, origins: readonly Origin[], sent: VersionVector, atMs: number): void {
+  #recordClosedTime(peer: ReplicationPeer, origins: readonly Origin[], sent: VersionVector, atMs: number): void {
     const fresh = origins.filter((origin) => !this.#closed.hasPromised(origin) && !peer.beforePromise.has(origin));
     if (fresh.length > 0) {
-      const ahead = [...peer.missing, ...this.#applying.keys(), ...this.#parked].map((one) => peer.known.entry(one));
+      const ahead = [...peer.missing, ...this.#applying.keys(), ...this.#quarantined].map((one) =>
+        peer.known.entry(one),
+      );
       for (const origin of fresh) peer.beforePromise.set(origin, ahead);
     }
     for (const origin of origins) {
       const before = peer.beforePromise.get(origin) ?? [];
-      if (before.some((entry) => entry.origin !== origin && this.#isToCome(entry))) continue;
+      if (before.some((entry) => entry.origin !== origin && this.#isPending(entry))) continue;
       peer.beforePromise.delete(origin);
-      this.#closed.promised(origin, { upto: sent.upto(origin), atMs }, this.#held.upto(origin));
+      this.#closed.addPromise(origin, { upto: sent.upto(origin), atMs }, this.#held.upto(origin));
     }
   }
 
   /** Reports whether ops of `entry` are not yet durable here, but will be without an operator's help. */
-  #isToCome(entry: VectorEntry): boolean {
-    return !this.#held.coversEntry(entry) && (!this.#parked.has(entry.origin) || this.#early.includes(entry.origin));
+  #isPending(entry: VectorEntry): boolean {
+    return (
+      !this.#held.coversEntry(entry) && (!this.#quarantined.has(entry.origin) || this.#early.includes(entry.origin))
+    );
   }
 
-  #lost({ peer: key, origin }: InputOf<"lost">): readonly ReplicationEffect[] {
+  #onLost({ peer: key, origin }: InputOf<"lost">): readonly ReplicationEffect[] {
     const peer = this.#peers.get(key);
     if (peer?.isFollowed === true && peer.wanted.includes(origin)) peer.lost.add(origin);
     return [];
   }
 
-  #committed(held: VersionVector): readonly ReplicationEffect[] {
+  #onCommitted(held: VersionVector): readonly ReplicationEffect[] {
     const effects: ReplicationEffect[] = [];
-    const told = new Set<Peer>();
+    const toAck = new Set<ReplicationPeer>();
     for (const { origin, upto } of held.entries()) {
       const isProgress = upto > this.#held.upto(origin);
       this.#held.merge(VersionVector.from([held.entry(origin)]));
       if ((this.#applying.get(origin) ?? 0) <= this.#held.upto(origin)) this.#applying.delete(origin);
       this.#have.merge(VersionVector.from([held.entry(origin)]));
       this.#forgetMissing(origin);
-      this.#closed.held(origin, this.#held.upto(origin));
+      this.#closed.onDurable(origin, this.#held.upto(origin));
       if (!isProgress) continue;
       for (const peer of this.#sources) {
         if (!peer.wanted.includes(origin)) continue;
         peer.refusals = 0;
-        if (peer.isFollowed) told.add(peer);
+        if (peer.isFollowed) toAck.add(peer);
       }
     }
-    for (const { key } of told) effects.push({ kind: "ack", peer: key });
+    for (const { key } of toAck) effects.push({ kind: "ack", peer: key });
     return effects;
   }
 
-  #refused({ peer: key, origin, nowMs }: InputOf<"refused">): readonly ReplicationEffect[] {
+  #onRefused({ peer: key, origin, nowMs }: InputOf<"refused">): readonly ReplicationEffect[] {
     this.#applying.delete(origin);
     this.#recount();
     const peer = this.#peers.get(key);
-    return peer === undefined ? [] : this.#stopTrusting(peer, nowMs);
+    return peer === undefined ? [] : this.#backOff(peer, nowMs);
   }
 
-  #ended({ peer: key, nowMs }: InputOf<"ended">): readonly ReplicationEffect[] {
+  #onEnded({ peer: key, nowMs }: InputOf<"ended">): readonly ReplicationEffect[] {
     const peer = this.#peers.get(key);
     if (peer === undefined) return [];
     peer.isFollowed = false;
@@ -368,15 +376,15 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
     return [];
   }
 
-  #pulled({ peer: key, outcome, nowMs }: InputOf<"pulled">): readonly ReplicationEffect[] {
+  #onPulled({ peer: key, outcome, nowMs }: InputOf<"pulled">): readonly ReplicationEffect[] {
     const peer = this.#peers.get(key);
-    if (peer?.promised === undefined) return [];
-    const { promised } = peer;
-    peer.promised = undefined;
+    if (peer?.pulling === undefined) return [];
+    const { pulling } = peer;
+    peer.pulling = undefined;
     // A complete session that did not deliver the expected ops counts as failed, or it would repeat for ever.
     const isDone =
       outcome === "complete" &&
-      promised.values().every((entry) => this.#have.coversEntry(entry) || this.#parked.has(entry.origin));
+      pulling.values().every((entry) => this.#have.coversEntry(entry) || this.#quarantined.has(entry.origin));
     const retryMs = outcome === "refused" ? REFUSED_RETRY_MS_MIN : PULL_RETRY_MS_MIN;
     peer.pullFailures = isDone ? 0 : peer.pullFailures + 1;
     peer.pullAtMs = isDone
@@ -385,21 +393,23 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
     // A stream sends no closed timestamps for an origin that it has lost, so it is opened again once the ops have come
     // another way. Clearing the mark would not be enough: a heartbeat in flight may have been sent before later ops of
     // that origin.
-    return [...this.#sources].flatMap((other) => (this.#hasMadeUp(other) ? retryFollowing(other, nowMs, 0) : []));
+    return [...this.#sources].flatMap((other) =>
+      this.#hasRecoveredLost(other) ? retryFollowing(other, nowMs, 0) : [],
+    );
   }
 
   /** Reports whether ops that the peer's stream could not deliver have arrived another way. */
-  #hasMadeUp({ isFollowed, lost, known }: Peer): boolean {
+  #hasRecoveredLost({ isFollowed, lost, known }: ReplicationPeer): boolean {
     return isFollowed && lost.values().some((origin) => this.#have.coversEntry(known.entry(origin)));
   }
 
   /** Restarts all streams and sessions: the running ones omit the former origin's ops, which are missing here. */
-  #originRotated({ self, nowMs }: InputOf<"origin-rotated">): readonly ReplicationEffect[] {
+  #onOriginRotated({ self, nowMs }: InputOf<"origin-rotated">): readonly ReplicationEffect[] {
     this.#self = self;
     this.#contradictedSeq = 0;
     for (const peer of this.#peers.values()) this.#noteMissing(peer, peer.known.entries());
     return [...this.#peers.values()].flatMap((peer) => {
-      const effects = leave(peer);
+      const effects = disconnect(peer);
       peer.followAtMs = nowMs;
       peer.pullAtMs = nowMs;
       return effects;
@@ -410,9 +420,9 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
    * Replaces the list of quarantined origins. Ops of theirs that were being applied are on the disk, but do not count
    * as held. When an origin is released, the missing rest is pulled.
    */
-  #parkedNow({ origins, early, nowMs }: InputOf<"parked">): readonly ReplicationEffect[] {
-    const released = [...this.#parked].filter((origin) => !origins.includes(origin));
-    this.#parked = new Set(origins);
+  #onQuarantined({ origins, early, nowMs }: InputOf<"quarantined">): readonly ReplicationEffect[] {
+    const released = [...this.#quarantined].filter((origin) => !origins.includes(origin));
+    this.#quarantined = new Set(origins);
     this.#early = early;
     for (const origin of origins) for (const peer of this.#ahead) this.#stopMissing(peer, origin);
     if (released.length === 0) return [];
@@ -432,7 +442,7 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
     for (const peer of this.#peers.values()) this.#noteMissing(peer, peer.known.entries());
   }
 
-  #stopTrusting(peer: Peer, nowMs: number): readonly ReplicationEffect[] {
+  #backOff(peer: ReplicationPeer, nowMs: number): readonly ReplicationEffect[] {
     peer.refusals += 1;
     const retry = { firstMs: REFUSED_RETRY_MS_MIN, maxMs: REFUSED_RETRY_MS_MAX };
     return retryFollowing(peer, nowMs, backoffMs(retry, peer.refusals));
@@ -443,7 +453,7 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
    * number. Unless their commit is about to end, the data directory was rolled back to an earlier state, and the next
    * op would reuse a number.
    */
-  #contradictIfBehind({ key }: Peer, seq: number): readonly ReplicationEffect[] {
+  #contradictIfBehind({ key }: ReplicationPeer, seq: number): readonly ReplicationEffect[] {
     if (seq <= Math.max(this.#contradictedSeq, this.#held.upto(this.#self))) return [];
     this.#contradictedSeq = seq;
     return [{ kind: "contradict", peer: key, origin: this.#self, seq }];
@@ -460,9 +470,9 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
     return effects;
   }
 
-  #noteMissing(peer: Peer, entries: readonly VectorEntry[]): void {
+  #noteMissing(peer: ReplicationPeer, entries: readonly VectorEntry[]): void {
     for (const entry of entries) {
-      if (entry.origin === this.#self || this.#parked.has(entry.origin)) continue;
+      if (entry.origin === this.#self || this.#quarantined.has(entry.origin)) continue;
       if (this.#have.coversEntry(entry)) continue;
       peer.missing.add(entry.origin);
       this.#ahead.add(peer);
@@ -476,13 +486,13 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
     }
   }
 
-  #stopMissing(peer: Peer, origin: Origin): void {
+  #stopMissing(peer: ReplicationPeer, origin: Origin): void {
     peer.missing.delete(origin);
     if (peer.missing.size === 0) this.#ahead.delete(peer);
   }
 
   /** Forgets what a restarted peer said it holds: its data directory may be in another state. */
-  #forgetKnown(peer: Peer): void {
+  #forgetKnown(peer: ReplicationPeer): void {
     peer.known = new VersionVector();
     peer.missing.clear();
     peer.beforePromise.clear();

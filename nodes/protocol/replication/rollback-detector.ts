@@ -34,14 +34,14 @@ export type ConfirmingMember = {
 export type RollbackInput =
   /** All other nodes that are configured, with their current reachability. */
   | {
-      readonly kind: "looked";
+      readonly kind: "members";
       readonly members: readonly ConfirmingMember[];
       /** Names of all witnesses that are known so far, whether or not they are dialled. */
       readonly witnesses: readonly string[];
       readonly nowMs: number;
     }
   | {
-      readonly kind: "told";
+      readonly kind: "answered";
       readonly peer: ConfirmingPeer;
       readonly node: string;
       /** The highest number of this node's own ops that the peer knows; 0 when it knows none. */
@@ -57,24 +57,24 @@ export type RollbackInput =
   | { readonly kind: "woke"; readonly nowMs: number };
 
 /** Why an origin must not write again. */
-export type Doubt =
+export type RetireReason =
   /** A peer has `retained` ops of the origin, and this node has fewer or different ones. */
   | { readonly kind: "contradicted"; readonly retained: number }
   | { readonly kind: "unconfirmed"; readonly unheard: readonly string[] };
 
 export type RollbackEffect =
-  /** Answered by `told` or `failed`. */
+  /** Answered by `answered` or `failed`. */
   | { readonly kind: "ask"; readonly peer: ConfirmingPeer }
   /** The last effect. The origin is retired if `doubt` is set. */
-  | { readonly kind: "settle"; readonly doubt: Doubt | undefined }
+  | { readonly kind: "settle"; readonly doubt: RetireReason | undefined }
   /** Feed `woke` to the machine at `atMs`. Replaces an earlier `wake`. */
   | { readonly kind: "wake"; readonly atMs: number };
 
 /** How long to wait for answers from everybody. */
-export const PATIENCE_MS = 2_000;
+export const CONFIRM_TIMEOUT_MS = 2_000;
 export const ASK_RETRY_MS = 500;
 
-type Peer = { state: "idle" | "asked" | "told"; askAtMs: number };
+type Peer = { state: "idle" | "asked" | "answered"; askAtMs: number };
 
 export class RollbackDetector implements Machine<RollbackInput, RollbackEffect> {
   readonly #durableHead: number;
@@ -95,13 +95,13 @@ export class RollbackDetector implements Machine<RollbackInput, RollbackEffect> 
   step(input: RollbackInput): readonly RollbackEffect[] {
     if (this.#isSettled) return [];
     switch (input.kind) {
-      case "looked":
+      case "members":
         this.#members = input.members;
         for (const node of input.witnesses) this.#witnesses.add(node);
         break;
-      case "told":
+      case "answered":
         if (input.head > this.#durableHead) return this.#settle({ kind: "contradicted", retained: input.head });
-        this.#peer(input.peer, input.nowMs).state = "told";
+        this.#peer(input.peer, input.nowMs).state = "answered";
         this.#heard.add(input.node);
         for (const node of input.witnesses) this.#witnesses.add(node);
         break;
@@ -119,7 +119,7 @@ export class RollbackDetector implements Machine<RollbackInput, RollbackEffect> 
       default:
         return unreachable(input);
     }
-    const isLate = input.nowMs >= this.#startedMs + PATIENCE_MS;
+    const isLate = input.nowMs >= this.#startedMs + CONFIRM_TIMEOUT_MS;
     const unheard = this.#unheard(isLate);
     if (unheard === undefined || (unheard.length > 0 && !(isLate && this.#isWriteWaiting))) {
       return [...this.#askWhenDue(input.nowMs), ...this.#wake(input.nowMs)];
@@ -127,7 +127,7 @@ export class RollbackDetector implements Machine<RollbackInput, RollbackEffect> 
     return this.#settle(unheard.length === 0 ? undefined : { kind: "unconfirmed", unheard });
   }
 
-  #settle(doubt: Doubt | undefined): readonly RollbackEffect[] {
+  #settle(doubt: RetireReason | undefined): readonly RollbackEffect[] {
     this.#isSettled = true;
     return [{ kind: "settle", doubt }];
   }
@@ -139,7 +139,7 @@ export class RollbackDetector implements Machine<RollbackInput, RollbackEffect> 
     // Any answer names all witnesses. Without one, a silent seed may be a member that this directory never knew.
     if (witnesses.length > 0 || (isLate && this.#heard.size > 0)) return witnesses;
     return this.#members
-      .filter(({ peer, isGone }) => this.#peers.get(peer)?.state !== "told" && !(isLate && isGone))
+      .filter(({ peer, isGone }) => this.#peers.get(peer)?.state !== "answered" && !(isLate && isGone))
       .map(({ peer }) => peer);
   }
 
@@ -157,7 +157,7 @@ export class RollbackDetector implements Machine<RollbackInput, RollbackEffect> 
     const times = this.#reachable()
       .map((name) => this.#peer(name, nowMs))
       .flatMap(({ state, askAtMs }) => (state === "idle" ? [askAtMs] : []));
-    const atMs = Math.min(...[...times, this.#startedMs + PATIENCE_MS].filter((time) => time > nowMs));
+    const atMs = Math.min(...[...times, this.#startedMs + CONFIRM_TIMEOUT_MS].filter((time) => time > nowMs));
     return Number.isFinite(atMs) ? [{ kind: "wake", atMs }] : [];
   }
 

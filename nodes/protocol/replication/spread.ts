@@ -45,11 +45,11 @@ export function planSpread(self: SpreadNode, peers: readonly SpreadPeer[]): Spre
   const plan = new Map<PeerKey, Origin[]>();
   const isMesh = peers.length + 1 <= MESH_NODES_MAX;
   const neighbours = peers.filter(({ region }) => region === self.region);
-  const names = [self, ...neighbours].map((one) => ({ key: keyOf(one), name: numberOf(one.node) }));
+  const names = [self, ...neighbours].map((one) => ({ key: keyOf(one), name: hashName(one.node) }));
   const byKey = new Map(neighbours.map((peer) => [peer.key, peer]));
   for (const source of peers) {
-    const asked = isMesh ? [source.key] : askedFor(source, self, names);
-    const parent = asked.find((key) => (key === source.key ? source : byKey.get(key))?.isReachable === true);
+    const candidates = isMesh ? [source.key] : candidatesFor(source, self, names);
+    const parent = candidates.find((key) => (key === source.key ? source : byKey.get(key))?.isReachable === true);
     if (parent === undefined) continue;
     const origins = plan.get(parent);
     if (origins === undefined) plan.set(parent, [source.origin]);
@@ -61,34 +61,34 @@ export function planSpread(self: SpreadNode, peers: readonly SpreadPeer[]): Spre
 type Named = { readonly key: PeerKey | undefined; readonly name: number };
 
 /** Returns the peers to ask for the ops of `source`, the best first; the source itself is the last resort. */
-function askedFor(source: SpreadPeer, self: SpreadNode, names: readonly Named[]): readonly PeerKey[] {
+function candidatesFor(source: SpreadPeer, self: SpreadNode, names: readonly Named[]): readonly PeerKey[] {
   const isOwnRegion = source.region === self.region;
-  const ranked = rankedFor(source, names);
-  const place = ranked.indexOf(undefined);
+  const ranked = rankFor(source, names);
+  const rank = ranked.indexOf(undefined);
   // In its own region the origin takes the place of the relays.
   const relays = isOwnRegion ? [source.key] : ranked.slice(0, RELAYS_PER_REGION);
   const others = isOwnRegion ? ranked : ranked.slice(RELAYS_PER_REGION);
   const index = others.indexOf(undefined);
-  if (!isOwnRegion && place < RELAYS_PER_REGION) return [source.key, ...relays].filter((key) => key !== undefined);
+  if (!isOwnRegion && rank < RELAYS_PER_REGION) return [source.key, ...relays].filter((key) => key !== undefined);
 
   const branches = others.length < FLAT_REGION_NODES_MAX ? 0 : Math.ceil(Math.sqrt(others.length));
   const isLeaf = index >= branches;
-  const nearer = isLeaf && branches > 0 ? turned(others.slice(0, branches), index) : [];
-  return [...nearer, ...turned(relays, index), source.key].filter((key) => key !== undefined);
+  const nearer = isLeaf && branches > 0 ? rotate(others.slice(0, branches), index) : [];
+  return [...nearer, ...rotate(relays, index), source.key].filter((key) => key !== undefined);
 }
 
 /** Returns the keys of the region's nodes without the source, in rendezvous order; `undefined` stands for this node. */
-function rankedFor(source: SpreadPeer, names: readonly Named[]): readonly (PeerKey | undefined)[] {
-  const origin = numberOf(source.origin);
+function rankFor(source: SpreadPeer, names: readonly Named[]): readonly (PeerKey | undefined)[] {
+  const origin = hashName(source.origin);
   return names
     .filter(({ key }) => key !== source.key)
-    .map(({ key, name }) => ({ key, score: mixed(origin ^ name) }))
+    .map(({ key, name }) => ({ key, score: hash32(origin ^ name) }))
     .toSorted((left, right) => left.score - right.score)
     .map(({ key }) => key);
 }
 
 /** Rotates the items by `index`, so that not everybody asks the same one first. */
-function turned<Item>(items: readonly Item[], index: number): readonly Item[] {
+function rotate<Item>(items: readonly Item[], index: number): readonly Item[] {
   const start = items.length === 0 ? 0 : index % items.length;
   return [...items.slice(start), ...items.slice(0, start)];
 }
@@ -97,7 +97,7 @@ function keyOf(one: SpreadNode | SpreadPeer): PeerKey | undefined {
   return "key" in one ? one.key : undefined;
 }
 
-function numberOf(name: string): number {
+function hashName(name: string): number {
   return sha256(Buffer.from(name)).readUInt32BE(0);
 }
 
@@ -105,7 +105,7 @@ function numberOf(name: string): number {
  * Mixes an unsigned 32-bit integer by a permutation that leaves no pattern. Source: Mueller's `hash32`, with the
  * constants of "prospector".
  */
-function mixed(value: number): number {
+function hash32(value: number): number {
   let mix = value >>> 0;
   mix = Math.imul(mix ^ (mix >>> 16), 0x21f0aaad);
   mix = Math.imul(mix ^ (mix >>> 15), 0x735a2d97);

@@ -12,7 +12,7 @@ import type { Residency } from "../../cluster/transfer/residency.ts";
 import type { CachedBlobs } from "../../cluster/transfer/upstream/cached-blobs.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import type { Timers } from "../../ports/timers.ts";
-import type { Outcomes } from "../../protocol/outcomes.ts";
+import type { OperationOutcomes } from "../../protocol/outcomes.ts";
 import type { ReadPlan } from "../../storage/blobs/blob-reader.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
@@ -51,7 +51,7 @@ export type PullBlobDeps = {
   readonly residency: Pick<Residency, "allows" | "expectAllowed">;
   readonly gate: Pick<PullGate, "isKnownToPass" | "expectBlob">;
   readonly rules: Pick<Gate, "check">;
-  readonly outcomes: Pick<Outcomes, "failing">;
+  readonly outcomes: Pick<OperationOutcomes, "failing">;
   readonly timers: Timers;
   readonly telemetry: Telemetry;
 };

@@ -62,19 +62,19 @@ function fieldAt(message: Uint8Array, start: number, tag: number): Field {
     case WIRE_VARINT:
       return { start, end: readVarint(message, start).end };
     case WIRE_FIXED_64:
-      return within(message, start, 8);
+      return boundedField(message, start, 8);
     case WIRE_FIXED_32:
-      return within(message, start, 4);
+      return boundedField(message, start, 4);
     case WIRE_DELIMITED: {
       const length = readVarint(message, start);
-      return within(message, length.end, length.value);
+      return boundedField(message, length.end, length.value);
     }
     default:
       throw new MalformedMessageError("a chunk has a field of no known kind");
   }
 }
 
-function within(message: Uint8Array, start: number, length: number): Field {
+function boundedField(message: Uint8Array, start: number, length: number): Field {
   if (length > message.length - start) throw new MalformedMessageError("a chunk ends inside a field");
   return { start, end: start + length };
 }

@@ -28,12 +28,12 @@ export class MessageAssembler {
   }
 
   /** Number of complete messages that were not taken yet. */
-  get getCached(): number {
+  get queuedCount(): number {
     return this.#complete.length;
   }
 
   /** Whether a message has begun and is not complete. */
-  get isBroken(): boolean {
+  get hasPartialMessage(): boolean {
     return this.#prefixFilled > 0;
   }
 

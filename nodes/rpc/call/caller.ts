@@ -17,15 +17,15 @@ export const CALLEE_HEADER = "meridian-callee";
  * cluster or has no protocol version in common with this node, UNAVAILABLE when the call is meant for another node.
  * @throws {MalformedMessageError}
  */
-export function callerOf(
+export function identifyCaller(
   metadata: Metadata,
   deserialize: (bytes: Buffer) => NodeInfo__Output,
   self: NodeInfo,
 ): NodeInfo {
-  const [said] = metadata.get(NODE_INFO_HEADER);
-  if (!Buffer.isBuffer(said)) throw new StatusError(status.UNAUTHENTICATED, "the caller did not identify itself");
+  const [header] = metadata.get(NODE_INFO_HEADER);
+  if (!Buffer.isBuffer(header)) throw new StatusError(status.UNAUTHENTICATED, "the caller did not identify itself");
 
-  const caller = nodeInfoFromMessage(parsed(said, deserialize));
+  const caller = nodeInfoFromMessage(parseHeader(header, deserialize));
   if (caller.cluster !== self.cluster) {
     throw new StatusError(
       status.FAILED_PRECONDITION,
@@ -45,9 +45,9 @@ export function callerOf(
   return caller;
 }
 
-function parsed(said: Buffer, deserialize: (bytes: Buffer) => NodeInfo__Output): NodeInfo__Output {
+function parseHeader(header: Buffer, deserialize: (bytes: Buffer) => NodeInfo__Output): NodeInfo__Output {
   try {
-    return deserialize(said);
+    return deserialize(header);
   } catch (cause) {
     throw new MalformedMessageError("the caller's greeting is no NodeInfo", { cause });
   }

@@ -7,12 +7,12 @@ import type { Readable } from "node:stream";
 export type MessageSource<Message> = Pick<Readable, "iterator"> & { readonly read: (size?: number) => Message };
 
 export type MessageSink<Message> = {
-  readonly write: (message: Message, taken: () => void) => boolean;
+  readonly write: (message: Message, onWritten: () => void) => boolean;
   /**
    * Set when the sink uses the message's memory until it calls `onWritten`. Otherwise the memory may be used again once
    * `write` has returned.
    */
-  readonly isHolding?: true;
+  readonly retainsBuffer?: true;
 };
 
 /** The serialiser and deserialiser for grpc-js: `nodes/codec` does the real work. */
@@ -24,7 +24,7 @@ export function passThrough(message: Buffer): Buffer {
  * Iterates over the messages of a stream. Leaving the iteration early stops the reading but does not destroy the
  * stream: its other direction may go on.
  */
-export function received<Message>(stream: MessageSource<Message>): AsyncIterable<Message> {
+export function readMessages<Message>(stream: MessageSource<Message>): AsyncIterable<Message> {
   return stream.iterator({ destroyOnReturn: false });
 }
 
@@ -33,12 +33,12 @@ export function received<Message>(stream: MessageSource<Message>): AsyncIterable
  * ends the sink.
  *
  * While one message is being sent, only the next is requested. By then the first has been serialised, so that a
- * producer may reuse its buffer. If the sink uses the message's memory (`isHolding`), the next is asked for only when
+ * producer may reuse its buffer. If the sink uses the message's memory (`retainsBuffer`), the next is read only when
  * the first was taken.
  *
  * @throws whatever `messages` throws. A sink that breaks is not reported here: its owner aborts `stop`.
  */
-export async function send<Message>(
+export async function writeMessages<Message>(
   messages: AsyncIterable<Message>,
   sink: MessageSink<Message>,
   stop: AbortSignal,
@@ -57,11 +57,11 @@ export async function send<Message>(
   let sent = Promise.resolve();
   try {
     while (!stop.aborted) {
-      if (sink.isHolding === true) await sent;
+      if (sink.retainsBuffer === true) await sent;
       const next = await iterator.next();
       await sent;
       if (next.done === true) return;
-      sent = written(next.value, sink, stop);
+      sent = writeMessage(next.value, sink, stop);
     }
   } finally {
     stop.removeEventListener("abort", close);
@@ -74,12 +74,12 @@ export async function send<Message>(
  * Begins to write at once. Resolves when `sink` has taken the message, or when `stop` aborts, because a broken sink
  * never reports back.
  */
-async function written<Message>(message: Message, sink: MessageSink<Message>, stop: AbortSignal): Promise<void> {
+async function writeMessage<Message>(message: Message, sink: MessageSink<Message>, stop: AbortSignal): Promise<void> {
   if (stop.aborted) return;
-  const taken = Promise.withResolvers<undefined>();
-  const resolve = (): void => taken.resolve(undefined);
+  const onWritten = Promise.withResolvers<undefined>();
+  const resolve = (): void => onWritten.resolve(undefined);
   stop.addEventListener("abort", resolve, { once: true });
   sink.write(message, resolve);
-  await taken.promise;
+  await onWritten.promise;
   stop.removeEventListener("abort", resolve);
 }

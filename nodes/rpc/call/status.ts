@@ -52,10 +52,10 @@ export class StatusError extends Error {
 }
 
 /** The failure of a call, in the form that grpc-js expects. */
-export type Failure = { readonly code: status; readonly details: string; readonly metadata: Metadata };
+export type GrpcFailure = { readonly code: status; readonly details: string; readonly metadata: Metadata };
 
 /** Returns `undefined` for an unexpected error; the caller must learn no more than that there was one. */
-export function failureOf(error: unknown): Failure | undefined {
+export function failureOf(error: unknown): GrpcFailure | undefined {
   const metadata = new Metadata();
   if (error instanceof StatusError) return { code: error.code, details: error.message, metadata };
   // gRPC prescribes INTERNAL for a request that cannot be deserialised.
@@ -81,13 +81,13 @@ export function peerErrorOf(error: unknown, signal: AbortSignal): PeerError {
   const failure = statusIn(error);
   if (failure === undefined) return new PeerError("failed", "the call could not be made", { cause: error });
   const code = registryCodeIn(failure.metadata);
-  const copyAddress = failure.metadata.get(COPY_TRAILER).find((said) => isAddress(said));
+  const copyAddress = failure.metadata.get(COPY_TRAILER).find((trailer) => isAddress(trailer));
   const kind = code === undefined ? kindOf(failure.code) : "refused";
   return new PeerError(kind, failure.message, { code, copyAddress, cause: error });
 }
 
-function isAddress(said: unknown): said is string {
-  return typeof said === "string" && parseHostPort(said) !== undefined;
+function isAddress(trailer: unknown): trailer is string {
+  return typeof trailer === "string" && parseHostPort(trailer) !== undefined;
 }
 
 export function isMalformed(error: unknown): error is MalformedMessageError | MalformedBytesError {
@@ -116,8 +116,8 @@ export function isStatus(code: unknown): code is status {
 }
 
 function registryCodeIn(metadata: Metadata): RegistryErrorCode | undefined {
-  const [said] = metadata.get(ERROR_TRAILER);
-  return typeof said === "string" && isRegistryErrorCode(said) ? said : undefined;
+  const [trailer] = metadata.get(ERROR_TRAILER);
+  return typeof trailer === "string" && isRegistryErrorCode(trailer) ? trailer : undefined;
 }
 
 function isRegistryErrorCode(text: string): text is RegistryErrorCode {

@@ -17,33 +17,33 @@ export const OPEN_TIMEOUT_MS = 3_000;
 const RETRY_PAUSE_MS = 200;
 
 /** One connection, from the attempt to open it to its end. */
-export type Transport = {
+export type PeerTransport = {
   /** Settles once, within `OPEN_TIMEOUT_MS`. */
   readonly opened: Promise<void>;
   /** Whether the connection is open, as far as this side can know, and takes calls. */
   readonly isReady: () => boolean;
   /** Stops accepting calls. Running ones may finish. */
-  readonly retire: () => void;
+  readonly drain: () => void;
   /** Closes every socket at once, even one that is still connecting. */
-  readonly abandon: () => void;
+  readonly destroy: () => void;
 };
 
-export type ConnectionDeps<Carried extends Transport> = {
+export type ConnectionDeps<Transport extends PeerTransport> = {
   readonly address: PeerAddress;
   /** Returns the `ip:port` for the next attempt. */
   readonly resolve: () => Promise<PeerAddress>;
   /** Begins an attempt. */
-  readonly open: (resolved: PeerAddress) => Carried;
+  readonly open: (resolved: PeerAddress) => Transport;
 };
 
-export class Connection<Carried extends Transport> {
-  readonly #deps: ConnectionDeps<Carried>;
-  #current: Carried | undefined;
-  #opening: Promise<Carried> | undefined;
+export class PeerConnection<Transport extends PeerTransport> {
+  readonly #deps: ConnectionDeps<Transport>;
+  #current: Transport | undefined;
+  #opening: Promise<Transport> | undefined;
   #failed: { readonly error: PeerError; readonly untilMs: number } | undefined;
   #isClosed = false;
 
-  constructor(deps: ConnectionDeps<Carried>) {
+  constructor(deps: ConnectionDeps<Transport>) {
     this.#deps = deps;
   }
 
@@ -55,7 +55,7 @@ export class Connection<Carried extends Transport> {
    * Returns a connection that is open, as far as this side can know; opens one if necessary.
    * @throws {PeerError} `unreachable`
    */
-  async ready(): Promise<Carried> {
+  async ready(): Promise<Transport> {
     this.#expectOpen();
     if (this.#current?.isReady() === true) return this.#current;
     if (this.#failed !== undefined && performance.now() < this.#failed.untilMs) throw this.#failed.error;
@@ -68,15 +68,15 @@ export class Connection<Carried extends Transport> {
   /** Closes every socket at once. Calls that still run end as if the connection had broken. */
   close(): void {
     this.#isClosed = true;
-    this.#abandon();
+    this.#destroy();
   }
 
-  async #open(): Promise<Carried> {
+  async #open(): Promise<Transport> {
     const { address, resolve, open } = this.#deps;
     // A connection that the peer is closing (GOAWAY) may still be finishing calls, so it is not cut off.
-    this.#current?.retire();
+    this.#current?.drain();
     this.#current = undefined;
-    let transport: Carried;
+    let transport: Transport;
     try {
       const resolved = await resolve();
       this.#expectOpen();
@@ -85,7 +85,7 @@ export class Connection<Carried extends Transport> {
       await transport.opened;
     } catch (cause) {
       this.#expectOpen();
-      this.#abandon();
+      this.#destroy();
       const error = new PeerError("unreachable", `cannot connect to ${address}`, { cause });
       this.#failed = { error, untilMs: performance.now() + RETRY_PAUSE_MS };
       throw error;
@@ -98,17 +98,17 @@ export class Connection<Carried extends Transport> {
     if (this.#isClosed) throw new PeerError("unreachable", `the link to ${this.#deps.address} is closed`);
   }
 
-  #abandon(): void {
-    this.#current?.abandon();
+  #destroy(): void {
+    this.#current?.destroy();
     this.#current = undefined;
   }
 }
 
 /** @throws {PeerError} `unreachable`; or the signal's reason, in which case the connection is opened anyway. */
-export async function readyUnlessAborted<Carried extends Transport>(
-  connection: Connection<Carried>,
+export async function readyUnlessAborted<Transport extends PeerTransport>(
+  connection: PeerConnection<Transport>,
   signal: AbortSignal,
-): Promise<Carried> {
+): Promise<Transport> {
   signal.throwIfAborted();
   return await unlessAborted(connection.ready(), signal);
 }

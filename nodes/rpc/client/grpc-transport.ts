@@ -9,7 +9,7 @@ import { Client, type ClientOptions, connectivityState, credentials } from "@grp
 import type { PeerAddress } from "../../ports/peers.ts";
 import { GrpcCredentials } from "../tls/grpc-credentials.ts";
 import type { StartTls } from "../tls/link-tls.ts";
-import { OPEN_TIMEOUT_MS, type Transport } from "./connection.ts";
+import { OPEN_TIMEOUT_MS, type PeerTransport } from "./connection.ts";
 import { omitStatusStacks } from "./omit-stacks.ts";
 
 /**
@@ -30,7 +30,7 @@ export class SocketOwners {
   }
 
   /** Runs `act`, and keeps every socket that it opens, at once or later, in `sockets` until the socket closes. */
-  attribute<Result>(sockets: Set<Socket>, act: () => Result): Result {
+  track<Result>(sockets: Set<Socket>, act: () => Result): Result {
     return this.#owner.run(sockets, act);
   }
 }
@@ -40,7 +40,7 @@ function socketIn(message: unknown): Socket | undefined {
   return message.socket instanceof Socket ? message.socket : undefined;
 }
 
-export type GrpcTransport = Transport & { readonly client: Client };
+export type GrpcTransport = PeerTransport & { readonly client: Client };
 
 export type GrpcTransportDeps = {
   readonly address: PeerAddress;
@@ -55,10 +55,10 @@ export function openGrpcTransport({ address, owners, options, startTls }: GrpcTr
   const client = new Client(address, security, { ...options, interceptors: [omitStatusStacks] });
   return {
     client,
-    opened: owners.attribute(sockets, async () => await connected(client)),
+    opened: owners.track(sockets, async () => await waitUntilConnected(client)),
     isReady: () => stateOf(client) === connectivityState.READY,
-    retire: () => client.close(),
-    abandon: () => {
+    drain: () => client.close(),
+    destroy: () => {
       client.close();
       for (const socket of sockets) socket.destroy();
     },
@@ -70,19 +70,19 @@ function stateOf(client: Client): connectivityState {
 }
 
 /** Resolves when the first attempt of `client` succeeded, rejects when it failed, was cancelled, or took too long. */
-async function connected(client: Client): Promise<void> {
+async function waitUntilConnected(client: Client): Promise<void> {
   const deadlineMs = Date.now() + OPEN_TIMEOUT_MS;
   let state = client.getChannel().getConnectivityState(true);
   while (state === connectivityState.IDLE || state === connectivityState.CONNECTING) {
     const last = state;
-    await changed(client, last, deadlineMs);
+    await waitForStateChange(client, last, deadlineMs);
     state = stateOf(client);
     if (state === connectivityState.IDLE) break;
   }
   if (state !== connectivityState.READY) throw new Error(`the attempt ended in state ${connectivityState[state]}`);
 }
 
-async function changed(client: Client, from: connectivityState, deadlineMs: number): Promise<void> {
+async function waitForStateChange(client: Client, from: connectivityState, deadlineMs: number): Promise<void> {
   const change = Promise.withResolvers<undefined>();
   client.getChannel().watchConnectivityState(from, deadlineMs, (error) => {
     if (error === undefined) change.resolve(undefined);

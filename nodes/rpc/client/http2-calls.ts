@@ -16,15 +16,15 @@ import { MalformedMessageError } from "../../codec/fields.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import { MessageAssembler, messagePrefix } from "../blob-stream/message-assembler.ts";
 import { isStatus } from "../call/status.ts";
-import { type Connection, readyUnlessAborted } from "./connection.ts";
+import { type PeerConnection, readyUnlessAborted } from "./connection.ts";
 import type { Http2Transport } from "./http2-transport.ts";
-import { Outcomes } from "./outcomes.ts";
+import { CallOutcomes } from "./outcomes.ts";
 
 /** When this many complete messages wait to be read, the stream is paused and its window fills. */
-const CACHED_MAX = 2;
+const QUEUED_MAX = 2;
 
 export type Http2CallsDeps = {
-  readonly connection: Connection<Http2Transport>;
+  readonly connection: PeerConnection<Http2Transport>;
   /** Sent with every call. */
   readonly metadata: () => Metadata;
   readonly telemetry: Telemetry;
@@ -41,29 +41,29 @@ type Http2Request = {
 
 export class Http2Calls {
   readonly #deps: Http2CallsDeps;
-  readonly #outcomes: Outcomes;
+  readonly #outcomes: CallOutcomes;
   readonly #running = new Set<ClientHttp2Stream>();
 
   constructor(deps: Http2CallsDeps) {
     this.#deps = deps;
-    this.#outcomes = new Outcomes(deps.connection.address, deps.telemetry);
+    this.#outcomes = new CallOutcomes(deps.connection.address, deps.telemetry);
   }
 
   /** Opens the connection before it is needed. If that fails, the first call reports it. */
-  warm(): void {
+  preconnect(): void {
     this.#deps.connection.ready().catch(() => undefined);
   }
 
   /** An error that `decode` throws counts as the peer's failure. */
-  async ask<Answer>(
+  async unary<Result>(
     path: string,
     message: Buffer,
-    read: (response: Buffer) => Answer,
+    decode: (response: Buffer) => Result,
     signal: AbortSignal,
-  ): Promise<Answer> {
-    return await this.#outcomes.one(path, signal, async () => {
-      for await (const response of this.#received({ path, message, bytesMax: RPC_MESSAGE_BYTES_MAX }, signal)) {
-        return read(response);
+  ): Promise<Result> {
+    return await this.#outcomes.trackUnary(path, signal, async () => {
+      for await (const response of this.#call({ path, message, bytesMax: RPC_MESSAGE_BYTES_MAX }, signal)) {
+        return decode(response);
       }
       throw new MalformedMessageError("an answer without a message");
     });
@@ -73,8 +73,12 @@ export class Http2Calls {
    * A server-streaming call. Each response, and what `decode` returns for it, is valid until the next is requested. The
    * call starts when iteration starts, and leaving the iteration cancels it.
    */
-  stream<Answer>(request: Http2Request, read: (message: Buffer) => Answer, signal: AbortSignal): AsyncIterable<Answer> {
-    return this.#outcomes.many(request.path, signal, this.#read(request, read, signal));
+  stream<Result>(
+    request: Http2Request,
+    decode: (message: Buffer) => Result,
+    signal: AbortSignal,
+  ): AsyncIterable<Result> {
+    return this.#outcomes.trackStream(request.path, signal, this.#decodeResponses(request, decode, signal));
   }
 
   /** Ends all running calls, as if the connection had broken. */
@@ -83,18 +87,18 @@ export class Http2Calls {
     for (const stream of this.#running) stream.close(constants.NGHTTP2_CANCEL);
   }
 
-  async *#read<Answer>(
+  async *#decodeResponses<Result>(
     request: Http2Request,
-    read: (message: Buffer) => Answer,
+    decode: (message: Buffer) => Result,
     signal: AbortSignal,
-  ): AsyncGenerator<Answer, void> {
-    for await (const message of this.#received(request, signal)) {
+  ): AsyncGenerator<Result, void> {
+    for await (const message of this.#call(request, signal)) {
       signal.throwIfAborted();
-      yield read(message);
+      yield decode(message);
     }
   }
 
-  async *#received(
+  async *#call(
     { path, message, bytesMax, onProgress }: Http2Request,
     signal: AbortSignal,
   ): AsyncGenerator<Buffer, void> {
@@ -112,10 +116,10 @@ export class Http2Calls {
     const cancel = (): void => stream.close(constants.NGHTTP2_CANCEL);
     signal.addEventListener("abort", cancel, { once: true });
     if (signal.aborted) cancel();
-    const reception = new MessageReception(stream, bytesMax, (memory) => this.#free(memory, stream));
+    const reader = new ResponseReader(stream, bytesMax, (memory) => this.#free(memory, stream));
     if (onProgress !== undefined) stream.on("data", ({ length }: Buffer) => onProgress(length));
     try {
-      yield* reception.messages();
+      yield* reader.messages();
     } finally {
       signal.removeEventListener("abort", cancel);
       // A stream that the peer has ended would leak while it has unread data.
@@ -131,11 +135,11 @@ export class Http2Calls {
   }
 }
 
-class MessageReception {
+class ResponseReader {
   readonly #stream: ClientHttp2Stream;
-  readonly #gathered: MessageAssembler;
-  #isOver = false;
-  #end: IncomingHttpHeaders | undefined;
+  readonly #assembler: MessageAssembler;
+  #isClosed = false;
+  #trailers: IncomingHttpHeaders | undefined;
   #failure: unknown;
   #wake: () => void = () => undefined;
 
@@ -143,28 +147,28 @@ class MessageReception {
    * Each `data` chunk is a view into one of Node's socket read buffers. `onConsumed` is called with a buffer once a
    * chunk from a later one arrives: neither this stream nor Node's parser needs it any more.
    */
-  constructor(stream: ClientHttp2Stream, bytesMax: number, onPassed: (memory: ArrayBufferLike) => void) {
+  constructor(stream: ClientHttp2Stream, bytesMax: number, onConsumed: (memory: ArrayBufferLike) => void) {
     this.#stream = stream;
-    this.#gathered = new MessageAssembler(bytesMax);
+    this.#assembler = new MessageAssembler(bytesMax);
     let memory: ArrayBufferLike | undefined;
     stream.on("data", (piece: Buffer) => {
-      if (memory !== undefined && memory !== piece.buffer) onPassed(memory);
+      if (memory !== undefined && memory !== piece.buffer) onConsumed(memory);
       memory = piece.buffer;
-      this.#take(piece);
+      this.#onData(piece);
     });
     stream.once("trailers", (trailers) => {
-      this.#end = trailers;
+      this.#trailers = trailers;
     });
     // The response to a refused call may consist of headers alone, which then hold the status.
     stream.once("response", (head) => {
-      if (head["grpc-status"] !== undefined) this.#end = head;
+      if (head["grpc-status"] !== undefined) this.#trailers = head;
     });
     // Only remembered here; `close` follows and ends the iteration.
     stream.on("error", (cause) => {
       this.#failure ??= cause;
     });
     stream.once("close", () => {
-      this.#isOver = true;
+      this.#isClosed = true;
       this.#wake();
     });
   }
@@ -172,31 +176,31 @@ class MessageReception {
   /** @throws the error with which the stream ended, unless it ended with status OK. */
   async *messages(): AsyncGenerator<Buffer, void> {
     while (true) {
-      const message = this.#gathered.next();
-      if (this.#gathered.getCached < CACHED_MAX) this.#stream.resume();
+      const message = this.#assembler.next();
+      if (this.#assembler.queuedCount < QUEUED_MAX) this.#stream.resume();
       if (message !== undefined) yield message;
-      else if (this.#isOver) break;
-      else await this.#news();
+      else if (this.#isClosed) break;
+      else await this.#waitForData();
     }
     if (this.#failure instanceof MalformedMessageError) throw this.#failure;
-    const failure = failureIn(this.#end, this.#failure);
+    const failure = failureIn(this.#trailers, this.#failure);
     if (failure !== undefined) throw failure;
-    if (this.#gathered.isBroken) throw new MalformedMessageError("the stream ends inside a message");
+    if (this.#assembler.hasPartialMessage) throw new MalformedMessageError("the stream ends inside a message");
   }
 
-  #take(piece: Buffer): void {
+  #onData(piece: Buffer): void {
     try {
-      this.#gathered.add(piece);
+      this.#assembler.add(piece);
     } catch (cause) {
       this.#failure = cause;
       this.#stream.close(constants.NGHTTP2_CANCEL);
     }
-    if (this.#gathered.getCached === 0) return;
-    if (this.#gathered.getCached >= CACHED_MAX) this.#stream.pause();
+    if (this.#assembler.queuedCount === 0) return;
+    if (this.#assembler.queuedCount >= QUEUED_MAX) this.#stream.pause();
     this.#wake();
   }
 
-  async #news(): Promise<void> {
+  async #waitForData(): Promise<void> {
     const { promise, resolve } = Promise.withResolvers<undefined>();
     this.#wake = () => resolve(undefined);
     await promise;
@@ -208,20 +212,20 @@ class MessageReception {
  * Without it the connection broke, and `cause` may say why.
  */
 function failureIn(end: IncomingHttpHeaders | undefined, cause: unknown): Error | undefined {
-  if (end === undefined) return told(status.UNAVAILABLE, "the connection broke", new Metadata(), cause);
-  const said = Number(end["grpc-status"]);
-  const code = isStatus(said) ? said : status.UNKNOWN;
+  if (end === undefined) return grpcError(status.UNAVAILABLE, "the connection broke", new Metadata(), cause);
+  const reported = Number(end["grpc-status"]);
+  const code = isStatus(reported) ? reported : status.UNKNOWN;
   if (code === status.OK) return undefined;
-  return told(code, unescaped(String(end["grpc-message"] ?? "")), Metadata.fromHttp2Headers(end));
+  return grpcError(code, percentDecode(String(end["grpc-message"] ?? "")), Metadata.fromHttp2Headers(end));
 }
 
 /** Creates an error in the shape in which grpc-js reports a status. */
-function told(code: status, details: string, metadata: Metadata, cause?: unknown): Error {
+function grpcError(code: status, details: string, metadata: Metadata, cause?: unknown): Error {
   const error = new Error(`${code} ${status[code]}: ${details}`, { cause });
   return Object.assign(error, { code, details, metadata });
 }
 
-function unescaped(text: string): string {
+function percentDecode(text: string): string {
   try {
     return decodeURIComponent(text);
   } catch {

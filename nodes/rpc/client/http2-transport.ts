@@ -8,7 +8,7 @@ import { parseHostPort } from "../../../shared/host-port.ts";
 import { RPC_WINDOW_BYTES } from "../../../shared/limits.ts";
 import type { PeerAddress } from "../../ports/peers.ts";
 import type { StartTls } from "../tls/link-tls.ts";
-import { OPEN_TIMEOUT_MS, type Transport } from "./connection.ts";
+import { OPEN_TIMEOUT_MS, type PeerTransport } from "./connection.ts";
 
 const PING_PERIOD_MS = 10_000;
 const PING_TIMEOUT_MS = 5_000;
@@ -17,7 +17,7 @@ const FAR_ROUND_TRIP_MS = 100;
 const FAR_PINGS = 3;
 export const FAR_WINDOW_BYTES = 2 * RPC_WINDOW_BYTES;
 
-export type Http2Transport = Transport & { readonly session: ClientHttp2Session };
+export type Http2Transport = PeerTransport & { readonly session: ClientHttp2Session };
 
 export function openHttp2Transport(address: PeerAddress, resolved = address, startTls?: StartTls): Http2Transport {
   const target = parseHostPort(resolved);
@@ -32,7 +32,7 @@ export function openHttp2Transport(address: PeerAddress, resolved = address, sta
     maxSessionMemory: Number.MAX_SAFE_INTEGER,
   });
   let isOpen = false;
-  const opened = settled(session).then(() => {
+  const opened = waitForSettings(session).then(() => {
     isOpen = true;
     // The setting above widens only the windows of the streams. The connection has one of its own, for everything that
     // its streams have not read.
@@ -44,8 +44,8 @@ export function openHttp2Transport(address: PeerAddress, resolved = address, sta
     session,
     opened,
     isReady: () => isOpen && !session.closed && !session.destroyed,
-    retire: () => session.close(),
-    abandon: () => abandon(session, socket),
+    drain: () => session.close(),
+    destroy: () => destroy(session, socket),
   };
 }
 
@@ -65,7 +65,7 @@ function widenIfFar(session: ClientHttp2Session, pingsLeft: number): void {
   });
 }
 
-function abandon(session: ClientHttp2Session, socket: Socket): void {
+function destroy(session: ClientHttp2Session, socket: Socket): void {
   session.destroy();
   socket.destroy();
 }
@@ -74,7 +74,7 @@ function abandon(session: ClientHttp2Session, socket: Socket): void {
  * Resolves when the other side has answered in HTTP/2.
  * @throws when the attempt failed or took too long.
  */
-async function settled(session: ClientHttp2Session): Promise<void> {
+async function waitForSettings(session: ClientHttp2Session): Promise<void> {
   const { promise, resolve, reject } = Promise.withResolvers<undefined>();
   // Errors also arrive here later; callers then learn of them by the end of their streams.
   session.on("error", reject);

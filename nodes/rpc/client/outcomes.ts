@@ -5,7 +5,7 @@ import type { PeerAddress } from "../../ports/peers.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import { isMalformed, methodName, peerErrorOf, statusOf } from "../call/status.ts";
 
-export class Outcomes {
+export class CallOutcomes {
   readonly #address: PeerAddress;
   readonly #telemetry: Telemetry;
 
@@ -15,12 +15,12 @@ export class Outcomes {
   }
 
   /** @throws {PeerError} */
-  async one<Answer>(path: string, signal: AbortSignal, ask: () => Promise<Answer>): Promise<Answer> {
+  async trackUnary<Result>(path: string, signal: AbortSignal, call: () => Promise<Result>): Promise<Result> {
     let outcome: status = status.OK;
     try {
-      return await ask();
+      return await call();
     } catch (cause) {
-      const error = this.#failed(path, cause, signal);
+      const error = this.#toPeerError(path, cause, signal);
       outcome = statusOf(error);
       throw error;
     } finally {
@@ -29,14 +29,18 @@ export class Outcomes {
   }
 
   /** @throws {PeerError} */
-  async *many<Answer>(path: string, signal: AbortSignal, answers: AsyncIterable<Answer>): AsyncGenerator<Answer, void> {
+  async *trackStream<Result>(
+    path: string,
+    signal: AbortSignal,
+    answers: AsyncIterable<Result>,
+  ): AsyncGenerator<Result, void> {
     // The outcome when the caller leaves the iteration.
     let outcome: status = status.CANCELLED;
     try {
       yield* answers;
       outcome = status.OK;
     } catch (cause) {
-      const error = this.#failed(path, cause, signal);
+      const error = this.#toPeerError(path, cause, signal);
       outcome = statusOf(error);
       throw error;
     } finally {
@@ -44,7 +48,7 @@ export class Outcomes {
     }
   }
 
-  #failed(path: string, cause: unknown, signal: AbortSignal): PeerError {
+  #toPeerError(path: string, cause: unknown, signal: AbortSignal): PeerError {
     const error = peerErrorOf(cause, signal);
     if (error.kind === "failed" && isMalformed(cause)) {
       const fields = { method: methodName(path), address: this.#address, problem: cause.message };

@@ -26,8 +26,8 @@ import { CALLEE_HEADER, NODE_INFO_HEADER } from "../call/caller.ts";
 import { LinkTls, type StartTls } from "../tls/link-tls.ts";
 import type { PeerTls } from "../tls/peer-tls.ts";
 import { BlobConnections } from "./blob-connections.ts";
-import { Calls } from "./calls.ts";
-import { Connection } from "./connection.ts";
+import { PeerConnection } from "./connection.ts";
+import { GrpcCalls } from "./grpc-calls.ts";
 import { openGrpcTransport, SocketOwners } from "./grpc-transport.ts";
 import { HostResolver } from "./host-resolver.ts";
 import { Http2Calls } from "./http2-calls.ts";
@@ -93,7 +93,7 @@ function dial({ telemetry, tls, owners, resolver, metadata }: DialDeps, address:
   const secure = tls === undefined ? undefined : new LinkTls(tls, address);
   // The handshake on the control connection identifies the peer; calls on the others are addressed to that node.
   let callee: NodeId | undefined;
-  const onGreeted = (node: NodeId): void => {
+  const onHandshake = (node: NodeId): void => {
     secure?.expectNode(node);
     callee = node;
   };
@@ -104,17 +104,21 @@ function dial({ telemetry, tls, owners, resolver, metadata }: DialDeps, address:
   };
 
   const resolve = async (): Promise<PeerAddress> => await resolver.one(address);
-  const overGrpc = (common: ClientOptions, headers: () => Metadata, startTls?: StartTls): Calls => {
+  const overGrpc = (common: ClientOptions, headers: () => Metadata, startTls?: StartTls): GrpcCalls => {
     const options = { ...common, "grpc.default_authority": address };
     const open = (resolved: PeerAddress) => openGrpcTransport({ address: resolved, owners, options, startTls });
-    return new Calls({ connection: new Connection({ address, resolve, open }), metadata: headers, telemetry });
+    return new GrpcCalls({ connection: new PeerConnection({ address, resolve, open }), metadata: headers, telemetry });
   };
   const overHttp2 = (): Http2Calls => {
     const open = (resolved: PeerAddress) => openHttp2Transport(address, resolved, secure?.data);
-    return new Http2Calls({ connection: new Connection({ address, resolve, open }), metadata: withCallee, telemetry });
+    return new Http2Calls({
+      connection: new PeerConnection({ address, resolve, open }),
+      metadata: withCallee,
+      telemetry,
+    });
   };
   return {
-    ...linkOver(onGreeted, {
+    ...createLink(onHandshake, {
       control: overGrpc(OPTIONS, metadata, secure?.control),
       metadata: overGrpc(BULK_OPTIONS, withCallee, secure?.data),
       blobs: new BlobConnections(overHttp2),
@@ -134,24 +138,24 @@ function headersOf(proto: Proto, self: NodeInfo): Metadata {
   return metadata;
 }
 
-type Lines = {
-  readonly control: Calls;
-  readonly metadata: Calls;
+type LinkConnections = {
+  readonly control: GrpcCalls;
+  readonly metadata: GrpcCalls;
   readonly blobs: BlobConnections;
   readonly urgent: Http2Calls;
 };
 
-function linkOver(onGreeted: (node: NodeId) => void, lines: Lines): Omit<PeerLink, "tcpProbe"> {
-  const { metadata, blobs, urgent } = lines;
+function createLink(onHandshake: (node: NodeId) => void, connections: LinkConnections): Omit<PeerLink, "tcpProbe"> {
+  const { metadata, blobs, urgent } = connections;
   const stubs = createStubs({
     unary: async ({ path, plane, encodeRequest, decodeResponse }, args) => {
-      const calls = plane === "blobs" ? blobs.first : lines[plane];
-      return await calls.ask(path, encodeRequest(args), (message) => decodeResponse(message, args), findSignal(args));
+      const calls = plane === "blobs" ? blobs.first : connections[plane];
+      return await calls.unary(path, encodeRequest(args), (message) => decodeResponse(message, args), findSignal(args));
     },
     stream: ({ path, encodeRequest, decodeResponse }, args) =>
       metadata.stream(path, encodeRequest(args), (message) => decodeResponse(message, args), findSignal(args)),
     duplex: ({ path, encodeRequest, decodeResponse }, frames, signal) =>
-      metadata.exchange(path, mapAsync(frames, encodeRequest), decodeResponse, signal),
+      metadata.duplex(path, mapAsync(frames, encodeRequest), decodeResponse, signal),
     download: ({ path, encodeRequest }, args, { connection = 0, onProgress, isUrgent }) => {
       const request = { path, message: encodeRequest(args), bytesMax: CHUNK_MESSAGE_BYTES_MAX, onProgress };
       const open = (calls: Http2Calls) => calls.stream(request, chunkData, findSignal(args));
@@ -160,15 +164,15 @@ function linkOver(onGreeted: (node: NodeId) => void, lines: Lines): Omit<PeerLin
   });
   return {
     ...stubs,
-    greet: async (nodeInfo, signal) => {
-      const theirs = await stubs.greet(nodeInfo, signal);
-      onGreeted(theirs.node);
+    handshake: async (nodeInfo, signal) => {
+      const theirs = await stubs.handshake(nodeInfo, signal);
+      onHandshake(theirs.node);
       // Saves two round trips for a client that pulls something that only this peer has.
-      blobs.first.warm();
+      blobs.first.preconnect();
       return theirs;
     },
     close: () => {
-      for (const line of Object.values(lines)) line.close();
+      for (const calls of Object.values(connections)) calls.close();
     },
   };
 }

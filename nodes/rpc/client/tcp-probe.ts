@@ -18,9 +18,9 @@ export async function tcpProbe(address: PeerAddress, signal: AbortSignal): Promi
   const target = parseHostPort(address);
   if (target === undefined) return false;
   const { promise, resolve, reject } = Promise.withResolvers<boolean>();
-  const giveUp = (): void => reject(new PeerError("cancelled", "the call was cancelled", { cause: signal.reason }));
-  if (signal.aborted) giveUp();
-  signal.addEventListener("abort", giveUp, { once: true });
+  const onAbort = (): void => reject(new PeerError("cancelled", "the call was cancelled", { cause: signal.reason }));
+  if (signal.aborted) onAbort();
+  signal.addEventListener("abort", onAbort, { once: true });
   const socket = connect({ host: target.host, port: target.port });
   let timer: NodeJS.Timeout | undefined;
   socket.once("connect", () => {
@@ -34,7 +34,7 @@ export async function tcpProbe(address: PeerAddress, signal: AbortSignal): Promi
     return await promise;
   } finally {
     clearTimeout(timer);
-    signal.removeEventListener("abort", giveUp);
+    signal.removeEventListener("abort", onAbort);
     socket.destroy();
   }
 }

@@ -9,7 +9,7 @@ import type { NodeId } from "../../../shared/cluster/identity.ts";
 import { type ConnectionLimits, clientOf } from "../../../shared/collections/client-connections.ts";
 
 /** Share of each limit above which pools are shrunk. The rest is headroom for new connections. */
-const CROWDED_SHARE = 3 / 4;
+const HIGH_WATERMARK = 3 / 4;
 /** Connections of each peer that are never closed: one for blobs and one for large manifests. */
 const KEPT_PER_PEER = 2;
 
@@ -34,7 +34,7 @@ export class AcceptedSockets {
       this.#open.delete(accepted);
       if (this.#byAddress.get(address) === accepted) this.#byAddress.delete(address);
     });
-    this.#makeRoom(accepted.client);
+    this.#shedConnections(accepted.client);
   }
 
   /** `address` is the remote end of the call's connection, as grpc-js names it. */
@@ -42,21 +42,21 @@ export class AcceptedSockets {
     const accepted = this.#byAddress.get(address);
     if (accepted === undefined || accepted.reader !== undefined) return;
     accepted.reader = reader;
-    this.#makeRoom(accepted.client);
+    this.#shedConnections(accepted.client);
   }
 
   destroyAll(): void {
     for (const { socket } of this.#open) socket.destroy();
   }
 
-  #makeRoom(client: string): void {
+  #shedConnections(client: string): void {
     const ofClient = [...this.#open].filter((accepted) => accepted.client === client);
     this.#shrinkLargestPool(ofClient, this.#limits.connectionsPerClient);
     this.#shrinkLargestPool([...this.#open], this.#limits.connections);
   }
 
   #shrinkLargestPool(among: readonly Accepted[], limit: number): void {
-    if (among.length <= CROWDED_SHARE * limit) return;
+    if (among.length <= HIGH_WATERMARK * limit) return;
     const pools = Map.groupBy(among, ({ reader }) => reader);
     pools.delete(undefined);
     const [largest = []] = [...pools.values()].toSorted((left, right) => right.length - left.length);

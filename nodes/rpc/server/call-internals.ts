@@ -5,7 +5,7 @@
 import type { ServerHttp2Stream } from "node:http2";
 import { Duplex } from "node:stream";
 
-export function streamBelow(call: object): ServerHttp2Stream | undefined {
+export function http2StreamOf(call: object): ServerHttp2Stream | undefined {
   const base = baseOf(call);
   return "stream" in base && isStream(base.stream) ? base.stream : undefined;
 }
@@ -17,7 +17,7 @@ export function isCompressed(call: object): boolean {
 }
 
 export function hasKnownInternals(call: object): boolean {
-  return streamBelow(call) !== undefined && "incomingEncoding" in baseOf(call);
+  return http2StreamOf(call) !== undefined && "incomingEncoding" in baseOf(call);
 }
 
 /** A handler's call wraps that of the last interceptor, and each of those wraps the one before. */

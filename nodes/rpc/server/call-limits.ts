@@ -12,7 +12,7 @@ import { constants, type ServerHttp2Stream } from "node:http2";
 import { ServerInterceptingCall, type ServerInterceptor, status } from "@grpc/grpc-js";
 import { RPC_REQUESTS_BYTES_MAX } from "../../../shared/limits.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
-import { hasKnownInternals, isCompressed, streamBelow } from "./call-internals.ts";
+import { hasKnownInternals, http2StreamOf, isCompressed } from "./call-internals.ts";
 
 /** Memory overhead of each received piece of a message: a caller may send one byte at a time. */
 const PIECE_BYTES = 256;
@@ -20,12 +20,12 @@ const PIECE_BYTES = 256;
 const SMALL_BYTES = 8 * 1024;
 
 /** The memory retained by a call's latest message. `last` is the read buffer of its latest piece. */
-type Kept = { bytes: number; last: ArrayBufferLike | undefined; isWhole: boolean };
+type Retained = { bytes: number; last: ArrayBufferLike | undefined; isReplaceable: boolean };
 
 export class CallLimits {
   readonly #telemetry: Pick<Telemetry, "count" | "log">;
   /** The oldest first. */
-  readonly #kept = new Map<ServerHttp2Stream, Kept>();
+  readonly #retained = new Map<ServerHttp2Stream, Retained>();
   #bytes = 0;
   #isFirstCall = true;
 
@@ -41,7 +41,7 @@ export class CallLimits {
       );
     }
     this.#isFirstCall = false;
-    const stream = streamBelow(call);
+    const stream = http2StreamOf(call);
     if (isCompressed(call)) {
       this.#telemetry.count("meridian_peer_calls_refused_total", { reason: "compressed" });
       call.sendStatus({ code: status.UNIMPLEMENTED, details: "this server takes no compressed requests" });
@@ -56,7 +56,7 @@ export class CallLimits {
       start: (begin) =>
         begin({
           onReceiveMessage: (message, pass) => {
-            this.#arrived(stream, requestStream);
+            this.#onMessage(stream, requestStream);
             pass(message);
           },
         }),
@@ -66,24 +66,24 @@ export class CallLimits {
   /** A piece retains the entire buffer that was read from the socket with it. */
   #charge(stream: ServerHttp2Stream, { buffer }: Buffer): void {
     if (stream.closed) return;
-    if (this.#kept.get(stream)?.isWhole === true) this.#release(stream);
-    const kept = this.#kept.getOrInsert(stream, { bytes: 0, last: undefined, isWhole: false });
-    const bytes = PIECE_BYTES + (buffer === kept.last ? 0 : buffer.byteLength);
-    kept.last = buffer;
-    kept.bytes += bytes;
+    if (this.#retained.get(stream)?.isReplaceable === true) this.#release(stream);
+    const retained = this.#retained.getOrInsert(stream, { bytes: 0, last: undefined, isReplaceable: false });
+    const bytes = PIECE_BYTES + (buffer === retained.last ? 0 : buffer.byteLength);
+    retained.last = buffer;
+    retained.bytes += bytes;
     this.#bytes += bytes;
-    for (const oldest of this.#kept.keys()) {
+    for (const oldest of this.#retained.keys()) {
       if (this.#bytes <= RPC_REQUESTS_BYTES_MAX) return;
       this.#reset(oldest);
     }
   }
 
   /** A unary request is retained until its call ends; in a stream, each message replaces the previous one. */
-  #arrived(stream: ServerHttp2Stream, isOfStream: boolean): void {
-    const kept = this.#kept.get(stream);
-    if (kept === undefined) return;
-    kept.isWhole = isOfStream;
-    if (kept.bytes <= SMALL_BYTES) this.#release(stream);
+  #onMessage(stream: ServerHttp2Stream, isStreaming: boolean): void {
+    const retained = this.#retained.get(stream);
+    if (retained === undefined) return;
+    retained.isReplaceable = isStreaming;
+    if (retained.bytes <= SMALL_BYTES) this.#release(stream);
   }
 
   /** Resets the stream. Sending a status would leave it half open, with the buffers of grpc-js. */
@@ -95,7 +95,7 @@ export class CallLimits {
   }
 
   #release(stream: ServerHttp2Stream): void {
-    this.#bytes -= this.#kept.get(stream)?.bytes ?? 0;
-    this.#kept.delete(stream);
+    this.#bytes -= this.#retained.get(stream)?.bytes ?? 0;
+    this.#retained.delete(stream);
   }
 }

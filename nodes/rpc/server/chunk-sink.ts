@@ -12,21 +12,21 @@
 import { chunkHead } from "../blob-stream/chunk-message.ts";
 import { messagePrefix } from "../blob-stream/message-assembler.ts";
 import type { MessageSink } from "../call/messages.ts";
-import { streamBelow } from "./call-internals.ts";
+import { http2StreamOf } from "./call-internals.ts";
 
 /** Returns an ordered sink for the chunks of `call`, or `undefined` when grpc-js cannot be bypassed. */
 export function chunkSink(call: object): MessageSink<Uint8Array> | undefined {
-  const stream = streamBelow(call);
+  const stream = http2StreamOf(call);
   if (stream === undefined) return undefined;
   return {
-    isHolding: true,
-    write: (data, taken) => {
+    retainsBuffer: true,
+    write: (data, onWritten) => {
       const head = chunkHead(data.length);
       stream.cork();
       stream.write(Buffer.concat([messagePrefix(head.length + data.length), head]));
-      const goesOn = stream.write(data, () => taken());
+      const canWriteMore = stream.write(data, () => onWritten());
       stream.uncork();
-      return goesOn;
+      return canWriteMore;
     },
   };
 }

@@ -8,12 +8,12 @@ import { RPC_MESSAGE_BYTES_MAX } from "../../../shared/limits.ts";
 import { RunningReads } from "../../cluster/transfer/outbound/running-reads.ts";
 import type { Proto } from "../../codec/load-proto.ts";
 import type { PeerCalls } from "../../ports/peers.ts";
-import { Answers, type AnswersDeps } from "./answers.ts";
+import { CallHandlers, type CallHandlersDeps } from "./call-handlers.ts";
 import { CallLimits } from "./call-limits.ts";
 import { HealthService } from "./health-service.ts";
 import { addPeerMethods } from "./peer-methods.ts";
 
-export type GrpcServerDeps = Omit<AnswersDeps, "readNodeInfo"> & {
+export type GrpcServerDeps = Omit<CallHandlersDeps, "readNodeInfo"> & {
   readonly proto: Proto;
   /** What `/readyz` says, for the health service. Always true by default. */
   readonly isReady?: () => boolean;
@@ -44,11 +44,15 @@ export function createGrpcServer({ proto, isReady = () => true, ...deps }: GrpcS
   setLogVerbosity(logVerbosity.NONE);
   const readNodeInfo = proto.control.Greet.requestType.deserialize;
   const reads = new RunningReads((delayMs, callback) => setTimeout(callback, delayMs).unref());
-  const answers = new Answers({ ...deps, readNodeInfo, service: (caller) => trackReads(deps.service(caller), reads) });
+  const handlers = new CallHandlers({
+    ...deps,
+    readNodeInfo,
+    service: (caller) => trackReads(deps.service(caller), reads),
+  });
   const health = new HealthService(["meridian.v1.Control", "meridian.v1.Metadata", "meridian.v1.Blobs"], isReady);
 
   const server = new Server({ ...OPTIONS, interceptors: [new CallLimits(deps.telemetry).intercept] });
-  addPeerMethods(server, answers);
+  addPeerMethods(server, handlers);
   server.addService(proto.health, health.handlers());
   // Under mutual TLS the listener has already done the handshake.
   const injector = server.createConnectionInjector(ServerCredentials.createInsecure());
@@ -57,7 +61,7 @@ export function createGrpcServer({ proto, isReady = () => true, ...deps }: GrpcS
     blobsSent: async () => await reads.ended(),
     stop: (graceMs) => {
       health.stop();
-      answers.endAll();
+      handlers.endAll();
       // Asks every peer to close its connection (GOAWAY); running calls may finish first.
       injector.drain(graceMs);
     },

@@ -3,7 +3,7 @@ import { mapAsync } from "../../../shared/collections/map-async.ts";
 import { RPC_BLOB_CHUNK_BYTES } from "../../../shared/limits.ts";
 import { registerCalls } from "../../codec/call-table.ts";
 import { passThrough } from "../call/messages.ts";
-import type { Answers } from "./answers.ts";
+import type { CallHandlers } from "./call-handlers.ts";
 import { chunkSink } from "./chunk-sink.ts";
 
 const UNARY = {
@@ -18,30 +18,30 @@ const STREAM = { ...UNARY, responseStream: true };
 const DUPLEX = { ...STREAM, requestStream: true };
 
 /** Adds a gRPC method to `server` for each row of the table of peer calls. */
-export function addPeerMethods(server: Server, answers: Answers): void {
+export function addPeerMethods(server: Server, handlers: CallHandlers): void {
   const add = (path: string, kind: typeof UNARY, handler: UntypedHandleCall): void =>
     server.addService({ [path]: { ...kind, path } }, { [path]: handler });
   registerCalls({
     unary: ({ path, handlerOf, decodeRequest, encodeResponse }) => {
-      const handler = answers.unary(async (calls, request: Buffer, signal) =>
+      const handler = handlers.unary(async (calls, request: Buffer, signal) =>
         encodeResponse(await handlerOf(calls)(...decodeRequest(request, signal))),
       );
       add(path, UNARY, handler);
     },
     stream: ({ path, handlerOf, decodeRequest, encodeResponse }) => {
-      const handler = answers.stream((calls, request: Buffer, signal) =>
+      const handler = handlers.stream((calls, request: Buffer, signal) =>
         mapAsync(handlerOf(calls)(...decodeRequest(request, signal)), encodeResponse),
       );
       add(path, STREAM, handler);
     },
     duplex: ({ path, handlerOf, decodeRequest, encodeResponse }) => {
-      const handler = answers.exchange((calls, frames: AsyncIterable<Buffer>, signal) =>
+      const handler = handlers.duplex((calls, frames: AsyncIterable<Buffer>, signal) =>
         mapAsync(handlerOf(calls)(mapAsync(frames, decodeRequest), signal), encodeResponse),
       );
       add(path, DUPLEX, handler);
     },
     download: ({ path, handlerOf, decodeRequest, encodeResponse }) => {
-      const handler = answers.stream(
+      const handler = handlers.stream(
         (calls, request: Buffer, signal) => splitChunks(handlerOf(calls)(...decodeRequest(request, signal))),
         chunkSink,
       );

@@ -63,7 +63,7 @@ export async function startPeerServer({
     if (handshakes === undefined) server.serve(socket);
     else handshakes.emit("connection", socket);
   });
-  const address = await listening(listener, listen);
+  const address = await startListening(listener, listen);
 
   const stop = async (graceMs: number): Promise<void> => {
     const closed = once(listener, "close");
@@ -84,7 +84,7 @@ export async function startPeerServer({
   };
 }
 
-async function listening(listener: Listener, listen: PeerAddress): Promise<PeerAddress> {
+async function startListening(listener: Listener, listen: PeerAddress): Promise<PeerAddress> {
   const wanted = parseHostPort(listen);
   invariant(wanted !== undefined, "a listener's address is a host and a port");
   listener.listen(wanted.port, wanted.host);

@@ -29,7 +29,7 @@ const HANDSHAKE_TIMEOUT_MS = 10_000;
 /** Codes of a network failure, or of a TCP health check: they say nothing about certificates. */
 const NETWORK_ERROR = /^(?:E[A-Z]+|EAI_\w+|ERR_TLS_HANDSHAKE_TIMEOUT)$/;
 
-export type Handshake = {
+export type TlsConnectOptions = {
   readonly address: PeerAddress;
   readonly protocol: "h2" | "http/1.1";
   /** Whether to accept the node that the peer's certificate names. */
@@ -55,7 +55,7 @@ export class PeerTls {
   }
 
   /** The socket emits `secureConnect` when the peer is verified, else `error`. */
-  connect({ address, protocol, accepts, socket }: Handshake): TLSSocket {
+  connect({ address, protocol, accepts, socket }: TlsConnectOptions): TLSSocket {
     const target = parseHostPort(address);
     if (target === undefined) throw new TypeError(`${address} is not a host and a port`);
     const secured = connect({
@@ -72,7 +72,7 @@ export class PeerTls {
           : new Error(`unexpected certificate for ${node ?? "no node"}`);
       },
     });
-    const onError = (error: NodeJS.ErrnoException): void => this.#failed(address, error.code ?? error.message);
+    const onError = (error: NodeJS.ErrnoException): void => this.#reportFailure(address, error.code ?? error.message);
     secured.once("error", onError).once("secureConnect", () => secured.off("error", onError));
     return secured.setNoDelay();
   }
@@ -93,7 +93,7 @@ export class PeerTls {
     listener.on("tlsClientError", (error: NodeJS.ErrnoException, socket) => {
       // A rejected certificate shows as a reset; the socket has the reason, as a string despite its type.
       const reason: unknown = socket.authorizationError;
-      this.#failed(socket.remoteAddress, typeof reason === "string" ? reason : (error.code ?? error.message));
+      this.#reportFailure(socket.remoteAddress, typeof reason === "string" ? reason : (error.code ?? error.message));
       socket.destroy();
     });
     // Runs before Node's own listener, which begins the handshake. A new context also invalidates the session tickets.
@@ -105,7 +105,7 @@ export class PeerTls {
     return listener;
   }
 
-  #failed(address: string | undefined, problem: string): void {
+  #reportFailure(address: string | undefined, problem: string): void {
     if (NETWORK_ERROR.test(problem)) return;
     this.#telemetry.count("meridian_peer_handshake_failures_total", {});
     const key = `${address} ${problem}`;
@@ -117,10 +117,10 @@ export class PeerTls {
 
 /** The function returns the same object until a CA expires or becomes valid. */
 function credentialsOf(material: TlsOptions): () => Credentials {
-  const authoritiesAt = material.ca === undefined ? undefined : withTrustAnchors(material.ca);
+  const casAt = material.ca === undefined ? undefined : withTrustAnchors(material.ca);
   let last: Credentials | undefined;
   return () => {
-    const ca = authoritiesAt?.(Date.now());
+    const ca = casAt?.(Date.now());
     if (last === undefined || last.options.ca !== ca) {
       const options: SecureContextOptions = { ...material, ca, minVersion: "TLSv1.3" };
       last = { options, context: createSecureContext(options) };

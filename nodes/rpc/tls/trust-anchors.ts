@@ -24,7 +24,7 @@ export function withTrustAnchors(pem: string): (nowMs: number) => string {
     return pem.replaceAll(CERTIFICATE, (block) => {
       const one = valid.get(block);
       if (one === undefined) return "";
-      return one.ca && issuers.get(block)?.some(([issuer]) => valid.has(issuer)) !== true ? marked(one) : block;
+      return one.ca && issuers.get(block)?.some(([issuer]) => valid.has(issuer)) !== true ? markTrusted(one) : block;
     });
   };
 }
@@ -33,7 +33,7 @@ function isValidAt({ validFromDate, validToDate }: X509Certificate, nowMs: numbe
   return validFromDate.getTime() <= nowMs && nowMs <= validToDate.getTime();
 }
 
-function marked({ raw }: X509Certificate): string {
+function markTrusted({ raw }: X509Certificate): string {
   const base64 = Buffer.concat([raw, Buffer.from(TRUSTED_USES, "hex")]).toString("base64");
   return `-----BEGIN TRUSTED CERTIFICATE-----\n${base64.replaceAll(/.{1,64}/g, "$&\n")}-----END TRUSTED CERTIFICATE-----`;
 }

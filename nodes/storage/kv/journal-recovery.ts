@@ -15,7 +15,7 @@
 import { DiskFullError } from "../../../shared/disk-errors.ts";
 import type { JournalFiles } from "../../ports/journal-files.ts";
 import type { KvWrite } from "../../ports/kv.ts";
-import type { RowStore, RowStorePlace } from "../../ports/row-store.ts";
+import type { RowStore, RowStoreDirectory } from "../../ports/row-store.ts";
 import { ALL, JOURNAL_MARK } from "../schema/keys.ts";
 import { CHECKPOINT_DRAFT, type JournalEnd, type JournalPart, partOf } from "./journal.ts";
 import { type JournalMark, readMark } from "./journal-mark.ts";
@@ -54,7 +54,7 @@ export type Recovered = {
 type StoreWriter = Pick<RowStore, "write">;
 const NOWHERE: StoreWriter = { write: async () => await Promise.resolve() };
 
-type Opening = Pick<RowStorePlace, "open" | "replace">;
+type Opening = Pick<RowStoreDirectory, "open" | "replace">;
 
 type Opened = JournalPart & { readonly id: Uint8Array | undefined; readonly link: Uint8Array };
 
@@ -68,7 +68,7 @@ export type RecoveryOptions = {
 /** Leaves no store open when it rejects, so that the caller can free space and retry. */
 export async function recoverStore(
   files: JournalFiles,
-  place: RowStorePlace,
+  place: RowStoreDirectory,
   options: RecoveryOptions,
 ): Promise<Recovered> {
   let store: RowStore | undefined;
@@ -121,7 +121,7 @@ async function recover(files: JournalFiles, place: Opening, { newId, isUsed }: R
   };
 }
 
-async function openStore(files: JournalFiles, place: RowStorePlace): Promise<RowStore | undefined> {
+async function openStore(files: JournalFiles, place: RowStoreDirectory): Promise<RowStore | undefined> {
   try {
     return await place.open();
   } catch (cause) {

@@ -28,7 +28,7 @@ import type { JournalFiles } from "../../ports/journal-files.ts";
 import type { Kv, KvEntries, KvEntry, KvRange, KvWrite } from "../../ports/kv.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { Reserve } from "../../ports/reserve.ts";
-import type { Remains, RowStore, RowStorePlace } from "../../ports/row-store.ts";
+import type { RowStore, RowStoreDirectory, SalvagedRows } from "../../ports/row-store.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import { salvaged } from "../repair/salvage.ts";
 import { closeScans } from "../rows/close-scans.ts";
@@ -52,11 +52,11 @@ type Search = { readonly damaged: Damage; readonly found: Promise<Damage | undef
 
 export type JournaledKvDeps = Pick<Ports, "random" | "telemetry"> & {
   readonly files: JournalFiles;
-  readonly place: RowStorePlace;
+  readonly place: RowStoreDirectory;
   /** Preallocated space on the disk of the journal and the store. */
   readonly reserve: Reserve;
   /** Rows that an earlier version kept beside the blobs, to salvage after a loss; not read otherwise. */
-  readonly spares?: AsyncIterable<Remains>;
+  readonly spares?: AsyncIterable<SalvagedRows>;
   /** Whether earlier processes have written here, according to a source other than the store. */
   readonly isUsed?: boolean;
   /** Verifies a stored value. Defaults to `isSealed`, since all metadata is checksummed. */
@@ -334,7 +334,7 @@ export class JournaledKv implements Kv {
   }
 
   /** Recovers from damaged stores the rows that are missing from the journal. */
-  async #salvage(all: AsyncIterable<Remains>): Promise<void> {
+  async #salvage(all: AsyncIterable<SalvagedRows>): Promise<void> {
     const found = await commitInGroups(this, salvaged(all, this.#store, this.#telemetry));
     this.#telemetry.log("info", "searched the damaged store for what the journal lacks", { found });
   }
@@ -481,7 +481,7 @@ export class JournaledKv implements Kv {
 }
 
 /** Yields the store that was set aside, if there is one, and then the spares. */
-async function* allRemains({ place, spares }: JournaledKvDeps): AsyncGenerator<Remains, void> {
+async function* allRemains({ place, spares }: JournaledKvDeps): AsyncGenerator<SalvagedRows, void> {
   const remains = await place.remains();
   if (remains !== undefined) yield remains;
   if (spares !== undefined) yield* spares;

@@ -15,7 +15,7 @@ import { OP_LOG_OPS_MAX } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { Ports } from "../../ports/ports.ts";
-import type { Outcomes } from "../../protocol/outcomes.ts";
+import type { OperationOutcomes } from "../../protocol/outcomes.ts";
 import type { Rate } from "../../protocol/token-bucket.ts";
 import { Lists } from "../reader/lists.ts";
 import { MetadataReader } from "../reader/metadata-reader.ts";
@@ -46,7 +46,7 @@ export type MetadataDeps = Pick<Ports, "kv" | "clock" | "random" | "telemetry"> 
   /** How many ops clients may make; unlimited when left out. */
   readonly writeRate?: Rate;
   /** Records each attempt to apply a peer's changes, for health checks. */
-  readonly outcomes?: Pick<Outcomes, "begin" | "end">;
+  readonly outcomes?: Pick<OperationOutcomes, "begin" | "end">;
 };
 
 export type Recorded<Result> = {

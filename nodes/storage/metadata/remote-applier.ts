@@ -4,7 +4,7 @@ import type { Origin } from "../../../shared/cluster/identity.ts";
 import type { Change } from "../../../shared/crdt/change.ts";
 import { TRANSACTIONS_PER_COMMIT_MAX } from "../../../shared/limits.ts";
 import type { Ports } from "../../ports/ports.ts";
-import type { Call, Outcomes } from "../../protocol/outcomes.ts";
+import type { OperationOutcomes, StorageCall } from "../../protocol/outcomes.ts";
 import type { Arrived } from "../replication/merge-remote.ts";
 import { MergeRemote, OwnPastError } from "../replication/merge-remote.ts";
 import { EquivocationError, OpLog } from "../replication/op-log.ts";
@@ -25,10 +25,10 @@ type RemoteApplierDeps = Pick<Ports, "clock" | "telemetry"> & {
   readonly identity: StoredIdentity;
   readonly opLogOpsMax: number;
   readonly read: (bytes: Uint8Array) => Change;
-  readonly outcomes?: Pick<Outcomes, "begin" | "end">;
+  readonly outcomes?: Pick<OperationOutcomes, "begin" | "end">;
 };
 
-const APPLY: Call = { operation: "apply-changes", method: "applyRemote", isRemote: false };
+const APPLY: StorageCall = { operation: "apply-changes", method: "applyRemote", isRemote: false };
 const NOTHING: Arrived = { kind: "live", changes: [] };
 
 export class RemoteApplier {

@@ -1,10 +1,10 @@
-import type { Call, Outcomes, SelfTest } from "../../protocol/outcomes.ts";
+import type { OperationOutcomes, SelfTest, StorageCall } from "../../protocol/outcomes.ts";
 
 /** Records the outcome of `work` for health checks. Returns the same promise, so tracking adds no latency. */
-export type Track = <Result>(call: Call, work: Promise<Result>) => Promise<Result>;
+export type Track = <Result>(call: StorageCall, work: Promise<Result>) => Promise<Result>;
 
 /** With `selfTest`, the attempts are the steps of that test. */
-export function trackIn(outcomes: Pick<Outcomes, "begin" | "end">, selfTest?: SelfTest): Track {
+export function trackIn(outcomes: Pick<OperationOutcomes, "begin" | "end">, selfTest?: SelfTest): Track {
   return (call, work) => {
     const attempt = outcomes.begin(call, selfTest);
     work.then(
@@ -16,7 +16,7 @@ export function trackIn(outcomes: Pick<Outcomes, "begin" | "end">, selfTest?: Se
 }
 
 /** Tracks each `next()` of the iterator as an attempt, which excludes the time that the consumer spends between items. */
-export function trackEach<Item>(track: Track, call: Call, items: AsyncIterable<Item>): AsyncIterable<Item> {
+export function trackEach<Item>(track: Track, call: StorageCall, items: AsyncIterable<Item>): AsyncIterable<Item> {
   return {
     [Symbol.asyncIterator]: () => {
       const iterator = items[Symbol.asyncIterator]();

@@ -13,13 +13,13 @@ import type { Kv } from "../../ports/kv.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { Reserve } from "../../ports/reserve.ts";
 import type { Staging } from "../../ports/staging.ts";
-import type { Call } from "../../protocol/outcomes.ts";
+import type { StorageCall } from "../../protocol/outcomes.ts";
 import { type Track, trackEach } from "./track.ts";
 
 export type StoragePorts = Pick<Ports, "kv" | "disk" | "blobStore" | "diskCache">;
 export type TrackedPorts = StoragePorts & { readonly blobStore: BlobStore };
 
-function callsOf(operation: CheckedOperation, isRemote = false): (method: string) => Call {
+function callsOf(operation: CheckedOperation, isRemote = false): (method: string) => StorageCall {
   return (method) => ({ operation, method, isRemote });
 }
 
@@ -69,9 +69,9 @@ function trackedDisk(disk: Disk, track: Track): Disk {
 }
 
 function trackedReserve(reserve: Reserve, track: Track): Reserve {
-  const { freeBytes, totalBytes, heldBytes, isWhole, release, take } = reserve;
+  const { freeBytes, totalBytes, heldBytes, isFullyAllocated, release, take } = reserve;
   const measure = (): Promise<void> => track(committing("reserve.measure"), reserve.measure());
-  return { freeBytes, totalBytes, heldBytes, isWhole, release, take, measure };
+  return { freeBytes, totalBytes, heldBytes, isFullyAllocated, release, take, measure };
 }
 
 function trackedStaging(staging: Staging, track: Track): Staging {
@@ -128,7 +128,7 @@ function trackedCache(cache: DiskCache, track: Track): DiskCache {
 }
 
 /** `sendTo` is not tracked: it runs at the client's pace, and a tracked `read` of the same file precedes it. */
-function trackedBlob(blob: StoredBlob, callOf: (method: string) => Call, track: Track): StoredBlob {
+function trackedBlob(blob: StoredBlob, callOf: (method: string) => StorageCall, track: Track): StoredBlob {
   const { url } = blob;
   return {
     ...blob,

@@ -10,7 +10,7 @@
  */
 import { decodeRegister, encodeChange } from "../../../shared/crdt/change.ts";
 import type { Kv, KvEntry, KvWrite } from "../../ports/kv.ts";
-import type { Remains } from "../../ports/row-store.ts";
+import type { SalvagedRows } from "../../ports/row-store.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import { unappliedRow } from "../replication/unapplied.ts";
 import { isSealed, seal, unseal } from "../schema/envelope.ts";
@@ -24,7 +24,7 @@ const TAGS_NAMED_MAX = 100;
 
 /** Yields the writes that `store`, already rebuilt from the journal, is missing. Closes each damaged store in `all`. */
 export async function* salvaged(
-  all: AsyncIterable<Remains>,
+  all: AsyncIterable<SalvagedRows>,
   store: Rows,
   telemetry: Pick<Telemetry, "log">,
 ): AsyncGenerator<KvWrite, void> {
@@ -38,7 +38,7 @@ export async function* salvaged(
   }
 }
 
-async function tellLoss(remains: Remains, store: Rows, telemetry: Pick<Telemetry, "log">): Promise<void> {
+async function tellLoss(remains: SalvagedRows, store: Rows, telemetry: Pick<Telemetry, "log">): Promise<void> {
   const { damagedFiles: files = [] } = remains;
   if (files.length === 0) return;
   const tags = [...(await lostTags(remains, store))];
@@ -47,7 +47,7 @@ async function tellLoss(remains: Remains, store: Rows, telemetry: Pick<Telemetry
 }
 
 /** Finds the tags whose own row is unreadable, while another row shows a change of them that the journal lacks. */
-async function lostTags(remains: Remains, store: Rows): Promise<ReadonlySet<string>> {
+async function lostTags(remains: SalvagedRows, store: Rows): Promise<ReadonlySet<string>> {
   const lost = new Set<string>();
   for (const span of [keys.NON_DELETED_TAGS.all, keys.MOVES.all]) {
     for await (const { key } of validRows(remains, span)) {
@@ -60,7 +60,7 @@ async function lostTags(remains: Remains, store: Rows): Promise<ReadonlySet<stri
   return lost;
 }
 
-async function* missingRows(remains: Remains, store: Rows): AsyncGenerator<KvWrite, void> {
+async function* missingRows(remains: SalvagedRows, store: Rows): AsyncGenerator<KvWrite, void> {
   for (const span of keys.allRegisters()) {
     for await (const row of validRows(remains, span)) {
       const change = await missingChange(row, remains, store);
@@ -90,7 +90,7 @@ export async function* validRows(
 
 async function missingChange(
   { key: row, value }: KvEntry,
-  remains: Remains,
+  remains: SalvagedRows,
   store: Rows,
 ): Promise<KvWrite | undefined> {
   const key = keys.registerOfRow(row);

@@ -8,12 +8,12 @@
  */
 import { NO_BYTES } from "../../../shared/encoding/bytes.ts";
 import { OFFERS_PER_CALL_MAX } from "../../../shared/limits.ts";
-import type { BlobOffer } from "../../ports/offers.ts";
+import type { StoredBlobOffer } from "../../ports/offers.ts";
 import { purgeNoticedAt } from "../gc/purge-notice.ts";
 import type { Metadata } from "../metadata/metadata.ts";
 import * as keys from "../schema/keys.ts";
 
-type Link = Pick<BlobOffer, "repo" | "digest">;
+type Link = Pick<StoredBlobOffer, "repo" | "digest">;
 
 export class OfferedLinks {
   readonly #metadata: Pick<Metadata, "self" | "transact">;

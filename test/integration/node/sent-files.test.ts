@@ -9,7 +9,7 @@ import { fileDescriptorOf } from "../../../nodes/http/server/body-writer.ts";
 import { FileDisk } from "../../../nodes/platform/data-directory/file-disk.ts";
 import { SENDFILE_TRANSFERS_MAX } from "../../../nodes/platform/sendfile/file-sender.ts";
 import type { StoredBlob } from "../../../nodes/ports/blob-store.ts";
-import type { Outlet } from "../../../nodes/ports/sendable.ts";
+import type { SendTarget } from "../../../nodes/ports/sendable.ts";
 import { invariant } from "../../../shared/invariant.ts";
 import { digestOf, hexOf } from "../../../shared/oci/digest.ts";
 import { RawConnection } from "../../support/clients/raw-http.ts";
@@ -63,7 +63,7 @@ describe("a file that is sent by the operating system", needs("linux"), () => {
     return { ours, client };
   }
 
-  function outletOf(socket: Socket, outlet: Partial<Outlet> = {}): Outlet {
+  function outletOf(socket: Socket, outlet: Partial<SendTarget> = {}): SendTarget {
     const descriptor = fileDescriptorOf(socket);
     invariant(descriptor !== undefined, "an open connection has a descriptor");
     return { socket: descriptor, idleMs: PATIENT_MS, signal: new AbortController().signal, ...outlet };

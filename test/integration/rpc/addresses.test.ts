@@ -53,9 +53,9 @@ test("nodes whose only seed is a round-robin proxy meet, and read layers from th
 
 test("a node refuses a read that is meant for the node that answered the greeting", async () => {
   await using rpc = new Rpc();
-  const { address } = await rpc.serve(calls({ greet: async () => nodeInfo("ap-1") }));
+  const { address } = await rpc.serve(calls({ handshake: async () => nodeInfo("ap-1") }));
   const link = rpc.dial(address);
-  await link.greet(nodeInfo("us-1"), NEVER);
+  await link.handshake(nodeInfo("us-1"), NEVER);
 
   expect(await failureOf(collect(link.readBlob(LAYER, 0, NEVER)))).toMatchObject({
     kind: "unreachable",

@@ -4,7 +4,7 @@ import { MalformedMessageError } from "../../../nodes/codec/fields.ts";
 import { loadProto } from "../../../nodes/codec/load-proto.ts";
 import { CHUNK_MESSAGE_BYTES_MAX, chunkData, chunkHead } from "../../../nodes/rpc/blob-stream/chunk-message.ts";
 import { MessageAssembler } from "../../../nodes/rpc/blob-stream/message-assembler.ts";
-import { send } from "../../../nodes/rpc/call/messages.ts";
+import { writeMessages } from "../../../nodes/rpc/call/messages.ts";
 import { chunkSink } from "../../../nodes/rpc/server/chunk-sink.ts";
 import { RPC_BLOB_CHUNK_BYTES } from "../../../shared/limits.ts";
 import { framed } from "../../support/clients/raw-grpc.ts";
@@ -23,7 +23,7 @@ function gathered(bytes: Buffer, pieceBytes: number): readonly Buffer[] {
   const found: Buffer[] = [];
   for (let at = 0; at < bytes.length; at += pieceBytes) {
     messages.add(bytes.subarray(at, at + pieceBytes));
-    while (messages.getCached > 0) found.push(Buffer.from(messages.next() ?? []));
+    while (messages.queuedCount > 0) found.push(Buffer.from(messages.next() ?? []));
   }
   return found;
 }
@@ -62,7 +62,7 @@ describe("the direct path for chunks", () => {
     stream.end();
     const sent: AsyncIterable<Buffer> = stream;
 
-    expect(sink?.isHolding).toBe(true);
+    expect(sink?.retainsBuffer).toBe(true);
     expect(Buffer.concat(await Array.fromAsync(sent))).toEqual(framed(Buffer.from("0a026869", "hex")));
   });
 
@@ -82,7 +82,7 @@ describe("the direct path for chunks", () => {
       return true;
     };
 
-    await send(chunks(), { write, isHolding: true }, NEVER);
+    await writeMessages(chunks(), { write, retainsBuffer: true }, NEVER);
 
     expect(events).toEqual(["made 1", "taken 1", "made 2", "taken 2"]);
   });
@@ -163,7 +163,7 @@ describe("messages that arrive in pieces", () => {
     const gathering = new MessageAssembler(CHUNK_MESSAGE_BYTES_MAX);
     gathering.add(broken);
 
-    expect([gathering.isBroken, gathering.getCached]).toEqual([true, messages.length - 1]);
+    expect([gathering.hasPartialMessage, gathering.queuedCount]).toEqual([true, messages.length - 1]);
   });
 
   test.each([

@@ -41,7 +41,7 @@ async function lineTo(address: string): Promise<Line> {
 }
 
 async function greets(link: PeerLink): Promise<boolean> {
-  const said = await link.greet(nodeInfo("us-1"), NEVER).catch(() => undefined);
+  const said = await link.handshake(nodeInfo("us-1"), NEVER).catch(() => undefined);
   return said?.node === "eu-1";
 }
 
@@ -70,7 +70,7 @@ describe("a link to a peer", () => {
     const link = rpc.dial(line.proxy.address);
     const counts = [line.proxy.connectionCount];
 
-    await link.greet(nodeInfo("us-1"), NEVER);
+    await link.handshake(nodeInfo("us-1"), NEVER);
     await eventually(async () => line.proxy.connectionCount === 2);
     await link.report(NEVER);
     counts.push(line.proxy.connectionCount);
@@ -96,7 +96,7 @@ describe("a link to a peer", () => {
     const transport = openHttp2Transport(`127.0.0.1:${portOf(listener)}`);
     const [socket]: readonly Socket[] = await once(listener, "connection");
     undo.defer(() => socket?.destroy());
-    undo.defer(transport.abandon);
+    undo.defer(transport.destroy);
     socket?.write(EMPTY_SETTINGS);
     await transport.opened;
 
@@ -122,12 +122,12 @@ describe("a link to a peer", () => {
     const link = rpc.dial(`127.0.0.1:${portOf(listener)}`);
     const counts: number[] = [];
 
-    await failureOf(link.greet(nodeInfo("us-1"), NEVER));
+    await failureOf(link.handshake(nodeInfo("us-1"), NEVER));
     // The listener counts connections in order, so this one comes after all that were opened before.
     await link.tcpProbe(NEVER);
     counts.push(taken);
     link.close();
-    await failureOf(link.greet(nodeInfo("us-1"), NEVER));
+    await failureOf(link.handshake(nodeInfo("us-1"), NEVER));
     await failureOf(link.have(undefined, [], NEVER));
     await link.tcpProbe(NEVER);
     counts.push(taken);
@@ -205,7 +205,7 @@ describe("a peer that is down", () => {
     const server = await rpc.serve(calls());
     await server.stop(0);
 
-    const { kind, message } = await failureOf(rpc.dial(server.address).greet(nodeInfo("us-1"), NEVER));
+    const { kind, message } = await failureOf(rpc.dial(server.address).handshake(nodeInfo("us-1"), NEVER));
 
     expect([kind, message]).toEqual(["unreachable", `cannot connect to ${server.address}`]);
   });
@@ -261,7 +261,7 @@ describe("a peer that is down", () => {
     await using rpc = new Rpc();
     const first = await rpc.serve(calls());
     const link = rpc.dial(first.address);
-    await link.greet(nodeInfo("us-1"), NEVER);
+    await link.handshake(nodeInfo("us-1"), NEVER);
     await first.stop(0);
     await eventually(async () => !(await greets(link)));
 
@@ -298,7 +298,7 @@ describe("a peer that is down", () => {
     line.proxy.setMode("silent");
     const link = rpc.dial(line.proxy.address);
     const { signal, leave } = leaving();
-    const asking = failureOf(link.greet(nodeInfo("us-1"), signal));
+    const asking = failureOf(link.handshake(nodeInfo("us-1"), signal));
     await eventually(async () => line.proxy.connectionCount === 1);
 
     leave();
@@ -314,7 +314,7 @@ describe("a peer that is down", () => {
     await using line = await lineTo(address);
     line.proxy.setMode("silent");
 
-    const { kind } = await failureOf(rpc.dial(line.proxy.address).greet(nodeInfo("us-1"), NEVER));
+    const { kind } = await failureOf(rpc.dial(line.proxy.address).handshake(nodeInfo("us-1"), NEVER));
 
     expect(kind).toBe("unreachable");
     await eventually(async () => line.proxy.connectionCount === 0);

@@ -22,7 +22,7 @@ test("a far peer is given a wider window, for each stream and for the connection
   stack.defer(async () => await line.close());
 
   const transport = openHttp2Transport(line.address);
-  stack.defer(transport.abandon);
+  stack.defer(transport.destroy);
   await transport.opened;
 
   const sender = await accepted.promise;

@@ -38,14 +38,14 @@ describe("a call to a peer", () => {
     const answers = calls();
     const { address } = await rpc.serve({
       ...answers,
-      greet: async (from, signal) => {
-        heard.push(["greet", from]);
-        return await answers.greet(from, signal);
+      handshake: async (from, signal) => {
+        heard.push(["handshake", from]);
+        return await answers.handshake(from, signal);
       },
       report: answers.report,
       probe: answers.probe,
       probeFor: answers.probeFor,
-      tellMembers: answers.tellMembers,
+      gossip: answers.gossip,
       compareMembers: answers.compareMembers,
       replicate: async function* replicate(acks, signal) {
         for await (const ack of acks) heard.push(ack);
@@ -93,7 +93,7 @@ describe("a call to a peer", () => {
     }
 
     const answered = [
-      await link.greet(nodeInfo("us-1", { boot: 4 }), NEVER),
+      await link.handshake(nodeInfo("us-1", { boot: 4 }), NEVER),
       await link.report(NEVER),
       await collect(link.replicate(twoAcks(), NEVER)),
       await collect(link.pull(mine, NEVER)),
@@ -109,7 +109,7 @@ describe("a call to a peer", () => {
     ];
 
     expect(answered).toEqual([
-      await answers.greet(nodeInfo("us-1"), NEVER),
+      await answers.handshake(nodeInfo("us-1"), NEVER),
       await answers.report(NEVER),
       PUBLISHED,
       PULLED,
@@ -124,7 +124,7 @@ describe("a call to a peer", () => {
       [new Uint8Array([1, 2]), new Uint8Array([3])],
     ]);
     expect(heard).toEqual([
-      ["greet", nodeInfo("us-1", { boot: 4 })],
+      ["handshake", nodeInfo("us-1", { boot: 4 })],
       { kind: "ack", held: mine },
       { kind: "ack", held: held() },
       ["pull", mine.entries()],
@@ -157,9 +157,9 @@ describe("a call to a peer", () => {
   test("may be large in both directions, up to the size limit of one message", async () => {
     await using rpc = new Rpc();
     const large = "x".repeat(RPC_MESSAGE_BYTES_MAX - 1_000);
-    const { address } = await rpc.serve(calls({ greet: async (said) => said }));
+    const { address } = await rpc.serve(calls({ handshake: async (said) => said }));
 
-    const said = await rpc.dial(address).greet(nodeInfo("us-1", { version: large }), NEVER);
+    const said = await rpc.dial(address).handshake(nodeInfo("us-1", { version: large }), NEVER);
 
     expect(said.version.length).toBe(large.length);
   });
@@ -169,7 +169,7 @@ describe("a call to a peer", () => {
     const { address } = await rpc.serve(calls());
     const link = rpc.dial(address);
 
-    await link.greet(nodeInfo("us-1"), NEVER);
+    await link.handshake(nodeInfo("us-1"), NEVER);
     await collect(link.pull(held(), NEVER));
     await failureOf(link.report(AbortSignal.abort()));
 
@@ -191,7 +191,7 @@ describe("a peer refuses", () => {
     const link = rpc.dial(address, nodeInfo("us-1", { cluster: parseClusterId("other") }));
 
     const failures = [
-      await failureOf(link.greet(nodeInfo("us-1"), NEVER)),
+      await failureOf(link.handshake(nodeInfo("us-1"), NEVER)),
       await failureOf(collect(link.readBlob(LAYER, 0, NEVER))),
     ];
 
@@ -428,7 +428,9 @@ test("a request larger than the size limit is never sent", async () => {
   const { address } = await rpc.serve(calls());
   const link = rpc.dial(address);
 
-  const failure = await failureOf(link.greet(nodeInfo("us-1", { version: "x".repeat(RPC_MESSAGE_BYTES_MAX) }), NEVER));
+  const failure = await failureOf(
+    link.handshake(nodeInfo("us-1", { version: "x".repeat(RPC_MESSAGE_BYTES_MAX) }), NEVER),
+  );
   await link.report(NEVER);
 
   expect([failure.kind, failure.message]).toEqual(["failed", expect.stringContaining("Attempted")]);

@@ -1,7 +1,7 @@
 import { setTimeout as delay, setImmediate as turn } from "node:timers/promises";
 import { describe, expect, test } from "vitest";
 import type { PublisherFrame, SubscriberFrame } from "../../../nodes/ports/peers.ts";
-import { send } from "../../../nodes/rpc/call/messages.ts";
+import { writeMessages } from "../../../nodes/rpc/call/messages.ts";
 import { mapAsync } from "../../../shared/collections/map-async.ts";
 import { RPC_BLOB_CHUNK_BYTES, RPC_WINDOW_BYTES } from "../../../shared/limits.ts";
 import { parseRepositoryName, parseTag } from "../../../shared/oci/reference.ts";
@@ -132,7 +132,7 @@ describe("back-pressure", () => {
     await reading.next();
     await standsStill(() => layer.produced);
 
-    const answered = [await link.greet(nodeInfo("us-1"), NEVER), await link.lookup(REPO, TAG, NEVER)];
+    const answered = [await link.handshake(nodeInfo("us-1"), NEVER), await link.lookup(REPO, TAG, NEVER)];
 
     expect(answered).toEqual([nodeInfo("eu-1"), [new Uint8Array([1]), new Uint8Array([2, 3])]]);
     await reading.return?.();
@@ -357,7 +357,7 @@ describe("a stream", () => {
       },
     );
 
-    await expect(send(values, { write: () => true }, NEVER)).rejects.toThrow("no such message");
+    await expect(writeMessages(values, { write: () => true }, NEVER)).rejects.toThrow("no such message");
 
     await producer.closed();
   });

@@ -60,7 +60,7 @@ async function listenWith(material: TlsMaterial, isEvicted = (): boolean => fals
   const endless = async function* (): AsyncGenerator<Uint8Array> {
     for (;;) yield BLOB;
   };
-  const service = () => calls({ greet: async () => self, readBlob: endless });
+  const service = () => calls({ handshake: async () => self, readBlob: endless });
   const server = await startPeerServer({
     listen: "127.0.0.1:0",
     grpc: grpcWith(material),
@@ -164,7 +164,7 @@ describe("a node does not believe a listener", () => {
     const address = await listenWith({ ...(await foreign.issue("eu-1")), ...trust });
     const link = dialAs("ap-1", await authority.issue("ap-1"), address);
 
-    await expect(link.greet(nodeInfo("ap-1"), NEVER)).rejects.toMatchObject({ kind: "unreachable" });
+    await expect(link.handshake(nodeInfo("ap-1"), NEVER)).rejects.toMatchObject({ kind: "unreachable" });
     await expect(bytesRead(link)).rejects.toMatchObject({ kind: "unreachable" });
     expect(telemetry.told.map(({ fields }) => fields)).toContainEqual({
       address,
@@ -175,7 +175,9 @@ describe("a node does not believe a listener", () => {
   test("with another node's certificate", async () => {
     const link = dialAs("ap-1", await authority.issue("ap-1"), await listenWith(await authority.issue("eu-2")));
 
-    await expect(link.greet(nodeInfo("ap-1"), NEVER)).rejects.toThrow("answers as eu-1 with the certificate of eu-2");
+    await expect(link.handshake(nodeInfo("ap-1"), NEVER)).rejects.toThrow(
+      "answers as eu-1 with the certificate of eu-2",
+    );
   });
 });
 
@@ -204,7 +206,7 @@ describe("an evicted node", () => {
 
     const link = dialAs("us-1", material, eu.peer, us.self);
     const known = async () => (await link.compareMembers({ digest: new Uint8Array(16), news: [] }, NEVER)) ?? [];
-    await link.tellMembers(
+    await link.gossip(
       (await known()).map((news) => ({ ...news, evictions: news.evictions + 1 })),
       NEVER,
     );

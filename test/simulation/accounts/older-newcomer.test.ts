@@ -16,15 +16,15 @@ test("a fresh node of a release without trust domains is told the members as soo
     const calls = old.node.peerService(old.node.self);
     return {
       ...calls,
-      greet: async () => nodeInfo,
+      handshake: async () => nodeInfo,
       report: async (signal) => ({ ...(await calls.report(signal)), nodeInfo }),
-      tellMembers: async (news) => {
+      gossip: async (news) => {
         for (const { node } of news) told.add(node);
       },
     };
   });
 
-  await cluster.world.run(cluster.at("eu-1").node.peerService(nodeInfo).greet(nodeInfo, SIGNAL));
+  await cluster.world.run(cluster.at("eu-1").node.peerService(nodeInfo).handshake(nodeInfo, SIGNAL));
   await cluster.world.runFor(2_000);
 
   expect(told).toEqual(new Set(["eu-1", "ap-1", "us-1"]));

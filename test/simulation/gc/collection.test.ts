@@ -245,7 +245,7 @@ describe("collection", () => {
 
     const { state } = await eu.run(async ({ gc }) => await gc.perform("run"));
 
-    expect([state, eu.disk.reserve.isWhole(), us.disk.reserve.heldBytes()]).toEqual(["on", true, 0]);
+    expect([state, eu.disk.reserve.isFullyAllocated(), us.disk.reserve.heldBytes()]).toEqual(["on", true, 0]);
   });
 
   test("waits during a cut, says for whom, and keeps an image that the other side pushed again", async () => {

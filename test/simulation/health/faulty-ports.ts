@@ -9,7 +9,7 @@ import type { DiskCache } from "../../../nodes/ports/disk-cache.ts";
 import type { JournalFile, JournalFiles } from "../../../nodes/ports/journal-files.ts";
 import type { Kv } from "../../../nodes/ports/kv.ts";
 import type { Reserve } from "../../../nodes/ports/reserve.ts";
-import type { Remains, RowStore, RowStorePlace } from "../../../nodes/ports/row-store.ts";
+import type { RowStore, RowStoreDirectory, SalvagedRows } from "../../../nodes/ports/row-store.ts";
 import type { Staging, StagingArea } from "../../../nodes/ports/staging.ts";
 import type { StoragePorts } from "../../../nodes/storage/outcomes/tracked-ports.ts";
 import type { Member } from "../../support/simulated/blob-cluster.ts";
@@ -17,8 +17,8 @@ import type { Member } from "../../support/simulated/blob-cluster.ts";
 type StoragePort = {
   Kv: Kv;
   RowStore: RowStore;
-  RowStorePlace: RowStorePlace;
-  Remains: Remains;
+  RowStoreDirectory: RowStoreDirectory;
+  SalvagedRows: SalvagedRows;
   JournalFiles: JournalFiles;
   JournalFile: JournalFile;
   Reserve: Reserve;
@@ -42,14 +42,15 @@ export type Method = { [Port in keyof StoragePort]: `${Port}.${Waiting<StoragePo
 
 /** The ports that methods return. */
 const RETURNS: Readonly<Record<string, keyof StoragePort>> = {
-  "RowStorePlace.open": "RowStore",
+  "RowStoreDirectory.open": "RowStore",
   "JournalFiles.open": "JournalFile",
   "StagingArea.stage": "Staging",
   "StagingArea.resume": "Staging",
   "BlobStore.open": "StoredBlob",
 };
 const ITERATES = /\.(?:entries|read|blobs)$/;
-const FROM_MEMORY = /\.(?:size|bytes|distrust|onFailed|hasGaps|heldBytes|totalBytes|isWhole)$|^Reserve\.freeBytes$/;
+const FROM_MEMORY =
+  /\.(?:size|bytes|distrust|onFailed|hasGaps|heldBytes|totalBytes|isFullyAllocated)$|^Reserve\.freeBytes$/;
 
 export class FaultyPorts {
   /** Calls so far, by method. */
@@ -62,7 +63,7 @@ export class FaultyPorts {
     const reserve = this.#wrap("Reserve", disk.reserve);
     const opening = JournaledKv.open({
       files: this.#wrap("JournalFiles", new SimJournalFiles().connect()),
-      place: this.#wrap("RowStorePlace", new SimRowStore()),
+      place: this.#wrap("RowStoreDirectory", new SimRowStore()),
       reserve,
       telemetry,
       random: world.prngFor("journal"),

@@ -129,7 +129,7 @@ describe("an invariant failure in a call to a peer is not taken for a peer that 
   test("by a greeting", async () => {
     const { world, directory } = await PullingNode.start();
     const greeted = Promise.withResolvers<never>();
-    override(directory, { greet: async () => await greeted.promise });
+    override(directory, { handshake: async () => await greeted.promise });
     await world.runFor(60_000);
 
     // A greeting is a background task, whose failure ends the process unless a stop waits for it.

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { SimClock } from "../../../cluster-sim/ports/sim-clock.ts";
-import { PATIENCE_MS } from "../../../nodes/protocol/replication/rollback-detector.ts";
+import { CONFIRM_TIMEOUT_MS } from "../../../nodes/protocol/replication/rollback-detector.ts";
 import { MEMBERS_MAX, PEERS_MAX } from "../../../shared/limits.ts";
 import { newsOf } from "../../support/fixtures/members.ts";
 import { imageNamed, push } from "../../support/fixtures/metadata-fixture.ts";
@@ -394,7 +394,7 @@ test("the last member keeps its origin after a restart until it takes a push, ev
   const node = await cluster.start(last);
   const { origin } = node.metadata.self;
 
-  await cluster.world.runFor(10 * PATIENCE_MS);
+  await cluster.world.runFor(10 * CONFIRM_TIMEOUT_MS);
   expect(node.metadata.self.origin).toBe(origin);
 
   await cluster.world.run(node.membership.setEvicted(lost, true));

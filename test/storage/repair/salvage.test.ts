@@ -8,7 +8,7 @@ import { FileJournal } from "../../../nodes/platform/journal/file-journal.ts";
 import { levelStoreAt } from "../../../nodes/platform/level/level-store.ts";
 import { VarintReader } from "../../../nodes/platform/level/level-tables.ts";
 import { systemRandom } from "../../../nodes/platform/system/system-random.ts";
-import type { RowStorePlace } from "../../../nodes/ports/row-store.ts";
+import type { RowStoreDirectory } from "../../../nodes/ports/row-store.ts";
 import type { Telemetry } from "../../../nodes/ports/telemetry.ts";
 import { JournaledKv } from "../../../nodes/storage/kv/journaled-kv.ts";
 import type { Metadata } from "../../../nodes/storage/metadata/metadata.ts";
@@ -31,7 +31,7 @@ afterEach(async () => await remove());
 
 type Opened = { readonly kv: JournaledKv; readonly metadata: Metadata };
 
-function placeIn(folder: string): RowStorePlace {
+function placeIn(folder: string): RowStoreDirectory {
   return levelStoreAt(join(folder, "meta"), () => "today");
 }
 
@@ -121,7 +121,7 @@ describe("a store that cannot be opened, with a journal that lacks a batch", () 
     const expected = await spoiled("v2");
     const killed = await temporaryFolder();
     const place = placeIn(root);
-    const remains: RowStorePlace["remains"] = async () => {
+    const remains: RowStoreDirectory["remains"] = async () => {
       // A copy of what is left by a process that is killed here.
       await cp(root, killed.path, { recursive: true });
       return await place.remains();

@@ -37,7 +37,7 @@ import { DEFAULT_POLICY } from "../../../shared/policy/policy.ts";
 import { imageNamed, openMetadata, push, REPO, sync } from "../fixtures/metadata-fixture.ts";
 import { refusingLink } from "../fixtures/refusing-link.ts";
 
-/** Longer than it takes a directory to greet every peer once. */
+/** Longer than it takes a directory to handshake with every peer once. */
 const GREETED_BY_MS = 3_000;
 
 /** Returns random-looking bytes, always the same for the same seed. */
@@ -113,7 +113,7 @@ export class Holder {
 
   link(): PeerLink {
     return refusingLink({
-      greet: async (_, signal) => {
+      handshake: async (_, signal) => {
         await this.#travel(signal);
         return this.nodeInfo;
       },
@@ -228,7 +228,7 @@ export type PullingNodeOptions = {
   readonly disk?: Omit<SimDiskOptions, "pause">;
   /** Milliseconds of the pauses around each operation of the disk. */
   readonly diskMs?: number;
-  /** Whether the node has only begun to greet its peers. */
+  /** Whether the node has only begun to handshake with its peers. */
   readonly isNew?: boolean;
 };
 

@@ -57,7 +57,7 @@ export function breachesOfPeerCalls(files: readonly SourceFile[]): readonly Brea
     taking.every(({ path }) => path !== listed),
   );
   return [
-    ...(calls.has("greet") ? [] : [`${PORT}: no calls were found`]),
+    ...(calls.has("handshake") ? [] : [`${PORT}: no calls were found`]),
     ...unneeded.map((path) => `${path}: is listed as an exception, and takes no link`),
     ...taking.flatMap((file) =>
       forbiddenIn(file, calls).map(

@@ -1,17 +1,22 @@
 import { expect, test } from "vitest";
-import { givesWay, judgeLegacy, type Meeting, type Party } from "../../../nodes/protocol/admission.ts";
+import {
+  type AdmissionFacts,
+  type AdmissionParty,
+  decideForLegacyNode,
+  mustDropAccounts,
+} from "../../../nodes/protocol/admission.ts";
 
 const BOTH = [false, true];
-const EMPTY: Party = { isReady: true, hasChanges: false, isAdmitted: true, isListed: false };
-const USED: Party = { ...EMPTY, hasChanges: true, isAdmitted: false };
+const EMPTY: AdmissionParty = { isReady: true, hasChanges: false, isAdmitted: true, isListed: false };
+const USED: AdmissionParty = { ...EMPTY, hasChanges: true, isAdmitted: false };
 const PARTIES = [EMPTY, USED, { ...USED, isAdmitted: true }].flatMap((party) =>
   BOTH.map((isListed) => ({ ...party, isListed })),
 );
-const pending = (party: Party): Party => ({ ...party, isReady: false });
-const meeting = (own: Party, stranger: Party, isStrangerOlder = false): Meeting => ({
+const pending = (party: AdmissionParty): AdmissionParty => ({ ...party, isReady: false });
+const meeting = (own: AdmissionParty, other: AdmissionParty, isOtherOlder = false): AdmissionFacts => ({
   own,
-  stranger,
-  isStrangerOlder,
+  other,
+  isOtherOlder,
   hasConsent: false,
   isNewcomer: true,
 });
@@ -19,7 +24,9 @@ const meeting = (own: Party, stranger: Party, isStrangerOlder = false): Meeting 
 test("two ready nodes never both give way, and an older one with changes never does", () => {
   const wrong = PARTIES.flatMap((older) =>
     PARTIES.filter(
-      (younger) => givesWay(meeting(older, younger)) && (older.hasChanges || givesWay(meeting(younger, older, true))),
+      (younger) =>
+        mustDropAccounts(meeting(older, younger)) &&
+        (older.hasChanges || mustDropAccounts(meeting(younger, older, true))),
     ),
   );
 
@@ -37,5 +44,5 @@ test.each([
   ["the cluster, seen from an empty node", "waiting", meeting(pending(EMPTY), USED), false, "trust"],
   ["the cluster, seen from a node that took pushes", "waiting", meeting(pending(USED), USED), false, "refuse"],
 ] as const)("a peer of an older release: %s", (...[, position, met, hasSharedHistory, verdict]) => {
-  expect(judgeLegacy(met, position, hasSharedHistory)).toBe(verdict);
+  expect(decideForLegacyNode(met, position, hasSharedHistory)).toBe(verdict);
 });

@@ -126,7 +126,7 @@ describe("a holder whose connection breaks", () => {
   test("is replaced by another at the same offset", () => {
     const story = begun(holder(EU), holder(US));
 
-    expect(story.all({ kind: "asked", read: 1 }, { kind: "received", read: 1, bytes: 30 })).toEqual([
+    expect(story.all({ kind: "waiting", read: 1 }, { kind: "received", read: 1, bytes: 30 })).toEqual([
       { kind: "wake", atMs: BLOB_FETCH_STALL_MS },
       { kind: "keep" },
     ]);
@@ -197,7 +197,7 @@ describe("a holder whose connection breaks", () => {
 
 test("a read that this node interrupts resumes at the same offset, and no holder is blamed", () => {
   const story = begun(holder(EU), holder(US));
-  story.all({ kind: "asked", read: 1 }, { kind: "received", read: 1, bytes: 40 });
+  story.all({ kind: "waiting", read: 1 }, { kind: "received", read: 1, bytes: 40 });
 
   expect(story.give({ kind: "interrupted" })).toEqual([
     { kind: "leave" },
@@ -209,11 +209,11 @@ test("a read that this node interrupts resumes at the same offset, and no holder
 describe("a holder that falls silent", () => {
   test("is replaced by another at the same offset", () => {
     const story = begun(holder(EU), holder(US));
-    story.all({ kind: "asked", read: 1 }, { kind: "received", read: 1, bytes: 30 });
+    story.all({ kind: "waiting", read: 1 }, { kind: "received", read: 1, bytes: 30 });
     story.nowMs = 4_000;
 
     // The timer that runs already will do: a chunk does not start another.
-    expect(story.give({ kind: "asked", read: 1 })).toEqual([]);
+    expect(story.give({ kind: "waiting", read: 1 })).toEqual([]);
     expect(story.wakeAt(BLOB_FETCH_STALL_MS)).toEqual([{ kind: "wake", atMs: 4_000 + BLOB_FETCH_STALL_MS }]);
     expect(story.wakeAt(4_000 + BLOB_FETCH_STALL_MS)).toEqual([
       { kind: "leave" },
@@ -227,9 +227,9 @@ describe("a holder that falls silent", () => {
       const effects: BlobFetchEffect[] = [];
       for (let nowMs = 0; nowMs < 60_000; nowMs += BLOB_FETCH_STALL_MS) {
         story.nowMs = nowMs;
-        story.give({ kind: "asked", read: 1 });
+        story.give({ kind: "waiting", read: 1 });
         story.nowMs = nowMs + BLOB_FETCH_STALL_MS - 1_000;
-        story.all({ kind: "received", read: 1, bytes: 1 }, { kind: "asked", read: 1 });
+        story.all({ kind: "received", read: 1, bytes: 1 }, { kind: "waiting", read: 1 });
         effects.push(...story.wakeAt(nowMs + BLOB_FETCH_STALL_MS));
       }
       return effects.filter(({ kind }) => kind !== "wake");
@@ -244,9 +244,9 @@ describe("a holder that falls silent", () => {
 
   test("is given more time when there is no other, because a chunk takes long on a slow link", () => {
     const story = begun(holder(EU), holder(US));
-    story.give({ kind: "asked", read: 1 });
+    story.give({ kind: "waiting", read: 1 });
     story.wakeAt(BLOB_FETCH_STALL_MS);
-    story.give({ kind: "asked", read: 2 });
+    story.give({ kind: "waiting", read: 2 });
     const waits = story.wakeAt(2 * BLOB_FETCH_STALL_MS);
     const late = story.wakeAt(BLOB_FETCH_STALL_MS + BLOB_FETCH_LAST_STALL_MS);
 
@@ -256,15 +256,15 @@ describe("a holder that falls silent", () => {
 
   test("is not blamed for the time that this node takes to write", () => {
     const story = begun(holder(EU), holder(US));
-    story.all({ kind: "asked", read: 1 }, { kind: "received", read: 1, bytes: 30 });
+    story.all({ kind: "waiting", read: 1 }, { kind: "received", read: 1, bytes: 30 });
 
     expect(story.wakeAt(BLOB_FETCH_STALL_MS)).toEqual([]);
-    expect(story.give({ kind: "asked", read: 1 })).toEqual([{ kind: "wake", atMs: 2 * BLOB_FETCH_STALL_MS }]);
+    expect(story.give({ kind: "waiting", read: 1 })).toEqual([{ kind: "wake", atMs: 2 * BLOB_FETCH_STALL_MS }]);
   });
 
   test("changes nothing by what it sends after it was replaced", () => {
     const story = begun(holder(EU), holder(US));
-    story.give({ kind: "asked", read: 1 });
+    story.give({ kind: "waiting", read: 1 });
     story.wakeAt(BLOB_FETCH_STALL_MS);
 
     expect(
@@ -272,7 +272,7 @@ describe("a holder that falls silent", () => {
         { kind: "received", read: 1, bytes: 100 },
         { kind: "ended", read: 1 },
         { kind: "broke", read: 1 },
-        { kind: "asked", read: 1 },
+        { kind: "waiting", read: 1 },
       ),
     ).toEqual([]);
   });

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { batchRequestFromMessage } from "../../../nodes/codec/batch.ts";
+import { batchRequestFromMessage } from "../../../nodes/codec/blobs.ts";
 import { MalformedMessageError } from "../../../nodes/codec/fields.ts";
 import { BATCH_BLOBS_MAX, BATCHED_BLOB_BYTES_MAX } from "../../../shared/limits.ts";
 import { LAYER } from "../../support/fixtures/rpc-fixture.ts";

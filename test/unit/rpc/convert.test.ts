@@ -5,7 +5,7 @@ import {
   auditLaneRequestFromMessage,
   auditRequestFromMessage,
   laneFrameFromMessage,
-} from "../../../nodes/codec/audit.ts";
+} from "../../../nodes/codec/anti-entropy.ts";
 import { blobFoundFromMessage } from "../../../nodes/codec/blobs.ts";
 import { reportFromMessage, reportToMessage } from "../../../nodes/codec/control.ts";
 import { imageStateFromMessage } from "../../../nodes/codec/images.ts";

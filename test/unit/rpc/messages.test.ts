@@ -1,7 +1,7 @@
 import { setImmediate } from "node:timers/promises";
 import { expect, test } from "vitest";
 
-import { send } from "../../../nodes/rpc/call/messages.ts";
+import { writeMessages } from "../../../nodes/rpc/call/messages.ts";
 
 test("a source that fails to close after an abort fails only the sending, without an unhandled rejection", async () => {
   const stop = new AbortController();
@@ -13,7 +13,7 @@ test("a source that fails to close after an abort fails only the sending, withou
     }),
   };
 
-  const sending = send(source, { write: () => true }, stop.signal);
+  const sending = writeMessages(source, { write: () => true }, stop.signal);
   stop.abort();
   // An unhandled rejection would end the process in this time.
   await setImmediate();

@@ -296,8 +296,9 @@ export class BlobTransfer<Into extends TransferTarget = TransferTarget> implemen
     const author = await this.#holders.nearestAuthor();
     if (author === undefined) return;
     const slots = this.#deps.scheduler.slotsOf(`peer:${author.nodeInfo.region}`);
-    if (slots.hasFreeSlot)
+    if (slots.hasFreeSlot) {
       await slots.take(this, async () => await this.#holders.startSpeculativeRead(author, this.isWaitedFor));
+    }
   }
 
   /** Reports whether the read goes through a node that may be waiting for this one. */
@@ -352,7 +353,7 @@ export class BlobTransfer<Into extends TransferTarget = TransferTarget> implemen
     const link = { source: peer?.nodeInfo.region ?? self.region, target: self.region, kind: "blob" } as const;
     let comparedMs = clock.monotonicMs();
     try {
-      this.#dispatch({ kind: "asked", read, graceMs, isSplit });
+      this.#dispatch({ kind: "waiting", read, graceMs, isSplit });
       for await (const chunk of chunks) {
         // An empty chunk counts as progress only in a read that is split into pieces.
         if (chunk.length === 0 && !isSplit) continue;
@@ -367,7 +368,7 @@ export class BlobTransfer<Into extends TransferTarget = TransferTarget> implemen
           this.#dispatch({ kind: "measured", read, bytesPerMs: this.#holders.speeds(this.#paced !== undefined) });
         }
         if (signal.aborted) return;
-        this.#dispatch({ kind: "asked", read, graceMs });
+        this.#dispatch({ kind: "waiting", read, graceMs });
       }
       this.#dispatch({ kind: "ended", read });
     } catch (cause) {
@@ -399,8 +400,9 @@ export class BlobTransfer<Into extends TransferTarget = TransferTarget> implemen
     const { digest, verification } = this.wanted;
     const isRight = await this.target.finish();
     if (isRight) this.#deps.mismatched.delete(digest);
-    if (isRight && verification !== undefined)
+    if (isRight && verification !== undefined) {
       await markAsSent(this.#deps, verification.rule, digest, this.#ending.signal);
+    }
     this.#dispatch({ kind: "finished", isRight });
   }
 

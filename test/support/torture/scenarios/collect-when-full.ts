@@ -37,7 +37,7 @@ export async function collectWhenFull(place: string, isRestarted: boolean): Prom
   // The node itself would take 18 seconds.
   await restartAfter(async () => {
     const reserve = await ReserveFiles.open(folder);
-    while (!reserve.isWhole()) await reserve.take();
+    while (!reserve.isFullyAllocated()) await reserve.take();
   });
   await writeFile(join(place, "policy.yaml"), 'replication: [{ match: "**", minRegions: 1 }]');
   await meridian("policy", "apply", join(place, "policy.yaml"));

@@ -68,7 +68,7 @@ describe("the disk monitor", () => {
     await node.world.runFor(TAKEN_MS);
 
     expect(writeGate.reason("disk")).toBeUndefined();
-    expect(node.disk.reserve.isWhole()).toBe(true);
+    expect(node.disk.reserve.isFullyAllocated()).toBe(true);
   });
 
   test("reports that the reserve was needed, and holds nothing, when there is room again already", async () => {

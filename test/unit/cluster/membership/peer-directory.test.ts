@@ -15,7 +15,7 @@ import { nodeInfo } from "../../../support/fixtures/rpc-fixture.ts";
 const ADDRESS = "us-1.example:7000";
 const REFUSAL = "us-1 belongs to cluster theirs, eu-1 to ours";
 
-function directoryWith(greet: (address: string) => Promise<NodeInfo>): {
+function directoryWith(handshake: (address: string) => Promise<NodeInfo>): {
   readonly world: World;
   readonly telemetry: SimTelemetry;
   readonly writeGate: WriteGate;
@@ -27,7 +27,7 @@ function directoryWith(greet: (address: string) => Promise<NodeInfo>): {
   const directory = new PeerDirectory({
     handshake: nodeInfo("eu-1"),
     join: [ADDRESS],
-    peers: { dial: (address) => refusingLink({ greet: async () => await greet(address) }) },
+    peers: { dial: (address) => refusingLink({ handshake: async () => await handshake(address) }) },
     clock: new SimClock(world),
     timers: new SimTimers(world),
     random: world.prngFor("random"),

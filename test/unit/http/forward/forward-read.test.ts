@@ -24,7 +24,7 @@ function nothing(signal: AbortSignal): AsyncIterable<PublisherFrame> {
 function tellingNothing(ahead: ListeningNode, registry: string): PeerLink {
   const advertise = { registry, peer: "peer:7000" };
   return linkTo({
-    greet: async () => await Promise.resolve({ ...ahead.node.self, advertise }),
+    handshake: async () => await Promise.resolve({ ...ahead.node.self, advertise }),
     report: async (signal) => ({
       ...(await ahead.node.peerService(ahead.node.self).report(signal)),
       held: new VersionVector(),

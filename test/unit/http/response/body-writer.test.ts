@@ -15,7 +15,7 @@ import { type ResponseContext, sendReply } from "../../../../nodes/http/server/s
 import { systemClock } from "../../../../nodes/platform/system/system-clock.ts";
 import { codeOf } from "../../../../nodes/platform/system/system-error.ts";
 import { SystemTimers } from "../../../../nodes/platform/system/system-timers.ts";
-import type { Outlet, Sendable } from "../../../../nodes/ports/sendable.ts";
+import type { Sendable, SendTarget } from "../../../../nodes/ports/sendable.ts";
 import type { ByteSpan } from "../../../../shared/oci/byte-range.ts";
 import { narrow } from "../../../support/clients/narrow-socket.ts";
 import { RawConnection, requestHead } from "../../../support/clients/raw-http.ts";
@@ -41,7 +41,7 @@ function streamed(sendTo: NonNullable<Sendable["sendTo"]>): Stream {
 }
 
 /** Sends the span in capitals, so that it shows who has sent what. */
-async function inCapitals({ start, end }: ByteSpan, { socket }: Outlet): Promise<boolean> {
+async function inCapitals({ start, end }: ByteSpan, { socket }: SendTarget): Promise<boolean> {
   for (let at = start; at < end; await nextTurn()) {
     try {
       at += writeSync(socket, TEXT.slice(at, end).toUpperCase());

@@ -24,7 +24,7 @@ describe("the disk reserve", () => {
 
     const after = await ReserveFiles.open(root);
     expect(after.heldBytes()).toBe(2 * PART_BYTES);
-    expect(after.isWhole()).toBe(false);
+    expect(after.isFullyAllocated()).toBe(false);
     await after.release();
 
     expect(after.heldBytes()).toBe(0);
@@ -36,7 +36,7 @@ describe("the disk reserve", () => {
     for (let part = 0; part < RESERVE_PARTS + 1; part += 1) await reserve.take();
 
     expect(reserve.heldBytes()).toBe(RESERVE_BYTES);
-    expect(reserve.isWhole()).toBe(true);
+    expect(reserve.isFullyAllocated()).toBe(true);
     expect(await readdir(join(root, "reserve"))).toHaveLength(RESERVE_PARTS);
   });
 

@@ -29,7 +29,7 @@ function eu(others: readonly MemberUpdate[] = [...OTHERS, newsOf("sa-1")], chang
 }
 
 function tell(swim: Swim, nowMs: number, ...news: readonly MemberUpdate[]): readonly SwimEffect[] {
-  return swim.step({ kind: "told", by: parseNodeId("us-1"), news, nowMs });
+  return swim.step({ kind: "gossip-received", by: parseNodeId("us-1"), news, nowMs });
 }
 
 function accusation(node: string, accusers: readonly string[], incarnation = 1): MemberUpdate {
@@ -78,22 +78,22 @@ describe("probing", () => {
   test("starts at once with a peer that makes contact after a full partition, and restores the node's trust in its own network", () => {
     const swim = eu();
     wakeUntil(swim, 120_000);
-    const doubtBefore = swim.doubt;
+    const doubtBefore = swim.healthScore;
     const probed = ["us-1", "ap-1", "sa-1"].map((name) => {
-      const met = { kind: "met", node: parseNodeId(name), boot: 1, nowMs: 120_001 } as const;
+      const met = { kind: "connected", node: parseNodeId(name), boot: 1, nowMs: 120_001 } as const;
       const { probeNumber, target } = probeIn(swim.step({ ...met, origin: describedAs("us").origin }));
       swim.step({ kind: "answered", probeNumber, by: target, news: [], roundTripMs: 1, nowMs: 120_002 });
       return target;
     });
 
     expect(probed).toEqual([US, AP, SA]);
-    expect([doubtBefore, swim.doubt]).toEqual([8, 5]);
+    expect([doubtBefore, swim.healthScore]).toEqual([8, 5]);
   });
 
   test("keeps its schedule when a peer makes contact and nothing was wrong", () => {
     const swim = eu();
     const { origin, boot } = describedAs("us");
-    const effects = swim.step({ kind: "met", node: parseNodeId("us-1"), origin, boot, nowMs: 1 });
+    const effects = swim.step({ kind: "connected", node: parseNodeId("us-1"), origin, boot, nowMs: 1 });
 
     expect(effects.filter(({ kind }) => kind === "probe")).toEqual([]);
   });
@@ -103,12 +103,12 @@ describe("probing", () => {
     wakeUntil(swim, 60_000);
     const { origin, boot } = describedAs("us");
     const us = parseNodeId("us-1");
-    const first = probeIn(swim.step({ kind: "met", node: us, origin, boot, nowMs: 60_001 }));
-    const second = probeIn(swim.step({ kind: "met", node: us, origin, boot, nowMs: 60_002 }));
+    const first = probeIn(swim.step({ kind: "connected", node: us, origin, boot, nowMs: 60_001 }));
+    const second = probeIn(swim.step({ kind: "connected", node: us, origin, boot, nowMs: 60_002 }));
     const late = swim.step({ kind: "failed", probeNumber: first.probeNumber, nowMs: 60_003 });
 
     expect(second.probeNumber).not.toBe(first.probeNumber);
-    expect(late.filter(({ kind }) => kind === "help" || kind === "tell")).toEqual([]);
+    expect(late.filter(({ kind }) => kind === "help" || kind === "gossip")).toEqual([]);
   });
 
   test("visits every member in every round", () => {
@@ -157,7 +157,7 @@ describe("probing", () => {
     wakeUntil(swim, 3 * PROBE_PERIOD_MS, [{ kind: "wake", atMs: PROBE_PERIOD_MS + 1 }]);
 
     expect(timeoutMs).toBe(PROBE_PERIOD_MS);
-    expect(swim.doubt).toBeGreaterThan(0);
+    expect(swim.healthScore).toBeGreaterThan(0);
   });
 
   test("starts at once with a node whose connection broke", () => {
@@ -251,7 +251,7 @@ describe("suspicion", () => {
 
     const effects = tell(swim, 2, accusation("ap-1", ["us-1"]));
     expect(statusOf(swim, "ap-1")).toBe("alive");
-    expect(effects).toContainEqual({ kind: "tell", target: US, news: [newsOf("ap-1", { incarnation: 2 })] });
+    expect(effects).toContainEqual({ kind: "gossip", target: US, news: [newsOf("ap-1", { incarnation: 2 })] });
   });
 
   test("is not shortened by a pause of this node", () => {
@@ -282,7 +282,7 @@ describe("what other nodes claim about this one", () => {
       newsOf("eu-1", { incarnation: 5, standing: "dead", accusers: OTHERS.map(({ node }) => node) }),
     );
 
-    const told = effects.flatMap((effect) => (effect.kind === "tell" ? effect.news : []));
+    const told = effects.flatMap((effect) => (effect.kind === "gossip" ? effect.news : []));
     expect(told.map(({ node, incarnation, standing }) => [node, incarnation, standing])).toContainEqual([
       EU,
       6,
@@ -357,7 +357,7 @@ describe("members", () => {
     tell(swim, 1, newsOf("ap-1", { incarnation: 9 }));
     expect(statusOf(swim, "ap-1")).toBe("evicted");
     const answer = swim
-      .step({ kind: "asked", callNumber: 1, by: ap, news: [], nowMs: 2 })
+      .step({ kind: "probed", callNumber: 1, by: ap, news: [], nowMs: 2 })
       .find(({ kind }) => kind === "reply");
     expect(answer).toMatchObject({ news: [{ node: ap, evictions: 1 }] });
 
@@ -378,11 +378,11 @@ describe("members", () => {
   test("are compared with the first peer that makes contact, and what the other lacks is sent", () => {
     const swim = eu(OTHERS);
     const us = parseNodeId("us-1");
-    const met = swim.step({ kind: "met", node: us, origin: describedAs("us").origin, boot: 1, nowMs: 0 });
+    const met = swim.step({ kind: "connected", node: us, origin: describedAs("us").origin, boot: 1, nowMs: 0 });
     expect(met.filter(({ kind }) => kind === "compare")).toMatchObject([{ target: us, digest: swim.digest() }]);
 
     const effects = swim.step({ kind: "compared", by: us, news: [newsOf("us-1")], nowMs: 1 });
-    const told = effects.flatMap((effect) => (effect.kind === "tell" ? effect.news : []));
+    const told = effects.flatMap((effect) => (effect.kind === "gossip" ? effect.news : []));
     expect(new Set(told.map(({ node }) => node))).toEqual(new Set([EU, AP]));
   });
 
@@ -393,7 +393,7 @@ describe("members", () => {
       2,
       0,
     );
-    other.step({ kind: "compared", by: SELF.node, news: eu(OTHERS).everything(), nowMs: 0 });
+    other.step({ kind: "compared", by: SELF.node, news: eu(OTHERS).fullState(), nowMs: 0 });
 
     expect(other.digest()).toEqual(eu(OTHERS).digest());
   });

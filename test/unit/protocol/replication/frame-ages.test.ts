@@ -7,7 +7,7 @@ const SENDER_AHEAD_MS = 70_000;
 /** Ages of frames on a stream that was opened at 0. Each is sent and arrives at these times of the receiver's clock. */
 function agesOf(...frames: readonly (readonly [sentMs: number, arrivedMs: number])[]): readonly number[] {
   const ages = new FrameAges(0);
-  return frames.map(([sentMs, arrivedMs]) => ages.arrived(sentMs + SENDER_AHEAD_MS, WAY_MS, arrivedMs));
+  return frames.map(([sentMs, arrivedMs]) => ages.onFrame(sentMs + SENDER_AHEAD_MS, WAY_MS, arrivedMs));
 }
 
 describe("the age of a frame", () => {

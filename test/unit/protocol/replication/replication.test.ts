@@ -1,9 +1,9 @@
 import { describe, expect, test } from "vitest";
 import {
+  HEDGE_DELAY_MS,
   HEDGED_OPS_MAX,
-  PULL_PATIENCE_MS,
   PULLS_MAX,
-  STREAM_PATIENCE_MS_MIN,
+  STREAM_GRACE_MS_MIN,
   STREAM_STALLED_MS,
 } from "../../../../nodes/protocol/replication/pull-scheduler.ts";
 import {
@@ -13,7 +13,7 @@ import {
   REFUSED_RETRY_MS_MIN,
   Replication,
 } from "../../../../nodes/protocol/replication/replication.ts";
-import type { Batch, ReplicationEffect } from "../../../../nodes/protocol/replication/replication-io.ts";
+import type { ReplicationBatch, ReplicationEffect } from "../../../../nodes/protocol/replication/replication-io.ts";
 import { type Origin, parseOrigin } from "../../../../shared/cluster/identity.ts";
 import { VECTOR_RANGES_MAX, VersionVector } from "../../../../shared/crdt/version-vector.ts";
 import { VECTOR_ORIGINS_MAX } from "../../../../shared/limits.ts";
@@ -25,7 +25,7 @@ const GRU = parseOrigin("dddddddddddddddd");
 const CHAIN = new Uint8Array(16);
 
 /** Ops `from` to `to` of `origin`, each with its number as its bytes. */
-function ops(origin: Origin, from: number, to: number): Batch {
+function ops(origin: Origin, from: number, to: number): ReplicationBatch {
   const numbers = Array.from({ length: to - from + 1 }, (_, index) => from + index);
   return { origin, from, ops: numbers.map((number) => Uint8Array.of(number)), chain: CHAIN, base: CHAIN };
 }
@@ -162,7 +162,7 @@ describe("receiving", () => {
     expect(fra.step({ kind: "heads", peer: "iad", held: held([GRU, 3]), closedAgoMs: 0, nowMs: 20 })).toEqual([]);
   });
 
-  test.each<{ readonly what: string; readonly batch: Batch }>([
+  test.each<{ readonly what: string; readonly batch: ReplicationBatch }>([
     { what: "no op", batch: { origin: IAD, from: 11, ops: [], chain: CHAIN, base: CHAIN } },
     { what: "a number below one", batch: { origin: IAD, from: 0, ops: [Uint8Array.of(1)], chain: CHAIN, base: CHAIN } },
   ])("a batch with $what ends the stream for a while", ({ batch }) => {
@@ -261,7 +261,7 @@ describe("pulling", () => {
     fra.step({ kind: "appeared", peer: "sin", origin: SIN, boot: 1, roundTripMs: 1, nowMs: 0 });
 
     expect(fra.step({ kind: "heads", peer: "iad", held: held([SIN, 1]), closedAgoMs: 0, nowMs: 10 })).toEqual([
-      { kind: "wake", atMs: 10 + STREAM_PATIENCE_MS_MIN },
+      { kind: "wake", atMs: 10 + STREAM_GRACE_MS_MIN },
     ]);
   });
 
@@ -278,7 +278,7 @@ describe("pulling", () => {
 
   test("asks the next holder as well when a pull of a few ops is overdue", () => {
     const fra = fraThatPulls(HEDGED_OPS_MAX);
-    const overdueAtMs = 1_000 + 80 + PULL_PATIENCE_MS;
+    const overdueAtMs = 1_000 + 80 + HEDGE_DELAY_MS;
 
     expect(fra.step({ kind: "woke", nowMs: overdueAtMs - 1 })).toEqual([{ kind: "wake", atMs: overdueAtMs }]);
     expect(fra.step({ kind: "woke", nowMs: overdueAtMs })).toEqual([{ kind: "pull", peer: "sin" }]);
@@ -484,8 +484,8 @@ describe("following a topology plan", () => {
 
     const seen = fra.step({ kind: "heads", peer: "sin", held: held([GRU, 1]), closedAgoMs: 0, nowMs: 10 });
 
-    expect(seen).toEqual([{ kind: "wake", atMs: 10 + STREAM_PATIENCE_MS_MIN }]);
-    expect(actions(fra.step({ kind: "woke", nowMs: 10 + STREAM_PATIENCE_MS_MIN }))).toEqual([
+    expect(seen).toEqual([{ kind: "wake", atMs: 10 + STREAM_GRACE_MS_MIN }]);
+    expect(actions(fra.step({ kind: "woke", nowMs: 10 + STREAM_GRACE_MS_MIN }))).toEqual([
       { kind: "pull", peer: "sin" },
     ]);
   });
@@ -564,7 +564,7 @@ describe("a data directory that was restored from a backup", () => {
 describe("an origin that is parked", () => {
   test("is not pulled, and does not delay other origins", () => {
     const fra = fraThatFollowsIad();
-    fra.step({ kind: "parked", origins: [SIN], early: [], nowMs: 10 });
+    fra.step({ kind: "quarantined", origins: [SIN], early: [], nowMs: 10 });
 
     expect(
       fra.step({ kind: "heads", peer: "iad", held: held([IAD, 10], [SIN, 4]), closedAgoMs: 0, nowMs: 20 }),
@@ -576,19 +576,21 @@ describe("an origin that is parked", () => {
 
   test("is pulled like any other once it is released", () => {
     const fra = fraThatFollowsIad();
-    fra.step({ kind: "parked", origins: [SIN], early: [], nowMs: 10 });
+    fra.step({ kind: "quarantined", origins: [SIN], early: [], nowMs: 10 });
     fra.step({ kind: "heads", peer: "iad", held: held([IAD, 10], [SIN, 4]), closedAgoMs: 0, nowMs: 20 });
 
-    expect(fra.step({ kind: "parked", origins: [], early: [], nowMs: 30 })).toEqual([{ kind: "pull", peer: "iad" }]);
+    expect(fra.step({ kind: "quarantined", origins: [], early: [], nowMs: 30 })).toEqual([
+      { kind: "pull", peer: "iad" },
+    ]);
   });
 
   test("is pulled at once when it is released, even if sessions were refused because of it", () => {
     const fra = fraThatFollowsIad();
     fra.step({ kind: "heads", peer: "iad", held: held([IAD, 10], [SIN, 4]), closedAgoMs: 0, nowMs: 10 });
     fra.step({ kind: "pulled", peer: "iad", outcome: "refused", nowMs: 20 });
-    fra.step({ kind: "parked", origins: [SIN], early: [], nowMs: 30 });
+    fra.step({ kind: "quarantined", origins: [SIN], early: [], nowMs: 30 });
 
-    expect(fra.step({ kind: "parked", origins: [], early: [], nowMs: 40 })).toContainEqual({
+    expect(fra.step({ kind: "quarantined", origins: [], early: [], nowMs: 40 })).toContainEqual({
       kind: "pull",
       peer: "iad",
     });
@@ -710,7 +712,7 @@ describe("a peer that goes on under a new origin", () => {
   function afterSeal(parked: { origins: Origin[]; early: Origin[] } = { origins: [], early: [] }): Replication {
     const fra = fraThatFollowsIad();
     fra.step({ kind: "heads", peer: "iad", held: held([IAD, 10]), closedAgoMs: 0, nowMs: 1_000 });
-    fra.step({ kind: "parked", ...parked, nowMs: 2_000 });
+    fra.step({ kind: "quarantined", ...parked, nowMs: 2_000 });
     fra.step({ kind: "appeared", peer: "iad", origin: GRU, boot: 2, roundTripMs: 80, nowMs: 5_000 });
     fra.step({ kind: "heads", peer: "iad", held: held([IAD, 12]), closedAgoMs: 0, nowMs: 5_000 });
     return fra;

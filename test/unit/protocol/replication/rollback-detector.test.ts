@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import {
   ASK_RETRY_MS,
-  PATIENCE_MS,
+  CONFIRM_TIMEOUT_MS,
   RollbackDetector,
   type RollbackEffect,
 } from "../../../../nodes/protocol/replication/rollback-detector.ts";
@@ -15,11 +15,11 @@ function looked(machine: RollbackDetector, nowMs: number, members: Readonly<Reco
     isGone: peer.startsWith("gone"),
   }));
   const witnesses = views.flatMap(({ peer, isGone }) => (isGone || peer.startsWith("seed") ? [] : [peer]));
-  return machine.step({ kind: "looked", members: views, witnesses, nowMs });
+  return machine.step({ kind: "members", members: views, witnesses, nowMs });
 }
 
 function told(machine: RollbackDetector, nowMs: number, peer: string, said: { head: number; witnesses?: string[] }) {
-  return machine.step({ kind: "told", peer, node: peer, witnesses: [], ...said, nowMs });
+  return machine.step({ kind: "answered", peer, node: peer, witnesses: [], ...said, nowMs });
 }
 
 function unconfirmedBy(node: string): RollbackEffect {
@@ -36,11 +36,11 @@ describe("a node that has written before", () => {
 
     expect(first).toEqual([
       { kind: "ask", peer: "iad" },
-      { kind: "wake", atMs: PATIENCE_MS },
+      { kind: "wake", atMs: CONFIRM_TIMEOUT_MS },
     ]);
     expect(again).toEqual([
       { kind: "ask", peer: "sin" },
-      { kind: "wake", atMs: PATIENCE_MS },
+      { kind: "wake", atMs: CONFIRM_TIMEOUT_MS },
     ]);
   });
 
@@ -58,42 +58,42 @@ describe("a node that has written before", () => {
     told(fra, 90, "iad", { head: 5 });
     const first = fra.step({ kind: "write", nowMs: 100 });
 
-    expect(first).toEqual([{ kind: "wake", atMs: PATIENCE_MS }]);
-    expect(fra.step({ kind: "woke", nowMs: PATIENCE_MS })).toEqual([unconfirmedBy("sin")]);
+    expect(first).toEqual([{ kind: "wake", atMs: CONFIRM_TIMEOUT_MS }]);
+    expect(fra.step({ kind: "woke", nowMs: CONFIRM_TIMEOUT_MS })).toEqual([unconfirmedBy("sin")]);
   });
 
   test("also waits for a member that joined after its backup was made", () => {
     const fra = new RollbackDetector(5, 0);
     looked(fra, 10, { iad: "reachable" });
 
-    expect(told(fra, 90, "iad", { head: 5, witnesses: ["sin"] })).toEqual([{ kind: "wake", atMs: PATIENCE_MS }]);
-    expect(fra.step({ kind: "write", nowMs: PATIENCE_MS })).toEqual([unconfirmedBy("sin")]);
+    expect(told(fra, 90, "iad", { head: 5, witnesses: ["sin"] })).toEqual([{ kind: "wake", atMs: CONFIRM_TIMEOUT_MS }]);
+    expect(fra.step({ kind: "write", nowMs: CONFIRM_TIMEOUT_MS })).toEqual([unconfirmedBy("sin")]);
   });
 
   test("keeps its origin when only a seed is silent that is no member's address", () => {
     const fra = new RollbackDetector(5, 0);
     looked(fra, 10, { iad: "reachable", seed: "unreachable" });
 
-    expect(told(fra, PATIENCE_MS, "iad", { head: 5 })).toEqual([INTACT]);
+    expect(told(fra, CONFIRM_TIMEOUT_MS, "iad", { head: 5 })).toEqual([INTACT]);
   });
 
   test.each(["iad", "seed"])("gives up its origin at the first write, without any answer from %s", (peer) => {
     const fra = new RollbackDetector(5, 0);
     looked(fra, 10, { [peer]: "unreachable" });
 
-    expect(fra.step({ kind: "woke", nowMs: PATIENCE_MS })).toEqual([]);
+    expect(fra.step({ kind: "woke", nowMs: CONFIRM_TIMEOUT_MS })).toEqual([]);
     expect(fra.step({ kind: "write", nowMs: 60_000 })).toEqual([unconfirmedBy(peer)]);
   });
 
   test("keeps asking while nothing is to be written, and repeats the questions that failed", () => {
     const fra = new RollbackDetector(5, 0);
     looked(fra, 10, { iad: "reachable" });
-    const failed = fra.step({ kind: "failed", peer: "iad", nowMs: PATIENCE_MS + 1 });
-    const woken = fra.step({ kind: "woke", nowMs: PATIENCE_MS + 1 + ASK_RETRY_MS });
+    const failed = fra.step({ kind: "failed", peer: "iad", nowMs: CONFIRM_TIMEOUT_MS + 1 });
+    const woken = fra.step({ kind: "woke", nowMs: CONFIRM_TIMEOUT_MS + 1 + ASK_RETRY_MS });
 
-    expect(failed).toEqual([{ kind: "wake", atMs: PATIENCE_MS + 1 + ASK_RETRY_MS }]);
+    expect(failed).toEqual([{ kind: "wake", atMs: CONFIRM_TIMEOUT_MS + 1 + ASK_RETRY_MS }]);
     expect(woken).toEqual([{ kind: "ask", peer: "iad" }]);
-    expect(told(fra, PATIENCE_MS + 600, "iad", { head: 0 })).toEqual([INTACT]);
+    expect(told(fra, CONFIRM_TIMEOUT_MS + 600, "iad", { head: 0 })).toEqual([INTACT]);
   });
 
   test("learns from the first peer that knows more of its ops that its directory was restored from a backup", () => {
@@ -109,14 +109,14 @@ describe("a node that has written before", () => {
   test("also asks nodes that have left or were evicted, but does not depend on their answers", () => {
     const fra = new RollbackDetector(5, 0);
     const first = looked(fra, 10, { "gone-1": "reachable", "gone-2": "unreachable" });
-    const failed = fra.step({ kind: "failed", peer: "gone-1", nowMs: PATIENCE_MS - 1 });
+    const failed = fra.step({ kind: "failed", peer: "gone-1", nowMs: CONFIRM_TIMEOUT_MS - 1 });
 
     expect(first).toEqual([
       { kind: "ask", peer: "gone-1" },
-      { kind: "wake", atMs: PATIENCE_MS },
+      { kind: "wake", atMs: CONFIRM_TIMEOUT_MS },
     ]);
-    expect(failed).toEqual([{ kind: "wake", atMs: PATIENCE_MS }]);
-    expect(fra.step({ kind: "woke", nowMs: PATIENCE_MS })).toEqual([INTACT]);
+    expect(failed).toEqual([{ kind: "wake", atMs: CONFIRM_TIMEOUT_MS }]);
+    expect(fra.step({ kind: "woke", nowMs: CONFIRM_TIMEOUT_MS })).toEqual([INTACT]);
   });
 
   test("may write at once when no other node is configured", () => {

@@ -13,7 +13,7 @@ import { decodeVersionVector, encodeVersionVector } from "../../shared/crdt/vers
 import { unreachable } from "../../shared/invariant.ts";
 import { ANTI_ENTROPY_GROUPS, ANTI_ENTROPY_LANES } from "../../shared/limits.ts";
 import type { AuditAnswer, AuditQuestion, LaneFrame } from "../ports/peers.ts";
-import { MalformedMessageError, present } from "./fields.ts";
+import { MalformedMessageError, required } from "./fields.ts";
 import { pack, unpack } from "./pack.ts";
 
 const SUM_BYTES = 16;
@@ -46,13 +46,13 @@ export function auditAnswerFromMessage({ isReady, held, sums }: AuditAnswer__Out
   return { isReady, held: decodeVersionVector(held), sums: sumsFromBytes(sums) };
 }
 
-type AskedLane = [lane: number, known: readonly bigint[]];
+type LaneArgs = [lane: number, known: readonly bigint[]];
 
 export function auditLaneRequestToMessage(lane: number, known: readonly bigint[]): AuditLaneRequest {
   return { lane, known: sumsToBytes(known) };
 }
 
-export function auditLaneRequestFromMessage({ lane, known }: AuditLaneRequest__Output): AskedLane {
+export function auditLaneRequestFromMessage({ lane, known }: AuditLaneRequest__Output): LaneArgs {
   if (lane >= ANTI_ENTROPY_LANES) throw new MalformedMessageError("an audit asks for a lane that there is");
   return [lane, sumsFromBytes(known)];
 }
@@ -70,10 +70,10 @@ export function laneFrameToMessage(frame: LaneFrame): AuditLaneFrameMessage {
 
 export function laneFrameFromMessage(message: AuditLaneFrame__Output): LaneFrame {
   if (message.frame === "changes") {
-    const { packed } = present(message.changes, "a frame holds no changes");
+    const { packed } = required(message.changes, "a frame holds no changes");
     return { kind: "changes", changes: unpack(packed) };
   }
-  const { fingerprints } = present(message.unknown, "an audit brought a frame of no known kind");
+  const { fingerprints } = required(message.unknown, "an audit brought a frame of no known kind");
   return { kind: "unknown", fingerprints: sumsFromBytes(fingerprints) };
 }
 

@@ -1,11 +1,11 @@
 import { describe, expect, test } from "vitest";
 import {
+  type AntiEntropyEffect,
+  AntiEntropyMachine,
   AUDIT_RECHECK_MS,
   AUDIT_RECHECKS_MAX,
-  Audit,
-  type AuditEffect,
   type Observation,
-} from "../../../nodes/protocol/audit.ts";
+} from "../../../nodes/protocol/anti-entropy.ts";
 import { parseOrigin } from "../../../shared/cluster/identity.ts";
 import { VersionVector } from "../../../shared/crdt/version-vector.ts";
 import { ANTI_ENTROPY_PERIOD_MS } from "../../../shared/limits.ts";
@@ -35,7 +35,10 @@ function held(ofFra: number, ofIad: number): VersionVector {
 }
 
 /** The effects of each look at iad, all at time 0. */
-function look(audit: Audit, ...observations: readonly Observation[]): readonly (readonly AuditEffect[])[] {
+function look(
+  audit: AntiEntropyMachine,
+  ...observations: readonly Observation[]
+): readonly (readonly AntiEntropyEffect[])[] {
   return observations.map((one) => {
     audit.step({ kind: "woke", peers: ["iad", "sin"], chance: 0, nowMs: 0 });
     return audit.step({ kind: "compared", peer: "iad", observation: one, nowMs: 0 });
@@ -46,7 +49,7 @@ const SAME_EVERY_TIME = observation([9, 9], { 7: [1n, 2n] });
 
 describe("an audit", () => {
   test("compares with one randomly chosen peer at a time", () => {
-    const audit = new Audit();
+    const audit = new AntiEntropyMachine();
 
     expect(audit.step({ kind: "woke", peers: ["iad", "sin"], chance: 0.5, nowMs: 0 })).toEqual([
       { kind: "compare", peer: "sin" },
@@ -55,7 +58,7 @@ describe("an audit", () => {
   });
 
   test("that finds no difference, no peer or no answer is over until the next one", () => {
-    const audit = new Audit();
+    const audit = new AntiEntropyMachine();
 
     expect(look(audit, observation([9, 9], {}))).toEqual([[NEXT_AUDIT]]);
     expect(audit.step({ kind: "woke", peers: [], chance: 0.9, nowMs: 0 })).toEqual([NEXT_AUDIT]);
@@ -64,7 +67,7 @@ describe("an audit", () => {
   });
 
   test("repairs an unexplained difference at the third comparison", () => {
-    expect(look(new Audit(), SAME_EVERY_TIME, SAME_EVERY_TIME, SAME_EVERY_TIME)).toEqual([
+    expect(look(new AntiEntropyMachine(), SAME_EVERY_TIME, SAME_EVERY_TIME, SAME_EVERY_TIME)).toEqual([
       [NEXT_LOOK],
       [NEXT_LOOK],
       [{ kind: "repair", peer: "iad", lanes: [7] }, NEXT_AUDIT],
@@ -76,7 +79,7 @@ describe("an audit", () => {
     const second = observation([9, 9], { 7: [1n, 2n], 8: [3n, 5n] });
     const third = observation([9, 9], { 7: [1n, 2n], 8: [3n, 5n], 9: [5n, 6n] });
 
-    expect(look(new Audit(), first, second, third).at(-1)).toEqual([
+    expect(look(new AntiEntropyMachine(), first, second, third).at(-1)).toEqual([
       { kind: "repair", peer: "iad", lanes: [7] },
       NEXT_AUDIT,
     ]);
@@ -88,7 +91,7 @@ describe("an audit", () => {
   ] as const)("waits as long as %s ops that the other held at the first comparison", (_who, heads) => {
     const behind = observation(heads, { 7: [1n, 2n] });
 
-    const looks = look(new Audit(), behind, behind, behind, behind, SAME_EVERY_TIME, SAME_EVERY_TIME);
+    const looks = look(new AntiEntropyMachine(), behind, behind, behind, behind, SAME_EVERY_TIME, SAME_EVERY_TIME);
 
     expect(looks).toEqual([
       [NEXT_LOOK],
@@ -105,14 +108,14 @@ describe("an audit", () => {
       observation([9, 9], { 7: [1n, BigInt(index)] }),
     );
 
-    const looks = look(new Audit(), ...restless);
+    const looks = look(new AntiEntropyMachine(), ...restless);
 
     expect(looks.slice(0, -1)).toEqual(Array.from({ length: AUDIT_RECHECKS_MAX }, () => [NEXT_LOOK]));
     expect(looks.at(-1)).toEqual([NEXT_AUDIT]);
   });
 
   test("continues with the peer that it suspects, whichever peer is chosen, and drops the suspicion when the peer is gone", () => {
-    const audit = new Audit();
+    const audit = new AntiEntropyMachine();
     look(audit, SAME_EVERY_TIME, SAME_EVERY_TIME);
 
     expect(audit.step({ kind: "woke", peers: ["iad", "sin"], chance: 0.9, nowMs: 0 })).toEqual([
@@ -126,7 +129,7 @@ describe("an audit", () => {
   });
 
   test("ignores answers that it did not ask for", () => {
-    const audit = new Audit();
+    const audit = new AntiEntropyMachine();
 
     expect(audit.step({ kind: "compared", peer: "iad", observation: SAME_EVERY_TIME, nowMs: 0 })).toEqual([]);
     expect(audit.step({ kind: "failed", peer: "iad", nowMs: 0 })).toEqual([]);

@@ -2,14 +2,14 @@
 import type { Client, ClientReadableStream, Metadata } from "@grpc/grpc-js";
 import { PeerError } from "../../../shared/cluster/peer-error.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
-import { passThrough, received, send } from "../call/messages.ts";
-import { type Connection, readyUnlessAborted } from "./connection.ts";
+import { passThrough, readMessages, writeMessages } from "../call/messages.ts";
+import { type PeerConnection, readyUnlessAborted } from "./connection.ts";
 import type { GrpcTransport } from "./grpc-transport.ts";
 import { withoutStacks } from "./omit-stacks.ts";
-import { Outcomes } from "./outcomes.ts";
+import { CallOutcomes } from "./outcomes.ts";
 
-export type CallsDeps = {
-  readonly connection: Connection<GrpcTransport>;
+export type GrpcCallsDeps = {
+  readonly connection: PeerConnection<GrpcTransport>;
   /** Sent with every call. */
   readonly metadata: () => Metadata;
   readonly telemetry: Telemetry;
@@ -17,47 +17,47 @@ export type CallsDeps = {
 
 type Running = { readonly cancel: () => void };
 
-export class Calls {
-  readonly #deps: CallsDeps;
-  readonly #outcomes: Outcomes;
+export class GrpcCalls {
+  readonly #deps: GrpcCallsDeps;
+  readonly #outcomes: CallOutcomes;
   readonly #running = new Set<Running>();
 
-  constructor(deps: CallsDeps) {
+  constructor(deps: GrpcCallsDeps) {
     this.#deps = deps;
-    this.#outcomes = new Outcomes(deps.connection.address, deps.telemetry);
+    this.#outcomes = new CallOutcomes(deps.connection.address, deps.telemetry);
   }
 
   /** `decode` parses the response; an error that it throws counts as the peer's failure. */
-  async ask<Answer>(
+  async unary<Result>(
     path: string,
     request: Buffer,
-    read: (response: Buffer) => Answer,
+    decode: (response: Buffer) => Result,
     signal: AbortSignal,
-  ): Promise<Answer> {
-    return await this.#outcomes.one(path, signal, async () => {
+  ): Promise<Result> {
+    return await this.#outcomes.trackUnary(path, signal, async () => {
       const { client } = await readyUnlessAborted(this.#deps.connection, signal);
-      return read(await this.#answerOf(client, path, request, signal));
+      return decode(await this.#callUnary(client, path, request, signal));
     });
   }
 
   /** A server-streaming call. It starts when iteration starts, and leaving the iteration cancels it. */
-  stream<Answer>(
+  stream<Result>(
     path: string,
     request: Buffer,
-    read: (response: Buffer) => Answer,
+    decode: (response: Buffer) => Result,
     signal: AbortSignal,
-  ): AsyncIterable<Answer> {
-    return this.#outcomes.many(path, signal, this.#streamed(path, request, read, signal));
+  ): AsyncIterable<Result> {
+    return this.#outcomes.trackStream(path, signal, this.#callStream(path, request, decode, signal));
   }
 
   /** A bidirectional call. `requests` is closed when either side ends the call; if it throws, the call fails. */
-  exchange<Answer>(
+  duplex<Result>(
     path: string,
     requests: AsyncIterable<Buffer>,
-    read: (response: Buffer) => Answer,
+    decode: (response: Buffer) => Result,
     signal: AbortSignal,
-  ): AsyncIterable<Answer> {
-    return this.#outcomes.many(path, signal, this.#exchanged(path, requests, read, signal));
+  ): AsyncIterable<Result> {
+    return this.#outcomes.trackStream(path, signal, this.#callDuplex(path, requests, decode, signal));
   }
 
   /** Ends all running calls, as if the connection had broken. */
@@ -66,7 +66,7 @@ export class Calls {
     for (const call of this.#running) call.cancel();
   }
 
-  async #answerOf(client: Client, path: string, request: Buffer, signal: AbortSignal): Promise<Buffer> {
+  async #callUnary(client: Client, path: string, request: Buffer, signal: AbortSignal): Promise<Buffer> {
     const answer = Promise.withResolvers<Buffer>();
     const metadata = this.#deps.metadata();
     const call = withoutStacks(() =>
@@ -83,31 +83,31 @@ export class Calls {
     }
   }
 
-  async *#streamed<Answer>(
+  async *#callStream<Result>(
     path: string,
     request: Buffer,
-    read: (response: Buffer) => Answer,
+    decode: (response: Buffer) => Result,
     signal: AbortSignal,
-  ): AsyncGenerator<Answer, void> {
+  ): AsyncGenerator<Result, void> {
     const { client } = await readyUnlessAborted(this.#deps.connection, signal);
     const metadata = this.#deps.metadata();
     const call = withoutStacks(() => client.makeServerStreamRequest(path, passThrough, passThrough, request, metadata));
-    yield* this.#received(call, read, signal);
+    yield* this.#readResponses(call, decode, signal);
   }
 
-  async *#exchanged<Answer>(
+  async *#callDuplex<Result>(
     path: string,
     requests: AsyncIterable<Buffer>,
-    read: (response: Buffer) => Answer,
+    decode: (response: Buffer) => Result,
     signal: AbortSignal,
-  ): AsyncGenerator<Answer, void> {
+  ): AsyncGenerator<Result, void> {
     const { client } = await readyUnlessAborted(this.#deps.connection, signal);
     const call = withoutStacks(() =>
       client.makeBidiStreamRequest(path, passThrough, passThrough, this.#deps.metadata()),
     );
-    const over = new AbortController();
+    const finished = new AbortController();
     const failures: PeerError[] = [];
-    send(requests, call, over.signal).then(
+    writeMessages(requests, call, finished.signal).then(
       () => call.end(),
       (cause: unknown) => {
         failures.push(new PeerError("failed", "the request ended early", { cause }));
@@ -115,27 +115,27 @@ export class Calls {
       },
     );
     try {
-      yield* this.#received(call, read, signal);
+      yield* this.#readResponses(call, decode, signal);
     } catch (cause) {
       throw failures[0] ?? cause;
     } finally {
-      over.abort();
+      finished.abort();
     }
   }
 
-  async *#received<Answer>(
+  async *#readResponses<Result>(
     call: ClientReadableStream<Buffer>,
-    read: (response: Buffer) => Answer,
+    decode: (response: Buffer) => Result,
     signal: AbortSignal,
-  ): AsyncGenerator<Answer, void> {
+  ): AsyncGenerator<Result, void> {
     // Once the iteration is left, nothing else listens for the call's last error, and an `error` event without a
     // listener ends the process.
     call.on("error", ignore);
     const release = this.#cancelOn(signal, call);
     try {
-      for await (const response of received<Buffer>(call)) {
+      for await (const response of readMessages<Buffer>(call)) {
         signal.throwIfAborted();
-        yield read(response);
+        yield decode(response);
       }
     } finally {
       release();

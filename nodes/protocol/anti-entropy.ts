@@ -21,6 +21,7 @@ import type { VersionVector } from "../../shared/crdt/version-vector.ts";
 import { unreachable } from "../../shared/invariant.ts";
 import { ANTI_ENTROPY_PERIOD_MS } from "../../shared/limits.ts";
 import type { Machine } from "./machine.ts";
+import type { PeerKey } from "./replication/spread.ts";
 
 /** Delay before a difference is checked again: the missing op may be in flight. */
 export const AUDIT_RECHECK_MS = 5_000;
@@ -28,8 +29,6 @@ export const AUDIT_RECHECK_MS = 5_000;
 const AUDIT_OBSERVATIONS = 3;
 /** Comparisons with one peer while the differences keep changing; after that they are left to the next round. */
 export const AUDIT_RECHECKS_MAX = 12;
-
-export type PeerKey = string;
 
 /** Result of one comparison: the lanes whose sums differ, and what each side held at that moment. */
 export type Observation = {
@@ -41,16 +40,16 @@ export type Observation = {
 export type LaneSums = { readonly own: bigint; readonly peer: bigint };
 
 /** Returns the lanes of `before` whose difference is not explained by ops that were in flight at that time. */
-export function unexplained(before: Observation, now: Observation): readonly number[] {
-  return hasArrived(before, now) ? unchanged(before, now) : [];
+export function unexplainedLanes(before: Observation, now: Observation): readonly number[] {
+  return haveCaughtUp(before, now) ? unchangedLanes(before, now) : [];
 }
 
 /** Reports whether each side holds everything that the other held at `before`. */
-export function hasArrived(before: Observation, now: Observation): boolean {
+export function haveCaughtUp(before: Observation, now: Observation): boolean {
   return now.ownHeld.covers(before.peerHeld) && now.peerHeld.covers(before.ownHeld);
 }
 
-function unchanged(before: Observation, now: Observation): readonly number[] {
+function unchangedLanes(before: Observation, now: Observation): readonly number[] {
   return [...before.lanes].flatMap(([lane, sums]) => {
     const after = now.lanes.get(lane);
     return after?.own === sums.own && after.peer === sums.peer ? [lane] : [];
@@ -58,7 +57,7 @@ function unchanged(before: Observation, now: Observation): readonly number[] {
 }
 
 /** `nowMs` is from one monotonic clock. */
-export type AuditInput = { readonly nowMs: number } & (
+export type AntiEntropyInput = { readonly nowMs: number } & (
   | {
       readonly kind: "woke";
       /** Peers that can be reached. */
@@ -71,7 +70,7 @@ export type AuditInput = { readonly nowMs: number } & (
   | { readonly kind: "failed"; readonly peer: PeerKey }
 );
 
-export type AuditEffect =
+export type AntiEntropyEffect =
   /** Answered by `compared` or `failed`. */
   | { readonly kind: "compare"; readonly peer: PeerKey }
   /** Merge what the peer has in these lanes, and raise the alarm. */
@@ -84,13 +83,13 @@ type Suspicion = {
   /** First observation of the difference, reduced to the lanes that have differed in the same way ever since. */
   readonly first: Observation;
   readonly observations: number;
-  readonly looks: number;
+  readonly comparisons: number;
 };
 
-export class Audit implements Machine<AuditInput, AuditEffect> {
+export class AntiEntropyMachine implements Machine<AntiEntropyInput, AntiEntropyEffect> {
   readonly #periodMs: number;
   readonly #recheckMs: number;
-  #asked: PeerKey | undefined;
+  #pendingPeer: PeerKey | undefined;
   #suspicion: Suspicion | undefined;
 
   /** Compares with one peer every `periodMs`. A difference is checked again sooner, after `AUDIT_RECHECK_MS`. */
@@ -99,53 +98,55 @@ export class Audit implements Machine<AuditInput, AuditEffect> {
     this.#recheckMs = Math.min(AUDIT_RECHECK_MS, periodMs);
   }
 
-  step(input: AuditInput): readonly AuditEffect[] {
+  step(input: AntiEntropyInput): readonly AntiEntropyEffect[] {
     switch (input.kind) {
       case "woke":
-        return this.#woke(input.peers, input);
+        return this.#onWake(input.peers, input);
       case "compared":
-        if (input.peer !== this.#asked) return [];
-        this.#asked = undefined;
-        return this.#compared(input.peer, input.observation, input.nowMs);
+        if (input.peer !== this.#pendingPeer) return [];
+        this.#pendingPeer = undefined;
+        return this.#onCompared(input.peer, input.observation, input.nowMs);
       case "failed":
-        if (input.peer !== this.#asked) return [];
-        this.#asked = undefined;
-        return this.#rest(input.nowMs);
+        if (input.peer !== this.#pendingPeer) return [];
+        this.#pendingPeer = undefined;
+        return this.#scheduleNextRound(input.nowMs);
       default:
         return unreachable(input);
     }
   }
 
-  #woke(peers: readonly PeerKey[], { chance, nowMs }: { readonly chance: number; readonly nowMs: number }) {
-    if (this.#asked !== undefined) return [];
+  #onWake(peers: readonly PeerKey[], { chance, nowMs }: { readonly chance: number; readonly nowMs: number }) {
+    if (this.#pendingPeer !== undefined) return [];
     const suspect = this.#suspicion?.peer;
     const peer = suspect !== undefined && peers.includes(suspect) ? suspect : peers[Math.floor(chance * peers.length)];
     if (peer !== suspect) this.#suspicion = undefined;
-    if (peer === undefined) return this.#rest(nowMs);
-    this.#asked = peer;
+    if (peer === undefined) return this.#scheduleNextRound(nowMs);
+    this.#pendingPeer = peer;
     return [{ kind: "compare", peer } as const];
   }
 
-  #compared(peer: PeerKey, observation: Observation, nowMs: number): readonly AuditEffect[] {
-    if (observation.lanes.size === 0) return this.#rest(nowMs);
+  #onCompared(peer: PeerKey, observation: Observation, nowMs: number): readonly AntiEntropyEffect[] {
+    if (observation.lanes.size === 0) return this.#scheduleNextRound(nowMs);
     const last = this.#suspicion;
-    const looks = (last?.looks ?? 0) + 1;
-    if (looks > AUDIT_RECHECKS_MAX) return this.#rest(nowMs);
+    const comparisons = (last?.comparisons ?? 0) + 1;
+    if (comparisons > AUDIT_RECHECKS_MAX) return this.#scheduleNextRound(nowMs);
 
-    const still = last === undefined ? [] : unchanged(last.first, observation);
+    const still = last === undefined ? [] : unchangedLanes(last.first, observation);
     if (last === undefined || still.length === 0) {
-      this.#suspicion = { peer, first: observation, observations: 1, looks };
+      this.#suspicion = { peer, first: observation, observations: 1, comparisons };
       return [{ kind: "wake", atMs: nowMs + this.#recheckMs }];
     }
-    const observations = last.observations + (unexplained(last.first, observation).length > 0 ? 1 : 0);
-    if (observations >= AUDIT_OBSERVATIONS) return [{ kind: "repair", peer, lanes: still }, ...this.#rest(nowMs)];
+    const observations = last.observations + (unexplainedLanes(last.first, observation).length > 0 ? 1 : 0);
+    if (observations >= AUDIT_OBSERVATIONS) {
+      return [{ kind: "repair", peer, lanes: still }, ...this.#scheduleNextRound(nowMs)];
+    }
     const lanes = new Map([...last.first.lanes].filter(([lane]) => still.includes(lane)));
-    this.#suspicion = { peer, first: { ...last.first, lanes }, observations, looks };
+    this.#suspicion = { peer, first: { ...last.first, lanes }, observations, comparisons };
     return [{ kind: "wake", atMs: nowMs + this.#recheckMs }];
   }
 
   /** Schedules the next round, which picks a peer at random. */
-  #rest(nowMs: number): readonly AuditEffect[] {
+  #scheduleNextRound(nowMs: number): readonly AntiEntropyEffect[] {
     this.#suspicion = undefined;
     return [{ kind: "wake", atMs: nowMs + this.#periodMs }];
   }
