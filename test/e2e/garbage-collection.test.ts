@@ -10,7 +10,7 @@ import { type } from "../support/clients/cli-session.ts";
 import { RegionClient, sha256 } from "../support/clients/region-client.ts";
 import { eventually } from "../support/eventually.ts";
 import { effort } from "../support/runner/effort.ts";
-import { manifestOf } from "../support/simulated/blob-cluster.ts";
+import { manifestOf } from "../support/simulated/sim-cluster.ts";
 
 const PUSHES = effort(100, 2_000);
 const FAULTS = effort(2, 12);

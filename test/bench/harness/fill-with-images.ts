@@ -10,8 +10,8 @@ import { digestOf } from "../../../shared/oci/digest.ts";
 import { OCI_IMAGE_MANIFEST } from "../../../shared/oci/media-types.ts";
 import { parseRepositoryName, parseTag } from "../../../shared/oci/reference.ts";
 import { type ScanResult, VERDICTS } from "../../../shared/security/verdict.ts";
-import { manifestOf } from "../../support/simulated/blob-cluster.ts";
 import { Recorded } from "../../support/simulated/pulling-node.ts";
+import { manifestOf } from "../../support/simulated/sim-cluster.ts";
 
 export const REPOSITORIES = 100;
 

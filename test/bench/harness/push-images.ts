@@ -1,7 +1,7 @@
 /** Numbered images of five small blobs, four of which all of them share. */
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { OCI_IMAGE_MANIFEST } from "../../../shared/oci/media-types.ts";
-import { manifestOf } from "../../support/simulated/blob-cluster.ts";
+import { manifestOf } from "../../support/simulated/sim-cluster.ts";
 import { type Address, Exchange, expectStatus, requestHead } from "./exchange.ts";
 import { REPOSITORIES } from "./fill-with-images.ts";
 

@@ -1,13 +1,13 @@
 import { expect, test } from "vitest";
 import { sampleSeeds } from "../../support/runner/effort.ts";
-import { BlobCluster, Member, SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { Member, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { AUTH, accountsOf, change, mayPull, phaseOf, reposOf } from "./secure-cluster.ts";
 
 const NAMES = ["eu-1", "us-1", "ap-1"];
 const SETTLE_MS = 30_000;
 
-async function startWithAlice(): Promise<BlobCluster> {
-  const cluster = await BlobCluster.start(NAMES, { config: AUTH });
+async function startWithAlice(): Promise<SimCluster> {
+  const cluster = await SimCluster.start(NAMES, { config: AUTH });
   await cluster
     .at("eu-1")
     .run(async ({ manageAccounts }) => await manageAccounts.add("admin", "alice", { kind: "user", hash: "first" }));
@@ -21,7 +21,7 @@ const kindsOf = (member: Member, name: string) =>
     ?.map(({ kind }) => kind);
 
 /** A node that is not in the others' `join`. */
-const newNode = (cluster: BlobCluster, name: string): Member => new Member(cluster, name);
+const newNode = (cluster: SimCluster, name: string): Member => new Member(cluster, name);
 
 test("a revocation reaches the other regions within a second", async () => {
   const cluster = await startWithAlice();
@@ -131,7 +131,7 @@ test("a new node without auth closes before it receives anything, and stays clos
 });
 
 test("one node turns accounts on for all, and a member that is too old exchanges nothing more until it is upgraded", async () => {
-  const cluster = await BlobCluster.start(NAMES);
+  const cluster = await SimCluster.start(NAMES);
   const [eu, us, ap] = [cluster.at("eu-1"), cluster.at("us-1"), cluster.at("ap-1")];
   const restart = async (member: Member, settings: Parameters<Member["start"]>[0]): Promise<void> => {
     await member.stop();

@@ -8,7 +8,7 @@ import { DOMAIN_NAME, DOMAINS } from "../../../shared/auth/trust-domain.ts";
 import { documentKey } from "../../../shared/crdt/document.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { parseRepositoryName } from "../../../shared/oci/reference.ts";
-import { BlobCluster, Member, SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { Member, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 import {
   AUTH,
   accountsOf,
@@ -39,7 +39,7 @@ async function review(at: Member, { name }: Member) {
 }
 
 async function start(config: object = AUTH, hasPassword = config === AUTH) {
-  const cluster = await BlobCluster.start(["eu-1", "us-1"], { config });
+  const cluster = await SimCluster.start(["eu-1", "us-1"], { config });
   const [eu, us] = [cluster.at("eu-1"), cluster.at("us-1")];
   const settle = async () => await cluster.world.runFor(6_000);
   await push(eu, "genuine");

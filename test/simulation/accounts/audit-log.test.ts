@@ -9,7 +9,7 @@ import type { AccountsPhase } from "../../../nodes/cluster/accounts/enforcement.
 import { FailedLogins } from "../../../nodes/cluster/accounts/failed-logins.ts";
 import { Metadata } from "../../../nodes/storage/metadata/metadata.ts";
 import { parseClusterId, parseNodeId, parseRegion } from "../../../shared/cluster/identity.ts";
-import { BlobCluster, type Member } from "../../support/simulated/blob-cluster.ts";
+import { type Member, SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { AUTH, accountsOf, startPair } from "./secure-cluster.ts";
 
 async function opsOf(at: Member): Promise<number> {
@@ -57,7 +57,7 @@ test("failed logins cost one op a minute, and one entry a day that a restart con
 });
 
 test("failed logins take 30 entries however long they go on, and pages list each entry once", async () => {
-  const cluster = await BlobCluster.start(["eu-1"], { config: AUTH });
+  const cluster = await SimCluster.start(["eu-1"], { config: AUTH });
   const eu = cluster.at("eu-1");
   const { failedLogins, auditLog } = accountsOf(eu);
   for (let day = 0; day < 70; day += 1) {

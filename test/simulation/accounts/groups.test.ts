@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { ACCOUNTS, GRANTS, grantName } from "../../../shared/auth/account.ts";
 import { GROUPS } from "../../../shared/auth/local-group.ts";
-import type { Member } from "../../support/simulated/blob-cluster.ts";
+import type { Member } from "../../support/simulated/sim-cluster.ts";
 import { AUTH, accountsOf, addAlice, grant, mayPull, removeAlice, setPassword, startPair } from "./secure-cluster.ts";
 
 const join = async (at: Member, members = ["alice"]) =>

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import type { Member } from "../../support/simulated/blob-cluster.ts";
+import type { Member } from "../../support/simulated/sim-cluster.ts";
 import { accountsOf, addAlice, hashesOf, startPair } from "./secure-cluster.ts";
 
 /** Returns how long a token would have been held back. */

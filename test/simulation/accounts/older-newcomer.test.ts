@@ -1,10 +1,10 @@
 import { expect, test } from "vitest";
 import type { NodeInfo } from "../../../nodes/ports/peers.ts";
-import { BlobCluster, Member, SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { Member, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { AUTH } from "./secure-cluster.ts";
 
 test("a fresh node of a release without trust domains is told the members as soon as it is trusted", async () => {
-  const cluster = await BlobCluster.start(["eu-1", "ap-1"], { config: AUTH });
+  const cluster = await SimCluster.start(["eu-1", "ap-1"], { config: AUTH });
   // Long enough for the gossip about these two to end.
   await cluster.world.runFor(25_000);
   const old = new Member(cluster, "us-1");

@@ -1,11 +1,11 @@
 import { expect, test } from "vitest";
 import type { RecordedLogin } from "../../../nodes/cluster/accounts/person-logins.ts";
 import { confirmationId, PERSON_LOGINS_MAX } from "../../../shared/auth/person.ts";
-import { BlobCluster, Member, SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { Member, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { AUTH, accountsOf, credentialsOf } from "./secure-cluster.ts";
 
 async function start() {
-  const cluster = await BlobCluster.start(["eu-1", "ap-1"], { config: AUTH });
+  const cluster = await SimCluster.start(["eu-1", "ap-1"], { config: AUTH });
   const [eu, ap] = [cluster.at("eu-1"), cluster.at("ap-1")];
   const settle = async () => await cluster.world.runFor(4_000);
   const duringCut = async <Result>(act: () => Promise<Result>): Promise<Result> => {

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { BlobCluster } from "../../support/simulated/blob-cluster.ts";
+import { SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { AUTH, accountsOf, credentialsOf, hashesOf } from "./secure-cluster.ts";
 
 const RULE = { name: "job", issuer: "https://issuer.test", audience: "registry", claims: { "a.b": "c" } };
@@ -11,7 +11,7 @@ const files = (...hashes: string[]) => ({
 
 /** Only `eu` is given files, and `ap` shows what has replicated. */
 async function start(oidc: readonly object[]) {
-  const cluster = await BlobCluster.start(["eu-1", "ap-1"], { config: { auth: { ...AUTH.auth, oidc } } });
+  const cluster = await SimCluster.start(["eu-1", "ap-1"], { config: { auth: { ...AUTH.auth, oidc } } });
   const [eu, ap] = [cluster.at("eu-1"), cluster.at("ap-1")];
   const replicated = async () => {
     await cluster.world.runFor(4_000);

@@ -1,11 +1,11 @@
 import { expect, test } from "vitest";
-import { BlobCluster, type Member } from "../../support/simulated/blob-cluster.ts";
+import { type Member, SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { AUTH, addAlice, change, credentialsOf, hashesOf, mayPull, removeAlice } from "./secure-cluster.ts";
 
 const HOUR_MS = 3_600_000;
 
 async function start() {
-  const cluster = await BlobCluster.start(["eu-1", "ap-1"], { config: AUTH });
+  const cluster = await SimCluster.start(["eu-1", "ap-1"], { config: AUTH });
   const [eu, ap] = [cluster.at("eu-1"), cluster.at("ap-1")];
   const settle = async () => await cluster.world.runFor(4_000);
   /** Each act is later by the clock than the one before. */

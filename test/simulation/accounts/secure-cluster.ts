@@ -6,7 +6,7 @@ import { Metadata } from "../../../nodes/storage/metadata/metadata.ts";
 import type { StoredAccount } from "../../../shared/auth/account.ts";
 import type { Permission } from "../../../shared/auth/caller.ts";
 import type { Collection } from "../../../shared/crdt/document.ts";
-import { BlobCluster, type Member } from "../../support/simulated/blob-cluster.ts";
+import { type Member, SimCluster } from "../../support/simulated/sim-cluster.ts";
 
 export const AUTH = { auth: { adminPasswordFile: "password" } };
 
@@ -50,7 +50,7 @@ export async function grant(member: Member, who: string, match: string, right: P
 }
 
 type Pair = {
-  readonly cluster: BlobCluster;
+  readonly cluster: SimCluster;
   readonly eu: Member;
   readonly ap: Member;
   readonly settle: () => Promise<void>;
@@ -66,7 +66,7 @@ type Pair = {
 };
 
 export async function startPair(): Promise<Pair> {
-  const cluster = await BlobCluster.start(["eu-1", "ap-1"], { config: AUTH });
+  const cluster = await SimCluster.start(["eu-1", "ap-1"], { config: AUTH });
   const [eu, ap] = [cluster.at("eu-1"), cluster.at("ap-1")];
   const settle = async () => await cluster.world.runFor(4_000);
   const listAlice = async (member: Member, ...hashes: string[]) => {

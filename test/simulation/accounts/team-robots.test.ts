@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import type { Member } from "../../support/simulated/blob-cluster.ts";
+import type { Member } from "../../support/simulated/sim-cluster.ts";
 import { accountsOf, addAlice, grant, hashesOf, mayPull, removeAlice, startPair } from "./secure-cluster.ts";
 
 const RENEWAL = { hash: "renewed", expiresMs: 2e12, overlapMs: 0 };

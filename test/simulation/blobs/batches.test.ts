@@ -5,7 +5,7 @@ import { partialName } from "../../../nodes/storage/blobs/staging-names.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { parseRepositoryName } from "../../../shared/oci/reference.ts";
 import type { PolicyDocument } from "../../../shared/policy/policy.ts";
-import { BlobCluster, type Member, manifestOf, ROUND_TRIP_MS, SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { type Member, manifestOf, ROUND_TRIP_MS, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { blob, EAGER, LAZY, push } from "../placement/placing.ts";
 
 const MIB = 1024 * 1024;
@@ -28,7 +28,7 @@ function heldBy({ disk }: Member, wanted: readonly Buffer[]): number {
 
 /** Pushes an image in eu that stays there until the policy changes. Counts eu's reads, which `changes` may replace. */
 async function pushed(content: readonly Buffer[], others: readonly string[] = [], wan = {}) {
-  const cluster = await BlobCluster.start(["eu-1", "us-1", ...others], { wan });
+  const cluster = await SimCluster.start(["eu-1", "us-1", ...others], { wan });
   const { world, network } = cluster;
   const [eu, us] = [cluster.at("eu-1"), cluster.at("us-1")];
   const digests = new Set(content.map((bytes) => digestOf(bytes)));
@@ -108,7 +108,7 @@ describe("a new push", () => {
     ["through a gateway", ["us-1", "us-2"], {}],
     ["from older releases", ["us-1"], { protocol: { min: 1, max: 2 } }],
   ])("does not wait for another region's slow link, %s", async (_, inUs, tunables) => {
-    const cluster = await BlobCluster.start(["eu-1", "ap-1", ...inUs], { tunables });
+    const cluster = await SimCluster.start(["eu-1", "ap-1", ...inUs], { tunables });
     await cluster.apply({ replication: [IN_US], bandwidth: [{ from: "ap", to: "us", limit: "1KiB/s" }] });
     for (const layer of blobs(20, 50_000)) await cluster.at("ap-1").push("slow", layer);
 
@@ -181,7 +181,7 @@ describe("the single transfer fetches", () => {
   });
 
   test("everything from an older release, a few blobs at a time", async () => {
-    const cluster = await BlobCluster.start(["eu-1", "us-1"], { tunables: { protocol: { min: 1, max: 2 } } });
+    const cluster = await SimCluster.start(["eu-1", "us-1"], { tunables: { protocol: { min: 1, max: 2 } } });
     const [us, layers] = [cluster.at("us-1"), blobs(40)];
     await cluster.apply({ replication: [LAZY] });
     await cluster.at("eu-1").push("app", ...layers);

@@ -2,7 +2,7 @@
 import { expect, test, vi } from "vitest";
 import { Prng } from "../../../cluster-sim/prng.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
-import { BlobCluster, SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { StoredNode } from "../../support/simulated/stored-node.ts";
 import { censusAt, LAZY } from "../placement/placing.ts";
 
@@ -16,7 +16,7 @@ async function store({ blobs }: StoredNode, number: number): Promise<void> {
 }
 
 test("a clean restart reads no row of a blob", async () => {
-  const cluster = await BlobCluster.start(["eu-1"]);
+  const cluster = await SimCluster.start(["eu-1"]);
   const member = cluster.at("eu-1");
   for (const first of [0, 10]) {
     for (const number of range(first, first + 10)) await member.upload("app", blobOf(number));
@@ -32,7 +32,7 @@ test("a clean restart reads no row of a blob", async () => {
 });
 
 test.for([1, 3])("%i of 3 files that vanish while the node is down are fetched again", async (count) => {
-  const cluster = await BlobCluster.start(["eu-1", "us-1"]);
+  const cluster = await SimCluster.start(["eu-1", "us-1"]);
   const member = cluster.at("eu-1");
   const blobs = range(0, 3).map(blobOf);
   await member.push("app", ...blobs);
@@ -69,7 +69,7 @@ test("all vanished files stop counting before the first loss is written", async 
 });
 
 test.for([0, 1])("no count is fresh while a member lists its files, of which %i vanished", async (vanished) => {
-  const cluster = await BlobCluster.start(["eu-1", "us-1"]);
+  const cluster = await SimCluster.start(["eu-1", "us-1"]);
   const [eu, us] = [cluster.at("eu-1"), cluster.at("us-1")];
   const swept = (): number => us.telemetry.read("meridian_feed_manifests_total", { worker: "census", source: "sweep" });
   await cluster.apply({ replication: [LAZY] });

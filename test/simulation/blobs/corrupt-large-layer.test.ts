@@ -4,16 +4,16 @@ import { wholeSpan } from "../../../nodes/storage/blobs/blob-reader.ts";
 import { HASHED_FIRST_BYTES_MAX } from "../../../shared/limits.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { parseRepositoryName } from "../../../shared/oci/reference.ts";
-import { BlobCluster, type Member, SIGNAL } from "../../support/simulated/blob-cluster.ts";
 import { bytesIn, bytesOf } from "../../support/simulated/pulling-node.ts";
+import { type Member, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 
 const LAYER = bytesOf(HASHED_FIRST_BYTES_MAX + 4);
 const DIGEST = digestOf(LAYER);
 const CORRUPT = Buffer.from(LAYER).fill(0, 70_000, 70_100);
 
 /** eu-1 has the corrupt copy and us-1 a good one. ap-1 has none, and is nearer to eu-1. */
-async function damaged(): Promise<BlobCluster> {
-  const cluster = await BlobCluster.start(["eu-1", "us-1", "ap-1"]);
+async function damaged(): Promise<SimCluster> {
+  const cluster = await SimCluster.start(["eu-1", "us-1", "ap-1"]);
   cluster.network.set(cluster.at("ap-1").name, cluster.at("us-1").name, { latencyMs: 200 });
   await cluster.apply({
     replication: [{ match: "**", regions: { eu: "eager", us: "eager", ap: "lazy" }, minRegions: 1 }],

@@ -6,7 +6,7 @@ import { parseDigest } from "../../../shared/oci/digest.ts";
 import { parseReference, parseRepositoryName } from "../../../shared/oci/reference.ts";
 import type { PolicyDocument } from "../../../shared/policy/policy.ts";
 import { type Content, config, descriptorOf, image, index, layer } from "../../support/fixtures/oci-fixtures.ts";
-import { BlobCluster, ROUND_TRIP_MS, SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { ROUND_TRIP_MS, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 
 const MIB = 1024 * 1024;
 const REPO = parseRepositoryName("app");
@@ -25,7 +25,7 @@ const { a, b, c, d, medium, large } = BLOBS;
 
 /** Images are pushed in eu, and pulled in us, which is lazy. */
 async function start(policy: PolicyDocument = {}, others: readonly string[] = []) {
-  const cluster = await BlobCluster.start(["eu-1", "us-1", ...others], { wan: { bytesPerSecond: 8 * MIB } });
+  const cluster = await SimCluster.start(["eu-1", "us-1", ...others], { wan: { bytesPerSecond: 8 * MIB } });
   await cluster.apply({ ...LAZY, ...policy });
   const [eu, us] = [cluster.at("eu-1"), cluster.at("us-1")];
   return {

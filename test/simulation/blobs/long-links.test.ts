@@ -6,8 +6,8 @@ import type { ReadOptions } from "../../../nodes/ports/peers.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import type { PolicyDocument } from "../../../shared/policy/policy.ts";
 import { sampleSeeds } from "../../support/runner/effort.ts";
-import { BlobCluster, type Member, SIGNAL } from "../../support/simulated/blob-cluster.ts";
 import { bytesOf } from "../../support/simulated/pulling-node.ts";
+import { type Member, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 
 const MIB = 1024 * 1024;
 const LARGE = bytesOf(32 * MIB);
@@ -18,7 +18,7 @@ const LAZY: PolicyDocument = { replication: [{ match: "**", minRegions: 1 }] };
 const EAGER_IN_US: PolicyDocument = { replication: [{ match: "**", regions: { eu: "eager", us: "eager" } }] };
 
 async function start(names: readonly string[], policy = LAZY, wan: Partial<LineQuality> = LONG, config = {}) {
-  const cluster = await BlobCluster.start(names, { wan, config });
+  const cluster = await SimCluster.start(names, { wan, config });
   await cluster.apply(policy);
   return { cluster, eu: cluster.at("eu-1"), last: cluster.at(names.at(-1) ?? "") };
 }
@@ -27,7 +27,7 @@ async function start(names: readonly string[], policy = LAZY, wan: Partial<LineQ
  * Records the reads that `member` answers, and the bytes that it sends. `changes` are laid over their options, and the last
  * chunk of each range waits for `hashed`.
  */
-function watch(cluster: BlobCluster, { node }: Member, changes: ReadOptions = {}, hashed?: Promise<unknown>) {
+function watch(cluster: SimCluster, { node }: Member, changes: ReadOptions = {}, hashed?: Promise<unknown>) {
   const seen = {
     reads: new Array<ReadOptions>(),
     connections: cluster.network.watchBlobConnections(node.self.advertise.peer),

@@ -2,7 +2,7 @@ import { describe, expect, test } from "vitest";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { parseRepositoryName } from "../../../shared/oci/reference.ts";
 import type { PolicyDocument } from "../../../shared/policy/policy.ts";
-import { BlobCluster, manifestOf, SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { manifestOf, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 
 const REPO = parseRepositoryName("eu-only/app");
 const SECRET = Buffer.from("secret");
@@ -12,7 +12,7 @@ const NEVER_US: PolicyDocument = { replication: [LAZY, { match: "eu-only/**", re
 const REFUSAL = { code: "DENIED", status: 403, detail: { repository: REPO, region: "us", regions: ["ap", "eu"] } };
 
 async function pushedInEu() {
-  const cluster = await BlobCluster.start(["eu-1", "us-1", "ap-1"]);
+  const cluster = await SimCluster.start(["eu-1", "us-1", "ap-1"]);
   await cluster.apply({ replication: [LAZY] });
   await cluster.at("eu-1").push(REPO, BASE, SECRET);
   return { cluster, eu: cluster.at("eu-1"), us: cluster.at("us-1") };

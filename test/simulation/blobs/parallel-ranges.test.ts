@@ -4,8 +4,8 @@ import { forEachConcurrently } from "../../../shared/collections/for-each-concur
 import { UPLOAD_FREE_BYTES_MIN } from "../../../shared/limits.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { parseRepositoryName } from "../../../shared/oci/reference.ts";
-import { BlobCluster, type Member, SIGNAL } from "../../support/simulated/blob-cluster.ts";
 import { bytesOf } from "../../support/simulated/pulling-node.ts";
+import { type Member, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 
 const MIB = 1024 * 1024;
 const REPO = parseRepositoryName("app");
@@ -15,8 +15,8 @@ const DIGEST = digestOf(LAYER);
 /** Without `isClosed` the client asks for `bytes=N-` and hangs up after its part, as containerd does. */
 type Client = { readonly parts: number; readonly atOnce: number; readonly isClosed: boolean };
 
-async function pushed(names = ["us-1"], bytesPerSecond = 8 * MIB): Promise<BlobCluster> {
-  const cluster = await BlobCluster.start(["eu-1", ...names], { wan: { bytesPerSecond } });
+async function pushed(names = ["us-1"], bytesPerSecond = 8 * MIB): Promise<SimCluster> {
+  const cluster = await SimCluster.start(["eu-1", ...names], { wan: { bytesPerSecond } });
   await cluster.apply({ replication: [{ match: "**", minRegions: 1 }] });
   await cluster.at("eu-1").push(REPO, LAYER);
   return cluster;
@@ -36,14 +36,14 @@ async function readPart({ node }: Member, part: number, { parts, isClosed }: Cli
 }
 
 /** Asks the nodes of us in turn. */
-async function download(cluster: BlobCluster, client: Client): Promise<void> {
+async function download(cluster: SimCluster, client: Client): Promise<void> {
   const parts = Array.from({ length: client.parts }, (_, part) => part);
   await forEachConcurrently(parts, client.atOnce, async (part) => {
     await readPart(cluster.at(`us-${1 + (part % (cluster.members.length - 1))}`), part, client);
   });
 }
 
-async function crossings(cluster: BlobCluster): Promise<number> {
+async function crossings(cluster: SimCluster): Promise<number> {
   await cluster.world.runFor(10_000);
   return cluster.wanBytes("eu", "us") / LAYER.length;
 }

@@ -7,8 +7,8 @@ import type { IncomingBytes } from "../../../nodes/storage/blobs/incoming-bytes.
 import { DiskFullError } from "../../../shared/disk-errors.ts";
 import { UPLOAD_FREE_BYTES_MIN, UPLOAD_SPACE_CHECK_BYTES } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
-import { BlobCluster } from "../../support/simulated/blob-cluster.ts";
 import { bytesIn, bytesOf, PullingNode, wholeOf } from "../../support/simulated/pulling-node.ts";
+import { SimCluster } from "../../support/simulated/sim-cluster.ts";
 
 const MIB = 1024 * 1024;
 const BLOB = bytesOf(2 * MIB + 12_345);
@@ -170,7 +170,7 @@ describe("a node whose disk is full", () => {
   });
 
   test("reads a layer once for a pull, apart from what was asked for before its size was known", async () => {
-    const cluster = await BlobCluster.start(["eu-1", "us-1"]);
+    const cluster = await SimCluster.start(["eu-1", "us-1"]);
     await cluster.apply({ replication: [{ match: "**", minRegions: 1 }] });
     await cluster.at("eu-1").push("app", BLOB);
     cluster.at("us-1").storageFaults.takenBytes = 2 ** 40 - UPLOAD_FREE_BYTES_MIN;

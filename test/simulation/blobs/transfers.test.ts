@@ -1,8 +1,8 @@
 import { describe, expect, test } from "vitest";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import type { PolicyDocument } from "../../../shared/policy/policy.ts";
-import { BlobCluster, type Member, ROUND_TRIP_MS, SIGNAL } from "../../support/simulated/blob-cluster.ts";
 import { bytesOf } from "../../support/simulated/pulling-node.ts";
+import { type Member, ROUND_TRIP_MS, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 
 const MIB = 1024 * 1024;
 const LAYERS = Array.from({ length: 6 }, (_, index) => bytesOf(2 * MIB, `layer ${index}`));
@@ -10,11 +10,8 @@ const LARGE = bytesOf(8 * MIB);
 const LIMITED = [{ from: "eu", to: "us", limit: "1MiB/s" }];
 
 /** Nothing is copied abroad unless the test asks for it. */
-async function lazyCluster(
-  names: readonly string[],
-  bandwidth: PolicyDocument["bandwidth"] = [],
-): Promise<BlobCluster> {
-  const cluster = await BlobCluster.start(names, { wan: { bytesPerSecond: 8 * MIB } });
+async function lazyCluster(names: readonly string[], bandwidth: PolicyDocument["bandwidth"] = []): Promise<SimCluster> {
+  const cluster = await SimCluster.start(names, { wan: { bytesPerSecond: 8 * MIB } });
   await cluster.apply({ replication: [{ match: "**", minRegions: 1 }], bandwidth });
   return cluster;
 }

@@ -4,7 +4,7 @@ import type { SyncRuleJson } from "../../../shared/api/sync.ts";
 import { invariant } from "../../../shared/invariant.ts";
 import { parseReference, parseRepositoryName } from "../../../shared/oci/reference.ts";
 import { type Content, config, image, layer } from "../../support/fixtures/oci-fixtures.ts";
-import { type BlobCluster, type Member, SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { type Member, SIGNAL, type SimCluster } from "../../support/simulated/sim-cluster.ts";
 
 export const TO = "https://other.test/mirror";
 export type Built = readonly [Content, readonly Content[]];
@@ -34,12 +34,12 @@ export async function statusAt(member: Member): Promise<SyncRuleJson> {
   return rule;
 }
 
-export function tagsAt({ target }: BlobCluster): Record<string, string> {
+export function tagsAt({ target }: SimCluster): Record<string, string> {
   return Object.fromEntries(target.tags);
 }
 
 /** Returns the node that has last written to the target, and another. */
-export function writerAndOther({ target, members }: BlobCluster): readonly [Member, Member] {
+export function writerAndOther({ target, members }: SimCluster): readonly [Member, Member] {
   const name = target.requests.findLast(({ call }) => call === "putManifest")?.node;
   const [writer, other] = [members.find((one) => one.name === name), members.find((one) => one.name !== name)];
   invariant(writer !== undefined && other !== undefined, "one of several nodes has exported");

@@ -5,7 +5,7 @@ import type { PolicyDocument } from "../../../shared/policy/policy.ts";
 import { artifact, EMPTY, index } from "../../support/fixtures/oci-fixtures.ts";
 import { Signer, signatureTag } from "../../support/security/signer.ts";
 import { alpineWithMusl } from "../../support/security/trivy-data.ts";
-import { BlobCluster, SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { addScanner } from "../security/scanning-cluster.ts";
 import { built, push, statusAt, TO, tagsAt, writerAndOther } from "./exporting.ts";
 
@@ -14,7 +14,7 @@ const POLICY = { exports: [RULE] };
 const [ONE, TWO, THREE] = [built("1"), built("2"), built("3")];
 
 async function exporting(names: readonly string[], policy: PolicyDocument = POLICY) {
-  const cluster = await BlobCluster.start(names);
+  const cluster = await SimCluster.start(names);
   await cluster.apply(policy);
   return { cluster, world: cluster.world, target: cluster.target, eu: cluster.at("eu-1") };
 }

@@ -1,10 +1,10 @@
 import { expect, test } from "vitest";
 import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
-import { BlobCluster } from "../../support/simulated/blob-cluster.ts";
+import { SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { built, push, TO } from "./exporting.ts";
 
 test("the gauges show how long a rule has been behind, and end with the rule", async () => {
-  const cluster = await BlobCluster.start(["eu-1"]);
+  const cluster = await SimCluster.start(["eu-1"]);
   const eu = cluster.at("eu-1");
   const gaugesAfter = async (ms: number) => {
     await cluster.world.runFor(ms);

@@ -4,7 +4,7 @@ import { expect, test } from "vitest";
 import { SimTimers } from "../../../cluster-sim/ports/sim-timers.ts";
 import type { ExportTargets } from "../../../nodes/ports/export-targets.ts";
 import { parseRepositoryName, parseTag } from "../../../shared/oci/reference.ts";
-import { BlobCluster, type Member } from "../../support/simulated/blob-cluster.ts";
+import { type Member, SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { built, push, pushRequest } from "./exporting.ts";
 
 const [ONE, TWO] = [built("1"), built("2")];
@@ -44,7 +44,7 @@ function pushingTo(member: Member, timers: SimTimers, puts: string[]): ExportTar
 
 /** Starts clusters of one node, each of which will export to the next. */
 async function ringOf(names: readonly string[]) {
-  const cluster = BlobCluster.unstarted(names);
+  const cluster = SimCluster.unstarted(names);
   const puts: string[] = [];
   for (const [at, member] of cluster.members.entries()) {
     const next = cluster.at(names[(at + 1) % names.length] ?? "");

@@ -1,10 +1,10 @@
 import { expect, test } from "vitest";
-import { BlobCluster } from "../../support/simulated/blob-cluster.ts";
+import { SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { blob } from "../placement/placing.ts";
 
 /** Returns the rows, by their letter, that are read when a layer of so many repositories is uploaded once more. */
 async function rowsRead(repositories: number, quotas: { match: string; size: string }[]) {
-  const cluster = await BlobCluster.start(["eu-1"], { tunables: { blobInlineBytesMax: 10_000 } });
+  const cluster = await SimCluster.start(["eu-1"], { tunables: { blobInlineBytesMax: 10_000 } });
   const eu = cluster.at("eu-1");
   await cluster.apply({ quotas });
   for (let at = 0; at < repositories; at += 1) await eu.push(`app${at}`, blob("base"));

@@ -13,8 +13,8 @@ import { parseClusterId, parseNodeId, parseRegion } from "../../../shared/cluste
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { OCI_IMAGE_MANIFEST } from "../../../shared/oci/media-types.ts";
 import { parseRepositoryName } from "../../../shared/oci/reference.ts";
-import { manifestOf } from "../../support/simulated/blob-cluster.ts";
 import { RowCounter } from "../../support/simulated/counting-kv.ts";
+import { manifestOf } from "../../support/simulated/sim-cluster.ts";
 
 const NAME = { cluster: parseClusterId("lab"), node: parseNodeId("eu-1"), region: parseRegion("eu") };
 const NO_RULES = { global: "", rules: [] };

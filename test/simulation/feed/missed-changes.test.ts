@@ -5,7 +5,7 @@ import { digestOf } from "../../../shared/oci/digest.ts";
 import { OCI_IMAGE_MANIFEST } from "../../../shared/oci/media-types.ts";
 import { parseRepositoryName, parseTag } from "../../../shared/oci/reference.ts";
 import { content, index } from "../../support/fixtures/oci-fixtures.ts";
-import { BlobCluster, manifestOf, SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { manifestOf, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { blob, censusAt, EAGER, LAZY, push, SETTLE_MS, THREE, tag } from "../placement/placing.ts";
 
 const TWO = ["eu-1", "us-1"];
@@ -14,7 +14,7 @@ const repo = parseRepositoryName("app");
 const NEARLY_FULL = 2 ** 40 - 400 * 2 ** 20;
 
 test("an image with a damaged row holds up the copies of no other", async () => {
-  const cluster = await BlobCluster.start(TWO);
+  const cluster = await SimCluster.start(TWO);
   const [eu, us] = [cluster.at("eu-1"), cluster.at("us-1")];
   await push(eu, "app:v1", LAYER);
   await cluster.world.runFor(10_000);
@@ -34,7 +34,7 @@ test("an image with a damaged row holds up the copies of no other", async () => 
 });
 
 test("a blob that was uploaded again is copied although one of its images is deleted meanwhile", async () => {
-  const cluster = await BlobCluster.start(TWO);
+  const cluster = await SimCluster.start(TWO);
   const [eu, us] = [cluster.at("eu-1"), cluster.at("us-1")];
   us.storageFaults.takenBytes = NEARLY_FULL;
   const [one, other] = [await eu.push("app", LAYER), await eu.putManifest("app", manifestOf([LAYER], "other"))];
@@ -54,7 +54,7 @@ test("a blob that was uploaded again is copied although one of its images is del
 });
 
 test("a node that was down while a rule came and went counts the copies that were evicted for it", async () => {
-  const cluster = await BlobCluster.start(THREE, { config: { gc: { grace: "10s", trash: "10s", interval: "5s" } } });
+  const cluster = await SimCluster.start(THREE, { config: { gc: { grace: "10s", trash: "10s", interval: "5s" } } });
   const [eu, us, ap] = [cluster.at("eu-1"), cluster.at("us-1"), cluster.at("ap-1")];
   const both = { match: "**", regions: { eu: "eager", us: "eager" } } as const;
   await cluster.apply({ replication: [both] });
@@ -73,7 +73,7 @@ test("a node that was down while a rule came and went counts the copies that wer
 });
 
 test("the daily sweep finds the child that was pushed after its sparse index", async () => {
-  const cluster = await BlobCluster.start(TWO, { config: { allowSparse: true } });
+  const cluster = await SimCluster.start(TWO, { config: { allowSparse: true } });
   const [eu, us] = [cluster.at("eu-1"), cluster.at("us-1")];
   await cluster.apply({ replication: [{ ...EAGER, tags: "v*" }, LAZY] });
   await tag(eu, "app:v1", index([content(manifestOf([LAYER]), OCI_IMAGE_MANIFEST)]).bytes);

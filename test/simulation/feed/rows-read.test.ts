@@ -1,6 +1,6 @@
 /** A large registry behaves like a small one: everyday events read no more rows with ten times the images. */
 import { beforeAll, describe, expect, test } from "vitest";
-import { BlobCluster, type Member, manifestOf, SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { type Member, manifestOf, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { blob, censusAt, SETTLE_MS, tag } from "../placement/placing.ts";
 
 const POLICY = `
@@ -43,7 +43,7 @@ const PUSH_UNDER_RETENTION = "a push under a retention rule";
 
 /** Returns what each node has read for each event at the first, background work included. */
 async function rowsRead(nodes: readonly string[], images: number) {
-  const cluster = await BlobCluster.start(nodes);
+  const cluster = await SimCluster.start(nodes);
   const eu = cluster.at("eu-1");
   const take = () => cluster.members.map((member) => member.rowsRead.take());
   await apply(eu, POLICY);

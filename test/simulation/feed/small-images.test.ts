@@ -3,7 +3,7 @@ import { expect, test } from "vitest";
 import { BLOB_INLINE_BYTES_MAX } from "../../../shared/limits.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { parseRepositoryName } from "../../../shared/oci/reference.ts";
-import { BlobCluster, type Member, manifestOf, SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { type Member, manifestOf, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { blob, EAGER, LAZY, SETTLE_MS, tag } from "../placement/placing.ts";
 
 const TWO = ["eu-1", "us-1"];
@@ -19,7 +19,7 @@ async function headAll(member: Member, blobs: readonly Buffer[]) {
 }
 
 test("clients that ask at once share a call to the peer, and find only what it has for their repository", async () => {
-  const cluster = await BlobCluster.start(TWO);
+  const cluster = await SimCluster.start(TWO);
   const [eu, us] = [cluster.at("eu-1"), cluster.at("us-1")];
   await cluster.apply({ replication: [LAZY] });
   const [ours, theirs] = [blob("ours"), blob("theirs")];
@@ -43,7 +43,7 @@ test("clients that ask at once share a call to the peer, and find only what it h
 });
 
 test("each node scans the store about once for each blob of an image, under a retention rule and a quota", async () => {
-  const cluster = await BlobCluster.start(TWO, { tunables: { blobInlineBytesMax: BLOB_INLINE_BYTES_MAX } });
+  const cluster = await SimCluster.start(TWO, { tunables: { blobInlineBytesMax: BLOB_INLINE_BYTES_MAX } });
   const eu = cluster.at("eu-1");
   const rules = { retention: [{ match: "**", keepLast: 1_000 }], quotas: [{ match: "**", size: "1TiB" }] };
   await cluster.apply({ replication: [EAGER], ...rules });

@@ -7,7 +7,7 @@ import { encodeNumber } from "../../../nodes/storage/schema/rows.ts";
 import { parseNodeConfig } from "../../../shared/config/config.ts";
 import { parseDigest } from "../../../shared/oci/digest.ts";
 import { parseRepositoryName, parseTag } from "../../../shared/oci/reference.ts";
-import { BlobCluster, type Member, SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { type Member, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { AUTH, accountsOf, addAlice, change } from "../accounts/secure-cluster.ts";
 import { named, Repository } from "../policy/repository.ts";
 
@@ -22,7 +22,7 @@ const [WHOLE, REMOVAL] = [["ada, current", "ada, replaced"], ["ada, current"]];
 const [app, other] = [named("app"), named("other")];
 
 async function start(config = {}, names = ["eu-1"]) {
-  const cluster = await BlobCluster.start(names, { config });
+  const cluster = await SimCluster.start(names, { config });
   const member = cluster.at("eu-1");
   const pass = async (ms: number): Promise<void> => await cluster.world.runFor(ms);
   return { cluster, member, pass, eu: new Repository(member) };

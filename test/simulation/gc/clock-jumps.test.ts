@@ -7,7 +7,7 @@ import * as keys from "../../../nodes/storage/schema/keys.ts";
 import { targetOf, winnerOf } from "../../../shared/crdt/register.ts";
 import { invariant } from "../../../shared/invariant.ts";
 import { parseReference, parseRepositoryName, parseTag } from "../../../shared/oci/reference.ts";
-import { BlobCluster, Member, SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { Member, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { AUTH, accountsOf, addAlice, change } from "../accounts/secure-cluster.ts";
 import { named, Repository } from "../policy/repository.ts";
 import { REPO as CACHED, HUB, pull } from "../upstreams/caching-regions.ts";
@@ -35,7 +35,7 @@ async function* once(bytes: Uint8Array): AsyncGenerator<Uint8Array> {
 
 /** Makes one of each thing that goes by age, on nodes that have run for a year. */
 async function start(names: readonly string[]) {
-  const cluster = await BlobCluster.start(names, { config });
+  const cluster = await SimCluster.start(names, { config });
   const { world, members } = cluster;
   const member = cluster.at("eu-1");
   const eu = new Repository(member);
@@ -111,7 +111,7 @@ async function logIn(member: Member) {
 }
 
 /** The timestamps of a node never go back, so the others hold back its changes until an operator releases them. */
-async function releaseHeldBack({ members, world }: BlobCluster): Promise<void> {
+async function releaseHeldBack({ members, world }: SimCluster): Promise<void> {
   for (const member of members) await new Repository(member).push(named("brief"), "stays");
   await world.runFor(2_000);
   for (const member of members) {
@@ -174,7 +174,7 @@ test.for([[LONE], [TWO]])("after a week switched off, all that is due goes withi
 });
 
 test.for(TWO)("%s, whose clock is a year ahead of the only other node's, expires no tag early", async (name) => {
-  const cluster = await BlobCluster.start(TWO);
+  const cluster = await SimCluster.start(TWO);
   await cluster.apply({ retention: [{ match, keepFor: "2m" }] });
   const [ahead, right] = cluster.members.toSorted((one) => (one.name === name ? -1 : 1));
   invariant(ahead !== undefined && right !== undefined, "there are two nodes");
@@ -248,7 +248,7 @@ test.for(TWO)("a pull at %s while its clock was a year behind keeps the image af
 });
 
 test("a node that joins a cluster whose clocks have jumped deletes nothing by age in its first day", async () => {
-  const cluster = await BlobCluster.start(TWO);
+  const cluster = await SimCluster.start(TWO);
   const [owner, other] = cluster.at("eu-1").node.operations.placement.map.ring.regionsFor(repo);
   const [old, kept] = [cluster.at(`${owner}-1`), new Repository(cluster.at(`${other}-1`))];
   await cluster.apply({ retention: RETENTION });

@@ -3,7 +3,7 @@ import { RESERVE_PARTS_FOR_DELETES } from "../../../shared/limits.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { OCI_IMAGE_MANIFEST } from "../../../shared/oci/media-types.ts";
 import { parseRepositoryName } from "../../../shared/oci/reference.ts";
-import { BlobCluster, type Member, manifestOf, SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { type Member, manifestOf, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { indexOf } from "../../unit/registry/regions.ts";
 import { push, tag } from "../placement/placing.ts";
 
@@ -15,7 +15,7 @@ const BOTH = ["eu-1", "us-1"];
 
 /** An image of which only eu has the blobs, unless it is replicated. */
 async function pushed({ minRegions = 1, gc = {} } = {}) {
-  const cluster = await BlobCluster.start(BOTH, { config: { gc: { ...GC, ...gc } } });
+  const cluster = await SimCluster.start(BOTH, { config: { gc: { ...GC, ...gc } } });
   await cluster.apply({ replication: [{ match: "**", minRegions }] });
   const [eu, us] = [cluster.at("eu-1"), cluster.at("us-1")];
   const image = await eu.push("app", BASE, LAYER);
@@ -295,7 +295,7 @@ describe("collection", () => {
 
   test("is off in an upgraded cluster until it is enabled, and waits for members that cannot pin", async () => {
     const old = { config: { gc: GC }, tunables: { protocol: { min: 1, max: 1 } } };
-    const cluster = await BlobCluster.start(BOTH, old);
+    const cluster = await SimCluster.start(BOTH, old);
     const [eu, us] = [cluster.at("eu-1"), cluster.at("us-1")];
     await eu.deleteManifest("app", await eu.push("app", LAYER));
     const afterRestart = async (member: Member, gc: object) => {

@@ -2,7 +2,7 @@ import { describe, expect, test, vi } from "vitest";
 import { EVICTION_FREE_BYTES_MIN } from "../../../nodes/cluster/gc/evictor.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import type { PolicyDocument } from "../../../shared/policy/policy.ts";
-import { BlobCluster, SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 
 const [A, B, C] = [Buffer.alloc(1_000, "a"), Buffer.alloc(1_000, "b"), Buffer.alloc(1_000, "c")];
 const BOTH = ["eu-1", "us-1"];
@@ -14,7 +14,7 @@ function neverIn(region: string): PolicyDocument {
 
 /** eu keeps three blobs, and us has cached two of them. */
 async function cached(config: object = {}, tunables = {}) {
-  const cluster = await BlobCluster.start(BOTH, { config, tunables });
+  const cluster = await SimCluster.start(BOTH, { config, tunables });
   await cluster.apply({ replication: [LAZY] });
   const [eu, us] = [cluster.at("eu-1"), cluster.at("us-1")];
   await eu.push("app", A, B, C);

@@ -10,7 +10,7 @@ import { BlobStoreUnavailableError } from "../../../shared/disk-errors.ts";
 import { RESERVE_BYTES } from "../../../shared/limits.ts";
 import { type Digest, digestOf } from "../../../shared/oci/digest.ts";
 import { parseReference, parseRepositoryName } from "../../../shared/oci/reference.ts";
-import { BlobCluster, type Member, manifestOf, SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { type Member, manifestOf, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { indexOf } from "../../unit/registry/regions.ts";
 import { AUTH } from "../accounts/secure-cluster.ts";
 import { blob, descriptorOf, push } from "../placement/placing.ts";
@@ -24,7 +24,7 @@ const actor = "admin";
 
 /** With the default periods, so the pins of the push last a day. Only eu has the blobs, unless they are replicated. */
 async function pushed({ minRegions = 1, config = {} } = {}) {
-  const cluster = await BlobCluster.start(BOTH, { config });
+  const cluster = await SimCluster.start(BOTH, { config });
   await cluster.apply({ replication: [{ match: "**", minRegions }] });
   const [eu, us] = [cluster.at("eu-1"), cluster.at("us-1")];
   await eu.push("app", BASE, SECRET);
@@ -69,7 +69,7 @@ function beforeStep({ node }: Member, kind: PurgeStep["kind"], act: () => unknow
 }
 
 /** Letters of the rows about blobs, manifest bytes, links, pins and marks. */
-function rowsLeft({ members }: BlobCluster): readonly string[] {
+function rowsLeft({ members }: SimCluster): readonly string[] {
   return members
     .flatMap(({ kv }) => kv.image().map(({ key }) => String.fromCharCode(key[0] ?? 0)))
     .filter((letter) => "bBMlrwgGXz".includes(letter));

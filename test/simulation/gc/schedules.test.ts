@@ -1,6 +1,6 @@
 /** When retention, collection, eviction and the audit read the registry, and when they do not. */
 import { expect, test } from "vitest";
-import { BlobCluster, type Member, SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { type Member, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { named, Repository, startRegions } from "../policy/repository.ts";
 
 const match = "ci/**";
@@ -16,14 +16,14 @@ async function restart(member: Member, clockShiftMs = 0): Promise<void> {
 }
 
 async function alone() {
-  const cluster = await BlobCluster.start(["eu-1"]);
+  const cluster = await SimCluster.start(["eu-1"]);
   const member = cluster.at("eu-1");
   return { cluster, member, repository: new Repository(member) };
 }
 
 test("after a clean restart and a comment in the policy, no pass reads tags or blobs, and audits go on", async () => {
   const policy = { retention: [{ match, keepLast: 5, keepFor: "1h" }] };
-  const cluster = await BlobCluster.start(["eu-1", "us-1"], { config: { storage: { cacheSize: 1_000 } } });
+  const cluster = await SimCluster.start(["eu-1", "us-1"], { config: { storage: { cacheSize: 1_000 } } });
   const [eu, us] = [cluster.at("eu-1"), cluster.at("us-1")];
   await cluster.apply(policy);
   // Neither belongs to an image, so only these passes read them.

@@ -5,7 +5,7 @@ import { digestOf, parseDigest } from "../../../shared/oci/digest.ts";
 import { OCI_IMAGE_MANIFEST } from "../../../shared/oci/media-types.ts";
 import { parseReference, parseRepositoryName } from "../../../shared/oci/reference.ts";
 import { content, descriptorOf } from "../../support/fixtures/oci-fixtures.ts";
-import { BlobCluster, manifestOf, SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { manifestOf, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { named, Repository, signatureTag } from "../policy/repository.ts";
 
 const repo = parseRepositoryName("ci/app");
@@ -53,7 +53,7 @@ class Client extends Repository {
 }
 
 async function start(config = {}, tunables = {}) {
-  const cluster = await BlobCluster.start(["eu-1", "us-1"], { config, tunables });
+  const cluster = await SimCluster.start(["eu-1", "us-1"], { config, tunables });
   const pass = async (ms = 2_000): Promise<void> => await cluster.world.runFor(ms);
   return { cluster, pass, eu: new Client(cluster.at("eu-1")), us: new Client(cluster.at("us-1")) };
 }
@@ -346,7 +346,7 @@ test("an immutable tag that another region has just taken keeps the repository f
 
 test("an image that is pushed while its repository is deleted stays whole", async () => {
   // No simulated time passes between the pushes below, so there must be no peer to wait for.
-  const eu = new Client((await BlobCluster.start(["eu-1"])).at("eu-1"));
+  const eu = new Client((await SimCluster.start(["eu-1"])).at("eu-1"));
   const root = named("root", [app]);
   await eu.pushApp();
   for (let at = 0; at < 200; at += 1) await eu.push(named(`${at}`), `t${at}`);

@@ -4,7 +4,7 @@ import type { CheckedOperation } from "../../../shared/cluster/checked-operation
 import { BlobStoreUnavailableError, DurabilityError } from "../../../shared/disk-errors.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { effort } from "../../support/runner/effort.ts";
-import { SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { SIGNAL } from "../../support/simulated/sim-cluster.ts";
 import type { Method } from "./faulty-ports.ts";
 import {
   failingAt,

@@ -12,7 +12,7 @@ import type { Reserve } from "../../../nodes/ports/reserve.ts";
 import type { RowStore, RowStoreDirectory, SalvagedRows } from "../../../nodes/ports/row-store.ts";
 import type { Staging, StagingArea } from "../../../nodes/ports/staging.ts";
 import type { StoragePorts } from "../../../nodes/storage/outcomes/tracked-ports.ts";
-import type { Member } from "../../support/simulated/blob-cluster.ts";
+import type { Member } from "../../support/simulated/sim-cluster.ts";
 
 type StoragePort = {
   Kv: Kv;

@@ -5,7 +5,7 @@ import { CHECKED_OPERATIONS } from "../../../shared/cluster/checked-operations.t
 import { Mutex } from "../../../shared/collections/mutex.ts";
 import { BlobStoreUnavailableError, DurabilityError } from "../../../shared/disk-errors.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
-import { BlobCluster, type Member, SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { type Member, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { AUTH } from "../accounts/secure-cluster.ts";
 import { FaultyPorts } from "./faulty-ports.ts";
 import { failingAt, isServing, layerOf, once, pull, push, REPO, red, type TwoNodes, twoNodes } from "./two-nodes.ts";
@@ -123,7 +123,7 @@ describe("a node is red", () => {
     ["ahead by less than a token lasts", 10_000, AUTH, true],
     ["an hour ahead, without accounts", 3_600_000, {}, true],
   ])("with a clock %s, and serves only if tokens work", async (_, aheadMs, config, serves) => {
-    const { world, members } = await BlobCluster.start(["eu-1", "eu-2", "eu-3"], { config });
+    const { world, members } = await SimCluster.start(["eu-1", "eu-2", "eu-3"], { config });
     await world.runFor(10_000);
     members[2]?.clock.shift(aheadMs);
 
@@ -193,7 +193,7 @@ describe("a node stays green", () => {
   });
 
   test("when its process is suspended for a minute amid a self-test", async () => {
-    const cluster = BlobCluster.unstarted(["eu-1"]);
+    const cluster = SimCluster.unstarted(["eu-1"]);
     const [eu, faulty, timers] = [cluster.at("eu-1"), new FaultyPorts(), new SimTimers(cluster.world)];
     await eu.start({ ports: { ...(await faulty.open(cluster.world, eu, "disk")), timers } });
     const end = faulty.hang(is("BlobStore.put"));

@@ -3,7 +3,7 @@ import { expect, test } from "vitest";
 import type { DiskCache } from "../../../nodes/ports/disk-cache.ts";
 import { inMemory } from "../../../nodes/storage/blobs/blob-cache.ts";
 import { BlobStoreUnavailableError } from "../../../shared/disk-errors.ts";
-import { BlobCluster } from "../../support/simulated/blob-cluster.ts";
+import { SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { FaultyPorts } from "./faulty-ports.ts";
 import { failingAt, layerOf, pull, push } from "./two-nodes.ts";
 
@@ -14,7 +14,7 @@ const isOpening = (method: string): boolean => method === "BlobStore.open";
 
 /** All nodes have the layer. eu-1 and eu-2 keep it in a bucket, and the `others` on their disks. */
 async function withLayer(others: readonly string[] = []) {
-  const cluster = BlobCluster.unstarted(["eu-1", "eu-2", ...others]);
+  const cluster = SimCluster.unstarted(["eu-1", "eu-2", ...others]);
   const { world, network } = cluster;
   const [eu, own, peers] = [cluster.at("eu-1"), new FaultyPorts(), new FaultyPorts()];
   const cache = { hasLayer: false };

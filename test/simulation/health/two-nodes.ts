@@ -8,8 +8,8 @@ import { SMALL_BLOB_BYTES_MAX } from "../../../shared/limits.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import { parseReference, parseRepositoryName } from "../../../shared/oci/reference.ts";
-import { BlobCluster, type Member, manifestOf, SIGNAL } from "../../support/simulated/blob-cluster.ts";
 import { bytesIn } from "../../support/simulated/pulling-node.ts";
+import { type Member, manifestOf, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { FaultyPorts } from "./faulty-ports.ts";
 
 export const REPO = parseRepositoryName("app");
@@ -21,7 +21,7 @@ const CONFIG = {
 };
 
 export type TwoNodes = Readonly<Record<"eu" | "us", Member>> & {
-  readonly cluster: BlobCluster;
+  readonly cluster: SimCluster;
   readonly world: World;
   readonly faulty: FaultyPorts;
   /** Where eu-1 keeps its layers. */
@@ -29,7 +29,7 @@ export type TwoNodes = Readonly<Record<"eu" | "us", Member>> & {
 };
 
 export async function twoNodes(kind: "disk" | "bucket", config: object = CONFIG): Promise<TwoNodes> {
-  const cluster = BlobCluster.unstarted(["eu-1", "us-1"]);
+  const cluster = SimCluster.unstarted(["eu-1", "us-1"]);
   const [eu, us, faulty] = [cluster.at("eu-1"), cluster.at("us-1"), new FaultyPorts()];
   await eu.start({ config, ports: await faulty.open(cluster.world, eu, kind) });
   await us.start({ config });

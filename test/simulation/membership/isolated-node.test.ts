@@ -2,18 +2,18 @@
 import { describe, expect, test } from "vitest";
 import { allowsReadiness, allowsServing } from "../../../nodes/cluster/health/health-checks.ts";
 import { ANSWER_TTL_MS } from "../../../nodes/cluster/health/watch-isolation.ts";
-import { BlobCluster, type Member } from "../../support/simulated/blob-cluster.ts";
+import { type Member, SimCluster } from "../../support/simulated/sim-cluster.ts";
 
 const BALANCER = "http://us.test";
 
 async function start(names = ["eu-1", "us-1", "us-2"]) {
-  const cluster = await BlobCluster.start(names);
+  const cluster = await SimCluster.start(names);
   return { cluster, world: cluster.world, eu: cluster.at("eu-1"), us1: cluster.at("us-1"), us2: cluster.at("us-2") };
 }
 
 /** The nodes of us advertise a load balancer, which sends each request to the next of `targets`. */
 async function startBalanced(targets: readonly string[]) {
-  const cluster = BlobCluster.unstarted(["eu-1", "us-1", "us-2", "us-3"]);
+  const cluster = SimCluster.unstarted(["eu-1", "us-1", "us-2", "us-3"]);
   for (const member of cluster.members) await member.start(member.region === "us" ? { registry: BALANCER } : {});
   let turn = 0;
   cluster.network.registries.listen(BALANCER, () => {
@@ -30,7 +30,7 @@ function isRed({ node }: Member): boolean {
 }
 
 /** Returns the colours that each running node has shown, one for each change. */
-async function colours({ world, members }: BlobCluster, forMs: number): Promise<Record<string, string>> {
+async function colours({ world, members }: SimCluster, forMs: number): Promise<Record<string, string>> {
   const shown = new Map<string, string[]>();
   for (let ms = 0; ms < forMs; ms += 100) {
     for (const member of members.filter(({ listening }) => listening !== undefined)) {

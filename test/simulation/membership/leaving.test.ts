@@ -10,9 +10,9 @@ import type { RegisterKey } from "../../../shared/crdt/register.ts";
 import { BLOB_INLINE_BYTES_MAX } from "../../../shared/limits.ts";
 import { type Digest, digestOf } from "../../../shared/oci/digest.ts";
 import { imageNamed, indexOf, LATEST, push, REPO } from "../../support/fixtures/metadata-fixture.ts";
-import { BlobCluster } from "../../support/simulated/blob-cluster.ts";
 import { LateKv } from "../../support/simulated/late-kv.ts";
 import { type ClusterOptions, ReplicatingCluster } from "../../support/simulated/replicating-cluster.ts";
+import { SimCluster } from "../../support/simulated/sim-cluster.ts";
 
 const LARGE = imageNamed("large", { annotations: { note: "x".repeat(40_000) } });
 const NEVER = new AbortController().signal;
@@ -529,7 +529,7 @@ describe("a member whose last batch has failed in its store", () => {
 });
 
 test("a leave does not report success if the node is admitted again before it ends", async () => {
-  const cluster = await BlobCluster.start(["eu-1", "us-1"]);
+  const cluster = await SimCluster.start(["eu-1", "us-1"]);
   const [eu, us] = [cluster.at("eu-1"), cluster.at("us-1")];
   const leaving = Promise.allSettled([eu.node.operations.changeMember.run(eu.name, "leave", NEVER)]);
   while (us.node.operations.changeMember.find(eu.name).status !== "left") await cluster.world.runFor(20);

@@ -4,13 +4,13 @@ import { allowsServing, isReady } from "../../../nodes/cluster/health/health-che
 import { Metadata } from "../../../nodes/storage/metadata/metadata.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { parseRepositoryName } from "../../../shared/oci/reference.ts";
-import { BlobCluster, Member, manifestOf, SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { Member, manifestOf, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 
 const REPO = parseRepositoryName("app");
 const LAYER = Buffer.from("layer");
 
 async function three() {
-  const cluster = await BlobCluster.start(["eu-1", "eu-2", "us-1"]);
+  const cluster = await SimCluster.start(["eu-1", "eu-2", "us-1"]);
   return { cluster, world: cluster.world, one: cluster.at("eu-1"), two: cluster.at("eu-2"), us: cluster.at("us-1") };
 }
 
@@ -134,7 +134,7 @@ test.each<[string, (going: Member, sibling: Member) => Promise<unknown>]>([
 
 describe("a leave that cannot succeed leaves the node serving", () => {
   /** Returns the refusal and how long it took. */
-  async function refusedLeave({ world }: BlobCluster, member: Member) {
+  async function refusedLeave({ world }: SimCluster, member: Member) {
     await member.upload(REPO, LAYER);
     const beforeMs = world.nowMs;
     const leaving = member.node.operations.changeMember
@@ -147,7 +147,7 @@ describe("a leave that cannot succeed leaves the node serving", () => {
   const alone = { status: 503, message: expect.stringContaining("no other node can be reached") };
 
   test("if it is the only one", async () => {
-    const cluster = await BlobCluster.start(["eu-1"]);
+    const cluster = await SimCluster.start(["eu-1"]);
 
     expect(await refusedLeave(cluster, cluster.at("eu-1"))).toMatchObject({ cause: alone, seconds: 0 });
   });

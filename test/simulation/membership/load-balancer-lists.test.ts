@@ -2,7 +2,7 @@
 import { expect, test } from "vitest";
 import { IN_USE_MS } from "../../../nodes/cluster/status/load-balancer-lists.ts";
 import { addressHash, type BackendList, formatBackendList } from "../../../shared/cluster/backend-list.ts";
-import { BlobCluster } from "../../support/simulated/blob-cluster.ts";
+import { SimCluster } from "../../support/simulated/sim-cluster.ts";
 
 const BALANCER = "http://us.test";
 
@@ -12,7 +12,7 @@ function listOf(urls: readonly string[], more: Partial<BackendList> = {}): strin
 }
 
 async function start() {
-  const cluster = BlobCluster.unstarted(["eu-1", "us-1", "us-2", "ap-1"]);
+  const cluster = SimCluster.unstarted(["eu-1", "us-1", "us-2", "ap-1"]);
   for (const member of cluster.members) {
     await member.start(
       member.region === "us" ? { registry: BALANCER } : { config: { readOnly: member.region === "ap" } },

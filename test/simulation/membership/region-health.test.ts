@@ -2,7 +2,7 @@
 import { describe, expect, test } from "vitest";
 import { FAILURE_HOLD_MS } from "../../../nodes/cluster/health/watch-impairments.ts";
 import { UPLOAD_FREE_BYTES_MIN } from "../../../shared/limits.ts";
-import { BlobCluster, Member, SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { Member, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { AUTH } from "../accounts/secure-cluster.ts";
 import { named, Repository } from "../policy/repository.ts";
 
@@ -11,7 +11,7 @@ const LAYER = Buffer.alloc(2 * MIB, "layer");
 const UNAVAILABLE = { status: 503 };
 
 async function three(config: object = {}) {
-  const cluster = await BlobCluster.start(["eu-1", "us-1", "ap-1"], { config });
+  const cluster = await SimCluster.start(["eu-1", "us-1", "ap-1"], { config });
   return { cluster, world: cluster.world, eu: cluster.at("eu-1"), us: cluster.at("us-1"), ap: cluster.at("ap-1") };
 }
 
@@ -25,7 +25,7 @@ function leaveFree({ storageFaults }: Member, bytes: number): void {
 }
 
 /** Returns the colours that the node has shown, one for each change. */
-async function colours({ world }: BlobCluster, member: Member, forMs: number): Promise<readonly string[]> {
+async function colours({ world }: SimCluster, member: Member, forMs: number): Promise<readonly string[]> {
   const shown: string[] = [];
   for (let ms = 0; ms < forMs; ms += 100) {
     const colour = red(member).length > 0 ? "red" : "green";
@@ -132,7 +132,7 @@ describe("a node stays green", () => {
     await eu.pull("app", LAYER);
   });
 
-  test.each<[string, (cluster: BlobCluster, other: Member) => unknown]>([
+  test.each<[string, (cluster: SimCluster, other: Member) => unknown]>([
     ["short too", (_, other) => leaveFree(other, 100 * MIB)],
     ["out of reach", (cluster, other) => cluster.isolate(other)],
     ["fenced", (_, other) => other.node.writes.fence(new Error("the disk has failed"))],
@@ -156,7 +156,7 @@ test.each<[string, (other: Member) => unknown]>([
   ["is drained", async (other) => await other.run(async ({ drain }) => await drain.set(other.name, true, "test"))],
   ["begins to stop", ({ node }) => node.announceStop()],
 ])("a short disk turns green at once when the only better node %s", async (_, turnRed) => {
-  const cluster = await BlobCluster.start(["eu-1", "us-1"]);
+  const cluster = await SimCluster.start(["eu-1", "us-1"]);
   const [eu, us] = [cluster.at("eu-1"), cluster.at("us-1")];
   leaveFree(eu, 100 * MIB);
   await cluster.world.runFor(5_000);

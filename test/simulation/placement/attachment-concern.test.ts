@@ -5,7 +5,7 @@ import { digestOf } from "../../../shared/oci/digest.ts";
 import { parseReference, parseRepositoryName, parseTag } from "../../../shared/oci/reference.ts";
 import { type Content, content, descriptorOf, image, index } from "../../support/fixtures/oci-fixtures.ts";
 import { signatureTag } from "../../support/security/signer.ts";
-import { BlobCluster, type Member, SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { type Member, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { blob, headBeforePush, LAZY, SETTLE_MS, THREE, tag } from "./placing.ts";
 
 const UNMET = "write concern not met";
@@ -33,7 +33,7 @@ const FORMATS = [
 
 /** The bandwidth limit leaves the copying to the write concern. */
 async function start(names = THREE) {
-  const cluster = await BlobCluster.start(names);
+  const cluster = await SimCluster.start(names);
   await cluster.apply({
     replication: [{ ...LAZY, tags: "v*", writeConcern: { regions: 2, timeout: "5s" } }, LAZY],
     bandwidth: [{ from: "*", to: "*", limit: "1KB/s" }],
@@ -58,7 +58,7 @@ async function push(
 }
 
 /** Returns the nodes that store all of them. */
-function holdersOf(cluster: BlobCluster, ...all: readonly Pushable[]): readonly string[] {
+function holdersOf(cluster: SimCluster, ...all: readonly Pushable[]): readonly string[] {
   return cluster.members.flatMap(({ name }) =>
     all.every(({ layer }) => cluster.holders(layer).includes(name)) ? name : [],
   );

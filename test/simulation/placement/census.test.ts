@@ -5,13 +5,13 @@ import { OCI_IMAGE_MANIFEST } from "../../../shared/oci/media-types.ts";
 import { parseReference, parseRepositoryName } from "../../../shared/oci/reference.ts";
 import { parsePolicy } from "../../../shared/policy/policy.ts";
 import { content, index } from "../../support/fixtures/oci-fixtures.ts";
-import { BlobCluster, manifestOf, ROUND_TRIP_MS, SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { manifestOf, ROUND_TRIP_MS, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { blob, censusAt, EAGER, LAZY, push, SETTLE_MS, THREE, tag, WITHOUT_GC } from "./placing.ts";
 
 const LAYER = blob("layer");
 
 test("images with too few copies, and with none, are counted while a region is away", async () => {
-  const cluster = await BlobCluster.start(THREE);
+  const cluster = await SimCluster.start(THREE);
   const [eu, us] = [cluster.at("eu-1"), cluster.at("us-1")];
   await cluster.apply({ replication: [{ ...EAGER, match: "prod" }, LAZY] });
   for (const repo of ["prod", "ci"]) await push(eu, `${repo}:v1`, blob(repo));
@@ -37,7 +37,7 @@ test("images with too few copies, and with none, are counted while a region is a
 });
 
 test("the loss of the only copy on another node is noticed", async () => {
-  const cluster = await BlobCluster.start(THREE);
+  const cluster = await SimCluster.start(THREE);
   const [eu, us] = [cluster.at("eu-1"), cluster.at("us-1")];
   await cluster.apply({ replication: [LAZY] });
   await eu.push("app", LAYER);
@@ -50,7 +50,7 @@ test("the loss of the only copy on another node is noticed", async () => {
 });
 
 test("a member that returns with an older copy of its directory is counted again", async () => {
-  const cluster = await BlobCluster.start(["eu-1", "us-1"]);
+  const cluster = await SimCluster.start(["eu-1", "us-1"]);
   const [eu, us] = [cluster.at("eu-1"), cluster.at("us-1")];
   await cluster.apply({ replication: [LAZY] });
   await eu.push("app", blob("older"));
@@ -73,7 +73,7 @@ test("a member that returns with an older copy of its directory is counted again
 });
 
 test("a loss is noticed although it happened while the counting node was down, and is known after a restart", async () => {
-  const cluster = await BlobCluster.start(["eu-1", "us-1"]);
+  const cluster = await SimCluster.start(["eu-1", "us-1"]);
   const [eu, us] = [cluster.at("eu-1"), cluster.at("us-1")];
   await cluster.apply({ replication: [LAZY] });
   await eu.push("app", LAYER);
@@ -92,7 +92,7 @@ test("a loss is noticed although it happened while the counting node was down, a
 });
 
 test("the counts hold through an outage so long that the census stops waiting for the member", async () => {
-  const cluster = await BlobCluster.start(["eu-1", "us-1"]);
+  const cluster = await SimCluster.start(["eu-1", "us-1"]);
   const [eu, us] = [cluster.at("eu-1"), cluster.at("us-1")];
   await eu.push("app", LAYER);
   await cluster.world.runFor(20_000);
@@ -107,7 +107,7 @@ test("the counts hold through an outage so long that the census stops waiting fo
 });
 
 test("an overview does not wait for a sweep, and says that its numbers are older", async () => {
-  const cluster = await BlobCluster.start(["eu-1"]);
+  const cluster = await SimCluster.start(["eu-1"]);
   const eu = cluster.at("eu-1");
   await eu.upload("app", LAYER);
   for (let at = 0; at < 1_100; at += 1) await eu.putManifest("app", manifestOf([LAYER], `${at}`));
@@ -122,7 +122,7 @@ test("an overview does not wait for a sweep, and says that its numbers are older
 });
 
 test.for(["child", "layer"])("an index that was counted is unavailable once its %s is deleted", async (part) => {
-  const cluster = await BlobCluster.start(THREE);
+  const cluster = await SimCluster.start(THREE);
   const [eu, us] = [cluster.at("eu-1"), cluster.at("us-1")];
   const child = await eu.push("app", LAYER);
   await tag(eu, "app:v1", index([content(manifestOf([LAYER]), OCI_IMAGE_MANIFEST)]).bytes);
@@ -139,7 +139,7 @@ test.for(["child", "layer"])("an index that was counted is unavailable once its 
 });
 
 test("an image is unavailable while its tag has arrived, and the bytes of its manifest are out of reach", async () => {
-  const cluster = await BlobCluster.start(["eu-1", "us-1"]);
+  const cluster = await SimCluster.start(["eu-1", "us-1"]);
   const [eu, us] = [cluster.at("eu-1"), cluster.at("us-1")];
   const large = manifestOf([LAYER], "p".repeat(100_000));
   await eu.upload("app", LAYER);
@@ -156,7 +156,7 @@ test("an image is unavailable while its tag has arrived, and the bytes of its ma
 });
 
 test("a member that does not answer is not counted as having checked its files", async () => {
-  const cluster = await BlobCluster.start(["eu-1", "us-1"]);
+  const cluster = await SimCluster.start(["eu-1", "us-1"]);
   cluster.isolate(cluster.at("us-1"));
 
   expect(await cluster.at("eu-1").run(async ({ copies }) => await copies.checkStores.all(500, SIGNAL))).toEqual([
@@ -166,7 +166,7 @@ test("a member that does not answer is not counted as having checked its files",
 });
 
 test("a plan says what then moves, counting a shared layer once, and the bytes are pending meanwhile", async () => {
-  const cluster = await BlobCluster.start(["us-1", "eu-1", "eu-2"]);
+  const cluster = await SimCluster.start(["us-1", "eu-1", "eu-2"]);
   const us = cluster.at("us-1");
   await cluster.apply({ replication: [LAZY] });
   for (const name of ["a", "b", "pulled"]) await us.push(name, blob(name, 500_000), blob("base", 500_000));
@@ -191,7 +191,7 @@ test("a plan says what then moves, counting a shared layer once, and the bytes a
 });
 
 test("copies from before a never go to an allowed region and await removal, unless another repository has them", async () => {
-  const cluster = await BlobCluster.start(THREE, WITHOUT_GC);
+  const cluster = await SimCluster.start(THREE, WITHOUT_GC);
   const us = cluster.at("us-1");
   await cluster.apply({ replication: [LAZY] });
   await us.push("secret", LAYER, blob("base"));
@@ -205,7 +205,7 @@ test("copies from before a never go to an allowed region and await removal, unle
 });
 
 test("waiting for residency fetches the image in all allowed regions, and is refused for a barred one", async () => {
-  const cluster = await BlobCluster.start(THREE);
+  const cluster = await SimCluster.start(THREE);
   const eu = cluster.at("eu-1");
   await cluster.apply({ replication: [{ ...LAZY, regions: { ap: "never" } }] });
   await push(eu, "app:v1", LAYER);

@@ -5,7 +5,7 @@ import { forEachConcurrently } from "../../../shared/collections/for-each-concur
 import { BLOB_INLINE_BYTES_MAX } from "../../../shared/limits.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { parseRepositoryName } from "../../../shared/oci/reference.ts";
-import { BlobCluster, manifestOf, SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { manifestOf, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { blob, EAGER, tag } from "./placing.ts";
 
 const ROUND_TRIP_MS = 80;
@@ -20,7 +20,7 @@ const repo = parseRepositoryName("app");
 async function push(config: Buffer, layers: readonly Buffer[], clientBytesPerSecond: number) {
   const wan = { latencyMs: ROUND_TRIP_MS / 2, bytesPerSecond: LINK_BYTES_PER_SECOND };
   const tunables = { blobInlineBytesMax: BLOB_INLINE_BYTES_MAX };
-  const cluster = await BlobCluster.start(["eu-1", "us-1"], { wan, tunables });
+  const cluster = await SimCluster.start(["eu-1", "us-1"], { wan, tunables });
   await cluster.apply({ replication: [{ ...EAGER, writeConcern: { regions: 2, timeout: "60s", onTimeout: "fail" } }] });
   const [eu, us, { world }] = [cluster.at("eu-1"), cluster.at("us-1"), cluster];
   let freeAtMs = 0;

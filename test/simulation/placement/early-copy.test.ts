@@ -8,8 +8,8 @@ import { BLOB_INLINE_BYTES_MAX } from "../../../shared/limits.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { parseRepositoryName } from "../../../shared/oci/reference.ts";
 import type { PolicyDocument } from "../../../shared/policy/policy.ts";
-import { BlobCluster, type Member, manifestOf, ROUND_TRIP_MS, SIGNAL } from "../../support/simulated/blob-cluster.ts";
 import { bytesOf } from "../../support/simulated/pulling-node.ts";
+import { type Member, manifestOf, ROUND_TRIP_MS, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { blob, EAGER, LAZY, SETTLE_MS, THREE, tag } from "./placing.ts";
 
 const MIB = 1024 * 1024;
@@ -25,7 +25,7 @@ const repo = parseRepositoryName("app");
 
 async function started(policy: PolicyDocument = {}, names = BOTH, config = {}) {
   const wan = { bytesPerSecond: LINK_MIB_PER_SECOND * MIB };
-  const cluster = await BlobCluster.start(names, { wan, tunables, config });
+  const cluster = await SimCluster.start(names, { wan, tunables, config });
   await cluster.apply({ replication: [EAGER], ...policy });
   const [eu, us, { world }] = [cluster.at("eu-1"), cluster.at("us-1"), cluster];
 

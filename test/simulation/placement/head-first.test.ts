@@ -3,7 +3,7 @@ import { describe, expect, test } from "vitest";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { parseRepositoryName } from "../../../shared/oci/reference.ts";
 import { index } from "../../support/fixtures/oci-fixtures.ts";
-import { BlobCluster, manifestOf, ROUND_TRIP_MS, SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { manifestOf, ROUND_TRIP_MS, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { blob, headBeforePush, LAZY, push, SETTLE_MS, THREE, tag } from "./placing.ts";
 
 const LAYER = blob("layer", 100_000);
@@ -12,8 +12,8 @@ const DIGEST = digestOf(IMAGE);
 const INDEX = index([{ mediaType: "application/vnd.oci.image.manifest.v1+json", digest: DIGEST, size: IMAGE.length }]);
 const UNMET = "write concern not met";
 
-async function clusterOf(names: readonly string[], onTimeout: "fail" | "degrade" = "fail"): Promise<BlobCluster> {
-  const cluster = await BlobCluster.start(names);
+async function clusterOf(names: readonly string[], onTimeout: "fail" | "degrade" = "fail"): Promise<SimCluster> {
+  const cluster = await SimCluster.start(names);
   await cluster.apply({ replication: [{ ...LAZY, writeConcern: { regions: 2, timeout: "2s", onTimeout } }] });
   return cluster;
 }
@@ -111,7 +111,7 @@ test("under degrade, only a certain pusher is made to push again and hear the wa
 test.for(["move", "delete"])(
   "a certain pusher's unchanged image wins over an earlier %s in another region",
   async (how) => {
-    const cluster = await BlobCluster.start(["eu-1", "us-1"]);
+    const cluster = await SimCluster.start(["eu-1", "us-1"]);
     const [eu, us] = [cluster.at("eu-1"), cluster.at("us-1")];
     await push(us, "app:prod", LAYER);
     await cluster.world.runFor(SETTLE_MS);
@@ -133,7 +133,7 @@ describe("an image and its index, whose layer is only at another node,", () => {
   const NOT_FOUND = NAMES.map(() => undefined);
 
   async function pushedToUs() {
-    const cluster = await BlobCluster.start(THREE);
+    const cluster = await SimCluster.start(THREE);
     await cluster.apply({ replication: [LAZY] });
     const [eu, us] = [cluster.at("eu-1"), cluster.at("us-1")];
     await push(us, "app:v1", LAYER);

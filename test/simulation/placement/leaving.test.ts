@@ -2,7 +2,7 @@
 import { describe, expect, test } from "vitest";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { parseReference, parseRepositoryName } from "../../../shared/oci/reference.ts";
-import { BlobCluster, type Member, SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { type Member, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { blob, LAZY, SETTLE_MS, THREE } from "./placing.ts";
 
 const REPO = parseRepositoryName("eu-only/app");
@@ -20,13 +20,13 @@ async function leave(member: Member): Promise<unknown> {
   return await member.run(async () => await leaving(member));
 }
 
-async function restricted(...names: readonly string[]): Promise<BlobCluster> {
-  const cluster = await BlobCluster.start(names);
+async function restricted(...names: readonly string[]): Promise<SimCluster> {
+  const cluster = await SimCluster.start(names);
   await cluster.apply({ replication: [EU_ONLY, LAZY] });
   return cluster;
 }
 
-function placesIn(cluster: BlobCluster, blobs = LAYERS): readonly string[] {
+function placesIn(cluster: SimCluster, blobs = LAYERS): readonly string[] {
   return [...new Set(blobs.map((bytes) => cluster.holders(bytes).join()))];
 }
 
@@ -126,7 +126,7 @@ test("a barred region takes no unreferenced blob from a release that does not ch
 });
 
 test("a new `never` ends the copies that a leave has asked for", async () => {
-  const cluster = await BlobCluster.start(["eu-1", "us-1"], { wan: { bytesPerSecond: 100_000 } });
+  const cluster = await SimCluster.start(["eu-1", "us-1"], { wan: { bytesPerSecond: 100_000 } });
   const [eu, us, large] = [cluster.at("eu-1"), cluster.at("us-1"), blob("large", 2_000_000)];
   await eu.upload(REPO, large);
   await cluster.world.run(us.node.peerService(eu.node.self).keep([digestOf(large)], SIGNAL));
@@ -175,7 +175,7 @@ test("the last node that may hold a repository is told the rule, and leaves once
 
 describe("a write concern", () => {
   test("keeps the last node of a region that it needs from leaving, until the rule is changed", async () => {
-    const cluster = await BlobCluster.start(["eu-1", "us-1", "us-2"]);
+    const cluster = await SimCluster.start(["eu-1", "us-1", "us-2"]);
     await cluster.apply({ replication: [SAFE] });
 
     expect(await leave(cluster.at("us-2"))).toBe("left");
@@ -189,7 +189,7 @@ describe("a write concern", () => {
   });
 
   test("is not broken by two regions that leave at once", async () => {
-    const cluster = await BlobCluster.start(THREE);
+    const cluster = await SimCluster.start(THREE);
     await cluster.apply({ replication: [SAFE] });
 
     expect(await cluster.world.run(Promise.all(cluster.members.slice(1).map(leaving)))).toContainEqual(
@@ -198,7 +198,7 @@ describe("a write concern", () => {
   });
 
   test("that an eviction has made impossible is reported, with its glob to administrators only", async () => {
-    const cluster = await BlobCluster.start(["eu-1", "us-1"]);
+    const cluster = await SimCluster.start(["eu-1", "us-1"]);
     const { policyAlerts, changeMember } = cluster.at("eu-1").node.operations;
     await cluster.apply({ replication: [SAFE] });
     expect(policyAlerts.run(true)).toEqual({});

@@ -6,7 +6,7 @@ import { digestOf } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import { OCI_IMAGE_MANIFEST } from "../../../shared/oci/media-types.ts";
 import { parseReference, parseRepositoryName } from "../../../shared/oci/reference.ts";
-import { type Member, manifestOf, SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { type Member, manifestOf, SIGNAL } from "../../support/simulated/sim-cluster.ts";
 
 export const THREE = ["eu-1", "us-1", "ap-1"];
 export const EAGER = { match: "**", regions: { "*": "eager" } } as const;

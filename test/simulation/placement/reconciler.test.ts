@@ -4,14 +4,14 @@ import { COPY_FREE_BYTES_MIN } from "../../../nodes/cluster/placement/disk-budge
 import { bytesOf, UPGRADE_STATE } from "../../../nodes/storage/schema/keys.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { OCI_IMAGE_INDEX } from "../../../shared/oci/media-types.ts";
-import { BlobCluster, manifestOf } from "../../support/simulated/blob-cluster.ts";
+import { manifestOf, SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { blob, censusAt, descriptorOf, EAGER, LAZY, push, SETTLE_MS, THREE, tag, WITHOUT_GC } from "./placing.ts";
 
 const LAYER = blob("layer");
 
 describe("without a policy", () => {
   test("an image is kept where it was pushed and in one more region, which depends on the repository", async () => {
-    const cluster = await BlobCluster.start(THREE);
+    const cluster = await SimCluster.start(THREE);
     const repos = ["a", "b", "c", "d", "e", "f"];
 
     for (const repo of repos) await cluster.at("eu-1").push(repo, blob(repo));
@@ -23,7 +23,7 @@ describe("without a policy", () => {
   });
 
   test("a third region takes over when one of the two is declared dead", async () => {
-    const cluster = await BlobCluster.start(THREE);
+    const cluster = await SimCluster.start(THREE);
     await cluster.at("eu-1").push("app", LAYER);
     await cluster.world.runFor(SETTLE_MS);
 
@@ -34,7 +34,7 @@ describe("without a policy", () => {
   });
 
   test("an upgraded cluster copies nothing until its first policy, even when only new nodes are running", async () => {
-    const cluster = await BlobCluster.start(THREE);
+    const cluster = await SimCluster.start(THREE);
     const [old, ...young] = [cluster.at("ap-1"), cluster.at("eu-1"), cluster.at("us-1")];
     await old.stop();
     await cluster.world.run(old.kv.commit([{ kind: "delete", key: bytesOf(UPGRADE_STATE) }]));
@@ -57,7 +57,7 @@ describe("without a policy", () => {
 });
 
 test("the region of a push fetches the layers that the client skipped or mounted", async () => {
-  const cluster = await BlobCluster.start(THREE);
+  const cluster = await SimCluster.start(THREE);
   await cluster.apply({ replication: [LAZY] });
   await cluster.at("eu-1").push("app", LAYER);
 
@@ -72,7 +72,7 @@ test("the region of a push fetches the layers that the client skipped or mounted
 test.for(["before", "after"])(
   "children, referrers and cosign's tags follow their index's rule, pushed %s it",
   async (when) => {
-    const cluster = await BlobCluster.start(THREE);
+    const cluster = await SimCluster.start(THREE);
     const eu = cluster.at("eu-1");
     const policy = { replication: [{ ...EAGER, tags: "v*" }, LAZY] };
     await cluster.apply(when === "before" ? { replication: [LAZY] } : policy);
@@ -103,7 +103,7 @@ test.for(["before", "after"])(
 );
 
 test("the nodes of a region share the copies, and each blob crosses to it once", async () => {
-  const cluster = await BlobCluster.start(["us-1", "eu-1", "eu-2", "eu-3"]);
+  const cluster = await SimCluster.start(["us-1", "eu-1", "eu-2", "eu-3"]);
   await cluster.apply({ replication: [{ ...EAGER, copies: 2 }] });
   const blobs = Array.from({ length: 20 }, (_, index) => blob(`layer ${index}`));
 
@@ -116,7 +116,7 @@ test("the nodes of a region share the copies, and each blob crosses to it once",
 });
 
 test("copies stop before the disk is full, the node says so, and they go on when there is space", async () => {
-  const cluster = await BlobCluster.start(["eu-1", "us-1"]);
+  const cluster = await SimCluster.start(["eu-1", "us-1"]);
   const [eu, us] = [cluster.at("eu-1"), cluster.at("us-1")];
   us.storageFaults.takenBytes = 2 ** 40 - COPY_FREE_BYTES_MIN;
 
@@ -132,7 +132,7 @@ test("copies stop before the disk is full, the node says so, and they go on when
 });
 
 test("a leaving node hands its blobs to an allowed region, although a barred one still has them", async () => {
-  const cluster = await BlobCluster.start(THREE, WITHOUT_GC);
+  const cluster = await SimCluster.start(THREE, WITHOUT_GC);
   const eu = cluster.at("eu-1");
   await cluster.apply({ replication: [LAZY] });
   await eu.push("app", LAYER);
@@ -148,7 +148,7 @@ test("a leaving node hands its blobs to an allowed region, although a barred one
 });
 
 test("what a push costs in scans does not grow with the number of images", async () => {
-  const cluster = await BlobCluster.start(["eu-1", "us-1"]);
+  const cluster = await SimCluster.start(["eu-1", "us-1"]);
   const [eu, { kv }] = [cluster.at("eu-1"), cluster.at("us-1")];
   const { entries } = kv;
   let scans = 0;

@@ -1,9 +1,9 @@
 import { expect, test } from "vitest";
-import { BlobCluster, manifestOf, SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { manifestOf, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { blob, LAZY, SETTLE_MS } from "./placing.ts";
 
 /** Returns the region of every `image.resident` in the streams of all nodes. */
-async function announced(cluster: BlobCluster): Promise<readonly string[]> {
+async function announced(cluster: SimCluster): Promise<readonly string[]> {
   await cluster.world.runFor(2 * SETTLE_MS);
   const isWanted = ({ type }: { readonly type: string }): boolean => type === "image.resident";
   const request = { cursor: undefined, agoMs: 3_600_000, isFollowing: false, isWanted };
@@ -16,7 +16,7 @@ async function announced(cluster: BlobCluster): Promise<readonly string[]> {
 }
 
 test("each region announces an image once, when it has the last blob, and not again after a restart", async () => {
-  const cluster = await BlobCluster.start(["us-1", "eu-1", "eu-2", "eu-3", "ap-1"]);
+  const cluster = await SimCluster.start(["us-1", "eu-1", "eu-2", "eu-3", "ap-1"]);
   await cluster.apply({ replication: [{ ...LAZY, regions: { eu: "eager" }, copies: 2 }] });
   const [config, layer] = [blob("config"), blob("layer")];
 
@@ -33,7 +33,7 @@ test("each region announces an image once, when it has the last blob, and not ag
 });
 
 test("every node says that a member's events are late, until it has recorded them", async () => {
-  const cluster = await BlobCluster.start(["us-1", "eu-1"]);
+  const cluster = await SimCluster.start(["us-1", "eu-1"]);
   const [us, eu] = [cluster.at("us-1"), cluster.at("eu-1")];
   const seen = async () => ({
     reported: (await eu.run(async ({ clusterView }) => await clusterView.reports(SIGNAL))).map(

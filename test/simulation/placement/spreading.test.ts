@@ -1,7 +1,7 @@
 /** Copies within a region: in different zones, and in place of regions that the cluster lacks. */
 import { expect, test } from "vitest";
 import { parsePolicy } from "../../../shared/policy/policy.ts";
-import { BlobCluster, SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { blob, censusAt, SETTLE_MS } from "./placing.ts";
 
 const EU = ["eu-1", "eu-2", "eu-3"];
@@ -10,7 +10,7 @@ const NO_CACHE = { storage: { cacheSize: "1B" } };
 /** Longer than the pins of an eviction, and than a member takes to be declared dead. */
 const EVICTED_MS = 90_000;
 
-async function restart(cluster: BlobCluster, name: string, zone: string, protocolMax = 3): Promise<void> {
+async function restart(cluster: SimCluster, name: string, zone: string, protocolMax = 3): Promise<void> {
   await cluster.at(name).stop();
   const tunables = { protocol: { min: 1, max: protocolMax } };
   await cluster.at(name).start({ config: { ...NO_CACHE, labels: { zone } }, tunables });
@@ -18,8 +18,8 @@ async function restart(cluster: BlobCluster, name: string, zone: string, protoco
 }
 
 /** eu-1 and eu-2 share a zone. */
-async function zoned(protocolOfLast?: number): Promise<BlobCluster> {
-  const cluster = await BlobCluster.start(EU);
+async function zoned(protocolOfLast?: number): Promise<SimCluster> {
+  const cluster = await SimCluster.start(EU);
   await restart(cluster, "eu-1", "a");
   await restart(cluster, "eu-2", "a");
   await restart(cluster, "eu-3", "b", protocolOfLast);
@@ -28,14 +28,14 @@ async function zoned(protocolOfLast?: number): Promise<BlobCluster> {
 }
 
 /** Lets copies arrive, evicts the surplus, and returns the distinct sets of holders. */
-async function settled(cluster: BlobCluster): Promise<readonly string[]> {
+async function settled(cluster: SimCluster): Promise<readonly string[]> {
   await cluster.world.runFor(SETTLE_MS);
   for (const member of cluster.members) await member.run(async ({ gc }) => await gc.perform("run"));
   await cluster.world.runFor(EVICTED_MS);
   return [...new Set(LAYERS.map((layer) => cluster.holders(layer).join()))].toSorted();
 }
 
-async function underReplicated(cluster: BlobCluster): Promise<number> {
+async function underReplicated(cluster: SimCluster): Promise<number> {
   return (await censusAt(cluster.at("eu-1"))).tally.counts["under-replicated"];
 }
 
@@ -68,7 +68,7 @@ test("copies stay where an older member expects them, until it is upgraded", asy
 });
 
 test("a single region keeps two copies unless `copies` is set, and the plan says what that takes", async () => {
-  const cluster = await BlobCluster.start(EU, { config: NO_CACHE });
+  const cluster = await SimCluster.start(EU, { config: NO_CACHE });
   const eu = cluster.at("eu-1");
   await cluster.apply({ replication: [{ match: "**", copies: 1 }] });
   await eu.push("app", ...LAYERS);
@@ -82,7 +82,7 @@ test("a single region keeps two copies unless `copies` is set, and the plan says
 });
 
 test("one copy in the only allowed region is too few, so a barred one is evicted only after the second", async () => {
-  const cluster = await BlobCluster.start(["eu-1", "eu-2", "us-1"]);
+  const cluster = await SimCluster.start(["eu-1", "eu-2", "us-1"]);
   const heal = cluster.isolate(cluster.at("eu-2"));
   await cluster.at("us-1").push("app", ...LAYERS);
   await cluster.apply({ replication: [{ match: "**", regions: { us: "never" } }] });

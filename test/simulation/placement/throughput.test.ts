@@ -1,11 +1,11 @@
 import { expect, test } from "vitest";
 import { describeEstimate } from "../../../shared/policy/plan-text.ts";
 import { parsePolicy } from "../../../shared/policy/policy.ts";
-import { BlobCluster, SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { blob, EAGER, LAZY, THREE } from "./placing.ts";
 
 test("a link has a throughput after a transfer over it, and only then does a plan estimate its time", async () => {
-  const cluster = await BlobCluster.start(THREE, { wan: { bytesPerSecond: 4_000_000 } });
+  const cluster = await SimCluster.start(THREE, { wan: { bytesPerSecond: 4_000_000 } });
   const [us, pulled] = [cluster.at("us-1"), blob("pulled", 8_000_000)];
   await cluster.apply({ replication: [LAZY] });
   await us.push("pulled", pulled);

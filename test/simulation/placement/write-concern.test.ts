@@ -1,13 +1,13 @@
 import { expect, test } from "vitest";
 import { parseReference, parseRepositoryName } from "../../../shared/oci/reference.ts";
-import { BlobCluster, manifestOf, SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { manifestOf, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { blob, LAZY, push, THREE } from "./placing.ts";
 
 const LAYER = blob("layer", 1_000_000);
 
-async function clusterWith(regions: number, onTimeout: "fail" | "degrade" = "fail"): Promise<BlobCluster> {
+async function clusterWith(regions: number, onTimeout: "fail" | "degrade" = "fail"): Promise<SimCluster> {
   // The layer takes two seconds, which is longer than one call lasts. The bandwidth limit would make it take 1,000.
-  const cluster = await BlobCluster.start(THREE, { wan: { bytesPerSecond: 500_000 } });
+  const cluster = await SimCluster.start(THREE, { wan: { bytesPerSecond: 500_000 } });
   await cluster.apply({
     replication: [{ ...LAZY, tags: "v*", writeConcern: { regions, timeout: "10s", onTimeout } }, LAZY],
     bandwidth: [{ from: "*", to: "*", limit: "1KB/s" }],

@@ -2,7 +2,7 @@
 import { expect, test } from "vitest";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import type { PolicyDocument } from "../../../shared/policy/policy.ts";
-import { BlobCluster, Member, SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { Member, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { named } from "./repository.ts";
 
 const BAR = { match: "private/**", regions: { us: "never", "*": "eager" } } as const;
@@ -10,8 +10,8 @@ const QUOTAS = [{ match: "**", size: "1GiB" }];
 const [PRIVATE, PUBLIC] = [Buffer.from("private layer"), Buffer.from("public layer")];
 const JOIN_EU = { config: { join: ["eu-1.test:7000"] } };
 
-async function loseUs(policy: PolicyDocument): Promise<BlobCluster> {
-  const cluster = await BlobCluster.start(["eu-1", "us-1"]);
+async function loseUs(policy: PolicyDocument): Promise<SimCluster> {
+  const cluster = await SimCluster.start(["eu-1", "us-1"]);
   await cluster.apply(policy);
   await cluster.at("us-1").stop();
   await cluster.world.runFor(30_000);
@@ -71,7 +71,7 @@ test("a node that joined after the eviction knows the former region, and catches
 });
 
 test("a region that is barred before it joins neither copies nor takes a layer, from its first moment", async () => {
-  const cluster = await BlobCluster.start(["eu-1"]);
+  const cluster = await SimCluster.start(["eu-1"]);
   const eu = cluster.at("eu-1");
   await eu.push("private/app", PRIVATE);
   await eu.push("public/app", PUBLIC);
@@ -88,7 +88,7 @@ test("a region that is barred before it joins neither copies nor takes a layer, 
 });
 
 test("a new node refuses clients for as long as it is fetching the metadata, and when nobody answers", async () => {
-  const cluster = await BlobCluster.start(["eu-1"]);
+  const cluster = await SimCluster.start(["eu-1"]);
   const eu = cluster.at("eu-1");
   for (let index = 0; index < 50; index += 1) await eu.putManifest("app", named("x".repeat(4_000 + index)).bytes);
   await cluster.apply({ replication: [BAR] });

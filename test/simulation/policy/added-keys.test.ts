@@ -3,7 +3,7 @@ import { expect, test } from "vitest";
 import { VersionVector } from "../../../shared/crdt/version-vector.ts";
 import type { PolicyDocument } from "../../../shared/policy/policy.ts";
 import { MockSigstore, RELEASE } from "../../support/security/mock-sigstore.ts";
-import { BlobCluster, type Member, SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { type Member, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 
 const NODES = ["eu-1", "us-1", "ap-1"];
 const OLD = { tunables: { protocol: { min: 1, max: 2 } } };
@@ -16,7 +16,7 @@ async function policyAt(member: Member): Promise<unknown> {
 }
 
 test("a new key is refused while a member is too old for it, even one that is down; other policies are not", async () => {
-  const cluster = await BlobCluster.start(NODES);
+  const cluster = await SimCluster.start(NODES);
   const ap = cluster.at("ap-1");
   await ap.stop();
   await ap.start(OLD);
@@ -29,7 +29,7 @@ test("a new key is refused while a member is too old for it, even one that is do
 });
 
 test("keepImages is refused while a member speaks protocol 3, and keeps such a node out afterwards", async () => {
-  const cluster = await BlobCluster.start(NODES);
+  const cluster = await SimCluster.start(NODES);
   const [ap, released] = [cluster.at("ap-1"), { tunables: { protocol: { min: 1, max: 3 } } }];
   const policy = { ...EXTENDED, retention: [{ match: "app", keepImages: 3 }] };
   const restart = async (options = {}): Promise<void> => {
@@ -50,7 +50,7 @@ test("keepImages is refused while a member speaks protocol 3, and keeps such a n
 });
 
 test("a signer's repository is refused while a member speaks protocol 4", async () => {
-  const cluster = await BlobCluster.start(NODES);
+  const cluster = await SimCluster.start(NODES);
   const { trustedRoot } = await MockSigstore.create();
   await cluster.at("ap-1").stop();
   await cluster.at("ap-1").start({ tunables: { protocol: { min: 1, max: 4 } } });
@@ -62,7 +62,7 @@ test("a signer's repository is refused while a member speaks protocol 4", async 
 });
 
 test("an old node that comes later is kept out, also after restarts, until the key is taken back", async () => {
-  const cluster = await BlobCluster.start(NODES);
+  const cluster = await SimCluster.start(NODES);
   const ap = cluster.at("ap-1");
   await cluster.apply(PLAIN);
   await ap.stop();
@@ -81,7 +81,7 @@ test("an old node that comes later is kept out, also after restarts, until the k
 });
 
 test("every member says that a node is too old, also after a restart, for as long as it answers and is kept out", async () => {
-  const cluster = await BlobCluster.start(NODES);
+  const cluster = await SimCluster.start(NODES);
   const [eu, us, ap] = [cluster.at("eu-1"), cluster.at("us-1"), cluster.at("ap-1")];
   const restart = async (member: Member, options = {}): Promise<void> => {
     await member.stop();
@@ -115,7 +115,7 @@ test("every member says that a node is too old, also after a restart, for as lon
 });
 
 test("a node that learns the policy after a cut does not relay it on the streams that an old node has open", async () => {
-  const cluster = await BlobCluster.start(NODES);
+  const cluster = await SimCluster.start(NODES);
   const [eu, us, ap] = [cluster.at("eu-1"), cluster.at("us-1"), cluster.at("ap-1")];
   await cluster.apply(PLAIN);
   const heal = cluster.isolate(eu);

@@ -1,12 +1,12 @@
 import { expect, test } from "vitest";
 import { parseReference, parseRepositoryName } from "../../../shared/oci/reference.ts";
-import { BlobCluster } from "../../support/simulated/blob-cluster.ts";
+import { SimCluster } from "../../support/simulated/sim-cluster.ts";
 
 const BEHIND_MS = 3_600_000;
 const REQUEST = { text: "", prefix: "", isGrouped: false, order: "name", limit: 10 } as const;
 
 test("the catalog does not give old pulls as complete while a distant member has yet to answer", async () => {
-  const cluster = await BlobCluster.start(["eu-1", "ap-1"], { wan: { latencyMs: 200 } });
+  const cluster = await SimCluster.start(["eu-1", "ap-1"], { wan: { latencyMs: 200 } });
   const [eu, ap] = [cluster.at("eu-1"), cluster.at("ap-1")];
   const pageAfter = async (ms: number) => {
     await cluster.world.runFor(ms);
@@ -29,7 +29,7 @@ test("the catalog does not give old pulls as complete while a distant member has
 });
 
 test("the catalog does not make a pull older because its member's clock is behind", async () => {
-  const cluster = await BlobCluster.start(["eu-1", "ap-1"]);
+  const cluster = await SimCluster.start(["eu-1", "ap-1"]);
   const [eu, ap] = [cluster.at("eu-1"), cluster.at("ap-1")];
   const digest = await ap.push("app", Buffer.from("config"));
   await cluster.world.runFor(2_000);

@@ -1,14 +1,14 @@
 /** What the rules of a policy cover, on a simulated node. */
 import { beforeAll, expect, test } from "vitest";
 import { type PolicyDocument, parsePolicy } from "../../../shared/policy/policy.ts";
-import { BlobCluster, type Member, SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { type Member, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { tag } from "../placement/placing.ts";
 import { named } from "./repository.ts";
 
 let eu: Member;
 
 beforeAll(async () => {
-  eu = (await BlobCluster.start(["eu-1"])).at("eu-1");
+  eu = (await SimCluster.start(["eu-1"])).at("eu-1");
   for (const name of ["prod/payments/api:v1", "prod/payments/api:v2", "prod/payments/api:latest", "team-a/web:1.4.0"]) {
     await tag(eu, name, named("image").bytes);
   }

@@ -7,7 +7,7 @@ import { putMark } from "../../../nodes/storage/metadata/node-marks.ts";
 import * as keys from "../../../nodes/storage/schema/keys.ts";
 import { targetOf, winnerOf } from "../../../shared/crdt/register.ts";
 import { parseRepositoryName, parseTag } from "../../../shared/oci/reference.ts";
-import { BlobCluster, Member, SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { Member, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { named, Repository } from "./repository.ts";
 
 const [RELEASE, REBUILD] = [named("release"), named("rebuild")];
@@ -19,7 +19,7 @@ async function awaitCatchUp(member: Member): Promise<void> {
 
 /** A cluster with the immutable tag v1, and a new node that cannot reach it until `meet`. */
 async function startApart(names: readonly string[], config: object) {
-  const cluster = await BlobCluster.start(names, { config: names.length === 1 ? { join: [] } : {} });
+  const cluster = await SimCluster.start(names, { config: names.length === 1 ? { join: [] } : {} });
   const eu = new Repository(cluster.at("eu-1"));
   await cluster.apply({ immutable: [{ match: "**", tags: "v*" }] });
   for (const tag of ["v1", "latest"]) await eu.push(RELEASE, tag);
@@ -73,7 +73,7 @@ test.each([
 test.each(["us-1", "us-2"])(
   "two new nodes that take themselves for a new cluster give up what %s has put under an immutable tag",
   async (name) => {
-    const cluster = await BlobCluster.start(["eu-1"], { config: { join: [] } });
+    const cluster = await SimCluster.start(["eu-1"], { config: { join: [] } });
     const eu = new Repository(cluster.at("eu-1"));
     await cluster.apply({ immutable: [{ match: "**", tags: "v*" }] });
     for (const tag of ["v1", "latest"]) await eu.push(RELEASE, tag);
@@ -139,7 +139,7 @@ test("a node that has served without a catch-up under release 0.2.0 goes on serv
 });
 
 test("the nodes of a new cluster that start together let their first clients wait, and refuse none", async () => {
-  const cluster = await BlobCluster.start([]);
+  const cluster = await SimCluster.start([]);
   const members = ["eu-1", "us-1", "ap-1"].map((name) => new Member(cluster, name));
   const config = { join: members.map(({ name }) => `${name}.test:7000`) };
   for (const member of members) await member.start({ config });
@@ -150,7 +150,7 @@ test("the nodes of a new cluster that start together let their first clients wai
 });
 
 test("a backup of a node that has just joined waits for its first catch-up, so a restore does not wait for the cluster", async () => {
-  const cluster = await BlobCluster.start(["eu-1"], { config: { join: [] } });
+  const cluster = await SimCluster.start(["eu-1"], { config: { join: [] } });
   await new Repository(cluster.at("eu-1")).push(RELEASE, "v1");
   const us = new Member(cluster, "us-1");
   cluster.network.set(cluster.at("eu-1").name, us.name, { latencyMs: 100 });

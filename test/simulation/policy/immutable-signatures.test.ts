@@ -6,7 +6,7 @@ import { parseRepositoryName } from "../../../shared/oci/reference.ts";
 import type { PolicyDocument } from "../../../shared/policy/policy.ts";
 import { type Content, config, descriptorOf, image } from "../../support/fixtures/oci-fixtures.ts";
 import { Signer } from "../../support/security/signer.ts";
-import { SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { SIGNAL } from "../../support/simulated/sim-cluster.ts";
 import { named, signatureTag, startRegions } from "./repository.ts";
 
 const repo = parseRepositoryName("ci/app");

@@ -6,7 +6,7 @@ import { parseDigest } from "../../../shared/oci/digest.ts";
 import { parseRepositoryName } from "../../../shared/oci/reference.ts";
 import type { PolicyDocument } from "../../../shared/policy/policy.ts";
 import { type Content, config, descriptorOf, image, layer } from "../../support/fixtures/oci-fixtures.ts";
-import { BlobCluster, SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { named, Repository, signatureTag } from "./repository.ts";
 
 const repo = parseRepositoryName("ci/app");
@@ -22,7 +22,7 @@ const GC = { enabled: true, grace: "1s", trash: "0s" };
 
 /** Starts three regions with a signed image, and cuts the deleter off. */
 async function startCut(policy: PolicyDocument = {}) {
-  const cluster = await BlobCluster.start(["eu-1", "us-1", "ap-1"], { config: { gc: GC } });
+  const cluster = await SimCluster.start(["eu-1", "us-1", "ap-1"], { config: { gc: GC } });
   await cluster.apply({ ...policy, immutable: [{ match: "ci/**", tags: "v*" }] });
   const at = (name: string): Repository => new Repository(cluster.at(name));
   const [tagger, third, deleter] = [at("eu-1"), at("us-1"), at("ap-1")];
@@ -178,7 +178,7 @@ test.for([
   { protocol: 1, listed: 0 },
   { protocol: 2, listed: 3 },
 ])("a deleter with the older protocol $protocol follows the repair of another node", async ({ protocol, listed }) => {
-  const cluster = await BlobCluster.start(["eu-1", "ap-1"]);
+  const cluster = await SimCluster.start(["eu-1", "ap-1"]);
   const [tagger, deleter] = [new Repository(cluster.at("eu-1")), new Repository(cluster.at("ap-1"))];
   await deleter.member.stop();
   // Older releases repair nothing themselves.

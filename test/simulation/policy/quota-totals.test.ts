@@ -6,7 +6,7 @@ import { type Digest, digestOf } from "../../../shared/oci/digest.ts";
 import { parseReference, parseRepositoryName } from "../../../shared/oci/reference.ts";
 import { parsePolicy } from "../../../shared/policy/policy.ts";
 import { firstMatch } from "../../../shared/policy/rule.ts";
-import { BlobCluster, type Member, manifestOf, SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { type Member, manifestOf, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 
 type Rules = { match: string; size: string }[];
 type Image = { readonly repo: string; readonly manifest: Buffer; readonly layers: readonly Buffer[] };
@@ -28,7 +28,7 @@ function rule(match: string, bytes = 1e9): Rules[number] {
 }
 
 async function alone() {
-  const cluster = await BlobCluster.start(["eu-1"], { config: { join: [] } });
+  const cluster = await SimCluster.start(["eu-1"], { config: { join: [] } });
   return { world: cluster.world, member: cluster.at("eu-1") };
 }
 
@@ -168,7 +168,7 @@ test("a damaged row makes the node count again", async () => {
 });
 
 test("a blob whose size a manifest understates counts in full once it has arrived", async () => {
-  const cluster = await BlobCluster.start(["eu-1", "us-1"]);
+  const cluster = await SimCluster.start(["eu-1", "us-1"]);
   const [eu, us] = [cluster.at("eu-1"), cluster.at("us-1")];
   const manifest = stating(1);
   await cluster.apply({ quotas: [rule("app")], replication: [{ match: "**", minRegions: 1 }] });
@@ -189,7 +189,7 @@ test.for([
   ["mount", 0],
   ["mount", 1_000],
 ] as const)("a blob that a sparse manifest understates counts in full after its %s and %i ms", async ([how, ms]) => {
-  const cluster = await BlobCluster.start(["eu-1"], { config: { allowSparse: true } });
+  const cluster = await SimCluster.start(["eu-1"], { config: { allowSparse: true } });
   const member = cluster.at("eu-1");
   await apply(member, [rule("app")]);
   await member.putManifest("app", stating(1));
@@ -207,7 +207,7 @@ test.for([
 });
 
 test.for([1, 90_000])("a misstated size of %i goes with its manifest, also where the blob is not", async (size) => {
-  const cluster = await BlobCluster.start(["eu-1", "us-1"]);
+  const cluster = await SimCluster.start(["eu-1", "us-1"]);
   const [eu, us] = [cluster.at("eu-1"), cluster.at("us-1")];
   await cluster.apply({ quotas: [rule("app")], replication: [{ match: "**", minRegions: 1 }] });
   await eu.upload("app", LAYER);

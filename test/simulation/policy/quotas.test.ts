@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { parseRepositoryName } from "../../../shared/oci/reference.ts";
-import { manifestOf, SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { manifestOf, SIGNAL } from "../../support/simulated/sim-cluster.ts";
 import { startRegions } from "./repository.ts";
 
 const POLICY = {

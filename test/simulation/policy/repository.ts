@@ -11,7 +11,7 @@ import { RegistryError } from "../../../shared/oci/errors.ts";
 import { parseReference, parseRepositoryName, parseTag } from "../../../shared/oci/reference.ts";
 import type { PolicyDocument } from "../../../shared/policy/policy.ts";
 import { type Content, index } from "../../support/fixtures/oci-fixtures.ts";
-import { BlobCluster, type Member, SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { type Member, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { headBeforePush } from "../placement/placing.ts";
 
 const repo = parseRepositoryName("ci/app");
@@ -109,7 +109,7 @@ export class Repository {
 }
 
 export type Regions = {
-  readonly cluster: BlobCluster;
+  readonly cluster: SimCluster;
   /** At the node that carries out retention for the repository. */
   readonly owner: Repository;
   readonly other: Repository;
@@ -117,7 +117,7 @@ export type Regions = {
 };
 
 export async function startRegions(policy: PolicyDocument, tunables: Tunables = {}): Promise<Regions> {
-  const cluster = await BlobCluster.start(["eu-1", "us-1", "ap-1"], { tunables });
+  const cluster = await SimCluster.start(["eu-1", "us-1", "ap-1"], { tunables });
   await cluster.apply(policy);
   const regions = cluster.at("eu-1").node.operations.placement.map.ring.regionsFor(repo);
   const all = regions.map((region) => new Repository(cluster.at(`${region}-1`)));

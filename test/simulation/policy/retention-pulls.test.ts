@@ -17,7 +17,7 @@ import { invariant } from "../../../shared/invariant.ts";
 import { parseDigest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import { parseRepositoryName, parseTag } from "../../../shared/oci/reference.ts";
-import { Member, SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { Member, SIGNAL } from "../../support/simulated/sim-cluster.ts";
 import { pushImage, REPO as SCANNED, scanAt, threeRegions } from "../security/scanning-cluster.ts";
 import { named, type Regions, type Repository, startRegions } from "./repository.ts";
 

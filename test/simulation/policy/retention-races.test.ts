@@ -2,7 +2,7 @@
 import { expect, test } from "vitest";
 import type { Content } from "../../support/fixtures/oci-fixtures.ts";
 import { sampleSeeds } from "../../support/runner/effort.ts";
-import { SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { SIGNAL } from "../../support/simulated/sim-cluster.ts";
 import { named, type Regions, signatureTag, startRegions } from "./repository.ts";
 
 const SEEDS = sampleSeeds(3, 200);

@@ -1,7 +1,7 @@
 /** Retention on whole simulated nodes. */
 import { expect, test } from "vitest";
 import { descriptorOf } from "../../support/fixtures/oci-fixtures.ts";
-import { ROUND_TRIP_MS, SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { ROUND_TRIP_MS, SIGNAL } from "../../support/simulated/sim-cluster.ts";
 import { tag as pushTag } from "../placement/placing.ts";
 import { named, signatureTag, startRegions } from "./repository.ts";
 

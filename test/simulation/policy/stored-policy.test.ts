@@ -9,7 +9,7 @@ import { storedTextOf } from "../../../shared/policy/added-keys.ts";
 import { DEFAULT_POLICY, type PolicyDocument } from "../../../shared/policy/policy.ts";
 import { ANY_POLICY, historyName, POLICY, POLICY_HISTORY, POLICY_NAME } from "../../../shared/policy/stored-policy.ts";
 import { MockSigstore } from "../../support/security/mock-sigstore.ts";
-import { BlobCluster, type Member } from "../../support/simulated/blob-cluster.ts";
+import { type Member, SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { named, Repository } from "./repository.ts";
 
 const NODES = ["eu-1", "us-1"];
@@ -18,7 +18,7 @@ const LAYER = Buffer.from("layer");
 const UNAVAILABLE = { status: 503, message: expect.stringContaining("cannot read the cluster's policy") };
 
 /** Writes the policy into the store of a stopped node, and lets it spread. */
-async function store({ world }: BlobCluster, member: Member, value: object): Promise<void> {
+async function store({ world }: SimCluster, member: Member, value: object): Promise<void> {
   const { kv, clock, telemetry } = member;
   const { cluster, node, region } = member.node.self;
   await member.stop();
@@ -41,14 +41,14 @@ async function store({ world }: BlobCluster, member: Member, value: object): Pro
   await world.runFor(10_000);
 }
 
-function alarms({ members }: BlobCluster): readonly number[] {
+function alarms({ members }: SimCluster): readonly number[] {
   return members.map(({ telemetry }) => telemetry.read("meridian_policy_unreadable", {}));
 }
 
 test.each([LATER, { rules: [] }])(
   "the last readable policy outlasts %j and restarts, and deletes nothing",
   async (value) => {
-    const cluster = await BlobCluster.start(NODES);
+    const cluster = await SimCluster.start(NODES);
     const [eu, us] = [cluster.at("eu-1"), cluster.at("us-1")];
     await cluster.apply({ immutable: [{ match: "ci/**", tags: "v*" }], retention: [{ match: "**", keepLast: 0 }] });
     await new Repository(eu).push(named("a"), "v1");
@@ -72,7 +72,7 @@ test.each([LATER, { rules: [] }])(
 );
 
 test("without a readable policy nothing is served, changed, copied or evicted, until one is applied", async () => {
-  const cluster = await BlobCluster.start(NODES);
+  const cluster = await SimCluster.start(NODES);
   const eu = cluster.at("eu-1");
   const [repository, single] = [new Repository(eu), Buffer.from("single")];
   await eu.push("ci/app", LAYER);
@@ -105,7 +105,7 @@ test("without a readable policy nothing is served, changed, copied or evicted, u
 });
 
 test("a stored glob that is now refused keeps its meaning, is named to administrators, and can be rolled back to", async () => {
-  const cluster = await BlobCluster.start(["eu-1"]);
+  const cluster = await SimCluster.start(["eu-1"]);
   const eu = cluster.at("eu-1");
   const policy = { immutable: [{ match: "[!c]i/**" }] };
   await store(cluster, eu, { version: 1, text: JSON.stringify(policy) });
@@ -123,7 +123,7 @@ test("a stored glob that is now refused keeps its meaning, is named to administr
 
 test("a configuration may keep such a glob in a webhook, and it is named too", async () => {
   const webhooks = [{ url: "http://hook.test/", match: "app,web" }];
-  const cluster = await BlobCluster.start(["eu-1"]);
+  const cluster = await SimCluster.start(["eu-1"]);
   const parsed = parseNodeConfig({ webhooks });
   invariant(parsed.kind === "valid", "the configuration is still accepted");
   const { accounts, placement } = cluster.at("eu-1").node.operations;
@@ -140,7 +140,7 @@ test("a trusted root that is refused now is in force if it was stored earlier, a
   const document: PolicyDocument = JSON.parse(text);
   // Simulated time would run on while the first check loads the library.
   await import("../../../shared/security/trust-material.ts");
-  const cluster = await BlobCluster.start(NODES);
+  const cluster = await SimCluster.start(NODES);
   await expect(cluster.apply(document)).rejects.toThrow("trustedRoot.tlogs.0 signs with");
 
   await store(cluster, cluster.at("eu-1"), { version: 1, ...storedTextOf(text, document) });

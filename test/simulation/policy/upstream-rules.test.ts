@@ -6,7 +6,7 @@ import { parseReference, parseRepositoryName } from "../../../shared/oci/referen
 import type { PolicyDocument } from "../../../shared/policy/policy.ts";
 import { type Content, descriptorOf, EMPTY, image } from "../../support/fixtures/oci-fixtures.ts";
 import { alpineWithMusl } from "../../support/security/trivy-data.ts";
-import { SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { SIGNAL } from "../../support/simulated/sim-cluster.ts";
 import { addScanner } from "../security/scanning-cluster.ts";
 import { named, type Repository, signatureTag, startRegions } from "./repository.ts";
 

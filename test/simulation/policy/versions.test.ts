@@ -4,7 +4,7 @@ import type { Tunables } from "../../../nodes/node.ts";
 import { decodeChange, UnknownKindError } from "../../../shared/crdt/change.ts";
 import { parseRepositoryName } from "../../../shared/oci/reference.ts";
 import { allowedRegions } from "../../../shared/policy/evaluate.ts";
-import { BlobCluster, type Member, manifestOf, SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { type Member, manifestOf, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 
 const NODES = ["eu-1", "us-1", "ap-1"];
 const WITHOUT_DOCUMENTS: Tunables = {
@@ -31,7 +31,7 @@ function allowedAt({ node }: Member): readonly string[] {
 }
 
 test("concurrent edits have one winner and a listed loser, and both nevers hold until the next edit", async () => {
-  const cluster = await BlobCluster.start(NODES);
+  const cluster = await SimCluster.start(NODES);
   const [eu, us] = [cluster.at("eu-1"), cluster.at("us-1")];
   await cluster.apply({});
   const heal = cluster.isolate(eu);
@@ -57,7 +57,7 @@ test("concurrent edits have one winner and a listed loser, and both nevers hold 
 });
 
 test("a node that catches up after the log was trimmed gets every version, of the largest size too", async () => {
-  const cluster = await BlobCluster.start(NODES, { tunables: { opLogOpsMax: 2 } });
+  const cluster = await SimCluster.start(NODES, { tunables: { opLogOpsMax: 2 } });
   const heal = cluster.isolate(cluster.at("ap-1"));
   for (const version of [1, 2, 3]) await apply(cluster.at("eu-1"), `# ${version} ${'"'.repeat(100_000)}`);
   heal();
@@ -67,7 +67,7 @@ test("a node that catches up after the log was trimmed gets every version, of th
 });
 
 test("apply refuses while a member is too old, even one that has been down since before a restart", async () => {
-  const cluster = await BlobCluster.start(NODES);
+  const cluster = await SimCluster.start(NODES);
   const [eu, ap] = [cluster.at("eu-1"), cluster.at("ap-1")];
   await ap.stop();
   await ap.start({ tunables: WITHOUT_DOCUMENTS });
@@ -85,13 +85,13 @@ test("apply refuses while a member is too old, even one that has been down since
 });
 
 test("apply refuses while an address to join has never answered", async () => {
-  const cluster = await BlobCluster.start(["eu-1"], { config: { join: ["us-1.test:7000"] } });
+  const cluster = await SimCluster.start(["eu-1"], { config: { join: ["us-1.test:7000"] } });
 
   await expect(cluster.apply({})).rejects.toThrow("the version of us-1.test:7000 is unknown");
 });
 
 test("a node without documents verifies as equal, and obeys the policy once it is upgraded", async () => {
-  const cluster = await BlobCluster.start(NODES);
+  const cluster = await SimCluster.start(NODES);
   const [eu, ap] = [cluster.at("eu-1"), cluster.at("ap-1")];
   await ap.stop();
   await cluster.apply({ replication: [{ match: "app", regions: { us: "never" } }] });
@@ -110,7 +110,7 @@ test("a node without documents verifies as equal, and obeys the policy once it i
 });
 
 test("a sparse manifest is refused until every member can understand it", async () => {
-  const cluster = await BlobCluster.start(NODES, { config: { allowSparse: true } });
+  const cluster = await SimCluster.start(NODES, { config: { allowSparse: true } });
   const [eu, ap] = [cluster.at("eu-1"), cluster.at("ap-1")];
   const pushBeside = async (tunables: Tunables): Promise<string> => {
     await ap.stop();

@@ -7,7 +7,7 @@ import { parseRegion } from "../../../shared/cluster/identity.ts";
 import { WAIT_LEASE_MS } from "../../../shared/limits.ts";
 import { parseReference, parseRepositoryName } from "../../../shared/oci/reference.ts";
 import { content, descriptorOf, image } from "../../support/fixtures/oci-fixtures.ts";
-import { BlobCluster, type Member, SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { type Member, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { blob, LAZY, push, SETTLE_MS } from "../placement/placing.ts";
 import { named, signatureTag, startRegions } from "./repository.ts";
 
@@ -23,7 +23,7 @@ async function wait(member: Member, name: string, level: WaitedLevel, timeoutMs 
 
 /** us is lazy. */
 async function pushed(config: object = {}) {
-  const cluster = await BlobCluster.start(BOTH, { config });
+  const cluster = await SimCluster.start(BOTH, { config });
   await cluster.apply({ replication: [LAZY] });
   const [eu, us] = [cluster.at("eu-1"), cluster.at("us-1")];
   await push(eu, "ci/app:v1", LAYER);

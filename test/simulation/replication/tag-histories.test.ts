@@ -11,7 +11,7 @@ import { TAG_HISTORY_MOVES_MAX } from "../../../shared/limits.ts";
 import { parseDigest } from "../../../shared/oci/digest.ts";
 import { parseReference, parseRepositoryName, parseTag } from "../../../shared/oci/reference.ts";
 import type { Content } from "../../support/fixtures/oci-fixtures.ts";
-import { BlobCluster, SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { named, Repository } from "../policy/repository.ts";
 
 const repo = parseRepositoryName("ci/app");
@@ -57,7 +57,7 @@ class Client extends Repository {
 }
 
 async function start(tunables = CURRENT, names = ["eu-1", "us-1"]) {
-  const cluster = await BlobCluster.start(names, { tunables });
+  const cluster = await SimCluster.start(names, { tunables });
   const pass = async (ms = SETTLED_MS): Promise<void> => await cluster.world.runFor(ms);
   const at = (name: string): Client => new Client(cluster.at(name));
   /** Lets the node miss `changes`, and the op log lose them. */

@@ -17,7 +17,7 @@ import {
 } from "../../support/fixtures/oci-fixtures.ts";
 import { Signer } from "../../support/security/signer.ts";
 import { alpineWithMusl } from "../../support/security/trivy-data.ts";
-import { BlobCluster, type Member } from "../../support/simulated/blob-cluster.ts";
+import { type Member, SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { LAZY } from "../placement/placing.ts";
 import { addScanner, push, pushImage, REPO, SCAN_MS, scanAt } from "./scanning-cluster.ts";
 
@@ -93,7 +93,7 @@ const DOCUMENTS: Record<string, Shape> = {
 };
 
 async function gatedBy(rule: object, ...others: string[]) {
-  const cluster = await BlobCluster.start(["eu-1", ...others]);
+  const cluster = await SimCluster.start(["eu-1", ...others]);
   await cluster.apply({ replication: [LAZY], security: [{ match: "**", ...rule }] });
   return { cluster, eu: cluster.at("eu-1") };
 }

@@ -4,12 +4,12 @@ import { parseDigest } from "../../../shared/oci/digest.ts";
 import { parseReference } from "../../../shared/oci/reference.ts";
 import { Signer, signatureTag } from "../../support/security/signer.ts";
 import { alpineWithMusl } from "../../support/security/trivy-data.ts";
-import { BlobCluster, SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { LAZY, THREE, tag } from "../placement/placing.ts";
 import { addScanner, pushImage, REPO, SCAN_MS, scanAt } from "./scanning-cluster.ts";
 
 test("an exception holds through its last day, and then a cached decision ends with it", async () => {
-  const cluster = await BlobCluster.start(["eu-1"]);
+  const cluster = await SimCluster.start(["eu-1"]);
   const eu = cluster.at("eu-1");
   await addScanner(cluster, "eu-1");
   const ignore = [{ id: "cve-2099-1", until: new Date(eu.clock.wallMs()).toISOString().slice(0, 10) }];
@@ -27,7 +27,7 @@ test("an exception holds through its last day, and then a cached decision ends w
 });
 
 test("a signature that is out of reach blocks only until the cut heals, and is then kept", async () => {
-  const [cluster, signer] = [await BlobCluster.start(THREE), new Signer()];
+  const [cluster, signer] = [await SimCluster.start(THREE), new Signer()];
   const [eu, ap] = [cluster.at("eu-1"), cluster.at("ap-1")];
   await cluster.apply({ replication: [LAZY], security: [{ match: "**", signedBy: [signer.publicKey] }] });
   const digest = await pushImage(eu);
@@ -45,7 +45,7 @@ test("a signature that is out of reach blocks only until the cut heals, and is t
 });
 
 test("a gate holds although its policy lost to a concurrent edit", async () => {
-  const cluster = await BlobCluster.start(THREE);
+  const cluster = await SimCluster.start(THREE);
   const ap = cluster.at("ap-1");
   const heal = cluster.isolate(ap);
   await cluster.apply({ security: [{ match: "**", unscanned: "block" }] });
@@ -59,7 +59,7 @@ test("a gate holds although its policy lost to a concurrent edit", async () => {
 });
 
 test("the pull operations refuse blocked content, also what they have cached", async () => {
-  const cluster = await BlobCluster.start(["eu-1"]);
+  const cluster = await SimCluster.start(["eu-1"]);
   const eu = cluster.at("eu-1");
   const [manifest, [config, layer]] = alpineWithMusl("1");
   for (const { bytes } of [config, layer]) await eu.upload(REPO, bytes);
@@ -83,7 +83,7 @@ test("the pull operations refuse blocked content, also what they have cached", a
 });
 
 async function signedAndPulled() {
-  const [cluster, signer] = [await BlobCluster.start(["eu-1"]), new Signer()];
+  const [cluster, signer] = [await SimCluster.start(["eu-1"]), new Signer()];
   const eu = cluster.at("eu-1");
   const security = [{ match: "**", signedBy: [signer.publicKey] }];
   await cluster.apply({ security });

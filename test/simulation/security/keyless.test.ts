@@ -5,7 +5,7 @@ import { content, descriptorOf, EMPTY, image, index } from "../../support/fixtur
 import { MockSigstore, RELEASE } from "../../support/security/mock-sigstore.ts";
 import { signatureTag } from "../../support/security/signer.ts";
 import { alpineWithMusl, type Pushable } from "../../support/security/trivy-data.ts";
-import { BlobCluster, type Member, SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { type Member, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { tag } from "../placement/placing.ts";
 import { push, pushImage, REPO, scanAt } from "./scanning-cluster.ts";
 
@@ -25,7 +25,7 @@ async function attach(member: Member, digest: string, [signature, parts]: Pushab
 }
 
 async function signedAndPulled(policy: PolicyDocument = {}) {
-  const cluster = await BlobCluster.start(["eu-1", "ap-1"]);
+  const cluster = await SimCluster.start(["eu-1", "ap-1"]);
   const [eu, ap] = [cluster.at("eu-1"), cluster.at("ap-1")];
   await cluster.apply({ ...GATE, ...policy });
   const digest = await pushImage(eu);
@@ -58,7 +58,7 @@ const ONLY_PROVENANCE =
   "the image has no cosign signature, only build provenance, which does not count; use cosign sign";
 
 test("a refusal says that an attestation of the build is no signature, until there is one", async () => {
-  const cluster = await BlobCluster.start(["eu-1"]);
+  const cluster = await SimCluster.start(["eu-1"]);
   const eu = cluster.at("eu-1");
   await cluster.apply(GATE);
   const digest = await pushImage(eu);
@@ -74,7 +74,7 @@ test.each([
   ["cosign attest", PROVENANCE, ONLY_PROVENANCE],
   ["BuildKit", "https://spdx.dev/Document", "the image has no cosign signature"],
 ])("the refusal of an image to which %s has added %s is: %s", async (tool, type, why) => {
-  const cluster = await BlobCluster.start(["eu-1"]);
+  const cluster = await SimCluster.start(["eu-1"]);
   const eu = cluster.at("eu-1");
   await cluster.apply(GATE);
   const [built, statement] = [alpineWithMusl("1"), content("{ }", "application/vnd.in-toto+json")];

@@ -14,7 +14,7 @@ import {
 } from "../../support/fixtures/oci-fixtures.ts";
 import { Signer, signatureTag } from "../../support/security/signer.ts";
 import { alpineWithMusl, type Pushable } from "../../support/security/trivy-data.ts";
-import { BlobCluster, type Member } from "../../support/simulated/blob-cluster.ts";
+import { type Member, SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { LAZY, tag } from "../placement/placing.ts";
 import { push, REPO } from "./scanning-cluster.ts";
 
@@ -24,7 +24,7 @@ const VALID = trusted.sign(IMAGE.digest);
 const TOO_MANY = "the image has too many signatures to check at once";
 
 async function gated(nodes: readonly string[], policy: PolicyDocument = {}) {
-  const cluster = await BlobCluster.start(nodes);
+  const cluster = await SimCluster.start(nodes);
   await cluster.apply({ replication: [LAZY], security: [{ match: "**", signedBy: [trusted.publicKey] }], ...policy });
   const eu = cluster.at("eu-1");
   return { cluster, eu, digest: await push(eu, [IMAGE, PARTS]) };

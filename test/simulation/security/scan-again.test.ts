@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { parseRepositoryName } from "../../../shared/oci/reference.ts";
 import { alpineWithMusl } from "../../support/security/trivy-data.ts";
-import { BlobCluster, type Member, SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { type Member, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { addScanner, push, pushImage, REPO, SCAN_MS, scanAt, threeRegions } from "./scanning-cluster.ts";
 
 async function request(member: Member, digest: Digest): Promise<void> {
@@ -37,7 +37,7 @@ test("a request outlasts a cut and a concurrent rescan, and the old verdict hold
 });
 
 test("a request from beyond a cut does not bring back the result that a scan has replaced", async () => {
-  const cluster = await BlobCluster.start(["eu-1", "us-1", "ap-1"]);
+  const cluster = await SimCluster.start(["eu-1", "us-1", "ap-1"]);
   const [world, eu, us, ap] = [cluster.world, cluster.at("eu-1"), cluster.at("us-1"), cluster.at("ap-1")];
   await cluster.apply({ security: [{ match: "**", blockSeverity: "high" }] });
   const scanner = await addScanner(cluster, "eu-1");
@@ -95,7 +95,7 @@ test("the scanner with the newest database answers, and an older one fails rathe
 });
 
 test("a request is refused without a scanner, and while a member is too old to keep it", async () => {
-  const cluster = await BlobCluster.start(["eu-1", "us-1"]);
+  const cluster = await SimCluster.start(["eu-1", "us-1"]);
   const digest = await pushImage(cluster.at("eu-1"));
   await expect(request(cluster.at("eu-1"), digest)).rejects.toThrow("has a scanner");
 

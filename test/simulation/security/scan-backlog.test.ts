@@ -2,12 +2,12 @@ import { expect, test } from "vitest";
 
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { parseReference } from "../../../shared/oci/reference.ts";
-import { BlobCluster, type Member } from "../../support/simulated/blob-cluster.ts";
+import { type Member, SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { addScanner, pushImage, REPO, SCAN_MS, scanAt } from "./scanning-cluster.ts";
 
 const SMALL_WINDOW = { windowScans: 2 };
 
-async function pushImages(cluster: BlobCluster, count: number): Promise<readonly Digest[]> {
+async function pushImages(cluster: SimCluster, count: number): Promise<readonly Digest[]> {
   const pushed: Digest[] = [];
   while (pushed.length < count) {
     pushed.push(await pushImage(cluster.at("eu-1"), `${pushed.length}`));
@@ -17,7 +17,7 @@ async function pushImages(cluster: BlobCluster, count: number): Promise<readonly
 }
 
 async function scannedImages(count: number) {
-  const cluster = await BlobCluster.start(["eu-1"]);
+  const cluster = await SimCluster.start(["eu-1"]);
   const pushed = await pushImages(cluster, count);
   const scanner = await addScanner(cluster, "eu-1", SMALL_WINDOW);
   await cluster.world.runFor(count * SCAN_MS + 6_000);
@@ -30,7 +30,7 @@ async function findingsAt(member: Member, images: readonly Digest[]): Promise<re
 
 test("restarts, an outage of the database and edits of the policy read no more verdicts with ten times the images", async () => {
   const rowsReadWith = async (count: number): Promise<number | undefined> => {
-    const cluster = await BlobCluster.start(["eu-1", "us-1"]);
+    const cluster = await SimCluster.start(["eu-1", "us-1"]);
     const [eu, us] = [cluster.at("eu-1"), cluster.at("us-1")];
     const scanner = await addScanner(cluster, "eu-1");
     await addScanner(cluster, "us-1");
@@ -114,7 +114,7 @@ test("more failed scans than the window holds are all retried", async () => {
 });
 
 test("all images of a stuck owner are taken over, a window at a time", async () => {
-  const cluster = await BlobCluster.start(["eu-1", "us-1"]);
+  const cluster = await SimCluster.start(["eu-1", "us-1"]);
   const [stuck, other] = [await addScanner(cluster, "eu-1"), await addScanner(cluster, "us-1", SMALL_WINDOW)];
   stuck.refreshMs = 600_000;
   await cluster.world.runFor(6_000);
@@ -125,7 +125,7 @@ test("all images of a stuck owner are taken over, a window at a time", async () 
 });
 
 test("an image is scanned once its `never` is lifted", async () => {
-  const cluster = await BlobCluster.start(["eu-1", "us-1"]);
+  const cluster = await SimCluster.start(["eu-1", "us-1"]);
   await cluster.apply({ replication: [{ match: "prod/**", regions: { eu: "eager", us: "never" } }] });
   const scanner = await addScanner(cluster, "us-1");
   const pushed = await pushImages(cluster, 1);

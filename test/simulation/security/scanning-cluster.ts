@@ -8,7 +8,7 @@ import type { Digest } from "../../../shared/oci/digest.ts";
 import { parseRepositoryName } from "../../../shared/oci/reference.ts";
 import type { Content } from "../../support/fixtures/oci-fixtures.ts";
 import { alpineWithMusl } from "../../support/security/trivy-data.ts";
-import { BlobCluster, type Member, SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { type Member, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 
 export const REPO = parseRepositoryName("prod/app");
 export const SCAN_MS = 2_000;
@@ -61,7 +61,7 @@ export class SimScanner implements Scanner {
   }
 }
 
-export async function addScanner(cluster: BlobCluster, name: string, tunables: Tunables = {}): Promise<SimScanner> {
+export async function addScanner(cluster: SimCluster, name: string, tunables: Tunables = {}): Promise<SimScanner> {
   const scanner = new SimScanner(new SimTimers(cluster.world));
   await cluster.at(name).stop();
   await cluster
@@ -72,8 +72,8 @@ export async function addScanner(cluster: BlobCluster, name: string, tunables: T
 }
 
 type ThreeRegions = {
-  readonly cluster: BlobCluster;
-  readonly world: BlobCluster["world"];
+  readonly cluster: SimCluster;
+  readonly world: SimCluster["world"];
   readonly scanners: { readonly eu: SimScanner; readonly us: SimScanner };
   readonly eu: Member;
   readonly ap: Member;
@@ -81,7 +81,7 @@ type ThreeRegions = {
 
 /** eu and us have a scanner; ap has none. */
 export async function threeRegions(): Promise<ThreeRegions> {
-  const cluster = await BlobCluster.start(["eu-1", "us-1", "ap-1"]);
+  const cluster = await SimCluster.start(["eu-1", "us-1", "ap-1"]);
   await cluster.apply({
     replication: [{ match: "**", regions: { "*": "eager" } }],
     security: [{ match: "**", blockSeverity: "high" }],

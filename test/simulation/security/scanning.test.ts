@@ -4,13 +4,13 @@ import { parseReference } from "../../../shared/oci/reference.ts";
 import { TRIVY_REPORT } from "../../../shared/security/content-kind.ts";
 import { content, descriptorOf, EMPTY, image } from "../../support/fixtures/oci-fixtures.ts";
 import { alpineWithMusl } from "../../support/security/trivy-data.ts";
-import { BlobCluster } from "../../support/simulated/blob-cluster.ts";
+import { SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { addScanner, pushImage, REPO, SCAN_MS, scanAt, threeRegions } from "./scanning-cluster.ts";
 
 const SCANNED_IN_US = { status: "scanned", platforms: [{ scannedBy: "us-1" }], gate: { blocked: true } };
 
 test("each image is scanned once, shared among the scanners of the region that took it, two at a time", async () => {
-  const cluster = await BlobCluster.start(["eu-1", "eu-2", "us-1"]);
+  const cluster = await SimCluster.start(["eu-1", "eu-2", "us-1"]);
   const [first, second, far] = [
     await addScanner(cluster, "eu-1"),
     await addScanner(cluster, "eu-2"),

@@ -10,7 +10,7 @@ import { parseReference, parseRepositoryName } from "../../../shared/oci/referen
 import { type ScanResult, VERDICTS } from "../../../shared/security/verdict.ts";
 import { findingNumber, resultWith } from "../../support/security/scan-results.ts";
 import { alpineWithMusl } from "../../support/security/trivy-data.ts";
-import { BlobCluster, type Member, manifestOf, SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { type Member, manifestOf, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { push, pushImage, REPO, threeRegions } from "./scanning-cluster.ts";
 
 const FINDING = findingNumber(1);
@@ -31,7 +31,7 @@ async function allPages(member: Member, query: Partial<VulnerabilitySearch> = {}
 }
 
 /** Writes to the store as an older release would, which keeps no change log. */
-async function whileStopped(cluster: BlobCluster, write: (transaction: Transaction) => Promise<void>): Promise<Member> {
+async function whileStopped(cluster: SimCluster, write: (transaction: Transaction) => Promise<void>): Promise<Member> {
   const member = cluster.at("eu-1");
   const { kv, clock, telemetry, node } = member;
   await member.stop();
@@ -45,7 +45,7 @@ async function whileStopped(cluster: BlobCluster, write: (transaction: Transacti
 }
 
 async function nodeWith(results: readonly (ScanResult | undefined)[]) {
-  const cluster = await BlobCluster.start(["eu-1"]);
+  const cluster = await SimCluster.start(["eu-1"]);
   const digests: Digest[] = [];
   const member = await whileStopped(cluster, async (transaction) => {
     for (const [at, result] of results.entries()) {

@@ -7,7 +7,7 @@ import { parseRepositoryName } from "../../../shared/oci/reference.ts";
 import { SCANNER_ACTOR, VERDICTS } from "../../../shared/security/verdict.ts";
 import { image, layer } from "../../support/fixtures/oci-fixtures.ts";
 import { alpineWithMusl } from "../../support/security/trivy-data.ts";
-import { BlobCluster, type Member } from "../../support/simulated/blob-cluster.ts";
+import { type Member, SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { addScanner, push, REPO, SCAN_MS, SimScanner, scanAt } from "./scanning-cluster.ts";
 
 const PRIVATE = parseRepositoryName("secret/app");
@@ -17,7 +17,7 @@ const REFRESH_MS = 10_000;
 
 /** eu has a scanner; ap has none. */
 async function twoRegions(rule: object = { blockSeverity: "high" }) {
-  const cluster = await BlobCluster.start(["eu-1", "ap-1"]);
+  const cluster = await SimCluster.start(["eu-1", "ap-1"]);
   await cluster.apply({ security: [{ match: "prod/**", ...rule }] });
   const scanner = await addScanner(cluster, "eu-1");
   const [eu, ap, { world }] = [cluster.at("eu-1"), cluster.at("ap-1"), cluster];
@@ -35,7 +35,7 @@ async function referrersIn(member: Member, repo = REPO): Promise<readonly string
 }
 
 /** Leaves of the verdict what a release wrote that scanned only SBOMs. */
-async function makeOutdated(world: BlobCluster["world"], member: Member): Promise<void> {
+async function makeOutdated(world: SimCluster["world"], member: Member): Promise<void> {
   const name = `${REPO}@${DIGEST}`;
   const { kv, clock, telemetry, node } = member;
   await member.stop();

@@ -5,7 +5,7 @@ import { parsePolicy } from "../../../shared/policy/policy.ts";
 import { descriptorOf, image } from "../../support/fixtures/oci-fixtures.ts";
 import { Signer } from "../../support/security/signer.ts";
 import { alpineWithMusl } from "../../support/security/trivy-data.ts";
-import { BlobCluster, type Member, SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { type Member, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { push, pushImage, REPO } from "./scanning-cluster.ts";
 
 const RULE = { match: "prod/**", unscanned: "block" } as const;
@@ -16,7 +16,7 @@ async function warningAt(member: Member, digest: Digest): Promise<string | undef
 }
 
 test("a version of the policy that only warns does not weaken a conflicting one", async () => {
-  const cluster = await BlobCluster.start(["eu-1", "us-1"]);
+  const cluster = await SimCluster.start(["eu-1", "us-1"]);
   const us = cluster.at("us-1");
   const digest = await pushImage(us);
   const heal = cluster.isolate(us);
@@ -31,7 +31,7 @@ test("a version of the policy that only warns does not weaken a conflicting one"
 });
 
 test("a signature out of reach is a warning, and a plan judges neither that nor an unscanned image", async () => {
-  const cluster = await BlobCluster.start(["eu-1", "us-1"]);
+  const cluster = await SimCluster.start(["eu-1", "us-1"]);
   const [eu, us, signer] = [cluster.at("eu-1"), cluster.at("us-1"), new Signer()];
   const signed = { match: "**", signedBy: [signer.publicKey] };
   await cluster.apply({ replication: [{ match: "**", minRegions: 1 }], security: [{ ...signed, enforce: false }] });

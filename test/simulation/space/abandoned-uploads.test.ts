@@ -1,14 +1,14 @@
 import { expect, test } from "vitest";
 import { COPY_FREE_BYTES_MIN } from "../../../nodes/cluster/placement/disk-budget.ts";
 import { UPLOAD_ABANDONED_MS, UPLOAD_FREE_BYTES_MIN } from "../../../shared/limits.ts";
-import { BlobCluster, type Member, manifestOf, SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { type Member, manifestOf, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { layer, leaveFree, MB, stagedBytes, Uploader } from "./uploader.ts";
 
 const SILENCE_MS = UPLOAD_ABANDONED_MS + 10_000;
 const [a, b, c] = [layer("a", 2), layer("b", 2), layer("c", 2)];
 
 async function started(names = ["eu-1", "us-1"]) {
-  const cluster = await BlobCluster.start(names);
+  const cluster = await SimCluster.start(names);
   await cluster.world.runFor(20_000);
   const { world } = cluster;
   return { cluster, world, eu: cluster.at("eu-1"), client: new Uploader(cluster, "eu-1", "app") };

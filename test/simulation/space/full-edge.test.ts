@@ -3,7 +3,7 @@ import { UPLOAD_FREE_BYTES_MIN } from "../../../shared/limits.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { parseRepositoryName } from "../../../shared/oci/reference.ts";
 import { artifact, type Content, config, EMPTY, image, index, layer } from "../../support/fixtures/oci-fixtures.ts";
-import { BlobCluster } from "../../support/simulated/blob-cluster.ts";
+import { SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { built, push, statusAt } from "../exports/exporting.ts";
 import { HUB, pullManifest } from "../upstreams/cached-image.ts";
 import { leaveFree } from "./uploader.ts";
@@ -14,7 +14,7 @@ const FOLLOW = { url: HUB.url, tags: "stable" };
 
 /** An edge that has followed `stable` through the releases. */
 async function edgeAfter(releases: readonly string[], keys: object = {}) {
-  const cluster = BlobCluster.unstarted(["shop-1"]);
+  const cluster = SimCluster.unstarted(["shop-1"]);
   const [hub, edge, { world }] = [cluster.upstreams.at(HUB.url), cluster.at("shop-1"), cluster];
   hub.isMeridian = true;
   const layers = new Map<string, Content>();

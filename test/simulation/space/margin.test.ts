@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { COPY_FREE_BYTES_MIN } from "../../../nodes/cluster/placement/disk-budget.ts";
 import { UPLOAD_FREE_BYTES_MIN } from "../../../shared/limits.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
-import { BlobCluster, manifestOf } from "../../support/simulated/blob-cluster.ts";
+import { manifestOf, SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { LAZY } from "../placement/placing.ts";
 import { APP, pullManifest, startCache } from "../upstreams/cached-image.ts";
 import { layer, leaveFree, MB, Uploader } from "./uploader.ts";
@@ -14,7 +14,7 @@ function stating(blob: Buffer, size: number): Buffer {
 }
 
 async function nearlyFull(spareBytes: number, names = ["eu-1"]) {
-  const cluster = await BlobCluster.start(names, { tunables: { blobInlineBytesMax: 16_384 } });
+  const cluster = await SimCluster.start(names, { tunables: { blobInlineBytesMax: 16_384 } });
   await cluster.world.runFor(20_000);
   const eu = cluster.at("eu-1");
   leaveFree(eu, UPLOAD_FREE_BYTES_MIN + spareBytes);

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { UPLOAD_ABANDONED_MS } from "../../../shared/limits.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
-import { BlobCluster, type Member, manifestOf, SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { type Member, manifestOf, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { LAZY } from "../placement/placing.ts";
 import { layer, MB, stagedBytes, Uploader } from "./uploader.ts";
 
@@ -12,7 +12,7 @@ const CONFIG = Buffer.from("{}");
 const [a, b, c, d] = [layer("a", 6), layer("b", 6), layer("c", 6), layer("d", 6)];
 
 async function started(policy = {}, config = {}) {
-  const cluster = await BlobCluster.start(["eu-1", "us-1"], { config });
+  const cluster = await SimCluster.start(["eu-1", "us-1"], { config });
   await cluster.apply({ quotas: QUOTAS, ...policy });
   const [eu, us] = [cluster.at("eu-1"), cluster.at("us-1")];
   return { cluster, world: cluster.world, eu, us, client: new Uploader(cluster, "eu-1", "team/app") };

@@ -2,7 +2,7 @@
 import { SimTimers } from "../../../cluster-sim/ports/sim-timers.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { parseRepositoryName, type RepositoryName } from "../../../shared/oci/reference.ts";
-import { type BlobCluster, type Member, SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { type Member, SIGNAL, type SimCluster } from "../../support/simulated/sim-cluster.ts";
 
 export const MB = 1_000_000;
 const CHUNK_BYTES = 250_000;
@@ -24,11 +24,11 @@ export async function stagedBytes(member: Member): Promise<number> {
 export class Uploader {
   /** The least free space that the node had after any chunk. */
   freeBytesMin = Number.POSITIVE_INFINITY;
-  readonly #cluster: BlobCluster;
+  readonly #cluster: SimCluster;
   readonly #member: Member;
   readonly #repo: RepositoryName;
 
-  constructor(cluster: BlobCluster, node: string, repo: string) {
+  constructor(cluster: SimCluster, node: string, repo: string) {
     this.#cluster = cluster;
     this.#member = cluster.at(node);
     this.#repo = parseRepositoryName(repo);

@@ -6,7 +6,7 @@ import { parseReference } from "../../../shared/oci/reference.ts";
 import { artifact, EMPTY } from "../../support/fixtures/oci-fixtures.ts";
 import { Signer, signatureTag } from "../../support/security/signer.ts";
 import { alpineWithMusl } from "../../support/security/trivy-data.ts";
-import { BlobCluster, type Member } from "../../support/simulated/blob-cluster.ts";
+import { type Member, SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { cachingRegions, HUB, pull, REPO, TTL_MS } from "./caching-regions.ts";
 
 const LACKED = /^404 manifest unknown: the upstream .* did not have it when it last answered/;
@@ -18,7 +18,7 @@ async function referrersAt(member: Member, digest: string): Promise<unknown> {
 }
 
 test("an edge knows which of cosign's tags its hub lacks, also after a restart, and waits for no silent hub", async () => {
-  const cluster = await BlobCluster.start(["shop-1"], { config: { join: [], follow: { url: HUB.url } } });
+  const cluster = await SimCluster.start(["shop-1"], { config: { join: [], follow: { url: HUB.url } } });
   const [edge, hub, { world }] = [cluster.at("shop-1"), cluster.upstreams.at(HUB.url), cluster];
   const [plain, signed] = ["1", "2"].map((version) => {
     const [manifest, blobs] = alpineWithMusl(version);

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { digestOf } from "../../../shared/oci/digest.ts";
-import { SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { SIGNAL } from "../../support/simulated/sim-cluster.ts";
 import { APP, LAYER, pullManifest, startCache } from "./cached-image.ts";
 
 test("a backup's metadata waits for a layer that a client has received, but that is still being stored", async () => {

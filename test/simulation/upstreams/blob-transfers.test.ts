@@ -4,7 +4,7 @@ import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import { sampleSeeds } from "../../support/runner/effort.ts";
-import { manifestOf, ROUND_TRIP_MS, SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { manifestOf, ROUND_TRIP_MS, SIGNAL } from "../../support/simulated/sim-cluster.ts";
 import { blob, EAGER, LAZY, SETTLE_MS, THREE } from "../placement/placing.ts";
 import {
   APP,

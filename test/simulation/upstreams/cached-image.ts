@@ -3,7 +3,7 @@ import type { SimUpstream } from "../../../cluster-sim/ports/sim-upstreams.ts";
 import { parseReference, parseRepositoryName } from "../../../shared/oci/reference.ts";
 import type { PolicyDocument } from "../../../shared/policy/policy.ts";
 import { noise } from "../../support/fixtures/oci-fixtures.ts";
-import { BlobCluster, type Member, manifestOf } from "../../support/simulated/blob-cluster.ts";
+import { type Member, manifestOf, SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { blob, WITHOUT_GC } from "../placement/placing.ts";
 
 export const HUB = { prefix: "hub", url: "http://127.0.0.1:1" };
@@ -14,13 +14,13 @@ export const LAYER = noise(1536 * 1024, "layer");
 export const BLOBS = [CONFIG, LAYER];
 export const FIVE = ["eu-1", "eu-2", "us-1", "us-2", "ap-1"];
 
-type Cache = { readonly cluster: BlobCluster; readonly hub: SimUpstream };
+type Cache = { readonly cluster: SimCluster; readonly hub: SimUpstream };
 
 export async function startCache(
   names: readonly string[],
   ...replication: NonNullable<PolicyDocument["replication"]>
 ): Promise<Cache> {
-  const cluster = await BlobCluster.start(names, WITHOUT_GC);
+  const cluster = await SimCluster.start(names, WITHOUT_GC);
   await cluster.apply({ upstreams: [HUB], replication });
   const hub = cluster.upstreams.at(HUB.url);
   hub.bytesPerMs = 1_000;

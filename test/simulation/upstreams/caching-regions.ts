@@ -6,17 +6,17 @@ import { parseReference, parseRepositoryName } from "../../../shared/oci/referen
 import type { PolicyDocument } from "../../../shared/policy/policy.ts";
 import { type Content, descriptorOf, index } from "../../support/fixtures/oci-fixtures.ts";
 import { alpineWithMusl } from "../../support/security/trivy-data.ts";
-import { BlobCluster, type Member, SIGNAL } from "../../support/simulated/blob-cluster.ts";
 import { bytesIn } from "../../support/simulated/pulling-node.ts";
+import { type Member, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 
 export const REPO = parseRepositoryName("hub/app");
 export const TTL_MS = 15_000;
 export const HUB = { prefix: "hub", url: "http://127.0.0.1:1", tagTtl: "15s" };
 
 type CachingRegions = {
-  readonly cluster: BlobCluster;
+  readonly cluster: SimCluster;
   readonly upstream: SimUpstream;
-  readonly world: BlobCluster["world"];
+  readonly world: SimCluster["world"];
   readonly eu: Member;
   readonly us: Member;
   readonly store: (tag: string | undefined, manifest: Content, blobs?: readonly Content[]) => string;
@@ -28,7 +28,7 @@ type CachingRegions = {
 };
 
 export async function cachingRegions(policy: PolicyDocument = {}): Promise<CachingRegions> {
-  const cluster = await BlobCluster.start(["eu-1", "us-1"]);
+  const cluster = await SimCluster.start(["eu-1", "us-1"]);
   await cluster.apply({ upstreams: [HUB], ...policy });
   const upstream = cluster.upstreams.at(HUB.url);
   const store = (tag: string | undefined, manifest: Content, blobs: readonly Content[] = []): string =>

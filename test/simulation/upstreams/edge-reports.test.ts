@@ -4,14 +4,14 @@ import { EDGES_MAX } from "../../../nodes/registry/edges/accept-edge-report.ts";
 import { EDGE_PULLS_MAX, EDGE_SILENT_MS, type EdgeReport } from "../../../shared/api/edges.ts";
 import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import { parseReference, parseRepositoryName, parseTag } from "../../../shared/oci/reference.ts";
-import { BlobCluster, type Member, SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { type Member, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { built, push } from "../exports/exporting.ts";
 
 const repo = parseRepositoryName("shop/app");
 const HOUR_MS = 3_600_000;
 
 async function startHub(names = ["eu-1", "us-1"]) {
-  const cluster = await BlobCluster.start(names);
+  const cluster = await SimCluster.start(names);
   const eu = cluster.at("eu-1");
   const digest = await push(eu, `${repo}:stable`, built("first"));
   const { edge, link } = await cluster.startEdge("shop-1");
@@ -176,7 +176,7 @@ test.for([-24, 24])(
 );
 
 test("reported pulls neither replace a later one nor make the records incomplete", async () => {
-  const cluster = await BlobCluster.start(["eu-1"]);
+  const cluster = await SimCluster.start(["eu-1"]);
   const eu = cluster.at("eu-1");
   await push(eu, `${repo}:stable`, built("first"));
   await eu.run(async ({ pullManifest }) => await pullManifest.run(repo, parseReference("stable")));
@@ -201,7 +201,7 @@ test("reported pulls neither replace a later one nor make the records incomplete
 });
 
 test("a hub limits the rate of reports, its edges and its waits, and does without a member that is too old", async () => {
-  const cluster = BlobCluster.unstarted(["eu-1", "us-1", "ap-1"]);
+  const cluster = SimCluster.unstarted(["eu-1", "us-1", "ap-1"]);
   const [eu, us] = [cluster.at("eu-1"), cluster.at("us-1")];
   for (const member of [eu, us]) await member.start();
   await cluster.at("ap-1").start({ tunables: { protocol: { min: 1, max: 4 } } });

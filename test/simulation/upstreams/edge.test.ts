@@ -3,7 +3,7 @@ import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { parseReference, parseRepositoryName } from "../../../shared/oci/reference.ts";
 import { noise } from "../../support/fixtures/oci-fixtures.ts";
-import { BlobCluster, manifestOf, SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { manifestOf, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { built, push, statusAt } from "../exports/exporting.ts";
 import { BLOBS, CONFIG, HUB, LAYER, pullingImage, pullManifest, timesSent } from "./cached-image.ts";
 
@@ -11,7 +11,7 @@ const APP = parseRepositoryName("shop/app");
 
 async function startEdge(keys: object = {}) {
   const config = { join: [], follow: { url: HUB.url, match: "shop/**" }, ...keys };
-  const cluster = await BlobCluster.start(["shop-1"], { config });
+  const cluster = await SimCluster.start(["shop-1"], { config });
   const hub = cluster.upstreams.at(HUB.url);
   hub.bytesPerMs = 1_000;
   hub.publish(`${APP}:v1`, manifestOf(BLOBS), BLOBS);
@@ -105,7 +105,7 @@ test("what a narrower match leaves out is no longer served", async () => {
 });
 
 test("an image that was pushed before the node became an edge is reported if it hides a tag of the hub", async () => {
-  const cluster = await BlobCluster.start(["shop-1"], { config: { join: [] } });
+  const cluster = await SimCluster.start(["shop-1"], { config: { join: [] } });
   const edge = cluster.at("shop-1");
   cluster.upstreams.at(HUB.url).publish(`${APP}:v1`, manifestOf(BLOBS), BLOBS);
   await push(edge, `${APP}:v1`, built("own"));

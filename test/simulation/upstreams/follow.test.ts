@@ -10,7 +10,7 @@ import { parsePolicy } from "../../../shared/policy/policy.ts";
 import { cpuMs } from "../../support/cpu-time.ts";
 import { artifact, descriptorOf, EMPTY, index, layer } from "../../support/fixtures/oci-fixtures.ts";
 import { Signer, signatureTag } from "../../support/security/signer.ts";
-import { SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { SIGNAL } from "../../support/simulated/sim-cluster.ts";
 import { pull, REPO } from "./caching-regions.ts";
 import { Following, policyOf, ROUND_MS, URL } from "./following.ts";
 

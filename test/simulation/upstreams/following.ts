@@ -5,7 +5,7 @@ import { parseManifest } from "../../../shared/oci/manifest.ts";
 import { parseReference, parseRepositoryName } from "../../../shared/oci/reference.ts";
 import type { PolicyDocument } from "../../../shared/policy/policy.ts";
 import { type Content, config, image, layer } from "../../support/fixtures/oci-fixtures.ts";
-import { BlobCluster, type Member, SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { type Member, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 
 export const URL = "http://127.0.0.1:1";
 export const EVERY_MS = 60_000;
@@ -21,18 +21,18 @@ export function policyOf(rules: readonly Rule[], upstream: Partial<Upstream> = {
 }
 
 export class Following {
-  readonly cluster: BlobCluster;
+  readonly cluster: SimCluster;
   readonly source: SimUpstream;
   readonly first: Member;
 
-  private constructor(cluster: BlobCluster) {
+  private constructor(cluster: SimCluster) {
     this.cluster = cluster;
     this.source = cluster.upstreams.at(URL);
     this.first = cluster.at("eu-1");
   }
 
   static async start(names: readonly string[] = ["eu-1"]): Promise<Following> {
-    return new Following(await BlobCluster.start(names));
+    return new Following(await SimCluster.start(names));
   }
 
   async follow(policy: PolicyDocument): Promise<void> {

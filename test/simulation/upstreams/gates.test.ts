@@ -6,7 +6,7 @@ import { type PolicyDocument, parsePolicy } from "../../../shared/policy/policy.
 import { MockSigstore, RELEASE } from "../../support/security/mock-sigstore.ts";
 import { Signer, signatureTag } from "../../support/security/signer.ts";
 import { alpineWithMusl } from "../../support/security/trivy-data.ts";
-import { type Member, SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { type Member, SIGNAL } from "../../support/simulated/sim-cluster.ts";
 import { addScanner } from "../security/scanning-cluster.ts";
 import { cachingRegions, pull, pulling, REPO, TTL_MS } from "./caching-regions.ts";
 

@@ -4,7 +4,7 @@ import { DumpedImages } from "../../../nodes/storage/backup/dumped-images.ts";
 import { StoredView } from "../../../nodes/storage/rows/view.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { parseReference } from "../../../shared/oci/reference.ts";
-import { type Member, manifestOf, SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { type Member, manifestOf, SIGNAL } from "../../support/simulated/sim-cluster.ts";
 import { blob, censusAt, EAGER, SETTLE_MS } from "../placement/placing.ts";
 import { APP, BLOBS, CONFIG, downloads, HUB, LAYER, pullManifest, startCache } from "./cached-image.ts";
 

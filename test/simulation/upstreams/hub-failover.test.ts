@@ -1,10 +1,10 @@
 import { expect, test } from "vitest";
 import { parseReference, parseRepositoryName } from "../../../shared/oci/reference.ts";
-import { BlobCluster } from "../../support/simulated/blob-cluster.ts";
+import { SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { built, push, statusAt } from "../exports/exporting.ts";
 
 test("an edge follows another node of its hub when the first one dies, and then serves the release offline", async () => {
-  const hub = await BlobCluster.start(["eu-1", "us-1"]);
+  const hub = await SimCluster.start(["eu-1", "us-1"]);
   const [eu, us, release] = [hub.at("eu-1"), hub.at("us-1"), built("second")];
   const { edge, link } = await hub.startEdge("shop-1");
   await push(eu, "shop/app:stable", built("first"));

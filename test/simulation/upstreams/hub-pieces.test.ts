@@ -3,7 +3,7 @@ import type { UpstreamFault } from "../../../cluster-sim/ports/sim-upstreams.ts"
 import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { noise } from "../../support/fixtures/oci-fixtures.ts";
-import { BlobCluster, manifestOf } from "../../support/simulated/blob-cluster.ts";
+import { manifestOf, SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { APP, CONFIG, HUB, pullManifest } from "./cached-image.ts";
 
 const MIB = 1024 * 1024;
@@ -13,7 +13,7 @@ const NOT_STORED = new UpstreamError("missing", "the node does not store it");
 
 async function startEdge(keys: object = {}, hubSettings: object = {}) {
   const config = { join: [], follow: { url: HUB.url, tags: "none" }, ...keys };
-  const cluster = await BlobCluster.start(["shop-1"], { config });
+  const cluster = await SimCluster.start(["shop-1"], { config });
   const [edge, hub] = [cluster.at("shop-1"), cluster.upstreams.at(HUB.url)];
   Object.assign(hub, { isMeridian: true, bytesPerMs: 4_000, roundTripMs: 40 }, hubSettings);
   const publish = async (...layers: readonly Buffer[]): Promise<void> => {

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { OCI_IMAGE_INDEX } from "../../../shared/oci/media-types.ts";
-import { manifestOf } from "../../support/simulated/blob-cluster.ts";
+import { manifestOf } from "../../support/simulated/sim-cluster.ts";
 import { blob, descriptorOf, EAGER, SETTLE_MS } from "../placement/placing.ts";
 import { APP, pullManifest, startCache } from "./cached-image.ts";
 import { cachingRegions, pull, pullPlatform, TTL_MS } from "./caching-regions.ts";

@@ -5,7 +5,7 @@ import { parseDigest } from "../../../shared/oci/digest.ts";
 import { parseReference, parseTag } from "../../../shared/oci/reference.ts";
 import { descriptorOf, EMPTY, image, index, layer } from "../../support/fixtures/oci-fixtures.ts";
 import { alpineWithMusl } from "../../support/security/trivy-data.ts";
-import { SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { SIGNAL } from "../../support/simulated/sim-cluster.ts";
 import { cachingRegions, HUB, pull, pulling, pullPlatform, REPO, TTL_MS } from "./caching-regions.ts";
 
 const V1 = parseTag("v1");

@@ -3,7 +3,7 @@ import { expect, test } from "vitest";
 import type { SimUpstream, UpstreamFault } from "../../../cluster-sim/ports/sim-upstreams.ts";
 import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
-import { manifestOf, SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { manifestOf, SIGNAL } from "../../support/simulated/sim-cluster.ts";
 import { blob, LAZY, THREE } from "../placement/placing.ts";
 import {
   APP,

@@ -4,7 +4,7 @@ import { ClientReserve } from "../../../nodes/cluster/upstreams/client-reserve.t
 import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import { parseReference, parseRepositoryName } from "../../../shared/oci/reference.ts";
 import { alpineWithMusl } from "../../support/security/trivy-data.ts";
-import { BlobCluster } from "../../support/simulated/blob-cluster.ts";
+import { SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { cachingRegions, pull, REPO } from "./caching-regions.ts";
 import { Following, policyOf, ROUND_MS, URL } from "./following.ts";
 
@@ -72,7 +72,7 @@ test("following leaves a fifth of the rate limit to clients, and resumes when th
 });
 
 test("a follower that only asks for manifests renews a low reading, with one HEAD in 30 s", async () => {
-  const { upstreams, world } = BlobCluster.unstarted([]);
+  const { upstreams, world } = SimCluster.unstarted([]);
   const reserve = new ClientReserve({ upstreams: upstreams.portOf("eu-1"), clock: new SimClock(world) });
   const readings = [20, 21];
   upstreams.at(URL).rateLimit = { limit: 100, remaining: 3 };

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { parseDigest } from "../../../shared/oci/digest.ts";
 import { config, image, layer } from "../../support/fixtures/oci-fixtures.ts";
-import { SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { SIGNAL } from "../../support/simulated/sim-cluster.ts";
 import { cachingRegions, pull, REPO } from "./caching-regions.ts";
 
 test("a read is counted once, and before the client has its last byte", async () => {

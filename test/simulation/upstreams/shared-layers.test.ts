@@ -9,7 +9,7 @@ import { PROTOCOL_VERSION_MIN } from "../../../shared/limits.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { parseReference, parseRepositoryName } from "../../../shared/oci/reference.ts";
 import { config, image, layer } from "../../support/fixtures/oci-fixtures.ts";
-import { type Member, SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { type Member, SIGNAL } from "../../support/simulated/sim-cluster.ts";
 import { cachingRegions, HUB, pull, pulling, REPO, TTL_MS } from "./caching-regions.ts";
 
 const [CONFIG, LAYER] = [config("public"), layer("shared", 300_000)];

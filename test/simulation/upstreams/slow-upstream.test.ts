@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { BLOB_FETCHES_MAX } from "../../../nodes/cluster/transfer/transfer-scheduler.ts";
 import { BATCHED_BLOB_BYTES_MAX } from "../../../shared/limits.ts";
-import { manifestOf } from "../../support/simulated/blob-cluster.ts";
+import { manifestOf } from "../../support/simulated/sim-cluster.ts";
 import { blob, EAGER, LAZY, SETTLE_MS } from "../placement/placing.ts";
 import { APP, BLOBS, HUB, pullingImage, pullManifest, startCache } from "./cached-image.ts";
 

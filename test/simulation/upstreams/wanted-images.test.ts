@@ -6,7 +6,7 @@ import { RegistryError } from "../../../shared/oci/errors.ts";
 import { parseReference, parseRepositoryName } from "../../../shared/oci/reference.ts";
 import { artifact, config, descriptorOf, EMPTY, image, index, layer } from "../../support/fixtures/oci-fixtures.ts";
 import { Signer, signatureTag } from "../../support/security/signer.ts";
-import { BlobCluster, type Member, SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { type Member, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { type Built, built, push, statusAt } from "../exports/exporting.ts";
 import { Following, policyOf, ROUND_MS } from "./following.ts";
 
@@ -18,7 +18,7 @@ function large(seed: string): Built {
   return [image({ config: own, layers }), [own, ...layers]];
 }
 
-async function start(hub: BlobCluster, follow = {}) {
+async function start(hub: SimCluster, follow = {}) {
   const { edge, link } = await hub.startEdge("shop-1", follow, { upstreamBandwidth: "200KB/s" });
   return {
     edge,
@@ -37,7 +37,7 @@ async function start(hub: BlobCluster, follow = {}) {
 }
 
 async function withRelease(names = ["eu-1"]) {
-  const hub = await BlobCluster.start(names);
+  const hub = await SimCluster.start(names);
   const eu = hub.at("eu-1");
   const old = await push(eu, "shop/app:stable", built("old"));
   const site = await start(hub);
@@ -65,7 +65,7 @@ test("a HEAD during a download is answered, but sets no tag, and the edge is beh
 });
 
 test("an index is not resident at an edge while only some of its platforms have arrived", async () => {
-  const hub = await BlobCluster.start(["eu-1"]);
+  const hub = await SimCluster.start(["eu-1"]);
   const attestation: Built = [artifact(large("arm")[0], "application/vnd.in-toto+json"), [EMPTY]];
   const parts = [built("amd"), large("arm"), attestation];
   for (const part of parts) await push(hub.at("eu-1"), "shop/app", part);
@@ -118,7 +118,7 @@ test.for([
   ["amd64", true],
   ["arm64", false],
 ] as const)("an edge for amd64 confirms an index that has only %s: %s", async ([architecture, isConfirmed]) => {
-  const hub = await BlobCluster.start(["eu-1"]);
+  const hub = await SimCluster.start(["eu-1"]);
   await push(hub.at("eu-1"), "shop/app", built("only"));
   const entry = { ...descriptorOf(built("only")[0]), platform: { os: "linux", architecture } };
   await push(hub.at("eu-1"), "shop/app:v1", [index([entry]), []]);
@@ -188,7 +188,7 @@ test("an edge is behind while it downloads an image that a gate had blocked", as
 });
 
 test("`newest` does not count a blocked tag, which arrives as soon as it is signed", async () => {
-  const hub = await BlobCluster.start(["eu-1"]);
+  const hub = await SimCluster.start(["eu-1"]);
   const eu = hub.at("eu-1");
   for (const tag of ["v1", "v2", "v3"]) await push(eu, `shop/app:${tag}`, built(tag));
   const { link, pass, tags } = await start(hub, { newest: 1, every: "1d" });
@@ -208,7 +208,7 @@ test("`newest` does not count a blocked tag, which arrives as soon as it is sign
 });
 
 test("after a failover from a node that was behind, the edge gets the release that it has missed", async () => {
-  const hub = await BlobCluster.start(["eu-1", "us-1"]);
+  const hub = await SimCluster.start(["eu-1", "us-1"]);
   await push(hub.at("eu-1"), "shop/app:stable", built("old"));
   const { link, pass, tags } = await start(hub, { every: "1d" });
   await pass(5);
@@ -279,7 +279,7 @@ test("a deleted release stays while the hub fails to send its successor", async 
 });
 
 test("a platform that the rule leaves out is not copied because it is pushed before its index", async () => {
-  const hub = await BlobCluster.start(["eu-1"]);
+  const hub = await SimCluster.start(["eu-1"]);
   await push(hub.at("eu-1"), "shop/app:v1", built("v1"));
   const { pass, holds } = await start(hub, { platforms: ["linux/amd64"], every: "1m" });
   await pass(10);
@@ -311,7 +311,7 @@ test.for([
   [{}, true],
   [{ tags: "*" }, false],
 ] as const)("with %o, an image without a tag is copied: %s", async ([follow, isCopied]) => {
-  const hub = await BlobCluster.start(["eu-1"]);
+  const hub = await SimCluster.start(["eu-1"]);
   const pinned = await push(hub.at("eu-1"), "shop/app:stable", built("pinned"));
   await push(hub.at("eu-1"), "shop/app:stable", built("next"));
   const { pass, holds } = await start(hub, follow);
@@ -324,7 +324,7 @@ test.for([
 });
 
 test("untagged images leave room for a release", async () => {
-  const hub = await BlobCluster.start(["eu-1"]);
+  const hub = await SimCluster.start(["eu-1"]);
   await push(hub.at("eu-1"), "shop/app:stable", built("old"));
   const { edge, pass, tags, holds } = await start(hub);
   await pass(30);
@@ -342,7 +342,7 @@ test("untagged images leave room for a release", async () => {
 });
 
 test("the newest image has the link to itself, also when it is pushed amid a backlog", async () => {
-  const hub = await BlobCluster.start(["eu-1"]);
+  const hub = await SimCluster.start(["eu-1"]);
   for (const tag of ["c", "d", "a", "b"]) await push(hub.at("eu-1"), `shop/app:${tag}`, large(tag));
   const { edge, pass, tags } = await start(hub);
   await pass(12);

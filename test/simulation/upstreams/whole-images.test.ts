@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { OCI_IMAGE_INDEX } from "../../../shared/oci/media-types.ts";
 import { parseReference } from "../../../shared/oci/reference.ts";
-import { type BlobCluster, type Member, manifestOf, SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { type Member, manifestOf, SIGNAL, type SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { blob, censusAt, descriptorOf, EAGER, LAZY, SETTLE_MS, THREE } from "../placement/placing.ts";
 import {
   APP,
@@ -23,7 +23,7 @@ const OTHER_LAYER = blob("another platform");
 const MINUTE_MS = 60_000;
 
 /** Makes `v1` an index of two platforms, and caches only the index. */
-async function cacheIndex(cluster: BlobCluster): Promise<void> {
+async function cacheIndex(cluster: SimCluster): Promise<void> {
   const hub = cluster.upstreams.at(HUB.url);
   const manifests = [manifestOf(BLOBS), manifestOf([OTHER_LAYER])].map(descriptorOf);
   hub.publish("app", manifestOf([OTHER_LAYER]), [OTHER_LAYER]);

@@ -1,6 +1,6 @@
 /**
  * Whole nodes in one simulated world, for tests of how they replicate their metadata. Tests write directly to the stores
- * and look at the parts of a node; `blob-cluster.ts` goes through the operations instead.
+ * and look at the parts of a node; `sim-cluster.ts` goes through the operations instead.
  */
 
 import { everyRowOf } from "../../../cluster-sim/host/host-store.ts";

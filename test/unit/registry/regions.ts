@@ -11,7 +11,7 @@ import { RegistryError } from "../../../shared/oci/errors.ts";
 import { OCI_IMAGE_INDEX, OCI_IMAGE_MANIFEST } from "../../../shared/oci/media-types.ts";
 import { parseReference, parseRepositoryName, parseTag } from "../../../shared/oci/reference.ts";
 import { LAZY_POLICY } from "../../support/fixtures/lazy-policy.ts";
-import { BlobCluster, type Member, SIGNAL } from "../../support/simulated/blob-cluster.ts";
+import { type Member, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 
 export const REPO = parseRepositoryName("team/app");
 
@@ -96,9 +96,9 @@ export async function inTwoRegions(
 /** Runs `story` where each of the regions has one node that knows all others. Blobs move only when they are pulled. */
 export async function inRegions(
   names: readonly string[],
-  story: (regions: readonly Region[], cluster: BlobCluster) => Promise<void>,
+  story: (regions: readonly Region[], cluster: SimCluster) => Promise<void>,
 ): Promise<void> {
-  const cluster = BlobCluster.unstarted(names.map((name) => `${name}-1`));
+  const cluster = SimCluster.unstarted(names.map((name) => `${name}-1`));
   const { world, members } = cluster;
   const regions: Region[] = [];
   for (const member of members) regions.push(await startRegion(world, member));

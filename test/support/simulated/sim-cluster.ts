@@ -1,4 +1,4 @@
-/** Whole nodes in a simulated world, for tests that follow blobs across links and disks. `eu-2` is a node in eu. */
+/** Whole nodes in a simulated world, which tests drive through their operations. `eu-2` is a node in eu. */
 import type { HubLink } from "../../../cluster-sim/network/hub-link.ts";
 import type { LineQuality } from "../../../cluster-sim/network/sim-line.ts";
 import { SimNetwork } from "../../../cluster-sim/network/sim-network.ts";
@@ -53,7 +53,7 @@ export function manifestOf(blobs: readonly Buffer[], note = ""): Buffer {
   );
 }
 
-export class BlobCluster {
+export class SimCluster {
   readonly world = new World();
   readonly network = new SimNetwork(this.world);
   readonly upstreams = new SimUpstreams(this.world);
@@ -66,15 +66,15 @@ export class BlobCluster {
   }
 
   /** For a test that starts each member in its own way. */
-  static unstarted(names: readonly string[]): BlobCluster {
-    return new BlobCluster(names);
+  static unstarted(names: readonly string[]): SimCluster {
+    return new SimCluster(names);
   }
 
   static async start(
     names: readonly string[],
     settings: Settings & { readonly wan?: Partial<LineQuality> } = {},
-  ): Promise<BlobCluster> {
-    const cluster = new BlobCluster(names);
+  ): Promise<SimCluster> {
+    const cluster = new SimCluster(names);
     for (const member of cluster.members) {
       for (const { name, region } of cluster.members) {
         const quality =
@@ -144,14 +144,14 @@ export class Member {
   readonly rowsRead = new RowCounter(this.kv);
   readonly telemetry = new SimTelemetry();
   readonly clock: SimClock;
-  readonly #cluster: BlobCluster;
+  readonly #cluster: SimCluster;
   #settings: Settings = {};
   #node: Node | undefined;
   #timers: SimTimers | undefined;
   #crashes = 0;
   #isListening = false;
 
-  constructor(cluster: BlobCluster, name: string) {
+  constructor(cluster: SimCluster, name: string) {
     this.#cluster = cluster;
     this.name = parseNodeId(name);
     this.region = name.slice(0, name.indexOf("-"));
