@@ -128,7 +128,7 @@ test("a deleted blob stays deleted, whatever is claimed by a region that has not
     gate: { check: async () => undefined },
     residency,
     metadata,
-    blobs: { pins, lost: new Set() },
+    blobs: { pins, lost: new Set<never>() },
     askPeers,
   });
   expect(await mount({ repo: other, digest, from: REPO, actor }, NEVER)).toBeUndefined();
