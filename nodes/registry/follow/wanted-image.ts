@@ -14,7 +14,7 @@ import type { WatchDisk } from "../../cluster/health/watch-disk.ts";
 import type { Ports } from "../../ports/ports.ts";
 import { OutOfSpaceError } from "../../storage/writer/disk-full.ts";
 import { expectTagWritable } from "../policy/immutable-tags.ts";
-import { lookupsFromTags, recordLookups } from "../upstreams/absent-attachments.ts";
+import { locationOfReferrers, lookupsFromTags, recordLookups } from "../upstreams/absent-attachments.ts";
 import type { Attachment, Comparison } from "./comparison.ts";
 import type { Copy, ImageCopier, ImageCopierDeps } from "./image-copier.ts";
 import { type ImagePartsDeps, manifestsIfComplete, type Selection } from "./image-parts.ts";
@@ -266,8 +266,10 @@ export class WantedImage implements Job {
 
   async #noteAbsences(comparison: Comparison, manifests: readonly Digest[]): Promise<void> {
     for (const subject of manifests) {
-      const tags = new Set((await comparison.attachmentsOf(subject)).flatMap(({ tag }) => tag ?? []));
-      await recordLookups(this.#context.deps, comparison.scope.from, lookupsFromTags(tags, subject));
+      const attachments = await comparison.attachmentsOf(subject);
+      const tags = new Set(attachments.flatMap(({ tag }) => tag ?? []));
+      const referrers = { ...locationOfReferrers(subject), isAbsent: attachments.length === tags.size };
+      await recordLookups(this.#context.deps, comparison.scope.from, [...lookupsFromTags(tags, subject), referrers]);
     }
   }
 

@@ -393,3 +393,16 @@ test("an edge is not current while it lacks an image that was deleted there", as
   await pass(10);
   expect([(await statusAt(edge)).state, await tags()]).toEqual(["current", { stable: old }]);
 });
+
+test("an offline edge with `tags` knows that the former release has no referrers", async () => {
+  const hub = await SimCluster.start(["eu-1"]);
+  const subject = parseDigest(await push(hub.at("eu-1"), "shop/app:stable", built("old")));
+  const { edge, link, pass } = await start(hub, { tags: "*" });
+  await pass(5);
+  await push(hub.at("eu-1"), "shop/app:stable", built("next"));
+  await pass(5);
+  link.balance(() => undefined);
+
+  const request = { repo: APP, subject, artifactTypes: [], after: undefined, limit: 10 };
+  expect(await edge.run(async ({ listReferrers }) => await listReferrers(request))).toMatchObject({ entries: [] });
+});
