@@ -107,7 +107,7 @@ export class HoldImage {
     await forEachConcurrently(blobs, FETCH_CONCURRENCY, async (digest) => {
       const isStored = async (): Promise<boolean> =>
         (await unlessAborted(this.#deps.blobs.confirm([digest], "pull"), signal)).has(digest);
-      const isUnverified = (await this.#deps.metadata.reader.accessTo(repo, digest)) === "unproven";
+      const isUnverified = (await this.#deps.metadata.reader.accessTo(repo, digest)) === "unverified";
       if (!isUnverified && (await isStored())) return;
       await unlessAborted(this.#fetch(digest, isUrgent, isUnverified ? repo : undefined), signal);
       // Check again: a fetch returns immediately if the blob has a row, even while its remote store is down.

@@ -163,7 +163,7 @@ export class Reconciler {
   async #awaitsVerification(repo: ManifestName["repo"], digest: Digest): Promise<boolean> {
     const { metadata, policy } = this.#deps;
     if (upstreamOf(policy.current().upstreams, repo) === undefined) return false;
-    return (await metadata.reader.accessTo(repo, digest)) === "unproven";
+    return (await metadata.reader.accessTo(repo, digest)) === "unverified";
   }
 
   #enqueue(

@@ -318,7 +318,7 @@ export class FetchBlob {
     const access = await reader.accessTo(repo, digest);
     const rule = this.#deps.cachedBlobs.upstreamOf(repo)?.rule;
     const isUnknown = access === "none" && needsGrant === true && !(await reader.isProven(repo, digest));
-    if (access === "unproven" || isUnknown) {
+    if (access === "unverified" || isUnknown) {
       if (rule === undefined) throw blobUnknownError(digest);
       return { rule };
     }

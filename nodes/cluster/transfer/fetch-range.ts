@@ -51,7 +51,7 @@ export class FetchRange {
   async open(repo: RepositoryName, digest: Digest, signal: AbortSignal): Promise<FetchedBlob> {
     const { metadata, fetchBlob, telemetry } = this.#deps;
     const access = await metadata.reader.accessTo(repo, digest);
-    const holder = access === "unproven" ? undefined : await this.#nearestHolder(repo, digest, signal);
+    const holder = access === "unverified" ? undefined : await this.#nearestHolder(repo, digest, signal);
     const isLinked = holder?.blob.isLinked === true || access === "granted";
     // A blob of one chunk arrives as fast as any part of it.
     if (holder === undefined || !isLinked || holder.blob.size <= RPC_BLOB_CHUNK_BYTES) {

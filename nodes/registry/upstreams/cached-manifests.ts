@@ -322,7 +322,7 @@ export class CachedManifests {
       const isNew = blob.digest !== EMPTY_JSON && !kept.has(blob.digest);
       if (!isNew) continue;
       const isHere = (await reader.blobSize(blob.digest)) !== undefined;
-      if (!isHere || (await reader.accessTo(from.repo, blob.digest)) === "unproven") blobs.push(blob);
+      if (!isHere || (await reader.accessTo(from.repo, blob.digest)) === "unverified") blobs.push(blob);
     }
     const platforms = await usedPlatforms(this.#deps, from.repo, successor);
     await forEachConcurrently(platforms, PLATFORMS_AT_ONCE, async (platform) => {

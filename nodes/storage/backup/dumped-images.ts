@@ -109,7 +109,7 @@ export class DumpedImages {
         continue;
       }
       for (const blob of kind === "blob" ? [digest] : await graph.lateBlobsOf(digest)) {
-        const isServed = (await this.hasBytes(blob, files)) && (await this.reader.accessTo(repo, blob)) !== "unproven";
+        const isServed = (await this.hasBytes(blob, files)) && (await this.reader.accessTo(repo, blob)) !== "unverified";
         if (!isServed) lacks.push({ kind: "blob", digest: blob, reason: "absent" });
       }
     }

@@ -15,7 +15,7 @@ import { ImageQueries } from "./image-queries.ts";
 const AUTHORS_SAMPLED_MAX = 32;
 
 /** `unverified`: only cached manifests reference the blob, and their upstream has not shown that it has the bytes. */
-export type BlobAccess = "granted" | "unproven" | "none";
+export type BlobAccess = "granted" | "unverified" | "none";
 
 export class BlobQueries extends ImageQueries {
   /** Returns the size in bytes, if the blob is durable on this node. */
@@ -107,12 +107,12 @@ export class BlobQueries extends ImageQueries {
       (await this.#isGrantedByNaming(repo, digest, { limit: 1 })) ||
       (await this.isProven(repo, digest)) ||
       (await this.#isGrantedByNaming(repo, digest));
-    return isGranted ? "granted" : "unproven";
+    return isGranted ? "granted" : "unverified";
   }
 
   async unprovenAmong(repo: RepositoryName, digests: readonly Digest[]): Promise<ReadonlySet<Digest>> {
     const unproven = new Set<Digest>();
-    for (const digest of digests) if ((await this.accessTo(repo, digest)) === "unproven") unproven.add(digest);
+    for (const digest of digests) if ((await this.accessTo(repo, digest)) === "unverified") unproven.add(digest);
     return unproven;
   }
 

@@ -65,7 +65,7 @@ export type Store = View & {
 
 /** A decision needs rows that are not in memory: see `Overlay.decide`. */
 class UnreadError extends Error {
-  override readonly name = "UnreadError";
+  override readonly name = "RowsNotLoadedError";
   /** Fetches the missing rows. */
   readonly read: () => Promise<void>;
 
@@ -157,9 +157,9 @@ class Reads {
   at(key: Key): Uint8Array | undefined {
     const read = this.#rows.get(key);
     if (read !== undefined || this.#rows.has(key)) return read;
-    const known = this.store.known(key);
-    if (known === undefined) throw new UnreadError(async () => await this.fetch([key]));
-    return known === ABSENT ? undefined : known;
+    const cached = this.store.known(key);
+    if (cached === undefined) throw new UnreadError(async () => await this.fetch([key]));
+    return cached === ABSENT ? undefined : cached;
   }
 
   /** @throws {UnreadError} */

@@ -19,8 +19,8 @@ import { StoredView } from "../rows/view.ts";
 import type { Write } from "../rows/writes.ts";
 import * as keys from "../schema/keys.ts";
 import { decodeCounters, decodeHlc, NO_COUNTERS } from "../schema/rows.ts";
-import type { FailedBatch } from "./failed-batch.ts";
-import { failedBatchOf } from "./failed-batch.ts";
+import { decodeRegister } from "../../../shared/crdt/change.ts";
+import { winnerOf } from "../../../shared/crdt/register.ts";
 
 type CommittedStateDeps = {
   readonly kv: Kv;
@@ -213,4 +213,22 @@ export class CommittedState {
 export async function readHlc(view: View, key: keys.Key): Promise<Hlc> {
   const row = await view.get(key);
   return row === undefined ? hlcOf(0n) : decodeHlc(row);
+}
+
+/**
+ * A batch whose commit has fenced the node. Nothing of it was acknowledged or is in the version vector. Yet the store
+ * may show it, now or after the next start.
+ */
+type FailedBatch = {
+  /** For each origin that the batch changed, all ops up to the batch's last. */
+  readonly ops: VersionVector;
+  readonly hasDeletes: boolean;
+};
+
+/** `news` are the dots that the batch would have added. */
+function failedBatchOf(batch: Overlay, news: VersionVector): FailedBatch {
+  return {
+    ops: VersionVector.upto(news.entries().map(({ origin }) => [origin, news.highest(origin)])),
+    hasDeletes: batch.replacements().some(({ after }) => winnerOf(decodeRegister(after))?.value.kind === "removed"),
+  };
 }

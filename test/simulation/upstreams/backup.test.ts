@@ -17,5 +17,5 @@ test("a backup's metadata waits for a layer that a client has received, but that
     return [before, await accessNow()];
   });
 
-  expect(access).toEqual(["unproven", "granted"]);
+  expect(access).toEqual(["unverified", "granted"]);
 });
