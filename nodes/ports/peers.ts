@@ -343,7 +343,7 @@ export type LagFrom = {
 };
 
 /**
- * Requests anti-entropy checksums of the registers, by lane (hash bucket): see `nodes/storage/repair/audit-lanes.ts`.
+ * Requests anti-entropy checksums of the registers, by lane (hash bucket): see `nodes/storage/repair/lane-sums.ts`.
  */
 export type AuditQuestion =
   /** The sums of all groups of lanes, unless the callee's total is `root`. With `isRoutine`, those from before a restart will do. */

@@ -27,7 +27,7 @@ test("writes answer like a list of all that was added and not taken back", () =>
         const group = next.key.slice(0, -2);
         const span = kind === "scan all" ? { from: "", to: "\xff" } : { from: `${group}\0`, to: `${group}\u0001` };
         const last = kind === "take back" ? list.pop() : undefined;
-        if (last !== undefined) writes.takeBack(last);
+        if (last !== undefined) writes.undo(last);
         if (kind === "add") writes.add(next);
         if (kind === "absorb") {
           const above = new Writes();

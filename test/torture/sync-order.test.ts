@@ -2,7 +2,7 @@
 import { mkdir, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { encodeBatch, HEAD_BYTES } from "../../nodes/storage/kv/journal-record.ts";
+import { encodeBatch, HEADER_BYTES } from "../../nodes/storage/kv/journal-record.ts";
 import { BLOB_INLINE_BYTES_MAX } from "../../shared/limits.ts";
 import { digestOf, hexOf } from "../../shared/oci/digest.ts";
 import { PLANTED_BUGS, SHORT_JOURNAL } from "../support/bugs/torture-bugs.ts";
@@ -93,7 +93,7 @@ describe("the check of a recording", () => {
   const ANSWER = `1 write(4<socket:[1]>, "HTTP/1.1 201 Created\\r\\nDocker-Content-Digest: ${DIGEST}\\r\\n", 9) = 9`;
   const [LINK, RESIDENT] = [`lapp\0${DIGEST}\0`, `Aapp\0${DIGEST}\0`].map((key) => {
     const batch = encodeBatch({ seq: 1, writes: [{ kind: "put", key: Buffer.from(key), value: Buffer.of(1) }] });
-    const record = [...Buffer.alloc(HEAD_BYTES), ...batch].map((byte) => `\\${byte.toString(8)}`);
+    const record = [...Buffer.alloc(HEADER_BYTES), ...batch].map((byte) => `\\${byte.toString(8)}`);
     return `2 pwrite64(${SEGMENT}, "${record.join("")}", ${record.length}, 49) = ${record.length}`;
   });
   const faultsOf = (...calls: readonly unknown[]) => orderFaults(calls.join("\n"), "/data");

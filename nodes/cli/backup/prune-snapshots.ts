@@ -63,7 +63,7 @@ async function lossWithout(
 }
 
 async function lossBetween(earlier: OpenSnapshot, later: OpenSnapshot): Promise<Loss | undefined> {
-  if (!(await later.images.continues(earlier.images))) return FORGOTTEN;
+  if (!(await later.images.includesChangesOf(earlier.images))) return FORGOTTEN;
   const image = await imageNeeding(earlier, later);
   return image && { reason: "content", detail: `it has parts of ${nameOf(image)} that the latest snapshot lacks` };
 }

@@ -4,10 +4,10 @@ import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import { isNever } from "../../../shared/policy/evaluate.ts";
 import { readPolicy } from "../../cluster/policy/current-policy.ts";
-import type { DumpedImages, IncompleteImage, LackingPart } from "../../storage/backup/dumped-images.ts";
+import type { DumpedImages, IncompleteImage, MissingPart } from "../../storage/backup/dumped-images.ts";
 
 const LISTED_MAX = 50;
-const REASONS: Readonly<Record<LackingPart["reason"], string>> = {
+const REASONS: Readonly<Record<MissingPart["reason"], string>> = {
   absent: "is missing",
   deleted: "was deleted",
   awaited: "had not reached the node",

@@ -116,7 +116,7 @@ async function snapshotsWithLostChanges(directory: BackupDirectory, images: Dump
   const forgotten: string[] = [];
   for (const name of [...((await directory.describe(previous))?.forgotten ?? []), previous]) {
     const earlier = await directory.openIfIntact(name);
-    if (earlier !== undefined && !(await images.continues(earlier.images))) forgotten.push(name);
+    if (earlier !== undefined && !(await images.includesChangesOf(earlier.images))) forgotten.push(name);
   }
   return forgotten;
 }

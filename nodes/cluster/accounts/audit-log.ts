@@ -47,7 +47,7 @@ export class AuditLog {
   /** Whether an entry can be written without blocking, using reserved disk space, or starting a new origin. */
   get isWritable(): boolean {
     const { metadata, enforcement } = this.#deps;
-    const { isFree, isDeferring } = metadata.writeGate;
+    const { isOpen: isFree, isDeferring } = metadata.writeGate;
     return enforcement.phase === "ready" && isFree && !isDeferring && metadata.fenceReason() === undefined;
   }
 
@@ -77,7 +77,7 @@ export class AuditLog {
 
   async retry(): Promise<void> {
     const { metadata } = this.#deps;
-    if (!metadata.writeGate.isFree || metadata.fenceReason() !== undefined) return;
+    if (!metadata.writeGate.isOpen || metadata.fenceReason() !== undefined) return;
     for (const waiting of this.#unwritten.splice(0)) {
       if (!(await this.#tryWrite(waiting.actor, waiting.entry))) this.#unwritten.push(waiting);
     }

@@ -107,7 +107,7 @@ export class Inspector {
       domainReport: await this.domainReport(),
       nodeInfo: ownInfo(),
       held: metadata.versionVector(),
-      parked: VersionVector.upto(metadata.parked().map(({ origin, upto }) => [origin, upto])),
+      parked: VersionVector.upto(metadata.quarantined().map(({ origin, upto }) => [origin, upto])),
       pull: (have) => metadata.missing(have),
     };
   }

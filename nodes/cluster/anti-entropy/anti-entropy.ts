@@ -138,7 +138,7 @@ export class AntiEntropy {
     const release = (): void => {
       this.#isLaneBeingRead = false;
     };
-    const frames = this.#state.beside(lane, known, this.pause);
+    const frames = this.#state.diffLane(lane, known, this.pause);
     yield* withReaderTimeout(this.#deps, frames, release, { signal, stopping: this.#deps.workers.signal });
   }
 

@@ -141,7 +141,7 @@ export class CountImages {
     }
 
     // Also count the images that are not served because no reachable node has the bytes of a manifest.
-    const awaited = await images.awaited();
+    const awaited = await images.awaitedImages();
     const digests = awaited.flatMap(({ unserved }) => unserved.map(({ digest }) => digest));
     const holders = await inventory.holdersOf(digests, workers.signal);
     await count(awaited.filter(({ unserved }) => unserved.some(({ digest }) => holders(digest).length === 0)));

@@ -53,7 +53,7 @@ export class Survey {
         const targets = targetsOf(policy, ring, image);
         const held = image.blobs.map(({ digest }) => holders(digest));
         // No node holds a part that is not served, or that its upstream has yet to send.
-        if (defectOf(image) !== undefined || (await images.unproven(image)).size > 0) held.push([]);
+        if (defectOf(image) !== undefined || (await images.unverifiedBlobs(image)).size > 0) held.push([]);
         const hasBarredHolder = held.flat().some(({ region }) => isNever(policy, image.repo, region));
         const forbidden = hasBarredHolder ? await this.#forbidden(image, holders) : [];
         const missing = this.#missing(image, targets, holders);

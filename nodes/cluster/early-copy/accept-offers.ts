@@ -31,7 +31,7 @@ const WAITING_MAX = 500;
 
 export type AcceptOffersDeps = UploadFollowerDeps & {
   readonly metadata: Pick<Metadata, "reader" | "transact">;
-  readonly blobs: Pick<Blobs, "stage" | "commit" | "size" | "refusalOf">;
+  readonly blobs: Pick<Blobs, "stage" | "commit" | "size" | "handleDiskError">;
   readonly map: Pick<PlacementMap, "earlyTargets" | "isReplica">;
   readonly directory: Pick<PeerDirectory, "reachable">;
   readonly queue: CopyQueue;
@@ -191,7 +191,7 @@ export class AcceptOffers {
       await work();
     } catch (cause) {
       if (cause instanceof InvariantError) throw cause;
-      const problem = messageOf(this.#deps.blobs.refusalOf(cause));
+      const problem = messageOf(this.#deps.blobs.handleDiskError(cause));
       this.#deps.telemetry.log("debug", "could not copy a blob ahead of its manifest", { problem });
     }
   }

@@ -66,7 +66,7 @@ export class Expiry {
     const { metadata, ageClock } = this.#deps;
     const { name, ageMs, expirePage } = this.#table;
     if (this.#pass.next === undefined && this.#dueInMs() > 0) return "idle";
-    metadata.writeGate.expectNone();
+    metadata.writeGate.expectNoHold();
     const pass = this.#pass.next === undefined ? await this.#begin(signal) : this.#pass;
     if (pass === undefined) return "idle";
 

@@ -24,7 +24,7 @@ import { describeUnserved, type Part } from "../../storage/images/direct-parts.t
 import type { Images } from "../../storage/images/images.ts";
 import {
   type ImageRoot,
-  type Linked,
+  type LinkedManifest,
   type RepositoryGraph,
   subjectOfTag,
 } from "../../storage/images/repository-graph.ts";
@@ -160,7 +160,7 @@ export class ImageExport {
   }
 
   /** A cache has only the platforms that clients have asked for, and a registry refuses an index without the others. */
-  async #fetchAbsentChildren({ manifest, absent }: Linked): Promise<void> {
+  async #fetchAbsentChildren({ manifest, absent }: LinkedManifest): Promise<void> {
     const { policy, metadata, cachedManifests, evidence } = this.#deps;
     const from = upstreamOf(policy.current().upstreams, this.#image.repo);
     if (from === undefined || manifest?.kind !== "index") return;

@@ -65,7 +65,7 @@ export async function passBarrier(deps: GcDeps, signal: AbortSignal): Promise<Gc
   const before = collectionState(deps);
   if (before.state !== "on") return before;
 
-  await metadata.writeGate.makeRoom();
+  await metadata.writeGate.releaseReserve();
   const members = [metadata.self.node, ...otherNames(deps)];
   const behind = await syncBarrier(
     deps,
@@ -87,7 +87,7 @@ export async function settle(
 ): Promise<VersionVector> {
   const { metadata } = deps;
   // Free some disk space if necessary: the caller waits until its deletes are stored here.
-  await metadata.writeGate.makeRoom();
+  await metadata.writeGate.releaseReserve();
   const unsettled = await deps.addWins.settle();
   let held = metadata.versionVector();
   await metadata.settled(() => {
@@ -111,7 +111,7 @@ function localProblem({ metadata, blobs }: Pick<GcDeps, "metadata" | "blobs">): 
   // A backup also reads blobs from other nodes.
   if (blobs.isRemovalSuspended) return "a backup is running";
   if (metadata.fenceReason() !== undefined) return "this node is fenced";
-  return metadata.parked().length + metadata.unapplied.size > 0
+  return metadata.quarantined().length + metadata.unapplied.size > 0
     ? "this node holds changes that it has not applied"
     : undefined;
 }

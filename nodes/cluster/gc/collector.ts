@@ -96,7 +96,7 @@ export class Collector {
 
   async #outcomeOf(action: GcAction, onRead?: OnRead): Promise<Outcome> {
     if (action === "retain") {
-      await this.#deps.metadata.writeGate.makeRoom();
+      await this.#deps.metadata.writeGate.releaseReserve();
       const { waitingFor, ...deleted } = await this.#deps.retention.run(this.#deps.workers.signal, onRead);
       return { ...this.state(), retention: waitingFor === undefined ? deleted : { ...deleted, waits: waitingFor } };
     }

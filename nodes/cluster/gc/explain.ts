@@ -42,7 +42,7 @@ async function referencesTo(deps: GcDeps, digest: Digest, signal: AbortSignal): 
       if (live === digest) names.push(`${repo}@${digest}`);
     });
   }
-  for await (const { repo, digest: manifest } of deps.placement.images.manifestsNaming(digest)) {
+  for await (const { repo, digest: manifest } of deps.placement.images.manifestsReferencing(digest)) {
     if (names.length >= GC_LISTED_MAX) break;
     if (manifest !== digest) names.push(`${repo}@${manifest}`);
   }

@@ -22,7 +22,7 @@ export type GcDeps = Pick<Ports, "kv" | "disk" | "clock" | "timers" | "telemetry
   readonly config: Pick<NodeConfig, "gc" | "storage">;
   readonly metadata: Metadata;
   readonly blobs: Blobs;
-  readonly uploads: Pick<Uploads, "unfinished" | "giveUp">;
+  readonly uploads: Pick<Uploads, "unfinished" | "discardAbandoned">;
   readonly unnamed: Pick<UnnamedBlobs, "update" | "isAbandoned" | "forget">;
   readonly unfinished: { readonly total: () => Promise<UnfinishedUploadsJson> };
   readonly policy: PolicyView;

@@ -14,7 +14,7 @@ import { listImage } from "../../storage/gc/list-image.ts";
 import { listTrash } from "../../storage/gc/list-trash.ts";
 import { writePurgeNotices } from "../../storage/gc/purge-notice.ts";
 import { PurgeSweep } from "../../storage/gc/purge-sweep.ts";
-import { namedIn } from "../../storage/gc/references.ts";
+import { referencedBy } from "../../storage/gc/references.ts";
 import { storedManifests } from "../../storage/gc/tables.ts";
 import { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import { StoredView } from "../../storage/rows/view.ts";
@@ -58,7 +58,7 @@ export class PurgeSteps {
       if ((await this.#revokePins(digests, signal)) !== undefined) return;
       const unreferenced = new Set(digests);
       for await (const [, content] of storedManifests(tableScan)) {
-        for (const part of namedIn(content, true)) if (unreferenced.delete(part)) unnamed.forget(part);
+        for (const part of referencedBy(content, true)) if (unreferenced.delete(part)) unnamed.forget(part);
       }
       await sweep.removeBlobs((digest) => unreferenced.has(digest) && unnamed.isAbandoned(digest));
     });
@@ -105,8 +105,8 @@ export class PurgeSteps {
 
   async #removeSessions(): Promise<PurgeAnswer> {
     const { uploads, metadata } = this.#deps;
-    await metadata.writeGate.makeRoom();
-    const ended = await uploads.giveUp(uploads.unfinished());
+    await metadata.writeGate.releaseReserve();
+    const ended = await uploads.discardAbandoned(uploads.unfinished());
     return { items: ended.map(({ id, size }) => ({ digest: digestOf(Buffer.from(id)), bytes: size, keptBy: [] })) };
   }
 

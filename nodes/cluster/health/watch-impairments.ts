@@ -35,7 +35,7 @@ const BEHIND_MS = 2_000;
 
 type WatchImpairmentsDeps = Pick<Ports, "clock" | "timers" | "telemetry" | "certificateProblem"> & {
   readonly watchOutcomes: Pick<WatchOutcomes, "impairment" | "isFailing" | "onFailing">;
-  readonly metadata: Pick<Metadata, "parked">;
+  readonly metadata: Pick<Metadata, "quarantined">;
   readonly blobs: { readonly space: Pick<UploadSpace, "shortage" | "onShortage"> };
   readonly watchDisk: Pick<WatchDisk, "shortage" | "onShortage">;
   readonly replicate: Pick<Replicate, "lag">;
@@ -127,7 +127,7 @@ export class WatchImpairments {
     const { replicate, metadata, startCatchUp } = this.#deps;
     if (this.#hasCaughtUp) return undefined;
     // Quarantined changes may wait for hours.
-    const lags = metadata.parked().length > 0 ? [] : replicate.lag();
+    const lags = metadata.quarantined().length > 0 ? [] : replicate.lag();
     const lag = lags.find(({ isReachable, pendingOps, lagMs }) => isReachable && pendingOps > 0 && lagMs >= BEHIND_MS);
     if (lag !== undefined) return `it still lacks ${lag.pendingOps} changes of ${lag.source}`;
     this.#hasCaughtUp = startCatchUp.check().isPassing;

@@ -2,7 +2,7 @@ import { InvariantError } from "../../../shared/invariant.ts";
 import { messageOf, RegistryError } from "../../../shared/oci/errors.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
-import { nameOfParked, PARKED_REASONS, type Parked } from "../../storage/replication/parking.ts";
+import { QUARANTINE_REASONS, type QuarantinedOrigin, quarantineKeyOf } from "../../storage/replication/quarantine.ts";
 import { Notifier } from "../runtime/notifier.ts";
 import type { Workers } from "../runtime/worker.ts";
 
@@ -10,7 +10,7 @@ import type { Workers } from "../runtime/worker.ts";
 const POLL_PERIOD_MS = 1_000;
 
 export type WatchQuarantineDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
-  readonly metadata: Pick<Metadata, "parked" | "onParked" | "release" | "fenceReason">;
+  readonly metadata: Pick<Metadata, "quarantined" | "onQuarantineChanged" | "release" | "fenceReason">;
   readonly workers: Workers;
 };
 
@@ -22,42 +22,42 @@ export class WatchQuarantine {
 
   constructor(deps: WatchQuarantineDeps) {
     this.#deps = deps;
-    deps.metadata.onParked(() => this.#report());
+    deps.metadata.onQuarantineChanged(() => this.#report());
     this.#report();
     deps.workers.add({
       name: "release-parked",
       work: async () => await this.#releaseDue(),
       waitForWork: async (signal) =>
-        deps.metadata.parked().some(({ reason }) => reason === "clock")
+        deps.metadata.quarantined().some(({ reason }) => reason === "clock")
           ? await deps.timers.sleep(POLL_PERIOD_MS, signal)
           : await this.#changed.next(signal),
       retryMs: () => POLL_PERIOD_MS,
-      backlog: () => deps.metadata.parked().length,
+      backlog: () => deps.metadata.quarantined().length,
     });
   }
 
   #report(): void {
     const { metadata, telemetry } = this.#deps;
-    const quarantined = metadata.parked();
-    for (const reason of PARKED_REASONS) {
+    const quarantined = metadata.quarantined();
+    for (const reason of QUARANTINE_REASONS) {
       const count = quarantined.filter((one) => one.reason === reason).length;
       telemetry.set("meridian_parked_origins", { reason }, count);
     }
     for (const one of quarantined)
-      if (!this.#logged.has(nameOfParked(one)) && !this.#isDue(one)) this.#logQuarantine(one);
+      if (!this.#logged.has(quarantineKeyOf(one)) && !this.#isDue(one)) this.#logQuarantine(one);
     this.#logged.clear();
-    for (const one of quarantined) this.#logged.add(nameOfParked(one));
+    for (const one of quarantined) this.#logged.add(quarantineKeyOf(one));
     this.#changed.notify();
   }
 
-  #logQuarantine({ origin, reason, at, untilMs, proof }: Parked): void {
+  #logQuarantine({ origin, reason, at, untilMs, proof }: QuarantinedOrigin): void {
     const until = reason === "clock" ? new Date(untilMs).toISOString() : "an operator releases it";
     const seen = proof === undefined ? {} : { seq: proof.seq, held: hex(proof.held), told: hex(proof.told) };
     const event = "changes of an origin are held back and not merged";
     this.#deps.telemetry.log("error", event, { origin, reason, at, until, ...seen });
   }
 
-  #isDue({ reason, untilMs }: Parked): boolean {
+  #isDue({ reason, untilMs }: QuarantinedOrigin): boolean {
     return reason === "clock" && untilMs <= this.#deps.clock.wallMs();
   }
 
@@ -66,7 +66,7 @@ export class WatchQuarantine {
     const { metadata } = this.#deps;
     if (metadata.fenceReason() !== undefined) return "idle";
     const problems: string[] = [];
-    for (const { origin } of metadata.parked().filter((one) => this.#isDue(one))) {
+    for (const { origin } of metadata.quarantined().filter((one) => this.#isDue(one))) {
       await metadata.release(origin, false).catch((cause: unknown) => {
         if (cause instanceof InvariantError) throw cause;
         // A full or unwritable store is reported elsewhere.

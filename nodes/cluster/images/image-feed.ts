@@ -49,7 +49,7 @@ export class ImageFeed {
 
   private constructor(deps: ImageFeedDeps, saved: Checkpoint) {
     const { metadata, timers, workers } = deps;
-    this.images = new Images(metadata.passing);
+    this.images = new Images(metadata.bulkReads);
     this.wasStoppedCleanly = saved.stoppedBoot === metadata.self.boot - 1;
     this.#deps = deps;
     this.#loader = new ImageLoader(this.images, metadata.changeLog);

@@ -3,7 +3,7 @@ import { Mutex } from "../../../shared/collections/mutex.ts";
 import { changedScope, matcherOf, mergeScopes, type RepositoryScope } from "../../../shared/policy/fingerprint.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { ChangeLog } from "../../storage/feed/change-log.ts";
-import type { Cursor, RowsFlush, Sweep } from "../../storage/feed/checkpoint.ts";
+import type { Cursor, RowsFlush, SweepProgress } from "../../storage/feed/checkpoint.ts";
 import type { PendingSet } from "../../storage/feed/pending-set.ts";
 import { distinct, type Images } from "../../storage/images/images.ts";
 import { PAGE_MANIFESTS } from "../../storage/images/manifest-names.ts";
@@ -206,7 +206,7 @@ export class Subscription implements Worker {
     if (next === undefined) this.#nextPassAtMs = Math.min(this.#nextPassAtMs, clock.monotonicMs() + revisitMs);
   }
 
-  async #readSweep({ scope, after }: Sweep, signal: AbortSignal): Promise<void> {
+  async #readSweep({ scope, after }: SweepProgress, signal: AbortSignal): Promise<void> {
     const { sweeps } = this.#subscriber;
     const pushedSinceMs = typeof sweeps === "object" ? sweeps.sinceMs() : undefined;
     this.#isSweepPageOpen = true;

@@ -17,7 +17,7 @@ import type { Ports } from "../../ports/ports.ts";
 import { Ring } from "../../protocol/placement.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
-import type { Parked } from "../../storage/replication/parking.ts";
+import type { QuarantinedOrigin } from "../../storage/replication/quarantine.ts";
 import { askReport } from "../membership/ask-report.ts";
 import type { Membership } from "../membership/membership.ts";
 import { otherMembers } from "../membership/other-members.ts";
@@ -248,12 +248,13 @@ export class LeaveCluster {
   #findUnreplicatedQuarantine(
     successors: readonly { readonly origin: Origin; readonly report: NodeReport | undefined }[],
   ): Origin | undefined {
-    const isReplicated = ({ origin, reason, upto }: Parked): boolean =>
+    const isReplicated = ({ origin, reason, upto }: QuarantinedOrigin): boolean =>
       successors.some(
         (successor) =>
           successor.origin === origin || (reason === "clock" && (successor.report?.held.upto(origin) ?? 0) >= upto),
       );
-    return this.#deps.metadata.parked().find((parked) => parked.upto >= parked.at && !isReplicated(parked))?.origin;
+    return this.#deps.metadata.quarantined().find((parked) => parked.upto >= parked.at && !isReplicated(parked))
+      ?.origin;
   }
 
   /** Returns the reachable peers that stay. An evicted one may still answer, but its data will be discarded. */

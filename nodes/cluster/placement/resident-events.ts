@@ -87,7 +87,7 @@ export class ResidentEvents {
     const stored = changes.filter(({ kind }) => kind === "blob-stored").map(({ digest }) => digest);
     await forEachConcurrently([...new Set(stored)], SEARCH_CONCURRENCY, async (digest) => {
       const own: ManifestName[] = [];
-      for await (const name of this.#deps.images.manifestsNaming(digest)) {
+      for await (const name of this.#deps.images.manifestsReferencing(digest)) {
         if (parents.length + own.push(name) > PARENTS_MAX) return this.#subscription.requestSweep("all");
       }
       parents.push(...own);
@@ -126,7 +126,7 @@ export class ResidentEvents {
     const holders = await inventory.holdersOf(blobsIn(candidates), this.#deps.workers.signal);
     const resident: Image[] = [];
     for (const image of candidates) {
-      const unverified = await images.unproven(image);
+      const unverified = await images.unverifiedBlobs(image);
       const isHeld = image.ownBlobs.every(({ digest }) => holders(digest).length > 0 && !unverified.has(digest));
       if (isHeld && image.unserved.length === 0) resident.push(image);
     }

@@ -18,13 +18,13 @@ import type { PullTimes, RepositoryPullTimes } from "../../ports/peers.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { AgeClock } from "../../storage/expiry/age-clock.ts";
 import {
+  type MemberBoot,
   type Pull,
   putCheckpoint,
   putPull,
   readCheckpoint,
   readPulls,
   readRepositoryPulls,
-  type Start,
 } from "../../storage/images/pull-rows.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { Store } from "../../storage/rows/view.ts";
@@ -55,7 +55,7 @@ export class PullRecorder {
   readonly #recorded = new Notifier();
   readonly #filled = new Notifier();
   readonly #listeners: ((pull: Pull) => void)[] = [];
-  #starts: readonly Start[] = [];
+  #starts: readonly MemberBoot[] = [];
   #completeSinceMs = 0;
 
   private constructor(deps: PullRecorderDeps) {
@@ -189,7 +189,7 @@ export class PullRecorder {
     const others = membership.members().filter(({ status, isSelf }) => !isSelf && isInCluster(status));
     const starts = [metadata.self, ...others];
     const byOrigin = new Map(others.map((member) => [member.origin, member]));
-    const continues = (known: Start): boolean => {
+    const continues = (known: MemberBoot): boolean => {
       const member = byOrigin.get(known.origin);
       if (member === undefined) return starts.some((start) => descendsFrom(start, known));
       const traced = supports(member, "inheritedNonce") ? TRACED_STARTS : 0;

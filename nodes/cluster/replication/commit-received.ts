@@ -3,7 +3,7 @@ import { asError, messageOf } from "../../../shared/oci/errors.ts";
 import type { NodeInfo } from "../../ports/peers.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
-import type { Arrived } from "../../storage/replication/merge-remote.ts";
+import type { RemoteData } from "../../storage/replication/merge-remote.ts";
 import { refusalReason } from "../../storage/replication/refusal-reason.ts";
 import { countWanBytes } from "../runtime/wan-bytes.ts";
 
@@ -11,7 +11,7 @@ type Deps = { readonly metadata: Metadata; readonly telemetry: Telemetry };
 export type ChangeSender = { readonly nodeInfo: Pick<NodeInfo, "node" | "region"> };
 
 /** Commits what `sender` sent. @returns whether it is durable. */
-export async function commitReceived(deps: Deps, sender: ChangeSender, arrived: Arrived): Promise<boolean> {
+export async function commitReceived(deps: Deps, sender: ChangeSender, arrived: RemoteData): Promise<boolean> {
   return (await tryCommitReceived(deps, sender, arrived)) === undefined;
 }
 
@@ -19,7 +19,7 @@ export async function commitReceived(deps: Deps, sender: ChangeSender, arrived: 
 export async function tryCommitReceived(
   deps: Deps,
   sender: ChangeSender,
-  arrived: Arrived,
+  arrived: RemoteData,
 ): Promise<Error | undefined> {
   const target = deps.metadata.self.region;
   countWanBytes(deps.telemetry, { source: sender.nodeInfo.region, target, kind: "changes" }, sizeOfChanges(arrived));
@@ -34,11 +34,11 @@ export async function tryCommitReceived(
 }
 
 /** In bytes. */
-export function sizeOfChanges(arrived: Arrived): number {
+export function sizeOfChanges(arrived: RemoteData): number {
   return changesIn(arrived).reduce((bytes, change) => bytes + change.length, 0);
 }
 
-function changesIn(arrived: Arrived): readonly Uint8Array[] {
+function changesIn(arrived: RemoteData): readonly Uint8Array[] {
   switch (arrived.kind) {
     case "live":
     case "repairs":

@@ -129,7 +129,7 @@ export class NewNode {
   waitingReason(): string | undefined {
     if (!this.isWaiting) return undefined;
     const { metadata } = this.#deps;
-    const [quarantined] = metadata.parked();
+    const [quarantined] = metadata.quarantined();
     if (quarantined !== undefined) {
       return `it is new, and holds changes back until \`meridian release ${quarantined.origin} --node ${metadata.self.node}\``;
     }
@@ -165,7 +165,7 @@ export class NewNode {
     const reason = this.waitingReason();
     if (reason === undefined) return;
     // A name conflict makes every peer refuse this node, so report that as the cause.
-    this.#deps.metadata.writeGate.expectNone("name");
+    this.#deps.metadata.writeGate.expectNoHold("name");
     throw new RegistryError("UNAVAILABLE", undefined, {
       message: `this node does not know the cluster's images and policy yet: ${reason}`,
       retryAfterSeconds: UNAVAILABLE_RETRY_AFTER_SECONDS,

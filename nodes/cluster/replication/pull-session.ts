@@ -12,7 +12,7 @@ import { OP_BATCH_BYTES_MAX } from "../../../shared/limits.ts";
 import type { PullFrame } from "../../ports/peers.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
-import type { Arrived } from "../../storage/replication/merge-remote.ts";
+import type { RemoteData } from "../../storage/replication/merge-remote.ts";
 import { refusalReason } from "../../storage/replication/refusal-reason.ts";
 import type { ReachablePeer } from "../membership/peer-directory.ts";
 import { IdleTimeout } from "../runtime/idle-timeout.ts";
@@ -125,7 +125,7 @@ export class PullSession {
   }
 
   /** Begins a commit, and waits while too many are in flight. @returns whether nothing was refused. */
-  async #commit(arrived: Arrived): Promise<boolean> {
+  async #commit(arrived: RemoteData): Promise<boolean> {
     this.#commits.push(commitReceived(this.#deps, this.#member, arrived));
     return this.#commits.length <= COMMITS_MAX || (await this.#commits.shift()) === true;
   }

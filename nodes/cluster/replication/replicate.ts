@@ -97,7 +97,7 @@ export class Replicate {
     this.#stopListening = [
       metadata.onCommitted((committed) => this.#onCommitted(committed)),
       directory.onChanged(() => this.#refreshSoon()),
-      metadata.onParked(() => this.#reportQuarantined()),
+      metadata.onQuarantineChanged(() => this.#reportQuarantined()),
       membership.onChanged(() => this.#refreshSoon()),
     ];
     this.#reportQuarantined();
@@ -163,7 +163,7 @@ export class Replicate {
   }
 
   #reportQuarantined(): void {
-    const quarantined = this.#deps.metadata.parked();
+    const quarantined = this.#deps.metadata.quarantined();
     const origins = quarantined.map(({ origin }) => origin);
     const early = quarantined.flatMap(({ origin, reason }) => (reason === "clock" ? [origin] : []));
     this.#dispatch({ kind: "quarantined", origins, early, nowMs: this.#nowMs() });

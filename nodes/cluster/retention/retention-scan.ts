@@ -20,7 +20,7 @@ import type { AgeClock } from "../../storage/expiry/age-clock.ts";
 import { readCacheFacts } from "../../storage/images/cache-facts.ts";
 import { withExemptions } from "../../storage/images/retention-exemptions.ts";
 import type { StoredFacts } from "../../storage/images/retention-facts.ts";
-import { putMark, readRetentionFacts } from "../../storage/images/retention-facts.ts";
+import { putUntaggedMark, readRetentionFacts } from "../../storage/images/retention-facts.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { Store } from "../../storage/rows/view.ts";
 import { askLastPulls, askLastPushes, type LastPulls, type LastPullsDeps } from "../pulls/last-pulls.ts";
@@ -154,7 +154,7 @@ export async function storeMarks(
   for (let at = 0; at < changed.length; at += MARKS_PER_TRANSACTION) {
     await metadata.transact(metadata.self.node, async (transaction) => {
       for (const digest of changed.slice(at, at + MARKS_PER_TRANSACTION)) {
-        putMark(transaction, repo, digest, wanted.get(digest));
+        putUntaggedMark(transaction, repo, digest, wanted.get(digest));
       }
     });
   }

@@ -157,7 +157,7 @@ export class ClusterView {
   /** Returns the report without the parts that iterate over every member. */
   briefReport(caller: NodeId | undefined): NodeReport {
     const { ownInfo, metadata, directory, watchDisk, newNode, impairments, watchOutcomes, clock } = this.#deps;
-    const parked = VersionVector.upto(metadata.parked().map(({ origin, upto }) => [origin, upto]));
+    const parked = VersionVector.upto(metadata.quarantined().map(({ origin, upto }) => [origin, upto]));
     parked.merge(metadata.failedBatch()?.ops ?? new VersionVector());
     const webhooks = this.#deps.events.webhooks();
     const lateEvents = this.#deps.lateEvents.list();
@@ -264,7 +264,7 @@ export class ClusterView {
    */
   stalenessMs(tag?: TagName & { readonly isBehind: boolean }): number {
     const { metadata, replicate } = this.#deps;
-    const isUnknown = tag !== undefined && (tag.isBehind || metadata.unapplied.concern(tag.repo, tag.tag));
+    const isUnknown = tag !== undefined && (tag.isBehind || metadata.unapplied.affects(tag.repo, tag.tag));
     return isUnknown ? Number.POSITIVE_INFINITY : replicate.stalenessMs();
   }
 

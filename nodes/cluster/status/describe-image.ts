@@ -41,7 +41,7 @@ async function describeDigest(deps: DescribeImageDeps, repo: RepositoryName, dig
   if (all.length === 0) return { ...UNKNOWN_IMAGE, digest };
 
   const blobs = all.filter(({ kind }) => kind === "blob").map((blob) => blob.digest);
-  const unverified = isCached ? await deps.reader.unprovenAmong(repo, blobs) : new Set<Digest>();
+  const unverified = isCached ? await deps.reader.unverifiedAmong(repo, blobs) : new Set<Digest>();
   const stored = await deps.blobs.confirm(blobs.filter((blob) => !unverified.has(blob)));
   const isHeld = (part: Part): boolean =>
     part.state === "linked" && (part.kind === "manifest" || stored.has(part.digest));

@@ -36,7 +36,7 @@ export type FetchBlobDeps = UpstreamRoutesDeps &
   SentMarksDeps &
   Pick<Ports, "clock" | "timers" | "telemetry"> & {
     readonly metadata: Pick<Metadata, "self" | "reader" | "writeGate">;
-    readonly blobs: Pick<Blobs, "open" | "stage" | "incoming" | "resumed" | "commit" | "refusalOf">;
+    readonly blobs: Pick<Blobs, "open" | "stage" | "newStaging" | "resumeStaging" | "commit" | "handleDiskError">;
     readonly directory: Pick<PeerDirectory, "reachable" | "peer" | "peers" | "onChanged">;
     readonly residency: Pick<Residency, "expectNotBarred" | "isKnownToBeBarred">;
     readonly holderCache: Pick<HolderCache, "find">;
@@ -317,7 +317,7 @@ export class FetchBlob {
     const { reader } = this.#deps.metadata;
     const access = await reader.accessTo(repo, digest);
     const rule = this.#deps.cachedBlobs.upstreamOf(repo)?.rule;
-    const isUnknown = access === "none" && needsGrant === true && !(await reader.isProven(repo, digest));
+    const isUnknown = access === "none" && needsGrant === true && !(await reader.isVerified(repo, digest));
     if (access === "unverified" || isUnknown) {
       if (rule === undefined) throw blobUnknownError(digest);
       return { rule };

@@ -28,7 +28,7 @@ const REMOVAL_RETRY_MS = UPLOAD_ABANDONED_MS / 2;
 export type UnfinishedUploadsDeps = Pick<Ports, "timers" | "telemetry"> & {
   readonly metadata: Pick<Metadata, "fenceReason">;
   readonly blobs: Pick<Blobs, "space">;
-  readonly uploads: Pick<Uploads, "unfinished" | "giveUp">;
+  readonly uploads: Pick<Uploads, "unfinished" | "discardAbandoned">;
   readonly unnamed: UnnamedBlobs;
   readonly fetchBlob: Pick<FetchBlob, "partials">;
   readonly directory: Pick<PeerDirectory, "reachable">;
@@ -51,8 +51,8 @@ export class UnfinishedUploads {
   constructor(deps: UnfinishedUploadsDeps) {
     const { blobs, workers, unnamed, timers } = deps;
     this.#deps = deps;
-    blobs.space.makeRoom = async (neededBytes) => await this.#reclaimOnce(neededBytes);
-    blobs.space.spareBytes = async () => await this.#reclaimableBytes();
+    blobs.space.reclaim = async (neededBytes) => await this.#reclaimOnce(neededBytes);
+    blobs.space.reclaimableBytes = async () => await this.#reclaimableBytes();
     workers.every(WATCH_MS, {
       name: "unfinished-uploads",
       work: async (signal) => await this.#watch(signal),
@@ -118,7 +118,7 @@ export class UnfinishedUploads {
   async #reclaimableBytes(): Promise<number> {
     const { uploads, fetchBlob } = this.#deps;
     const refused = uploads.unfinished().filter(({ isOutOfSpace, isAbandoned }) => isOutOfSpace && !isAbandoned);
-    return (await this.total()).abandonedBytes + totalSize(refused) + fetchBlob.partials.spareBytes();
+    return (await this.total()).abandonedBytes + totalSize(refused) + fetchBlob.partials.reclaimableBytes();
   }
 
   async #reclaimOnce(neededBytes: number): Promise<boolean> {
@@ -133,11 +133,11 @@ export class UnfinishedUploads {
     const { metadata, uploads, fetchBlob, unnamed, timers, workers } = this.#deps;
     if (metadata.fenceReason() !== undefined) return false;
     const sessions = uploads.unfinished();
-    if ((await uploads.giveUp(sessions.filter(({ isAbandoned }) => isAbandoned))).length > 0) return true;
+    if ((await uploads.discardAbandoned(sessions.filter(({ isAbandoned }) => isAbandoned))).length > 0) return true;
     // The client of a refused session was asked to retry, so discard it only if that lets another upload succeed.
     const refused = sessions.find(({ isOutOfSpace, size }) => isOutOfSpace && size >= neededBytes);
-    if (refused !== undefined && (await uploads.giveUp([refused])).length > 0) return true;
-    if (Number.isFinite(neededBytes) && (await fetchBlob.partials.giveUp(neededBytes))) return true;
+    if (refused !== undefined && (await uploads.discardAbandoned([refused])).length > 0) return true;
+    if (Number.isFinite(neededBytes) && (await fetchBlob.partials.reclaim(neededBytes))) return true;
 
     await unnamed.update();
     const abandoned = unnamed

@@ -151,7 +151,7 @@ export class UnnamedBlobs {
   async #check({ digest, repos }: UnnamedBlob): Promise<void> {
     const { reader } = this.#deps.metadata;
     if ((await reader.blobSize(digest)) === undefined) return this.forget(digest);
-    for (const repo of repos) if (await reader.namesBlob(repo, digest)) this.#drop(repo, digest);
+    for (const repo of repos) if (await reader.referencesBlob(repo, digest)) this.#drop(repo, digest);
   }
 
   #drop(repo: RepositoryName, digest: Digest): void {

@@ -11,7 +11,7 @@ import { unhealthyEdgesOf } from "../../../shared/status/edges.ts";
 import type { MemberDescription } from "../../registry/cluster/describe-cluster.ts";
 import type { ScrubStatus } from "../../registry/cluster/describe-scrub.ts";
 import type { UnappliedSummary } from "../../registry/cluster/list-unapplied.ts";
-import type { Parked } from "../../storage/replication/parking.ts";
+import type { QuarantinedOrigin } from "../../storage/replication/quarantine.ts";
 import type { Operations } from "../../wiring/operations.ts";
 import type { Route } from "../request/call.ts";
 import { defined } from "../response/json-fields.ts";
@@ -179,7 +179,7 @@ function scrubJson({ startedMs, isUnderWay, blobs, bytes, corrupt, lost }: Scrub
   return { ...since, underWay: isUnderWay, blobs, bytes, rotten: corrupt, lost };
 }
 
-function quarantinedJson({ origin, reason, sinceMs, at, upto, untilMs, proof }: Parked): QuarantinedJson {
+function quarantinedJson({ origin, reason, sinceMs, at, upto, untilMs, proof }: QuarantinedOrigin): QuarantinedJson {
   const hex = (chain: Uint8Array): string => Buffer.from(chain).toString("hex");
   const until = reason === "clock" ? new Date(untilMs).toISOString() : undefined;
   const divergence =

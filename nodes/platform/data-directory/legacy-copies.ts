@@ -11,7 +11,7 @@ import type { KvEntry } from "../../ports/kv.ts";
 import type { SalvagedRows } from "../../ports/row-store.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import { decodeBatch } from "../../storage/kv/journal-record.ts";
-import { isSealed } from "../../storage/schema/envelope.ts";
+import { hasValidChecksum } from "../../storage/schema/envelope.ts";
 import { listIfExists, syncDirectory, writeAtomically } from "../files/directories.ts";
 
 export const LEGACY_SPARES = join("blobs", "spares");
@@ -61,7 +61,9 @@ export async function removeLegacyCopy(root: string, directory: string): Promise
 function rowsOf(spare: Uint8Array): readonly KvEntry[] {
   try {
     const { seq: count, writes } = decodeBatch(spare);
-    const rows = writes.flatMap((write) => (write.kind === "put" && isSealed(write.key, write.value) ? [write] : []));
+    const rows = writes.flatMap((write) =>
+      write.kind === "put" && hasValidChecksum(write.key, write.value) ? [write] : [],
+    );
     return rows.length === count ? rows : [];
   } catch (cause) {
     if (cause instanceof MalformedBytesError) return [];

@@ -15,7 +15,7 @@ import type { StoredBlob } from "../../ports/blob-store.ts";
 import type { CacheSource } from "../../ports/disk-cache.ts";
 import type { Staging, StagingArea, StagingName } from "../../ports/staging.ts";
 import type { VerifiedBlobs } from "../../storage/blobs/verified-blobs.ts";
-import { brokenRead, watchReads } from "../../storage/blobs/watch-reads.ts";
+import { failedCheckError, watchReads } from "../../storage/blobs/watch-reads.ts";
 
 export type CacheFiles = Pick<StagingArea, "stage" | "staged" | "freeBytes"> & {
   readonly openStaged: (name: StagingName) => Promise<StoredBlob | undefined>;
@@ -92,7 +92,7 @@ export class CachedCopy {
       if (isTrusted || isHashedFirst) return opened;
       return verified.checkWhileRead(this.digest, opened, async (result) => {
         await this.#evictAfterFailure(new Error(`its file is ${result}`));
-        throw brokenRead(this.digest, result);
+        throw failedCheckError(this.digest, result);
       });
     } catch (cause) {
       await this.#evictAfterFailure(cause);

@@ -20,7 +20,7 @@ const OVERDUE_MS = 30_000;
 const EMPTY: RepositoryTotal = { sizeBytes: 0, pushedMs: 0 };
 
 type CountedTotalsDeps = Pick<Ports, "clock"> & {
-  readonly metadata: Pick<Metadata, "changeLog" | "passing">;
+  readonly metadata: Pick<Metadata, "changeLog" | "bulkReads">;
   readonly workers: Pick<Workers, "add">;
 };
 
@@ -114,7 +114,7 @@ export class CountedTotals {
     if (first === undefined || last === undefined) return;
     for (const { name } of run) this.#current.add(name);
     try {
-      const totals = await readTotals(metadata.passing, first.name, last.name);
+      const totals = await readTotals(metadata.bulkReads, first.name, last.name);
       const nowMs = clock.monotonicMs();
       for (const { name, manifests } of run) {
         const cooldownEndsMs = nowMs + COOLDOWN_MS_PER_HUNDRED * Math.floor(manifests / 100);

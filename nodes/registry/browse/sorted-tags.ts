@@ -12,8 +12,8 @@ import type { Workers } from "../../cluster/runtime/worker.ts";
 import {
   type DatedTag,
   type DatedTags,
-  REPOSITORIES_KEPT_MAX,
-  TAGS_KEPT_MAX,
+  REPOSITORIES_CACHED_MAX,
+  TAGS_CACHED_MAX,
 } from "../../storage/reader/dated-tags.ts";
 import type { Page } from "../../storage/reader/lists.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
@@ -41,8 +41,8 @@ export type SortedPage = {
 export class SortedTags {
   readonly #deps: SortedTagsDeps;
   readonly #pulls = new LRUCache<RepositoryName, { readonly askedMs: number; readonly answer: Promise<Pulls> }>({
-    max: REPOSITORIES_KEPT_MAX,
-    maxSize: TAGS_KEPT_MAX,
+    max: REPOSITORIES_CACHED_MAX,
+    maxSize: TAGS_CACHED_MAX,
   });
 
   constructor(deps: SortedTagsDeps) {

@@ -6,7 +6,7 @@ import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { Page } from "../../storage/reader/lists.ts";
 import { rankedPage } from "./ranked-page.ts";
 
-type UntaggedImagesDeps = { readonly metadata: Pick<Metadata, "passing" | "reader"> };
+type UntaggedImagesDeps = { readonly metadata: Pick<Metadata, "bulkReads" | "reader"> };
 type UntaggedPage = { readonly entries: readonly Digest[]; readonly next: string | undefined };
 
 /**
@@ -18,9 +18,9 @@ export async function listUntaggedImages(
   repo: RepositoryName,
   page: Page,
 ): Promise<UntaggedPage> {
-  const { passing, reader } = deps.metadata;
+  const { bulkReads, reader } = deps.metadata;
   if (!(await reader.repositoryExists(repo))) throw new RegistryError("NAME_UNKNOWN", { name: repo });
-  const untagged = (await untaggedManifests(passing, repo)).map(({ digest, hlc }) => ({ name: digest, rank: hlc }));
+  const untagged = (await untaggedManifests(bulkReads, repo)).map(({ digest, hlc }) => ({ name: digest, rank: hlc }));
   const { entries, next } = rankedPage(untagged, "-pushed", page);
   return { entries: entries.map(({ name }) => name), next };
 }

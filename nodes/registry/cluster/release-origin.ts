@@ -1,20 +1,20 @@
 import { isOrigin, type Origin } from "../../../shared/cluster/identity.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
-import type { Parked } from "../../storage/replication/parking.ts";
+import type { QuarantinedOrigin } from "../../storage/replication/quarantine.ts";
 
 /**
  * Lists the quarantined origins, whose changes are stored here but not merged, and releases one on request.
  */
 export class ReleaseOrigin {
-  readonly #metadata: Pick<Metadata, "parked" | "release" | "self">;
+  readonly #metadata: Pick<Metadata, "quarantined" | "release" | "self">;
 
-  constructor({ metadata }: { readonly metadata: Pick<Metadata, "parked" | "release" | "self"> }) {
+  constructor({ metadata }: { readonly metadata: Pick<Metadata, "quarantined" | "release" | "self"> }) {
     this.#metadata = metadata;
   }
 
-  list(): readonly Parked[] {
-    return this.#metadata.parked();
+  list(): readonly QuarantinedOrigin[] {
+    return this.#metadata.quarantined();
   }
 
   /**

@@ -20,8 +20,8 @@ export async function isReadBehind(
   isRelevant: (origin: Origin) => boolean,
 ): Promise<boolean> {
   if (tag !== undefined) {
-    return unapplied.concern(tag.repo, tag.tag, isRelevant) || (await reader.isBehind(tag.repo, tag.tag));
+    return unapplied.affects(tag.repo, tag.tag, isRelevant) || (await reader.isBehind(tag.repo, tag.tag));
   }
   if (listOf === undefined) return false;
-  return unapplied.concern(listOf, undefined, isRelevant) || (await reader.listsLack(listOf, isRelevant));
+  return unapplied.affects(listOf, undefined, isRelevant) || (await reader.listingsMayOmit(listOf, isRelevant));
 }

@@ -71,7 +71,7 @@ export async function manifestsIfComplete(
         : manifest.kind === "image" && (await platformUse(reader, repo, digest)) === "idle";
     // Some clients never upload the empty blob.
     const blobs = blobsOf(manifest, await reader.absentParts(repo, digest)).filter((blob) => blob !== EMPTY_JSON);
-    if ((await reader.unprovenAmong(repo, blobs)).size > 0) return false;
+    if ((await reader.unverifiedAmong(repo, blobs)).size > 0) return false;
     if (evidence === "files") return (await deps.blobs.confirm(blobs)).size === blobs.length;
     for (const blob of isHub(rule) ? blobs : []) if ((await deps.blobs.readableSize(blob)) === undefined) return false;
     return !isIdle;

@@ -49,8 +49,8 @@ export class EdgeSpace {
     this.#deps = deps;
     const { space } = deps.blobs;
     // Partial transfers are discarded last, because some belong to wanted layers.
-    const discardUnfinished = space.makeRoom;
-    space.makeRoom = async (bytes) => (await this.#requestSpace(bytes)) || (await discardUnfinished(bytes));
+    const discardUnfinished = space.reclaim;
+    space.reclaim = async (bytes) => (await this.#requestSpace(bytes)) || (await discardUnfinished(bytes));
     deps.follow.onChanged(() => {
       this.#hasChanged = true;
     });

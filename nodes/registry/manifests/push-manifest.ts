@@ -74,7 +74,7 @@ export type QueuedPush = (
 
 export type PushManifestDeps = {
   readonly metadata: Metadata;
-  readonly blobs: Pick<Blobs, "confirm" | "expectRoomForManifest">;
+  readonly blobs: Pick<Blobs, "confirm" | "expectSpaceForManifest">;
   readonly signatures: Pick<SignatureGuard, "prepare">;
   readonly policy: Pick<PolicyView, "current">;
   readonly quotas: Pick<Quotas, "reserve">;
@@ -130,7 +130,7 @@ export class PushManifest {
     const moves = tags.map((tag) => ({ kind: "tag", tag, to: manifest }) as const);
     const expectSignaturesKept = await this.#deps.signatures.prepare(repo, moves);
     using _ = await this.#deps.quotas.reserve({ repo, digest, size: bytes.length, manifest }, elsewhere);
-    await this.#deps.blobs.expectRoomForManifest(digest, bytes.length);
+    await this.#deps.blobs.expectSpaceForManifest(digest, bytes.length);
     const push = async (transaction: Transaction): Promise<readonly Digest[]> => {
       await expectPrecondition(transaction, request, request.precondition, digest);
       await expectSignaturesKept(transaction);

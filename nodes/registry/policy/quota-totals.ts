@@ -34,7 +34,7 @@ const BATCH_MS = 250;
 const COUNTING_VERSION = 2;
 
 export type QuotaTotalsDeps = {
-  readonly metadata: Pick<Metadata, "changeLog" | "passing" | "reader" | "self">;
+  readonly metadata: Pick<Metadata, "changeLog" | "bulkReads" | "reader" | "self">;
   readonly policy: Pick<PolicyView, "current" | "onChange">;
   readonly feed: Pick<ImageFeed, "subscribe">;
   readonly workers: Pick<Workers, "add" | "signal">;
@@ -98,7 +98,7 @@ export class QuotaTotals {
     const { ledger } = quota;
     if (!ledger.isBuilt) await this.#inlineSweep.run(async () => await this.#sweepInline(ledger));
     try {
-      const result = await ledger.queue.run(async () => await read(quota, !(await this.#catchUp(ledger))));
+      const result = await ledger.mutex.run(async () => await read(quota, !(await this.#catchUp(ledger))));
       if (find()?.ledger === ledger) return result;
     } catch (cause) {
       if (find()?.ledger === ledger) throw cause;
@@ -141,20 +141,20 @@ export class QuotaTotals {
     for (const [ledger, own] of Map.groupBy(names, ({ repo }) => firstMatch(quotas, repo)?.ledger)) {
       if (ledger === undefined) continue;
       if (source === "sweep" ? ledger.isBuilt : ledger.position >= this.position + changes.length) continue;
-      for (const batch of batchesOf(own)) await ledger.queue.run(async () => await ledger.count(batch));
+      for (const batch of batchesOf(own)) await ledger.mutex.run(async () => await ledger.count(batch));
     }
     // A manifest that is sparse or from another node arrives before its blobs, and may have misstated their sizes.
     const arrived = linkedBlobs(quotas, changes);
     const stored = changes.filter(({ kind }) => kind === "blob-stored").map(({ digest }) => digest);
     for (const { ledger } of stored.length === 0 ? [] : quotas) {
-      for (const digest of await ledger.queue.run(async () => await ledger.confirmSizes(stored))) {
+      for (const digest of await ledger.mutex.run(async () => await ledger.confirmSizes(stored))) {
         const repos = await Array.fromAsync(this.#deps.metadata.reader.repositoriesOfBlob(digest));
         if (repos.some((repo) => firstMatch(quotas, repo)?.ledger === ledger)) {
           arrived.getOrInsert(ledger, []).push(digest);
         }
       }
     }
-    for (const [ledger, digests] of arrived) await ledger.queue.run(async () => await ledger.measure(digests));
+    for (const [ledger, digests] of arrived) await ledger.mutex.run(async () => await ledger.measure(digests));
   }
 
   /** Returns the current quotas, first replacing ledgers that are damaged or outdated by the policy or feed epoch. */

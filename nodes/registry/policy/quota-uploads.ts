@@ -60,7 +60,7 @@ export type UploadUsage = { readonly usedBytes: number; readonly uploadBytes: nu
 export type QuotaRefusal = UploadUsage & { readonly reason: "exceeded" | "crowded" };
 
 export type QuotaUploadsDeps = {
-  readonly uploads: Pick<Uploads, "unfinished" | "giveUp">;
+  readonly uploads: Pick<Uploads, "unfinished" | "discardAbandoned">;
   readonly unnamed: Pick<UnnamedBlobs, "list" | "totalBytes" | "update" | "isAbandoned">;
   readonly unfinished: Pick<UnfinishedUploads, "scheduleRemoval">;
 };
@@ -150,7 +150,9 @@ export class QuotaUploads {
       const refusal = refusalWith(kept);
       if (refusal !== undefined || stage === "stated") return refusal;
       unfinished.scheduleRemoval([...new Set(pending.blobs).difference(new Set(blobs))]);
-      await uploads.giveUp(all.open.flatMap(({ session }) => (session?.isAbandoned === true ? [session] : [])));
+      await uploads.discardAbandoned(
+        all.open.flatMap(({ session }) => (session?.isAbandoned === true ? [session] : [])),
+      );
     }
     upload.isInDoubt = own.digest === undefined && totalsOf(counted, kept).storedBytes + size > view.limitBytes;
     return undefined;

@@ -64,8 +64,8 @@ export class Quotas {
   }
 
   static async open(deps: QuotasDeps): Promise<Quotas> {
-    const { passing, self } = deps.metadata;
-    return new Quotas(deps, new QuotaTotals(deps, await LedgerStore.open(deps.kv, passing, self.nonce)));
+    const { bulkReads, self } = deps.metadata;
+    return new Quotas(deps, new QuotaTotals(deps, await LedgerStore.open(deps.kv, bulkReads, self.nonce)));
   }
 
   /**
@@ -76,7 +76,7 @@ export class Quotas {
   async reserve(pushed: SizedManifest, elsewhere: RemoteBlobs = new Map()): Promise<Disposable | undefined> {
     const { repo, digest } = pushed;
     if (!this.appliesTo(repo)) return undefined;
-    const parts = await partsOf(this.#deps.metadata.passing, pushed);
+    const parts = await partsOf(this.#deps.metadata.bulkReads, pushed);
     await this.#expectNotUnderstated(pushed, elsewhere);
     const reservation = { repo, parts, bytes: addParts(new Map(), parts), endPosition: Number.POSITIVE_INFINITY };
     const admit = async (quota: Quota, isBehind: boolean): Promise<void> => {
@@ -164,7 +164,7 @@ export class Quotas {
         },
       );
       const isCovered = (repo: RepositoryName): boolean => firstMatch(quotas, repo) === rule;
-      const used = kept ?? { usedBytes: await countBytes(this.#deps.metadata.passing, isCovered, signal) };
+      const used = kept ?? { usedBytes: await countBytes(this.#deps.metadata.bulkReads, isCovered, signal) };
       usage.push({ rule: ruleJson(rule), ...used, limitBytes: rule.limitBytes });
     }
     return usage;

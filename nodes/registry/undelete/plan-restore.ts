@@ -75,7 +75,7 @@ export async function planRestore(
 async function wasReadable({ reader, repo }: DeletedContent, { link }: FoundManifest, blob: Digest): Promise<boolean> {
   if (link !== undefined && !link.absent.includes(GRANTS_NO_BLOB)) return true;
   const linkState = await linkStateOf(reader, repo, blob);
-  return linkState === "linked" || linkState === "removed" || (await reader.isProven(repo, blob));
+  return linkState === "linked" || linkState === "removed" || (await reader.isVerified(repo, blob));
 }
 
 /** Returns the parts that a sparse manifest was pushed without, except children that the repository has had since. */

@@ -39,7 +39,7 @@ async function isFromElsewhere(
   { repo, rule }: UpstreamRepository,
   digest: Digest,
 ): Promise<boolean> {
-  if (await reader.isProven(repo, digest)) return false;
+  if (await reader.isVerified(repo, digest)) return false;
   let isKnown = (await reader.blobSize(digest)) !== undefined;
   for await (const other of reader.repositoriesOfBlob(digest)) {
     if (upstreamOf(policy.current().upstreams, other)?.rule.prefix === rule.prefix) return false;

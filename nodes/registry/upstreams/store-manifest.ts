@@ -53,7 +53,7 @@ type TagMove = {
 
 export type StoreDeps = {
   readonly metadata: Metadata;
-  readonly blobs: Pick<Blobs, "expectRoomForManifest">;
+  readonly blobs: Pick<Blobs, "expectSpaceForManifest">;
   readonly policy: Pick<PolicyView, "current">;
   readonly quotas: Pick<Quotas, "reserve">;
   readonly signatures: Pick<SignatureGuard, "prepare">;
@@ -61,7 +61,7 @@ export type StoreDeps = {
 
 /** Call it before a fetch, to save rate limit. @throws {RegistryError} `UNAVAILABLE` if this node refuses writes. */
 export function expectWritable(metadata: Metadata, { rule }: UpstreamRepository): void {
-  metadata.writeGate.expectNone();
+  metadata.writeGate.expectNoHold();
   if (metadata.fenceReason() === undefined) return;
   throw new RegistryError("UNAVAILABLE", undefined, {
     message: `this node accepts no writes, so it fetches nothing from the upstream ${upstreamName(rule)}; use another region`,
@@ -79,7 +79,7 @@ export async function storeManifest(
   const moves = move === undefined ? [] : [{ kind: "tag", tag: move.tag, to: manifest } as const];
   const expectSignaturesKept = await signatures.prepare(repo, moves);
   using _ = await quotas.reserve({ repo, digest, size: bytes.length, manifest });
-  await blobs.expectRoomForManifest(digest, bytes.length);
+  await blobs.expectSpaceForManifest(digest, bytes.length);
 
   const link = async (transaction: Transaction): Promise<void> => {
     const linked = await transaction.manifestLink(repo, digest);

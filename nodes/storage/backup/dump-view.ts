@@ -3,7 +3,7 @@ import { LRUCache } from "lru-cache";
 import { invariant } from "../../../shared/invariant.ts";
 import type { KvEntry } from "../../ports/kv.ts";
 import type { Row, RowsOptions, View } from "../rows/view.ts";
-import { unseal } from "../schema/envelope.ts";
+import { verifyChecksum } from "../schema/envelope.ts";
 import * as keys from "../schema/keys.ts";
 import { batchesOfDump, rowsOfBatch } from "./metadata-dump.ts";
 
@@ -46,7 +46,7 @@ export class DumpView implements View {
       for (const { key, value } of startingAt(from, await this.#read(batch), (row) => row.key)) {
         if (rowsLeft === 0 || Buffer.compare(key, to) >= 0) return;
         rowsLeft -= 1;
-        yield { key, value: unseal(key, value) };
+        yield { key, value: verifyChecksum(key, value) };
       }
     }
   }

@@ -15,13 +15,13 @@ import * as keys from "../schema/keys.ts";
 import { decodeSelf } from "../schema/rows.ts";
 
 /** `absent`: the repository links the blob, but its bytes are not in the snapshot, or were never fetched from upstream. */
-export type LackingPart = Pick<Part, "kind" | "digest"> & { readonly reason: "absent" | "deleted" | "awaited" };
+export type MissingPart = Pick<Part, "kind" | "digest"> & { readonly reason: "absent" | "deleted" | "awaited" };
 
 export type IncompleteImage = {
   readonly repository: RepositoryName;
   readonly digest: Digest;
   readonly tags: readonly Tag[];
-  readonly lacks: readonly LackingPart[];
+  readonly lacks: readonly MissingPart[];
 };
 
 type Files = Pick<ReadonlySet<Digest>, "has">;
@@ -50,7 +50,7 @@ export class DumpedImages {
   async incomplete(files: Files): Promise<readonly IncompleteImage[]> {
     const images: IncompleteImage[] = [];
     for await (const { repo, digest, graph } of this.#manifests()) {
-      const lacks = await this.#lacking(graph, { repo, digest }, files);
+      const lacks = await this.#missingParts(graph, { repo, digest }, files);
       // The cluster keeps no layers for an image that only a HEAD has cached.
       if (lacks.length === 0 || (await isDeferred(this.reader, repo, digest))) continue;
       const tags = await this.reader.tagsAt(repo, digest);
@@ -59,13 +59,13 @@ export class DumpedImages {
     }
     for await (const { repo, digest } of this.#taggedOnly()) {
       const tags = await this.reader.tagsAt(repo, digest);
-      if (tags.length > 0) images.push({ repository: repo, digest, tags, lacks: [awaited(digest)] });
+      if (tags.length > 0) images.push({ repository: repo, digest, tags, lacks: [awaitedPart(digest)] });
     }
     return images;
   }
 
   /** Reports whether a part of `repo` can be pulled from the dump and the blobs in `files`. */
-  async serves(repo: RepositoryName, { kind, digest }: LackingPart, files: Files): Promise<boolean> {
+  async serves(repo: RepositoryName, { kind, digest }: MissingPart, files: Files): Promise<boolean> {
     if (kind === "manifest") return (await this.reader.manifest(repo, digest)) !== undefined;
     return (await this.hasBytes(digest, files)) && (await this.reader.accessTo(repo, digest)) === "granted";
   }
@@ -75,8 +75,8 @@ export class DumpedImages {
   }
 
   /** Reports whether this dump includes every change of `earlier`, so that anything missing from it was deleted. */
-  async continues(earlier: DumpedImages): Promise<boolean> {
-    if (!(await this.#changes()).covers(await earlier.#changes())) return false;
+  async includesChangesOf(earlier: DumpedImages): Promise<boolean> {
+    if (!(await this.#versionVector()).covers(await earlier.#versionVector())) return false;
     // A version vector does not show rows that were lost to damage. A register is never removed, even by a delete.
     for (const span of keys.allRegisters()) {
       for await (const { key } of earlier.reader.view.rows(span)) {
@@ -92,24 +92,25 @@ export class DumpedImages {
     return row === undefined ? undefined : decodeSelf(row).origin;
   }
 
-  async #changes(): Promise<VersionVector> {
+  async #versionVector(): Promise<VersionVector> {
     return VersionVector.from(await readOrigins(this.reader.view));
   }
 
-  async #lacking(
+  async #missingParts(
     graph: RepositoryGraph,
     { repo, digest: top }: ManifestName,
     files: Files,
-  ): Promise<readonly LackingPart[]> {
-    if ((await graph.linked(top)) === undefined) return [awaited(top)];
-    const lacks: LackingPart[] = [];
+  ): Promise<readonly MissingPart[]> {
+    if ((await graph.linked(top)) === undefined) return [awaitedPart(top)];
+    const lacks: MissingPart[] = [];
     for await (const { kind, digest, state } of graph.partsOf(top)) {
       if (state !== "linked") {
         lacks.push({ kind, digest, reason: state });
         continue;
       }
       for (const blob of kind === "blob" ? [digest] : await graph.lateBlobsOf(digest)) {
-        const isServed = (await this.hasBytes(blob, files)) && (await this.reader.accessTo(repo, blob)) !== "unverified";
+        const isServed =
+          (await this.hasBytes(blob, files)) && (await this.reader.accessTo(repo, blob)) !== "unverified";
         if (!isServed) lacks.push({ kind: "blob", digest: blob, reason: "absent" });
       }
     }
@@ -138,7 +139,7 @@ export class DumpedImages {
   }
 }
 
-function awaited(digest: Digest): LackingPart {
+function awaitedPart(digest: Digest): MissingPart {
   return { kind: "manifest", digest, reason: "awaited" };
 }
 

@@ -10,7 +10,7 @@ import type { Kv, KvEntry, KvWrite } from "../../ports/kv.ts";
 import { commitInGroups } from "../kv/commit-in-groups.ts";
 import { decodeBatch, encodeBatch } from "../kv/journal-record.ts";
 import { UPGRADES } from "../repair/upgrades.ts";
-import { seal, unseal } from "../schema/envelope.ts";
+import { addChecksum, verifyChecksum } from "../schema/envelope.ts";
 import * as keys from "../schema/keys.ts";
 import { encodeBlob, RESTORED } from "../schema/rows.ts";
 
@@ -19,7 +19,7 @@ const LENGTH_BYTES = 4;
 /** One scan is one snapshot, so the dump holds whole batches only. @throws {DamagedRowError} */
 export async function* dumpMetadata(kv: Pick<Kv, "entries">): AsyncGenerator<Uint8Array, void> {
   for await (const group of kv.entries(keys.ALL)) {
-    for (const { key, value } of group) unseal(key, value);
+    for (const { key, value } of group) verifyChecksum(key, value);
     const batch = encodeBatch({ seq: 0, writes: group.map((row) => ({ kind: "put", ...row })) });
     const length = Buffer.alloc(LENGTH_BYTES);
     length.writeUInt32BE(batch.length);
@@ -84,5 +84,5 @@ async function* restoredRows(
 
 function put(row: keys.Key, value: Uint8Array): KvWrite {
   const key = keys.bytesOf(row);
-  return { kind: "put", key, value: seal(key, value) };
+  return { kind: "put", key, value: addChecksum(key, value) };
 }

@@ -32,7 +32,7 @@ export class BlobCache {
   }
 
   /** Reports whether a blob that is about to be read from the disk should be loaded. */
-  wants(digest: Digest, size: number): boolean {
+  shouldLoad(digest: Digest, size: number): boolean {
     if (size <= SMALL_BLOB_BYTES_MAX) return true;
     if (size > MEDIUM_BLOB_BYTES_MAX || this.#blobs.has(digest)) return false;
     if (this.#seenOnce.get(digest) !== undefined) return this.#loading < LOADING_MAX;
@@ -45,12 +45,12 @@ export class BlobCache {
     this.#loading += 1;
     const bytes = await readWhole(blob).finally(() => (this.#loading -= 1));
     if (!hasDigest(bytes, digest)) return undefined;
-    this.keepHashed(digest, bytes);
+    this.putVerified(digest, bytes);
     return bytes;
   }
 
   /** Wraps `blob` to read from the cache while it is cached. Chunks are copies, so a stalled reader retains only one. */
-  inFrontOf(digest: Digest, blob: StoredBlob): StoredBlob {
+  readThrough(digest: Digest, blob: StoredBlob): StoredBlob {
     const copyOf = (start: number, end: number): Uint8Array | undefined => {
       const bytes = this.get(digest)?.subarray(start, Math.min(end, start + SMALL_BLOB_BYTES_MAX));
       return bytes === undefined ? undefined : Buffer.from(bytes);
@@ -71,7 +71,7 @@ export class BlobCache {
   }
 
   /** Caches bytes that the caller has verified. They must not be modified afterwards. */
-  keepHashed(digest: Digest, bytes: Uint8Array): void {
+  putVerified(digest: Digest, bytes: Uint8Array): void {
     this.#blobs.set(digest, bytes, { size: Math.max(1, bytes.length) });
   }
 

@@ -23,11 +23,11 @@ import type { FirstRead, StoredBlob } from "../../ports/blob-store.ts";
 import { unlessDamaged } from "../schema/envelope.ts";
 import type { BlobRemoval } from "./blob-removal.ts";
 import type { BlobState } from "./blob-state.ts";
-import type { Tally } from "./file-sum.ts";
+import type { ListingSum } from "./file-sum.ts";
 import { watchReads } from "./watch-reads.ts";
 
 /** Where corrupt bytes were found: in a row, or in the file version `stamp`, which is `undefined` for a missing file. */
-type Place = "row" | { readonly stamp: string | undefined };
+type Location = "row" | { readonly stamp: string | undefined };
 
 type Finding = { readonly size?: number; readonly found: number | string };
 
@@ -48,7 +48,7 @@ export class BlobIntegrity {
   /** Finds orphaned and missing blobs. Returns the number of missing ones. */
   async compareWithStore(signal?: AbortSignal): Promise<number> {
     const missing = await this.findMissing(signal);
-    await this.loseMissing(missing, signal);
+    await this.markMissingAsLost(missing, signal);
     return missing.filter((digest) => this.#state.lost.has(digest)).length;
   }
 
@@ -57,7 +57,7 @@ export class BlobIntegrity {
    * sums the rows, and skips blobs modified since startup, which the two lists show at different times. The remaining
    * blobs are then certainly missing, and stop counting as copies at once.
    */
-  async findMissing(signal?: AbortSignal, tally?: Tally): Promise<readonly Digest[]> {
+  async findMissing(signal?: AbortSignal, tally?: ListingSum): Promise<readonly Digest[]> {
     const { store, metadata } = this.#state;
     const addOrphaned = (digest: Digest): void => {
       if (tally?.touched.has(digest) !== true) this.#state.addOrphaned(digest);
@@ -80,11 +80,11 @@ export class BlobIntegrity {
   }
 
   /** Durably marks as lost those blobs that are still missing. */
-  async loseMissing(missing: readonly Digest[], signal?: AbortSignal): Promise<void> {
+  async markMissingAsLost(missing: readonly Digest[], signal?: AbortSignal): Promise<void> {
     const { unreadable } = this.#state;
     for (const digest of missing) {
       signal?.throwIfAborted();
-      await this.lose(digest, { stamp: undefined }, { found: "nothing" });
+      await this.markLost(digest, { stamp: undefined }, { found: "nothing" });
       if (unreadable.get(digest) === NO_RETRY) unreadable.set(digest, Number.NEGATIVE_INFINITY);
     }
   }
@@ -92,7 +92,7 @@ export class BlobIntegrity {
   /** Gives an orphaned blob its row if its bytes match the digest, and quarantines it if they do not. */
   async adopt(digest: Digest): Promise<void> {
     const { store, metadata, lost, orphaned, verified, telemetry } = this.#state;
-    await this.#state.exclusively(digest, async () => {
+    await this.#state.withLock(digest, async () => {
       if (!orphaned.has(digest) || metadata.fenceReason() !== undefined) return;
       if (this.#removal.isPending(digest)) return await this.#removal.finish(digest);
       const blob = await this.openStored(digest);
@@ -101,7 +101,7 @@ export class BlobIntegrity {
       const check = blob === undefined || isKnownCorrupt ? "gone" : await verified.check(digest, blob);
       await blob?.close();
       if (check === "unreadable") return;
-      await this.#state.guarded(async () => {
+      await this.#state.withDiskErrors(async () => {
         if (blob !== undefined && check === "corrupt") await this.#quarantine(digest, blob.stamp);
         const size = check === "valid" ? await store.stat(digest) : undefined;
         if (size === undefined) return;
@@ -111,7 +111,7 @@ export class BlobIntegrity {
         });
       });
       orphaned.delete(digest);
-      if (check === "valid") await this.recovered(digest);
+      if (check === "valid") await this.markRecovered(digest);
       if (check === "corrupt") {
         telemetry.log("warn", "an unlisted blob on disk does not match its digest", { digest, found: check });
       }
@@ -122,8 +122,8 @@ export class BlobIntegrity {
   async forgetLost(digest: Digest): Promise<void> {
     const { metadata, lost, orphaned, unreadable } = this.#state;
     // Record the loss first, or the blob's row would count as a copy again.
-    if (unreadable.get(digest) === NO_RETRY) await this.loseMissing([digest]);
-    await this.#state.exclusively(digest, async () => {
+    if (unreadable.get(digest) === NO_RETRY) await this.markMissingAsLost([digest]);
+    await this.#state.withLock(digest, async () => {
       // The file cannot be opened, so the next attempt to adopt it would only mark it as lost again.
       if (orphaned.has(digest)) return;
       const { result: isForgotten } = await metadata.transact(metadata.self.node, async (transaction) => {
@@ -134,17 +134,17 @@ export class BlobIntegrity {
       });
       if (!isForgotten) return;
       const retryAtMs = unreadable.get(digest);
-      await this.#release(digest);
+      await this.#clearLost(digest);
       // An unreadable blob keeps its row, so `Blobs.readableSize` must still treat it as suspect.
       if (retryAtMs !== undefined) unreadable.set(digest, retryAtMs);
     });
   }
 
   /** Must be called when valid bytes have been stored under `digest`. */
-  async recovered(digest: Digest): Promise<void> {
+  async markRecovered(digest: Digest): Promise<void> {
     this.#leftInPlace.delete(digest);
-    if (!this.#state.isDoubted(digest)) return;
-    await this.#release(digest);
+    if (!this.#state.isSuspect(digest)) return;
+    await this.#clearLost(digest);
     this.#state.telemetry.log("info", "a lost blob was recovered", { digest });
   }
 
@@ -152,10 +152,10 @@ export class BlobIntegrity {
   async openStored(digest: Digest, first?: FirstRead): Promise<StoredBlob | "unreadable" | undefined> {
     try {
       const blob = await this.#state.store.open(digest, first);
-      return blob === undefined ? undefined : watchReads(blob, (cause) => this.noteUnreadable(digest, cause));
+      return blob === undefined ? undefined : watchReads(blob, (cause) => this.markUnreadable(digest, cause));
     } catch (cause) {
-      if (cause instanceof TooManyFilesError) throw this.#state.refusalOf(cause);
-      return this.noteUnreadable(digest, cause);
+      if (cause instanceof TooManyFilesError) throw this.#state.handleDiskError(cause);
+      return this.markUnreadable(digest, cause);
     }
   }
 
@@ -165,7 +165,7 @@ export class BlobIntegrity {
   }
 
   /** @throws `cause` when the failure is not specific to this blob. */
-  noteUnreadable(digest: Digest, cause: unknown): "unreadable" {
+  markUnreadable(digest: Digest, cause: unknown): "unreadable" {
     if (cause instanceof InvariantError || cause instanceof BlobStoreUnavailableError) throw cause;
     const { metadata, lost, verified, telemetry } = this.#state;
     verified.distrust(digest);
@@ -179,7 +179,7 @@ export class BlobIntegrity {
   }
 
   /** Marks the blob as lost, unless the bytes at `location` have been replaced or removed since. */
-  async lose(digest: Digest, place: Place, finding: Finding): Promise<undefined> {
+  async markLost(digest: Digest, location: Location, finding: Finding): Promise<undefined> {
     const { metadata, verified, unreadable } = this.#state;
     // This comes first, because the remaining steps need a writable disk.
     verified.distrust(digest);
@@ -188,14 +188,14 @@ export class BlobIntegrity {
       this.#state.addUnreadable(digest);
       return;
     }
-    await this.#state.exclusively(digest, async () => {
-      if (!(await this.#isStillWrong(digest, place))) return;
+    await this.#state.withLock(digest, async () => {
+      if (!(await this.#isStillCorrupt(digest, location))) return;
       this.#report(digest, finding);
       try {
-        if (place !== "row" && place.stamp !== undefined) await this.#quarantine(digest, place.stamp);
+        if (location !== "row" && location.stamp !== undefined) await this.#quarantine(digest, location.stamp);
         await this.#state.write((transaction) => transaction.loseBlob(digest));
       } catch (cause) {
-        const refusal = this.#state.refusalOf(cause);
+        const refusal = this.#state.handleDiskError(cause);
         if (!(refusal instanceof Error && refusal.cause instanceof DiskFullError)) throw refusal;
         // The disk is full, but the blob must still stop counting as a copy.
         return this.#state.addUnreadable(digest);
@@ -216,7 +216,7 @@ export class BlobIntegrity {
   }
 
   /** Clears the blob's lost state, and frees the corrupt bytes if the store allows it. */
-  async #release(digest: Digest): Promise<void> {
+  async #clearLost(digest: Digest): Promise<void> {
     const { store } = this.#state;
     this.#state.deleteLost(digest);
     try {
@@ -229,15 +229,15 @@ export class BlobIntegrity {
 
   /** Logs an error of the store. @throws errors that affect the whole node: a bug, or a full or failing disk. */
   #tolerate(digest: Digest, event: string, cause: unknown): void {
-    const refusal = this.#state.refusalOf(cause);
+    const refusal = this.#state.handleDiskError(cause);
     if (refusal !== cause || cause instanceof InvariantError) throw refusal;
     this.#state.telemetry.log("warn", event, { digest, problem: String(cause) });
   }
 
-  async #isStillWrong(digest: Digest, place: Place): Promise<boolean> {
+  async #isStillCorrupt(digest: Digest, location: Location): Promise<boolean> {
     const { store, metadata } = this.#state;
-    if ((await metadata.reader.blob(digest))?.isInline !== (place === "row")) return false;
-    if (place !== "row") return (await store.stamp(digest)) === place.stamp;
+    if ((await metadata.reader.blob(digest))?.isInline !== (location === "row")) return false;
+    if (location !== "row") return (await store.stamp(digest)) === location.stamp;
     const bytes = await this.readRow(digest);
     return bytes === undefined || !hasDigest(bytes, digest);
   }

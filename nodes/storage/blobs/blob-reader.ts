@@ -17,7 +17,7 @@ import type { BlobIntegrity } from "./blob-integrity.ts";
 import type { BlobState } from "./blob-state.ts";
 import type { BlobCheck, Pace } from "./running-check.ts";
 import { newCacheName } from "./staging-names.ts";
-import { brokenRead, verifyReads } from "./watch-reads.ts";
+import { failedCheckError, verifyReads } from "./watch-reads.ts";
 
 /** The bytes that one request to a remote store is charged against the scrubber's rate limit. */
 const REMOTE_CHECK_COST_BYTES = 1024 * 1024;
@@ -75,7 +75,7 @@ export class BlobReader {
     if (row.isInline) return await this.#openRow(digest, row.size);
     if (plan?.isCachedOnly === true) return await this.#state.diskCache?.open(digest);
     // A file that has failed once is hashed completely before it is served, or counts as a copy again.
-    if (!store.isRemote && plan !== undefined && row.size > HASHED_FIRST_BYTES_MAX && !this.#state.isDoubted(digest)) {
+    if (!store.isRemote && plan !== undefined && row.size > HASHED_FIRST_BYTES_MAX && !this.#state.isSuspect(digest)) {
       return await this.#openLargeFile(digest, row.size, plan);
     }
     const span = store.isRemote ? plan?.firstSpan(row.size) : undefined;
@@ -90,7 +90,7 @@ export class BlobReader {
     if (row.isInline) {
       await pace(row.size);
       // Bypasses the cache, which is for blobs that clients read.
-      return (await this.#validRow(digest, row.size)) === undefined ? "corrupt" : "valid";
+      return (await this.#readVerifiedRow(digest, row.size)) === undefined ? "corrupt" : "valid";
     }
     this.#state.diskCache?.distrust(digest);
     const blob = await this.#openSized(digest, row.size, depth === "full" ? { span: wholeSpan(row.size) } : undefined);
@@ -109,7 +109,7 @@ export class BlobReader {
     const { metadata, store, verified } = this.#state;
     const row = await metadata.reader.blob(digest);
     if (row === undefined) return false;
-    if (row.isInline) return depth === "size" || (await this.#validRow(digest, row.size)) !== undefined;
+    if (row.isInline) return depth === "size" || (await this.#readVerifiedRow(digest, row.size)) !== undefined;
     const blob = await this.#openSized(digest, row.size);
     if (typeof blob === "string") return false;
     try {
@@ -121,16 +121,19 @@ export class BlobReader {
   }
 
   async #openRow(digest: Digest, size: number): Promise<StoredBlob | undefined> {
-    const bytes = await this.#validRow(digest, size);
+    const bytes = await this.#readVerifiedRow(digest, size);
     if (bytes === undefined) return undefined;
-    this.#state.cache.keepHashed(digest, bytes);
+    this.#state.cache.putVerified(digest, bytes);
     return inMemory(bytes);
   }
 
-  async #validRow(digest: Digest, size: number): Promise<Uint8Array | undefined> {
+  async #readVerifiedRow(digest: Digest, size: number): Promise<Uint8Array | undefined> {
     const bytes = await this.#integrity.readRow(digest);
     if (bytes !== undefined && hasDigest(bytes, digest)) return bytes;
-    return await this.#integrity.lose(digest, "row", { size, found: bytes === undefined ? "nothing" : "other bytes" });
+    return await this.#integrity.markLost(digest, "row", {
+      size,
+      found: bytes === undefined ? "nothing" : "other bytes",
+    });
   }
 
   async #openLargeFile(digest: Digest, size: number, plan: ReadPlan): Promise<StoredBlob | undefined> {
@@ -140,8 +143,8 @@ export class BlobReader {
     if (plan.isHashedByReader === true || verified.isTrusted(digest, blob.stamp)) return blob;
     return verified.checkWhileRead(digest, blob, async (result) => {
       // Marked as lost before the read fails, so that the client's retry is served from another node.
-      if (result === "corrupt") await this.#loseCorrupt(digest, blob);
-      throw brokenRead(digest, result);
+      if (result === "corrupt") await this.#markCorrupt(digest, blob);
+      throw failedCheckError(digest, result);
     });
   }
 
@@ -157,7 +160,7 @@ export class BlobReader {
     }
     const copy = await diskCache.open(digest);
     if (copy !== undefined) {
-      if (!cache.wants(digest, size)) return copy;
+      if (!cache.shouldLoad(digest, size)) return copy;
       if ((await cache.load(digest, copy).catch(() => undefined)) !== undefined) return copy;
       await copy.close();
       await diskCache.remove(digest);
@@ -190,16 +193,16 @@ export class BlobReader {
 
   async #openStored(digest: Digest, size: number, first?: FirstRead): Promise<StoredBlob | undefined> {
     const { store, cache, verified } = this.#state;
-    const isWanted = cache.wants(digest, size);
+    const isWanted = cache.shouldLoad(digest, size);
     const blob = await this.#openSized(digest, size, isWanted ? { span: wholeSpan(size) } : first);
     if (typeof blob === "string") return undefined;
     // Checked again, because other loads may have begun meanwhile.
-    if (isWanted && cache.wants(digest, size)) return await this.#load(digest, blob);
+    if (isWanted && cache.shouldLoad(digest, size)) return await this.#load(digest, blob);
     if (verified.isTrusted(digest, blob.stamp)) return blob;
     if (!store.isRemote) return (await this.#isValid(digest, blob)) ? blob : undefined;
     return verifyReads(blob, digest, async (isValid) => {
       if (isValid) verified.trust(digest, blob.stamp);
-      else await this.#loseCorrupt(digest, blob);
+      else await this.#markCorrupt(digest, blob);
     });
   }
 
@@ -207,7 +210,7 @@ export class BlobReader {
     const blob = await this.#integrity.openStored(digest, first);
     if (blob === "unreadable" || blob?.size === size) return blob;
     await blob?.close();
-    await this.#integrity.lose(digest, { stamp: blob?.stamp }, { size, found: blob?.size ?? "nothing" });
+    await this.#integrity.markLost(digest, { stamp: blob?.stamp }, { size, found: blob?.size ?? "nothing" });
     return "corrupt";
   }
 
@@ -224,7 +227,7 @@ export class BlobReader {
 
   async #check(digest: Digest, blob: StoredBlob, pace?: Pace): Promise<BlobCheck> {
     const check = await this.#state.verified.check(digest, blob, pace);
-    if (check === "corrupt") await this.#loseCorrupt(digest, blob);
+    if (check === "corrupt") await this.#markCorrupt(digest, blob);
     return check;
   }
 
@@ -232,16 +235,16 @@ export class BlobReader {
   async #load(digest: Digest, blob: StoredBlob): Promise<StoredBlob | undefined> {
     const { cache, store } = this.#state;
     const loading = cache.load(digest, blob);
-    const bytes = await loading.catch((cause: unknown) => this.#integrity.noteUnreadable(digest, cause));
+    const bytes = await loading.catch((cause: unknown) => this.#integrity.markUnreadable(digest, cause));
     if (bytes instanceof Uint8Array && blob.size > SMALL_BLOB_BYTES_MAX) {
-      return store.isRemote ? cache.inFrontOf(digest, blob) : blob;
+      return store.isRemote ? cache.readThrough(digest, blob) : blob;
     }
     await blob.close();
     if (bytes === "unreadable") return undefined;
-    return bytes === undefined ? await this.#loseCorrupt(digest, blob) : inMemory(bytes);
+    return bytes === undefined ? await this.#markCorrupt(digest, blob) : inMemory(bytes);
   }
 
-  async #loseCorrupt(digest: Digest, { stamp, size }: StoredBlob): Promise<undefined> {
-    return await this.#integrity.lose(digest, { stamp }, { size, found: "other bytes" });
+  async #markCorrupt(digest: Digest, { stamp, size }: StoredBlob): Promise<undefined> {
+    return await this.#integrity.markLost(digest, { stamp }, { size, found: "other bytes" });
   }
 }

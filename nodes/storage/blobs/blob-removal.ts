@@ -47,7 +47,7 @@ export class BlobRemoval {
 
   async remove(digest: Digest, mayRemove: RemovalCheck): Promise<boolean> {
     if (this.isSuspended) return false;
-    const removing = this.#state.exclusively(digest, async () => await this.#remove(digest, mayRemove));
+    const removing = this.#state.withLock(digest, async () => await this.#remove(digest, mayRemove));
     this.#running.add(removing);
     return await removing.finally(() => this.#running.delete(removing));
   }
@@ -64,7 +64,7 @@ export class BlobRemoval {
     }
     // An older release, which ignores removal marks, may have stored the blob again.
     if ((await metadata.reader.blob(digest)) === undefined) {
-      await this.#state.guarded(async () => await store.remove(digest));
+      await this.#state.withDiskErrors(async () => await store.remove(digest));
     }
     await this.#state.write((transaction) => transaction.forgetRemovedBlob(digest));
     this.#pending.delete(digest);

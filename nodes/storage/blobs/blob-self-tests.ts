@@ -81,7 +81,7 @@ export class BlobSelfTests {
       for await (const { digest, size, isInline } of this.#state.metadata.reader.blobs(after)) {
         rowsLeft -= 1;
         if (found.size === BLOBS_TRIED || rowsLeft < 0) break;
-        if (!isInline && size > 0 && !this.#state.isDoubted(digest) && !this.#reading.has(digest)) found.add(digest);
+        if (!isInline && size > 0 && !this.#state.isSuspect(digest) && !this.#reading.has(digest)) found.add(digest);
       }
     }
     this.#lastTried = [...found].at(-1);
@@ -94,18 +94,18 @@ export class BlobSelfTests {
     const bytes = this.#random.bytes(SAMPLE_BYTES);
     const digest = digestOf(bytes);
     const storeAndUse = async (): Promise<void> => {
-      await this.#state.guarded(async () => await this.#put(ports, bytes));
+      await this.#state.withDiskErrors(async () => await this.#put(ports, bytes));
       await use(digest);
     };
     const test = async (): Promise<void> => {
       await storeAndUse().finally(() => {
         // No client needs a removal, so the test does not wait for it. A bucket may forbid it.
-        const removing = this.#state.exclusively(digest, async () => await ports.blobStore.remove(digest), NO_ROW);
-        removing.catch((cause: unknown) => void this.#state.refusalOf(cause));
+        const removing = this.#state.withLock(digest, async () => await ports.blobStore.remove(digest), NO_ROW);
+        removing.catch((cause: unknown) => void this.#state.handleDiskError(cause));
       });
     };
     // Keeps a listing of the store from adopting the sample meanwhile.
-    await this.#state.exclusively(digest, test, NO_ROW);
+    await this.#state.withLock(digest, test, NO_ROW);
   }
 
   async #put({ disk, blobStore }: BlobPorts, bytes: Uint8Array): Promise<void> {

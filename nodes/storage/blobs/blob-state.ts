@@ -7,7 +7,7 @@ import type { Ports } from "../../ports/ports.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import type { Metadata } from "../metadata/metadata.ts";
 import { diskFull, tooManyFiles } from "../writer/disk-full.ts";
-import { writesEnded } from "../writer/group-commit.ts";
+import { fencedError } from "../writer/group-commit.ts";
 import type { Transaction } from "../writer/transaction.ts";
 import { BlobCache } from "./blob-cache.ts";
 import { FileSum } from "./file-sum.ts";
@@ -48,7 +48,7 @@ export class BlobState {
   }
 
   /** Runs `task` under the digest's mutex. `isInline`: the task creates no file, so `fileSum` need not read the row. */
-  async exclusively<Result>(digest: Digest, task: () => Promise<Result>, { isInline = false } = {}): Promise<Result> {
+  async withLock<Result>(digest: Digest, task: () => Promise<Result>, { isInline = false } = {}): Promise<Result> {
     const fileSum = isInline ? undefined : this.fileSum;
     const lock = this.#locks.get(digest) ?? new Mutex();
     this.#locks.set(digest, lock);
@@ -64,20 +64,20 @@ export class BlobState {
   }
 
   /** Maps a disk error to the client's error: retryable if space or descriptors ran out. A failing disk fences the node. */
-  refusalOf(cause: unknown): unknown {
+  handleDiskError(cause: unknown): unknown {
     if (cause instanceof DiskFullError) return diskFull(undefined, cause);
     if (cause instanceof TooManyFilesError) return tooManyFiles(cause);
     if (!(cause instanceof DurabilityError)) return cause;
     this.metadata.fence(cause);
-    return writesEnded(cause);
+    return fencedError(cause);
   }
 
-  /** Runs `task`, and passes its failure through `refusalOf`. */
-  async guarded<Result>(task: () => Promise<Result>): Promise<Result> {
+  /** Runs `task`, and passes its failure through `handleDiskError`. */
+  async withDiskErrors<Result>(task: () => Promise<Result>): Promise<Result> {
     try {
       return await task();
     } catch (cause) {
-      throw this.refusalOf(cause);
+      throw this.handleDiskError(cause);
     }
   }
 
@@ -94,7 +94,7 @@ export class BlobState {
   }
 
   /** Whether the blob is lost, or is unreadable and no longer being recovered because no repository links it. */
-  isDoubted(digest: Digest): boolean {
+  isSuspect(digest: Digest): boolean {
     return this.lost.has(digest) || this.unreadable.has(digest);
   }
 
@@ -115,6 +115,6 @@ export class BlobState {
   /** Like `deleteLost`, and frees the quarantined bytes. */
   async releaseLost(digest: Digest): Promise<void> {
     this.deleteLost(digest);
-    await this.guarded(async () => await this.store.release(digest));
+    await this.withDiskErrors(async () => await this.store.release(digest));
   }
 }

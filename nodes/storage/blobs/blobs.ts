@@ -30,7 +30,7 @@ import type { Staging, StagingName } from "../../ports/staging.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import { AgeClock } from "../expiry/age-clock.ts";
 import type { Metadata } from "../metadata/metadata.ts";
-import { writesEnded } from "../writer/group-commit.ts";
+import { fencedError } from "../writer/group-commit.ts";
 import type { Transaction } from "../writer/transaction.ts";
 import { BlobIntegrity } from "./blob-integrity.ts";
 import { BlobReader, type ConfirmDepth, type Pace, type ReadPlan, type ScrubDepth } from "./blob-reader.ts";
@@ -60,7 +60,7 @@ export type BlobsDeps = {
 };
 
 /** Backoff before an unreadable blob is retried for a peer: each retry may hash the whole blob while the peer waits. */
-const READ_AGAIN_MS = 10_000;
+const UNREADABLE_RETRY_MS = 10_000;
 const CONFIRM_CONCURRENCY = 16;
 
 export type CommitOptions = {
@@ -98,7 +98,7 @@ export class Blobs {
     this.selfTests = new BlobSelfTests(this.#state, deps.random);
     const freeBytes = async (): Promise<number> => {
       if (deps.diskCache !== undefined) await deps.diskCache.trim();
-      return this.reclaimableBytes + (await this.#state.guarded(deps.disk.freeBytes));
+      return this.reclaimableBytes + (await this.#state.withDiskErrors(deps.disk.freeBytes));
     };
     this.space = new UploadSpace({ disk: { freeBytes }, clock: deps.clock });
     this.#inlineBytesMax = deps.blobInlineBytesMax ?? BLOB_INLINE_BYTES_MAX;
@@ -146,7 +146,7 @@ export class Blobs {
       // The listings skip blobs modified since startup. The map is copied, because repairs keep adding to it.
       for (const [digest, hadFile] of new Map(tally.touched)) if (hadFile) await this.#reader.confirm(digest, "size");
       fileSum.tally = undefined;
-      await this.#integrity.loseMissing(missing, signal);
+      await this.#integrity.markMissingAsLost(missing, signal);
     });
   }
 
@@ -184,10 +184,10 @@ export class Blobs {
   /** Opens the blob if it is here and valid; see `ReadPlan`. The caller closes it. @throws {BlobStoreUnavailableError} */
   async open(digest: Digest, plan?: ReadPlan): Promise<StoredBlob | undefined> {
     // Only a blob that was already suspect is hashed in full before it opens.
-    const wasDoubted = this.#state.isDoubted(digest);
+    const wasSuspect = this.#state.isSuspect(digest);
     const blob = await this.#reader.open(digest, plan);
     if (blob !== undefined) this.pins.touch(digest);
-    if (blob !== undefined && wasDoubted && this.#state.unreadable.has(digest)) this.#state.deleteLost(digest);
+    if (blob !== undefined && wasSuspect && this.#state.unreadable.has(digest)) this.#state.deleteLost(digest);
     return blob;
   }
 
@@ -199,10 +199,10 @@ export class Blobs {
   /** Like `size`, for peers that will rely on the answer: a lost blob counts only if it can be opened after all. */
   async readableSize(digest: Digest): Promise<number | undefined> {
     const { unreadable } = this.#state;
-    if (!this.#state.isDoubted(digest)) return await this.size(digest);
+    if (!this.#state.isSuspect(digest)) return await this.size(digest);
     const nowMs = this.#deps.clock.monotonicMs();
     if (nowMs < (unreadable.get(digest) ?? Number.POSITIVE_INFINITY)) return undefined;
-    unreadable.set(digest, nowMs + READ_AGAIN_MS);
+    unreadable.set(digest, nowMs + UNREADABLE_RETRY_MS);
     const blob = await this.open(digest);
     await blob?.close();
     return blob?.size;
@@ -215,7 +215,7 @@ export class Blobs {
   async confirm(digests: readonly Digest[], depth: ConfirmDepth = "size"): Promise<ReadonlySet<Digest>> {
     const confirmed = new Set<Digest>();
     const confirming = forEachConcurrently(digests, Math.min(digests.length, CONFIRM_CONCURRENCY), async (digest) => {
-      if (this.#state.isDoubted(digest) && (await this.readableSize(digest)) === undefined) return;
+      if (this.#state.isSuspect(digest) && (await this.readableSize(digest)) === undefined) return;
       if (await this.#reader.confirm(digest, depth)) confirmed.add(digest);
     });
     await confirming.catch((cause: unknown) => {
@@ -227,7 +227,7 @@ export class Blobs {
   /** Returns a value that changes whenever the stored bytes are written or replaced; `undefined` if none can be read. */
   async stamp(digest: Digest): Promise<string | undefined> {
     const stamping = this.#state.store.stamp(digest);
-    return await stamping.catch((cause: unknown) => void this.#integrity.noteUnreadable(digest, cause));
+    return await stamping.catch((cause: unknown) => void this.#integrity.markUnreadable(digest, cause));
   }
 
   /** Verifies a blob, and marks it as lost if it is corrupt or missing. Returns `undefined` if it has no row. */
@@ -265,7 +265,7 @@ export class Blobs {
 
   /** Frees corrupt bytes that were quarantined under `digest`, if there are any. */
   async releaseQuarantined(digest: Digest): Promise<void> {
-    await this.#state.guarded(async () => await this.#state.store.release(digest));
+    await this.#state.withDiskErrors(async () => await this.#state.store.release(digest));
   }
 
   /** Keeps every blob that is here when this resolves, until the result is disposed of. */
@@ -283,29 +283,29 @@ export class Blobs {
     const { metadata, random } = this.#deps;
     // Checked first, or a client that streams the bytes as they arrive would get this error instead of the last chunk.
     const fence = metadata.fenceReason();
-    if (fence !== undefined) throw writesEnded(fence);
-    await this.space.expect(bytes);
-    return this.incoming(newFetchName(metadata.self, random));
+    if (fence !== undefined) throw fencedError(fence);
+    await this.space.reserve(bytes);
+    return this.newStaging(newFetchName(metadata.self, random));
   }
 
   /**
    * Checks the free space for a large new manifest. A small one may use the safety margin, so that a push can complete.
    * @throws {RegistryError} `UNAVAILABLE`
    */
-  async expectRoomForManifest(digest: Digest, bytes: number): Promise<void> {
+  async expectSpaceForManifest(digest: Digest, bytes: number): Promise<void> {
     if (bytes <= MANIFEST_INLINE_BYTES_MAX) return;
     if ((await this.#deps.metadata.reader.contentRow(digest)) !== undefined) return;
-    await this.space.expect(BLOB_INLINE_COPIES * bytes);
+    await this.space.reserve(BLOB_INLINE_COPIES * bytes);
   }
 
   /** Returns a staging for incoming bytes. No file may have its name yet. */
-  incoming(name: StagingName): IncomingBytes {
+  newStaging(name: StagingName): IncomingBytes {
     return new IncomingBytes(name, { disk: this.#deps.disk, space: this.space }, this.#inlineBytesMax);
   }
 
-  /** Like `incoming`, for a file that was staged before. */
-  resumed(file: Staging): IncomingBytes {
-    return IncomingBytes.resumed(file, { disk: this.#deps.disk, space: this.space });
+  /** Like `newStaging`, for a file that was staged before. */
+  resumeStaging(file: Staging): IncomingBytes {
+    return IncomingBytes.resume(file, { disk: this.#deps.disk, space: this.space });
   }
 
   /**
@@ -321,7 +321,7 @@ export class Blobs {
   /** Like `commit`. Returns a causal token if the commit restored a deleted blob; no other commit makes an op. */
   async commitWith(staging: IncomingBytes, digest: Digest, options: CommitOptions): Promise<CausalToken | undefined> {
     const commit = async (): Promise<CausalToken | undefined> => {
-      const few = staging.few();
+      const inline = staging.inlineBytes();
       // The final check before the bytes are stored under the digest, even if the caller has verified them.
       invariant((await staging.digest(algorithmOf(digest))) === digest, "only bytes of the digest are stored under it");
       if (this.#removal.isPending(digest)) await this.#removal.finish(digest);
@@ -331,36 +331,36 @@ export class Blobs {
         token = await this.#store(staging, digest, options);
       } catch (cause) {
         // The bytes may be in the store by now, and may become the last copy.
-        if (few === undefined && (await this.size(digest)) === undefined) this.#state.addOrphaned(digest);
+        if (inline === undefined && (await this.size(digest)) === undefined) this.#state.addOrphaned(digest);
         throw cause;
       }
       this.committedBytes += size;
       this.pins.touch(digest);
       this.#state.orphaned.delete(digest);
-      if (few !== undefined) this.#state.cache.keepHashed(digest, few);
-      await this.#integrity.recovered(digest);
+      if (inline !== undefined) this.#state.cache.putVerified(digest, inline);
+      await this.#integrity.markRecovered(digest);
       await this.#discard(staging);
       return token;
     };
-    return await this.#state.exclusively(digest, commit, { isInline: staging.few() !== undefined });
+    return await this.#state.withLock(digest, commit, { isInline: staging.inlineBytes() !== undefined });
   }
 
   /** Returns the error for the client after a failed call to the disk. A failing disk also fences the node. */
-  refusalOf(cause: unknown): unknown {
-    return this.#state.refusalOf(cause);
+  handleDiskError(cause: unknown): unknown {
+    return this.#state.handleDiskError(cause);
   }
 
   async #store(staging: IncomingBytes, digest: Digest, options: CommitOptions): Promise<CausalToken | undefined> {
     const { repo, actor, also } = options;
     const size = staging.size();
-    const few = staging.few();
-    if (few !== undefined) await this.space.expect(BLOB_INLINE_COPIES * size);
+    const inline = staging.inlineBytes();
+    if (inline !== undefined) await this.space.reserve(BLOB_INLINE_COPIES * size);
     else await this.#makeDurable(staging, digest);
     await this.#trustWritten(digest, size);
     const name = async (transaction: Transaction): Promise<void> => {
       // If the node began to leave the cluster while the file was being synced, its hand-over would miss this blob.
-      if (repo !== undefined) this.#deps.metadata.writeGate.expectNone("leaving");
-      transaction.storeBlob(digest, size, few);
+      if (repo !== undefined) this.#deps.metadata.writeGate.expectNoHold("leaving");
+      transaction.storeBlob(digest, size, inline);
       if (this.lost.has(digest)) transaction.forgetLostBlob(digest);
       if (repo !== undefined) await transaction.linkBlob(repo, digest);
       if (repo !== undefined) this.pins.pinIn(transaction, digest);
@@ -378,7 +378,7 @@ export class Blobs {
       await this.#state.store.put(digest, staging);
     } catch (cause) {
       telemetry.count("meridian_storage_errors_total", { operation: "commit-blob" });
-      throw this.refusalOf(cause);
+      throw this.handleDiskError(cause);
     }
     telemetry.observe("meridian_disk_sync_duration_seconds", {}, (clock.monotonicMs() - startedMs) / 1000);
   }
@@ -396,7 +396,7 @@ export class Blobs {
     try {
       await staging.discard();
     } catch (error) {
-      this.refusalOf(error);
+      this.handleDiskError(error);
       this.#deps.telemetry.log("warn", "the staging file of a stored blob could not be removed", { error });
     }
   }

@@ -13,7 +13,7 @@ import { unlessDamaged } from "../schema/envelope.ts";
 import * as keys from "../schema/keys.ts";
 
 /** Computes the checksum of a listing, which must be in digest order. */
-export class Tally {
+export class ListingSum {
   /** Blobs that may have changed since startup, and whether their rows referred to a file then. */
   readonly touched = new Map<Digest, boolean>();
   sum = 0n;
@@ -42,7 +42,7 @@ export class FileSum {
   /** The checksum at startup; `undefined` while it is not known. */
   atStart: bigint | undefined;
   /** Dropped when files and rows have been compared. */
-  tally: Tally | undefined = new Tally();
+  tally: ListingSum | undefined = new ListingSum();
   readonly #metadata: Metadata;
   #sinceStart = 0n;
 
@@ -72,17 +72,17 @@ export class FileSum {
 
   /** Runs a task that may change the blob's file and row. The caller holds the digest's lock. */
   async track<Result>(digest: Digest, task: () => Promise<Result>): Promise<Result> {
-    const hadFile = await this.#namesFile(digest);
+    const hadFile = await this.#rowHasFile(digest);
     this.tally?.touch(digest, hadFile);
     try {
       return await task();
     } finally {
-      if ((await this.#namesFile(digest)) !== hadFile) this.#sinceStart ^= termOf(digest);
+      if ((await this.#rowHasFile(digest)) !== hadFile) this.#sinceStart ^= termOf(digest);
     }
   }
 
   /** A wrong guess for a damaged row only makes the next start read the rows. */
-  async #namesFile(digest: Digest): Promise<boolean> {
+  async #rowHasFile(digest: Digest): Promise<boolean> {
     return (await unlessDamaged(this.#metadata.reader.blob(digest)))?.isInline === false;
   }
 }

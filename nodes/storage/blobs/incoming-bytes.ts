@@ -23,73 +23,73 @@ type IncomingDeps = { readonly disk: Pick<Disk, "stage">; readonly space: Pick<U
 export class IncomingBytes implements Staging {
   readonly name: StagingName;
   readonly #deps: IncomingDeps;
-  readonly #fewBytesMax: number;
-  readonly #turns = new Mutex();
+  readonly #inlineBytesMax: number;
+  readonly #mutex = new Mutex();
   /** All bytes, while they fit inline. If there is a file, it holds them too. */
-  #few: Uint8Array | undefined = NOTHING;
+  #inline: Uint8Array | undefined = NOTHING;
   #file: Staging | undefined;
   #hasEnded = false;
 
-  constructor(name: StagingName, deps: IncomingDeps, fewBytesMax: number) {
+  constructor(name: StagingName, deps: IncomingDeps, inlineBytesMax: number) {
     this.name = name;
     this.#deps = deps;
-    this.#fewBytesMax = fewBytesMax;
+    this.#inlineBytesMax = inlineBytesMax;
   }
 
   /** Continues a file that was staged before, perhaps by an earlier process. */
-  static resumed(file: Staging, deps: IncomingDeps): IncomingBytes {
+  static resume(file: Staging, deps: IncomingDeps): IncomingBytes {
     const incoming = new IncomingBytes(file.name, deps, 0);
-    incoming.#few = undefined;
+    incoming.#inline = undefined;
     incoming.#file = file;
     return incoming;
   }
 
   /** Returns all bytes if they fit inline, otherwise `undefined`. They must not be modified. */
-  few(): Uint8Array | undefined {
-    return this.#few;
+  inlineBytes(): Uint8Array | undefined {
+    return this.#inline;
   }
 
   /** Declares the expected size. If it is too large to be inline, the file is created before the first byte arrives. */
   async expect(bytes: number): Promise<void> {
-    if (bytes > this.#fewBytesMax) await this.#turn(async () => void (await this.#toFile()));
+    if (bytes > this.#inlineBytesMax) await this.#withLock(async () => void (await this.#spillToFile()));
   }
 
   size(): number {
-    return this.#file?.size() ?? this.#few?.length ?? 0;
+    return this.#file?.size() ?? this.#inline?.length ?? 0;
   }
 
   /** @throws {RegistryError} `UNAVAILABLE` when the bytes would use the disk's safety margin. */
   async append(bytes: Uint8Array): Promise<void> {
-    await this.#turn(async () => {
-      const few = this.#few;
-      const isFew = few !== undefined && few.length + bytes.length <= this.#fewBytesMax;
-      if (!isFew) await this.#toFile();
+    await this.#withLock(async () => {
+      const inlineBytes = this.#inline;
+      const fitsInline = inlineBytes !== undefined && inlineBytes.length + bytes.length <= this.#inlineBytesMax;
+      if (!fitsInline) await this.#spillToFile();
       await this.#onFile(async (file) => await this.#deps.space.append(file, bytes));
-      this.#few = isFew ? joined(few, bytes) : undefined;
+      this.#inline = fitsInline ? concatUnpooled(inlineBytes, bytes) : undefined;
     });
   }
 
   async settle(): Promise<void> {
-    await this.#turn(async () => {
-      await this.#toFile();
+    await this.#withLock(async () => {
+      await this.#spillToFile();
       await this.#onFile(async (file) => await file.settle());
     });
   }
 
   async truncate(size: number): Promise<void> {
-    await this.#turn(async () => {
+    await this.#withLock(async () => {
       invariant(size >= 0 && size <= this.size(), "bytes are cut back to what there is");
       await this.#onFile(async (file) => await file.truncate(size));
       // The remainder may fit inline again, but once spilled it is only in the file.
-      this.#few = this.#few?.subarray(0, size);
-      if (size === 0) this.#few = NOTHING;
+      this.#inline = this.#inline?.subarray(0, size);
+      if (size === 0) this.#inline = NOTHING;
     });
   }
 
   async digest(algorithm: DigestAlgorithm): Promise<Digest> {
-    return await this.#turn(async () => {
-      if (this.#few !== undefined) return digestFromHex(algorithm, hash(algorithm, this.#few, "hex"));
-      return await (await this.#toFile()).digest(algorithm);
+    return await this.#withLock(async () => {
+      if (this.#inline !== undefined) return digestFromHex(algorithm, hash(algorithm, this.#inline, "hex"));
+      return await (await this.#spillToFile()).digest(algorithm);
     });
   }
 
@@ -97,9 +97,9 @@ export class IncomingBytes implements Staging {
   async *read(span: ByteSpan): AsyncGenerator<Uint8Array, void> {
     this.#expectOpen();
     invariant(span.end <= this.size(), "what is read has been written");
-    const few = this.#few;
-    if (few === undefined) yield* (await this.#toFile()).read(span);
-    else if (span.start < span.end) yield few.subarray(span.start, span.end);
+    const inlineBytes = this.#inline;
+    if (inlineBytes === undefined) yield* (await this.#spillToFile()).read(span);
+    else if (span.start < span.end) yield inlineBytes.subarray(span.start, span.end);
   }
 
   async fileUpTo(end: number): Promise<Sendable | undefined> {
@@ -107,14 +107,14 @@ export class IncomingBytes implements Staging {
   }
 
   async commit(digest: Digest): Promise<void> {
-    await this.#turn(async () => {
-      await (await this.#toFile()).commit(digest);
+    await this.#withLock(async () => {
+      await (await this.#spillToFile()).commit(digest);
       this.#hasEnded = true;
     });
   }
 
   async discard(): Promise<void> {
-    await this.#turns.run(async () => {
+    await this.#mutex.run(async () => {
       this.#hasEnded = true;
       await this.#file?.discard();
     });
@@ -122,14 +122,14 @@ export class IncomingBytes implements Staging {
 
   /** Ends the staging, and keeps only bytes that are in a file. */
   async close(): Promise<void> {
-    await this.#turns.run(async () => {
+    await this.#mutex.run(async () => {
       this.#hasEnded = true;
       await this.#file?.close();
     });
   }
 
-  async #turn<T>(task: () => Promise<T>): Promise<T> {
-    return await this.#turns.run(async () => {
+  async #withLock<T>(task: () => Promise<T>): Promise<T> {
+    return await this.#mutex.run(async () => {
       this.#expectOpen();
       return await task();
     });
@@ -140,11 +140,11 @@ export class IncomingBytes implements Staging {
   }
 
   /** Returns the file, and creates it with all bytes if there is none. */
-  async #toFile(): Promise<Staging> {
+  async #spillToFile(): Promise<Staging> {
     if (this.#file !== undefined) return this.#file;
     const file = await this.#deps.disk.stage(this.name);
     try {
-      await this.#deps.space.append(file, this.#few ?? NOTHING);
+      await this.#deps.space.append(file, this.#inline ?? NOTHING);
     } catch (cause) {
       await file.discard();
       throw cause;
@@ -160,14 +160,14 @@ export class IncomingBytes implements Staging {
     try {
       await task(file);
     } catch (cause) {
-      if (this.#few !== undefined && file.size() !== this.#few.length) this.#few = undefined;
+      if (this.#inline !== undefined && file.size() !== this.#inline.length) this.#inline = undefined;
       throw cause;
     }
   }
 }
 
 /** Returns a buffer of its own, because a slice would keep the larger buffer behind it in memory. */
-function joined(left: Uint8Array, right: Uint8Array): Uint8Array {
+function concatUnpooled(left: Uint8Array, right: Uint8Array): Uint8Array {
   const bytes = Buffer.allocUnsafeSlow(left.length + right.length);
   bytes.set(left);
   bytes.set(right, left.length);

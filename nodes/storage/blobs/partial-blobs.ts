@@ -18,7 +18,7 @@ export const PARTIAL_KEPT_MS = 6 * 60 * 60 * 1000;
 
 export type PartialBlobsDeps = {
   readonly disk: StagingArea;
-  readonly blobs: Pick<Blobs, "stage" | "incoming" | "resumed" | "refusalOf">;
+  readonly blobs: Pick<Blobs, "stage" | "newStaging" | "resumeStaging" | "handleDiskError">;
   readonly timers: Timers;
   readonly telemetry: Pick<Telemetry, "log">;
 };
@@ -63,9 +63,9 @@ export class PartialBlobs {
       await this.#housekeeping;
       const file = await disk.resume(name);
       this.#forget(name);
-      if (file === undefined) return blobs.incoming(name);
+      if (file === undefined) return blobs.newStaging(name);
       if (file.size() >= size) await file.truncate(size - 1);
-      return blobs.resumed(file);
+      return blobs.resumeStaging(file);
     } catch (cause) {
       this.#inUse.delete(name);
       throw cause;
@@ -73,7 +73,7 @@ export class PartialBlobs {
   }
 
   /** Like `stage`, but the staging is empty, and is never kept. */
-  async stageAnew(digest: Digest, size: number, isCopy: boolean): Promise<IncomingBytes> {
+  async stageFresh(digest: Digest, size: number, isCopy: boolean): Promise<IncomingBytes> {
     if (isCopy) this.onCopy({ digest, size });
     return await this.#deps.blobs.stage(size);
   }
@@ -130,14 +130,14 @@ export class PartialBlobs {
   }
 
   /** Returns the total size of the partial blobs that are not in use. */
-  spareBytes(): number {
+  reclaimableBytes(): number {
     return [...this.#kept].reduce((sum, [name, { size }]) => sum + (this.#inUse.has(name) ? 0 : size), 0);
   }
 
   /** Removes all unused partial blobs, if that frees at least `shortfallBytes`. Reports whether any was removed. */
-  async giveUp(lackingBytes: number): Promise<boolean> {
+  async reclaim(shortfallBytes: number): Promise<boolean> {
     const kept = [...this.#kept].filter(([name]) => !this.#inUse.has(name));
-    if (this.spareBytes() < lackingBytes) return false;
+    if (this.reclaimableBytes() < shortfallBytes) return false;
     for (const [name] of kept) this.#inBackground(async () => await this.#discard(name));
     await this.#housekeeping;
     return kept.some(([name]) => !this.#kept.has(name));
@@ -162,7 +162,7 @@ export class PartialBlobs {
 
   #inBackground(work: () => Promise<void>): void {
     this.#housekeeping = this.#housekeeping.then(work).catch((error: unknown) => {
-      this.#deps.blobs.refusalOf(error);
+      this.#deps.blobs.handleDiskError(error);
       this.#deps.telemetry.log("warn", "could not clean up interrupted transfers", { error });
     });
   }

@@ -37,10 +37,13 @@ export async function* readWhileChecking(
     at += chunk.length;
     if (free.length > 0) yield free;
   }
-  yield* inStepWithCheck(held, checking);
+  yield* trickleUntilVerified(held, checking);
 }
 
-async function* inStepWithCheck(held: Uint8Array, { check, expectValid }: Checking): AsyncGenerator<Uint8Array, void> {
+async function* trickleUntilVerified(
+  held: Uint8Array,
+  { check, expectValid }: Checking,
+): AsyncGenerator<Uint8Array, void> {
   const { leftBytes } = check;
   const validating = expectValid();
   // The reader may stop before the result, which must not become an unhandled rejection.

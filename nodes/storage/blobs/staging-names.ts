@@ -8,7 +8,7 @@ import type { Random } from "../../ports/random.ts";
 import type { StagingName } from "../../ports/staging.ts";
 
 /** One run of a node's process. */
-type Start = Pick<NodeIdentity, "node" | "boot">;
+type Boot = Pick<NodeIdentity, "node" | "boot">;
 
 const PARTIAL_PREFIX = "partial-";
 const CACHE_SUFFIX = "-cache";
@@ -17,12 +17,12 @@ const NAME_BYTES = 12;
 const NODE_LENGTH_MAX = 20;
 
 /** Returns a name for a download that does not outlive the process `start`. */
-export function newFetchName(start: Start, random: Random): StagingName {
+export function newFetchName(start: Boot, random: Random): StagingName {
   return prefixOf(start) + Buffer.from(random.bytes(NAME_BYTES)).toString("hex");
 }
 
 /** Returns a name for a copy in the disk cache, which only `start` will use. */
-export function newCacheName(start: Start, random: Random): StagingName {
+export function newCacheName(start: Boot, random: Random): StagingName {
   return newFetchName(start, random).slice(0, -CACHE_SUFFIX.length) + CACHE_SUFFIX;
 }
 
@@ -45,10 +45,10 @@ export function isPartialName(name: StagingName): boolean {
 }
 
 /** Reports whether the file belongs neither to the current process `start`, nor to an upload or a partial blob. */
-export function isAbandoned(name: StagingName, start: Start, uploads: ReadonlySet<StagingName>): boolean {
+export function isAbandoned(name: StagingName, start: Boot, uploads: ReadonlySet<StagingName>): boolean {
   return !name.startsWith(prefixOf(start)) && !uploads.has(name) && !isPartialName(name);
 }
 
-function prefixOf({ node, boot }: Start): string {
+function prefixOf({ node, boot }: Boot): string {
   return `boot-${boot}-${node.slice(0, NODE_LENGTH_MAX)}-`;
 }

@@ -28,19 +28,19 @@ const REFUSAL_KEPT_MS = 5 * 60_000;
  */
 export class UploadSpace {
   /** Deletes staged bytes that are unlikely to be resumed, and reports whether there were any. */
-  makeRoom: (lackingBytes: number) => Promise<boolean> = async () => await Promise.resolve(false);
-  /** Returns the most that `makeRoom` can free. */
-  spareBytes: () => Promise<number> = async () => await Promise.resolve(0);
+  reclaim: (shortfallBytes: number) => Promise<boolean> = async () => await Promise.resolve(false);
+  /** Returns the most that `reclaim` can free. */
+  reclaimableBytes: () => Promise<number> = async () => await Promise.resolve(0);
   /** Called at each refusal for lack of space. */
   onShortage: () => void = () => undefined;
   readonly #disk: Pick<Disk, "freeBytes">;
   readonly #clock: Clock;
   #freeBytes = 0;
-  #seenMs = Number.NEGATIVE_INFINITY;
-  #promisedBytes = 0;
+  #measuredAtMs = Number.NEGATIVE_INFINITY;
+  #reservedBytes = 0;
   /** Total size of the `append` calls in progress. */
   #appendingBytes = 0;
-  #looking: Promise<void> | undefined;
+  #refreshing: Promise<void> | undefined;
   /** The last refusal, with the free space that would have avoided it. */
   #refusal: { readonly neededBytes: number; readonly atMs: number } | undefined;
 
@@ -50,8 +50,8 @@ export class UploadSpace {
   }
 
   /** Reserves space for `bytes`. @throws {RegistryError} `UNAVAILABLE` when they would use the safety margin. */
-  async expect(bytes = 0): Promise<void> {
-    await this.#promise(bytes, 0);
+  async reserve(bytes = 0): Promise<void> {
+    await this.#reserve(bytes, 0);
   }
 
   /**
@@ -59,21 +59,21 @@ export class UploadSpace {
    * @throws {RegistryError} as `reserve` does.
    */
   async expectPossible(bytes: number): Promise<void> {
-    if (this.#needsLook(bytes)) await this.#look();
-    if (this.#lackingFor(bytes) <= 0) return;
+    if (this.#needsRefresh(bytes)) await this.#refresh();
+    if (this.#shortfallFor(bytes) <= 0) return;
     // In this order, so that bytes which are freed meanwhile are not missed.
-    const spareBytes = await this.spareBytes();
-    await this.#look();
-    if (this.#lackingFor(bytes) > spareBytes) throw this.#refuse(bytes);
+    const reclaimableBytes = await this.reclaimableBytes();
+    await this.#refresh();
+    if (this.#shortfallFor(bytes) > reclaimableBytes) throw this.#refuse(bytes);
   }
 
   /** Appends to a staged file if the bytes fit. @throws {RegistryError} as `reserve` does. */
   async append(file: Pick<Staging, "append" | "settle">, bytes: Uint8Array): Promise<void> {
-    await this.#promise(bytes.length, bytes.length);
+    await this.#reserve(bytes.length, bytes.length);
     try {
       await file.append(bytes);
       // Near the margin, flush, so that the next measurement includes all appended bytes.
-      if (this.#lackingFor(UNWRITTEN_BYTES_MAX + UPLOAD_SPACE_CHECK_BYTES) > 0) await file.settle();
+      if (this.#shortfallFor(UNWRITTEN_BYTES_MAX + UPLOAD_SPACE_CHECK_BYTES) > 0) await file.settle();
     } finally {
       this.#appendingBytes -= bytes.length;
     }
@@ -85,7 +85,7 @@ export class UploadSpace {
    */
   async shortage(): Promise<string | undefined> {
     if (this.#refusal === undefined) return undefined;
-    await this.#look();
+    await this.#refresh();
     const { neededBytes, atMs } = this.#refusal;
     const isOld = this.#clock.monotonicMs() - atMs > REFUSAL_KEPT_MS;
     if (this.#freeBytes < (isOld ? UPLOAD_FREE_BYTES_MIN : neededBytes)) {
@@ -96,45 +96,45 @@ export class UploadSpace {
   }
 
   #refuse(bytes: number): Error {
-    const neededBytes = this.#freeBytes + this.#lackingFor(bytes);
+    const neededBytes = this.#freeBytes + this.#shortfallFor(bytes);
     if (bytes <= ORDINARY_BYTES_MAX) this.#refusal = { neededBytes, atMs: this.#clock.monotonicMs() };
     this.onShortage();
     return diskFull(this.#freeBytes);
   }
 
-  async #promise(bytes: number, appendingBytes: number): Promise<void> {
-    if (this.#needsLook(bytes)) await this.#look();
-    while (this.#lackingFor(bytes) > 0) {
-      const wasFreed = await this.makeRoom(this.#lackingFor(bytes));
+  async #reserve(bytes: number, appendingBytes: number): Promise<void> {
+    if (this.#needsRefresh(bytes)) await this.#refresh();
+    while (this.#shortfallFor(bytes) > 0) {
+      const wasFreed = await this.reclaim(this.#shortfallFor(bytes));
       // The measurement may have included an append that was still running, which then counts twice.
-      if (wasFreed || this.#promisedBytes > 0) await this.#look();
-      if (!wasFreed && this.#lackingFor(bytes) > 0) throw this.#refuse(bytes);
+      if (wasFreed || this.#reservedBytes > 0) await this.#refresh();
+      if (!wasFreed && this.#shortfallFor(bytes) > 0) throw this.#refuse(bytes);
     }
-    this.#promisedBytes += bytes;
+    this.#reservedBytes += bytes;
     this.#appendingBytes += appendingBytes;
   }
 
-  #needsLook(bytes: number): boolean {
-    const isOld = this.#clock.monotonicMs() - this.#seenMs > DISK_SPACE_CACHED_MS_MAX;
-    return isOld || this.#promisedBytes + bytes > UPLOAD_SPACE_CHECK_BYTES || this.#lackingFor(bytes) > 0;
+  #needsRefresh(bytes: number): boolean {
+    const isOld = this.#clock.monotonicMs() - this.#measuredAtMs > DISK_SPACE_CACHED_MS_MAX;
+    return isOld || this.#reservedBytes + bytes > UPLOAD_SPACE_CHECK_BYTES || this.#shortfallFor(bytes) > 0;
   }
 
-  #lackingFor(bytes: number): number {
-    return UPLOAD_FREE_BYTES_MIN + this.#promisedBytes + bytes - this.#freeBytes;
+  #shortfallFor(bytes: number): number {
+    return UPLOAD_FREE_BYTES_MIN + this.#reservedBytes + bytes - this.#freeBytes;
   }
 
   /** Measures the free space. Concurrent callers share one measurement. */
-  async #look(): Promise<void> {
-    this.#looking ??= this.#ask().finally(() => {
-      this.#looking = undefined;
+  async #refresh(): Promise<void> {
+    this.#refreshing ??= this.#measure().finally(() => {
+      this.#refreshing = undefined;
     });
-    await this.#looking;
+    await this.#refreshing;
   }
 
-  async #ask(): Promise<void> {
-    const shownBytes = this.#promisedBytes - this.#appendingBytes;
+  async #measure(): Promise<void> {
+    const measuredBytes = this.#reservedBytes - this.#appendingBytes;
     this.#freeBytes = await this.#disk.freeBytes();
-    this.#promisedBytes -= shownBytes;
-    this.#seenMs = this.#clock.monotonicMs();
+    this.#reservedBytes -= measuredBytes;
+    this.#measuredAtMs = this.#clock.monotonicMs();
   }
 }

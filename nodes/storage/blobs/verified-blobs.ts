@@ -30,7 +30,7 @@ type SharedCheck = { readonly check: RunningCheck; users: number };
 export class VerifiedBlobs {
   readonly #clock: Clock;
   readonly #verified = new LRUCache<string, Verified>({ maxSize: VERIFIED_BLOBS_MAX, sizeCalculation: () => 1 });
-  readonly #underWay = new Map<string, SharedCheck>();
+  readonly #inFlight = new Map<string, SharedCheck>();
 
   constructor(clock: Clock) {
     this.#clock = clock;
@@ -87,16 +87,16 @@ export class VerifiedBlobs {
   /** Shares the running check of the blob, or starts one. Checks are reference-counted. */
   #join(digest: Digest, blob: StoredBlob): { readonly check: RunningCheck; readonly leave: () => void } {
     const name = `${digest} ${blob.stamp}`;
-    const known = this.#underWay.get(name);
+    const known = this.#inFlight.get(name);
     const isRunning = known !== undefined && known.check.result === undefined;
     const shared = isRunning ? known : { check: this.#begin(digest, blob), users: 0 };
-    this.#underWay.set(name, shared);
+    this.#inFlight.set(name, shared);
     shared.users += 1;
     let hasLeft = false;
     const leave = (): void => {
       if (!hasLeft) shared.users -= 1;
       hasLeft = true;
-      if (shared.users === 0 && this.#underWay.get(name) === shared) this.#underWay.delete(name);
+      if (shared.users === 0 && this.#inFlight.get(name) === shared) this.#inFlight.delete(name);
     };
     return { check: shared.check, leave };
   }

@@ -8,7 +8,7 @@ import type { BlobCheck } from "./running-check.ts";
 export class CorruptBlobError extends RegistryError {}
 
 /** The error for a reader of a blob that has failed its check. */
-export function brokenRead(digest: Digest, result: BlobCheck): RegistryError {
+export function failedCheckError(digest: Digest, result: BlobCheck): RegistryError {
   const Refusal = result === "corrupt" ? CorruptBlobError : RegistryError;
   return new Refusal("UNAVAILABLE", { digest }, { message: `the stored blob is ${result}` });
 }
@@ -48,7 +48,7 @@ export function verifyReads(
       if (left === 0) {
         const isValid = hash.digest("hex") === hexOf(digest);
         await onHashed(isValid);
-        if (!isValid) throw brokenRead(digest, "corrupt");
+        if (!isValid) throw failedCheckError(digest, "corrupt");
       }
       yield chunk;
     }

@@ -64,7 +64,7 @@ export class EventWriter {
   append(event: RegistryEvent): void {
     if (event.timeMs < this.#wallMs - EVENT_RETENTION_MS) return;
     const head = decodeHead(this.#rows.at(keys.EVENTS_HEAD));
-    if (event.type === "tag.moved") this.#nameTagOfPush(head, event.data);
+    if (event.type === "tag.moved") this.#addTagToPushEvent(head, event.data);
     this.#put({ ...event, seq: head + 1, recordedMs: this.#wallMs });
     this.#rows.put(keys.EVENTS_HEAD, encodeNumber(head + 1));
   }
@@ -98,7 +98,7 @@ export class EventWriter {
   }
 
   /** A push writes its manifest and then its tag. This adds the tag to the preceding `image.pushed` event. */
-  #nameTagOfPush(seq: number, { repository, digest, tag }: EventData): void {
+  #addTagToPushEvent(seq: number, { repository, digest, tag }: EventData): void {
     const written = this.#rows.writtenTo(keys.EVENTS.row(seq));
     if (written === undefined || tag === undefined) return;
     const last = decodeEvent(written);

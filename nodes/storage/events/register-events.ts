@@ -1,6 +1,8 @@
 /** Derives events from a change of a register. Their ids come from the op's dot, so all nodes agree on them. */
 import type { EventData, EventType } from "../../../shared/api/events.ts";
+import { formatGaps } from "../../../shared/api/scans.ts";
 import type { NodeIdentity } from "../../../shared/cluster/identity.ts";
+import { documentOf } from "../../../shared/crdt/document.ts";
 import { wallMsOf } from "../../../shared/crdt/hlc.ts";
 import {
   hasDot,
@@ -10,11 +12,8 @@ import {
   type Version,
   winnerOf,
 } from "../../../shared/crdt/register.ts";
-import { SCANNER_ACTOR } from "../../../shared/security/verdict.ts";
+import { imageOfVerdict, SCANNER_ACTOR, VERDICTS, type Verdict, verdictOf } from "../../../shared/security/verdict.ts";
 import type { RegistryEvent } from "./event-rows.ts";
-import { formatGaps } from "../../../shared/api/scans.ts";
-import { documentOf } from "../../../shared/crdt/document.ts";
-import { imageOfVerdict, VERDICTS, type Verdict, verdictOf } from "../../../shared/security/verdict.ts";
 
 export type RegisterTransition = {
   readonly key: RegisterKey;

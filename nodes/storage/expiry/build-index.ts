@@ -1,7 +1,7 @@
-/** Rebuilds the index of `registers/undeleted-index.ts` online: deletes its old rows, then scans the registers. */
+/** Rebuilds the index of `registers/non-deleted-index.ts` online: deletes its old rows, then scans the registers. */
 import type { Kv } from "../../ports/kv.ts";
 import type { Metadata } from "../metadata/metadata.ts";
-import { INDEX_COMPLETE, readIndexState } from "../registers/undeleted-index.ts";
+import { INDEX_COMPLETE, readIndexState } from "../registers/non-deleted-index.ts";
 import * as keys from "../schema/keys.ts";
 
 /** Small, because clients' writes wait while a page is processed. */
@@ -26,7 +26,7 @@ export async function buildIndexPage(metadata: Metadata, kv: Pick<Kv, "entries">
   const last = page[PAGE_ROWS - 1];
   const end = stage === STAGES.at(-1) ? INDEX_COMPLETE : to;
 
-  metadata.writeGate.expectNone("disk");
+  metadata.writeGate.expectNoHold("disk");
   await metadata.transact(metadata.self.node, async (transaction) => {
     if (stage.isStale) for (const key of page) transaction.deleteLocal(key);
     else await transaction.indexRegisters(page);

@@ -32,7 +32,7 @@ export type SubscriberRows = {
   readonly prepareFlush: () => Promise<RowsFlush>;
 };
 
-export type Sweep = {
+export type SweepProgress = {
   readonly scope: RepositoryScope;
   readonly after?: ManifestPosition | undefined;
   /** What to sweep afterwards. Starting over at each request might never reach the last repository. */
@@ -45,7 +45,7 @@ export type Cursor = {
   readonly epoch: string;
   /** Identifies the settings under which the subscriber has seen the images. Absent if it has seen none. */
   readonly fingerprint?: Fingerprint | undefined;
-  readonly sweep?: Sweep | undefined;
+  readonly sweep?: SweepProgress | undefined;
   /** Wall-clock time at which the last daily sweep began. */
   readonly sweptAtMs?: number;
 };

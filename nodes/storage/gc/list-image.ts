@@ -12,7 +12,7 @@ import { type ManifestName, RepositoryGraph, subjectOfTag } from "../images/repo
 import type { MetadataReader } from "../reader/metadata-reader.ts";
 import type { TableScan } from "../rows/table-scan.ts";
 import * as keys from "../schema/keys.ts";
-import { eachLiveManifest, namedIn } from "./references.ts";
+import { eachLiveManifest, referencedBy } from "./references.ts";
 import { manifestNames, storedManifests } from "./tables.ts";
 
 /** Keepers listed for one part. A base layer has very many. */
@@ -126,19 +126,19 @@ async function keepManifestsInUse(scope: Scope, tree: Tree, top: Digest, keep: K
 
 /** Keeps the parts that other manifests reference, even deleted ones: a purge must leave other images restorable. */
 async function keepSharedParts({ tableScan, reader }: Scope, tree: Tree, keep: Keep): Promise<void> {
-  const namers = new Map<Digest, Digest[]>();
+  const referencing = new Map<Digest, Digest[]>();
   const counts = new Map<Digest, number>();
   for await (const [digest, content] of storedManifests(tableScan)) {
     if (tree.has(digest)) continue;
-    for (const part of new Set(namedIn(content, true))) {
+    for (const part of new Set(referencedBy(content, true))) {
       const count = counts.get(part) ?? 0;
       if (!tree.has(part) || count === KEEPERS_MAX) continue;
       counts.set(part, count + 1);
-      namers.getOrInsertComputed(digest, () => []).push(part);
+      referencing.getOrInsertComputed(digest, () => []).push(part);
     }
   }
   for await (const { repo, digest } of manifestNames(tableScan)) {
-    for (const part of namers.get(digest) ?? []) {
+    for (const part of referencing.get(digest) ?? []) {
       const isDeleted = (await reader.manifestLink(repo, digest)) === undefined;
       keep(part, `${repo}@${digest}${isDeleted ? " (deleted)" : ""}`);
     }

@@ -14,7 +14,7 @@ import { type ManifestName, RepositoryGraph } from "../images/repository-graph.t
 import type { MetadataReader } from "../reader/metadata-reader.ts";
 import type { TableScan } from "../rows/table-scan.ts";
 import { FingerprintSet } from "./fingerprint-set.ts";
-import { findReferences, namedIn } from "./references.ts";
+import { findReferences, referencedBy } from "./references.ts";
 import { findServedChildren } from "./served-children.ts";
 import { manifestNames, storedBlobs, storedManifests } from "./tables.ts";
 
@@ -43,22 +43,22 @@ export async function listTrash(
     const command = `meridian gc purge ${formatManifestName({ ...child, digest: index })}`;
     keep(index, `its child ${formatManifestName(child)}, which is still served; ${command} removes both`);
   }
-  const unproven = new Set<Digest>();
+  const maybeNeverPushed = new Set<Digest>();
   let hasIndex = false;
 
   for await (const [digest, content] of storedManifests(tableScan)) {
     if (live.has(digest)) continue;
-    const parts = namedIn(content, true).filter((part) => !needed.has(part));
+    const parts = referencedBy(content, true).filter((part) => !needed.has(part));
     for (const part of parts) ofDeleted.add(part);
     if (needed.has(digest) || servedChildren.has(digest) || batch.size >= BATCH_DIGESTS) continue;
     batch.add(digest);
-    unproven.delete(digest);
+    maybeNeverPushed.delete(digest);
     // Includes parts that only peers hold: once every node has removed the manifest, its parts would look like uploads.
     for (const part of parts.filter((one) => !batch.has(one))) {
       batch.add(part);
-      if (!lost.has(part) && !orphaned.has(part) && (await reader.blob(part)) === undefined) unproven.add(part);
+      if (!lost.has(part) && !orphaned.has(part) && (await reader.blob(part)) === undefined) maybeNeverPushed.add(part);
     }
-    hasIndex ||= namedIn(content, false).some((child) => !live.has(child));
+    hasIndex ||= referencedBy(content, false).some((child) => !live.has(child));
   }
   for await (const { digest } of storedBlobs(tableScan)) {
     if (needed.has(digest)) continue;
@@ -70,11 +70,11 @@ export async function listTrash(
   const hasMore = hasIndex || batch.size >= BATCH_DIGESTS;
   // Leaves out the parts that a sparse manifest was pushed without: their purge would block a new push of it.
   for await (const name of manifestNames(tableScan)) {
-    if (unproven.size === 0) break;
+    if (maybeNeverPushed.size === 0) break;
     if (!batch.has(name.digest)) continue;
-    for (const part of await pushedParts(reader, name)) unproven.delete(part);
+    for (const part of await pushedParts(reader, name)) maybeNeverPushed.delete(part);
   }
-  const items = [...batch.difference(unproven)].map((digest) => ({ digest, bytes: 0, keptBy: [] }));
+  const items = [...batch.difference(maybeNeverPushed)].map((digest) => ({ digest, bytes: 0, keptBy: [] }));
   return { items: [...items, ...kept], hasMore };
 }
 

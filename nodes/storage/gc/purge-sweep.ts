@@ -12,7 +12,7 @@ import type { TableScan } from "../rows/table-scan.ts";
 import * as keys from "../schema/keys.ts";
 import type { Transaction } from "../writer/transaction.ts";
 import { dropContent, dropGarbageRows, isStillGarbage } from "./garbage-rows.ts";
-import { findReferences, namedIn } from "./references.ts";
+import { findReferences, referencedBy } from "./references.ts";
 import { uploadLinks } from "./tables.ts";
 
 const REMOVALS_AT_ONCE = 32;
@@ -46,7 +46,7 @@ export class PurgeSweep {
   }
 
   /** Also removes blobs without a row: a crash may have left their bytes in the store, or a scrub in the quarantine. */
-  async removeBlobs(mayGo: (digest: Digest) => boolean = () => true): Promise<void> {
+  async removeBlobs(mayRemove: (digest: Digest) => boolean = () => true): Promise<void> {
     const { blobs, tableScan, onRemoved } = this.#deps;
     const links = new Map((await this.#unreferenced()).map((digest): [Digest, keys.Key[]] => [digest, []]));
     for await (const { repo, digest } of uploadLinks(tableScan)) {
@@ -56,7 +56,7 @@ export class PurgeSweep {
     await forEachConcurrently([...links], REMOVALS_AT_ONCE, async ([digest, linkRows]) => {
       let bytes: number | undefined;
       const isRemoved = await blobs.remove(digest, async (transaction) => {
-        if (!(await isStillGarbage(transaction, digest)) || !mayGo(digest)) return false;
+        if (!(await isStillGarbage(transaction, digest)) || !mayRemove(digest)) return false;
         bytes = await transaction.blobSize(digest);
         for (const row of linkRows) transaction.deleteLocal(row);
         await dropGarbageRows(transaction, blobs.pins, digest);
@@ -75,7 +75,7 @@ export class PurgeSweep {
     const { result: removed } = await metadata.transact(metadata.self.node, async (transaction) => {
       const sizes = new Map<Digest, number>();
       if (blobs.isRemovalSuspended) return sizes;
-      for (const digest of this.#digests.difference(await this.#staying(transaction, unreferenced))) {
+      for (const digest of this.#digests.difference(await this.#findRetained(transaction, unreferenced))) {
         const bytes = await transaction.content(digest);
         if (bytes !== undefined) sizes.set(digest, bytes.length);
         await dropContent(transaction, digest);
@@ -87,12 +87,12 @@ export class PurgeSweep {
     for (const [digest, bytes] of removed) onRemoved(digest, bytes);
   }
 
-  async #staying(transaction: Transaction, unreferenced: ReadonlySet<Digest>): Promise<ReadonlySet<Digest>> {
+  async #findRetained(transaction: Transaction, unreferenced: ReadonlySet<Digest>): Promise<ReadonlySet<Digest>> {
     const staying = this.#digests.difference(unreferenced);
     for (const digest of unreferenced) if (!(await isStillGarbage(transaction, digest))) staying.add(digest);
     for (const digest of staying) {
       const content = await transaction.contentRow(digest);
-      if (content !== undefined) for (const child of namedIn(content, false)) staying.add(child);
+      if (content !== undefined) for (const child of referencedBy(content, false)) staying.add(child);
     }
     return staying;
   }

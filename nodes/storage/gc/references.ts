@@ -46,7 +46,7 @@ export async function findReferences(tableScan: TableScan, purging?: ReadonlySet
     const digest = keys.digestPart(key, 0);
     if (!live.has(digest) && purging?.has(digest) === true) return;
     const content = decodeContent(value);
-    for (const named of namedIn(content, live.has(digest))) {
+    for (const named of referencedBy(content, live.has(digest))) {
       needed.add(named);
       if (!isManifestMediaType(content.mediaType)) needed.add(named, ANY_REPOSITORY);
     }
@@ -81,7 +81,7 @@ export async function findIncomplete(view: View): Promise<Digest | undefined> {
 }
 
 /** Returns the digests that a stored manifest keeps from collection. A deleted manifest keeps only its children. */
-export function namedIn(content: ContentRow, isLive: boolean): readonly Digest[] {
+export function referencedBy(content: ContentRow, isLive: boolean): readonly Digest[] {
   return digestsIn(content, isLive).filter(isDigest);
 }
 

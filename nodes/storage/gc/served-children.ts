@@ -10,7 +10,7 @@ import { type ImageRoot, type ManifestName, RepositoryGraph } from "../images/re
 import type { MetadataReader } from "../reader/metadata-reader.ts";
 import type { TableScan } from "../rows/table-scan.ts";
 import type { FingerprintSet } from "./fingerprint-set.ts";
-import { namedIn } from "./references.ts";
+import { referencedBy } from "./references.ts";
 import { manifestNames, storedManifests } from "./tables.ts";
 
 /** Returns, by deleted index, one manifest below it that is still served although no tag or other index needs it. */
@@ -21,7 +21,7 @@ export async function findServedChildren(
 ): Promise<ReadonlyMap<Digest, ManifestName>> {
   const children = new Map<Digest, readonly Digest[]>();
   for await (const [digest, content] of storedManifests(tableScan)) {
-    const named = live.has(digest) ? [] : namedIn(content, false);
+    const named = live.has(digest) ? [] : referencedBy(content, false);
     if (named.length > 0) children.set(digest, named);
   }
 

@@ -75,7 +75,7 @@ export class Images {
   }
 
   /** Returns the manifests whose links have arrived without their bytes, each as an image that cannot be pulled here. */
-  async awaited(): Promise<readonly Image[]> {
+  async awaitedImages(): Promise<readonly Image[]> {
     const reader = new MetadataReader(this.#store);
     const images: Image[] = [];
     for await (const { key } of this.#store.rows(keys.WAITERS.all)) {
@@ -103,7 +103,7 @@ export class Images {
   async *containing(blob: Digest): AsyncGenerator<ImageRoot, void> {
     const reader = new MetadataReader(this.#store);
     let kept: { readonly repo: RepositoryName; readonly graph: RepositoryGraph } | undefined;
-    for await (const { repo, digest } of this.manifestsNaming(blob)) {
+    for await (const { repo, digest } of this.manifestsReferencing(blob)) {
       if (!(await reader.linksBlob(repo, blob))) continue;
       const graph = kept?.repo === repo ? kept.graph : this.graphOf(repo);
       const roots = await graph.rootsOf(digest);
@@ -113,7 +113,7 @@ export class Images {
     }
   }
 
-  async *manifestsNaming(blob: Digest): AsyncGenerator<ManifestName, void> {
+  async *manifestsReferencing(blob: Digest): AsyncGenerator<ManifestName, void> {
     for await (const { key } of this.#store.rows(keys.REFERENCES.under(blob))) {
       const [repo, digest] = [keys.repositoryPart(key, 1), keys.digestPart(key, 2)];
       if (digest !== blob) yield { repo, digest };
@@ -132,10 +132,10 @@ export class Images {
   }
 
   /** Returns the blobs that the upstream of a cached image has yet to send. No copy of them counts for that image. */
-  async unproven({ repo, blobs, cachedAtMs }: Image): Promise<ReadonlySet<Digest>> {
+  async unverifiedBlobs({ repo, blobs, cachedAtMs }: Image): Promise<ReadonlySet<Digest>> {
     if (cachedAtMs === undefined) return new Set();
     const digests = blobs.map(({ digest }) => digest);
-    return await new MetadataReader(this.#store).unprovenAmong(repo, digests);
+    return await new MetadataReader(this.#store).unverifiedAmong(repo, digests);
   }
 
   /** Returns those of the blobs that this node's metadata lists as stored here. */

@@ -2,11 +2,11 @@ import { decodeRegister } from "../../../shared/crdt/change.ts";
 import { wallMsOf } from "../../../shared/crdt/hlc.ts";
 import { winnerOf } from "../../../shared/crdt/register.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
-import { fromIndex } from "../registers/undeleted-index.ts";
+import { fromIndex } from "../registers/non-deleted-index.ts";
 import type { Row, Store, View } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
+import { rowsAt } from "./non-deleted-rows.ts";
 import type { ManifestName } from "./repository-graph.ts";
-import { rowsAt } from "./undeleted-rows.ts";
 
 export const PAGE_MANIFESTS = 256;
 

@@ -18,14 +18,14 @@ export type Pull = {
   readonly atMs: number;
 };
 
-export type Start = Pick<NodeIdentity, "origin" | "boot" | "nonce">;
+export type MemberBoot = Pick<NodeIdentity, "origin" | "boot" | "nonce">;
 
 /** Written at a clean stop, after all pulls have been stored. */
 export type PullCheckpoint = {
   readonly boot: number;
   readonly completeSinceMs: number;
   /** The latest known boot of each member, this node included. */
-  readonly starts: readonly Start[];
+  readonly starts: readonly MemberBoot[];
 };
 
 /** Returns Unix times in the order of `wanted`; 0 for no record. */

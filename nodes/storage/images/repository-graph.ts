@@ -62,7 +62,7 @@ const TAG_AUTHORS_MAX = 16;
 const PAGE_ROWS = 256;
 
 /** A manifest that the repository serves. */
-export type Linked = {
+export type LinkedManifest = {
   /** `undefined` if this release cannot read it. It has no parts then. */
   readonly manifest: Manifest | undefined;
   readonly size: number;
@@ -76,10 +76,10 @@ export class RepositoryGraph {
   readonly #reader: MetadataReader;
   readonly #repo: RepositoryName;
   /** A manifest is needed several times in a row, and is costly to parse. */
-  readonly #recent = new LRUCache<Digest, Linked>({ max: 16 });
+  readonly #recent = new LRUCache<Digest, LinkedManifest>({ max: 16 });
   /** A separate cache, so that the many children of a large index do not evict the index. */
-  readonly #recentLarge = new LRUCache<Digest, Linked>({ max: 4 });
-  readonly #reading = new Map<Digest, Promise<Linked | undefined>>();
+  readonly #recentLarge = new LRUCache<Digest, LinkedManifest>({ max: 4 });
+  readonly #reading = new Map<Digest, Promise<LinkedManifest | undefined>>();
   readonly #hasRows = new Map<keys.Key, Promise<boolean>>();
   /** By child, the parents missing from `keys.REFERENCES`: sparse ones pushed without it, and those of unknown types. */
   #unindexed: Promise<ReadonlyMap<Digest, readonly Digest[]>> | undefined;
@@ -124,14 +124,14 @@ export class RepositoryGraph {
     const cachedAtMs: number[] = [];
     const tops = new Set([digest]);
     for (const top of tops) {
-      for await (const part of this.#below(top, visited)) {
+      for await (const part of this.#walkParts(top, visited)) {
         if (part.state !== "linked") {
           if (top === digest) unserved.push(part);
           else if (part.kind === "blob") unservedAttached.push(part);
         } else if (part.kind === "blob") {
           blobs.set(part.digest, { digest: part.digest, size: part.size });
         } else {
-          const pushes = this.#known(part.digest)?.pushes ?? [];
+          const pushes = this.#getCached(part.digest)?.pushes ?? [];
           for (const { hlc } of pushes.filter(isFromUpstream)) cachedAtMs.push(wallMsOf(hlc));
           for (const attachment of await this.attachmentsOf(part.digest)) tops.add(attachment);
         }
@@ -147,11 +147,11 @@ export class RepositoryGraph {
    * Yields nothing for a manifest that is not served.
    */
   partsOf(digest: Digest): AsyncGenerator<Part, void> {
-    return this.#below(digest, new Set());
+    return this.#walkParts(digest, new Set());
   }
 
   /** Returns the parts that a manifest references directly. The manifest may be deleted. */
-  async directPartsOf(named: Pick<Linked, "manifest" | "absent">): Promise<readonly Part[]> {
+  async directPartsOf(named: Pick<LinkedManifest, "manifest" | "absent">): Promise<readonly Part[]> {
     const hasBlobRegisters = await this.#hasAny(keys.BLOB_REGISTERS.under(this.#repo));
     return await directParts({ reader: this.#reader, repo: this.#repo, hasBlobRegisters }, named);
   }
@@ -212,7 +212,7 @@ export class RepositoryGraph {
 
   /** Yields the served manifests that require a blob or a manifest. A base layer has very many: stop early. */
   async *parentsOf(part: Digest): AsyncGenerator<Digest, void> {
-    for await (const { key } of this.#paged(keys.REFERENCES.under(part, this.#repo))) {
+    for await (const { key } of this.#scanInPages(keys.REFERENCES.under(part, this.#repo))) {
       const parent = keys.digestPart(key, 2);
       // An explicitly linked blob is indexed as referencing itself.
       if (parent !== part) yield parent;
@@ -248,20 +248,21 @@ export class RepositoryGraph {
 
   /** Yields the register of every manifest that the repository has or had. */
   async *links(): AsyncGenerator<{ readonly digest: Digest; readonly register: Register }, void> {
-    for await (const { key, value } of this.#paged(keys.MANIFESTS.under(this.#repo))) {
+    for await (const { key, value } of this.#scanInPages(keys.MANIFESTS.under(this.#repo))) {
       yield { digest: keys.digestPart(key, 1), register: decodeRegister(value) };
     }
   }
 
   /** Returns `undefined` for a manifest that is deleted, or has not arrived completely. */
-  async linked(digest: Digest): Promise<Linked | undefined> {
-    const linked = this.#known(digest) ?? (await singleFlight(this.#reading, digest, () => this.#readLinked(digest)));
+  async linked(digest: Digest): Promise<LinkedManifest | undefined> {
+    const linked =
+      this.#getCached(digest) ?? (await singleFlight(this.#reading, digest, () => this.#readLinked(digest)));
     if (linked === undefined) return undefined;
     (linked.size > MANIFEST_INLINE_BYTES_MAX ? this.#recentLarge : this.#recent).set(digest, linked);
     return linked;
   }
 
-  #known(digest: Digest): Linked | undefined {
+  #getCached(digest: Digest): LinkedManifest | undefined {
     return this.#recent.get(digest) ?? this.#recentLarge.get(digest);
   }
 
@@ -286,7 +287,7 @@ export class RepositoryGraph {
     return awaited;
   }
 
-  async *#below(top: Digest, visited: Set<string>): AsyncGenerator<Part, void> {
+  async *#walkParts(top: Digest, visited: Set<string>): AsyncGenerator<Part, void> {
     // The same bytes may be a manifest in one place and a layer in another, and are stored once as each.
     const isFirst = ({ kind, digest }: Part): boolean => visited.size < visited.add(`${kind} ${digest}`).size;
     const size = (await this.linked(top))?.size;
@@ -305,7 +306,7 @@ export class RepositoryGraph {
   }
 
   /** An attachment is never idle: it is fetched completely, even if an index lists it. */
-  async #isIdlePlatform(digest: Digest, { manifest, pushes }: Linked): Promise<boolean> {
+  async #isIdlePlatform(digest: Digest, { manifest, pushes }: LinkedManifest): Promise<boolean> {
     if (manifest?.kind !== "image" || manifest.subject !== undefined || manifest.layers.length === 0) return false;
     return pushes.some(isFromUpstream) && (await platformUse(this.#reader, this.#repo, digest)) === "idle";
   }
@@ -364,7 +365,7 @@ export class RepositoryGraph {
     return { root: { repo, digest, tags, authors, writtenMs }, subjects };
   }
 
-  async #readLinked(digest: Digest): Promise<Linked | undefined> {
+  async #readLinked(digest: Digest): Promise<LinkedManifest | undefined> {
     const register = await this.#reader.register({ kind: "manifest", repo: this.#repo, digest });
     const link = winnerOf(register)?.value;
     if (link?.kind !== "manifest") return undefined;
@@ -382,7 +383,7 @@ export class RepositoryGraph {
   }
 
   /** No scan stays open between pages, so the caller may take its time. */
-  async *#paged(span: keys.KeySpan): AsyncGenerator<Row, void> {
+  async *#scanInPages(span: keys.KeySpan): AsyncGenerator<Row, void> {
     for (let { from } = span; ; ) {
       const rows = await Array.fromAsync(this.#reader.view.rows({ ...span, from }, { limit: PAGE_ROWS }));
       yield* rows;

@@ -20,7 +20,7 @@ import { firstMatch } from "../../../shared/policy/rule.ts";
 import type { Ages } from "../../protocol/ages.ts";
 import { decideRetention, NO_PULLS, type RepositoryFacts, type TagFacts } from "../../protocol/retention.ts";
 import { MetadataReader } from "../reader/metadata-reader.ts";
-import { readPasts, targetsOfMoves } from "../registers/former-tags.ts";
+import { readFormerTags, targetsOfMoves } from "../registers/former-tags.ts";
 import type { Move } from "../registers/history.ts";
 import { readHistory } from "../registers/history.ts";
 import { movesCompleteSinceMs } from "../registers/history-gaps.ts";
@@ -28,9 +28,9 @@ import type { Store, View } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
 import { decodeNumber, decodeTagRow, encodeNumber, type TagRow } from "../schema/rows.ts";
 import type { Transaction } from "../writer/transaction.ts";
+import { type NonDeletedRows, readNonDeletedRows } from "./non-deleted-rows.ts";
 import { RepositoryGraph, subjectOfTag } from "./repository-graph.ts";
 import { withExemptions } from "./retention-exemptions.ts";
-import { type UndeletedRows, undeletedRows } from "./undeleted-rows.ts";
 
 export type StoredFacts = RepositoryFacts & { readonly marks: ReadonlyMap<Digest, number> };
 
@@ -58,19 +58,19 @@ export async function readRetentionFacts(
   policy: Policy,
   signal: AbortSignal,
 ): Promise<StoredFacts | undefined> {
-  const read = async (rows?: UndeletedRows) => {
+  const read = async (rows?: NonDeletedRows) => {
     const scan = new RepositoryScan(view, repo, signal, rows);
     if (!(await scan.readManifests())) return undefined;
     const tags = await scan.readTags(policy, origin);
-    await scan.readPasts();
+    await scan.readFormerTags();
     const { manifests, gaps } = scan;
     return { repo, tags, manifests, gaps, marks: await scan.applyMarks() };
   };
-  const undeleted = await undeletedRows(view, repo);
-  const facts = await read(undeleted);
-  if (undeleted === undefined || facts === undefined) return facts;
+  const nonDeleted = await readNonDeletedRows(view, repo);
+  const facts = await read(nonDeleted);
+  if (nonDeleted === undefined || facts === undefined) return facts;
 
-  const { withUnknownTags } = undeleted;
+  const { withUnknownTags } = nonDeleted;
   const doubtful = [...facts.manifests].filter(
     ([digest, { firstPushMs }]) => firstPushMs <= facts.gaps.untilMs || withUnknownTags.has(digest),
   );
@@ -87,7 +87,7 @@ export async function readRetentionFacts(
 }
 
 /** `undefined` drops the mark. */
-export function putMark(
+export function putUntaggedMark(
   transaction: Transaction,
   repo: RepositoryName,
   digest: Digest,
@@ -107,24 +107,24 @@ class RepositoryScan {
   readonly #reader: MetadataReader;
   readonly #repo: RepositoryName;
   readonly #signal: AbortSignal;
-  readonly #undeleted: UndeletedRows | undefined;
+  readonly #nonDeleted: NonDeletedRows | undefined;
   /** The last change that may have left a manifest unreachable. */
   #changedMs: number;
   /** Moves before this time may be missing from the histories. */
   #trimmedMs = 0;
 
-  constructor(view: View, repo: RepositoryName, signal: AbortSignal, undeleted: UndeletedRows | undefined) {
+  constructor(view: View, repo: RepositoryName, signal: AbortSignal, nonDeleted: NonDeletedRows | undefined) {
     this.#reader = new MetadataReader(view);
     this.#repo = repo;
     this.#signal = signal;
-    this.#undeleted = undeleted;
-    this.#changedMs = undeleted?.lastDeleteMs ?? 0;
+    this.#nonDeleted = nonDeleted;
+    this.#changedMs = nonDeleted?.lastDeleteMs ?? 0;
   }
 
   async readManifests(): Promise<boolean> {
     const edges: (readonly [parent: string, child: Digest])[] = [];
     const graph = new RepositoryGraph(this.#reader.view, this.#repo);
-    for await (const { digest, register } of this.#undeleted?.links ?? graph.links()) {
+    for await (const { digest, register } of this.#nonDeleted?.links ?? graph.links()) {
       this.#signal.throwIfAborted();
       const link = winnerOf(register);
       if (link?.value.kind !== "manifest") {
@@ -157,7 +157,7 @@ class RepositoryScan {
     const repo = this.#repo;
     const tags: TagFacts[] = [];
     this.gaps.untilMs = await movesCompleteSinceMs(this.#reader.view);
-    for await (const { key, value } of this.#undeleted?.tags ?? this.#reader.view.rows(keys.TAGS.under(repo))) {
+    for await (const { key, value } of this.#nonDeleted?.tags ?? this.#reader.view.rows(keys.TAGS.under(repo))) {
       this.#signal.throwIfAborted();
       const tag = keys.tagPart(key, 1);
       const row = decodeTagRow(value);
@@ -179,8 +179,8 @@ class RepositoryScan {
     return tags;
   }
 
-  async readPasts(): Promise<void> {
-    for await (const past of readPasts(this.#reader.view, this.#repo, [...this.manifests.keys()])) {
+  async readFormerTags(): Promise<void> {
+    for await (const past of readFormerTags(this.#reader.view, this.#repo, [...this.manifests.keys()])) {
       const entry = this.manifests.get(past.digest);
       if (entry === undefined) continue;
       if ("firstPushMs" in past) entry.firstPushMs = Math.min(entry.firstPushMs, past.firstPushMs);

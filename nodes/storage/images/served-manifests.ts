@@ -8,13 +8,13 @@ import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { Store } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
 import { decodeContent } from "../schema/rows.ts";
-import type { Linked, ManifestName } from "./repository-graph.ts";
+import type { LinkedManifest, ManifestName } from "./repository-graph.ts";
 
 /** Parsing more at once would hold up requests. */
 const BATCH_MANIFESTS_MAX = 256;
 
 type Link = ManifestName & { readonly mediaType: string; readonly size: number; readonly hlc: Hlc };
-export type ServedManifest = Link & Pick<Linked, "manifest">;
+export type ServedManifest = Link & Pick<LinkedManifest, "manifest">;
 
 /** Yields batches in key order, for the repositories from `first` up to and including `last`. */
 export async function* servedManifests(

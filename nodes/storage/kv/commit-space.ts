@@ -23,11 +23,11 @@ export class CommitSpace {
   }
 
   /** Resolves when a batch may begin. @throws {DiskFullError} when it may not: nothing was written. */
-  async expectFor(writes: readonly KvWrite[]): Promise<void> {
+  async expectSpaceForBatch(writes: readonly KvWrite[]): Promise<void> {
     const bytes = sizeOf(writes);
-    if (await this.#has(bytes)) return;
+    if (await this.#hasSpaceFor(bytes)) return;
     await this.#reserve.release(RESERVE_PARTS_FOR_DELETES);
-    if (!(await this.#has(bytes))) throw new DiskFullError("no space left for the metadata");
+    if (!(await this.#hasSpaceFor(bytes))) throw new DiskFullError("no space left for the metadata");
   }
 
   /** Whether the disk is far from full. */
@@ -40,7 +40,7 @@ export class CommitSpace {
    * they would use up the reserve. It need not leave more, because a finished checkpoint frees space.
    * @throws {DiskFullError} when there is less.
    */
-  async expectBeside(bytes: number): Promise<void> {
+  async expectSpaceForCheckpoint(bytes: number): Promise<void> {
     await this.#reserve.measure();
     const hasSpace = this.#reserve.freeBytes() >= CHECKPOINT_HEADROOM_BYTES + bytes;
     if (!hasSpace) throw new DiskFullError("no space left for a checkpoint");
@@ -50,11 +50,11 @@ export class CommitSpace {
    * Runs `write`. On `DiskFullError`, after which an `undone` write has left nothing behind, releases the reserve and
    * retries. A `repeatable` write is retried after any error while the disk is full, which may have caused it.
    */
-  async writing(kind: "undone" | "repeatable", write: () => Promise<void>): Promise<void> {
+  async writeWithRetry(kind: "undone" | "repeatable", write: () => Promise<void>): Promise<void> {
     try {
       await write();
     } catch (cause) {
-      const isOutOfSpace = cause instanceof DiskFullError || (kind === "repeatable" && !(await this.#has(0)));
+      const isOutOfSpace = cause instanceof DiskFullError || (kind === "repeatable" && !(await this.#hasSpaceFor(0)));
       if (!isOutOfSpace || this.#reserve.heldBytes() === 0) throw cause;
       await this.#reserve.release();
       await write();
@@ -62,7 +62,7 @@ export class CommitSpace {
   }
 
   /** A batch is written twice: to the journal and to the store. */
-  async #has(bytes: number): Promise<boolean> {
+  async #hasSpaceFor(bytes: number): Promise<boolean> {
     await this.#reserve.measure();
     return this.#reserve.freeBytes() >= COMMIT_SPACE_BYTES + 2 * bytes;
   }

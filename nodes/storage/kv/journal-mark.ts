@@ -7,7 +7,7 @@ import { ByteReader, ByteWriter } from "../../../shared/encoding/bytes.ts";
 import { unlessThrows } from "../../../shared/unless.ts";
 import type { KvWrite } from "../../ports/kv.ts";
 import type { RowStore } from "../../ports/row-store.ts";
-import { DamagedRowError, seal, unseal } from "../schema/envelope.ts";
+import { addChecksum, DamagedRowError, verifyChecksum } from "../schema/envelope.ts";
 import { JOURNAL_MARK } from "../schema/keys.ts";
 
 export type JournalMark = {
@@ -20,15 +20,15 @@ export type JournalMark = {
 
 export function markWrite({ id, applied, flushed }: JournalMark): KvWrite {
   const value = new ByteWriter().writeBytes(id).writeVarint(applied).writeVarint(flushed).finish();
-  return { kind: "put", key: JOURNAL_MARK, value: seal(JOURNAL_MARK, value) };
+  return { kind: "put", key: JOURNAL_MARK, value: addChecksum(JOURNAL_MARK, value) };
 }
 
 /** Returns `undefined` when the store has no mark, or a damaged one. */
 export async function readMark(store: RowStore): Promise<JournalMark | undefined> {
-  const sealed = await store.get(JOURNAL_MARK);
-  if (sealed === undefined) return undefined;
+  const envelope = await store.get(JOURNAL_MARK);
+  if (envelope === undefined) return undefined;
   return unlessThrows(DamagedRowError, () => {
-    const reader = new ByteReader(unseal(JOURNAL_MARK, sealed));
+    const reader = new ByteReader(verifyChecksum(JOURNAL_MARK, envelope));
     return { id: reader.readBytes(), applied: reader.readVarint(), flushed: reader.readVarint() };
   });
 }

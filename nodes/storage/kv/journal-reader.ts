@@ -1,7 +1,7 @@
 /** Reads one journal file, and distinguishes corruption from a torn final append. See `journal-record.ts`. */
-import { decodeStart, HEAD_BYTES, headAt, type JournalRecord, linkAfter, recordAt } from "./journal-record.ts";
+import { decodeStart, HEADER_BYTES, headerAt, type JournalRecord, linkAfter, recordAt } from "./journal-record.ts";
 
-export type Found =
+export type ReadResult =
   /** `end` is the offset after the record. `isLinked`: it continues the hash chain, or is the file's first record. */
   | { readonly kind: "record"; readonly record: JournalRecord; readonly end: number; readonly isLinked: boolean }
   /** No intact record from offset `at` to the end of the file: the last append was interrupted. */
@@ -16,14 +16,14 @@ export type Found =
 export async function* readRecords(
   chunks: AsyncIterable<Uint8Array>,
   journal: Uint8Array,
-): AsyncGenerator<Found, void> {
-  const source = new Ahead(chunks);
+): AsyncGenerator<ReadResult, void> {
+  const source = new PeekableStream(chunks);
   let id = journal;
   let link: Uint8Array | undefined;
 
   try {
     while (!(await source.isAtEnd())) {
-      const record = await recordAhead(source, id);
+      const record = await peekRecord(source, id);
       if (record === undefined) {
         const lost = await bytesToNextRecord(source, id);
         if (lost === undefined) {
@@ -34,7 +34,7 @@ export async function* readRecords(
         source.skip(lost);
         continue;
       }
-      source.skip(HEAD_BYTES + record.payload.length);
+      source.skip(HEADER_BYTES + record.payload.length);
       const isLinked = link === undefined || Buffer.compare(record.previous, link) === 0;
       if (record.kind === "start") ({ id } = decodeStart(record.payload));
       // A file's start record is not part of the hash chain, so the chain does not depend on file boundaries.
@@ -47,32 +47,32 @@ export async function* readRecords(
   }
 }
 
-async function recordAhead(source: Ahead, id: Uint8Array): Promise<JournalRecord | undefined> {
-  const head = headAt(await source.peek(HEAD_BYTES), 0, id);
-  return head === undefined ? undefined : recordAt(await source.peek(HEAD_BYTES + head.length), 0, head, id);
+async function peekRecord(source: PeekableStream, id: Uint8Array): Promise<JournalRecord | undefined> {
+  const head = headerAt(await source.peek(HEADER_BYTES), 0, id);
+  return head === undefined ? undefined : recordAt(await source.peek(HEADER_BYTES + head.length), 0, head, id);
 }
 
 /**
  * Returns the distance to the next record, past a damaged one. If the damaged record's header is readable, it gives the
  * length; otherwise every offset is tried. Returns `undefined` when nothing follows.
  */
-async function bytesToNextRecord(source: Ahead, id: Uint8Array): Promise<number | undefined> {
-  const broken = headAt(await source.peek(HEAD_BYTES), 0, id);
+async function bytesToNextRecord(source: PeekableStream, id: Uint8Array): Promise<number | undefined> {
+  const broken = headerAt(await source.peek(HEADER_BYTES), 0, id);
   if (broken !== undefined) {
-    const length = HEAD_BYTES + broken.length;
+    const length = HEADER_BYTES + broken.length;
     // Appends are synced one by one, so a record that is followed by any bytes was once intact.
     return (await source.peek(length + 1)).length > length ? length : undefined;
   }
   const rest = await source.peekAll();
-  for (let at = 1; at + HEAD_BYTES <= rest.length; at += 1) {
-    const head = headAt(rest, at, id);
+  for (let at = 1; at + HEADER_BYTES <= rest.length; at += 1) {
+    const head = headerAt(rest, at, id);
     if (head !== undefined && head.kind !== "start" && recordAt(rest, at, head, id) !== undefined) return at;
   }
   return undefined;
 }
 
 /** A byte stream with lookahead. */
-class Ahead {
+class PeekableStream {
   readonly #chunks: AsyncIterator<Uint8Array>;
   #buffer = Buffer.alloc(0);
   #at = 0;

@@ -24,11 +24,11 @@ import { invariant } from "../../../shared/invariant.ts";
 import type { KvWrite } from "../../ports/kv.ts";
 
 export const LINK_BYTES = 16;
-export const HEAD_BYTES = 29;
+export const HEADER_BYTES = 29;
 export const JOURNAL_ID_BYTES = 16;
 
 const LENGTH_AT = 0;
-const HEAD_SUM_AT = 4;
+const HEADER_SUM_AT = 4;
 const PAYLOAD_SUM_AT = 8;
 const KIND_AT = 12;
 const PREVIOUS_AT = 13;
@@ -49,38 +49,46 @@ export function linkAfter({ kind, previous, payload }: JournalRecord): Uint8Arra
 /** `id` is the journal's id. It does not seed the checksums of a `start` record, from which readers learn it. */
 export function encodeRecord({ kind, previous, payload }: JournalRecord, id: Uint8Array): Uint8Array {
   invariant(previous.length === LINK_BYTES, "a link has its length");
-  const bytes = Buffer.allocUnsafe(HEAD_BYTES + payload.length);
+  const bytes = Buffer.allocUnsafe(HEADER_BYTES + payload.length);
   bytes.writeUInt32BE(payload.length, LENGTH_AT);
   bytes.writeUInt32BE(crc32(payload, saltOf(kind, id)), PAYLOAD_SUM_AT);
   bytes.writeUInt8(KINDS.indexOf(kind), KIND_AT);
   bytes.set(previous, PREVIOUS_AT);
-  bytes.writeUInt32BE(headSum(bytes, kind, id), HEAD_SUM_AT);
-  bytes.set(payload, HEAD_BYTES);
+  bytes.writeUInt32BE(headerSum(bytes, kind, id), HEADER_SUM_AT);
+  bytes.set(payload, HEADER_BYTES);
   return bytes;
 }
 
-export type Head = { readonly kind: RecordKind; readonly length: number };
+export type RecordHeader = { readonly kind: RecordKind; readonly length: number };
 
 /** Returns the record header at offset `at`; `undefined` when there is no valid header of this journal. */
-export function headAt(bytes: Buffer, at: number, id: Uint8Array): Head | undefined {
-  if (at + HEAD_BYTES > bytes.length) return undefined;
+export function headerAt(bytes: Buffer, at: number, id: Uint8Array): RecordHeader | undefined {
+  if (at + HEADER_BYTES > bytes.length) return undefined;
   const kind = KINDS[bytes.readUInt8(at + KIND_AT)];
   if (kind === undefined) return undefined;
-  const head = bytes.subarray(at, at + HEAD_BYTES);
-  if (head.readUInt32BE(HEAD_SUM_AT) !== headSum(head, kind, id)) return undefined;
-  return { kind, length: head.readUInt32BE(LENGTH_AT) };
+  const header = bytes.subarray(at, at + HEADER_BYTES);
+  if (header.readUInt32BE(HEADER_SUM_AT) !== headerSum(header, kind, id)) return undefined;
+  return { kind, length: header.readUInt32BE(LENGTH_AT) };
 }
 
-/** Returns the record whose header `headAt` has read; `undefined` when its payload is truncated or corrupt. */
-export function recordAt(bytes: Buffer, at: number, { kind, length }: Head, id: Uint8Array): JournalRecord | undefined {
-  const payload = bytes.subarray(at + HEAD_BYTES, at + HEAD_BYTES + length);
+/** Returns the record whose header `headerAt` has read; `undefined` when its payload is truncated or corrupt. */
+export function recordAt(
+  bytes: Buffer,
+  at: number,
+  { kind, length }: RecordHeader,
+  id: Uint8Array,
+): JournalRecord | undefined {
+  const payload = bytes.subarray(at + HEADER_BYTES, at + HEADER_BYTES + length);
   if (payload.length !== length) return undefined;
   if (bytes.readUInt32BE(at + PAYLOAD_SUM_AT) !== crc32(payload, saltOf(kind, id))) return undefined;
-  return { kind, previous: bytes.subarray(at + PREVIOUS_AT, at + HEAD_BYTES), payload };
+  return { kind, previous: bytes.subarray(at + PREVIOUS_AT, at + HEADER_BYTES), payload };
 }
 
-function headSum(head: Uint8Array, kind: RecordKind, id: Uint8Array): number {
-  return crc32(head.subarray(PAYLOAD_SUM_AT, HEAD_BYTES), crc32(head.subarray(0, HEAD_SUM_AT), saltOf(kind, id)));
+function headerSum(header: Uint8Array, kind: RecordKind, id: Uint8Array): number {
+  return crc32(
+    header.subarray(PAYLOAD_SUM_AT, HEADER_BYTES),
+    crc32(header.subarray(0, HEADER_SUM_AT), saltOf(kind, id)),
+  );
 }
 
 function saltOf(kind: RecordKind, id: Uint8Array): number {
@@ -88,18 +96,18 @@ function saltOf(kind: RecordKind, id: Uint8Array): number {
 }
 
 /** Payload of a `start` record: the journal that the file belongs to, and the first batch that can follow. */
-export type Start = { readonly id: Uint8Array; readonly next: number };
+export type StartPayload = { readonly id: Uint8Array; readonly next: number };
 
 const FORMAT = 1;
 /** Maximum size of a `start` record, with two numbers of up to eight bytes each. */
-export const START_BYTES_MAX: number = HEAD_BYTES + 8 + 1 + JOURNAL_ID_BYTES + 8;
+export const START_BYTES_MAX: number = HEADER_BYTES + 8 + 1 + JOURNAL_ID_BYTES + 8;
 
-export function encodeStart({ id, next }: Start): Uint8Array {
+export function encodeStart({ id, next }: StartPayload): Uint8Array {
   return new ByteWriter().writeVarint(FORMAT).writeBytes(id).writeVarint(next).finish();
 }
 
 /** @throws {MalformedBytesError} also for a format that this version does not know. */
-export function decodeStart(payload: Uint8Array): Start {
+export function decodeStart(payload: Uint8Array): StartPayload {
   const reader = new ByteReader(payload);
   const format = reader.readVarint();
   if (format !== FORMAT) throw new MalformedBytesError(`the journal has the format ${format}`);

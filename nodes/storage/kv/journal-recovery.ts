@@ -52,11 +52,11 @@ export type Recovered = {
 };
 
 type StoreWriter = Pick<RowStore, "write">;
-const NOWHERE: StoreWriter = { write: async () => await Promise.resolve() };
+const DRY_RUN: StoreWriter = { write: async () => await Promise.resolve() };
 
-type Opening = Pick<RowStoreDirectory, "open" | "replace">;
+type StoreOpener = Pick<RowStoreDirectory, "open" | "replace">;
 
-type Opened = JournalPart & { readonly id: Uint8Array | undefined; readonly link: Uint8Array };
+type OpenedPart = JournalPart & { readonly id: Uint8Array | undefined; readonly link: Uint8Array };
 
 export type RecoveryOptions = {
   /** Identity for a new journal, when there is none that can be continued. */
@@ -88,7 +88,11 @@ export async function recoverStore(
   }
 }
 
-async function recover(files: JournalFiles, place: Opening, { newId, isUsed }: RecoveryOptions): Promise<Recovered> {
+async function recover(
+  files: JournalFiles,
+  place: StoreOpener,
+  { newId, isUsed }: RecoveryOptions,
+): Promise<Recovered> {
   // The store comes first, because its lock protects the journal as well.
   const opened = await place.open();
   const parts = await openParts(files);
@@ -98,14 +102,14 @@ async function recover(files: JournalFiles, place: Opening, { newId, isUsed }: R
   const checkpoint = parts.findLast(({ kind }) => kind === "checkpoint");
   // If no journal file has a readable id, the one in the store's mark is used.
   const id = checkpoint?.id ?? parts.find((part) => part.id !== undefined)?.id ?? mark?.id ?? newId;
-  const newTail = (): Tail => new Tail(files, parts, id);
-  const why = whyRebuild(opened, mark, newTail());
+  const newReplayer = (): Replayer => new Replayer(files, parts, id);
+  const why = whyRebuild(opened, mark, newReplayer());
   const store = opened !== undefined && (why === undefined || (await isEmpty(opened))) ? opened : await place.replace();
-  const believed = why === undefined ? mark : undefined;
-  const { tail, gap } = await bringUpToDate(store, believed, newTail);
-  await tail.cutTorn();
+  const trustedMark = why === undefined ? mark : undefined;
+  const { replayer, gap } = await bringUpToDate(store, trustedMark, newReplayer);
+  await replayer.truncateTornAppend();
 
-  const { end, damage, lost = gap } = tail.outcome(believed);
+  const { end, damage, lost = gap } = replayer.outcome(trustedMark);
   // A process crashed while replacing the journal. Batches appended to a segment of the old one would be lost.
   const hasForeign = parts.some((part) => isForeign(part, id));
   const startsFresh = lost !== undefined || damage !== undefined || hasForeign;
@@ -113,11 +117,11 @@ async function recover(files: JournalFiles, place: Opening, { newId, isUsed }: R
     store,
     end: startsFresh ? { id: newId, seq: end.seq, link: FIRST_LINK } : end,
     parts: parts
-      .map(({ kind, number, name, size }) => ({ kind, number, name, size: tail.sizeOf(name) ?? size }))
+      .map(({ kind, number, name, size }) => ({ kind, number, name, size: replayer.sizeOf(name) ?? size }))
       .filter(({ size }) => size > 0),
     startsFresh,
     isMarked: why === undefined && !startsFresh,
-    report: { replayed: tail.replayed, rebuilt: why, lost, journalDamage: lost === undefined ? damage : undefined },
+    report: { replayed: replayer.replayed, rebuilt: why, lost, journalDamage: lost === undefined ? damage : undefined },
   };
 }
 
@@ -142,25 +146,25 @@ async function openStore(files: JournalFiles, place: RowStoreDirectory): Promise
 async function bringUpToDate(
   store: RowStore,
   mark: JournalMark | undefined,
-  newTail: () => Tail,
-): Promise<{ readonly tail: Tail; readonly gap?: string | undefined }> {
-  const first = newTail();
+  newReplayer: () => Replayer,
+): Promise<{ readonly replayer: Replayer; readonly gap?: string | undefined }> {
+  const first = newReplayer();
   if (mark === undefined) {
     await first.rebuild(store);
-    return { tail: first };
+    return { replayer: first };
   }
-  await first.replay(NOWHERE, mark.flushed);
+  await first.replay(DRY_RUN, mark.flushed);
   const gap = first.outcome(mark).lost;
   // After a regular stop nothing is left to write, and reading the last segment again would double the wait.
-  if (gap === undefined && first.replayed === 0) return { tail: first };
-  const tail = newTail();
-  await tail.replay(store, gap === undefined ? mark.flushed : mark.applied);
-  return { tail, gap };
+  if (gap === undefined && first.replayed === 0) return { replayer: first };
+  const replayer = newReplayer();
+  await replayer.replay(store, gap === undefined ? mark.flushed : mark.applied);
+  return { replayer, gap };
 }
 
 /** Handles a store without a journal: that of a new node, or one whose journal somebody has removed. */
 async function startJournal(
-  place: Opening,
+  place: StoreOpener,
   opened: RowStore | undefined,
   { mark, newId, isUsed }: RecoveryOptions & { readonly mark: JournalMark | undefined },
 ): Promise<Recovered> {
@@ -190,16 +194,20 @@ function whyLost(opened: RowStore | undefined, mark: JournalMark | undefined): s
   return "the journal is gone, and the store had not been flushed";
 }
 
-function whyRebuild(opened: RowStore | undefined, mark: JournalMark | undefined, tail: Tail): string | undefined {
+function whyRebuild(
+  opened: RowStore | undefined,
+  mark: JournalMark | undefined,
+  replayer: Replayer,
+): string | undefined {
   if (opened === undefined) return "it could not be opened";
   if (mark === undefined) return "it does not say how much of the journal is in it";
-  if (Buffer.compare(mark.id, tail.id) !== 0) return "it belongs to another journal";
-  return tail.reaches(mark.flushed) ? undefined : "the batches that follow its last flush are not in the journal";
+  if (Buffer.compare(mark.id, replayer.id) !== 0) return "it belongs to another journal";
+  return replayer.reaches(mark.flushed) ? undefined : "the batches that follow its last flush are not in the journal";
 }
 
 /** Lists the files with the identity and link from their first record, by number; a checkpoint precedes a segment. */
-async function openParts(files: JournalFiles): Promise<readonly Opened[]> {
-  const opened: Opened[] = [];
+async function openParts(files: JournalFiles): Promise<readonly OpenedPart[]> {
+  const opened: OpenedPart[] = [];
   const found = await files.list();
   if (found.some(({ name }) => name === CHECKPOINT_DRAFT)) await files.remove(CHECKPOINT_DRAFT);
   for (const part of found.flatMap((entry) => partOf(entry) ?? [])) {
@@ -219,7 +227,7 @@ async function openParts(files: JournalFiles): Promise<readonly Opened[]> {
 }
 
 /** Reports whether the file is left over from a replaced journal. A file with an unreadable id counts as ours. */
-function isForeign(part: Opened, id: Uint8Array): boolean {
+function isForeign(part: OpenedPart, id: Uint8Array): boolean {
   return part.id !== undefined && Buffer.compare(part.id, id) !== 0;
 }
 
@@ -248,12 +256,12 @@ async function isEmpty(store: RowStore): Promise<boolean> {
 }
 
 /** Replays the batches after a given one. */
-class Tail {
+class Replayer {
   readonly id: Uint8Array;
   replayed = 0;
   readonly #files: JournalFiles;
-  readonly #checkpoint: Opened | undefined;
-  readonly #segments: readonly Opened[];
+  readonly #checkpoint: OpenedPart | undefined;
+  readonly #segments: readonly OpenedPart[];
   /** Number of the last batch that the store has without the segments. */
   #from = 0;
   /** Number of the last batch in the store. */
@@ -266,7 +274,7 @@ class Tail {
   #lost: string | undefined;
   #damage: string | undefined;
 
-  constructor(files: JournalFiles, parts: readonly Opened[], id: Uint8Array) {
+  constructor(files: JournalFiles, parts: readonly OpenedPart[], id: Uint8Array) {
     this.#files = files;
     this.id = id;
     this.#checkpoint = parts.findLast(({ kind }) => kind === "checkpoint");
@@ -305,7 +313,7 @@ class Tail {
   }
 
   /** Truncates a torn append, which would look like corruption once another record follows it. */
-  async cutTorn(): Promise<void> {
+  async truncateTornAppend(): Promise<void> {
     if (this.#torn === undefined) return;
     const { name, at } = this.#torn;
     if (at === 0) await this.#files.remove(name);
@@ -327,7 +335,7 @@ class Tail {
     return { end, lost: this.#lost ?? (isInStore ? undefined : missing), damage: missing };
   }
 
-  async #loadCheckpoint(store: StoreWriter, { name }: Opened): Promise<void> {
+  async #loadCheckpoint(store: StoreWriter, { name }: OpenedPart): Promise<void> {
     let isWhole = false;
     for await (const found of readRecords(this.#files.read(name), this.id)) {
       if (found.kind !== "record" || !found.isLinked) {
@@ -340,8 +348,8 @@ class Tail {
     if (!isWhole) this.#lost ??= `${name} is cut short`;
   }
 
-  async #readSegment(store: StoreWriter, { name, number, size }: Opened, isLast: boolean): Promise<void> {
-    if (number > this.#seq + 1) this.#miss(number - 1, `the batches before ${name} are in no file`);
+  async #readSegment(store: StoreWriter, { name, number, size }: OpenedPart, isLast: boolean): Promise<void> {
+    if (number > this.#seq + 1) this.#recordMissing(number - 1, `the batches before ${name} are in no file`);
     // A segment may begin before the first wanted batch; up to there it is read only to verify the hash chain.
     let next = number;
     /** Set after a damaged record, until the number of the next one tells which batch it was. */
@@ -354,13 +362,14 @@ class Tail {
         const isAppend = isLast && !this.#files.hasGaps(name) && (found.at > 0 || size <= START_BYTES_MAX);
         if (isAppend) this.#torn = { name, at: found.at };
         else broken ??= `${name} is damaged at byte ${found.at}`;
-      } else if (found.record.kind === "start") this.#follow(found.record.previous, number - 1);
+      } else if (found.record.kind === "start") this.#continueChain(found.record.previous, number - 1);
       else {
         const { seq, writes } = decodeBatch(found.record.payload);
-        if (broken === undefined && !found.isLinked) this.#miss(seq, `batch ${seq} does not follow the one before it`);
+        if (broken === undefined && !found.isLinked)
+          this.#recordMissing(seq, `batch ${seq} does not follow the one before it`);
         if (seq > next) broken ??= `batch ${next} is missing in ${name}`;
         // If no number is missing, only the record that opens the file was damaged, and every batch is there.
-        if (broken !== undefined) this.#miss(seq > next ? seq - 1 : 0, broken);
+        if (broken !== undefined) this.#recordMissing(seq > next ? seq - 1 : 0, broken);
         broken = undefined;
         next = seq + 1;
         if (seq > this.#from) await this.#write(store, writes);
@@ -369,13 +378,13 @@ class Tail {
         this.#link = linkAfter(found.record);
       }
     }
-    if (broken !== undefined) this.#miss(next, broken);
+    if (broken !== undefined) this.#recordMissing(next, broken);
   }
 
   /** Verifies and adopts the hash chain value with which a segment continues after batch `seq`. */
-  #follow(link: Uint8Array, seq: number): void {
+  #continueChain(link: Uint8Array, seq: number): void {
     if (this.#link !== undefined && seq === this.#read && Buffer.compare(this.#link, link) !== 0) {
-      this.#miss(seq, `batch ${seq} is not the one that the next segment follows`);
+      this.#recordMissing(seq, `batch ${seq} is not the one that the next segment follows`);
     }
     this.#read = seq;
     this.#link = link;
@@ -386,7 +395,7 @@ class Tail {
     this.replayed += 1;
   }
 
-  #miss(seq: number, why: string): void {
+  #recordMissing(seq: number, why: string): void {
     if (seq > this.#from) this.#lost ??= why;
     else this.#damage ??= why;
   }

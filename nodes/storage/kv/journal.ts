@@ -96,7 +96,7 @@ export class Journal {
    * nothing more may be appended.
    */
   async append(writes: readonly KvWrite[]): Promise<void> {
-    const file = this.#file ?? (await this.#begin());
+    const file = this.#file ?? (await this.#beginSegment());
     const record = {
       kind: "batch",
       previous: this.#link,
@@ -121,21 +121,21 @@ export class Journal {
 
   /** Returns the last write to `key`, unless damage may hide it. Scans the whole journal; appends may continue. */
   async lastWriteTo(key: Uint8Array): Promise<KvWrite | undefined> {
-    return await this.#reading(async () => await this.#lastWriteTo(key));
+    return await this.#retryIfPruned(async () => await this.#lastWriteTo(key));
   }
 
   /**
    * Returns why the store could not be rebuilt from the journal, if it could not. Scans all files, and awaits `pause`
    * periodically; batches may be appended meanwhile.
    */
-  async damage(pause: () => Promise<void>): Promise<string | undefined> {
-    return await this.#reading(async () => {
+  async findDamage(pause: () => Promise<void>): Promise<string | undefined> {
+    return await this.#retryIfPruned(async () => {
       let seq = 0;
-      for (const part of this.#needed) {
+      for (const part of this.#partsForRebuild) {
         // Uses the current checkpoint, which may meanwhile have replaced the earlier segments.
         const covered = Math.max(seq, this.#checkpoint?.number ?? 0);
         if (followsGap(part, covered)) return `the batches before ${part.name} are in no file`;
-        const { bytes, batches } = await this.#wholeOf(part, pause);
+        const { bytes, batches } = await this.#intactPrefixOf(part, pause);
         if (bytes < part.size && this.#has(part)) return `${part.name} is damaged at byte ${bytes}`;
         if (part.kind === "segment") seq = part.number + batches - 1;
       }
@@ -149,23 +149,26 @@ export class Journal {
   }
 
   /** Measures the part of the file before its first damage. */
-  async #wholeOf({ name }: JournalPart, pause: () => Promise<void>): Promise<{ bytes: number; batches: number }> {
-    const whole = { bytes: 0, batches: 0 };
+  async #intactPrefixOf(
+    { name }: JournalPart,
+    pause: () => Promise<void>,
+  ): Promise<{ bytes: number; batches: number }> {
+    const intact = { bytes: 0, batches: 0 };
     try {
       for await (const found of readRecords(this.#files.read(name), this.id)) {
         if (found.kind !== "record" || !found.isLinked) break;
-        if (Math.floor(found.end / PAUSE_BYTES) > Math.floor(whole.bytes / PAUSE_BYTES)) await pause();
-        whole.bytes = found.end;
-        if (found.record.kind === "batch") whole.batches += 1;
+        if (Math.floor(found.end / PAUSE_BYTES) > Math.floor(intact.bytes / PAUSE_BYTES)) await pause();
+        intact.bytes = found.end;
+        if (found.record.kind === "batch") intact.batches += 1;
       }
     } catch (cause) {
       // A file that no longer exists has no intact prefix.
       if ((await this.#files.list()).some((file) => file.name === name)) throw cause;
     }
-    return whole;
+    return intact;
   }
 
-  async #reading<T>(read: () => Promise<T>): Promise<T> {
+  async #retryIfPruned<T>(read: () => Promise<T>): Promise<T> {
     while (true) {
       const parts = this.#parts;
       try {
@@ -181,7 +184,7 @@ export class Journal {
     let last: KvWrite | undefined;
     const [start, end] = [this.#checkpoint?.number ?? 0, this.#seq];
     let read = start;
-    for (const part of this.#needed) {
+    for (const part of this.#partsForRebuild) {
       // A later write may have been wherever batches are missing or damaged.
       if (followsGap(part, read)) last = undefined;
       for await (const found of readRecords(this.#files.read(part.name), this.id)) {
@@ -253,7 +256,7 @@ export class Journal {
   }
 
   /** The last checkpoint, then the segments. */
-  get #needed(): readonly JournalPart[] {
+  get #partsForRebuild(): readonly JournalPart[] {
     return this.#checkpoint === undefined ? this.#segments : [this.#checkpoint, ...this.#segments];
   }
 
@@ -265,7 +268,7 @@ export class Journal {
     return this.#parts.filter(({ kind }) => kind === "segment");
   }
 
-  async #begin(): Promise<JournalFile> {
+  async #beginSegment(): Promise<JournalFile> {
     const number = this.#seq + 1;
     const name = nameOf("segment", number);
     // A process that died before its first batch may have left a segment of this name without any batch.

@@ -30,9 +30,9 @@ import type { Ports } from "../../ports/ports.ts";
 import type { Reserve } from "../../ports/reserve.ts";
 import type { RowStore, RowStoreDirectory, SalvagedRows } from "../../ports/row-store.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
-import { salvaged } from "../repair/salvage.ts";
+import { salvageRows } from "../repair/salvage.ts";
 import { closeScans } from "../rows/close-scans.ts";
-import { DamagedRowError, isSealed, seal, unseal } from "../schema/envelope.ts";
+import { addChecksum, DamagedRowError, hasValidChecksum, verifyChecksum } from "../schema/envelope.ts";
 import { ALL, bytesOf, JOURNAL_MARK, keyOf, SUSPICION } from "../schema/keys.ts";
 import { commitInGroups } from "./commit-in-groups.ts";
 import { CommitSpace } from "./commit-space.ts";
@@ -59,7 +59,7 @@ export type JournaledKvDeps = Pick<Ports, "random" | "telemetry"> & {
   readonly spares?: AsyncIterable<SalvagedRows>;
   /** Whether earlier processes have written here, according to a source other than the store. */
   readonly isUsed?: boolean;
-  /** Verifies a stored value. Defaults to `isSealed`, since all metadata is checksummed. */
+  /** Verifies a stored value. Defaults to `hasValidChecksum`, since all metadata is checksummed. */
   readonly isValid?: (key: Uint8Array, value: Uint8Array) => boolean;
   /** Called when the store has returned a damaged row: others may be gone from it without a trace. */
   readonly onDamaged?: () => void;
@@ -83,9 +83,9 @@ export class JournaledKv implements Kv {
   readonly #live: LiveBytes;
   readonly #isValid: (key: Uint8Array, value: Uint8Array) => boolean;
   readonly #onDamaged: () => void;
-  readonly #turns = new Mutex();
+  readonly #writeMutex = new Mutex();
   /** Runs one search at a time, because each reads the whole journal. */
-  readonly #recoveries = new Mutex();
+  readonly #searchMutex = new Mutex();
   /** Journal searches by key: those in progress, and a negative cache of those that found nothing. */
   readonly #searches = new LRUCache<string, Search>({ maxSize: SEARCHED_BYTES_MAX });
   /** Number of the last batch that has been written to the store. */
@@ -95,7 +95,7 @@ export class JournaledKv implements Kv {
   #isFlushDue = false;
   #isJournalDamaged = false;
   #maintenance: Promise<void> | undefined;
-  #broken: unknown;
+  #failure: unknown;
   #onFailed: (cause: unknown) => void = () => undefined;
   #isClosed = false;
 
@@ -105,7 +105,7 @@ export class JournaledKv implements Kv {
     this.#journal = new Journal(deps.files, end, parts);
     this.#telemetry = deps.telemetry;
     this.#space = new CommitSpace(deps.reserve);
-    this.#isValid = deps.isValid ?? isSealed;
+    this.#isValid = deps.isValid ?? hasValidChecksum;
     this.#onDamaged = deps.onDamaged ?? (() => undefined);
     this.#segmentBytes = deps.segmentBytes ?? JOURNAL_SEGMENT_BYTES;
     this.#checkpointBytesMin = deps.checkpointBytesMin ?? JOURNAL_CHECKPOINT_BYTES_MIN;
@@ -121,7 +121,7 @@ export class JournaledKv implements Kv {
     const recovered = await recoverStore(deps.files, deps.place, { newId, isUsed: deps.isUsed ?? false });
     const kv = new JournaledKv(deps, recovered);
     try {
-      await kv.#settle(recovered);
+      await kv.#finishRecovery(recovered);
       // Also repeats a salvage that a crash interrupted: the `SUSPICION` row stays until the metadata is open.
       const isSuspect = (await recovered.store.get(bytesOf(SUSPICION))) !== undefined;
       if (isSuspect) await kv.#salvage(allRemains(deps));
@@ -129,7 +129,7 @@ export class JournaledKv implements Kv {
     } catch (cause) {
       kv.#isClosed = true;
       while (kv.#maintenance !== undefined) await kv.#maintenance;
-      await kv.#letGo();
+      await kv.#closeFiles();
       throw cause;
     }
     return kv;
@@ -140,9 +140,9 @@ export class JournaledKv implements Kv {
     try {
       value = await this.#store.get(key);
     } catch (cause) {
-      return await this.#recovered(key, this.#failedRead(cause));
+      return await this.#recoverRow(key, this.#handleReadError(cause));
     }
-    return value === undefined || this.#isValid(key, value) ? value : await this.#recovered(key, value);
+    return value === undefined || this.#isValid(key, value) ? value : await this.#recoverRow(key, value);
   };
 
   readonly getMany = async (keys: readonly Uint8Array[]): Promise<readonly (Uint8Array | undefined)[]> => {
@@ -150,19 +150,19 @@ export class JournaledKv implements Kv {
     try {
       values = await this.#store.getMany(keys);
     } catch (cause) {
-      this.#failedRead(cause);
+      this.#handleReadError(cause);
       // One row that can't be read fails them all, so each is read alone.
       return await Promise.all(keys.map(async (key) => await this.get(key)));
     }
     const repaired = [...values];
     for (const [index, key] of keys.entries()) {
       const value = values[index];
-      if (value !== undefined && !this.#isValid(key, value)) repaired[index] = await this.#recovered(key, value);
+      if (value !== undefined && !this.#isValid(key, value)) repaired[index] = await this.#recoverRow(key, value);
     }
     return repaired;
   };
 
-  readonly entries = (range: KvRange): KvEntries => this.#repaired(this.#rowsIn(range));
+  readonly entries = (range: KvRange): KvEntries => this.#repairEntries(this.#rowsIn(range));
 
   #rowsIn(range: KvRange): KvEntries {
     const isMarkAmong = Buffer.compare(range.from, JOURNAL_MARK) <= 0 && Buffer.compare(JOURNAL_MARK, range.to) < 0;
@@ -171,34 +171,34 @@ export class JournaledKv implements Kv {
     return withoutMark(this.#store.entries(range.limit === undefined ? range : { ...range, limit: limit + 1 }), limit);
   }
 
-  async *#repaired(entries: KvEntries): KvEntries {
+  async *#repairEntries(entries: KvEntries): KvEntries {
     try {
       for await (const group of entries) {
-        const isWhole = group.every(({ key, value }) => this.#isValid(key, value));
-        const repaired = isWhole ? group : await this.#repair(group);
+        const isIntact = group.every(({ key, value }) => this.#isValid(key, value));
+        const repaired = isIntact ? group : await this.#repair(group);
         if (repaired.length > 0) yield repaired;
       }
     } catch (cause) {
-      throw this.#failedRead(cause);
+      throw this.#handleReadError(cause);
     }
   }
 
   /** Ends all writing if `cause` says that the store can't read its files, and returns it. @throws any other `cause`. */
-  #failedRead(cause: unknown): DamagedRowError {
+  #handleReadError(cause: unknown): DamagedRowError {
     const damage = damageIn(cause);
     this.#fail(damage);
     return damage;
   }
 
   #fail(cause: unknown): void {
-    this.#broken ??= cause;
+    this.#failure ??= cause;
     this.#onFailed(cause);
   }
 
   async #repair(group: readonly KvEntry[]): Promise<readonly KvEntry[]> {
     const repaired: KvEntry[] = [];
     for (const { key, value } of group) {
-      const written = this.#isValid(key, value) ? value : await this.#recovered(key, value);
+      const written = this.#isValid(key, value) ? value : await this.#recoverRow(key, value);
       if (written !== undefined) repaired.push({ key, value: written });
     }
     return repaired;
@@ -210,17 +210,17 @@ export class JournaledKv implements Kv {
    * @returns the store's bytes when the journal does not have the row.
    * @throws {DamagedRowError} when the store has none either.
    */
-  async #recovered(key: Uint8Array, damaged: Damage): Promise<Uint8Array | undefined> {
+  async #recoverRow(key: Uint8Array, damaged: Damage): Promise<Uint8Array | undefined> {
     const name = keyOf(key);
     const known = this.#searches.get(name);
-    if (known !== undefined && isSame(damaged, known.damaged)) return readable(await known.found);
+    if (known !== undefined && isSame(damaged, known.damaged)) return throwIfDamaged(await known.found);
     const found = this.#search(key, damaged);
     const bytes = damaged instanceof DamagedRowError ? 0 : damaged.length;
     this.#searches.set(name, { damaged, found }, { size: name.length + bytes });
     let value: Damage | undefined;
     try {
       value = await found;
-      return readable(value);
+      return throwIfDamaged(value);
     } finally {
       if (value !== damaged) this.#searches.delete(name);
     }
@@ -228,7 +228,7 @@ export class JournaledKv implements Kv {
 
   /** Returns `damaged` itself when the journal does not have the row. */
   async #search(key: Uint8Array, damaged: Damage): Promise<Damage | undefined> {
-    return await this.#recoveries.run(async () => {
+    return await this.#searchMutex.run(async () => {
       const last = await this.#journal.lastWriteTo(key);
       const value = last?.kind === "put" ? last.value : undefined;
       const isKnown = last?.kind === "delete" || (value !== undefined && this.#isValid(key, value));
@@ -236,22 +236,22 @@ export class JournaledKv implements Kv {
       this.#telemetry.log("error", "a stored row is damaged", { key: Buffer.from(key).toString("latin1"), isKnown });
       if (!isKnown) return damaged;
       this.#onDamaged();
-      await this.#turns.run(async () => {
+      await this.#writeMutex.run(async () => {
         const isAsBefore = isSame(await this.#store.get(key).catch(damageIn), damaged);
-        if (isAsBefore && this.#broken === undefined && last !== undefined) await this.#store.write([last]);
+        if (isAsBefore && this.#failure === undefined && last !== undefined) await this.#store.write([last]);
       });
       return value;
     });
   }
 
   readonly commit = async (writes: readonly KvWrite[]): Promise<void> => {
-    await this.#turns.run(async () => {
-      this.#expectWhole();
-      await this.#space.expectFor(writes);
+    await this.#writeMutex.run(async () => {
+      this.#expectWritable();
+      await this.#space.expectSpaceForBatch(writes);
       const { seq } = this.#journal;
       try {
-        await this.#space.writing("undone", async () => await this.#journal.append(writes));
-        await this.#space.writing("repeatable", async () => await this.#store.write([...writes, this.#mark()]));
+        await this.#space.writeWithRetry("undone", async () => await this.#journal.append(writes));
+        await this.#space.writeWithRetry("repeatable", async () => await this.#store.write([...writes, this.#mark()]));
         this.#applied = this.#journal.seq;
         this.#live.note(writes);
         // The journal now has these rows, so failed searches for them are outdated.
@@ -265,7 +265,7 @@ export class JournaledKv implements Kv {
         const isRefused = this.#journal.seq === seq;
         if (isRefused && cause instanceof DiskFullError) throw cause;
         if (isRefused && cause instanceof TooManyFilesError) throw new DiskFullError(cause.message, { cause });
-        this.#broken = cause;
+        this.#failure = cause;
         if (!(cause instanceof DiskFullError)) throw cause;
         throw new DurabilityError("a batch is in the journal and not in the store", { cause });
       }
@@ -275,7 +275,7 @@ export class JournaledKv implements Kv {
 
   /** Reads the whole journal, waiting for `pause` periodically. If it is damaged, it is rewritten in the background. */
   async checkJournal(pause: () => Promise<void>): Promise<void> {
-    const why = await this.#journal.damage(pause);
+    const why = await this.#journal.findDamage(pause);
     if (why === undefined) return;
     this.#telemetry.count("meridian_storage_errors_total", { operation: "read-journal" });
     this.#telemetry.log("error", "the journal is damaged, and is written anew from the store", { why });
@@ -286,41 +286,41 @@ export class JournaledKv implements Kv {
 
   readonly onFailed = (listener: (cause: unknown) => void): void => {
     this.#onFailed = listener;
-    if (this.#broken !== undefined) listener(this.#broken);
+    if (this.#failure !== undefined) listener(this.#failure);
   };
 
   /** Flushes the store first, so that the next start has nothing to replay. */
   readonly close = async (): Promise<void> => {
     // The end of one flush may start the next.
     while (this.#maintenance !== undefined) await this.#maintenance;
-    await this.#turns.run(async () => {
+    await this.#writeMutex.run(async () => {
       if (this.#isClosed) return;
       this.#isClosed = true;
       try {
-        if (this.#broken === undefined && this.#flushed < this.#applied) {
+        if (this.#failure === undefined && this.#flushed < this.#applied) {
           await this.#flush();
           await this.#store.write([this.#mark()]);
         }
       } catch (cause) {
         // The journal has everything. Even a store that can't be written has to be closed, or nobody could repair it.
-        this.#tell("could not flush the metadata store", cause);
+        this.#logFailure("could not flush the metadata store", cause);
       }
-      await this.#letGo();
+      await this.#closeFiles();
     });
   };
 
   /** Closes the journal and the store without flushing: the next start reconciles them. */
-  async #letGo(): Promise<void> {
+  async #closeFiles(): Promise<void> {
     await this.#journal.close();
     await this.#store.close();
   }
 
   /** Makes durable what recovery has written, and continues the journal or begins a new one. */
-  async #settle({ startsFresh, isMarked }: Recovered): Promise<void> {
+  async #finishRecovery({ startsFresh, isMarked }: Recovered): Promise<void> {
     const { replayed, rebuilt, lost } = this.report;
     // Written first, so that the new journal contains it. Otherwise a crash could hide that rows were lost.
     const key = bytesOf(SUSPICION);
-    if (lost !== undefined) await this.#store.write([{ kind: "put", key, value: seal(key, Buffer.from(lost)) }]);
+    if (lost !== undefined) await this.#store.write([{ kind: "put", key, value: addChecksum(key, Buffer.from(lost)) }]);
     if (replayed > 0 || rebuilt !== undefined || startsFresh) await this.#flush();
     if (startsFresh) {
       // Damaged rows are copied as well: they are noticed when they are read, whereas a missing row is not.
@@ -335,7 +335,7 @@ export class JournaledKv implements Kv {
 
   /** Recovers from damaged stores the rows that are missing from the journal. */
   async #salvage(all: AsyncIterable<SalvagedRows>): Promise<void> {
-    const found = await commitInGroups(this, salvaged(all, this.#store, this.#telemetry));
+    const found = await commitInGroups(this, salvageRows(all, this.#store, this.#telemetry));
     this.#telemetry.log("info", "searched the damaged store for what the journal lacks", { found });
   }
 
@@ -352,33 +352,33 @@ export class JournaledKv implements Kv {
     return markWrite({ id, applied: seq, flushed: this.#flushed });
   }
 
-  #expectWhole(): void {
+  #expectWritable(): void {
     if (this.#isClosed) throw new Error("the store is closed");
-    if (this.#broken !== undefined) throw new Error("a batch before this one has failed", { cause: this.#broken });
+    if (this.#failure !== undefined) throw new Error("a batch before this one has failed", { cause: this.#failure });
   }
 
   /** Starts a background flush if one is due and none is running. */
   #maintain(): void {
-    if (!this.#isFlushDue || this.#maintenance !== undefined || this.#isClosed || this.#broken !== undefined) return;
-    this.#maintenance = this.#keep().finally(() => {
+    if (!this.#isFlushDue || this.#maintenance !== undefined || this.#isClosed || this.#failure !== undefined) return;
+    this.#maintenance = this.#flushAndCompact().finally(() => {
       this.#maintenance = undefined;
       this.#maintain();
     });
   }
 
   /** Flushes the store and compacts the journal. Never rejects: a permanent failure stops all writes. */
-  async #keep(): Promise<void> {
+  async #flushAndCompact(): Promise<void> {
     this.#isFlushDue = false;
     try {
       // A power failure may lose this flush's mark, so the batches since the previous flush must stay in the journal.
       const needed = this.#flushed;
-      await this.#space.expectFor([]);
+      await this.#space.expectSpaceForBatch([]);
       await this.#flushMarked();
-      await (this.#isJournalDamaged ? this.#rewrite() : this.#shorten(needed));
+      await (this.#isJournalDamaged ? this.#rewrite() : this.#compact(needed));
     } catch (cause) {
-      this.#tell("could not flush the metadata store", cause);
+      this.#logFailure("could not flush the metadata store", cause);
       // A transient failure is retried after the next full segment. A restart before then replays a little more.
-      if (!isPassing(cause)) this.#fail(cause);
+      if (!isTransient(cause)) this.#fail(cause);
     }
   }
 
@@ -386,7 +386,7 @@ export class JournaledKv implements Kv {
   async #flushMarked(): Promise<void> {
     try {
       await this.#flush();
-      await this.#turns.run(async () => await this.#store.write([this.#mark()]));
+      await this.#writeMutex.run(async () => await this.#store.write([this.#mark()]));
     } catch (cause) {
       throw new DurabilityError(`the store failed: ${String(cause)}`, { cause });
     }
@@ -403,8 +403,8 @@ export class JournaledKv implements Kv {
   async #rewrite(): Promise<void> {
     const { hasGaps } = this.#journal;
     await this.#expectSpaceForCheckpoint();
-    await this.#turns.run(async () => {
-      this.#expectWhole();
+    await this.#writeMutex.run(async () => {
+      this.#expectWritable();
       await this.#journal.endSegment();
       // Flushed twice: the next start must not only find all batches in the store, but also the mark that says so.
       await this.#flush();
@@ -420,7 +420,7 @@ export class JournaledKv implements Kv {
   }
 
   /** Replaces batches by a checkpoint when there are enough of them, except for those after `needed`. */
-  async #shorten(needed: number): Promise<void> {
+  async #compact(needed: number): Promise<void> {
     const { segments, checkpoint } = this.#journal.sizes;
     if (segments < Math.max(checkpoint, this.#checkpointBytesMin)) return;
     const outdated = Math.max(0, 1 - this.#live.estimate / (segments + checkpoint));
@@ -430,8 +430,8 @@ export class JournaledKv implements Kv {
       await this.#checkpoint();
     } catch (cause) {
       // A long journal does no harm. Compaction is retried after the next full segment.
-      if (!isPassing(cause) && !(cause instanceof DamagedRowError)) throw cause;
-      this.#tell("could not compact the journal", cause);
+      if (!isTransient(cause) && !(cause instanceof DamagedRowError)) throw cause;
+      this.#logFailure("could not compact the journal", cause);
       // Every retry would fail at this row until the store is repaired.
       if (cause instanceof DamagedRowError) this.#onDamaged();
       return;
@@ -442,19 +442,19 @@ export class JournaledKv implements Kv {
 
   /** The next checkpoint will be about as large as the last, unless the store has grown. @throws {DiskFullError} */
   async #expectSpaceForCheckpoint(): Promise<void> {
-    await this.#space.expectBeside(Math.max(this.#journal.sizes.checkpoint, this.#live.estimate));
+    await this.#space.expectSpaceForCheckpoint(Math.max(this.#journal.sizes.checkpoint, this.#live.estimate));
   }
 
   async #checkpoint(): Promise<void> {
-    const { end, rows } = await this.#turns.run(async () => {
+    const { end, rows } = await this.#writeMutex.run(async () => {
       await Promise.resolve();
       // A batch that failed may be in the journal and not in the store.
-      this.#expectWhole();
+      this.#expectWritable();
       // The scan is a snapshot: it does not show batches that are written from here on.
       return { end: this.#journal.end(), rows: this.#store.entries(ALL) };
     });
     try {
-      await this.#journal.checkpoint(end, putsOf(valid(this.#whileSpaceLasts(rows))));
+      await this.#journal.checkpoint(end, putsOf(verifyEntries(this.#whileSpaceLasts(rows))));
     } catch (cause) {
       // If nothing of the scan was read, it still holds its snapshot. An error from closing it is not the cause.
       await closeScans([rows]).catch(() => undefined);
@@ -466,15 +466,15 @@ export class JournaledKv implements Kv {
   async *#whileSpaceLasts(entries: KvEntries): KvEntries {
     try {
       for await (const group of entries) {
-        await this.#space.expectBeside(0);
+        await this.#space.expectSpaceForCheckpoint(0);
         yield group;
       }
     } catch (cause) {
-      throw this.#failedRead(cause);
+      throw this.#handleReadError(cause);
     }
   }
 
-  #tell(event: string, cause: unknown): void {
+  #logFailure(event: string, cause: unknown): void {
     this.#telemetry.count("meridian_storage_errors_total", { operation: "keep-journal" });
     this.#telemetry.log("error", event, { problem: String(cause) });
   }
@@ -488,7 +488,7 @@ async function* allRemains({ place, spares }: JournaledKvDeps): AsyncGenerator<S
 }
 
 /** Reports whether nothing was lost and a retry may succeed. */
-function isPassing(cause: unknown): boolean {
+function isTransient(cause: unknown): boolean {
   return cause instanceof DiskFullError || cause instanceof TooManyFilesError;
 }
 
@@ -499,7 +499,7 @@ function damageIn(cause: unknown): DamagedRowError {
 }
 
 /** Returns what can be read of a row. @throws {DamagedRowError} when the store can't read it */
-function readable(value: Damage | undefined): Uint8Array | undefined {
+function throwIfDamaged(value: Damage | undefined): Uint8Array | undefined {
   if (value instanceof DamagedRowError) throw value;
   return value;
 }
@@ -511,9 +511,9 @@ function isSame(present: Damage | undefined, before: Damage): boolean {
 }
 
 /** Checks every row, because damage must not be copied. @throws {DamagedRowError} */
-async function* valid(entries: KvEntries): KvEntries {
+async function* verifyEntries(entries: KvEntries): KvEntries {
   for await (const group of entries) {
-    for (const { key, value } of group) unseal(key, value);
+    for (const { key, value } of group) verifyChecksum(key, value);
     yield group;
   }
 }

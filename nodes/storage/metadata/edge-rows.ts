@@ -2,7 +2,7 @@
 import { type EdgeRecord, parseStoredEdgeRecord } from "../../../shared/api/edge-records.ts";
 import { bufferOf } from "../../../shared/encoding/bytes.ts";
 import type { Kv } from "../../ports/kv.ts";
-import { DamagedRowError, unlessDamaged, unseal } from "../schema/envelope.ts";
+import { DamagedRowError, unlessDamaged, verifyChecksum } from "../schema/envelope.ts";
 import * as keys from "../schema/keys.ts";
 import type { Transaction } from "../writer/transaction.ts";
 import type { Metadata } from "./metadata.ts";
@@ -14,7 +14,7 @@ export async function readEdgeRecords(kv: Kv, wallMs: number): Promise<readonly 
   const groups = await Array.fromAsync(kv.entries({ from: keys.bytesOf(from), to: keys.bytesOf(to) }));
   return groups.flat().flatMap(({ key, value }) => {
     try {
-      const stored = parseStoredEdgeRecord(bufferOf(unseal(key, value)).toString("utf8"));
+      const stored = parseStoredEdgeRecord(bufferOf(verifyChecksum(key, value)).toString("utf8"));
       if (stored === undefined) return [];
       return { ...stored.record, agoMs: stored.record.agoMs + Math.max(0, wallMs - stored.savedMs) };
     } catch (cause) {

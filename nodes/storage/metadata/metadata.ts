@@ -19,9 +19,9 @@ import type { OperationOutcomes } from "../../protocol/outcomes.ts";
 import type { Rate } from "../../protocol/token-bucket.ts";
 import { Lists } from "../reader/lists.ts";
 import { MetadataReader } from "../reader/metadata-reader.ts";
-import { keyed, MergeChange, rowsReadFor } from "../registers/merge-change.ts";
+import { MergeChange, rowsReadFor, withRowKey } from "../registers/merge-change.ts";
 import { OpLog } from "../replication/op-log.ts";
-import { readParked } from "../replication/parking.ts";
+import { readQuarantined } from "../replication/quarantine.ts";
 import type { UnappliedChanges } from "../replication/unapplied.ts";
 import { type Store, StoredView } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
@@ -73,8 +73,8 @@ export class Metadata {
   /** Reads what is durable. */
   readonly reader: MetadataReader;
   readonly lists: Lists;
-  /** The durable rows, for background work: see `RowCache.passing`. */
-  readonly passing: Store;
+  /** The durable rows, for background work: see `RowCache.bulkReads`. */
+  readonly bulkReads: Store;
   readonly changeLog: CommittedState["changeLog"];
   /** Changes that are stored and counted in the version vector, but could not be applied. */
   readonly unapplied: UnappliedChanges;
@@ -108,8 +108,9 @@ export class Metadata {
 
   readonly applyRemote: RemoteApplier["applyRemote"] = async (...args) => await this.#parts.remote.applyRemote(...args);
   readonly testApply: RemoteApplier["testApply"] = async () => await this.#parts.remote.testApply();
-  readonly parked: RemoteApplier["parked"] = () => this.#parts.remote.parked();
-  readonly onParked: RemoteApplier["onParked"] = (...args) => this.#parts.remote.onParked(...args);
+  readonly quarantined: RemoteApplier["quarantined"] = () => this.#parts.remote.quarantined();
+  readonly onQuarantineChanged: RemoteApplier["onQuarantineChanged"] = (...args) =>
+    this.#parts.remote.onQuarantineChanged(...args);
   readonly release: RemoteApplier["release"] = async (...args) => await this.#parts.remote.release(...args);
 
   readonly #deps: MetadataDeps;
@@ -124,7 +125,7 @@ export class Metadata {
     this.isNew = parts.identity.self.boot === 1;
     this.changeLog = parts.state.changeLog;
     this.reader = parts.reader;
-    this.passing = parts.state.stored.passing;
+    this.bulkReads = parts.state.stored.bulkReads;
     this.lists = new Lists(new StoredView(deps.kv));
     this.unapplied = parts.remote.unapplied;
   }
@@ -141,7 +142,7 @@ export class Metadata {
     const identity = new StoredIdentity({ ...common, closed }, self, state.upto(self.origin));
     const reader = new MetadataReader(stored);
     const source = new ReplicationSource({ kv, stored, reader, writer });
-    const remote = new RemoteApplier({ ...common, identity, opLogOpsMax, read }, await readParked(stored));
+    const remote = new RemoteApplier({ ...common, identity, opLogOpsMax, read }, await readQuarantined(stored));
     await remote.retryUnapplied();
     return new Metadata(deps, { state, writer, closed, identity, reader, source, remote });
   }
@@ -174,7 +175,7 @@ export class Metadata {
     } catch (cause) {
       if (!(cause instanceof WriteDeferredError)) throw cause;
       // Waits outside the transaction, because switching to a new origin needs the writer too.
-      await this.writeGate.resumed();
+      await this.writeGate.waitForResume();
       return await this.transact(actor, decide, expected);
     }
   }
@@ -184,7 +185,7 @@ export class Metadata {
     decide: (transaction: Transaction) => Promise<Result>,
     expected: readonly RegisterKey[],
   ): Promise<Recorded<Result>> {
-    const reads = rowsReadFor(expected.map((key) => keyed({ key, register: EMPTY_REGISTER, content: undefined })));
+    const reads = rowsReadFor(expected.map((key) => withRowKey({ key, register: EMPTY_REGISTER, content: undefined })));
     return await this.#parts.writer.run(
       async (rows) => {
         const transaction = new Transaction({
@@ -212,11 +213,11 @@ export class Metadata {
    * that also fails during any other write hold, and with `TOOMANYREQUESTS`.
    */
   async expectLinkable(repo: RepositoryName, digest: Digest): Promise<void> {
-    this.writeGate.expectNone("leaving");
-    if (this.writeGate.isFree && this.#writeRate.hasSpace) return;
+    this.writeGate.expectNoHold("leaving");
+    if (this.writeGate.isOpen && this.#writeRate.hasCapacity) return;
     if (winnerOf(await this.reader.register({ kind: "blob", repo, digest }))?.value.kind !== "removed") return;
-    this.writeGate.expectNone();
-    this.#writeRate.expectSpace();
+    this.writeGate.expectNoHold();
+    this.#writeRate.expectCapacity();
   }
 
   /**
@@ -242,7 +243,7 @@ export class Metadata {
 
   /** Drains the writer, then closes the store: a write of the closed timestamp's ceiling may be in flight, unawaited. */
   async close(): Promise<void> {
-    await this.#parts.writer.drained();
+    await this.#parts.writer.drain();
     await this.#deps.kv.close();
   }
 }

@@ -5,11 +5,11 @@ import type { Change } from "../../../shared/crdt/change.ts";
 import { TRANSACTIONS_PER_COMMIT_MAX } from "../../../shared/limits.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { OperationOutcomes, StorageCall } from "../../protocol/outcomes.ts";
-import type { Arrived } from "../replication/merge-remote.ts";
+import type { RemoteData } from "../replication/merge-remote.ts";
 import { MergeRemote, OwnPastError } from "../replication/merge-remote.ts";
 import { EquivocationError, OpLog } from "../replication/op-log.ts";
-import type { Parked } from "../replication/parking.ts";
-import { nameOfParked, readParked } from "../replication/parking.ts";
+import type { QuarantinedOrigin } from "../replication/quarantine.ts";
+import { quarantineKeyOf, readQuarantined } from "../replication/quarantine.ts";
 import { refusalReason } from "../replication/refusal-reason.ts";
 import type { Unapplied } from "../replication/unapplied.ts";
 import { ApplyError, readUnapplied, UnappliedChanges } from "../replication/unapplied.ts";
@@ -29,22 +29,22 @@ type RemoteApplierDeps = Pick<Ports, "clock" | "telemetry"> & {
 };
 
 const APPLY: StorageCall = { operation: "apply-changes", method: "applyRemote", isRemote: false };
-const NOTHING: Arrived = { kind: "live", changes: [] };
+const NOTHING: RemoteData = { kind: "live", changes: [] };
 
 export class RemoteApplier {
   readonly unapplied: UnappliedChanges;
   readonly #deps: RemoteApplierDeps;
-  #parked: ReadonlyMap<Origin, Parked>;
-  readonly #parkedListeners = new Set<() => void>();
+  #quarantined: ReadonlyMap<Origin, QuarantinedOrigin>;
+  readonly #quarantineListeners = new Set<() => void>();
   #releases = 0;
   readonly #releasedAt = new Map<Origin, number>();
   /** The last ops that this node failed to apply. Only ops are safe to apply at any later time. */
-  #failed: Arrived | undefined;
+  #failed: RemoteData | undefined;
 
-  constructor(deps: RemoteApplierDeps, parked: readonly Parked[]) {
+  constructor(deps: RemoteApplierDeps, quarantined: readonly QuarantinedOrigin[]) {
     this.#deps = deps;
     this.unapplied = new UnappliedChanges(deps.telemetry);
-    this.#parked = new Map(parked.map((one) => [one.origin, one]));
+    this.#quarantined = new Map(quarantined.map((one) => [one.origin, one]));
   }
 
   /**
@@ -54,14 +54,14 @@ export class RemoteApplier {
    * @throws {MalformedBytesError} when the peer's data is wrong, {OwnPastError} when it contains ops of this node that
    * are missing here; nothing of it is kept then.
    */
-  async applyRemote(arrived: Arrived): Promise<void> {
+  async applyRemote(arrived: RemoteData): Promise<void> {
     const { outcomes } = this.#deps;
     const attempt = outcomes?.begin(APPLY);
     let isOwnFault = false;
     try {
       await this.#apply(arrived);
     } catch (cause) {
-      isOwnFault = !isRightlyRefused(cause);
+      isOwnFault = !isInputError(cause);
       if (isOwnFault && arrived.kind === "ops") this.#failed = arrived;
       throw cause;
     } finally {
@@ -73,20 +73,20 @@ export class RemoteApplier {
   async testApply(): Promise<void> {
     const arrived = this.#failed;
     await this.#apply(arrived ?? NOTHING).catch((cause: unknown) => {
-      if (!isRightlyRefused(cause)) throw cause;
+      if (!isInputError(cause)) throw cause;
     });
     if (this.#failed === arrived) this.#failed = undefined;
   }
 
-  async #apply(arrived: Arrived): Promise<void> {
+  async #apply(arrived: RemoteData): Promise<void> {
     try {
-      await this.#merging(async (merger) => await merger.merge(arrived));
+      await this.#runMerge(async (merger) => await merger.merge(arrived));
     } catch (cause) {
       if (!(cause instanceof EquivocationError) || arrived.kind !== "ops") throw cause;
       // The transaction that detected the forked history was rolled back, so quarantining needs a new one.
-      await this.#merging(async (merger) => await merger.parkForked(cause, arrived.batch));
+      await this.#runMerge(async (merger) => await merger.quarantineFork(cause, arrived.batch));
     }
-    await this.#reloadParked();
+    await this.#reloadQuarantine();
   }
 
   /** Retries the changes that earlier processes could not apply: this release may understand them. */
@@ -104,8 +104,8 @@ export class RemoteApplier {
   }
 
   /** Returns the quarantined origins, as of the last durable batch. */
-  parked(): readonly Parked[] {
-    return [...this.#parked.values()];
+  quarantined(): readonly QuarantinedOrigin[] {
+    return [...this.#quarantined.values()];
   }
 
   /** Counts releases from quarantine. A catch-up session reads it when it begins, and passes it with its end frame. */
@@ -114,9 +114,9 @@ export class RemoteApplier {
   }
 
   /** Calls `listener` when the quarantined origins or their reasons change. Returns a function that unsubscribes. */
-  onParked(listener: () => void): () => void {
-    this.#parkedListeners.add(listener);
-    return () => this.#parkedListeners.delete(listener);
+  onQuarantineChanged(listener: () => void): () => void {
+    this.#quarantineListeners.add(listener);
+    return () => this.#quarantineListeners.delete(listener);
   }
 
   /**
@@ -126,24 +126,24 @@ export class RemoteApplier {
    * @returns whether the origin was quarantined.
    */
   async release(origin: Origin, isForced: boolean): Promise<boolean> {
-    const parked = this.#parked.get(origin);
-    if (parked === undefined) return false;
+    const quarantined = this.#quarantined.get(origin);
+    if (quarantined === undefined) return false;
     const releaseSome = async (merger: MergeRemote): Promise<boolean> => {
       this.#releases += 1;
       this.#releasedAt.set(origin, this.#releases);
       return await merger.release(origin, isForced);
     };
-    while (await this.#merging(releaseSome));
-    await this.#reloadParked();
+    while (await this.#runMerge(releaseSome));
+    await this.#reloadQuarantine();
     return true;
   }
 
   /** Runs `merge` in a transaction. If a change throws, retries change by change, and stores that one as unapplied. */
-  async #merging<Result>(merge: (merger: MergeRemote) => Promise<Result>, isCareful = false): Promise<Result> {
+  async #runMerge<Result>(merge: (merger: MergeRemote) => Promise<Result>, isolatesChanges = false): Promise<Result> {
     let held: readonly Unapplied[] = [];
     try {
       const result = await this.#deps.writer.run(async (rows) => {
-        const merger = this.#mergerFor(rows, isCareful);
+        const merger = this.#mergerFor(rows, isolatesChanges);
         const merged = await merge(merger);
         ({ held } = merger);
         return merged;
@@ -151,8 +151,8 @@ export class RemoteApplier {
       this.unapplied.add(held);
       return result;
     } catch (cause) {
-      if (!(cause instanceof ApplyError) || isCareful) throw cause;
-      return await this.#merging(merge, true);
+      if (!(cause instanceof ApplyError) || isolatesChanges) throw cause;
+      return await this.#runMerge(merge, true);
     }
   }
 
@@ -165,21 +165,21 @@ export class RemoteApplier {
     this.unapplied.add([held]);
   }
 
-  async #reloadParked(): Promise<void> {
-    if (!this.#deps.state.takeParkingChange()) return;
-    const summary = (): string => this.parked().map(nameOfParked).toSorted().join();
+  async #reloadQuarantine(): Promise<void> {
+    if (!this.#deps.state.takeQuarantineChange()) return;
+    const summary = (): string => this.quarantined().map(quarantineKeyOf).toSorted().join();
     const before = summary();
-    this.#parked = new Map((await readParked(this.#deps.state.stored)).map((one) => [one.origin, one]));
+    this.#quarantined = new Map((await readQuarantined(this.#deps.state.stored)).map((one) => [one.origin, one]));
     if (summary() === before) return;
-    for (const listener of this.#parkedListeners) listener();
+    for (const listener of this.#quarantineListeners) listener();
   }
 
-  #mergerFor(rows: Overlay, isCareful: boolean): MergeRemote {
+  #mergerFor(rows: Overlay, isolatesChanges: boolean): MergeRemote {
     const { state, identity } = this.#deps;
     return new MergeRemote({
       read: this.#deps.read,
       unapplied: this.unapplied.size,
-      isCareful,
+      isolatesChanges,
       rows,
       log: new OpLog(rows, this.#deps.opLogOpsMax),
       node: identity.self.node,
@@ -193,6 +193,6 @@ export class RemoteApplier {
 }
 
 /** Reports whether the error lies in the peer's data or this node's identity, and so is no failure of the applier. */
-function isRightlyRefused(cause: unknown): boolean {
+function isInputError(cause: unknown): boolean {
   return refusalReason(cause) !== undefined || cause instanceof OwnPastError || cause instanceof EquivocationError;
 }

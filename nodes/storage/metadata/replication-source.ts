@@ -81,9 +81,9 @@ export class ReplicationSource {
   }
 
   /** Reads a snapshot of all registers. `onSnapshot` is called at the moment it is taken, between two batches. */
-  async registers(begun: () => void = () => {}): Promise<AsyncIterable<RegisterRow>> {
+  async registers(onSnapshot: () => void = () => {}): Promise<AsyncIterable<RegisterRow>> {
     return await this.#deps.writer.runReadOnly(async () => {
-      begun();
+      onSnapshot();
       const scans = keys.allRegisters().map((span) => this.#deps.stored.rows(span));
       return await Promise.resolve(registersIn(scans));
     });

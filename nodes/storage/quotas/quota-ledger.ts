@@ -35,7 +35,7 @@ export class QuotaLedger {
   readonly id: string;
   readonly scope: string;
   /** Callers must hold this mutex around the methods. */
-  readonly queue = new Mutex();
+  readonly mutex = new Mutex();
   /** Unsaved rows, as text. The empty text deletes a row. */
   readonly edits = new Map<keys.Key, string>();
   usedBytes: number;
@@ -64,7 +64,7 @@ export class QuotaLedger {
   async count(names: readonly ManifestName[]): Promise<void> {
     const rows = names.map(({ repo, digest }) => keys.QUOTA_MANIFESTS.row(this.id, repo, digest));
     const [before, now] = await Promise.all([this.#read(rows), storedParts(this.#store, names)]);
-    const released = before.flatMap((text) => partsIn(text));
+    const released = before.flatMap((text) => parseParts(text));
     const counts = await this.#countsOf([...released, ...now.flat()].map(({ digest }) => digest));
 
     // Nothing is awaited from here on, so a checkpoint has all of these edits or none.
@@ -117,13 +117,14 @@ export class QuotaLedger {
 
   #replace(digest: Digest, before: Count, now: Count): void {
     this.usedBytes += sizeOf(now) - sizeOf(before);
-    if (textOf(now) !== textOf(before)) this.edits.set(keys.QUOTA_PARTS.row(this.id, digest), textOf(now));
+    if (formatCount(now) !== formatCount(before))
+      this.edits.set(keys.QUOTA_PARTS.row(this.id, digest), formatCount(now));
   }
 
   async #countsOf(digests: readonly Digest[]): Promise<ReadonlyMap<Digest, Count>> {
     const distinct = [...new Set(digests)];
     const texts = await this.#read(distinct.map((digest) => keys.QUOTA_PARTS.row(this.id, digest)));
-    return new Map(distinct.map((digest, index) => [digest, countIn(texts[index] ?? "")]));
+    return new Map(distinct.map((digest, index) => [digest, parseCount(texts[index] ?? "")]));
   }
 
   async #read(wanted: readonly keys.Key[]): Promise<readonly string[]> {
@@ -150,12 +151,12 @@ function sizeOf({ measured, references }: Count): number {
 }
 
 /** `MEASURED SIZE=REFERENCES …`, where the first may be empty. */
-function textOf({ measured, references }: Count): string {
+function formatCount({ measured, references }: Count): string {
   const stated = [...references].filter(([, number]) => number > 0).map((pair) => pair.join("="));
   return stated.length === 0 ? "" : [measured ?? "", ...stated].join(" ");
 }
 
-function countIn(text: string): Count {
+function parseCount(text: string): Count {
   const [measured = "", ...stated] = text.split(" ");
   const pairs = stated.map((pair) => pair.split("="));
   return {
@@ -164,7 +165,7 @@ function countIn(text: string): Count {
   };
 }
 
-function partsIn(text: string): readonly SizedBlob[] {
+function parseParts(text: string): readonly SizedBlob[] {
   const pairs = text.split(" ").map((pair) => pair.split("="));
   return pairs.flatMap(([digest = "", size]) => (isDigest(digest) ? [{ digest, size: Number(size) }] : []));
 }

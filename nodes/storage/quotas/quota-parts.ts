@@ -7,7 +7,7 @@ import { isSupported } from "../../../shared/oci/descriptor.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import { FingerprintSet } from "../gc/fingerprint-set.ts";
 import { manifestsAfter } from "../images/manifest-names.ts";
-import { type Linked, type ManifestName, RepositoryGraph, type SizedBlob } from "../images/repository-graph.ts";
+import { type LinkedManifest, type ManifestName, RepositoryGraph, type SizedBlob } from "../images/repository-graph.ts";
 import { MetadataReader } from "../reader/metadata-reader.ts";
 import type { Store } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
@@ -18,7 +18,7 @@ const MANIFESTS_AT_ONCE = 16;
 
 /** `isMeasured`: the size is that of stored bytes, not what a manifest says. */
 export type QuotaPart = SizedBlob & { readonly isMeasured: boolean };
-export type SizedManifest = ManifestName & Pick<Linked, "size" | "manifest">;
+export type SizedManifest = ManifestName & Pick<LinkedManifest, "size" | "manifest">;
 
 /** Uses a stored blob's real size, which a manifest may understate, unless that would reveal another repository's blob. */
 export async function partsOf(

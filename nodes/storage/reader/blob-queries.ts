@@ -92,7 +92,7 @@ export class BlobQueries extends ImageQueries {
   /** Reports whether `repo` has the blob: uploaded or mounted here, or referenced by a manifest, and not deleted since. */
   async linksBlob(repo: RepositoryName, digest: Digest): Promise<boolean> {
     const mark = winnerOf(await this.register({ kind: "blob", repo, digest }));
-    if (mark?.value.kind === "removed") return await this.#isNamedAfter(mark, repo, digest);
+    if (mark?.value.kind === "removed") return await this.#isReferencedAfter(mark, repo, digest);
     if ((await this.view.get(keys.BLOB_LINKS.row(repo, digest))) !== undefined) return true;
     for await (const _ of this.view.rows(keys.REFERENCES.under(digest, repo), { limit: 1 })) return true;
     return false;
@@ -104,20 +104,20 @@ export class BlobQueries extends ImageQueries {
     if ((await this.view.get(keys.BLOB_LINKS.row(repo, digest))) !== undefined) return "granted";
     // Cheapest first: one reference decides for a pushed repository, and the verification mark for most cached ones.
     const isGranted =
-      (await this.#isGrantedByNaming(repo, digest, { limit: 1 })) ||
-      (await this.isProven(repo, digest)) ||
-      (await this.#isGrantedByNaming(repo, digest));
+      (await this.#isGrantedByReference(repo, digest, { limit: 1 })) ||
+      (await this.isVerified(repo, digest)) ||
+      (await this.#isGrantedByReference(repo, digest));
     return isGranted ? "granted" : "unverified";
   }
 
-  async unprovenAmong(repo: RepositoryName, digests: readonly Digest[]): Promise<ReadonlySet<Digest>> {
-    const unproven = new Set<Digest>();
-    for (const digest of digests) if ((await this.accessTo(repo, digest)) === "unverified") unproven.add(digest);
-    return unproven;
+  async unverifiedAmong(repo: RepositoryName, digests: readonly Digest[]): Promise<ReadonlySet<Digest>> {
+    const unverified = new Set<Digest>();
+    for (const digest of digests) if ((await this.accessTo(repo, digest)) === "unverified") unverified.add(digest);
+    return unverified;
   }
 
   /** Reports whether the upstream of `repo` has sent the blob, or the blob is the well-known empty JSON object. */
-  async isProven(repo: RepositoryName, digest: Digest): Promise<boolean> {
+  async isVerified(repo: RepositoryName, digest: Digest): Promise<boolean> {
     if (digest === EMPTY_JSON) return true;
     for (const name of markNamesFor(repo, digest)) {
       const mark = winnerOf(await this.register({ kind: "document", collection: SENT_BLOBS.name, name }));
@@ -128,7 +128,7 @@ export class BlobQueries extends ImageQueries {
 
   /** Reports whether the blob has no verification mark, but is granted by a manifest that release 0.2.0 cached in `repo`. */
   async isCachedWithoutMark(repo: RepositoryName, digest: Digest): Promise<boolean> {
-    if (await this.isProven(repo, digest)) return false;
+    if (await this.isVerified(repo, digest)) return false;
     for await (const { key } of this.view.rows(keys.REFERENCES.under(digest, repo))) {
       const register = await this.register({ kind: "manifest", repo, digest: keys.digestPart(key, 2) });
       if (grantsBlobs({ ...register, versions: register.versions.filter(isFromUpstream) })) return true;
@@ -143,7 +143,7 @@ export class BlobQueries extends ImageQueries {
     }
   }
 
-  async #isGrantedByNaming(repo: RepositoryName, digest: Digest, options?: RowsOptions): Promise<boolean> {
+  async #isGrantedByReference(repo: RepositoryName, digest: Digest, options?: RowsOptions): Promise<boolean> {
     for await (const { key } of this.view.rows(keys.REFERENCES.under(digest, repo), options)) {
       const by = keys.digestPart(key, 2);
       if (by === digest || grantsBlobs(await this.register({ kind: "manifest", repo, digest: by }))) return true;
@@ -151,7 +151,7 @@ export class BlobQueries extends ImageQueries {
     return false;
   }
 
-  async namesBlob(repo: RepositoryName, digest: Digest): Promise<boolean> {
+  async referencesBlob(repo: RepositoryName, digest: Digest): Promise<boolean> {
     // One row may be the blob's link to itself.
     const rows = await Array.fromAsync(this.view.rows(keys.REFERENCES.under(digest, repo), { limit: 2 }));
     return rows.some(({ key }) => keys.digestPart(key, 2) !== digest);
@@ -168,8 +168,8 @@ export class BlobQueries extends ImageQueries {
   }
 
   /** Reports whether a manifest that references the blob was pushed after the delete, by a node that had not seen it. */
-  async #isNamedAfter(removal: Version, repo: RepositoryName, digest: Digest): Promise<boolean> {
-    for await (const version of this.#namings(repo, digest)) if (isLater(version, removal)) return true;
+  async #isReferencedAfter(removal: Version, repo: RepositoryName, digest: Digest): Promise<boolean> {
+    for await (const version of this.#referencingVersions(repo, digest)) if (isLater(version, removal)) return true;
     return false;
   }
 
@@ -180,12 +180,16 @@ export class BlobQueries extends ImageQueries {
   async blobAuthors(repo: RepositoryName, digest: Digest): Promise<readonly Author[]> {
     const authors = new Map<string, Author>();
     const sample = { limit: AUTHORS_SAMPLED_MAX };
-    for await (const { author } of this.#namings(repo, digest, sample)) authors.set(author.node, author);
+    for await (const { author } of this.#referencingVersions(repo, digest, sample)) authors.set(author.node, author);
     return [...authors.values()];
   }
 
   /** Yields the versions of the manifests in `repo` that reference the blob, and of the blob's explicit link. */
-  async *#namings(repo: RepositoryName, digest: Digest, options?: RowsOptions): AsyncGenerator<Version, void, void> {
+  async *#referencingVersions(
+    repo: RepositoryName,
+    digest: Digest,
+    options?: RowsOptions,
+  ): AsyncGenerator<Version, void, void> {
     for await (const { key } of this.view.rows(keys.REFERENCES.under(digest, repo), options)) {
       const by = keys.digestPart(key, 2);
       yield* (await this.register({ kind: by === digest ? "blob" : "manifest", repo, digest: by })).versions;

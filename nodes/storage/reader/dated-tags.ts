@@ -14,8 +14,8 @@ import { decodeTagRow } from "../schema/rows.ts";
 import type { Lists } from "./lists.ts";
 import { MetadataReader } from "./metadata-reader.ts";
 
-export const TAGS_KEPT_MAX = 200_000;
-export const REPOSITORIES_KEPT_MAX = 64;
+export const TAGS_CACHED_MAX = 200_000;
+export const REPOSITORIES_CACHED_MAX = 64;
 /** A repository with this many changes since its last listing is evicted from the cache. */
 const CHANGED_MAX = 1_000;
 const TAGS_PER_READ = 250;
@@ -28,19 +28,19 @@ export type DatedTag = {
 };
 
 /** `changed` has the tags that were written since the read of `tags` began. */
-type Kept = { readonly tags: Promise<readonly DatedTag[]>; readonly changed: Set<Tag> };
+type CacheEntry = { readonly tags: Promise<readonly DatedTag[]>; readonly changed: Set<Tag> };
 
 export class DatedTags {
   readonly #view: Store;
   readonly #lists: Lists;
   /** By repository, as `keys.groupOf` its tag keys. */
-  readonly #kept = new LRUCache<string, Kept>({ max: REPOSITORIES_KEPT_MAX, maxSize: TAGS_KEPT_MAX });
+  readonly #cache = new LRUCache<string, CacheEntry>({ max: REPOSITORIES_CACHED_MAX, maxSize: TAGS_CACHED_MAX });
 
   constructor(source: RowSource, lists: Lists) {
     this.#view = source.view;
     this.#lists = lists;
     source.onWritten((rows) => {
-      if (this.#kept.size > 0) for (const { key } of rows) this.#written(key);
+      if (this.#cache.size > 0) for (const { key } of rows) this.#markChanged(key);
     });
   }
 
@@ -49,19 +49,19 @@ export class DatedTags {
     const counts = await new MetadataReader(this.#view).repositoryRow(repo);
     const group = keys.groupOf(keys.TAGS.under(repo).from);
     invariant(group !== undefined, "the tags of a repository form a group");
-    const tags = this.#read(repo, this.#kept.get(group));
-    this.#kept.set(group, { tags, changed: new Set() }, { size: 1 + counts.tags });
+    const tags = this.#read(repo, this.#cache.get(group));
+    this.#cache.set(group, { tags, changed: new Set() }, { size: 1 + counts.tags });
     try {
       return await tags;
     } catch (cause) {
-      this.#kept.delete(group);
+      this.#cache.delete(group);
       throw cause;
     }
   }
 
-  async #read(repo: RepositoryName, kept: Kept | undefined): Promise<readonly DatedTag[]> {
-    const dated = kept === undefined ? [] : (await kept.tags).filter(({ tag }) => !kept.changed.has(tag));
-    const wanted = [...(kept?.changed ?? (await this.#lists.tags(repo, { limit: Number.POSITIVE_INFINITY })))];
+  async #read(repo: RepositoryName, cached: CacheEntry | undefined): Promise<readonly DatedTag[]> {
+    const dated = cached === undefined ? [] : (await cached.tags).filter(({ tag }) => !cached.changed.has(tag));
+    const wanted = [...(cached?.changed ?? (await this.#lists.tags(repo, { limit: Number.POSITIVE_INFINITY })))];
     for (let at = 0; at < wanted.length; at += TAGS_PER_READ) {
       const tags = wanted.slice(at, at + TAGS_PER_READ);
       const rows = await this.#view.getMany(tags.map((tag) => keys.TAGS.row(repo, tag)));
@@ -81,9 +81,9 @@ export class DatedTags {
     return dated;
   }
 
-  #written(key: keys.Key): void {
+  #markChanged(key: keys.Key): void {
     const group = keys.groupOf(key) ?? "";
-    const changed = this.#kept.peek(group)?.changed.add(keys.tagPart(keys.bytesOf(key), 1));
-    if (changed !== undefined && changed.size > CHANGED_MAX) this.#kept.delete(group);
+    const changed = this.#cache.peek(group)?.changed.add(keys.tagPart(keys.bytesOf(key), 1));
+    if (changed !== undefined && changed.size > CHANGED_MAX) this.#cache.delete(group);
   }
 }

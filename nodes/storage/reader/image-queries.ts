@@ -68,8 +68,8 @@ export class ImageQueries {
    * Reports whether listings of `repo` may omit a write of a relevant origin, because a manifest has not arrived. The
    * waiting write's sequence number is ignored: it may have replaced earlier writes that were never visible here.
    */
-  async listsLack(repo: RepositoryName, isMeant: (origin: Origin) => boolean): Promise<boolean> {
-    const isWrittenBy = ({ context }: Register): boolean => context.keys().some(isMeant);
+  async listingsMayOmit(repo: RepositoryName, isRelevant: (origin: Origin) => boolean): Promise<boolean> {
+    const isWrittenBy = ({ context }: Register): boolean => context.keys().some(isRelevant);
     for await (const { key } of this.view.rows(keys.WAITERS.all)) {
       const waiter = keys.waiterOf(key);
       if (waiter.kind !== "repository" || waiter.repo !== repo) continue;
@@ -136,13 +136,13 @@ export class ImageQueries {
     for await (const { key, value } of this.view.rows(keys.MANIFESTS.all)) {
       const digest = keys.digestPart(key, 1);
       const link = winnerOf(registerIn(keys.registerOfRow(key), value))?.value;
-      const isWanted = link?.kind === "manifest" ? link.size > bytesMin : await this.#isNamed(digest);
+      const isWanted = link?.kind === "manifest" ? link.size > bytesMin : await this.#isReferenced(digest);
       const size = isWanted ? (await this.content(digest))?.length : undefined;
       if (size !== undefined && size > bytesMin) yield { digest, size };
     }
   }
 
-  async #isNamed(digest: Digest): Promise<boolean> {
+  async #isReferenced(digest: Digest): Promise<boolean> {
     for await (const _ of this.view.rows(keys.REFERENCES.under(digest), { limit: 1 })) return true;
     return false;
   }

@@ -4,10 +4,16 @@
  */
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
-import { fromIndex, isShownTag } from "../registers/undeleted-index.ts";
+import { fromIndex, isVisibleTag } from "../registers/non-deleted-index.ts";
 import type { StoredView } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
-import { decodeReferrer, decodeRepository, type ReferrerRow, type RepositoryRow, showsTag } from "../schema/rows.ts";
+import {
+  decodeReferrer,
+  decodeRepository,
+  hasVisibleVersion,
+  type ReferrerRow,
+  type RepositoryRow,
+} from "../schema/rows.ts";
 
 /** `after` is exclusive and need not exist. */
 export type Page = { readonly after?: string | undefined; readonly limit: number };
@@ -26,9 +32,9 @@ export class Lists {
   /** Tags that resolve to a manifest, in byte order. */
   async tags(repo: RepositoryName, { after, limit }: Page): Promise<readonly Tag[]> {
     if (limit <= 0) return [];
-    const undeleted = keys.after(keys.NON_DELETED_TAGS.under(repo), after);
-    const indexed = await fromIndex(this.#view, async () => await this.#tagsIn(undeleted, isShownTag, limit));
-    return indexed ?? (await this.#tagsIn(keys.after(keys.TAGS.under(repo), after), showsTag, limit));
+    const nonDeleted = keys.after(keys.NON_DELETED_TAGS.under(repo), after);
+    const indexed = await fromIndex(this.#view, async () => await this.#tagsIn(nonDeleted, isVisibleTag, limit));
+    return indexed ?? (await this.#tagsIn(keys.after(keys.TAGS.under(repo), after), hasVisibleVersion, limit));
   }
 
   async #tagsIn(span: keys.KeySpan, isShown: (row: Uint8Array) => boolean, limit: number): Promise<readonly Tag[]> {

@@ -10,7 +10,7 @@ import { isImageMediaType } from "../../../shared/oci/media-types.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { RowSource, Store } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
-import { TAGS_KEPT_MAX } from "./dated-tags.ts";
+import { TAGS_CACHED_MAX } from "./dated-tags.ts";
 import { MetadataReader } from "./metadata-reader.ts";
 
 /** A repository with this many changes since its last listing is evicted from the cache. */
@@ -24,22 +24,22 @@ type VersionedManifest = {
 };
 
 /** `changed` has the manifests that were written since the read of `manifests` began. */
-type Kept = { readonly manifests: Promise<readonly VersionedManifest[]>; readonly changed: Set<Digest> };
+type CacheEntry = { readonly manifests: Promise<readonly VersionedManifest[]>; readonly changed: Set<Digest> };
 
 export class ManifestVersions {
   readonly #store: Store;
   readonly #reader: MetadataReader;
   /** By repository, as `keys.groupOf` its manifest keys. */
-  readonly #kept = new LRUCache<string, Kept>({ maxSize: TAGS_KEPT_MAX });
+  readonly #cache = new LRUCache<string, CacheEntry>({ maxSize: TAGS_CACHED_MAX });
 
   constructor(source: RowSource) {
     this.#store = source.view;
     this.#reader = new MetadataReader(source.view);
     source.onWritten((rows) => {
-      for (const { key } of this.#kept.size > 0 ? rows : []) {
+      for (const { key } of this.#cache.size > 0 ? rows : []) {
         const group = keys.groupOf(key) ?? "";
-        const changed = this.#kept.peek(group)?.changed.add(keys.digestPart(keys.bytesOf(key), 1));
-        if (changed !== undefined && changed.size > CHANGED_MAX) this.#kept.delete(group);
+        const changed = this.#cache.peek(group)?.changed.add(keys.digestPart(keys.bytesOf(key), 1));
+        if (changed !== undefined && changed.size > CHANGED_MAX) this.#cache.delete(group);
       }
     });
   }
@@ -48,14 +48,14 @@ export class ManifestVersions {
     const counts = await this.#reader.repositoryRow(repo);
     const group = keys.groupOf(keys.MANIFESTS.under(repo).from);
     invariant(group !== undefined, "the manifests of a repository form a group");
-    const kept = this.#kept.get(group);
-    const manifests = kept === undefined ? this.#readAll(repo) : this.#readChanges(repo, kept);
-    if (counts.manifests === 0) this.#kept.delete(group);
-    else this.#kept.set(group, { manifests, changed: new Set() }, { size: counts.manifests });
+    const cached = this.#cache.get(group);
+    const manifests = cached === undefined ? this.#readAll(repo) : this.#readChanges(repo, cached);
+    if (counts.manifests === 0) this.#cache.delete(group);
+    else this.#cache.set(group, { manifests, changed: new Set() }, { size: counts.manifests });
     try {
       return await manifests;
     } catch (cause) {
-      this.#kept.delete(group);
+      this.#cache.delete(group);
       throw cause;
     }
   }
@@ -70,7 +70,7 @@ export class ManifestVersions {
     return manifests;
   }
 
-  async #readChanges(repo: RepositoryName, { manifests, changed }: Kept): Promise<readonly VersionedManifest[]> {
+  async #readChanges(repo: RepositoryName, { manifests, changed }: CacheEntry): Promise<readonly VersionedManifest[]> {
     const before = await manifests;
     for (const { digest, entries } of before) if (entries === undefined) changed.add(digest);
     const after = before.filter(({ digest }) => !changed.has(digest));

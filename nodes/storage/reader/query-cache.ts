@@ -19,7 +19,7 @@ export type QueryCacheOptions<Answer> = {
   readonly bytesOf: (answer: Answer) => number;
 };
 
-type Kept<Answer> = { readonly answer: Answer; readonly readSet: ReadSet };
+type CacheEntry<Answer> = { readonly answer: Answer; readonly readSet: ReadSet };
 
 /** Approximate size of an answer and its bookkeeping without its bytes. */
 const ENTRY_BYTES = 1_024;
@@ -27,8 +27,8 @@ const ENTRY_BYTES = 1_024;
 export class QueryCache<Answer> {
   readonly #view: View;
   readonly #options: QueryCacheOptions<Answer>;
-  readonly #answers: LRUCache<string, Kept<Answer>>;
-  readonly #underWay = new Set<ReadSet>();
+  readonly #answers: LRUCache<string, CacheEntry<Answer>>;
+  readonly #inFlight = new Set<ReadSet>();
   readonly #byRow = new Map<string, Set<string>>();
   readonly #byGroup = new Map<string, Set<string>>();
 
@@ -37,9 +37,9 @@ export class QueryCache<Answer> {
     this.#options = options;
     this.#answers = new LRUCache({
       maxSize: options.bytesMax,
-      dispose: ({ readSet }, name) => this.#dropped(name, readSet),
+      dispose: ({ readSet }, name) => this.#unindex(name, readSet),
     });
-    source.onWritten((rows) => this.#written(rows));
+    source.onWritten((rows) => this.#invalidate(rows));
   }
 
   peek(name: string): Answer | undefined {
@@ -49,41 +49,41 @@ export class QueryCache<Answer> {
   /** Returns the cached result, or that of `compute`, which may depend on nothing but the rows and `name`. */
   async get(
     name: string,
-    workOut: (reader: MetadataReader) => Promise<Answer | undefined>,
+    compute: (reader: MetadataReader) => Promise<Answer | undefined>,
   ): Promise<Answer | undefined> {
-    const kept = this.peek(name);
-    if (kept !== undefined) return kept;
+    const cached = this.peek(name);
+    if (cached !== undefined) return cached;
 
     const readSet = new ReadSet(this.#view);
-    this.#underWay.add(readSet);
+    this.#inFlight.add(readSet);
     try {
-      const answer = await workOut(new MetadataReader(readSet));
-      if (answer !== undefined && readSet.isValid) this.#keep(name, answer, readSet);
+      const answer = await compute(new MetadataReader(readSet));
+      if (answer !== undefined && readSet.isValid) this.#store(name, answer, readSet);
       return answer;
     } finally {
-      this.#underWay.delete(readSet);
+      this.#inFlight.delete(readSet);
     }
   }
 
-  #keep(name: string, answer: Answer, readSet: ReadSet): void {
+  #store(name: string, answer: Answer, readSet: ReadSet): void {
     const bytes = ENTRY_BYTES + name.length + this.#options.bytesOf(answer);
     if (!this.#answers.set(name, { answer, readSet }, { size: bytes }).has(name)) return;
     for (const row of readSet.rowNames) addTo(this.#byRow, row, name);
     for (const group of readSet.groups) addTo(this.#byGroup, group, name);
   }
 
-  #written(rows: readonly Write[]): void {
-    if (this.#byRow.size + this.#byGroup.size + this.#underWay.size === 0) return;
+  #invalidate(rows: readonly Write[]): void {
+    if (this.#byRow.size + this.#byGroup.size + this.#inFlight.size === 0) return;
     for (const { key: row } of rows) {
       const group = groupOf(row);
-      for (const readSet of this.#underWay) readSet.changed(row, group);
+      for (const readSet of this.#inFlight) readSet.invalidateIfRead(row, group);
       for (const name of this.#byRow.get(row) ?? []) this.#answers.delete(name);
       if (group === undefined) continue;
       for (const name of this.#byGroup.get(group) ?? []) this.#answers.delete(name);
     }
   }
 
-  #dropped(name: string, readSet: ReadSet): void {
+  #unindex(name: string, readSet: ReadSet): void {
     for (const row of readSet.rowNames) removeFrom(this.#byRow, row, name);
     for (const group of readSet.groups) removeFrom(this.#byGroup, group, name);
   }
@@ -118,7 +118,7 @@ class ReadSet implements View {
     return this.#below.rows(span, options);
   }
 
-  changed(row: string, group: string | undefined): void {
+  invalidateIfRead(row: string, group: string | undefined): void {
     if (this.rowNames.has(row) || (group !== undefined && this.groups.has(group))) this.#isValid = false;
   }
 }

@@ -37,18 +37,18 @@ export class Counters {
     this.#rows.onUndone(() => this.#additions.pop());
   }
 
-  addToStateSum(kind: RegisterKind, more: bigint): void {
+  addToStateSum(kind: RegisterKind, delta: bigint): void {
     const sum = sumOfKind(kind);
-    this.#sums[sum] += more;
+    this.#sums[sum] += delta;
     this.#rows.onUndone(() => {
-      this.#sums[sum] -= more;
+      this.#sums[sum] -= delta;
     });
   }
 
   /** Writes what was added since the last call. */
   write(): void {
-    const [additions, more] = [this.#additions, this.#sums];
-    if (additions.length === 0 && more.stateSum === 0n && more.documentSum === 0n) return;
+    const [additions, delta] = [this.#additions, this.#sums];
+    if (additions.length === 0 && delta.stateSum === 0n && delta.documentSum === 0n) return;
     const byRepository = Map.groupBy(additions, ({ repo }) => repo);
     this.#rows.expect([keys.COUNTERS, ...byRepository.keys().map((repo) => keys.REPOSITORIES.row(repo))]);
     const row = this.#rows.at(keys.COUNTERS);
@@ -56,13 +56,13 @@ export class Counters {
     let { repositories } = before;
     for (const [repo, own] of byRepository) repositories += this.#writeRepository(repo, own);
     const tags = additions.reduce((sum, addition) => sum + addition.tags, before.tags);
-    const stateSum = BigInt.asUintN(SUM_BITS, before.stateSum + more.stateSum);
-    const documentSum = BigInt.asUintN(SUM_BITS, before.documentSum + more.documentSum);
+    const stateSum = BigInt.asUintN(SUM_BITS, before.stateSum + delta.stateSum);
+    const documentSum = BigInt.asUintN(SUM_BITS, before.documentSum + delta.documentSum);
     this.#rows.put(keys.COUNTERS, encodeCounters({ repositories, tags, stateSum, documentSum }));
 
     [this.#additions, this.#sums] = [[], { stateSum: 0n, documentSum: 0n }];
     this.#rows.onUndone(() => {
-      [this.#additions, this.#sums] = [additions, more];
+      [this.#additions, this.#sums] = [additions, delta];
     });
   }
 

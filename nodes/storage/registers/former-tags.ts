@@ -14,7 +14,7 @@ import type { Overlay, Row, View } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
 import { decodeMove, decodeNumber, encodeNumber } from "../schema/rows.ts";
 
-type Past = { readonly digest: Digest } & ({ readonly tag: Tag } | { readonly firstPushMs: number });
+type FormerTagOrFirstPush = { readonly digest: Digest } & ({ readonly tag: Tag } | { readonly firstPushMs: number });
 
 /** Inside `Overlay.decide`. Until a manifest is written a second time, its register tells the first push. */
 export function recordFirstPush(
@@ -38,18 +38,19 @@ export async function* targetsOfMoves(view: View, repo: RepositoryName, tag: Tag
 }
 
 /** Yields former tags and first pushes of at least `digests`. One scan, unless deleted manifests have left many rows. */
-export async function* readPasts(
+export async function* readFormerTags(
   view: View,
   repo: RepositoryName,
   digests: readonly Digest[],
-): AsyncGenerator<Past, void> {
+): AsyncGenerator<FormerTagOrFirstPush, void> {
   const limit = digests.length + 1;
-  const first = await Array.fromAsync(view.rows(keys.FORMER_TAGS.under(repo), { limit }), pastIn);
+  const first = await Array.fromAsync(view.rows(keys.FORMER_TAGS.under(repo), { limit }), decodeRow);
   if (first.length < limit) return yield* first;
-  for (const digest of digests) yield* await Array.fromAsync(view.rows(keys.FORMER_TAGS.under(repo, digest)), pastIn);
+  for (const digest of digests)
+    yield* await Array.fromAsync(view.rows(keys.FORMER_TAGS.under(repo, digest)), decodeRow);
 }
 
-function pastIn({ key, value }: Row): Past {
+function decodeRow({ key, value }: Row): FormerTagOrFirstPush {
   const digest = keys.digestPart(key, 1);
   return value.length === 0 ? { digest, tag: keys.tagPart(key, 2) } : { digest, firstPushMs: decodeNumber(value) };
 }

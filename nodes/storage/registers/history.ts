@@ -81,7 +81,7 @@ function replacedTrimmed(rows: readonly MoveRow[], index: number): boolean {
 
 /** Returns the moves as they are kept, newest first. */
 export async function readMoves(view: View, { repo, tag }: TagName, row: TagRow): Promise<readonly MoveRow[]> {
-  if (row.moves === 0) return impliedBy(row);
+  if (row.moves === 0) return impliedMoves(row);
   const stored = view.rows(keys.MOVES.under(repo, tag), { reverse: true });
   return withoutEarlierRepeats(await Array.fromAsync(stored, ({ value }) => decodeMove(value))).slice(0, MOVES_KEPT);
 }
@@ -106,17 +106,17 @@ export function recordMoves(rows: Overlay, name: TagName, row: TagRow, arrived: 
   if (before.context.size === 0) return undefined;
   if (row.moves === 0 && Buffer.compare(encodeRegister(before), encodeRegister(arrived)) === 0) return undefined;
   const rowOf = ({ at, dot }: MoveRow): keys.Key => keys.moveRow(name.repo, name.tag, at, dot);
-  const implied = impliedBy(row);
+  const implied = impliedMoves(row);
   for (const move of implied) rows.put(rowOf(move), encodeMove(move));
   // A version that is new to this node is not in its history either.
   const isNew = (move: MoveRow): boolean => !isCovered(move.dot, before.context) || rows.at(rowOf(move)) === undefined;
   const added = movesOf(before, arrived).filter(isNew);
   for (const move of added) rows.put(rowOf(move), encodeMove(move));
   const more = implied.length + added.length;
-  return more === 0 ? undefined : trimmed(rows, name, row.moves + more);
+  return more === 0 ? undefined : trimHistory(rows, name, row.moves + more);
 }
 
-export function impliedBy({ register, moves }: TagRow): readonly MoveRow[] {
+export function impliedMoves({ register, moves }: TagRow): readonly MoveRow[] {
   return moves === 0 ? movesOf(EMPTY_REGISTER, register) : [];
 }
 
@@ -149,7 +149,7 @@ function seenBefore({ versions, context }: Register): Context {
 }
 
 /** If `moves` exceeds the limit, removes earlier repeats and then the oldest moves. @returns how many are left. */
-export function trimmed(rows: Overlay, { repo, tag }: TagName, moves: number): number {
+export function trimHistory(rows: Overlay, { repo, tag }: TagName, moves: number): number {
   if (moves <= MOVES_KEPT + HISTORY_SLACK) return moves;
   const stored = rows.in(keys.MOVES.under(repo, tag)).map(({ value }) => decodeMove(value));
   const counted = withoutEarlierRepeats(stored.toReversed());
@@ -170,7 +170,7 @@ function movesIn(rows: readonly MoveRow[], winner: Version | undefined): readonl
     seen === undefined ? undefined : rows.slice(index + 1).find(({ dot }) => isCovered(dot, seen)),
   );
   const outcomeOf = (row: MoveRow, index: number): Move["outcome"] => {
-    if (winner !== undefined && standsFor(row, winner)) return "current";
+    if (winner !== undefined && represents(row, winner)) return "current";
     if (isFromUpstream(row)) return "replaced";
     if (
       isByRetention(row) &&
@@ -194,7 +194,7 @@ function movesIn(rows: readonly MoveRow[], winner: Version | undefined): readonl
 }
 
 /** With a skewed clock, the history may keep an earlier repeat of a push, which then represents the later ones. */
-function standsFor(row: MoveRow, version: Version): boolean {
+function represents(row: MoveRow, version: Version): boolean {
   return (
     sameDot(version.dot, row.dot) || isSameRepeat(row, { to: targetOf(version), repeats: repeatsOf(version.value) })
   );

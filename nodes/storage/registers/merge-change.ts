@@ -39,13 +39,13 @@ import { encodeContent, encodeReferrer, encodeTagRow, referrerRowOf, type TagRow
 import { Counters } from "./counters.ts";
 import { recordFirstPush } from "./former-tags.ts";
 import { recordMoves } from "./history.ts";
+import { indexLink, indexTag, indexUnlink } from "./non-deleted-index.ts";
 import { isPartKey, notePending } from "./pending-deletes.ts";
-import { indexLink, indexTag, indexUnlink } from "./undeleted-index.ts";
 
 /** A change with its register's row key, built once: V8 would hash and intern every new copy of the string. */
 export type KeyedChange = { readonly change: Change; readonly rowKey: keys.Key };
 
-export function keyed(change: Change): KeyedChange {
+export function withRowKey(change: Change): KeyedChange {
   return { change, rowKey: keys.registerRow(change.key) };
 }
 
@@ -55,7 +55,7 @@ export class MergeChange {
   readonly #reader: RowReader;
   readonly #counters: Counters;
   /** Memoizes whether manifests are served: most tags of a batch point to the same few manifests. */
-  readonly #counting = new Map<RepositoryName, Map<Digest, boolean>>();
+  readonly #servedCache = new Map<RepositoryName, Map<Digest, boolean>>();
   /** The manifest that was parsed last: a new one is needed for its children, and right after that for its blobs. */
   #parsed: { readonly digest: Digest; readonly mediaType: string; readonly manifest: Manifest | undefined } | undefined;
 
@@ -83,7 +83,7 @@ export class MergeChange {
         const moves = recordMoves(this.#rows, change.key, row, change.register);
         if (!isChanged && moves === undefined) return transition;
         const written = { register: after, visible: row.visible, moves: moves ?? row.moves };
-        return { ...transition, isNewConflict: this.#tagWritten(change.key, rowKey, row, written) };
+        return { ...transition, isNewConflict: this.#writeTag(change.key, rowKey, row, written) };
       }
       case "manifest": {
         const { key, content } = change;
@@ -91,15 +91,15 @@ export class MergeChange {
         // first.
         const isFirst = before.versions.length === 0;
         if (content !== undefined && isFirst) this.storeContent(key.digest, content, mediaTypeOf(after));
-        if (isChanged) this.#linkWritten(key.repo, key.digest, before, after);
+        if (isChanged) this.#writeLink(key.repo, key.digest, before, after);
         if (content !== undefined && !isFirst) this.storeContent(key.digest, content);
         if (!isFirst) this.#keepLastLink(key.repo, key.digest, after, [before, change.register]);
         const isSparse = absentPartsOf(before).length + absentPartsOf(after).length > 0;
-        if (isChanged && isSparse) this.#sparseLinkWritten(key.repo, key.digest);
+        if (isChanged && isSparse) this.#updateSparseLink(key.repo, key.digest);
         return transition;
       }
       case "blob":
-        if (isChanged) this.#blobMarked(change.key.repo, change.key.digest, after);
+        if (isChanged) this.#writeBlobRegister(change.key.repo, change.key.digest, after);
         return transition;
       case "document":
         if (isChanged) this.#rows.put(rowKey, encodeRegister(after));
@@ -117,8 +117,8 @@ export class MergeChange {
     const key = encodeKey(name);
     this.#rows.replaced({ scope: scopeOf(name), key, before, after });
     this.#indexLive(key, old, merged);
-    const more = sha128(key, after) - (before === undefined ? 0n : sha128(key, before));
-    this.#counters.addToStateSum(name.kind, more);
+    const delta = sha128(key, after) - (before === undefined ? 0n : sha128(key, before));
+    this.#counters.addToStateSum(name.kind, delta);
     return true;
   }
 
@@ -138,7 +138,7 @@ export class MergeChange {
 
     const mediaType = this.#mediaTypeOf(digest) ?? linkedAs ?? mediaTypeByShape(bytes) ?? "";
     this.#rows.put(keys.CONTENTS.row(digest), encodeContent({ bytes, mediaType, isComplete: false }));
-    this.#completeWhatCan(digest);
+    this.#propagateCompleteness(digest);
   }
 
   /** Returns the media type according to a repository that waits for the bytes; `undefined` when none waits yet. */
@@ -160,27 +160,27 @@ export class MergeChange {
   }
 
   /** A new write of a link may have other absent parts than the last. */
-  #sparseLinkWritten(repo: RepositoryName, digest: Digest): void {
-    if (!this.#reader.hasManifest(repo, digest)) return this.#completeWhatCan(digest);
+  #updateSparseLink(repo: RepositoryName, digest: Digest): void {
+    if (!this.#reader.hasManifest(repo, digest)) return this.#propagateCompleteness(digest);
     for (const part of this.#absentParts(repo, digest)) this.#rows.delete(keys.REFERENCES.row(part, repo, digest));
-    this.#startCounting(repo, digest);
+    this.#startServing(repo, digest);
   }
 
   /** Marks the manifest as complete if it is, and then every index that this completes. */
-  #completeWhatCan(digest: Digest): void {
+  #propagateCompleteness(digest: Digest): void {
     const candidates: Digest[] = [digest];
     for (let next = candidates.pop(); next !== undefined; next = candidates.pop()) {
       const content = this.#reader.contentRow(next);
       if (content === undefined || content.isComplete || !this.#hasAllChildren(next)) continue;
 
       this.#rows.put(keys.CONTENTS.row(next), encodeContent({ ...content, isComplete: true }));
-      this.#forgetCounting();
+      this.#clearServedCache();
       for (const { key } of this.#rows.in(keys.WAITERS.under(next))) {
         const waiter = keys.waiterOf(key);
         if (waiter.kind === "tags") continue;
         this.#rows.delete(keys.waitRow(next, waiter));
         if (waiter.kind === "index") candidates.push(waiter.digest);
-        else this.#startCounting(waiter.repo, next);
+        else this.#startServing(waiter.repo, next);
       }
     }
   }
@@ -199,14 +199,14 @@ export class MergeChange {
     return missing.length === 0;
   }
 
-  #linkWritten(repo: RepositoryName, digest: Digest, before: Register, after: Register): void {
+  #writeLink(repo: RepositoryName, digest: Digest, before: Register, after: Register): void {
     this.#rows.put(keys.MANIFESTS.row(repo, digest), encodeRegister(after));
-    this.#forgetCounting();
+    this.#clearServedCache();
     this.#unmarkGarbage(digest);
     const wasLinked = winnerOf(before)?.value.kind === "manifest";
     const isLinked = winnerOf(after)?.value.kind === "manifest";
     // The delete arrived before the link. A tag that waits for the manifest must stop resolving to its previous target.
-    if (!isLinked && before.versions.length === 0) this.#showTagsWaiting(repo, digest);
+    if (!isLinked && before.versions.length === 0) this.#refreshWaitingTags(repo, digest);
     recordFirstPush(this.#rows, { repo, digest }, before, after);
     if (!isLinked) indexUnlink(this.#rows, repo, digest, winnerOf(after)?.hlc);
     else if (!wasLinked) indexLink(this.#rows, repo, digest, before.versions.length === 0);
@@ -223,9 +223,9 @@ export class MergeChange {
       if (isLinked) this.#rows.put(row, NO_BYTES);
       else this.#rows.delete(row);
       // Until the bytes arrive, a tag's visible version depends on whether they are still awaited.
-      this.#showTagsWaiting(repo, digest);
-    } else if (isLinked) this.#startCounting(repo, digest);
-    else this.#stopCounting(repo, digest);
+      this.#refreshWaitingTags(repo, digest);
+    } else if (isLinked) this.#startServing(repo, digest);
+    else this.#stopServing(repo, digest);
   }
 
   /** An undelete needs the media type and the absent parts. The link may arrive after its delete. */
@@ -236,7 +236,7 @@ export class MergeChange {
   }
 
   /** An explicitly linked blob needs no manifest: it is indexed as if it referenced itself. */
-  #blobMarked(repo: RepositoryName, digest: Digest, after: Register): void {
+  #writeBlobRegister(repo: RepositoryName, digest: Digest, after: Register): void {
     this.#rows.put(keys.registerRow({ kind: "blob", repo, digest }), encodeRegister(after));
     this.#unmarkGarbage(digest);
     const own = keys.REFERENCES.row(digest, repo, digest);
@@ -249,10 +249,10 @@ export class MergeChange {
     this.#rows.delete(keys.GARBAGE_MARKS.row(digest));
   }
 
-  #startCounting(repo: RepositoryName, digest: Digest): void {
+  #startServing(repo: RepositoryName, digest: Digest): void {
     const manifest = this.#manifest(digest);
     const absent = this.#absentParts(repo, digest);
-    for (const named of namesOf(manifest)) {
+    for (const named of referencesOf(manifest)) {
       if (!absent.includes(named)) this.#rows.put(keys.REFERENCES.row(named, repo, digest), NO_BYTES);
     }
     if (manifest?.subject !== undefined) {
@@ -260,18 +260,18 @@ export class MergeChange {
       const row = encodeReferrer(referrerRowOf(manifest, digest, size));
       this.#rows.put(keys.REFERRERS.row(repo, manifest.subject.digest, digest), row);
     }
-    this.#showTagsWaiting(repo, digest);
+    this.#refreshWaitingTags(repo, digest);
   }
 
-  #stopCounting(repo: RepositoryName, digest: Digest): void {
+  #stopServing(repo: RepositoryName, digest: Digest): void {
     this.#rows.delete(keys.ANNOUNCED.row(repo, digest));
     const manifest = this.#manifest(digest);
-    for (const named of namesOf(manifest)) {
+    for (const named of referencesOf(manifest)) {
       this.#rows.delete(keys.REFERENCES.row(named, repo, digest));
       this.#unmarkGarbage(named);
     }
     if (manifest?.subject !== undefined) this.#rows.delete(keys.REFERRERS.row(repo, manifest.subject.digest, digest));
-    this.#showTagsAt(repo, digest);
+    this.#refreshTagsAt(repo, digest);
   }
 
   /**
@@ -279,15 +279,15 @@ export class MergeChange {
    * row. Nearly every push finds in memory that there is none; the scan for tags would cost more than the rest of the
    * push.
    */
-  #showTagsWaiting(repo: RepositoryName, digest: Digest): void {
+  #refreshWaitingTags(repo: RepositoryName, digest: Digest): void {
     const row = keys.waitRow(digest, { kind: "tags", repo });
     if (this.#rows.at(row) === undefined) return;
     this.#rows.delete(row);
-    this.#showTagsAt(repo, digest);
+    this.#refreshTagsAt(repo, digest);
   }
 
-  #showTagsAt(repo: RepositoryName, digest: Digest): void {
-    const tags = this.#reader.tagsNaming(repo, digest);
+  #refreshTagsAt(repo: RepositoryName, digest: Digest): void {
+    const tags = this.#reader.tagsPointingTo(repo, digest);
     this.#rows.expect(tags.map((tag) => keys.TAGS.row(repo, tag)));
     for (const tag of tags) {
       const rowKey = keys.TAGS.row(repo, tag);
@@ -297,7 +297,7 @@ export class MergeChange {
   }
 
   /** Writes the tag, and reports whether concurrent writes have begun to disagree about it. */
-  #tagWritten({ repo, tag }: TagName, rowKey: keys.Key, before: TagRow, after: TagRow): boolean {
+  #writeTag({ repo, tag }: TagName, rowKey: keys.Key, before: TagRow, after: TagRow): boolean {
     this.#putTag({ repo, tag }, rowKey, before, after);
 
     const wasDisputed = hasConflict(before.register);
@@ -319,10 +319,10 @@ export class MergeChange {
     this.#indexTag(repo, tag, before, row);
     this.#rows.put(rowKey, encodeTagRow(row));
     if (visible === undefined || before.visible === undefined) indexTag(this.#rows, { repo, tag }, row, before);
-    const more = (visible === undefined ? 0 : 1) - (before.visible === undefined ? 0 : 1);
-    if (more < 0) this.#rows.delete(keys.PULLS.row(repo, tag));
-    if (more < 0) this.#rows.delete(keys.OTHER_USES.row(repo, tag, "push"));
-    if (more !== 0) this.#counters.add({ repo, manifests: 0, tags: more });
+    const delta = (visible === undefined ? 0 : 1) - (before.visible === undefined ? 0 : 1);
+    if (delta < 0) this.#rows.delete(keys.PULLS.row(repo, tag));
+    if (delta < 0) this.#rows.delete(keys.OTHER_USES.row(repo, tag, "push"));
+    if (delta !== 0) this.#counters.add({ repo, manifests: 0, tags: delta });
   }
 
   /** Indexes the tag under each manifest that it may resolve to, so that it is updated when one arrives or is deleted. */
@@ -334,7 +334,7 @@ export class MergeChange {
       this.#rows.delete(keys.TAGS_BY_MANIFEST.row(repo, digest, tag));
       const waiting = keys.waitRow(digest, { kind: "tags", repo });
       const isAwaited = this.#rows.at(waiting) !== undefined;
-      if (isAwaited && this.#reader.tagsNaming(repo, digest).length === 0) this.#rows.delete(waiting);
+      if (isAwaited && this.#reader.tagsPointingTo(repo, digest).length === 0) this.#rows.delete(waiting);
     }
     for (const digest of present) {
       if (!old.includes(digest)) this.#rows.put(keys.TAGS_BY_MANIFEST.row(repo, digest, tag), NO_BYTES);
@@ -345,24 +345,24 @@ export class MergeChange {
   #visibleOf(repo: RepositoryName, { register, visible }: TagRow): Version | undefined {
     for (const version of latestFirst(register)) {
       if (version.value.kind !== "tag") return undefined;
-      if (this.#counts(repo, version)) return version;
+      if (this.#isServed(repo, version)) return version;
       const link = winnerOf(this.#reader.register({ kind: "manifest", repo, digest: version.value.digest }));
       if (link?.value.kind === "removed") return undefined;
     }
     // No manifest of the register is served yet: the previous target stays visible, if it can still be served.
-    return visible !== undefined && this.#counts(repo, visible) ? visible : undefined;
+    return visible !== undefined && this.#isServed(repo, visible) ? visible : undefined;
   }
 
-  #counts(repo: RepositoryName, { value }: Version): boolean {
+  #isServed(repo: RepositoryName, { value }: Version): boolean {
     if (value.kind !== "tag") return false;
-    const known = this.#counting.getOrInsertComputed(repo, () => new Map());
+    const known = this.#servedCache.getOrInsertComputed(repo, () => new Map());
     return known.getOrInsertComputed(value.digest, (digest) => this.#reader.hasManifest(repo, digest));
   }
 
   /** Must follow every write of a link, and of a manifest that is complete. */
-  #forgetCounting(): void {
-    this.#counting.clear();
-    this.#rows.onUndone(() => this.#counting.clear());
+  #clearServedCache(): void {
+    this.#servedCache.clear();
+    this.#rows.onUndone(() => this.#servedCache.clear());
   }
 
   #indexLive(key: Uint8Array, before: Register, after: Register): void {
@@ -382,7 +382,7 @@ export class MergeChange {
   }
 }
 
-function namesOf(manifest: Manifest | undefined): ReadonlySet<Digest> {
+function referencesOf(manifest: Manifest | undefined): ReadonlySet<Digest> {
   if (manifest === undefined) return new Set();
   const named = [...manifest.blobs, ...manifest.children, ...manifest.others];
   return new Set(named.map(({ digest }) => digest));

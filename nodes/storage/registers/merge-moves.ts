@@ -5,9 +5,9 @@ import { RowReader } from "../rows/row-reader.ts";
 import type { Overlay } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
 import { decodeMove, encodeMove, encodeTagRow, type MoveRow, type TagRow } from "../schema/rows.ts";
-import { impliedBy, trimmed } from "./history.ts";
+import { impliedMoves, trimHistory } from "./history.ts";
 import { type Coverage, gapsAmong } from "./missing-moves.ts";
-import { indexTag } from "./undeleted-index.ts";
+import { indexTag } from "./non-deleted-index.ts";
 
 /** Inside `Overlay.decide`: changes a history without its register. @returns whether `change` has changed it. */
 export function changeHistory(rows: Overlay, name: TagName, change: (row: TagRow) => number | undefined): boolean {
@@ -34,41 +34,45 @@ export function mergeMoves(
   const rowOf = ({ at, dot }: MoveRow): keys.Key => keys.moveRow(name.repo, name.tag, at, dot);
   const stored =
     row.moves === 0 ? [] : rows.in(keys.MOVES.under(name.repo, name.tag)).map(({ value }) => decodeMove(value));
-  const own = new Map([...impliedBy(row), ...stored].map((move) => [rowOf(move), move]));
+  const own = new Map([...impliedMoves(row), ...stored].map((move) => [rowOf(move), move]));
   const merged = new Map(own);
   for (const move of theirs) {
     const known = own.get(rowOf(move));
-    if (isCovered(move.dot, context)) merged.set(rowOf(move), known === undefined ? move : exacter(known, move));
+    if (isCovered(move.dot, context))
+      merged.set(rowOf(move), known === undefined ? move : withNarrowerContext(known, move));
   }
 
   // The copy closes gaps even where the peer's moves have expired, so the history itself must flag those as missing.
   const ordered = [...merged].toSorted(([left], [right]) => (left < right ? 1 : -1)).map(([, move]) => move);
   const [before, after] = [gapsAmong(ordered, context, coverage.before), gapsAmong(ordered, context, coverage.after)];
-  const cuts = theirs.filter((move) => move.followsExpired || (move === theirs.at(-1) && move.to === undefined));
+  const expiryPoints = theirs.filter(
+    (move) => move.followsExpired || (move === theirs.at(-1) && move.to === undefined),
+  );
   for (const [index, move] of ordered.entries()) {
-    const isCut = before.has(index) && !after.has(index) && cuts.some(({ dot }) => sameDot(dot, move.dot));
-    if (isCut) merged.set(rowOf(move), { ...move, followsExpired: true });
+    const isExpiryPoint =
+      before.has(index) && !after.has(index) && expiryPoints.some(({ dot }) => sameDot(dot, move.dot));
+    if (isExpiryPoint) merged.set(rowOf(move), { ...move, followsExpired: true });
   }
 
   const changed = [...merged].filter(([key, move]) => own.get(key) !== move);
   if (changed.length === 0) return undefined;
   for (const [key, move] of row.moves === 0 ? merged : changed) rows.put(key, encodeMove(move));
-  return trimmed(rows, name, merged.size);
+  return trimHistory(rows, name, merged.size);
 }
 
 /** Like `recordMoves`, after a salvage has put back rows that the tag's row does not count. */
 export function recountMoves(rows: Overlay, name: TagName, row: TagRow): number | undefined {
   const span = keys.MOVES.under(name.repo, name.tag);
   if (rows.in(span).length === row.moves) return undefined;
-  for (const move of impliedBy(row)) {
+  for (const move of impliedMoves(row)) {
     const key = keys.moveRow(name.repo, name.tag, move.at, move.dot);
     if (rows.at(key) === undefined) rows.put(key, encodeMove(move));
   }
-  return trimmed(rows, name, rows.in(span).length);
+  return trimHistory(rows, name, rows.in(span).length);
 }
 
 /** A move taken from a register with concurrent versions overstates its causal context, so the smaller one is right. */
-function exacter(own: MoveRow, theirs: MoveRow): MoveRow {
+function withNarrowerContext(own: MoveRow, theirs: MoveRow): MoveRow {
   const [mine, other] = [own.seen, theirs.seen];
   if (other === undefined) return own;
   if (mine === undefined) return theirs;

@@ -13,17 +13,17 @@ import type { Kv, KvEntry, KvWrite } from "../../ports/kv.ts";
 import type { SalvagedRows } from "../../ports/row-store.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import { unappliedRow } from "../replication/unapplied.ts";
-import { isSealed, seal, unseal } from "../schema/envelope.ts";
+import { addChecksum, hasValidChecksum, verifyChecksum } from "../schema/envelope.ts";
 import * as keys from "../schema/keys.ts";
 import { decodeContent, decodeTagRow } from "../schema/rows.ts";
 
 type Rows = Pick<Kv, "get">;
 
 /** Keeps the line of the log short enough to be read. */
-const TAGS_NAMED_MAX = 100;
+const TAGS_LOGGED_MAX = 100;
 
 /** Yields the writes that `store`, already rebuilt from the journal, is missing. Closes each damaged store in `all`. */
-export async function* salvaged(
+export async function* salvageRows(
   all: AsyncIterable<SalvagedRows>,
   store: Rows,
   telemetry: Pick<Telemetry, "log">,
@@ -31,19 +31,19 @@ export async function* salvaged(
   for await (const remains of all) {
     try {
       yield* missingRows(remains, store);
-      await tellLoss(remains, store, telemetry);
+      await logLostTags(remains, store, telemetry);
     } finally {
       await remains.close();
     }
   }
 }
 
-async function tellLoss(remains: SalvagedRows, store: Rows, telemetry: Pick<Telemetry, "log">): Promise<void> {
+async function logLostTags(remains: SalvagedRows, store: Rows, telemetry: Pick<Telemetry, "log">): Promise<void> {
   const { damagedFiles: files = [] } = remains;
   if (files.length === 0) return;
   const tags = [...(await lostTags(remains, store))];
   const event = "parts of the damaged store could not be read: these tags, and maybe others, are lost on this node";
-  telemetry.log("error", event, { files, tags: tags.slice(0, TAGS_NAMED_MAX), tagCount: tags.length });
+  telemetry.log("error", event, { files, tags: tags.slice(0, TAGS_LOGGED_MAX), tagCount: tags.length });
 }
 
 /** Finds the tags whose own row is unreadable, while another row shows a change of them that the journal lacks. */
@@ -85,7 +85,7 @@ export async function* validRows(
   { from, to }: keys.KeySpan,
 ): AsyncGenerator<KvEntry, void> {
   const rows = remains.entries({ from: keys.bytesOf(from), to: keys.bytesOf(to) });
-  for await (const group of rows) yield* group.filter(({ key, value }) => isSealed(key, value));
+  for await (const group of rows) yield* group.filter(({ key, value }) => hasValidChecksum(key, value));
 }
 
 async function missingChange(
@@ -100,7 +100,7 @@ async function missingChange(
   const present = await store.get(row);
   if (hasContent && present !== undefined && Buffer.compare(present, value) === 0) return undefined;
 
-  const written = unseal(row, value);
+  const written = verifyChecksum(row, value);
   const register = key.kind === "tag" ? decodeTagRow(written).register : decodeRegister(written);
   const bytes = encodeChange({
     key,
@@ -109,11 +109,11 @@ async function missingChange(
   });
   const waiting = unappliedRow({ dot: undefined, reason: "unreadable", sinceMs: 0, bytes });
   const waitingKey = keys.bytesOf(waiting.key);
-  return { kind: "put", key: waitingKey, value: seal(waitingKey, waiting.value) };
+  return { kind: "put", key: waitingKey, value: addChecksum(waitingKey, waiting.value) };
 }
 
 /** Returns `undefined` also for a row that is damaged. */
 export async function validRow(rows: Rows, key: Uint8Array): Promise<Uint8Array | undefined> {
   const value = await rows.get(key);
-  return value === undefined || !isSealed(key, value) ? undefined : unseal(key, value);
+  return value === undefined || !hasValidChecksum(key, value) ? undefined : verifyChecksum(key, value);
 }

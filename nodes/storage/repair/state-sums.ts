@@ -1,5 +1,5 @@
 /**
- * What anti-entropy reads of the metadata: the checksums of {@link AuditLanes}, kept up to date with the store, and the
+ * What anti-entropy reads of the metadata: the checksums of {@link LaneSums}, kept up to date with the store, and the
  * registers of a single lane. Every full scan awaits `pause` periodically, so that comparing a million registers does
  * not stall the node.
  */
@@ -13,20 +13,20 @@ import type { LaneFrame } from "../../ports/peers.ts";
 import type { Metadata } from "../metadata/metadata.ts";
 import type { RegisterRow } from "../metadata/replication-source.ts";
 import { readState, saveState } from "../metadata/saved-state.ts";
-import { AuditLanes } from "./audit-lanes.ts";
+import { LaneSums } from "./lane-sums.ts";
 
 type Pause = () => Promise<void>;
 
 /** The sums and the ops that they include, as of one moment. */
-export type Sums = { readonly lanes: AuditLanes; readonly held: VersionVector };
+export type Sums = { readonly lanes: LaneSums; readonly held: VersionVector };
 
 type LaneRegisters = { readonly keys: ReadonlyMap<bigint, RegisterKey>; readonly isWhole: boolean };
 
 export class StateSums {
   readonly #metadata: Metadata;
   readonly #registersMax: number;
-  #lanes: AuditLanes | undefined;
-  #stopFollowing: (() => void) | undefined;
+  #lanes: LaneSums | undefined;
+  #unsubscribe: (() => void) | undefined;
 
   /** `registersMax` is the most fingerprints in one request to a peer; a simulation may choose fewer. */
   constructor(metadata: Metadata, registersMax: number = LANE_REGISTERS_MAX) {
@@ -55,8 +55,8 @@ export class StateSums {
   async resume(): Promise<number | undefined> {
     const saved = await readState(this.#metadata, "audit");
     if (saved?.isOfLastProcess !== true || saved.stateHash !== this.#metadata.stateHash()) return undefined;
-    const lanes = new AuditLanes(this.#metadata.self.cluster, saved.sums);
-    this.#stopFollowing = this.#metadata.onReplaced((replacement) => lanes.replace(replacement));
+    const lanes = new LaneSums(this.#metadata.self.cluster, saved.sums);
+    this.#unsubscribe = this.#metadata.onReplaced((replacement) => lanes.replace(replacement));
     this.#lanes = lanes;
     return saved.atMs;
   }
@@ -66,19 +66,19 @@ export class StateSums {
    * @throws {DamagedRowError} when a register is not what was written.
    */
   async sum(pause: Pause): Promise<void> {
-    const lanes = new AuditLanes(this.#metadata.self.cluster);
-    let stopFollowing: (() => void) | undefined;
+    const lanes = new LaneSums(this.#metadata.self.cluster);
+    let unsubscribe: (() => void) | undefined;
     try {
       const registers = await this.#metadata.registers(() => {
-        stopFollowing = this.#metadata.onReplaced((replacement) => lanes.replace(replacement));
+        unsubscribe = this.#metadata.onReplaced((replacement) => lanes.replace(replacement));
       });
-      for await (const { key, register } of paced(registers, pause)) lanes.add(key, register);
+      for await (const { key, register } of withPauses(registers, pause)) lanes.add(key, register);
     } catch (cause) {
-      stopFollowing?.();
+      unsubscribe?.();
       throw cause;
     }
-    this.#stopFollowing?.();
-    this.#stopFollowing = stopFollowing;
+    this.#unsubscribe?.();
+    this.#unsubscribe = unsubscribe;
     this.#lanes = lanes;
   }
 
@@ -96,7 +96,7 @@ export class StateSums {
   }
 
   /** Yields the lane's registers that are not in `known`, then the fingerprints that only `known` has. One snapshot. */
-  async *beside(lane: number, known: readonly bigint[], pause: Pause): AsyncGenerator<LaneFrame, void, void> {
+  async *diffLane(lane: number, known: readonly bigint[], pause: Pause): AsyncGenerator<LaneFrame, void, void> {
     const unknown = new Set(known);
     let changes: Uint8Array[] = [];
     let bytes = 0;
@@ -128,14 +128,14 @@ export class StateSums {
     lane: number,
     pause: Pause,
   ): AsyncGenerator<{ readonly fingerprint: bigint; readonly row: RegisterRow }, void, void> {
-    const lanes = new AuditLanes(this.#metadata.self.cluster);
-    for await (const row of paced(await this.#metadata.registers(), pause)) {
+    const lanes = new LaneSums(this.#metadata.self.cluster);
+    for await (const row of withPauses(await this.#metadata.registers(), pause)) {
       if (lanes.laneOf(scopeOf(row.key)) === lane) yield { fingerprint: lanes.fingerprint(row.key, row.register), row };
     }
   }
 }
 
-async function* paced<Item>(items: AsyncIterable<Item>, pause: Pause): AsyncGenerator<Item, void, void> {
+async function* withPauses<Item>(items: AsyncIterable<Item>, pause: Pause): AsyncGenerator<Item, void, void> {
   let left = ANTI_ENTROPY_SCAN_STEP;
   for await (const item of items) {
     yield item;

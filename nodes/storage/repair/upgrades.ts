@@ -5,7 +5,7 @@
  */
 import { parseManifest } from "../../../shared/oci/manifest.ts";
 import type { Kv, KvWrite } from "../../ports/kv.ts";
-import { seal, unseal } from "../schema/envelope.ts";
+import { addChecksum, verifyChecksum } from "../schema/envelope.ts";
 import * as keys from "../schema/keys.ts";
 import { decodeContent, encodeReferrer, referrerRowOf } from "../schema/rows.ts";
 import { validRow, validRows } from "./salvage.ts";
@@ -22,18 +22,18 @@ export const DATA_FORMAT = UPGRADES.length + 1;
 /** In format 1 the row of a referrer may be empty, and a list had to read the manifest. */
 async function* describeReferrers(kv: Kv): AsyncGenerator<KvWrite, void> {
   for await (const { key, value } of validRows(kv, keys.REFERRERS.all)) {
-    if (unseal(key, value).length === 0) yield await describedReferrer(kv, key);
+    if (verifyChecksum(key, value).length === 0) yield await describeReferrer(kv, key);
   }
 }
 
 /** A referrer whose manifest is lost can't be listed. */
-async function describedReferrer(kv: Kv, key: Uint8Array): Promise<KvWrite> {
+async function describeReferrer(kv: Kv, key: Uint8Array): Promise<KvWrite> {
   const digest = keys.digestPart(key, 2);
   const content = await validRow(kv, keys.bytesOf(keys.CONTENTS.row(digest)));
   if (content === undefined) return { kind: "delete", key };
   const { bytes, mediaType } = decodeContent(content);
   const row = referrerRowOf(parseManifest(bytes, mediaType), digest, bytes.length);
-  return { kind: "put", key, value: seal(key, encodeReferrer(row)) };
+  return { kind: "put", key, value: addChecksum(key, encodeReferrer(row)) };
 }
 
 /**

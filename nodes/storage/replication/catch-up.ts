@@ -31,7 +31,7 @@ import { readUnapplied } from "./unapplied.ts";
 /** Registers that are read at once, at least. */
 const PAGE_REGISTERS = 500;
 
-type Ring = {
+type LogScan = {
   readonly origin: Origin;
   readonly from: number;
   readonly base: Uint8Array;
@@ -44,7 +44,7 @@ type LiveIndex = { readonly origin: Origin; readonly groups: AsyncIterable<reado
 type Source = { readonly stored: Store; readonly reader: MetadataReader };
 
 export type Scans = {
-  readonly rings: readonly Ring[];
+  readonly logs: readonly LogScan[];
   readonly live: readonly LiveIndex[];
   /** Changes that could not be applied here, and so are not in the live index. */
   readonly unapplied: readonly AsyncIterable<Row>[];
@@ -60,17 +60,17 @@ export type Scans = {
 export async function scanMissing(stored: Store, have: VersionVector): Promise<Scans> {
   const behind = (await readOrigins(stored)).filter((entry) => !have.coversEntry(entry));
 
-  const rings: Ring[] = [];
+  const logs: LogScan[] = [];
   const live: LiveIndex[] = [];
   const unapplied: AsyncIterable<Row>[] = [];
   for (const row of behind) {
     const { origin } = row;
     const from = have.upto(origin) + 1;
-    const isInRing = row.logFrom <= from && row.beyond.length === 0;
-    const base = isInRing ? await chainAt(stored, { origin, seq: from - 1 }) : NO_BYTES;
+    const isInLog = row.logFrom <= from && row.beyond.length === 0;
+    const base = isInLog ? await chainAt(stored, { origin, seq: from - 1 }) : NO_BYTES;
     // Peers refuse ops that come without the hash chain before them.
     if (base.length > 0) {
-      rings.push({ origin, from, base, log: stored.rows(keys.OP_LOG.from(origin, from)) });
+      logs.push({ origin, from, base, log: stored.rows(keys.OP_LOG.from(origin, from)) });
     } else {
       live.push({ origin, groups: stored.groups(keys.LIVE_INDEX.from(origin, from)) });
       unapplied.push(stored.rows(keys.UNAPPLIED_OPS.from(origin, from)));
@@ -78,7 +78,7 @@ export async function scanMissing(stored: Store, have: VersionVector): Promise<S
   }
   if (live.length > 0) unapplied.push(stored.rows(keys.UNAPPLIED_REGISTERS.all));
   return {
-    rings,
+    logs,
     live,
     unapplied,
     entries: behind,
@@ -88,16 +88,16 @@ export async function scanMissing(stored: Store, have: VersionVector): Promise<S
 
 /** Yields the frames of one session. Closes the scans even if the reader stops early. */
 export async function* sessionOf(source: Source, scans: Scans, have: VersionVector): AsyncGenerator<PullFrame> {
-  const { rings, live, unapplied, entries, chains } = scans;
+  const { logs, live, unapplied, entries, chains } = scans;
   try {
-    for (const { origin, from, base, log } of rings) {
+    for (const { origin, from, base, log } of logs) {
       for await (const batch of batchesOf(log, { origin, from, base })) yield { kind: "ops", batch };
     }
     for (const index of live) yield* liveFrames(source, index, have);
     for (const rows of unapplied) yield* unappliedFrames(rows, have);
     yield { kind: "end", held: VersionVector.from(entries), chains };
   } finally {
-    await closeScans([...rings.map(({ log }) => log), ...live.map(({ groups }) => groups), ...unapplied]);
+    await closeScans([...logs.map(({ log }) => log), ...live.map(({ groups }) => groups), ...unapplied]);
   }
 }
 

@@ -52,7 +52,7 @@ export class ClosedTimestamp {
   }
 
   /** Returns the ceiling that has to be made durable next; `undefined` while none is due. */
-  toRaise(wallMs: number, monotonicMs: number): Hlc | undefined {
+  nextCeiling(wallMs: number, monotonicMs: number): Hlc | undefined {
     const ceiling = ceilingAt(wallMs);
     if (monotonicMs < this.#raisedAtMs + RAISE_PERIOD_MS || ceiling <= this.#ceiling) return undefined;
     this.#raisedAtMs = monotonicMs;
@@ -60,13 +60,13 @@ export class ClosedTimestamp {
   }
 
   /** Must be called when `ceiling` is durable. */
-  raised(ceiling: Hlc): void {
+  confirmRaise(ceiling: Hlc): void {
     if (ceiling > this.#ceiling) this.#ceiling = ceiling;
     this.#isStuck = false;
   }
 
   /** Must be called when a ceiling could not be written. */
-  refused(): void {
+  markStuck(): void {
     this.#isStuck = true;
   }
 }

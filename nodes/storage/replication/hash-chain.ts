@@ -39,8 +39,8 @@ export function chainWithin(batch: OpBatch, seq: number): Uint8Array {
 }
 
 /** Compares `chain`, which was computed from the ops, with the one that came with the batch. @throws {ChainError} */
-export function expectChain({ origin, base, chain: told }: OpBatch, chain: Uint8Array): void {
-  if (base.length === 0 || told.length === 0) throw new ChainError(`ops of ${origin} came without their chain`);
-  if (Buffer.compare(chain, told) === 0) return;
+export function expectChain({ origin, base, chain: claimed }: OpBatch, chain: Uint8Array): void {
+  if (base.length === 0 || claimed.length === 0) throw new ChainError(`ops of ${origin} came without their chain`);
+  if (Buffer.compare(chain, claimed) === 0) return;
   throw new ChainError(`ops of ${origin} do not hash to the chain that came with them`);
 }

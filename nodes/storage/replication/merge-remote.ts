@@ -19,9 +19,9 @@ import type { Telemetry } from "../../ports/telemetry.ts";
 import { EventWriter } from "../events/event-rows.ts";
 import { eventsOf } from "../events/register-events.ts";
 import { recordRepairs, recordSiblings, recordSkippedOps } from "../registers/history-gaps.ts";
-import { type KeyedChange, keyed, MergeChange, rowsReadFor } from "../registers/merge-change.ts";
+import { type KeyedChange, MergeChange, rowsReadFor, withRowKey } from "../registers/merge-change.ts";
 import { changeHistory, recountMoves } from "../registers/merge-moves.ts";
-import { fetchForRemovals } from "../registers/undeleted-index.ts";
+import { fetchForRemovals } from "../registers/non-deleted-index.ts";
 import { readOrigin } from "../rows/origins.ts";
 import type { Overlay } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
@@ -29,12 +29,12 @@ import { decodeHlc, encodeHlc } from "../schema/rows.ts";
 import { chainWithin } from "./hash-chain.ts";
 import { mergeHistoriesPage } from "./history-pages.ts";
 import { chainAt, type EquivocationError, type OpLog } from "./op-log.ts";
-import { type ParkedRow, Parking, type Proof } from "./parking.ts";
+import { type ForkProof, Quarantine, type QuarantineRow } from "./quarantine.ts";
 import { SessionClaims, type Untrusted } from "./session-claims.ts";
 import { ApplyError, deleteUnapplied, putUnapplied, type Unapplied, unappliedReason } from "./unapplied.ts";
 
 /** Everything that a peer can send. Ops and registers also arrive outside catch-up sessions. */
-export type Arrived =
+export type RemoteData =
   | Exclude<PullFrame, { readonly kind: "end" }>
   /** A peer has a different hash chain for an origin than this node. */
   | { readonly kind: "dispute"; readonly dot: Dot; readonly told: Uint8Array }
@@ -69,11 +69,11 @@ export type MergeRemoteDeps = {
   /** Number of changes that are already stored as unapplied. */
   readonly unapplied: number;
   /** Whether to apply each change separately, so that a failing one can be stored as unapplied. Set on a retry. */
-  readonly isCareful: boolean;
+  readonly isolatesChanges: boolean;
 };
 
 /** A change, and what it was read from: an op, or a whole register. */
-type Readable = { readonly change: Change; readonly dot: Dot | undefined; readonly bytes: Uint8Array };
+type DecodedChange = { readonly change: Change; readonly dot: Dot | undefined; readonly bytes: Uint8Array };
 
 /** Changes that are merged at a time: a catch-up brings thousands, and other work must run in between. */
 const CHANGES_AT_ONCE = 500;
@@ -82,12 +82,12 @@ export class MergeRemote {
   readonly #deps: MergeRemoteDeps;
   readonly #held: Unapplied[] = [];
   readonly #merge: MergeChange;
-  readonly #parking: Parking;
+  readonly #quarantine: Quarantine;
 
   constructor(deps: MergeRemoteDeps) {
     this.#deps = deps;
     this.#merge = new MergeChange(deps.rows);
-    this.#parking = new Parking(deps.rows);
+    this.#quarantine = new Quarantine(deps.rows);
   }
 
   /** The changes that this transaction has stored as unapplied. */
@@ -95,8 +95,8 @@ export class MergeRemote {
     return this.#held;
   }
 
-  /** @throws as `Metadata.applyRemote` does, {EquivocationError}, and {ApplyError} unless `isCareful` is set. */
-  async merge(arrived: Arrived): Promise<void> {
+  /** @throws as `Metadata.applyRemote` does, {EquivocationError}, and {ApplyError} unless `isolatesChanges` is set. */
+  async merge(arrived: RemoteData): Promise<void> {
     switch (arrived.kind) {
       case "ops":
         return await this.#mergeOps(arrived.batch);
@@ -110,7 +110,7 @@ export class MergeRemote {
       case "unapplied":
         return await this.#mergeUnapplied(arrived);
       case "dispute":
-        return await this.#dispute(arrived.dot, arrived.told);
+        return await this.#checkForFork(arrived.dot, arrived.told);
       case "end":
         return await this.#endSession(arrived);
       case "content":
@@ -122,26 +122,27 @@ export class MergeRemote {
   }
 
   /** Quarantines an origin whose history has forked. Neither branch is merged any further. */
-  async parkForked({ origin, proof }: EquivocationError, batch: OpBatch): Promise<void> {
-    if ((await this.#parking.get(origin)) === undefined) await this.#park(origin, proof);
-    await this.#parking.keep(batch);
+  async quarantineFork({ origin, proof }: EquivocationError, batch: OpBatch): Promise<void> {
+    if ((await this.#quarantine.get(origin)) === undefined) await this.#recordFork(origin, proof);
+    await this.#quarantine.storeOps(batch);
   }
 
   /** Quarantines an origin if a peer has a different hash chain for it, unless an operator has resolved that fork. */
-  async #dispute(dot: Dot, told: Uint8Array): Promise<void> {
+  async #checkForFork(dot: Dot, told: Uint8Array): Promise<void> {
     const { origin, seq } = dot;
-    const isParked = (await this.#parking.get(origin)) !== undefined;
-    if (isParked || origin === this.#deps.self || (await this.#parking.isSettled(dot))) return;
+    const isQuarantined = (await this.#quarantine.get(origin)) !== undefined;
+    if (isQuarantined || origin === this.#deps.self || (await this.#quarantine.isForkResolved(dot))) return;
     const held = await chainAt(this.#deps.rows, dot);
-    if (held.length > 0 && Buffer.compare(held, told) !== 0) await this.#park(origin, { seq, held, told, ops: [] });
+    if (held.length > 0 && Buffer.compare(held, told) !== 0)
+      await this.#recordFork(origin, { seq, held, told, ops: [] });
   }
 
-  async #park(origin: Origin, proof: Proof): Promise<void> {
+  async #recordFork(origin: Origin, proof: ForkProof): Promise<void> {
     const { upto } = await readOrigin(this.#deps.rows, origin);
     const row = { reason: "equivocation", sinceMs: this.#deps.wallMs, untilMs: 0, proof } as const;
     // The quarantine stores the branch that the origin sends from now on, whose hash chain is not known yet.
     const unknown = new Uint8Array();
-    this.#parking.put(origin, { ...row, at: upto + 1, upto, base: unknown, chain: unknown });
+    this.#quarantine.put(origin, { ...row, at: upto + 1, upto, base: unknown, chain: unknown });
   }
 
   /**
@@ -150,24 +151,24 @@ export class MergeRemote {
    * @returns whether there may be more.
    */
   async release(origin: Origin, isForced: boolean): Promise<boolean> {
-    const parked = await this.#parking.get(origin);
-    const isWaiting = parked?.reason === "equivocation" && !isForced;
-    if (parked === undefined || isWaiting) return false;
-    if (parked.reason === "equivocation") await this.#deps.log.forgetChain(origin, parked.base);
-    const batch = await this.#parking.next(origin);
+    const quarantined = await this.#quarantine.get(origin);
+    const isWaiting = quarantined?.reason === "equivocation" && !isForced;
+    if (quarantined === undefined || isWaiting) return false;
+    if (quarantined.reason === "equivocation") await this.#deps.log.forgetChain(origin, quarantined.base);
+    const batch = await this.#quarantine.next(origin);
     if (batch === undefined) {
-      await this.#parking.letGo(origin, isForced);
+      await this.#quarantine.release(origin, isForced);
       return false;
     }
 
-    const early = await this.#mergeUntilEarly(batch, isForced);
+    const skewed = await this.#mergeUntilSkewed(batch, isForced);
     // Not the origin's head, which whole registers may have advanced to where no hash chain is known.
-    const upto = early === undefined ? batch.from + batch.ops.length - 1 : early.dot.seq - 1;
+    const upto = skewed === undefined ? batch.from + batch.ops.length - 1 : skewed.dot.seq - 1;
     const chain = chainWithin(batch, upto);
-    await this.#parking.mergedUpto(origin, upto, chain);
-    if (early === undefined) return true;
-    const { untilMs } = parkedForClock(early, this.#deps.wallMs, chain);
-    this.#parking.put(origin, { ...parked, at: upto + 1, base: chain, untilMs });
+    await this.#quarantine.dropMerged(origin, upto, chain);
+    if (skewed === undefined) return true;
+    const { untilMs } = clockSkewRow(skewed, this.#deps.wallMs, chain);
+    this.#quarantine.put(origin, { ...quarantined, at: upto + 1, base: chain, untilMs });
     return false;
   }
 
@@ -175,30 +176,30 @@ export class MergeRemote {
     const { origin, from, ops } = batch;
     // An origin is the only source of its own ops, so any that come back are an echo.
     if (origin === this.#deps.self) return this.#expectEcho(from + ops.length - 1);
-    if ((await this.#parking.get(origin)) !== undefined) return await this.#parking.keep(batch);
+    if ((await this.#quarantine.get(origin)) !== undefined) return await this.#quarantine.storeOps(batch);
 
-    const isExempt = await this.#parking.isExempt(origin, this.#deps.wallMs);
-    const early = await this.#mergeUntilEarly(batch, isExempt);
-    if (early === undefined) return;
+    const isExempt = await this.#quarantine.isExempt(origin, this.#deps.wallMs);
+    const skewed = await this.#mergeUntilSkewed(batch, isExempt);
+    if (skewed === undefined) return;
     const { rows, wallMs } = this.#deps;
     const chain = await chainAt(rows, { origin, seq: (await readOrigin(rows, origin)).upto });
-    this.#parking.put(origin, parkedForClock(early, wallMs, chain));
-    await this.#parking.keep(batch);
+    this.#quarantine.put(origin, clockSkewRow(skewed, wallMs, chain));
+    await this.#quarantine.storeOps(batch);
   }
 
   /** Merges the ops before the first that is stamped too far ahead. @returns a version of that op, if there is one. */
-  async #mergeUntilEarly(batch: OpBatch, isBelieved: boolean): Promise<Version | undefined> {
-    let early: Version | undefined;
-    const readable: Readable[] = [];
-    await this.#deps.log.take(batch, (bytes, dot) => {
+  async #mergeUntilSkewed(batch: OpBatch, ignoresSkew: boolean): Promise<Version | undefined> {
+    let skewed: Version | undefined;
+    const readable: DecodedChange[] = [];
+    await this.#deps.log.appendBatch(batch, (bytes, dot) => {
       const change = this.#readOp(bytes, dot);
       if (change === undefined) return true;
-      early = isBelieved ? undefined : change.register.versions.find((version) => this.#isTooEarly(version));
-      if (early === undefined) readable.push({ change, dot, bytes });
-      return early === undefined;
+      skewed = ignoresSkew ? undefined : change.register.versions.find((version) => this.#isTooFarAhead(version));
+      if (skewed === undefined) readable.push({ change, dot, bytes });
+      return skewed === undefined;
     });
     await this.#mergeAll(readable);
-    return early;
+    return skewed;
   }
 
   /** Returns `undefined` for an op that cannot be decoded. It is stored as unapplied, and later ops proceed. */
@@ -208,7 +209,7 @@ export class MergeRemote {
       if (sameDot(dotOf(op), dot)) return op;
       throw new MalformedBytesError(`another op stands where ${dot.origin}:${dot.seq} belongs`);
     } catch (cause) {
-      this.#hold({ dot, bytes }, cause);
+      this.#storeUnapplied({ dot, bytes }, cause);
       return undefined;
     }
   }
@@ -222,13 +223,13 @@ export class MergeRemote {
       return this.#deps.read(bytes);
     } catch (cause) {
       if (unappliedReason(cause) === "unreadable") throw cause;
-      this.#hold({ dot: undefined, bytes }, cause);
+      this.#storeUnapplied({ dot: undefined, bytes }, cause);
       return undefined;
     }
   }
 
   /** Stores a change as unapplied. @throws `cause` when the change itself did not cause the failure. */
-  #hold({ dot, bytes }: Pick<Unapplied, "dot" | "bytes">, cause: unknown): void {
+  #storeUnapplied({ dot, bytes }: Pick<Unapplied, "dot" | "bytes">, cause: unknown): void {
     const reason = unappliedReason(cause);
     if (reason === undefined) throw cause;
     if (this.#deps.unapplied + this.#held.length >= UNAPPLIED_MAX) {
@@ -245,7 +246,7 @@ export class MergeRemote {
    * the dots of these versions are counted.
    */
   async #mergeLive(changes: readonly Uint8Array[]): Promise<readonly Change[]> {
-    const readable = changes.flatMap((bytes): readonly Readable[] => {
+    const readable = changes.flatMap((bytes): readonly DecodedChange[] => {
       const change = this.#readRegister(bytes);
       return change === undefined ? [] : [{ change, dot: undefined, bytes }];
     });
@@ -262,13 +263,13 @@ export class MergeRemote {
   }
 
   /** Applies what the peer could not apply, if this version can. */
-  async #mergeUnapplied({ ops, registers }: Arrived & { readonly kind: "unapplied" }): Promise<void> {
-    const readable: Readable[] = [];
+  async #mergeUnapplied({ ops, registers }: RemoteData & { readonly kind: "unapplied" }): Promise<void> {
+    const readable: DecodedChange[] = [];
     const dots: Dot[] = [];
     for (const { dot, bytes } of ops) {
       const row = await readOrigin(this.#deps.rows, dot.origin);
       const isHere = VersionVector.from([{ origin: dot.origin, ...row }]).includes(dot);
-      if (isHere || (await this.#parking.get(dot.origin)) !== undefined) continue;
+      if (isHere || (await this.#quarantine.get(dot.origin)) !== undefined) continue;
       const change = this.#readOp(bytes, dot);
       if (change !== undefined) readable.push({ change, dot, bytes });
       dots.push(dot);
@@ -302,7 +303,7 @@ export class MergeRemote {
     return true;
   }
 
-  async #endSession({ held, chains, begunAt }: Arrived & { readonly kind: "end" }): Promise<void> {
+  async #endSession({ held, chains, begunAt }: RemoteData & { readonly kind: "end" }): Promise<void> {
     const claims: VectorEntry[] = [];
     const untrusted: Untrusted[] = [];
     for (const entry of held.entries()) {
@@ -312,11 +313,11 @@ export class MergeRemote {
         continue;
       }
       const chain = chains.get(origin);
-      if (chain !== undefined && entry.upto > 0) await this.#dispute({ origin, seq: entry.upto }, chain);
+      if (chain !== undefined && entry.upto > 0) await this.#checkForFork({ origin, seq: entry.upto }, chain);
       // The end frame claims all that the session sent, but ops of a quarantined origin were not merged.
       const isReleased = begunAt !== undefined && this.#deps.isReleasedSince(origin, begunAt);
-      const parked = await this.#parking.get(origin);
-      if (isReleased || parked !== undefined) untrusted.push({ entry, chain, parked });
+      const quarantined = await this.#quarantine.get(origin);
+      if (isReleased || quarantined !== undefined) untrusted.push({ entry, chain, quarantined });
       else claims.push(entry);
     }
     const holes = await new SessionClaims(this.#deps.rows, this.#deps.read).holesIn(claims, untrusted);
@@ -325,7 +326,7 @@ export class MergeRemote {
     for (const entry of claims) await this.#deps.log.advance(entry, chains.get(entry.origin), holes.get(entry.origin));
   }
 
-  async #mergeAll(readable: readonly Readable[]): Promise<void> {
+  async #mergeAll(readable: readonly DecodedChange[]): Promise<void> {
     await this.#deps.rows.fetch([keys.CLOCK, keys.COUNTERS]);
     await this.#absorbClock(readable.map(({ change }) => change));
     for (let at = 0; at < readable.length; at += CHANGES_AT_ONCE) {
@@ -333,10 +334,10 @@ export class MergeRemote {
     }
   }
 
-  async #mergeSome(readable: readonly Readable[]): Promise<void> {
-    const changes = readable.map(({ change }) => keyed(change));
+  async #mergeSome(readable: readonly DecodedChange[]): Promise<void> {
+    const changes = readable.map(({ change }) => withRowKey(change));
     await this.#deps.rows.fetch(rowsReadFor(changes));
-    if (this.#deps.isCareful) {
+    if (this.#deps.isolatesChanges) {
       for (const one of readable) await this.#applyAlone(one);
       return;
     }
@@ -353,7 +354,7 @@ export class MergeRemote {
 
   /** Applies the changes in one `Overlay.decide`. If a change needs an unread row, only that change is retried. */
   async #applyAll(changes: readonly KeyedChange[]): Promise<void> {
-    const { rows, telemetry, isCareful, node, self: origin, wallMs } = this.#deps;
+    const { rows, telemetry, isolatesChanges: isCareful, node, self: origin, wallMs } = this.#deps;
     const events = new EventWriter(rows, wallMs);
     const left = changes.values();
     let next = left.next();
@@ -363,7 +364,7 @@ export class MergeRemote {
         for (const event of eventsOf(transition, { node, origin })) events.append(event);
         // A failure to write the counters must roll back the change that caused it.
         if (isCareful) this.#merge.finish();
-        rows.settle();
+        rows.savepoint();
         if (transition.isNewConflict) telemetry.count("meridian_conflicts_total", {});
       }
       this.#merge.finish();
@@ -371,16 +372,16 @@ export class MergeRemote {
   }
 
   /** Applies one change. If that throws, rolls it back and stores it as unapplied. */
-  async #applyAlone({ change, dot, bytes }: Readable): Promise<void> {
+  async #applyAlone({ change, dot, bytes }: DecodedChange): Promise<void> {
     try {
-      await this.#applyAll([keyed(change)]);
+      await this.#applyAll([withRowKey(change)]);
     } catch (cause) {
-      this.#hold({ dot, bytes }, cause);
+      this.#storeUnapplied({ dot, bytes }, cause);
     }
   }
 
   /** Reports whether the version's timestamp is further ahead than clock skew can explain. */
-  #isTooEarly({ hlc }: Version): boolean {
+  #isTooFarAhead({ hlc }: Version): boolean {
     return wallMsOf(hlc) > this.#deps.wallMs + CLOCK_QUARANTINE_MS;
   }
 
@@ -406,7 +407,7 @@ export class MergeRemote {
 }
 
 /** `chain` is the origin's hash chain before the op that is stamped too far ahead. */
-function parkedForClock({ dot: { seq: at }, hlc }: Version, wallMs: number, chain: Uint8Array): ParkedRow {
+function clockSkewRow({ dot: { seq: at }, hlc }: Version, wallMs: number, chain: Uint8Array): QuarantineRow {
   const untilMs = wallMsOf(hlc) - CLOCK_QUARANTINE_MS;
   return { reason: "clock", sinceMs: wallMs, at, upto: at - 1, untilMs, proof: undefined, base: chain, chain };
 }

@@ -28,7 +28,7 @@ import { DamagedRowError } from "../schema/envelope.ts";
 import * as keys from "../schema/keys.ts";
 import { decodeRun, encodeRun, type LogEntry, type OriginRow } from "../schema/rows.ts";
 import { chainAfter, chainWithin, expectChain, genesis } from "./hash-chain.ts";
-import type { Proof } from "./parking.ts";
+import type { ForkProof } from "./quarantine.ts";
 
 /** Maximum number of ops in a run: a follower that needs only the last one makes this node read them all. */
 const RUN_OPS_MAX = 64;
@@ -39,9 +39,9 @@ const TRIMS_PER_ROUND = 20;
 export class EquivocationError extends Error {
   override readonly name = "EquivocationError";
   readonly origin: Origin;
-  readonly proof: Proof;
+  readonly proof: ForkProof;
 
-  constructor(origin: Origin, proof: Proof) {
+  constructor(origin: Origin, proof: ForkProof) {
     super(`origin ${origin} has two different histories up to change ${proof.seq}`);
     this.origin = origin;
     this.proof = proof;
@@ -148,40 +148,40 @@ export class OpLog {
   }
 
   /**
-   * Appends the ops of `batch` that are new here, whatever they contain, up to the first that `isTaken` refuses. Ops
+   * Appends the ops of `batch` that are new here, whatever they contain, up to the first that `accepts` refuses. Ops
    * after a gap are left out. Ops whose registers came before, dot by dot, are appended as well, so that the log has no
    * holes.
    * @throws {ChainError} when the batch does not hash to its own chain, or comes without one.
    * @throws {EquivocationError} when it does, but its chain differs from the one held here.
    */
-  async take(batch: OpBatch, isTaken: (op: Uint8Array, dot: Dot) => boolean): Promise<void> {
+  async appendBatch(batch: OpBatch, accepts: (op: Uint8Array, dot: Dot) => boolean): Promise<void> {
     const { origin, from, ops } = batch;
     const row = await readOrigin(this.#rows, origin);
     if (from > row.upto + 1) return;
     const known = await this.#chainToFollow(batch, row.upto);
     if (from + ops.length - 1 < row.upto) return;
     let chain = known;
-    const taken: LogEntry[] = [];
+    const accepted: LogEntry[] = [];
     let isOpen = true;
     for (const op of ops.slice(row.upto + 1 - from)) {
       chain = chainAfter(chain, op);
-      isOpen &&= isTaken(op, { origin, seq: row.upto + taken.length + 1 });
-      if (isOpen) taken.push({ chain, op });
+      isOpen &&= accepts(op, { origin, seq: row.upto + accepted.length + 1 });
+      if (isOpen) accepted.push({ chain, op });
     }
     expectChain(batch, chain);
-    const upto = row.upto + taken.length;
+    const upto = row.upto + accepted.length;
     const isKnown = row.chain.length > 0 || row.upto === 0;
     if (upto === row.upto && isKnown) return;
     const base = row.chain.length === 0 && row.upto > 0 ? known : row.base;
-    const entry = progressed(origin, row, (vector) => vector.advance(origin, upto));
+    const entry = updateEntry(origin, row, (vector) => vector.advance(origin, upto));
     // Whole registers have advanced the head beyond these ops, so the ring has a hole and restarts after the head.
     if (entry.upto > upto) return await this.#restartRing(origin, { ...row, ...entry, chain: NO_BYTES });
-    for (let at = 0; at < taken.length; at += RUN_OPS_MAX) {
-      const run = taken.slice(at, at + RUN_OPS_MAX);
+    for (let at = 0; at < accepted.length; at += RUN_OPS_MAX) {
+      const run = accepted.slice(at, at + RUN_OPS_MAX);
       this.#rows.put(keys.OP_LOG.row({ origin, seq: row.upto + at + run.length }), encodeRun(run));
     }
-    const last = taken.at(-1)?.chain ?? known;
-    putOrigin(this.#rows, origin, await this.#trimmed(origin, { ...row, ...entry, chain: last, base }));
+    const last = accepted.at(-1)?.chain ?? known;
+    putOrigin(this.#rows, origin, await this.#trim(origin, { ...row, ...entry, chain: last, base }));
   }
 
   /** Adds to the version vector the dots of whole registers from a peer's live index. */
@@ -191,19 +191,19 @@ export class OpLog {
       for (const dot of own) added.add(dot);
       if (await addPage(this.#rows, added.entry(origin))) continue;
       const row = await readOrigin(this.#rows, origin);
-      const entry = progressed(origin, row, (vector) => vector.merge(added));
+      const entry = updateEntry(origin, row, (vector) => vector.merge(added));
       if (entry.upto === row.upto) putOrigin(this.#rows, origin, { ...row, ...entry });
       else await this.#restartRing(origin, { ...row, ...entry, chain: NO_BYTES });
     }
   }
 
   /** Applies the end of a catch-up session: adds the peer's entry to the version vector, except for `holes`. */
-  async advance(told: VectorEntry, tip: Uint8Array | undefined, holes: readonly SeqRange[] = []): Promise<void> {
-    const { origin } = told;
+  async advance(claimed: VectorEntry, tip: Uint8Array | undefined, holes: readonly SeqRange[] = []): Promise<void> {
+    const { origin } = claimed;
     const row = await readOrigin(this.#rows, origin);
-    const claimed = VersionVector.from([entryWithout(told, holes)]);
-    const entry = progressed(origin, row, (vector) => vector.merge(claimed));
-    const chain = entry.upto === told.upto && tip !== undefined ? tip : NO_BYTES;
+    const added = VersionVector.from([entryWithout(claimed, holes)]);
+    const entry = updateEntry(origin, row, (vector) => vector.merge(added));
+    const chain = entry.upto === claimed.upto && tip !== undefined ? tip : NO_BYTES;
     if (entry.upto !== row.upto) return await this.#restartRing(origin, { ...row, ...entry, chain });
     // Without a chain the ring is empty, and begins after the entry.
     putOrigin(this.#rows, origin, { ...row, ...entry, ...(row.chain.length === 0 ? { chain, base: chain } : {}) });
@@ -222,9 +222,9 @@ export class OpLog {
     const held = await chainAt(this.#rows, { origin, seq });
     // The usual case: the batch continues the local log, and is hashed as it is appended.
     if (from === upto + 1 && base.length > 0 && Buffer.compare(held, base) === 0) return base;
-    const told = chainWithin(batch, seq);
-    if (held.length === 0 || Buffer.compare(held, told) === 0) return told;
-    throw new EquivocationError(origin, { seq, held, told, ops: ops.slice(0, Math.max(0, seq - from + 1)) });
+    const claimed = chainWithin(batch, seq);
+    if (held.length === 0 || Buffer.compare(held, claimed) === 0) return claimed;
+    throw new EquivocationError(origin, { seq, held, told: claimed, ops: ops.slice(0, Math.max(0, seq - from + 1)) });
   }
 
   /** Accepts a forked origin's current branch, whose hash chain is `chain`, after an operator has released it. */
@@ -241,7 +241,7 @@ export class OpLog {
   }
 
   /** Deletes the oldest runs when the ring has too many ops. @returns the origin's row after that. */
-  async #trimmed(origin: Origin, row: HeldOrigin): Promise<HeldOrigin> {
+  async #trim(origin: Origin, row: HeldOrigin): Promise<HeldOrigin> {
     const logFrom = row.upto - this.#opsMax + 1;
     if (logFrom - row.logFrom < this.#opsMax / TRIMS_PER_ROUND) return row;
     await this.#deleteRuns(origin, row, logFrom);
@@ -276,7 +276,7 @@ function withRingFrom(row: HeldOrigin, logFrom: number): HeldOrigin {
   return logFrom === row.logFrom ? row : { ...row, logFrom, base: NO_BYTES };
 }
 
-function progressed(
+function updateEntry(
   origin: Origin,
   row: OriginRow,
   change: (vector: VersionVector) => void,

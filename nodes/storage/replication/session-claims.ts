@@ -24,7 +24,7 @@ import { readOrigin } from "../rows/origins.ts";
 import type { View } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
 import { chainAfter } from "./hash-chain.ts";
-import type { ParkedRow } from "./parking.ts";
+import type { QuarantineRow } from "./quarantine.ts";
 import { unappliedReason } from "./unapplied.ts";
 
 /** Ranges of ops by origin. They are in no order, and may overlap. */
@@ -35,7 +35,7 @@ export type Untrusted = {
   readonly entry: VectorEntry;
   /** Hash chain at the end of the entry; `undefined` when the source does not know it. */
   readonly chain: Uint8Array | undefined;
-  readonly parked: ParkedRow | undefined;
+  readonly quarantined: QuarantineRow | undefined;
 };
 
 /** Reads the quarantined ops inside one transaction. */
@@ -68,15 +68,15 @@ export class SessionClaims {
   }
 
   /** Adds the holes that a quarantined origin leaves. @returns whether all its ops from the source are kept and readable. */
-  async #addHoles({ entry, chain, parked }: Untrusted, holes: Map<Origin, SeqRange[]>): Promise<boolean> {
+  async #addHoles({ entry, chain, quarantined }: Untrusted, holes: Map<Origin, SeqRange[]>): Promise<boolean> {
     // Without a chain the source has no log of the origin, and has sent whole registers, which are always merged.
     if (chain === undefined) return true;
-    if (parked === undefined) return false;
-    let kept = parked.base;
-    for await (const { key, value } of this.#rows.rows(keys.QUARANTINED_OPS.from(entry.origin, parked.at))) {
+    if (quarantined === undefined) return false;
+    let kept = quarantined.base;
+    for await (const { key, value } of this.#rows.rows(keys.QUARANTINED_OPS.from(entry.origin, quarantined.at))) {
       if (keys.seqOf(key) > entry.upto) break;
       kept = chainAfter(kept, value);
-      const op = this.#readKept(value);
+      const op = this.#decodeOp(value);
       if (op === undefined) return false;
       await this.#addHolesBehind(op, holes);
     }
@@ -94,7 +94,7 @@ export class SessionClaims {
   }
 
   /** Returns `undefined` for an op that this version can't read. */
-  #readKept(bytes: Uint8Array): Change | undefined {
+  #decodeOp(bytes: Uint8Array): Change | undefined {
     try {
       return this.#read(bytes);
     } catch (cause) {

@@ -46,7 +46,7 @@ export type Unapplied = {
 };
 
 /** A held change without its bytes, which may be large. */
-export type Held = Omit<Unapplied, "bytes">;
+export type UnappliedSummary = Omit<Unapplied, "bytes">;
 
 /** Classifies the error that applying a change threw; `undefined` when the change itself did not cause it. */
 export function unappliedReason(cause: unknown): UnappliedReason | undefined {
@@ -100,7 +100,7 @@ export async function* readUnapplied(rows: AsyncIterable<Row>): AsyncGenerator<U
 /** An in-memory list of the stored unapplied changes, which also keeps their metric. */
 export class UnappliedChanges {
   readonly #telemetry: Pick<Telemetry, "set" | "log">;
-  readonly #held = new Map<keys.Key, Held>();
+  readonly #held = new Map<keys.Key, UnappliedSummary>();
   /** Those that change a tag or a manifest, by their repository. */
   readonly #ofImages = new Map<RepositoryName, { readonly key: RegisterKey; readonly dot: Dot | undefined }[]>();
 
@@ -112,7 +112,7 @@ export class UnappliedChanges {
     return this.#held.size;
   }
 
-  all(): readonly Held[] {
+  all(): readonly UnappliedSummary[] {
     return [...this.#held.values()];
   }
 
@@ -124,10 +124,10 @@ export class UnappliedChanges {
    * Reports whether an unapplied change affects `tag` or, without one, any tag or manifest of `repo`. An op counts only
    * if its origin `isRelevant`. Changes with undecodable keys affect nothing that this release can serve.
    */
-  concern(repo: RepositoryName, tag: Tag | undefined, isMeant: (origin: Origin) => boolean = () => true): boolean {
+  affects(repo: RepositoryName, tag: Tag | undefined, isRelevant: (origin: Origin) => boolean = () => true): boolean {
     const isRead = (key: RegisterKey): boolean => tag === undefined || (key.kind === "tag" && key.tag === tag);
     return (
-      this.#ofImages.get(repo)?.some(({ key, dot }) => isRead(key) && (dot === undefined || isMeant(dot.origin))) ??
+      this.#ofImages.get(repo)?.some(({ key, dot }) => isRead(key) && (dot === undefined || isRelevant(dot.origin))) ??
       false
     );
   }

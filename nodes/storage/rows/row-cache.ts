@@ -34,7 +34,7 @@ const ENTRY_BYTES = 320;
  * those are rarely read again soon. The others are indexes that are only scanned, and the bytes of small blobs, which
  * have a cache of their own.
  */
-const READ_ONCE = new Set(["q", "o", "c", "T", "r", "f", "B", "#", "$", "%", "?", "@", "+", "="]);
+const UNCACHED_TABLES = new Set(["q", "o", "c", "T", "r", "f", "B", "#", "$", "%", "?", "@", "+", "="]);
 
 /** A larger batch comes from a catch-up, and only updates rows that are already cached. */
 const ROWS_KEPT_MAX = 1_000;
@@ -48,19 +48,19 @@ const FILTERED = ["t", "m", CONTENT];
 
 export class RowCache implements Store {
   /** Reads through the cache without filling it, for scans over all images. */
-  readonly passing: Store = {
+  readonly bulkReads: Store = {
     get: async (key) => {
       const pause = this.yieldIfDue();
       if (pause !== undefined) await pause;
-      const known = this.known(key);
+      const known = this.peek(key);
       if (known === undefined) return await this.#below.get(key);
       return known === ABSENT ? undefined : known;
     },
     getMany: async (wanted) => await this.getMany(wanted),
     rows: (span, options) => this.rows(span, options),
     groups: (span, options) => this.groups(span, options),
-    known: (key) => this.known(key),
-    knownRows: (span) => this.knownRows(span),
+    peek: (key) => this.peek(key),
+    peekRows: (span) => this.peekRows(span),
     yieldIfDue: () => this.yieldIfDue(),
   };
   readonly yieldIfDue: Store["yieldIfDue"];
@@ -85,22 +85,18 @@ export class RowCache implements Store {
 
   /** Preloads the table of waiters. */
   static async open(below: Store, yieldIfDue = below.yieldIfDue): Promise<RowCache> {
-    const memory = new RowCache(
-      below,
-      (await isNew(below)) ? new BloomFilter(ROW_FILTER_BYTES) : undefined,
-      yieldIfDue,
-    );
+    const cache = new RowCache(below, (await isNew(below)) ? new BloomFilter(ROW_FILTER_BYTES) : undefined, yieldIfDue);
     try {
       for await (const { key, value } of below.rows(keys.WAITERS.all)) {
-        memory.#keepWaiter(keys.keyOf(key), value);
-        if (memory.#waiters === undefined) break;
+        cache.#cacheWaiter(keys.keyOf(key), value);
+        if (cache.#waiters === undefined) break;
       }
     } catch (cause) {
       if (!(cause instanceof DamagedRowError)) throw cause;
       // A caller that needs the damaged row gets the error. A partial table must not be cached as complete.
-      memory.#waiters = undefined;
+      cache.#waiters = undefined;
     }
-    return memory;
+    return cache;
   }
 
   async get(key: Key): Promise<Uint8Array | undefined> {
@@ -112,14 +108,14 @@ export class RowCache implements Store {
   }
 
   async #get(key: Key): Promise<Uint8Array | undefined> {
-    const known = this.known(key);
+    const known = this.peek(key);
     if (known !== undefined) return known === ABSENT ? undefined : known;
 
     const token = Symbol(key);
     this.#reading.set(key, token);
     try {
       const row = await this.#below.get(key);
-      if (this.#reading.get(key) === token && !READ_ONCE.has(key.charAt(0))) this.#keep(key, row);
+      if (this.#reading.get(key) === token && !UNCACHED_TABLES.has(key.charAt(0))) this.#cacheRow(key, row);
       return row;
     } finally {
       if (this.#reading.get(key) === token) this.#reading.delete(key);
@@ -128,7 +124,7 @@ export class RowCache implements Store {
 
   /** Uses cached rows, but does not cache the others: bulk reads would flush the cache. */
   async getMany(wanted: readonly Key[]): Promise<readonly (Uint8Array | undefined)[]> {
-    const known = wanted.map((key) => this.known(key));
+    const known = wanted.map((key) => this.peek(key));
     const unknown = wanted.filter((_, index) => known[index] === undefined);
     const rows = unknown.length === 0 ? [] : await this.#below.getMany(unknown);
     const read = rows.values();
@@ -139,17 +135,17 @@ export class RowCache implements Store {
   }
 
   rows(span: KeySpan, options: RowsOptions = {}): AsyncIterable<Row> {
-    const known = this.knownRows(span);
+    const known = this.peekRows(span);
     if (known === undefined) return this.#families.rows(span, options);
     const { reverse = false, limit } = options;
-    return each((reverse ? known.toReversed() : known).slice(0, limit));
+    return toAsyncIterable((reverse ? known.toReversed() : known).slice(0, limit));
   }
 
   groups(span: KeySpan, options: RowsOptions = {}): AsyncIterable<readonly Row[]> {
     return this.#below.groups(span, options);
   }
 
-  knownRows(span: KeySpan): readonly Row[] | undefined {
+  peekRows(span: KeySpan): readonly Row[] | undefined {
     if (this.#waiters === undefined || !span.from.startsWith(WAITER)) return this.#families.known(span);
     const group = keys.groupOf(span.from);
     if (group !== undefined && keys.groupOf(span.to) === group) return rowsOf(this.#waiters.get(group) ?? [], span);
@@ -169,19 +165,19 @@ export class RowCache implements Store {
   }
 
   /** Must be called when the rows are durable, before any listener or caller is notified. */
-  written(rows: readonly Write[]): void {
+  applyCommitted(rows: readonly Write[]): void {
     const isLarge = rows.length > ROWS_KEPT_MAX;
     for (const row of rows) {
       const { key: name, value } = row;
       this.#families.written(row);
       if (this.#reading.size > 0) this.#reading.delete(name);
       const letter = name.charAt(0);
-      if (letter === WAITER) this.#keepWaiter(name, value);
-      if (!READ_ONCE.has(letter) && (!isLarge || this.#rows.has(name))) this.#keep(name, value);
+      if (letter === WAITER) this.#cacheWaiter(name, value);
+      if (!UNCACHED_TABLES.has(letter) && (!isLarge || this.#rows.has(name))) this.#cacheRow(name, value);
     }
   }
 
-  /** Must be called instead of `written` when it is not known whether the store has the rows. */
+  /** Must be called instead of `applyCommitted` when it is not known whether the store has the rows. */
   forget(rows: readonly Write[]): void {
     for (const { key } of rows) {
       this.#reading.delete(key);
@@ -191,19 +187,19 @@ export class RowCache implements Store {
     }
   }
 
-  known(name: Key): Uint8Array | typeof ABSENT | undefined {
+  peek(name: Key): Uint8Array | typeof ABSENT | undefined {
     if (FILTERED.includes(name.charAt(0)) && this.#filter?.mayHave(name) === false) return ABSENT;
     if (this.#families.lacks(name)) return ABSENT;
     if (this.#waiters === undefined || !name.startsWith(WAITER)) return this.#rows.get(name);
     return this.#waiters.get(keys.groupOf(name) ?? name)?.get(name) ?? ABSENT;
   }
 
-  #keep(name: string, row: Uint8Array | undefined): void {
-    const kept = row === undefined ? ABSENT : alone(row);
+  #cacheRow(name: string, row: Uint8Array | undefined): void {
+    const kept = row === undefined ? ABSENT : copyUnpooled(row);
     this.#rows.set(name, kept, { size: ENTRY_BYTES + name.length + (row?.length ?? 0) });
   }
 
-  #keepWaiter(name: Key, row: Uint8Array | undefined): void {
+  #cacheWaiter(name: Key, row: Uint8Array | undefined): void {
     const group = keys.groupOf(name);
     if (this.#waiters === undefined || group === undefined) return;
     const known = this.#waiters.get(group) ?? new Map<Key, Uint8Array>();
@@ -232,7 +228,7 @@ async function isNew(store: Store): Promise<boolean> {
 }
 
 /** Returns the row in a buffer of its own: a slice would keep the whole buffer in memory, and Node's pool is 64 KiB. */
-function alone(row: Uint8Array): Buffer {
+function copyUnpooled(row: Uint8Array): Buffer {
   if (row.byteLength === row.buffer.byteLength) return Buffer.from(row.buffer);
   const own = Buffer.allocUnsafeSlow(row.length);
   own.set(row);
@@ -246,6 +242,6 @@ function rowsOf(known: Iterable<readonly [Key, Uint8Array]>, { from, to }: KeySp
     .map(([name, value]) => ({ key: keys.bytesOf(name), value }));
 }
 
-async function* each(rows: readonly Row[]): AsyncGenerator<Row> {
+async function* toAsyncIterable(rows: readonly Row[]): AsyncGenerator<Row> {
   for (const row of rows) yield await Promise.resolve(row);
 }

@@ -20,8 +20,8 @@ import type { Overlay } from "./view.ts";
 
 export class RowReader {
   readonly #rows: Overlay;
-  readonly #links = new Meanings<Register>();
-  readonly #contents = new Meanings<ContentRow>();
+  readonly #links = new DecodeCache<Register>();
+  readonly #contents = new DecodeCache<ContentRow>();
 
   constructor(rows: Overlay) {
     this.#rows = rows;
@@ -61,7 +61,7 @@ export class RowReader {
   }
 
   /** Lists the tags that resolve to the manifest, or may once it has arrived. */
-  tagsNaming(repo: RepositoryName, digest: Digest): readonly Tag[] {
+  tagsPointingTo(repo: RepositoryName, digest: Digest): readonly Tag[] {
     return this.#rows.in(keys.TAGS_BY_MANIFEST.under(repo, digest)).map(({ key }) => keys.tagPart(key, 2));
   }
 }
@@ -72,20 +72,20 @@ export function mediaTypeOf(link: Register): string | undefined {
   return value?.kind === "manifest" ? value.mediaType : undefined;
 }
 
-class Meanings<Meaning> {
-  readonly #known = new Map<keys.Key, { readonly row: Uint8Array; readonly meaning: Meaning }>();
+class DecodeCache<Decoded> {
+  readonly #known = new Map<keys.Key, { readonly row: Uint8Array; readonly decoded: Decoded }>();
 
   of<Absent>(
     name: keys.Key,
     row: Uint8Array | undefined,
-    decode: (row: Uint8Array) => Meaning,
+    decode: (row: Uint8Array) => Decoded,
     absent: Absent,
-  ): Meaning | Absent {
+  ): Decoded | Absent {
     if (row === undefined) return absent;
     const known = this.#known.get(name);
-    if (known?.row === row) return known.meaning;
-    const meaning = decode(row);
-    this.#known.set(name, { row, meaning });
-    return meaning;
+    if (known?.row === row) return known.decoded;
+    const decoded = decode(row);
+    this.#known.set(name, { row, decoded });
+    return decoded;
   }
 }

@@ -14,7 +14,7 @@ import { mapAsync } from "../../../shared/collections/map-async.ts";
 import { invariant } from "../../../shared/invariant.ts";
 import type { Kv, KvEntries, KvWrite } from "../../ports/kv.ts";
 import type { Timers } from "../../ports/timers.ts";
-import { seal, unseal } from "../schema/envelope.ts";
+import { addChecksum, verifyChecksum } from "../schema/envelope.ts";
 import { bytesOf, hasTextKeys, type Key, type KeySpan, keyOf } from "../schema/keys.ts";
 import { type Write, Writes } from "./writes.ts";
 
@@ -56,15 +56,15 @@ export type Store = View & {
   /** Like `rows`, as many at a time as the store reads at once. A damaged row fails its whole group. */
   readonly groups: (span: KeySpan, options?: RowsOptions) => AsyncIterable<readonly Row[]>;
   /** Returns a row if it is in memory, `ABSENT` if there is none, and `undefined` if the store has to be read. */
-  readonly known: (key: Key) => Uint8Array | typeof ABSENT | undefined;
+  readonly peek: (key: Key) => Uint8Array | typeof ABSENT | undefined;
   /** Returns all rows of a span if they are in memory. */
-  readonly knownRows: (span: KeySpan) => readonly Row[] | undefined;
+  readonly peekRows: (span: KeySpan) => readonly Row[] | undefined;
   /** Call before serving a read from memory, so that a walk over very many cached rows yields to the event loop. */
   readonly yieldIfDue: Timers["yieldIfDue"];
 };
 
 /** A decision needs rows that are not in memory: see `Overlay.decide`. */
-class UnreadError extends Error {
+class RowsNotLoadedError extends Error {
   override readonly name = "RowsNotLoadedError";
   /** Fetches the missing rows. */
   readonly read: () => Promise<void>;
@@ -84,25 +84,25 @@ export class StoredView implements Store {
 
   async get(key: Key): Promise<Uint8Array | undefined> {
     const bytes = bytesOf(key);
-    const sealed = await this.#kv.get(bytes);
-    return sealed === undefined ? undefined : unseal(bytes, sealed);
+    const envelope = await this.#kv.get(bytes);
+    return envelope === undefined ? undefined : verifyChecksum(bytes, envelope);
   }
 
   async getMany(wanted: readonly Key[]): Promise<readonly (Uint8Array | undefined)[]> {
     const bytes = wanted.map((key) => bytesOf(key));
-    const sealed = await this.#kv.getMany(bytes);
+    const envelope = await this.#kv.getMany(bytes);
     return bytes.map((key, index) => {
-      const value = sealed[index];
-      return value === undefined ? undefined : unseal(key, value);
+      const value = envelope[index];
+      return value === undefined ? undefined : verifyChecksum(key, value);
     });
   }
 
   /** Nothing is kept in memory here. */
-  known(): undefined {
+  peek(): undefined {
     return undefined;
   }
 
-  knownRows(): undefined {
+  peekRows(): undefined {
     return undefined;
   }
 
@@ -112,12 +112,12 @@ export class StoredView implements Store {
 
   /** Reads the rows as they were when the call was made. */
   rows(span: KeySpan, options: RowsOptions = {}): AsyncIterable<Row> {
-    return unsealed(this.#entries(span, options));
+    return verifyRows(this.#entries(span, options));
   }
 
   groups(span: KeySpan, options: RowsOptions = {}): AsyncIterable<readonly Row[]> {
     const entries = this.#entries(span, options);
-    return mapAsync(entries, (group) => group.map(({ key, value }) => ({ key, value: unseal(key, value) })));
+    return mapAsync(entries, (group) => group.map(({ key, value }) => ({ key, value: verifyChecksum(key, value) })));
   }
 
   #entries(span: KeySpan, options: RowsOptions): KvEntries {
@@ -130,12 +130,13 @@ export class StoredView implements Store {
   }
 }
 
-async function* unsealed(entries: KvEntries): AsyncIterable<Row> {
-  for await (const group of entries) for (const { key, value } of group) yield { key, value: unseal(key, value) };
+async function* verifyRows(entries: KvEntries): AsyncIterable<Row> {
+  for await (const group of entries)
+    for (const { key, value } of group) yield { key, value: verifyChecksum(key, value) };
 }
 
 /** The read cache that a stack of overlays shares. Their writes shadow any row that changes in the store meanwhile. */
-class Reads {
+class ReadCache {
   readonly store: Store;
   readonly #rows = new Map<Key, Uint8Array | undefined>();
   readonly #spans = new Map<Key, readonly Row[]>();
@@ -153,32 +154,32 @@ class Reads {
     return value;
   }
 
-  /** @throws {UnreadError} */
+  /** @throws {RowsNotLoadedError} */
   at(key: Key): Uint8Array | undefined {
     const read = this.#rows.get(key);
     if (read !== undefined || this.#rows.has(key)) return read;
-    const cached = this.store.known(key);
-    if (cached === undefined) throw new UnreadError(async () => await this.fetch([key]));
+    const cached = this.store.peek(key);
+    if (cached === undefined) throw new RowsNotLoadedError(async () => await this.fetch([key]));
     return cached === ABSENT ? undefined : cached;
   }
 
-  /** @throws {UnreadError} */
+  /** @throws {RowsNotLoadedError} */
   in(span: KeySpan): readonly Row[] {
-    const rows = this.#spans.get(nameOf(span)) ?? this.store.knownRows(span);
-    if (rows === undefined) throw new UnreadError(async () => await this.fetchSpan(span));
+    const rows = this.#spans.get(nameOf(span)) ?? this.store.peekRows(span);
+    if (rows === undefined) throw new RowsNotLoadedError(async () => await this.fetchSpan(span));
     return rows;
   }
 
-  /** @throws {UnreadError} for all missing rows at once. */
+  /** @throws {RowsNotLoadedError} for all missing rows at once. */
   expect(wanted: readonly Key[]): void {
-    const unread = wanted.filter((key) => !this.#rows.has(key) && this.store.known(key) === undefined);
-    if (unread.length > 0) throw new UnreadError(async () => await this.fetch(unread));
+    const unread = wanted.filter((key) => !this.#rows.has(key) && this.store.peek(key) === undefined);
+    if (unread.length > 0) throw new RowsNotLoadedError(async () => await this.fetch(unread));
   }
 
-  /** @throws {UnreadError} for all missing rows at once. */
+  /** @throws {RowsNotLoadedError} for all missing rows at once. */
   firstBytesAt(wanted: readonly Key[]): readonly (number | undefined)[] {
     const unread = wanted.filter((key) => !this.#firstBytes.has(key));
-    if (unread.length > 0) throw new UnreadError(async () => await this.#fetchFirstBytes(unread));
+    if (unread.length > 0) throw new RowsNotLoadedError(async () => await this.#fetchFirstBytes(unread));
     return wanted.map((key) => this.#firstBytes.get(key));
   }
 
@@ -211,7 +212,7 @@ type Undo = {
 };
 
 export class Overlay implements View {
-  readonly #reads: Reads;
+  readonly #reads: ReadCache;
   readonly #writes = new Writes();
   /** The writes of this overlay, then those below it, down to the store. */
   readonly #layers: readonly Writes[];
@@ -221,10 +222,10 @@ export class Overlay implements View {
   #undo: Undo | undefined;
 
   /** `inFlight` is the batch that is being written to the store meanwhile; nothing else may be written there. */
-  constructor(below: Store | Overlay, underWay?: Overlay) {
-    this.#reads = below instanceof Overlay ? below.#reads : new Reads(below);
+  constructor(below: Store | Overlay, inFlight?: Overlay) {
+    this.#reads = below instanceof Overlay ? below.#reads : new ReadCache(below);
     const lower = below instanceof Overlay ? below.#layers : [];
-    this.#layers = [this.#writes, ...lower, ...(underWay === undefined ? [] : [underWay.#writes])];
+    this.#layers = [this.#writes, ...lower, ...(inFlight === undefined ? [] : [inFlight.#writes])];
   }
 
   get isEmpty(): boolean {
@@ -288,8 +289,8 @@ export class Overlay implements View {
       try {
         return decide();
       } catch (cause) {
-        this.#takeBack(this.#undo);
-        if (!(cause instanceof UnreadError)) throw cause;
+        this.#rollBack(this.#undo);
+        if (!(cause instanceof RowsNotLoadedError)) throw cause;
         await cause.read();
       } finally {
         this.#undo = undefined;
@@ -303,7 +304,7 @@ export class Overlay implements View {
   }
 
   /** Inside `decide`: what was written so far is kept, even if the decision is made again. */
-  settle(): void {
+  savepoint(): void {
     if (this.#undo === undefined) return;
     this.#undo.settled = this.#undo.steps.length;
     this.#undo.replaced = this.#replaced.length;
@@ -378,10 +379,10 @@ export class Overlay implements View {
   }
 
   /** Like `written`, encoded and checksummed for the store. */
-  sealedWrites(): readonly KvWrite[] {
+  checksummedWrites(): readonly KvWrite[] {
     return this.written().map(({ key: name, value }) => {
       const key = bytesOf(name);
-      return value === undefined ? { kind: "delete", key } : { kind: "put", key, value: seal(key, value) };
+      return value === undefined ? { kind: "delete", key } : { kind: "put", key, value: addChecksum(key, value) };
     });
   }
 
@@ -406,10 +407,10 @@ export class Overlay implements View {
     return isReverse ? ordered.toReversed() : ordered;
   }
 
-  #takeBack({ steps, settled, replaced }: Undo): void {
+  #rollBack({ steps, settled, replaced }: Undo): void {
     for (const step of steps.slice(settled).toReversed()) {
       if (typeof step === "function") step();
-      else this.#writes.takeBack(step);
+      else this.#writes.undo(step);
     }
     this.#replaced.length = replaced;
   }

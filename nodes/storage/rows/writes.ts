@@ -46,8 +46,8 @@ export class Writes {
   }
 
   /** Undoes `write`. All later writes must have been undone already. */
-  takeBack(write: Write): void {
-    this.#sectionOf(write.key.charCodeAt(0)).takeBack();
+  undo(write: Write): void {
+    this.#sectionOf(write.key.charCodeAt(0)).undo();
   }
 
   /** Adds the writes of `above`, which must not be used any more. */
@@ -82,11 +82,11 @@ class Section {
   }
 
   to(key: Key): Write | undefined {
-    return this.#indexed().get(key);
+    return this.#updateIndex().get(key);
   }
 
   in({ from, to }: KeySpan): readonly Write[] {
-    const index = this.#indexed();
+    const index = this.#updateIndex();
     const group = writeGroupOf(from);
     const keys = group !== undefined && writeGroupOf(to) === group ? this.#keysOf(group) : index.keys();
     // The key of a write that was undone may still be in its group.
@@ -94,14 +94,14 @@ class Section {
   }
 
   all(): readonly Write[] {
-    return this.#index === undefined ? this.#writes : [...this.#indexed().values()];
+    return this.#index === undefined ? this.#writes : [...this.#updateIndex().values()];
   }
 
   add(write: Write): void {
     this.#writes.push(write);
   }
 
-  takeBack(): void {
+  undo(): void {
     const write = this.#writes.pop();
     if (write === undefined || this.#replaced.length <= this.#writes.length) return;
     const replaced = this.#replaced.pop();
@@ -109,7 +109,7 @@ class Section {
     else this.#index?.set(write.key, replaced);
   }
 
-  #indexed(): ReadonlyMap<Key, Write> {
+  #updateIndex(): ReadonlyMap<Key, Write> {
     const index = this.#index ?? new Map<Key, Write>();
     this.#index = index;
     for (let next = this.#writes[this.#replaced.length]; next !== undefined; ) {
@@ -124,7 +124,7 @@ class Section {
   #keysOf(group: string): Iterable<Key> {
     if (this.#groups === undefined) {
       this.#groups = new Map();
-      for (const key of this.#indexed().keys()) this.#group(key);
+      for (const key of this.#updateIndex().keys()) this.#group(key);
     }
     return this.#groups.get(group) ?? [];
   }

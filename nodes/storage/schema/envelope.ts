@@ -31,37 +31,37 @@ export async function unlessDamaged<Result>(read: Promise<Result>): Promise<Resu
   }
 }
 
-export function seal(key: Uint8Array, value: Uint8Array): Uint8Array {
-  const sealed = Buffer.allocUnsafe(HEADER_BYTES + value.length);
-  sealed.writeUInt8(VERSION, 0);
-  sealed.writeUInt32BE(checksum(key, value), 1);
-  sealed.set(value, HEADER_BYTES);
-  return sealed;
+export function addChecksum(key: Uint8Array, value: Uint8Array): Uint8Array {
+  const envelope = Buffer.allocUnsafe(HEADER_BYTES + value.length);
+  envelope.writeUInt8(VERSION, 0);
+  envelope.writeUInt32BE(checksum(key, value), 1);
+  envelope.set(value, HEADER_BYTES);
+  return envelope;
 }
 
 /** Returns the value in the envelope. @throws {DamagedRowError} when its checksum does not match it and `key`. */
-export function unseal(key: Uint8Array, sealed: Uint8Array): Uint8Array {
-  const value = sealed.subarray(HEADER_BYTES);
-  const fault = faultIn(key, sealed, value);
+export function verifyChecksum(key: Uint8Array, envelope: Uint8Array): Uint8Array {
+  const value = envelope.subarray(HEADER_BYTES);
+  const fault = faultIn(key, envelope, value);
   if (fault !== undefined) throw new DamagedRowError(key, fault);
   return value;
 }
 
-/** Reports whether `unseal` would accept the value. */
-export function isSealed(key: Uint8Array, sealed: Uint8Array): boolean {
-  return faultIn(key, sealed, sealed.subarray(HEADER_BYTES)) === undefined;
+/** Reports whether `verifyChecksum` would accept the value. */
+export function hasValidChecksum(key: Uint8Array, envelope: Uint8Array): boolean {
+  return faultIn(key, envelope, envelope.subarray(HEADER_BYTES)) === undefined;
 }
 
-function faultIn(key: Uint8Array, sealed: Uint8Array, value: Uint8Array): string | undefined {
-  if (sealed.length < HEADER_BYTES) return "it is cut short";
-  if (sealed[0] !== VERSION) return "its envelope has an unknown version";
-  return sumIn(sealed) === checksum(key, value) ? undefined : "its checksum differs";
+function faultIn(key: Uint8Array, envelope: Uint8Array, value: Uint8Array): string | undefined {
+  if (envelope.length < HEADER_BYTES) return "it is cut short";
+  if (envelope[0] !== VERSION) return "its envelope has an unknown version";
+  return sumIn(envelope) === checksum(key, value) ? undefined : "its checksum differs";
 }
 
 /** Reads byte by byte, because allocating a buffer view for every row would cost as much as its checksum. */
-function sumIn(sealed: Uint8Array): number {
+function sumIn(envelope: Uint8Array): number {
   let sum = 0;
-  for (let at = 1; at < HEADER_BYTES; at += 1) sum = sum * 0x100 + (sealed[at] ?? 0);
+  for (let at = 1; at < HEADER_BYTES; at += 1) sum = sum * 0x100 + (envelope[at] ?? 0);
   return sum;
 }
 

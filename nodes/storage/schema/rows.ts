@@ -75,7 +75,7 @@ export function decodeTagRow(bytes: Uint8Array): TagRow {
 }
 
 /** Reports whether the tag has a visible version, without decoding the rest of the row. */
-export function showsTag(row: Uint8Array): boolean {
+export function hasVisibleVersion(row: Uint8Array): boolean {
   const reader = new ByteReader(row);
   reader.readBytes();
   return reader.readVarint() === 0 || reader.readVarint() > 0;

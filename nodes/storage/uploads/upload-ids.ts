@@ -26,7 +26,7 @@ const TIME_BYTES = 6;
 const SIGNATURE_BYTES = 16;
 const CLAIM_BYTES = RANDOM_BYTES + BOOT_BYTES + TIME_BYTES;
 /** Randomness for this many ids costs hardly more than for one, so it is drawn in batches. */
-const NAMES_DRAWN = 64;
+const IDS_PER_RANDOM_BATCH = 64;
 /** Ids of earlier releases have only the random bytes. Their sessions always have rows. */
 const ID = /^[0-9a-f]{32}(?:[0-9a-f]{52})?\.(.+)$/;
 const SIGNED = /^[0-9a-f]{84}\./;
@@ -69,7 +69,7 @@ export class UploadIds {
     this.#node = node;
   }
 
-  give(repo: RepositoryName, { boot, startedMs }: UploadClaim, random: Random, actor: string): string {
+  issue(repo: RepositoryName, { boot, startedMs }: UploadClaim, random: Random, actor: string): string {
     const claim = Buffer.alloc(CLAIM_BYTES);
     claim.set(this.#draw(random));
     claim.set(ownerHash(claim, actor), OWNER_AT);
@@ -79,7 +79,7 @@ export class UploadIds {
   }
 
   #draw(random: Random): Uint8Array {
-    if (this.#randomness.length === 0) this.#randomness = random.bytes(NAMES_DRAWN * RANDOM_BYTES);
+    if (this.#randomness.length === 0) this.#randomness = random.bytes(IDS_PER_RANDOM_BATCH * RANDOM_BYTES);
     const drawn = this.#randomness.subarray(0, RANDOM_BYTES);
     this.#randomness = this.#randomness.subarray(RANDOM_BYTES);
     return drawn;

@@ -13,7 +13,7 @@ import { isAbandoned } from "../blobs/staging-names.ts";
 import type { AgeClock } from "../expiry/age-clock.ts";
 import type { Metadata } from "../metadata/metadata.ts";
 import { UPLOAD_SECRET_BYTES, UploadIds } from "./upload-ids.ts";
-import { nameOf, type Session, type UploadSessions } from "./upload-sessions.ts";
+import { stagingNameOf, type UploadSession, type UploadSessions } from "./upload-sessions.ts";
 
 export type UploadRecoveryDeps = Pick<Ports, "clock" | "random" | "telemetry"> & {
   readonly disk: StagingArea;
@@ -43,7 +43,7 @@ export class UploadRecovery {
   }
 
   /** Resumes a session of an earlier boot that has no row, which means that none of its bytes was acknowledged. */
-  resume(repo: RepositoryName, id: string): Session | undefined {
+  resume(repo: RepositoryName, id: string): UploadSession | undefined {
     const { clock, metadata } = this.#deps;
     const claim = this.#ids?.claimOf(repo, id);
     const isEarlier = claim !== undefined && claim.boot < metadata.self.boot;
@@ -60,11 +60,11 @@ export class UploadRecovery {
   }
 
   /** Opens the session's staging file, if it may have one that is not open. */
-  async reopen({ row, mayHaveFile }: Session): Promise<Staging | undefined> {
+  async reopen({ row, mayHaveFile }: UploadSession): Promise<Staging | undefined> {
     if (!mayHaveFile) return undefined;
     // The sweep may be removing this very file, if the session was continued a moment too late to keep it.
     await this.#freeing;
-    return await this.#deps.disk.resume(nameOf(row.id));
+    return await this.#deps.disk.resume(stagingNameOf(row.id));
   }
 
   /** Frees staged bytes that belong to no session. */
@@ -98,7 +98,7 @@ export class UploadRecovery {
       telemetry.log("error", "an upload's record is damaged: the upload is lost", { error });
     };
     for await (const row of metadata.reader.nodeState.uploads(onDamaged)) {
-      const offset = sizes.get(nameOf(row.id)) ?? 0;
+      const offset = sizes.get(stagingNameOf(row.id)) ?? 0;
       const idleMs = this.#idleMs(row.touchedMs, offset === 0 ? UPLOAD_EMPTY_IDLE_MS_MAX : UPLOAD_IDLE_MS_MAX);
       const session = this.#sessions.add(row, { offset, idleSinceMs: clock.monotonicMs() - idleMs });
       session.isRecorded = session.mayHaveFile = true;

@@ -13,17 +13,17 @@ import { uploadName } from "../blobs/staging-names.ts";
 import type { UploadRow } from "../schema/rows.ts";
 import { keyOfUpload } from "./upload-ids.ts";
 
-export type Ending = "finished" | "cancelled" | "expired" | "abandoned";
+export type UploadOutcome = "finished" | "cancelled" | "expired" | "abandoned";
 
-export type Sender = {
+export type UploadSender = {
   /** Makes the request's body throw `reason` instead of waiting for the client. */
   readonly abortBody?: (reason: RegistryError) => void;
 };
 
-export type Session = {
+export type UploadSession = {
   readonly queue: Mutex;
   /** The requests with a body that are in the queue. */
-  readonly senders: Set<Sender>;
+  readonly senders: Set<UploadSender>;
   row: UploadRow;
   /** Whether the row is durable. */
   isRecorded: boolean;
@@ -49,10 +49,10 @@ type UploadSessionsDeps = { readonly telemetry: Telemetry; readonly sessionsPerC
 /** The open upload sessions, and the limits on their number. */
 export class UploadSessions {
   readonly #deps: UploadSessionsDeps;
-  readonly #sessions = new Map<string, Session>();
+  readonly #sessions = new Map<string, UploadSession>();
   readonly #names = new Set<StagingName>();
   /** Number of open sessions by client. */
-  readonly #shares = new Map<string, number>();
+  readonly #countsByClient = new Map<string, number>();
 
   constructor(deps: UploadSessionsDeps) {
     this.#deps = deps;
@@ -62,26 +62,26 @@ export class UploadSessions {
     return this.#names;
   }
 
-  get(id: string): Session | undefined {
+  get(id: string): UploadSession | undefined {
     return this.#sessions.get(id);
   }
 
-  values(): Iterable<Session> {
+  values(): Iterable<UploadSession> {
     return this.#sessions.values();
   }
 
   /** @throws {RegistryError} `TOOMANYREQUESTS` when `client` may open no further session. */
   expectCapacity(client: string | undefined): void {
-    if (this.#sessions.size >= UPLOAD_SESSIONS_MAX) throw tooMany({ sessionsMax: UPLOAD_SESSIONS_MAX });
+    if (this.#sessions.size >= UPLOAD_SESSIONS_MAX) throw tooManyRequests({ sessionsMax: UPLOAD_SESSIONS_MAX });
     const { sessionsPerClientMax = UPLOAD_SESSIONS_PER_CLIENT_MAX } = this.#deps;
-    const share = client === undefined ? 0 : (this.#shares.get(client) ?? 0);
-    if (share >= sessionsPerClientMax) throw tooMany({ sessionsPerClientMax });
+    const count = client === undefined ? 0 : (this.#countsByClient.get(client) ?? 0);
+    if (count >= sessionsPerClientMax) throw tooManyRequests({ sessionsPerClientMax });
   }
 
-  add(row: UploadRow, { offset, idleSinceMs, client }: KnownSession): Session {
+  add(row: UploadRow, { offset, idleSinceMs, client }: KnownSession): UploadSession {
     const queue = new Mutex();
     const flags = { isRecorded: false, mayHaveFile: false, isEnded: false, isOutOfSpace: false };
-    const session: Session = {
+    const session: UploadSession = {
       queue,
       senders: new Set(),
       row,
@@ -93,8 +93,8 @@ export class UploadSessions {
       ...flags,
     };
     this.#sessions.set(row.id, session);
-    this.#names.add(nameOf(row.id));
-    if (client !== undefined) this.#shares.set(client, (this.#shares.get(client) ?? 0) + 1);
+    this.#names.add(stagingNameOf(row.id));
+    if (client !== undefined) this.#countsByClient.set(client, (this.#countsByClient.get(client) ?? 0) + 1);
     this.#deps.telemetry.set("meridian_uploads_in_progress", NO_LABELS, this.#sessions.size);
     return session;
   }
@@ -102,27 +102,27 @@ export class UploadSessions {
   delete(id: string): void {
     const client = this.#sessions.get(id)?.client;
     this.#sessions.delete(id);
-    this.#names.delete(nameOf(id));
+    this.#names.delete(stagingNameOf(id));
     if (client !== undefined) {
-      const left = (this.#shares.get(client) ?? 1) - 1;
-      if (left > 0) this.#shares.set(client, left);
-      else this.#shares.delete(client);
+      const left = (this.#countsByClient.get(client) ?? 1) - 1;
+      if (left > 0) this.#countsByClient.set(client, left);
+      else this.#countsByClient.delete(client);
     }
     this.#deps.telemetry.set("meridian_uploads_in_progress", NO_LABELS, this.#sessions.size);
   }
 }
 
-export function nameOf(id: string): string {
+export function stagingNameOf(id: string): string {
   return uploadName(keyOfUpload(id));
 }
 
 /** Removes what a failed request has left behind. */
-export async function rollBack({ staging, offset }: Session): Promise<void> {
+export async function rollBack({ staging, offset }: UploadSession): Promise<void> {
   if (staging !== undefined && staging.size() > offset) await staging.truncate(offset);
 }
 
 /** Closes the session's file to save a descriptor. It is reopened if the client resumes, which many never do. */
-export async function closeFile(session: Session): Promise<void> {
+export async function closeFile(session: UploadSession): Promise<void> {
   const { staging } = session;
   if (staging === undefined) return;
   session.staging = undefined;
@@ -131,13 +131,13 @@ export async function closeFile(session: Session): Promise<void> {
 }
 
 /** Empties the session. If that fails, its next use finds the file again. */
-export async function discard(session: Session, staging: IncomingBytes): Promise<void> {
+export async function discard(session: UploadSession, staging: IncomingBytes): Promise<void> {
   session.staging = undefined;
   session.offset = 0;
   session.mayHaveFile = true;
   await staging.discard();
 }
 
-export function tooMany(detail: { readonly [limit: string]: number }): RegistryError {
+export function tooManyRequests(detail: { readonly [limit: string]: number }): RegistryError {
   return new RegistryError("TOOMANYREQUESTS", detail, { retryAfterSeconds: UPLOAD_RETRY_AFTER_SECONDS });
 }

@@ -30,19 +30,19 @@ import type { Blobs } from "../blobs/blobs.ts";
 import type { IncomingBytes } from "../blobs/incoming-bytes.ts";
 import type { SizedBlob } from "../images/repository-graph.ts";
 import { OutOfSpaceError } from "../writer/disk-full.ts";
-import { writesEnded } from "../writer/group-commit.ts";
+import { fencedError } from "../writer/group-commit.ts";
 import type { Transaction } from "../writer/transaction.ts";
 import { IdleFiles } from "./idle-files.ts";
 import type { UploadMeter, UploadObserver } from "./upload-observer.ts";
 import { UploadRecovery, type UploadRecoveryDeps } from "./upload-recovery.ts";
 import {
   discard,
-  type Ending,
-  nameOf,
   rollBack,
-  type Sender,
-  type Session,
-  tooMany,
+  stagingNameOf,
+  tooManyRequests,
+  type UploadOutcome,
+  type UploadSender,
+  type UploadSession,
   UploadSessions,
 } from "./upload-sessions.ts";
 
@@ -61,7 +61,7 @@ export type UploadsDeps = UploadRecoveryDeps & {
 /** `offset` bytes have been accepted, and the next chunk must start there. */
 export type UploadStatus = { readonly id: string; readonly offset: number };
 
-export type AppendRequest = Sender & {
+export type AppendRequest = UploadSender & {
   readonly repo: RepositoryName;
   readonly id: string;
   /** A chunk need only be valid until the next is requested. */
@@ -84,7 +84,7 @@ export type FinishRequest = AppendRequest & {
 };
 
 /** A session that holds bytes. It is abandoned when no client has used it for a while. */
-export type UnfinishedSession = Pick<Session, "isOutOfSpace" | "beginning"> & {
+export type UnfinishedSession = Pick<UploadSession, "isOutOfSpace" | "beginning"> & {
   readonly id: string;
   readonly repo: RepositoryName;
   readonly size: number;
@@ -130,14 +130,14 @@ export class Uploads {
     const { clock, metadata, random } = this.#deps;
     await this.#recovery.load();
     const fence = metadata.fenceReason();
-    if (fence !== undefined) throw writesEnded(fence);
-    metadata.writeGate.expectNone("leaving");
-    await this.#deps.blobs.space.expect();
+    if (fence !== undefined) throw fencedError(fence);
+    metadata.writeGate.expectNoHold("leaving");
+    await this.#deps.blobs.space.reserve();
     const ids = await this.#recovery.ids(actor);
     this.#sessions.expectCapacity(client);
 
     const nowMs = clock.wallMs();
-    const id = ids.give(repo, { boot: metadata.self.boot, startedMs: nowMs }, random, actor);
+    const id = ids.issue(repo, { boot: metadata.self.boot, startedMs: nowMs }, random, actor);
     this.#sessions.add(
       { id, repo, startedMs: nowMs, touchedMs: nowMs },
       { offset: 0, idleSinceMs: clock.monotonicMs(), client },
@@ -193,11 +193,11 @@ export class Uploads {
       } catch (cause) {
         // The bytes survive an outage of the store: clients retry only the last request, and rely on the earlier chunks.
         if (cause instanceof BlobStoreUnavailableError) session.staging = staging;
-        else await this.#undo(async () => await discard(session, staging));
+        else await this.#cleanUp(async () => await discard(session, staging));
         throw cause;
       }
       request.onStored?.({ digest, size: staging.size() });
-      this.#observer?.onCommitted(request, { digest, size: staging.size(), bytes: staging.few() });
+      this.#observer?.onCommitted(request, { digest, size: staging.size(), bytes: staging.inlineBytes() });
       this.#end(session, "finished");
       return { digest, token };
     });
@@ -206,12 +206,12 @@ export class Uploads {
   /** Also ends the requests that are still sending. @throws {RegistryError} `BLOB_UPLOAD_UNKNOWN` */
   async cancel(repo: RepositoryName, id: string): Promise<void> {
     const session = await this.#find(repo, id);
-    for (const sender of session.senders) sender.abortBody?.(unknown(id));
+    for (const sender of session.senders) sender.abortBody?.(unknownUpload(id));
     await this.#queue(session, async () => {
       try {
         await this.#drop(session, "cancelled");
       } catch (cause) {
-        throw this.#deps.blobs.refusalOf(cause);
+        throw this.#deps.blobs.handleDiskError(cause);
       }
     });
   }
@@ -221,13 +221,13 @@ export class Uploads {
   }
 
   /** Ends those of the sessions that are still abandoned or out of space, and returns them. */
-  async giveUp(listed: readonly UnfinishedSession[]): Promise<readonly UnfinishedSession[]> {
+  async discardAbandoned(listed: readonly UnfinishedSession[]): Promise<readonly UnfinishedSession[]> {
     const ended: UnfinishedSession[] = [];
     for (const { id } of listed) {
       const session = this.#sessions.get(id);
       const now = session === undefined ? undefined : this.#describe(session);
       if (session === undefined || now === undefined || !(now.isAbandoned || now.isOutOfSpace)) continue;
-      await this.#undo(async () => await this.#queue(session, async () => await this.#drop(session, "abandoned")));
+      await this.#cleanUp(async () => await this.#queue(session, async () => await this.#drop(session, "abandoned")));
       if (session.offset > 0) continue;
       this.#deps.telemetry.log("info", "gave up an abandoned upload", { repo: now.repo, size: now.size });
       ended.push(now);
@@ -248,7 +248,7 @@ export class Uploads {
       // A session with a request in progress is not idle. A request that arrives during the expiry finds it ended.
       if (session.queue.pending > 0) continue;
       try {
-        if (await session.queue.run(async () => await this.#hasExpired(session))) ended += 1;
+        if (await session.queue.run(async () => await this.#expireIfIdle(session))) ended += 1;
       } catch (cause) {
         failures.push(cause);
       }
@@ -280,7 +280,7 @@ export class Uploads {
     idleSinceMs,
     isOutOfSpace,
     beginning,
-  }: Session): UnfinishedSession {
+  }: UploadSession): UnfinishedSession {
     const isIdle = queue.pending === 0 && senders.size === 0;
     // Downtime does not count as idle time, because no client could resume then.
     const idleMs = this.#deps.clock.monotonicMs() - Math.max(idleSinceMs, this.#openedMs);
@@ -288,15 +288,15 @@ export class Uploads {
     return { id: row.id, repo: row.repo, size: isIdle ? offset : (staging?.size() ?? offset), beginning, ...states };
   }
 
-  async #find(repo: RepositoryName, id: string): Promise<Session> {
+  async #find(repo: RepositoryName, id: string): Promise<UploadSession> {
     await this.#recovery.load();
     const session = this.#sessions.get(id) ?? this.#recovery.resume(repo, id);
-    if (session === undefined || session.row.repo !== repo) throw unknown(id);
+    if (session === undefined || session.row.repo !== repo) throw unknownUpload(id);
     return session;
   }
 
   /** Runs a request in its session's queue, and rolls the session back if it fails. */
-  async #atomically<T>(request: AppendRequest, task: (session: Session) => Promise<T>): Promise<T> {
+  async #atomically<T>(request: AppendRequest, task: (session: UploadSession) => Promise<T>): Promise<T> {
     const session = await this.#find(request.repo, request.id);
     session.senders.add(request);
     using _ = { [Symbol.dispose]: () => session.senders.delete(request) };
@@ -306,29 +306,29 @@ export class Uploads {
       try {
         return await task(session);
       } catch (cause) {
-        const refusal = this.#deps.blobs.refusalOf(cause);
+        const refusal = this.#deps.blobs.handleDiskError(cause);
         session.isOutOfSpace = refusal instanceof OutOfSpaceError;
         if (session.staging?.size() !== session.offset) this.#observer?.onRolledBack(request.id);
-        await this.#undo(async () => await rollBack(session));
+        await this.#cleanUp(async () => await rollBack(session));
         throw refusal;
       }
     });
   }
 
   /** Runs a clean-up after a failure, and only logs its errors: on a failing disk the clean-up may fail too. */
-  async #undo(work: () => Promise<void>): Promise<void> {
+  async #cleanUp(work: () => Promise<void>): Promise<void> {
     try {
       await work();
     } catch (error) {
-      this.#deps.blobs.refusalOf(error);
+      this.#deps.blobs.handleDiskError(error);
       this.#deps.telemetry.log("warn", "could not remove the bytes of a failed upload", { error });
     }
   }
 
-  async #queue<T>(session: Session, task: () => Promise<T>): Promise<T> {
-    if (session.queue.pending > UPLOAD_WAITERS_MAX) throw tooMany({ waitersMax: UPLOAD_WAITERS_MAX });
+  async #queue<T>(session: UploadSession, task: () => Promise<T>): Promise<T> {
+    if (session.queue.pending > UPLOAD_WAITERS_MAX) throw tooManyRequests({ waitersMax: UPLOAD_WAITERS_MAX });
     return await session.queue.run(async () => {
-      if (session.isEnded) throw unknown(session.row.id);
+      if (session.isEnded) throw unknownUpload(session.row.id);
       this.#idle.delete(session);
       try {
         return await task();
@@ -339,7 +339,7 @@ export class Uploads {
     });
   }
 
-  async #receive(session: Session, request: AppendRequest): Promise<IncomingBytes> {
+  async #receive(session: UploadSession, request: AppendRequest): Promise<IncomingBytes> {
     const { body, range, signal, declaredBytes = 0, meter } = request;
     const staging = await this.#stagingOf(session);
     const { offset } = session;
@@ -366,23 +366,23 @@ export class Uploads {
     return staging;
   }
 
-  async #stagingOf(session: Session): Promise<IncomingBytes> {
+  async #stagingOf(session: UploadSession): Promise<IncomingBytes> {
     session.staging ??= await this.#openStaging(session);
     await rollBack(session);
     return session.staging;
   }
 
-  async #openStaging(session: Session): Promise<IncomingBytes> {
+  async #openStaging(session: UploadSession): Promise<IncomingBytes> {
     const { blobs } = this.#deps;
     const file = await this.#recovery.reopen(session);
     session.mayHaveFile = false;
     // Bytes without a row were never acknowledged.
     session.offset = session.isRecorded ? (file?.size() ?? 0) : 0;
-    return file === undefined ? blobs.incoming(nameOf(session.row.id)) : blobs.resumed(file);
+    return file === undefined ? blobs.newStaging(stagingNameOf(session.row.id)) : blobs.resumeStaging(file);
   }
 
   /** Gives the session a row, and renews its time periodically: a synced write for every request costs too much. */
-  async #touch(session: Session): Promise<void> {
+  async #touch(session: UploadSession): Promise<void> {
     const { clock, metadata } = this.#deps;
     const touchedMs = clock.wallMs();
     if (session.isRecorded && Math.abs(touchedMs - session.row.touchedMs) < UPLOAD_TOUCH_MS) return;
@@ -391,7 +391,7 @@ export class Uploads {
     session.isRecorded = true;
   }
 
-  async #drop(session: Session, ending: Ending): Promise<void> {
+  async #drop(session: UploadSession, ending: UploadOutcome): Promise<void> {
     const { metadata } = this.#deps;
     const { id } = session.row;
     // Bytes first: on a full disk, deleting the row may need their space. If that fails, the session stays, at offset 0.
@@ -403,7 +403,7 @@ export class Uploads {
   }
 
   /** Ends the session if it was unused for too long, and reports whether it did. */
-  async #hasExpired(session: Session): Promise<boolean> {
+  async #expireIfIdle(session: UploadSession): Promise<boolean> {
     const idleMs = this.#deps.clock.monotonicMs() - session.idleSinceMs;
     const isOver = idleMs > (session.offset === 0 ? UPLOAD_EMPTY_IDLE_MS_MAX : UPLOAD_IDLE_MS_MAX);
     if (isOver) await this.#drop(session, "expired");
@@ -415,7 +415,7 @@ export class Uploads {
     try {
       await this.sweep();
     } catch (error) {
-      this.#deps.blobs.refusalOf(error);
+      this.#deps.blobs.handleDiskError(error);
       this.#deps.telemetry.log("error", "could not clean up old uploads", { error });
     }
     if (this.#isClosed) return;
@@ -424,7 +424,7 @@ export class Uploads {
     });
   }
 
-  #end(session: Session, result: Ending): void {
+  #end(session: UploadSession, result: UploadOutcome): void {
     session.isEnded = true;
     this.#observer?.onEnded(session.row.id);
     this.#idle.delete(session);
@@ -433,7 +433,7 @@ export class Uploads {
   }
 }
 
-function unknown(id: string): RegistryError {
+function unknownUpload(id: string): RegistryError {
   return new RegistryError("BLOB_UPLOAD_UNKNOWN", { id: id.slice(0, 128) });
 }
 

@@ -44,9 +44,9 @@ export class ClosedClock {
     const wallMs = clock.wallMs();
     const now = hlcOf(hlcAt(wallMs) - 1n);
     // Transactions that are in progress may be stamped anywhere after the last durable op.
-    const closed = writer.hasTransactionsUnderWay || now < state.lastHlc ? state.lastHlc : now;
+    const closed = writer.hasTransactionsInFlight || now < state.lastHlc ? state.lastHlc : now;
     const promised = this.#closed.promise(closed, state.lastHlc);
-    const ceiling = this.#closed.toRaise(wallMs, clock.monotonicMs());
+    const ceiling = this.#closed.nextCeiling(wallMs, clock.monotonicMs());
     if (ceiling !== undefined) this.#raise(ceiling);
     return promised;
   }
@@ -83,11 +83,11 @@ export class ClosedClock {
       return await Promise.resolve();
     });
     raising.then(
-      () => this.#closed.raised(ceiling),
+      () => this.#closed.confirmRaise(ceiling),
       (cause: unknown) => {
         // A store that can't be written has fenced the node or is full, and the node has reported that.
         if (!(cause instanceof RegistryError)) throw cause;
-        this.#closed.refused();
+        this.#closed.markStuck();
       },
     );
   }

@@ -2,8 +2,10 @@
 
 import { NO_LABELS } from "../../../shared/api/metrics.ts";
 import type { Origin } from "../../../shared/cluster/identity.ts";
+import { decodeRegister } from "../../../shared/crdt/change.ts";
 import type { Hlc } from "../../../shared/crdt/hlc.ts";
 import { hlcOf } from "../../../shared/crdt/hlc.ts";
+import { winnerOf } from "../../../shared/crdt/register.ts";
 import { VersionVector } from "../../../shared/crdt/version-vector.ts";
 import { DiskFullError } from "../../../shared/disk-errors.ts";
 import { SUM_BITS } from "../../../shared/encoding/sha256.ts";
@@ -19,8 +21,6 @@ import { StoredView } from "../rows/view.ts";
 import type { Write } from "../rows/writes.ts";
 import * as keys from "../schema/keys.ts";
 import { decodeCounters, decodeHlc, NO_COUNTERS } from "../schema/rows.ts";
-import { decodeRegister } from "../../../shared/crdt/change.ts";
-import { winnerOf } from "../../../shared/crdt/register.ts";
 
 type CommittedStateDeps = {
   readonly kv: Kv;
@@ -34,7 +34,7 @@ export class CommittedState {
   readonly stored: RowCache;
   readonly changeLog: ChangeLog;
   readonly #deps: CommittedStateDeps;
-  readonly #held = new VersionVector();
+  readonly #vector = new VersionVector();
   /** The ops of the batch that is being written, or has failed. */
   #unconfirmed: VersionVector | undefined;
   readonly #chains = new Map<Origin, Uint8Array>();
@@ -44,7 +44,7 @@ export class CommittedState {
   #counters = NO_COUNTERS;
   #lastHlc = hlcOf(0n);
   #failedBatch: FailedBatch | undefined;
-  #isParkingWritten = false;
+  #isQuarantineWritten = false;
 
   private constructor(deps: CommittedStateDeps, stored: RowCache, changeLog: ChangeLog) {
     this.changeLog = changeLog;
@@ -62,7 +62,7 @@ export class CommittedState {
       await RowCache.open(stored, deps.timers?.yieldIfDue),
       await ChangeLog.open(stored),
     );
-    state.#held.merge(VersionVector.from(origins));
+    state.#vector.merge(VersionVector.from(origins));
     for (const { origin, chain } of origins) state.#chains.set(origin, chain);
     if (counters !== undefined) state.#counters = decodeCounters(counters);
     state.#lastHlc = lastHlc;
@@ -76,20 +76,20 @@ export class CommittedState {
   }
 
   /** Reports whether the rows of quarantined origins were written since the last call. */
-  takeParkingChange(): boolean {
-    const isWritten = this.#isParkingWritten;
-    this.#isParkingWritten = false;
+  takeQuarantineChange(): boolean {
+    const isWritten = this.#isQuarantineWritten;
+    this.#isQuarantineWritten = false;
     return isWritten;
   }
 
   /** Returns a copy of the version vector of what is durable here, truncated as by `VersionVector.clone`. */
   versionVector(rangesMax?: number): VersionVector {
-    return this.#held.clone(rangesMax);
+    return this.#vector.clone(rangesMax);
   }
 
   /** Returns the number up to which everything of `origin` is durable here. */
   upto(origin: Origin): number {
-    return this.#held.upto(origin);
+    return this.#vector.upto(origin);
   }
 
   /**
@@ -155,7 +155,7 @@ export class CommittedState {
     this.stored.writing(written);
     const startedMs = this.#deps.clock.monotonicMs();
     try {
-      await this.#deps.kv.commit(batch.sealedWrites());
+      await this.#deps.kv.commit(batch.checksummedWrites());
     } catch (cause) {
       if (cause instanceof DiskFullError) this.#unconfirmed = undefined;
       else this.#recordFailure(written, failedBatchOf(batch, news));
@@ -168,11 +168,11 @@ export class CommittedState {
     );
     this.#deps.telemetry.observe("meridian_kv_commit_turns", NO_LABELS, transactions);
     // Caches are updated before the transactions resolve, so that no read after an acknowledged write is stale.
-    this.stored.written(written);
+    this.stored.applyCommitted(written);
     for (const listener of this.#writeListeners) listener(written);
     confirmChanges();
 
-    this.#isParkingWritten ||= batch.writtenIn(keys.QUARANTINED_ORIGINS.all).length > 0;
+    this.#isQuarantineWritten ||= batch.writtenIn(keys.QUARANTINED_ORIGINS.all).length > 0;
     for (const { origin, chain } of rows) this.#chains.set(origin, chain);
     const counters = batch.writtenTo(keys.COUNTERS);
     if (counters !== undefined) {
@@ -183,7 +183,7 @@ export class CommittedState {
     if (clock !== undefined) this.#lastHlc = decodeHlc(clock);
 
     // The vector and the listeners' checksums change together, or anti-entropy would see a false difference.
-    this.#held.merge(news);
+    this.#vector.merge(news);
     this.#unconfirmed = undefined;
     for (const listener of this.#replaceListeners) {
       for (const replacement of batch.replacements()) listener(replacement);

@@ -20,7 +20,7 @@ import type * as keys from "../schema/keys.ts";
 import type { CommittedState } from "./committed-state.ts";
 import { diskFull } from "./disk-full.ts";
 
-type Waiting = {
+type QueuedTransaction = {
   readonly reads: readonly keys.Key[];
   readonly run: (rows: Overlay) => Promise<() => void>;
   readonly refuse: (cause: unknown) => void;
@@ -31,11 +31,11 @@ type Waiting = {
 /** Transactions that become durable together. */
 type Batch = {
   readonly rows: Overlay;
-  readonly taken: { readonly transaction: Waiting; readonly answer: () => void }[];
+  readonly taken: { readonly transaction: QueuedTransaction; readonly answer: () => void }[];
 };
 
 /** A batch that is being written to the disk. */
-type UnderWay = {
+type InFlightBatch = {
   readonly rows: Overlay;
   /**
    * Resolves when the commit ends; never rejects. Resolves with the error if nothing was written: then the next batch,
@@ -48,10 +48,10 @@ type UnderWay = {
 export class GroupCommit {
   readonly #state: CommittedState;
   readonly #telemetry: Telemetry;
-  readonly #waiting: Waiting[] = [];
+  readonly #waiting: QueuedTransaction[] = [];
   #isWriting = false;
   /** Number of transactions that have begun and not yet settled. */
-  #transactionsUnderWay = 0;
+  #transactionsInFlight = 0;
   /** Settles when the writer becomes idle. */
   #writing = Promise.resolve();
   /** Tells the writer that a transaction is waiting. */
@@ -64,12 +64,12 @@ export class GroupCommit {
     kv.onFailed((cause) => this.fence(asError(cause)));
   }
 
-  get hasTransactionsUnderWay(): boolean {
-    return this.#transactionsUnderWay > 0;
+  get hasTransactionsInFlight(): boolean {
+    return this.#transactionsInFlight > 0;
   }
 
   /** Resolves when no transaction is waiting or being written. */
-  async drained(): Promise<void> {
+  async drain(): Promise<void> {
     await this.#writing;
   }
 
@@ -91,9 +91,9 @@ export class GroupCommit {
   /** Runs `decide` as a transaction. `reads` are fetched before it, together with those of its batch. */
   async run<Result>(
     decide: (rows: Overlay) => Promise<Result>,
-    { reads = [], needsIdleStore = false }: Partial<Pick<Waiting, "reads" | "needsIdleStore">> = {},
+    { reads = [], needsIdleStore = false }: Partial<Pick<QueuedTransaction, "reads" | "needsIdleStore">> = {},
   ): Promise<Result> {
-    if (this.#fence !== undefined) throw writesEnded(this.#fence);
+    if (this.#fence !== undefined) throw fencedError(this.#fence);
     return await new Promise<Result>((resolve, reject) => {
       const run = async (rows: Overlay): Promise<() => void> => {
         const result = await decide(rows);
@@ -115,50 +115,50 @@ export class GroupCommit {
   /** Runs and commits transactions, batch after batch, until the queue is empty. Never rejects. */
   async #write(): Promise<void> {
     this.#isWriting = true;
-    let underWay: UnderWay | undefined;
-    while (underWay !== undefined || this.#waiting.length > 0) {
-      const batch: Batch = { rows: new Overlay(this.#state.stored, underWay?.rows), taken: [] };
-      const refusal = await this.#fill(batch, underWay);
-      underWay = undefined;
+    let inFlight: InFlightBatch | undefined;
+    while (inFlight !== undefined || this.#waiting.length > 0) {
+      const batch: Batch = { rows: new Overlay(this.#state.stored, inFlight?.rows), taken: [] };
+      const refusal = await this.#fill(batch, inFlight);
+      inFlight = undefined;
       // The previous batch was rejected, so these transactions have read writes that never happened.
       if (refusal !== undefined) this.#refuse(batch, refusal);
-      else if (batch.taken.length > 0) underWay = this.#send(batch);
+      else if (batch.taken.length > 0) inFlight = this.#startCommit(batch);
     }
     this.#isWriting = false;
   }
 
   /** Runs all waiting transactions, and those that come while `before` is being written. @returns why `before` was refused. */
-  async #fill(batch: Batch, before: UnderWay | undefined): Promise<DiskFullError | undefined> {
+  async #fill(batch: Batch, before: InFlightBatch | undefined): Promise<DiskFullError | undefined> {
     while (true) {
       const transactions = this.#next(TRANSACTIONS_PER_COMMIT_MAX - batch.taken.length, before?.isOver !== false);
       const woken = new Promise<void>((resolve) => {
         this.#wake = resolve;
       });
-      if (transactions.length > 0) await this.#take(batch, transactions);
+      if (transactions.length > 0) await this.#runTransactions(batch, transactions);
       else await Promise.race([before?.done, woken]);
       if (before?.isOver !== false) return await before?.done;
     }
   }
 
-  #send(batch: Batch): UnderWay {
+  #startCommit(batch: Batch): InFlightBatch {
     const done = this.#commit(batch).finally(() => {
-      underWay.isOver = true;
+      inFlight.isOver = true;
     });
-    const underWay = { rows: batch.rows, done, isOver: false };
-    return underWay;
+    const inFlight = { rows: batch.rows, done, isOver: false };
+    return inFlight;
   }
 
   /** Takes waiting transactions in the order of their arrival. Stops at one that needs the store to be idle, unless it is. */
-  #next(countMax: number, isIdle: boolean): readonly Waiting[] {
+  #next(countMax: number, isIdle: boolean): readonly QueuedTransaction[] {
     const blocked = isIdle ? -1 : this.#waiting.findIndex((transaction) => transaction.needsIdleStore);
     return this.#waiting.splice(0, blocked === -1 ? countMax : Math.min(countMax, blocked));
   }
 
-  async #take(batch: Batch, transactions: readonly Waiting[]): Promise<void> {
+  async #runTransactions(batch: Batch, transactions: readonly QueuedTransaction[]): Promise<void> {
     // Prefetch errors are ignored: an unreadable row fails again, and only in the transaction that reads it.
     await batch.rows.fetch(transactions.flatMap(({ reads }) => reads)).catch(() => undefined);
     for (const transaction of transactions) {
-      this.#transactionsUnderWay += 1;
+      this.#transactionsInFlight += 1;
       const rows = new Overlay(batch.rows);
       try {
         const answer = await transaction.run(rows);
@@ -170,14 +170,14 @@ export class GroupCommit {
     }
   }
 
-  /** Commits the batch and settles its transactions. Resolves like `UnderWay.done`. */
+  /** Commits the batch and settles its transactions. Resolves like `InFlightBatch.done`. */
   async #commit(batch: Batch): Promise<DiskFullError | undefined> {
     const { rows, taken } = batch;
     try {
       // Others may have fenced the node while the transactions were running.
       if (this.#fence !== undefined) throw this.#fence;
       const news = rows.isEmpty ? new VersionVector() : await this.#state.commit(rows, taken.length);
-      this.#transactionsUnderWay -= taken.length;
+      this.#transactionsInFlight -= taken.length;
       for (const { answer } of taken) answer();
       this.#state.announce(rows, news);
     } catch (cause) {
@@ -186,9 +186,9 @@ export class GroupCommit {
         return cause;
       }
       this.fence(asError(cause));
-      this.#transactionsUnderWay = 0;
+      this.#transactionsInFlight = 0;
       for (const transaction of [...taken.map((one) => one.transaction), ...this.#waiting.splice(0)]) {
-        transaction.refuse(writesEnded(cause));
+        transaction.refuse(fencedError(cause));
       }
     }
     return undefined;
@@ -196,13 +196,13 @@ export class GroupCommit {
 
   /** Rejects the transactions of a batch of which nothing was written. Later ones may find free space again. */
   #refuse({ taken }: Batch, cause: DiskFullError): void {
-    this.#transactionsUnderWay -= taken.length;
+    this.#transactionsInFlight -= taken.length;
     for (const { transaction } of taken) transaction.refuse(diskFull(undefined, cause));
   }
 }
 
 /** Returns the error for a client whose write a fenced node refuses. */
-export function writesEnded(cause: unknown): RegistryError {
+export function fencedError(cause: unknown): RegistryError {
   return new RegistryError("UNAVAILABLE", undefined, {
     message: "this node has stopped accepting writes; use another region",
     retryAfterSeconds: UNAVAILABLE_RETRY_AFTER_SECONDS,

@@ -47,18 +47,18 @@ export async function wrongCounters(stored: View, pause: () => Promise<void>): P
 
 async function compare(stored: View, pause: () => Promise<void>): Promise<readonly string[]> {
   const registers = keys.allRegisters();
-  let believed = NO_COUNTERS;
+  let recorded = NO_COUNTERS;
   const tally = new Tally();
   let rows = 0;
   for await (const row of stored.rows({ from: keys.COUNTERS, to: keys.keyOf(keys.ALL.to) })) {
     const key = keys.keyOf(row.key);
-    if (key === keys.COUNTERS) believed = decodeCounters(row.value);
+    if (key === keys.COUNTERS) recorded = decodeCounters(row.value);
     else if (registers.some(({ from, to }) => from <= key && key < to)) tally.add(row);
     rows += 1;
     if (rows % PAUSE_ROWS === 0) await pause();
   }
   return (["repositories", "tags", "stateSum", "documentSum"] as const).filter(
-    (name) => believed[name] !== tally[name],
+    (name) => recorded[name] !== tally[name],
   );
 }
 

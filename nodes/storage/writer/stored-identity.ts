@@ -7,7 +7,7 @@ import type { Ports } from "../../ports/ports.ts";
 import type { Random } from "../../ports/random.ts";
 import { resumeChangeLog } from "../feed/change-log.ts";
 import { recordGapsAtStart } from "../registers/history-gaps.ts";
-import { INDEX_COMPLETE } from "../registers/undeleted-index.ts";
+import { INDEX_COMPLETE } from "../registers/non-deleted-index.ts";
 import { ceilingAt } from "../replication/closed-timestamp.ts";
 import { readOrigin } from "../rows/origins.ts";
 import { Overlay, StoredView } from "../rows/view.ts";
@@ -65,7 +65,7 @@ export async function recordStart(
   const formerCeiling = await readHlc(stored, keys.CLOSED_CEILING);
   const ceiling = ceilingAt(deps.clock.wallMs());
   if (ceiling > formerCeiling) rows.put(keys.CLOSED_CEILING, encodeHlc(ceiling));
-  await deps.kv.commit(rows.sealedWrites());
+  await deps.kv.commit(rows.checksummedWrites());
   return { self, formerCeiling };
 }
 
@@ -95,12 +95,12 @@ export class StoredIdentity {
    * @returns the new origin; `undefined` if this process has already written an op under the retired one. The new
    * origin then takes effect at the next start, even if no peer reports the other history again.
    */
-  async rotateOrigin(sealed: Origin): Promise<Origin | undefined> {
+  async rotateOrigin(retired: Origin): Promise<Origin | undefined> {
     const origin = newOrigin(this.#deps.random);
     const self: NodeIdentity = { ...this.#self, origin };
     const hasBegun = await this.#deps.writer.run(async (rows) => {
       rows.put(keys.SELF, encodeSelf(self));
-      return (await readOrigin(rows, sealed)).upto === this.#headAtStart;
+      return (await readOrigin(rows, retired)).upto === this.#headAtStart;
     });
     if (!hasBegun) return undefined;
     this.#self = self;

@@ -14,8 +14,8 @@ import { EventWriter } from "../events/event-rows.ts";
 import { eventsOf } from "../events/register-events.ts";
 import { MetadataReader } from "../reader/metadata-reader.ts";
 import type { MergeChange } from "../registers/merge-change.ts";
+import { fetchForRemovals, indexRegister } from "../registers/non-deleted-index.ts";
 import { isDelete, isPartKey, noteOwnDelete } from "../registers/pending-deletes.ts";
-import { fetchForRemovals, indexRegister } from "../registers/undeleted-index.ts";
 import type { OpLog } from "../replication/op-log.ts";
 import type { Overlay } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
@@ -43,9 +43,9 @@ export type TransactionDeps = {
   readonly versionVector: () => VersionVector;
   readonly writeGate: Pick<
     WriteGate,
-    "expectNone" | "expectNoneForDelete" | "makeRoom" | "expectAllowed" | "isDeferring"
+    "expectNoHold" | "expectNoHoldForDelete" | "releaseReserve" | "expectAllowed" | "isDeferring"
   >;
-  readonly rate: Pick<WriteRate, "expectSpace" | "spend">;
+  readonly rate: Pick<WriteRate, "expectCapacity" | "spend">;
   readonly wallMs: number;
   /** The closed timestamp: this node has promised that every new op is later. */
   readonly clockFloor: Hlc;
@@ -78,7 +78,7 @@ export class Transaction extends MetadataReader {
 
   /** Lets the following writes use the disk's reserve, as deletes do. For the few that cannot wait for free space. */
   async useReserve(): Promise<void> {
-    await this.#deps.writeGate.makeRoom();
+    await this.#deps.writeGate.releaseReserve();
     this.#mayUseReserve = true;
   }
 
@@ -91,7 +91,7 @@ export class Transaction extends MetadataReader {
    */
   async set(key: RegisterKey, value: RegisterValue, content?: Uint8Array, isRenewed = false): Promise<void> {
     const { rows, rate, writeGate } = this.#deps;
-    if (value.kind === "removed" && !this.#hasWritten) await writeGate.makeRoom();
+    if (value.kind === "removed" && !this.#hasWritten) await writeGate.releaseReserve();
     if (value.kind === "removed" && key.kind === "tag") await fetchForRemovals(rows, [key]);
     const { dot, isNew } = await rows.decide(() => this.#write(key, value, content, isRenewed));
     this.#dots.push(dot);
@@ -116,10 +116,10 @@ export class Transaction extends MetadataReader {
     }
 
     writeGate.expectAllowed(key, actor);
-    if (value.kind === "removed" || this.#mayUseReserve) writeGate.expectNoneForDelete();
-    else writeGate.expectNone();
+    if (value.kind === "removed" || this.#mayUseReserve) writeGate.expectNoHoldForDelete();
+    else writeGate.expectNoHold();
     if (writeGate.isDeferring) throw new WriteDeferredError();
-    if (!this.#hasWritten) rate.expectSpace();
+    if (!this.#hasWritten) rate.expectCapacity();
     const hlc = this.#tick();
     const author = { node: self.node, region: self.region, actor };
     const dot = log.next(self.origin);

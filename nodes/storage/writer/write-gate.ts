@@ -24,7 +24,7 @@ export class WriteGate {
   /** Throws to reject one op. The accounts module sets it: accounts may be enabled after a request was authorized. */
   expectAllowed: (key: RegisterKey, actor: string) => void = () => undefined;
   /** Makes reserved disk space available to deletes, which must write before they free any. Set by the disk monitor. */
-  makeRoom: () => Promise<void> = async () => await Promise.resolve();
+  releaseReserve: () => Promise<void> = async () => await Promise.resolve();
   readonly #telemetry: Pick<Telemetry, "set" | "log">;
   readonly #reasons = new Map<HoldName, string>();
   #deferral: Deferral | undefined;
@@ -60,12 +60,12 @@ export class WriteGate {
     return this.#deferral !== undefined;
   }
 
-  async resumed(): Promise<void> {
+  async waitForResume(): Promise<void> {
     this.#deferral?.onWrite();
     await this.#deferral?.ended.promise;
   }
 
-  get isFree(): boolean {
+  get isOpen(): boolean {
     return this.#reasons.size === 0;
   }
 
@@ -74,7 +74,7 @@ export class WriteGate {
   }
 
   /** @throws {RegistryError} `UNAVAILABLE`, with a retry delay, during the named hold, or any hold without `name`. */
-  expectNone(name?: HoldName): void {
+  expectNoHold(name?: HoldName): void {
     const [first] = name === undefined ? this.#reasons.values() : [this.#reasons.get(name)];
     if (first === undefined) return;
     throw new RegistryError("UNAVAILABLE", undefined, {
@@ -83,8 +83,8 @@ export class WriteGate {
     });
   }
 
-  /** Like `expectNone`, but a full disk does not block deletes, which free space. */
-  expectNoneForDelete(): void {
-    for (const name of this.#reasons.keys()) if (name !== "disk") this.expectNone(name);
+  /** Like `expectNoHold`, but a full disk does not block deletes, which free space. */
+  expectNoHoldForDelete(): void {
+    for (const name of this.#reasons.keys()) if (name !== "disk") this.expectNoHold(name);
   }
 }

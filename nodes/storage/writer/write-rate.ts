@@ -27,12 +27,12 @@ export class WriteRate {
     this.#bucket = deps.rate === undefined ? undefined : new TokenBucket(deps.rate, deps.clock.monotonicMs());
   }
 
-  get hasSpace(): boolean {
+  get hasCapacity(): boolean {
     return this.#waitMs() === 0;
   }
 
   /** @throws {RegistryError} `TOOMANYREQUESTS`, with a retry delay, if one more op would exceed the rate. */
-  expectSpace(): void {
+  expectCapacity(): void {
     const waitMs = this.#waitMs();
     if (waitMs === 0) return;
     this.#deps.telemetry.count("meridian_writes_limited_total", {});

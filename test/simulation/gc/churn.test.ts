@@ -45,7 +45,7 @@ async function restartWith(member: Member, edit: (rows: Overlay) => void): Promi
   await member.stop();
   const rows = new Overlay(new StoredView(member.kv));
   edit(rows);
-  await member.kv.commit(rows.sealedWrites());
+  await member.kv.commit(rows.checksummedWrites());
   await member.start();
 }
 

@@ -195,7 +195,7 @@ test("a jump during the upgrade from a release that noted none deletes nothing",
   await member.stop();
   const rows = new Overlay(new StoredView(member.kv));
   rows.delete(keys.CLOCK_JUMPS);
-  await member.kv.commit(rows.sealedWrites());
+  await member.kv.commit(rows.checksummedWrites());
 
   shift(YEAR_MS);
   await member.start();

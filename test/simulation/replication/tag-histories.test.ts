@@ -3,7 +3,7 @@ import { describe, expect, test } from "vitest";
 import { SimKv } from "../../../cluster-sim/ports/sim-kv.ts";
 import { dumpMetadata, loadDump, rowsOfDump } from "../../../nodes/storage/backup/metadata-dump.ts";
 import { commitInGroups } from "../../../nodes/storage/kv/commit-in-groups.ts";
-import { salvaged } from "../../../nodes/storage/repair/salvage.ts";
+import { salvageRows } from "../../../nodes/storage/repair/salvage.ts";
 import { DATA_FORMAT } from "../../../nodes/storage/repair/upgrades.ts";
 import { Overlay, StoredView } from "../../../nodes/storage/rows/view.ts";
 import * as keys from "../../../nodes/storage/schema/keys.ts";
@@ -45,7 +45,7 @@ class Client extends Repository {
   async editRows(edit: (rows: Overlay) => void): Promise<void> {
     const rows = new Overlay(new StoredView(this.member.kv));
     edit(rows);
-    await this.member.kv.commit(rows.sealedWrites());
+    await this.member.kv.commit(rows.checksummedWrites());
   }
 
   /** Earlier releases do not note which ops they have skipped. */
@@ -77,7 +77,7 @@ async function salvage(client: Client, isLost: (key: string) => boolean): Promis
   const remains = SimKv.from(kv.image().filter(({ name }) => !isLost(name)));
   kv.restore([]);
   await client.editRows((rows) => rows.put(keys.SUSPICION, Buffer.from("the journal is damaged")));
-  await commitInGroups(kv, salvaged(ReadableStream.from([remains]), kv, telemetry));
+  await commitInGroups(kv, salvageRows(ReadableStream.from([remains]), kv, telemetry));
 }
 
 test.each(["was away", "joined later", "was restored", "was salvaged"])(

@@ -216,7 +216,7 @@ describe("release 0.2.0", () => {
     const reader = new MetadataReader(new StoredView(us.kv));
     const repos = [REPO, parseRepositoryName("hub/other"), parseRepositoryName("hub/app/below")];
     const proven = await us.run(
-      async () => await Promise.all(repos.map(async (repo) => await reader.isProven(repo, digestOf(SHARED)))),
+      async () => await Promise.all(repos.map(async (repo) => await reader.isVerified(repo, digestOf(SHARED)))),
     );
     expect(proven).toEqual([true, false, false]);
   });

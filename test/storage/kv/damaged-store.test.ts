@@ -14,7 +14,7 @@ import { LevelStore, levelStoreAt, TABLES_CHECKED_BYTES_MAX } from "../../../nod
 import { damagedTables, markStarting } from "../../../nodes/platform/level/level-tables.ts";
 import { systemRandom } from "../../../nodes/platform/system/system-random.ts";
 import { JournaledKv } from "../../../nodes/storage/kv/journaled-kv.ts";
-import { DamagedRowError, unseal } from "../../../nodes/storage/schema/envelope.ts";
+import { DamagedRowError, verifyChecksum } from "../../../nodes/storage/schema/envelope.ts";
 import { DiskFullError } from "../../../shared/disk-errors.ts";
 import { SILENT } from "../../support/fixtures/metadata-fixture.ts";
 import { effort } from "../../support/runner/effort.ts";
@@ -42,11 +42,11 @@ async function openAt(root: string, onUnreadable?: () => void): Promise<Journale
 async function rowsOf(kv: JournaledKv): Promise<ReadonlyMap<string, string>> {
   const found = new Map<string, string>();
   for await (const { key, value } of everyRowOf(kv)) {
-    found.set(Buffer.from(key).toString(), Buffer.from(unseal(key, value)).toString());
+    found.set(Buffer.from(key).toString(), Buffer.from(verifyChecksum(key, value)).toString());
   }
   for (const name of found.keys()) {
     const value = (await kv.get(Buffer.from(name))) ?? new Uint8Array();
-    expect(Buffer.from(unseal(Buffer.from(name), value)).toString()).toBe(found.get(name));
+    expect(Buffer.from(verifyChecksum(Buffer.from(name), value)).toString()).toBe(found.get(name));
   }
   return found;
 }
@@ -206,7 +206,9 @@ test("a table that rots under an open store loses no row for reads by key, fails
   await expect(kv.commit([putOf("one", "more")])).rejects.toThrow("has failed");
   const keys = [...EVERYTHING.keys()].map((name) => Buffer.from(name));
   for (const values of [await Promise.all(keys.map(kv.get)), await kv.getMany(keys)]) {
-    const found = values.map((value, index) => unseal(keys[index] ?? Buffer.of(), value ?? Buffer.of()).toString());
+    const found = values.map((value, index) =>
+      verifyChecksum(keys[index] ?? Buffer.of(), value ?? Buffer.of()).toString(),
+    );
     expect(found).toEqual([...EVERYTHING.values()]);
   }
   await kv.close();

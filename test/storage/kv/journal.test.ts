@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { DamagedRowError, unseal } from "../../../nodes/storage/schema/envelope.ts";
+import { DamagedRowError, verifyChecksum } from "../../../nodes/storage/schema/envelope.ts";
 import { JOURNAL_BULK_BATCH_BYTES, JOURNAL_OUTDATED_PERCENT, UPLOAD_FREE_BYTES_MIN } from "../../../shared/limits.ts";
 import { openMetadata } from "../../support/fixtures/metadata-fixture.ts";
 import { JournaledStore, putOf } from "../../support/simulated/journaled-store.ts";
@@ -290,7 +290,9 @@ describe("damage in the journal", () => {
     await store.open();
     expect(store.kv.report.lost).toBeUndefined();
     const sealed = await store.kv.get(suspicion);
-    expect(Buffer.from(unseal(suspicion, sealed ?? new Uint8Array())).toString()).toContain("is damaged at byte");
+    expect(Buffer.from(verifyChecksum(suspicion, sealed ?? new Uint8Array())).toString()).toContain(
+      "is damaged at byte",
+    );
   });
 
   test("that left nothing of it marks the store as suspect for good, even after a rebuild", async () => {
@@ -426,7 +428,7 @@ describe("a row that the store returns with other bytes than were written", () =
 
     await store.rows.corrupt(Buffer.from("key 3"), Buffer.from("rot"));
     const key = Buffer.from("key 3");
-    expect(Buffer.from(unseal(key, (await store.kv.get(key)) ?? key)).toString()).toBe("value 3");
+    expect(Buffer.from(verifyChecksum(key, (await store.kv.get(key)) ?? key)).toString()).toBe("value 3");
   });
 
   test("is read from the journal even while that is being shortened", async () => {
@@ -438,7 +440,7 @@ describe("a row that the store returns with other bytes than were written", () =
     for (let count = 0; count < 60; count += 1) {
       await store.world.run(store.rows.corrupt(key, Buffer.from("rot")));
       const [row] = await store.world.run(Promise.all([store.kv.get(key), store.put({ other: `value ${count}` })]));
-      expect(Buffer.from(unseal(key, row ?? key)).toString()).toBe("value");
+      expect(Buffer.from(verifyChecksum(key, row ?? key)).toString()).toBe("value");
     }
     expect(store.telemetry.read("meridian_journal_checkpoints_total", {})).toBeGreaterThan(1);
   });
@@ -501,7 +503,9 @@ describe("a row that the store returns with other bytes than were written", () =
 
     const rows = await Promise.all(Array.from({ length: 20 }, async () => await store.kv.get(key)));
 
-    expect(new Set(rows.map((row) => Buffer.from(unseal(key, row ?? key)).toString()))).toEqual(new Set(["value 2"]));
+    expect(new Set(rows.map((row) => Buffer.from(verifyChecksum(key, row ?? key)).toString()))).toEqual(
+      new Set(["value 2"]),
+    );
     expect(store.telemetry.read("meridian_storage_errors_total", { operation: "read-row" })).toBe(1);
   });
 
@@ -516,7 +520,7 @@ describe("a row that the store returns with other bytes than were written", () =
 
     await store.put({ "never written": "value" });
     await store.rows.corrupt(key, Buffer.from("more rot"));
-    expect(Buffer.from(unseal(key, (await store.kv.get(key)) ?? key)).toString()).toBe("value");
+    expect(Buffer.from(verifyChecksum(key, (await store.kv.get(key)) ?? key)).toString()).toBe("value");
     expect(searches()).toBe(2);
   });
 
@@ -529,7 +533,7 @@ describe("a row that the store returns with other bytes than were written", () =
     await store.put({ "never written": "value" });
     await store.rows.corrupt(key, Buffer.from("rot"));
 
-    expect(Buffer.from(unseal(key, (await store.kv.get(key)) ?? key)).toString()).toBe("value");
+    expect(Buffer.from(verifyChecksum(key, (await store.kv.get(key)) ?? key)).toString()).toBe("value");
   });
 
   test("that cannot be read at all is searched for in the journal only once", async () => {
@@ -549,7 +553,7 @@ describe("a row that the store returns with other bytes than were written", () =
     const key = Buffer.from("name");
     store.rows.makeUnreadable(key, new DamagedRowError(key, "a block can't be read"));
 
-    expect(Buffer.from(unseal(key, (await store.kv.get(key)) ?? key)).toString()).toBe("value");
+    expect(Buffer.from(verifyChecksum(key, (await store.kv.get(key)) ?? key)).toString()).toBe("value");
 
     expect(metadata.fenceReason()?.message).toContain("a block can't be read");
     await expect(store.put({ other: "value" })).rejects.toThrow("has failed");

@@ -15,7 +15,7 @@ async function logged(count: number) {
     batch.put(keys.BLOBS.row(digestOf(Buffer.from(`${index}`))), Uint8Array.of(1));
   }
   const onDurable = log.append(batch);
-  return { log, stored, onDurable, commit: async () => await kv.commit(batch.sealedWrites()) };
+  return { log, stored, onDurable, commit: async () => await kv.commit(batch.checksummedWrites()) };
 }
 
 async function digestsIn(log: ChangeLog, position: number): Promise<readonly Digest[] | undefined> {

@@ -22,11 +22,11 @@ async function open(kv = new SimKv()) {
     if (value === undefined) rows.delete(key);
     else rows.put(key, value);
     cache.writing(rows.written());
-    await kv.commit(rows.sealedWrites());
+    await kv.commit(rows.checksummedWrites());
   };
   const write = async (row: Write): Promise<void> => {
     await commit(row);
-    cache.written([row]);
+    cache.applyCommitted([row]);
   };
   return { kv, stored, cache, commit, write };
 }
@@ -63,7 +63,7 @@ test("scans and reads through the cache equal those of the store, whatever is wr
     const options = random.pick([{}, { limit: 1 }, { reverse: true }]);
 
     expect(await scan(cache, span, options)).toEqual(await scan(stored, span, options));
-    expect((await cache.passing.get(key)) === undefined).toBe((await stored.get(key)) === undefined);
+    expect((await cache.bulkReads.get(key)) === undefined).toBe((await stored.get(key)) === undefined);
   }
 });
 

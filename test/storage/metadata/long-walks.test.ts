@@ -18,7 +18,7 @@ const names = [first, { repo, digest: digestOf(Buffer.from("second")) }];
 
 test.for<readonly [string, (cache: RowCache) => View | Promise<View>]>([
   ["the cache", (cache) => cache],
-  ["a pass over all images", (cache) => cache.passing],
+  ["a pass over all images", (cache) => cache.bulkReads],
   ["a prefetched page", async (cache) => await PrefetchedView.around(cache, names)],
 ])("reads that are answered from %s yield to the event loop", async ([, viewOf]) => {
   const view = await viewOf(await RowCache.open(new StoredView(new SimKv()), new SystemTimers().yieldIfDue));

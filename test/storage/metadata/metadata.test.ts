@@ -8,14 +8,14 @@ import type { Metadata } from "../../../nodes/storage/metadata/metadata.ts";
 import type { Referrer } from "../../../nodes/storage/reader/lists.ts";
 import { MetadataReader } from "../../../nodes/storage/reader/metadata-reader.ts";
 import { StoredView } from "../../../nodes/storage/rows/view.ts";
-import { DamagedRowError, seal } from "../../../nodes/storage/schema/envelope.ts";
+import { addChecksum, DamagedRowError } from "../../../nodes/storage/schema/envelope.ts";
 import * as keys from "../../../nodes/storage/schema/keys.ts";
 import {
   decodeMove,
   decodeTagRow,
   encodeMove,
   encodeRepository,
-  showsTag,
+  hasVisibleVersion,
 } from "../../../nodes/storage/schema/rows.ts";
 import { parseNodeId, parseOrigin, parseRegion } from "../../../shared/cluster/identity.ts";
 import { encodeRegister } from "../../../shared/crdt/change.ts";
@@ -334,7 +334,7 @@ test("the row of a tag is read as format 2 wrote it, with a copy of the version 
   const earlier = new ByteWriter().writeBytes(bytes).writeBytes(bytes).writeVarint(1).finish();
 
   expect(decodeTagRow(earlier)).toEqual({ register, visible, moves: 1 });
-  expect(showsTag(earlier)).toBe(true);
+  expect(hasVisibleVersion(earlier)).toBe(true);
 });
 
 test("a change that would take a counter below zero is held without a trace, and its origin goes on", async () => {
@@ -344,7 +344,7 @@ test("a change that would take a counter below zero is held without a trace, and
   await push(eu, imageNamed("one"));
   await sync(eu, await openMetadata(kv, "us"));
   const key = keys.bytesOf(keys.REPOSITORIES.row(REPO));
-  kv.apply([{ kind: "put", key, value: seal(key, encodeRepository({ manifests: 0, tags: 1 })) }]);
+  kv.apply([{ kind: "put", key, value: addChecksum(key, encodeRepository({ manifests: 0, tags: 1 })) }]);
   await eu.transact("tester", async (transaction) => {
     await transaction.set({ kind: "manifest", repo: REPO, digest }, { kind: "removed" });
     await transaction.set({ kind: "tag", repo: REPO, tag: parseTag("later") }, { kind: "tag", digest });

@@ -229,18 +229,18 @@ describe("a cached row", () => {
 
   test.for(OF_IMAGES)("of $what is known to be absent from a new store, until it is being written", async ({ key }) => {
     const memory = await RowCache.open(new StoredView(new SimKv()));
-    const before = memory.known(key);
+    const before = memory.peek(key);
 
     memory.writing([{ key, value: NO_BYTES }]);
 
-    expect([before, memory.known(key)]).toEqual([ABSENT, undefined]);
+    expect([before, memory.peek(key)]).toEqual([ABSENT, undefined]);
   });
 
   test.for(OF_IMAGES)("of $what is found if it was there at the start, even alone", async ({ key }) => {
     const kv = new SimKv();
     const rows = new Overlay(new StoredView(kv));
     rows.put(key, Buffer.from("there"));
-    await kv.commit(rows.sealedWrites());
+    await kv.commit(rows.checksummedWrites());
 
     const memory = await RowCache.open(new StoredView(kv));
 
@@ -261,7 +261,7 @@ describe("a cached row", () => {
     const memory = await RowCache.open(new StoredView(new SimKv()));
     const row = Buffer.alloc(65_536).subarray(100, 120);
 
-    memory.written([{ key: keys.CLOCK, value: row }]);
+    memory.applyCommitted([{ key: keys.CLOCK, value: row }]);
     const kept = await memory.get(keys.CLOCK);
 
     expect(kept).toEqual(row);

@@ -200,7 +200,7 @@ describe("a decision that needs rows which are not in memory yet", () => {
     const store = new SimKv();
     const below = new Overlay(new StoredView(store));
     below.put(keys.CONTENTS.row(digest), Buffer.from("stored"));
-    await store.commit(below.sealedWrites());
+    await store.commit(below.checksummedWrites());
     const rows = new Overlay(new StoredView(store));
     let counted = 0;
     let begun = 0;
@@ -209,7 +209,7 @@ describe("a decision that needs rows which are not in memory yet", () => {
       begun += 1;
       if (begun === 1) {
         rows.put("settled", Buffer.from("stays"));
-        rows.settle();
+        rows.savepoint();
       }
       rows.put(`try ${begun}`, new Uint8Array());
       counted += 1;
@@ -229,7 +229,7 @@ describe("a decision that needs rows which are not in memory yet", () => {
     const below = new Overlay(new StoredView(store));
     const names = Array.from({ length: 100 }, (_, index) => `row ${index}`);
     for (const name of names) below.put(name, Buffer.from(name));
-    await store.commit(below.sealedWrites());
+    await store.commit(below.checksummedWrites());
     const rows = new Overlay(new StoredView(store));
     rows.put("row 1", Buffer.from("written"));
     rows.delete("row 2");

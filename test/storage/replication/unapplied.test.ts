@@ -98,7 +98,7 @@ describe("an op of a kind that this version does not know", () => {
 
     const after = await openMetadata(kv, "us", { clock, read: readLater });
 
-    expect([after.parked(), after.unapplied.all()]).toEqual([[], []]);
+    expect([after.quarantined(), after.unapplied.all()]).toEqual([[], []]);
     expect(after.stateHash()).toBe(eu.stateHash());
   });
 
@@ -176,8 +176,8 @@ describe("an op that this version fails to apply", () => {
 
     await sync(eu, us);
 
-    expect([FIRST, SECOND, undefined].map((tag) => us.unapplied.concern(REPO, tag))).toEqual([true, false, true]);
-    expect(us.unapplied.concern(REPO, FIRST, (origin) => origin !== eu.self.origin)).toBe(false);
+    expect([FIRST, SECOND, undefined].map((tag) => us.unapplied.affects(REPO, tag))).toEqual([true, false, true]);
+    expect(us.unapplied.affects(REPO, FIRST, (origin) => origin !== eu.self.origin)).toBe(false);
   });
 
   /** Reads changes as a version with stricter rules does. */

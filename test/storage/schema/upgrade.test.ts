@@ -5,7 +5,7 @@ import { afterEach, beforeEach, describe, expect, test } from "vitest";
 
 import { type DataDirectory, openDataDirectory } from "../../../nodes/platform/data-directory/data-directory.ts";
 import { readFormat, upgrade } from "../../../nodes/platform/data-directory/format.ts";
-import { seal, unseal } from "../../../nodes/storage/schema/envelope.ts";
+import { addChecksum, verifyChecksum } from "../../../nodes/storage/schema/envelope.ts";
 import * as keys from "../../../nodes/storage/schema/keys.ts";
 import { imageNamed, openMetadata, push, REPO, SILENT } from "../../support/fixtures/metadata-fixture.ts";
 import { temporaryFolder } from "../../support/temporary-folder.ts";
@@ -25,14 +25,14 @@ beforeEach(async () => {
   const data = await openDataDirectory(root, SILENT);
   await push(await openMetadata(data.kv, "eu"), REFERRER);
   described = textOf(await data.kv.get(ROW));
-  await data.kv.commit([{ kind: "put", key: ROW, value: seal(ROW, Buffer.of()) }]);
+  await data.kv.commit([{ kind: "put", key: ROW, value: addChecksum(ROW, Buffer.of()) }]);
   await data.close();
   await claimFormat(1);
 });
 afterEach(async () => await remove());
 
 function textOf(sealed: Uint8Array | undefined): string {
-  return Buffer.from(unseal(ROW, sealed ?? Buffer.of())).toString();
+  return Buffer.from(verifyChecksum(ROW, sealed ?? Buffer.of())).toString();
 }
 
 async function claimFormat(format: number): Promise<void> {

@@ -19,24 +19,24 @@ function spaceOf(spareBytes: number) {
 test("the free space is read once for all concurrent uploads, and again after a moment", async () => {
   const { world, disk, room } = spaceOf(1_000_000);
 
-  await Promise.all(Array.from({ length: 64 }, async () => await room.expect(100)));
-  await room.expect(100);
+  await Promise.all(Array.from({ length: 64 }, async () => await room.reserve(100)));
+  await room.reserve(100);
   expect(disk.asked).toBe(1);
   await world.runFor(DISK_SPACE_CACHED_MS_MAX + 1);
-  await room.expect(100);
+  await room.reserve(100);
 
   expect(disk.asked).toBe(2);
 });
 
 test("space that was promised is not promised again, and no upload is refused before the disk was asked again", async () => {
   const { disk, room } = spaceOf(1_000);
-  await room.expect(900);
+  await room.reserve(900);
 
   disk.spareBytes = 100;
-  await expect(room.expect(101)).rejects.toMatchObject({ code: "UNAVAILABLE", message: "disk full" });
+  await expect(room.reserve(101)).rejects.toMatchObject({ code: "UNAVAILABLE", message: "disk full" });
   expect(disk.asked).toBe(2);
   disk.spareBytes = 2_000;
-  await room.expect(1_500);
+  await room.reserve(1_500);
 
   expect(disk.asked).toBe(3);
 });
@@ -44,7 +44,7 @@ test("space that was promised is not promised again, and no upload is refused be
 test("one reading of the free space promises no more than an upload may write between two of its own checks", async () => {
   const { disk, room } = spaceOf(10 * UPLOAD_SPACE_CHECK_BYTES);
 
-  for (let count = 0; count < 4; count += 1) await room.expect(UPLOAD_SPACE_CHECK_BYTES / 2);
+  for (let count = 0; count < 4; count += 1) await room.reserve(UPLOAD_SPACE_CHECK_BYTES / 2);
 
   expect(disk.asked).toBe(2);
 });

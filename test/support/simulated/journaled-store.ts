@@ -8,7 +8,7 @@ import { Prng } from "../../../cluster-sim/prng.ts";
 import { World } from "../../../cluster-sim/world.ts";
 import type { KvWrite } from "../../../nodes/ports/kv.ts";
 import { JournaledKv } from "../../../nodes/storage/kv/journaled-kv.ts";
-import { seal, unseal } from "../../../nodes/storage/schema/envelope.ts";
+import { addChecksum, verifyChecksum } from "../../../nodes/storage/schema/envelope.ts";
 
 const SUSPICION = "S";
 
@@ -106,7 +106,7 @@ export class JournaledStore {
       (async () => {
         for await (const { key, value } of everyRowOf(this.kv)) {
           const name = Buffer.from(key).toString();
-          if (name !== SUSPICION) found[name] = Buffer.from(unseal(key, value)).toString();
+          if (name !== SUSPICION) found[name] = Buffer.from(verifyChecksum(key, value)).toString();
         }
       })(),
     );
@@ -121,5 +121,5 @@ export class JournaledStore {
 
 export function putOf(name: string, value: string): KvWrite {
   const key = Buffer.from(name);
-  return { kind: "put", key, value: seal(key, Buffer.from(value)) };
+  return { kind: "put", key, value: addChecksum(key, Buffer.from(value)) };
 }

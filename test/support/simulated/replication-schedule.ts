@@ -57,7 +57,7 @@ export class ReplicationSchedule {
     for (const [left, right] of cluster.pairs()) {
       cluster.network.set(left, right, { latencyMs: prng.integer(1, 150), jitterMs: prng.integer(0, 30) });
     }
-    // At most 58 s apart: beyond a minute, ops of a fast clock have to wait (test/storage/replication/parking.test.ts).
+    // At most 58 s apart: beyond a minute, ops of a fast clock have to wait (test/storage/replication/quarantine.test.ts).
     const skewMs = prng.pick([0, 300, 29_000]);
     for (const name of cluster.names) {
       cluster.shiftClock(name, prng.integer(-skewMs, skewMs));

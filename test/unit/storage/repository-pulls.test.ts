@@ -34,8 +34,8 @@ test("a page of last pulls ends with a whole repository, and a skipped push is n
     }),
   );
 
-  const first = await world.run(readRepositoryPulls(metadata.passing, undefined, 2));
-  const second = await world.run(readRepositoryPulls(metadata.passing, first.next, 2));
+  const first = await world.run(readRepositoryPulls(metadata.bulkReads, undefined, 2));
+  const second = await world.run(readRepositoryPulls(metadata.bulkReads, first.next, 2));
 
   expect(first).toEqual({ pulledMs: new Map([[app, 3]]), next: app });
   expect(second).toEqual({ pulledMs: new Map([[below, 4]]), next: undefined });

@@ -45,7 +45,7 @@ const FILE_COMMITS_MAX = 32;
 export type BatchFetchDeps = BatchedBlobDeps &
   ReadBatchDeps & {
     readonly metadata: Pick<Metadata, "writeGate">;
-    readonly blobs: Pick<Blobs, "stage" | "refusalOf">;
+    readonly blobs: Pick<Blobs, "stage" | "handleDiskError">;
     readonly gatewayFor: (digest: Digest) => ReachablePeer | undefined;
     /** Resolves when the blob is durable. */
     readonly fetchSingly: (demand: BatchDemand) => Promise<void>;
@@ -246,7 +246,7 @@ export class BatchFetch {
       await work();
     } catch (cause) {
       if (cause instanceof InvariantError) throw cause;
-      const error = this.#deps.blobs.refusalOf(cause);
+      const error = this.#deps.blobs.handleDiskError(cause);
       const fields = { digest: blob.digest, repo: blob.repo, result: "failed", problem: messageOf(error) };
       this.#deps.telemetry.log("warn", "could not fetch a blob", fields);
       await this.#fail(blob, "failed", error);

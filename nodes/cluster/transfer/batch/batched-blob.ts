@@ -62,7 +62,7 @@ export class BatchedBlob {
   }
 
   get hasFile(): boolean {
-    return this.#staging !== undefined && this.#staging.few() === undefined;
+    return this.#staging !== undefined && this.#staging.inlineBytes() === undefined;
   }
 
   async append(bytes: Uint8Array): Promise<void> {

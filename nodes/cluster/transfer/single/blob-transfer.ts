@@ -39,7 +39,7 @@ export type BlobTransferDeps = UpstreamRoutesDeps &
   HolderSourcesDeps &
   SentMarksDeps &
   Pick<Ports, "clock" | "telemetry"> & {
-    readonly blobs: Pick<Blobs, "refusalOf">;
+    readonly blobs: Pick<Blobs, "handleDiskError">;
     readonly scheduler: TransferScheduler;
     /**
      * Blobs whose pieces have added up to a wrong digest. They are retried as one stream, which makes the source check
@@ -427,7 +427,7 @@ export class BlobTransfer<Into extends TransferTarget = TransferTarget> implemen
     try {
       await work();
     } catch (cause) {
-      this.#end("failed", this.#deps.blobs.refusalOf(cause));
+      this.#end("failed", this.#deps.blobs.handleDiskError(cause));
     }
   }
 

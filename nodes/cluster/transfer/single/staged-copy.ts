@@ -11,7 +11,7 @@ import type { HashedPrefix } from "./streamed-copy.ts";
 import type { TransferTarget } from "./target.ts";
 
 export type StagedCopyDeps = CommitCopyDeps & {
-  readonly blobs: Pick<Blobs, "open" | "refusalOf">;
+  readonly blobs: Pick<Blobs, "open" | "handleDiskError">;
   readonly partials: PartialBlobs;
 };
 
@@ -43,10 +43,10 @@ export class StagedCopy implements TransferTarget {
     const { blobs, partials } = this.#deps;
     const staging = await (this.#mayResume
       ? partials.stage(this.#digest, size, isResumable)
-      : partials.stageAnew(this.#digest, size, isResumable));
+      : partials.stageFresh(this.#digest, size, isResumable));
     const blob = new GrowingBlob(staging, size, {
       openStored: async (span) => await blobs.open(this.#digest, { firstSpan: () => span }),
-      refusalOf: (cause) => blobs.refusalOf(cause),
+      refusalOf: (cause) => blobs.handleDiskError(cause),
     });
     this.#opened = { staging, blob };
     await staging.expect(size);
@@ -61,7 +61,7 @@ export class StagedCopy implements TransferTarget {
     try {
       await blob.append(chunk);
     } catch (cause) {
-      if (this.#deps.blobs.refusalOf(cause) instanceof OutOfSpaceError) {
+      if (this.#deps.blobs.handleDiskError(cause) instanceof OutOfSpaceError) {
         const digest = await staging.digest(algorithmOf(this.#digest));
         this.prefix = { size: staging.size(), digest };
       }

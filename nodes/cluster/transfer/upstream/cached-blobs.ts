@@ -105,7 +105,7 @@ export class CachedBlobs {
   async #needsManifest(repo: RepositoryName, digest: Digest): Promise<boolean> {
     const { reader } = this.#deps.metadata;
     if (await reader.linksBlob(repo, digest)) return false;
-    return (await reader.blobSize(digest)) === undefined || !(await reader.isProven(repo, digest));
+    return (await reader.blobSize(digest)) === undefined || !(await reader.isVerified(repo, digest));
   }
 
   async repositoriesWith(digest: Digest): Promise<readonly RepositoryName[]> {

@@ -1,5 +1,5 @@
 /** Reads a batch of the journal from the text that strace prints for its write. */
-import { decodeBatch, HEAD_BYTES } from "../../../../nodes/storage/kv/journal-record.ts";
+import { decodeBatch, HEADER_BYTES } from "../../../../nodes/storage/kv/journal-record.ts";
 
 const WRITE = /^[^"]*"(?<text>.*)", \d+, (?<offset>\d+)$/;
 const ESCAPE = /\\(?:([0-7]{1,3})|(.))/g;
@@ -14,6 +14,6 @@ export function keysWrittenBy(args: string): readonly string[] {
   const record = text.replaceAll(ESCAPE, (_, octal: string | undefined, other: string) =>
     octal === undefined ? (CONTROLS[other] ?? other) : String.fromCodePoint(Number.parseInt(octal, 8)),
   );
-  const { writes } = decodeBatch(Buffer.from(record, "latin1").subarray(HEAD_BYTES));
+  const { writes } = decodeBatch(Buffer.from(record, "latin1").subarray(HEADER_BYTES));
   return writes.map(({ key }) => Buffer.from(key).toString("latin1"));
 }

@@ -6,7 +6,7 @@ import { SimKv } from "../../../../cluster-sim/ports/sim-kv.ts";
 import { Prng } from "../../../../cluster-sim/prng.ts";
 import { World } from "../../../../cluster-sim/world.ts";
 import type { Kv } from "../../../../nodes/ports/kv.ts";
-import { seal, unseal } from "../../../../nodes/storage/schema/envelope.ts";
+import { addChecksum, verifyChecksum } from "../../../../nodes/storage/schema/envelope.ts";
 import { DiskFullError, DurabilityError } from "../../../../shared/disk-errors.ts";
 import { digestOf } from "../../../../shared/oci/digest.ts";
 import { staged } from "../../../contract/disk-contract.ts";
@@ -20,7 +20,7 @@ type Store = { readonly world: World; readonly kv: Kv; readonly wrongTries: () =
 /** A store with two rows, on a machine that is as ill as `storageFault` says. */
 async function store(storageFault: Partial<StorageFault>, seed = 1): Promise<Store> {
   const [world, kept] = [new World(seed), new SimKv()];
-  for (const key of [KEY, OTHER]) await kept.commit([{ kind: "put", key, value: seal(key, HELLO) }]);
+  for (const key of [KEY, OTHER]) await kept.commit([{ kind: "put", key, value: addChecksum(key, HELLO) }]);
   let wrongTries = 0;
   const kv = hostKv(
     {
@@ -49,7 +49,7 @@ describe("a simulated store with faults", () => {
     for (let read = 0; read < 40; read += 1) {
       const sealed = await kv.get(KEY);
       try {
-        seen.add(Buffer.from(unseal(KEY, sealed ?? new Uint8Array())).toString());
+        seen.add(Buffer.from(verifyChecksum(KEY, sealed ?? new Uint8Array())).toString());
       } catch (error) {
         seen.add(error instanceof Error ? error.name : "");
       }
@@ -64,7 +64,7 @@ describe("a simulated store with faults", () => {
 
     await expect(kv.get(KEY)).rejects.toThrow("EIO");
 
-    expect(await kept.get(KEY)).toEqual(seal(KEY, HELLO));
+    expect(await kept.get(KEY)).toEqual(addChecksum(KEY, HELLO));
   });
 
   test("may or may not have written a batch that it failed; writing again after a failure is reported", async () => {

@@ -37,7 +37,7 @@ test("a parked origin is reported at startup, unless its time has come and it is
   const late = await startAndStop();
 
   expect([early, late]).toEqual([["changes of an origin are held back and not merged"], []]);
-  expect(us.parked()).toEqual([]);
+  expect(us.quarantined()).toEqual([]);
 });
 
 test("an origin stays parked, which is logged once, if it has more ops of a later version than can be held", async () => {
@@ -68,5 +68,5 @@ test("an origin stays parked, which is logged once, if it has more ops of a late
     "background work failed",
   ]);
   expect(workers.status()[0]?.lastError?.message).toContain(`held back can't be merged: origin ${eu.self.origin}`);
-  expect(us.parked()).toHaveLength(1);
+  expect(us.quarantined()).toHaveLength(1);
 });

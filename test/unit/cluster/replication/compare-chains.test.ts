@@ -38,7 +38,7 @@ describe("heads with another hash chain than this node knows", () => {
     await heard(us, second);
 
     const { origin } = first.self;
-    const [parked] = us.parked();
+    const [parked] = us.quarantined();
     expect(parked).toMatchObject({ origin, reason: "equivocation", at: 3, upto: 2, proof: { seq: 2, ops: [] } });
     expect([parked?.proof?.held, parked?.proof?.told].map((chain) => Buffer.from(chain ?? []).toString("hex"))).toEqual(
       [first, second].map((twin) => Buffer.from(twin.chain(origin)).toString("hex")),
@@ -52,13 +52,13 @@ describe("heads with another hash chain than this node knows", () => {
     const { origin } = first.self;
     const chains = new CompareChains({ metadata: us, telemetry: SILENT, tasks, onContradicted: () => undefined });
     chains.receive(AP, second.versionVector(), new Map([[origin, second.chain(origin)]]));
-    const before = us.parked().length;
+    const before = us.quarantined().length;
     us.onCommitted((news) => chains.onCommitted(news));
 
     await sync(first, us);
     await tasks.ended();
 
-    expect([before, us.parked().length]).toEqual([0, 1]);
+    expect([before, us.quarantined().length]).toEqual([0, 1]);
   });
 
   test.each([
@@ -84,7 +84,7 @@ describe("heads with another hash chain than this node knows", () => {
       await sync(first, us);
       await tasks.ended();
 
-      expect(us.parked()).toHaveLength(parked);
+      expect(us.quarantined()).toHaveLength(parked);
     },
   );
 
@@ -103,7 +103,7 @@ describe("heads with another hash chain than this node knows", () => {
     await heard(unknowing, second);
     await heard(settled, second);
 
-    expect([same, unknowing, settled].map((one) => one.parked())).toEqual([[], [], []]);
+    expect([same, unknowing, settled].map((one) => one.quarantined())).toEqual([[], [], []]);
   });
 
   // Seed 70205 of the simulator.
@@ -122,11 +122,11 @@ describe("heads with another hash chain than this node knows", () => {
 
     isReadable = false;
     await heard(us, second);
-    const before = us.parked().length;
+    const before = us.quarantined().length;
     isReadable = true;
     await heard(us, second);
 
-    expect([before, us.parked().length]).toEqual([0, 1]);
+    expect([before, us.quarantined().length]).toEqual([0, 1]);
   });
 });
 
@@ -141,5 +141,5 @@ test("another hash chain at the end of a catch-up session parks the origin as we
     chains: new Map([[second.self.origin, second.chain(second.self.origin)]]),
   });
 
-  expect(us.parked()).toMatchObject([{ reason: "equivocation", proof: { seq: 2, ops: [] } }]);
+  expect(us.quarantined()).toMatchObject([{ reason: "equivocation", proof: { seq: 2, ops: [] } }]);
 });

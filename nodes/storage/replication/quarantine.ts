@@ -24,17 +24,17 @@ import * as keys from "../schema/keys.ts";
 import { chainAfter, chainWithin } from "./hash-chain.ts";
 
 /** The most ops that are stored for one quarantined origin. The rest can be fetched from it again. */
-const PARKED_OPS_MAX = 10_000;
+const QUARANTINED_OPS_MAX = 10_000;
 
-export const PARKED_REASONS = ["clock", "equivocation"] as const;
-const ROW_KINDS = [...PARKED_REASONS, "pardon"] as const;
-export type ParkedReason = (typeof PARKED_REASONS)[number];
+export const QUARANTINE_REASONS = ["clock", "equivocation"] as const;
+const ROW_KINDS = [...QUARANTINE_REASONS, "pardon"] as const;
+export type QuarantineReason = (typeof QUARANTINE_REASONS)[number];
 
-export type ParkedRow = Standing & { readonly reason: ParkedReason };
+export type QuarantineRow = QuarantineState & { readonly reason: QuarantineReason };
 
-type ExemptionRow = Standing & { readonly reason: "pardon" };
+type ExemptionRow = QuarantineState & { readonly reason: "pardon" };
 
-type Standing = {
+type QuarantineState = {
   /** Wall-clock time at which the origin was quarantined. */
   readonly sinceMs: number;
   /** Number of the first op that is not merged. */
@@ -43,37 +43,46 @@ type Standing = {
   readonly upto: number;
   /** Wall-clock time of the automatic release; 0 for never. */
   readonly untilMs: number;
-  readonly proof: Proof | undefined;
+  readonly proof: ForkProof | undefined;
   /** Hash chains of what is kept: before op `at`, and after `upto`. Empty while nothing is kept and none is known. */
   readonly base: Uint8Array;
   readonly chain: Uint8Array;
 };
 
 /** Evidence of a fork: the local (`held`) and the received (`told`) hash chain after op `seq`, and the received ops. */
-export type Proof = {
+export type ForkProof = {
   readonly seq: number;
   readonly held: Uint8Array;
   readonly told: Uint8Array;
   readonly ops: readonly Uint8Array[];
 };
 
-export type Parked = ParkedRow & { readonly origin: Origin };
+export type QuarantinedOrigin = QuarantineRow & { readonly origin: Origin };
 
-function encodeRow({ reason, sinceMs, at, upto, untilMs, proof, base, chain }: ParkedRow | ExemptionRow): Uint8Array {
+function encodeRow({
+  reason,
+  sinceMs,
+  at,
+  upto,
+  untilMs,
+  proof,
+  base,
+  chain,
+}: QuarantineRow | ExemptionRow): Uint8Array {
   const writer = new ByteWriter().writeVarint(ROW_KINDS.indexOf(reason)).writeVarint(sinceMs);
   writer.writeVarint(at).writeVarint(upto).writeVarint(untilMs);
   writeProof(writer, proof);
   return writer.writeBytes(base).writeBytes(chain).finish();
 }
 
-function writeProof(writer: ByteWriter, proof: Proof | undefined): void {
+function writeProof(writer: ByteWriter, proof: ForkProof | undefined): void {
   writer.writeVarint(proof === undefined ? 0 : 1);
   if (proof === undefined) return;
   writer.writeVarint(proof.seq).writeBytes(proof.held).writeBytes(proof.told).writeVarint(proof.ops.length);
   for (const op of proof.ops) writer.writeBytes(op);
 }
 
-function decodeRow(bytes: Uint8Array): ParkedRow | ExemptionRow {
+function decodeRow(bytes: Uint8Array): QuarantineRow | ExemptionRow {
   const reader = new ByteReader(bytes);
   const reason = ROW_KINDS[reader.readVarint()];
   if (reason === undefined) throw new MalformedBytesError("a row names no reason to park");
@@ -83,37 +92,37 @@ function decodeRow(bytes: Uint8Array): ParkedRow | ExemptionRow {
   return { ...row, ...rest, base: reader.readBytes(), chain: reader.readBytes() };
 }
 
-function readProof(reader: ByteReader): Proof | undefined {
+function readProof(reader: ByteReader): ForkProof | undefined {
   if (reader.readVarint() === 0) return undefined;
   const [seq, held, told] = [reader.readVarint(), reader.readBytes(), reader.readBytes()];
   return { seq, held, told, ops: Array.from({ length: reader.readVarint() }, () => reader.readBytes()) };
 }
 
-export async function readParked(view: View): Promise<readonly Parked[]> {
-  const all: Parked[] = [];
+export async function readQuarantined(view: View): Promise<readonly QuarantinedOrigin[]> {
+  const all: QuarantinedOrigin[] = [];
   for await (const { key, value } of view.rows(keys.QUARANTINED_ORIGINS.all)) {
     const row = decodeRow(value);
-    if (isParked(row)) all.push({ origin: keys.originPart(key, 0), ...row });
+    if (isQuarantined(row)) all.push({ origin: keys.originPart(key, 0), ...row });
   }
   return all;
 }
 
-function isParked(row: ParkedRow | ExemptionRow): row is ParkedRow {
+function isQuarantined(row: QuarantineRow | ExemptionRow): row is QuarantineRow {
   return row.reason !== "pardon";
 }
 
 /** Reads and changes the quarantine inside one transaction. */
-export class Parking {
+export class Quarantine {
   readonly #rows: Overlay;
 
   constructor(rows: Overlay) {
     this.#rows = rows;
   }
 
-  async get(origin: Origin): Promise<ParkedRow | undefined> {
+  async get(origin: Origin): Promise<QuarantineRow | undefined> {
     const row = await this.#rows.get(keys.QUARANTINED_ORIGINS.row(origin));
     const decoded = row === undefined ? undefined : decodeRow(row);
-    return decoded !== undefined && isParked(decoded) ? decoded : undefined;
+    return decoded !== undefined && isQuarantined(decoded) ? decoded : undefined;
   }
 
   /** Reports whether an operator has exempted the origin's timestamps from the skew check for now. */
@@ -124,13 +133,13 @@ export class Parking {
   }
 
   /** Reports whether an operator has resolved the origin's fork up to this op. */
-  async isSettled({ origin, seq }: Dot): Promise<boolean> {
+  async isForkResolved({ origin, seq }: Dot): Promise<boolean> {
     const row = await this.#rows.get(keys.QUARANTINED_ORIGINS.row(origin));
     const decoded = row === undefined ? undefined : decodeRow(row);
     return decoded?.reason === "pardon" && decoded.proof !== undefined && seq <= decoded.upto;
   }
 
-  put(origin: Origin, row: ParkedRow): void {
+  put(origin: Origin, row: QuarantineRow): void {
     this.#rows.put(keys.QUARANTINED_ORIGINS.row(origin), encodeRow(row));
   }
 
@@ -139,68 +148,68 @@ export class Parking {
    * without its ops.
    * @throws {ChainError} when the batch does not hash to its own chain.
    */
-  async keep(batch: OpBatch): Promise<void> {
+  async storeOps(batch: OpBatch): Promise<void> {
     const { origin, from, ops } = batch;
-    const parked = await this.get(origin);
-    if (parked === undefined || from > parked.upto + 1) return;
-    const seq = Math.min(parked.upto, from + ops.length - 1);
+    const quarantined = await this.get(origin);
+    if (quarantined === undefined || from > quarantined.upto + 1) return;
+    const seq = Math.min(quarantined.upto, from + ops.length - 1);
     const told = chainWithin(batch, seq);
-    if (seq < parked.upto) return;
-    if (parked.chain.length > 0 && Buffer.compare(parked.chain, told) !== 0) {
-      this.#distrust(origin, parked, told);
+    if (seq < quarantined.upto) return;
+    if (quarantined.chain.length > 0 && Buffer.compare(quarantined.chain, told) !== 0) {
+      this.#recordFork(origin, quarantined, told);
       return;
     }
-    let { upto } = parked;
+    let { upto } = quarantined;
     let chain = told;
     for (const op of ops.slice(upto + 1 - from)) {
-      if (upto - parked.at >= PARKED_OPS_MAX) break;
+      if (upto - quarantined.at >= QUARANTINED_OPS_MAX) break;
       upto += 1;
       chain = chainAfter(chain, op);
       this.#rows.put(keys.QUARANTINED_OPS.row({ origin, seq: upto }), op);
     }
-    const base = parked.base.length === 0 ? told : parked.base;
-    if (upto !== parked.upto) this.put(origin, { ...parked, upto, base, chain });
+    const base = quarantined.base.length === 0 ? told : quarantined.base;
+    if (upto !== quarantined.upto) this.put(origin, { ...quarantined, upto, base, chain });
   }
 
   /** Records that an origin which was quarantined for its clock has also forked. */
-  #distrust(origin: Origin, parked: ParkedRow, told: Uint8Array): void {
-    if (parked.reason === "equivocation") return;
-    const proof = { seq: parked.upto, held: parked.chain, told, ops: [] };
-    this.put(origin, { ...parked, reason: "equivocation", untilMs: 0, proof });
+  #recordFork(origin: Origin, quarantined: QuarantineRow, told: Uint8Array): void {
+    if (quarantined.reason === "equivocation") return;
+    const proof = { seq: quarantined.upto, held: quarantined.chain, told, ops: [] };
+    this.put(origin, { ...quarantined, reason: "equivocation", untilMs: 0, proof });
   }
 
   /** Returns the next ops to merge, as one batch; `undefined` when none is left. */
   async next(origin: Origin): Promise<OpBatch | undefined> {
-    const parked = await this.get(origin);
-    if (parked === undefined) return undefined;
+    const quarantined = await this.get(origin);
+    if (quarantined === undefined) return undefined;
     const ops: Uint8Array[] = [];
-    const rows = this.#rows.rows(keys.QUARANTINED_OPS.from(origin, parked.at), { limit: OP_BATCH_OPS_MAX });
+    const rows = this.#rows.rows(keys.QUARANTINED_OPS.from(origin, quarantined.at), { limit: OP_BATCH_OPS_MAX });
     for await (const { value } of rows) ops.push(value);
-    const { at: from, base } = parked;
+    const { at: from, base } = quarantined;
     return ops.length === 0 ? undefined : { origin, from, ops, base, chain: ops.reduce(chainAfter, base) };
   }
 
   /** Removes the quarantined ops up to `seq`, which were merged. `chain` is the origin's hash chain after them. */
-  async mergedUpto(origin: Origin, seq: number, chain: Uint8Array): Promise<void> {
-    const parked = await this.get(origin);
-    if (parked === undefined) return;
-    for (let at = parked.at; at <= seq; at += 1) this.#rows.delete(keys.QUARANTINED_OPS.row({ origin, seq: at }));
-    const kept = seq >= parked.upto ? { upto: seq, chain } : { upto: parked.upto, chain: parked.chain };
-    this.put(origin, { ...parked, ...kept, at: Math.max(parked.at, seq + 1), base: chain });
+  async dropMerged(origin: Origin, seq: number, chain: Uint8Array): Promise<void> {
+    const quarantined = await this.get(origin);
+    if (quarantined === undefined) return;
+    for (let at = quarantined.at; at <= seq; at += 1) this.#rows.delete(keys.QUARANTINED_OPS.row({ origin, seq: at }));
+    const kept = seq >= quarantined.upto ? { upto: seq, chain } : { upto: quarantined.upto, chain: quarantined.chain };
+    this.put(origin, { ...quarantined, ...kept, at: Math.max(quarantined.at, seq + 1), base: chain });
   }
 
   /** Releases the origin, and removes everything that was kept of it. */
-  async letGo(origin: Origin, isExempt: boolean): Promise<void> {
-    const parked = await this.get(origin);
-    if (parked === undefined) return;
-    await this.mergedUpto(origin, parked.upto, parked.chain);
-    const exemption = isExempt ? encodeRow({ ...parked, reason: "pardon" }) : undefined;
+  async release(origin: Origin, isExempt: boolean): Promise<void> {
+    const quarantined = await this.get(origin);
+    if (quarantined === undefined) return;
+    await this.dropMerged(origin, quarantined.upto, quarantined.chain);
+    const exemption = isExempt ? encodeRow({ ...quarantined, reason: "pardon" }) : undefined;
     if (exemption === undefined) this.#rows.delete(keys.QUARANTINED_ORIGINS.row(origin));
     else this.#rows.put(keys.QUARANTINED_ORIGINS.row(origin), exemption);
   }
 }
 
 /** Returns a string for change detection: it depends on the origin and the reason, not on the number of ops. */
-export function nameOfParked({ origin, reason }: Parked): string {
+export function quarantineKeyOf({ origin, reason }: QuarantinedOrigin): string {
   return `${origin} ${reason}`;
 }

@@ -41,7 +41,7 @@ const REMOVED_TAGS_MAX = 16;
 /** Replaces the removed tags of a manifest that was pushed again after a delete, or has too many. Not a valid tag. */
 const UNKNOWN_TAGS = "?";
 /** The value for a tag that listings omit but retention has to read. */
-const NOT_SHOWN = Uint8Array.of(0);
+const HIDDEN = Uint8Array.of(0);
 
 /** The state of a finished index. During a build, the state is the key at which the build continues. */
 export const INDEX_COMPLETE = "~";
@@ -55,7 +55,7 @@ export async function fromIndex<Result>(view: View, read: () => Promise<Result>)
   return (await readIndexState(view)) === INDEX_COMPLETE ? await unlessDamaged(read()) : undefined;
 }
 
-export function isShownTag(indexRow: Uint8Array): boolean {
+export function isVisibleTag(indexRow: Uint8Array): boolean {
   return indexRow.length === 0;
 }
 
@@ -94,7 +94,7 @@ export function indexTag(rows: Overlay, { repo, tag }: TagName, row: TagRow, bef
   const { register, visible, moves } = row;
   const key = keys.NON_DELETED_TAGS.row(repo, tag);
   if (visible !== undefined) return rows.put(key, NO_BYTES);
-  if (register.versions.some((version) => targetOf(version) !== undefined)) return rows.put(key, NOT_SHOWN);
+  if (register.versions.some((version) => targetOf(version) !== undefined)) return rows.put(key, HIDDEN);
 
   const targets = [...new Set(formerTargets(rows, { repo, tag }, row, before))];
   const links = targets.map((digest) => keys.MANIFESTS.row(repo, digest));
@@ -103,7 +103,7 @@ export function indexTag(rows: Overlay, { repo, tag }: TagName, row: TagRow, bef
   for (const entry of entries) noteRemovedTag(rows, entry, tag);
   noteDelete(rows, repo, winnerOf(register)?.hlc);
   // A trimmed history may concern any manifest, and a manifest that has not arrived has no row to list the tag in.
-  if (moves >= TAG_HISTORY_MOVES_MAX || links.some((link) => rows.at(link) === undefined)) rows.put(key, NOT_SHOWN);
+  if (moves >= TAG_HISTORY_MOVES_MAX || links.some((link) => rows.at(link) === undefined)) rows.put(key, HIDDEN);
   else rows.delete(key);
 }
 

@@ -45,7 +45,7 @@ describe("an origin whose clock is an hour ahead", () => {
     await sync(eu, us);
     await sync(ap, us);
 
-    expect(us.parked()).toEqual([
+    expect(us.quarantined()).toEqual([
       {
         origin: eu.self.origin,
         reason: "clock",
@@ -76,13 +76,13 @@ describe("an origin whose clock is an hour ahead", () => {
     await before.applyRemote({ kind: "ops", batch: await opsOf(eu, 3) });
     const us = await openMetadata(kv, "us", { clock: usClock, seed: 5 });
     const early = await us.release(eu.self.origin, false);
-    const parked = us.parked().length;
+    const parked = us.quarantined().length;
     usClock.move(HOUR_MS);
 
     await us.release(eu.self.origin, false);
 
     expect([early, parked]).toEqual([true, 1]);
-    expect(us.parked()).toEqual([]);
+    expect(us.quarantined()).toEqual([]);
     expect(us.stateHash()).toBe(eu.stateHash());
     expect(us.versionVector().equals(eu.versionVector())).toBe(true);
   });
@@ -110,7 +110,7 @@ describe("an origin whose clock is an hour ahead", () => {
     const refused = await rejectionOf(us.applyRemote({ kind: "ops", batch: { ...later, ops: ops.toReversed() } }));
 
     expect(refused).toBeInstanceOf(ChainError);
-    expect(us.parked()).toMatchObject([{ at: 1, upto: 2 }]);
+    expect(us.quarantined()).toMatchObject([{ at: 1, upto: 2 }]);
   });
 
   test("is parked for good when it also tells two different histories", async () => {
@@ -122,13 +122,13 @@ describe("an origin whose clock is an hour ahead", () => {
     await push(twin, imageNamed("another"));
     await push(twin, imageNamed("more"));
     const heard: unknown[] = [];
-    us.onParked(() => heard.push(us.parked()[0]?.reason));
+    us.onQuarantineChanged(() => heard.push(us.quarantined()[0]?.reason));
     await us.applyRemote({ kind: "ops", batch: await opsOf(eu, 1) });
 
     await us.applyRemote({ kind: "ops", batch: await opsOf(twin, 3) });
 
     expect(heard).toEqual(["clock", "equivocation"]);
-    expect(us.parked()).toMatchObject([{ reason: "equivocation", at: 1, upto: 2, untilMs: 0, proof: { seq: 2 } }]);
+    expect(us.quarantined()).toMatchObject([{ reason: "equivocation", at: 1, upto: 2, untilMs: 0, proof: { seq: 2 } }]);
   });
 
   test("is merged when it arrives as whole registers, which another node has already merged", async () => {
@@ -139,7 +139,7 @@ describe("an origin whose clock is an hour ahead", () => {
 
     await sync(eu, us);
 
-    expect(us.parked()).toEqual([]);
+    expect(us.quarantined()).toEqual([]);
     expect(us.stateHash()).toBe(eu.stateHash());
   });
 
@@ -160,7 +160,7 @@ describe("an origin whose clock is an hour ahead", () => {
 
     await us.release(eu.self.origin, true);
 
-    expect(us.parked()).toEqual([]);
+    expect(us.quarantined()).toEqual([]);
     expect(us.versionVector().equals(eu.versionVector())).toBe(true);
     expect(us.stateHash()).toBe(eu.stateHash());
   });
@@ -183,10 +183,10 @@ describe("an origin whose clock is an hour ahead", () => {
     await us.release(eu.self.origin, false);
 
     expect(us.versionVector().upto(eu.self.origin)).toBe(4);
-    expect(us.parked()).toMatchObject([{ at: 3, upto: 4, base: (await opsOf(eu, 3)).base }]);
+    expect(us.quarantined()).toMatchObject([{ at: 3, upto: 4, base: (await opsOf(eu, 3)).base }]);
     usClock.move(HOUR_MS);
     await us.release(eu.self.origin, false);
-    expect(us.parked()).toEqual([]);
+    expect(us.quarantined()).toEqual([]);
     expect(us.stateHash()).toBe(eu.stateHash());
   });
 
@@ -230,7 +230,7 @@ describe("an origin that tells two different histories", () => {
 
       await us.applyRemote({ kind: "ops", batch });
 
-      const [parked] = us.parked();
+      const [parked] = us.quarantined();
       expect(parked).toMatchObject({ origin: first.self.origin, reason: "equivocation", at: 3, upto: 4, untilMs: 0 });
       expect(parked?.proof?.seq).toBe(2);
       expect(parked?.proof?.ops).toEqual(from === 1 ? told.slice(0, 2) : []);
@@ -244,14 +244,14 @@ describe("an origin that tells two different histories", () => {
     const { us, first, second } = await forked();
     await us.applyRemote({ kind: "ops", batch: await opsOf(second, 1) });
     await us.release(first.self.origin, false);
-    const waiting = us.parked().length;
+    const waiting = us.quarantined().length;
     await us.release(first.self.origin, true);
     await push(second, imageNamed("last"));
 
     await us.applyRemote({ kind: "ops", batch: await opsOf(second, 5) });
 
     expect(waiting).toBe(1);
-    expect(us.parked()).toEqual([]);
+    expect(us.quarantined()).toEqual([]);
     expect(us.versionVector().upto(first.self.origin)).toBe(6);
     expect(await shown(us)).toBe(imageNamed("last").digest);
   });
@@ -262,7 +262,7 @@ describe("an origin that tells two different histories", () => {
     const twisted = { ...(await opsOf(first, 3)), ops: (await opsOf(second, 3)).ops };
 
     expect(await rejectionOf(us.applyRemote({ kind: "ops", batch: twisted }))).toBeInstanceOf(ChainError);
-    expect(us.parked()).toEqual([]);
+    expect(us.quarantined()).toEqual([]);
   });
 
   test("cannot be faked to nodes that do not know its hash chain, either", async () => {
@@ -347,7 +347,7 @@ describe("a catch-up session that lacks what a parked op has overwritten", () =>
 
     await sync(eu, us);
 
-    expect(us.parked()).toMatchObject([{ origin: eu.self.origin }]);
+    expect(us.quarantined()).toMatchObject([{ origin: eu.self.origin }]);
     expect(us.versionVector().upto(ap.self.origin)).toBe(6);
   });
 
@@ -386,7 +386,7 @@ describe("a catch-up session that lacks what a parked op has overwritten", () =>
 
     await sync(sa, us);
 
-    expect(us.parked()).toMatchObject([{ reason: "clock", at: 1, upto: 2 }]);
+    expect(us.quarantined()).toMatchObject([{ reason: "clock", at: 1, upto: 2 }]);
     expect(us.versionVector().entry(eu.self.origin)).toMatchObject({ upto: 1, beyond: [{ from: 3, to: 6 }] });
     expect(us.versionVector().upto(ap.self.origin)).toBe(6);
     expect(us.stateHash()).toBe(sa.stateHash());
@@ -416,7 +416,7 @@ describe("a catch-up session that lacks what a parked op has overwritten", () =>
 
     await sync(eu, us);
 
-    expect(us.parked()).toMatchObject([{ reason: "clock", at: 1, upto: 2 }]);
+    expect(us.quarantined()).toMatchObject([{ reason: "clock", at: 1, upto: 2 }]);
     expect(us.versionVector().entry(ap.self.origin)).toMatchObject(BROUGHT);
   });
 
@@ -442,7 +442,7 @@ describe("a catch-up session that lacks what a parked op has overwritten", () =>
 
       await sync(first, us);
 
-      expect(us.parked()).toMatchObject([{ reason: "equivocation", at: 3, upto: 4 }]);
+      expect(us.quarantined()).toMatchObject([{ reason: "equivocation", at: 3, upto: 4 }]);
       expect(us.versionVector().entry(ap.self.origin)).toMatchObject(BROUGHT);
     }
   });
@@ -456,7 +456,7 @@ describe("a catch-up session that lacks what a parked op has overwritten", () =>
 
     for (const frame of frames) if (frame.kind === "end") await us.applyRemote({ ...frame, begunAt });
 
-    expect(us.parked()).toEqual([]);
+    expect(us.quarantined()).toEqual([]);
     expect(us.versionVector().upto(first.self.origin)).toBe(4);
     expect(us.versionVector().entry(ap.self.origin)).toMatchObject(BROUGHT);
   });

@@ -4,7 +4,7 @@ import type { Register } from "../../../shared/crdt/register.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import { MetadataReader } from "../reader/metadata-reader.ts";
-import { fromIndex, isShownTag, removedTagsIn } from "../registers/undeleted-index.ts";
+import { fromIndex, isVisibleTag, removedTagsIn } from "../registers/non-deleted-index.ts";
 import type { Row, Store } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
 import { decodeNumber } from "../schema/rows.ts";
@@ -13,7 +13,7 @@ const PAGE_ROWS = 256;
 
 type Links = AsyncIterable<{ readonly digest: Digest; readonly register: Register }>;
 
-export type UndeletedRows = {
+export type NonDeletedRows = {
   readonly links: Links;
   /** Includes the removed tags that these manifests had, except for those in `withUnknownTags`. */
   readonly tags: AsyncIterable<Row>;
@@ -22,7 +22,7 @@ export type UndeletedRows = {
 };
 
 /** Returns `undefined` if the repository has no tombstones, or the index is incomplete or differs from the counters. */
-export async function undeletedRows(store: Store, repo: RepositoryName): Promise<UndeletedRows | undefined> {
+export async function readNonDeletedRows(store: Store, repo: RepositoryName): Promise<NonDeletedRows | undefined> {
   if ((await store.get(keys.LAST_DELETES.row(repo))) === undefined) return undefined;
   return await fromIndex(store, async () => {
     const counted = await new MetadataReader(store).repositoryRow(repo);
@@ -30,7 +30,7 @@ export async function undeletedRows(store: Store, repo: RepositoryName): Promise
     const tags = (await Array.fromAsync(store.groups(keys.NON_DELETED_TAGS.under(repo)))).flat();
     const manifests = (await Array.fromAsync(store.groups(keys.NON_DELETED_MANIFESTS.under(repo)))).flat();
     const lastDelete = await store.get(keys.LAST_DELETES.row(repo));
-    const shown = tags.filter(({ value }) => isShownTag(value)).length;
+    const shown = tags.filter(({ value }) => isVisibleTag(value)).length;
     if (lastDelete === undefined || shown !== counted.tags || manifests.length !== counted.manifests) return undefined;
 
     const removed = manifests.flatMap(({ value }) => removedTagsIn(value) ?? []);

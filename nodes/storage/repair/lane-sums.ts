@@ -24,7 +24,7 @@ import { invariant } from "../../../shared/invariant.ts";
 import { ANTI_ENTROPY_GROUPS, ANTI_ENTROPY_LANES, ANTI_ENTROPY_LANES_PER_GROUP } from "../../../shared/limits.ts";
 import type { Replacement } from "../rows/view.ts";
 
-export class AuditLanes {
+export class LaneSums {
   readonly #secret: Buffer;
   readonly #sums: bigint[] = Array.from({ length: ANTI_ENTROPY_LANES }, () => 0n);
   #root = 0n;
