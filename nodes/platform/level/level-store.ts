@@ -31,7 +31,6 @@ import { DamagedRowError } from "../../storage/schema/envelope.ts";
 import { makeDirectory, PRIVATE_FILE, syncDirectory } from "../files/directories.ts";
 import { withDiskErrors } from "../files/disk-failure.ts";
 import { codeOf, unlessMissing } from "../system/system-error.ts";
-import { GatheredReads } from "./gathered-reads.ts";
 import { checkLogs } from "./level-logs.ts";
 import { copyIntact } from "./level-salvage.ts";
 import { damagedTables, hasStarted, readMarkedTables } from "./level-tables.ts";
@@ -194,12 +193,10 @@ export class StoreDamagedError extends Error {
 
 export class LevelStore implements RowStore {
   readonly #store: Store;
-  readonly #reads: GatheredReads;
   readonly #onUnreadable: OnUnreadable;
 
   private constructor(store: Store, onUnreadable: OnUnreadable) {
     this.#store = store;
-    this.#reads = new GatheredReads(store);
     this.#onUnreadable = onUnreadable;
   }
 
@@ -244,7 +241,7 @@ export class LevelStore implements RowStore {
   }
 
   readonly get = async (key: Uint8Array): Promise<Uint8Array | undefined> =>
-    await this.#withReadErrors(key, async () => await this.#reads.get(key));
+    await this.#withReadErrors(key, async () => await this.#store.get(key));
 
   readonly getMany = async (keys: readonly Uint8Array[]): Promise<readonly (Uint8Array | undefined)[]> =>
     await this.#withReadErrors(keys[0], async () => await this.#store.getMany([...keys]));
@@ -288,7 +285,6 @@ export class LevelStore implements RowStore {
   }
 
   readonly write = async (writes: readonly KvWrite[]): Promise<void> => {
-    this.#reads.flush();
     // A chained batch, because an array batch takes 50 % more time on the main thread.
     const batch = this.#store.batch();
     try {
@@ -313,7 +309,6 @@ export class LevelStore implements RowStore {
   };
 
   readonly close = async (): Promise<void> => {
-    this.#reads.flush();
     await this.#store.close();
   };
 }

@@ -5,24 +5,17 @@
  * The single writer makes this safe. Only its batches change rows, and it updates the cache once a batch is durable,
  * before acknowledging it. A read that was in progress at that moment may have seen the old row, so its result goes to
  * its caller but is not cached.
- *
- * A node that bootstraps reads every register before it writes it, and finds none. Such misses cost time, and set off
- * LevelDB's seek compactions. So a node that starts without tags and manifests keeps a filter of those that it writes.
  */
 
 import { LRUCache } from "lru-cache";
-import { BloomFilter } from "../../../shared/collections/bloom-filter.ts";
 import { FairQueue } from "../../../shared/collections/fair-queue.ts";
 import { DamagedRowError } from "../schema/envelope.ts";
 import type { Key, KeySpan } from "../schema/keys.ts";
 import * as keys from "../schema/keys.ts";
-import { FamilyCache } from "./family-cache.ts";
 import { ABSENT, type Row, type RowsOptions, type Store } from "./view.ts";
 import type { Write } from "./writes.ts";
 
 const ROW_MEMORY_BYTES_MAX = 16 * 1024 * 1024;
-/** Filter of the tags and manifests that a new node writes. Beyond some millions it saves little, and does no harm. */
-const ROW_FILTER_BYTES = 2 * 1024 * 1024;
 /** All rows of `keys.WAITERS` stay in memory while there are at most this many. */
 const WAITERS_CACHED_MAX = 20_000;
 
@@ -43,8 +36,6 @@ const ROWS_KEPT_MAX = 1_000;
 const WAITER = "w";
 /** Prefix of `keys.CONTENTS`: the bytes of manifests, which may be mebibytes. */
 const CONTENT = "M";
-/** Letters of the rows in the filter: the registers of tags and manifests, and the bytes of manifests. */
-const FILTERED = ["t", "m", CONTENT];
 
 export class RowCache implements Store {
   /** Reads through the cache without filling it, for scans over all images. */
@@ -65,7 +56,6 @@ export class RowCache implements Store {
   };
   readonly yieldIfDue: Store["yieldIfDue"];
   readonly #below: Store;
-  readonly #families: FamilyCache;
   readonly #rows = new LRUCache<string, Uint8Array | typeof ABSENT>({ maxSize: ROW_MEMORY_BYTES_MAX });
   readonly #contents = new FairQueue();
   /** Keys that are being read. A write removes them, so that the old row is not cached. */
@@ -73,19 +63,15 @@ export class RowCache implements Store {
   /** All rows of `keys.WAITERS`, by the digest that they wait for; `undefined` when there are too many. */
   #waiters: Map<string, Map<Key, Uint8Array>> | undefined = new Map();
   #waitersCount = 0;
-  /** Has every row of the letters `FILTERED`; `undefined` when there were some at the start. */
-  readonly #filter: BloomFilter | undefined;
 
-  private constructor(below: Store, filter: BloomFilter | undefined, yieldIfDue: Store["yieldIfDue"]) {
+  private constructor(below: Store, yieldIfDue: Store["yieldIfDue"]) {
     this.yieldIfDue = yieldIfDue;
     this.#below = below;
-    this.#families = new FamilyCache(below);
-    this.#filter = filter;
   }
 
   /** Preloads the table of waiters. */
   static async open(below: Store, yieldIfDue = below.yieldIfDue): Promise<RowCache> {
-    const cache = new RowCache(below, (await isNew(below)) ? new BloomFilter(ROW_FILTER_BYTES) : undefined, yieldIfDue);
+    const cache = new RowCache(below, yieldIfDue);
     try {
       for await (const { key, value } of below.rows(keys.WAITERS.all)) {
         cache.#cacheWaiter(keys.keyOf(key), value);
@@ -136,7 +122,7 @@ export class RowCache implements Store {
 
   rows(span: KeySpan, options: RowsOptions = {}): AsyncIterable<Row> {
     const known = this.peekRows(span);
-    if (known === undefined) return this.#families.rows(span, options);
+    if (known === undefined) return this.#below.rows(span, options);
     const { reverse = false, limit } = options;
     return toAsyncIterable((reverse ? known.toReversed() : known).slice(0, limit));
   }
@@ -146,7 +132,7 @@ export class RowCache implements Store {
   }
 
   peekRows(span: KeySpan): readonly Row[] | undefined {
-    if (this.#waiters === undefined || !span.from.startsWith(WAITER)) return this.#families.known(span);
+    if (this.#waiters === undefined || !span.from.startsWith(WAITER)) return undefined;
     const group = keys.groupOf(span.from);
     if (group !== undefined && keys.groupOf(span.to) === group) return rowsOf(this.#waiters.get(group) ?? [], span);
     const all = keys.WAITERS.all;
@@ -159,17 +145,10 @@ export class RowCache implements Store {
       : undefined;
   }
 
-  /** Must be called before the rows go to the store, which may show them early, or even though their batch fails. */
-  writing(rows: readonly Write[]): void {
-    for (const { key } of rows) if (FILTERED.includes(key.charAt(0))) this.#filter?.add(key);
-  }
-
   /** Must be called when the rows are durable, before any listener or caller is notified. */
   applyCommitted(rows: readonly Write[]): void {
     const isLarge = rows.length > ROWS_KEPT_MAX;
-    for (const row of rows) {
-      const { key: name, value } = row;
-      this.#families.written(row);
+    for (const { key: name, value } of rows) {
       if (this.#reading.size > 0) this.#reading.delete(name);
       const letter = name.charAt(0);
       if (letter === WAITER) this.#cacheWaiter(name, value);
@@ -182,14 +161,11 @@ export class RowCache implements Store {
     for (const { key } of rows) {
       this.#reading.delete(key);
       this.#rows.delete(key);
-      this.#families.forget(key);
       if (key.startsWith(WAITER)) this.#waiters = undefined;
     }
   }
 
   peek(name: Key): Uint8Array | typeof ABSENT | undefined {
-    if (FILTERED.includes(name.charAt(0)) && this.#filter?.mayHave(name) === false) return ABSENT;
-    if (this.#families.lacks(name)) return ABSENT;
     if (this.#waiters === undefined || !name.startsWith(WAITER)) return this.#rows.get(name);
     return this.#waiters.get(keys.groupOf(name) ?? name)?.get(name) ?? ABSENT;
   }
@@ -211,19 +187,6 @@ export class RowCache implements Store {
     else this.#waiters.delete(group);
     // A node that catches up may wait for very many manifests. From then on waiters are read from the store.
     if (this.#waitersCount > WAITERS_CACHED_MAX) this.#waiters = undefined;
-  }
-}
-
-/** Reports whether the store has no row of the letters `FILTERED`, not even a damaged one. */
-async function isNew(store: Store): Promise<boolean> {
-  try {
-    for (const letter of FILTERED) {
-      if ((await Array.fromAsync(store.rows(keys.under(letter), { limit: 1 }))).length > 0) return false;
-    }
-    return true;
-  } catch (cause) {
-    if (cause instanceof DamagedRowError) return false;
-    throw cause;
   }
 }
 

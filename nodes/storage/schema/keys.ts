@@ -261,7 +261,7 @@ export function keyOf(bytes: Uint8Array): Key {
 }
 
 /** Spans every key that begins with `prefix`, up to the prefix with its last byte (a letter or a zero) plus one. */
-export function under(prefix: Key): KeySpan {
+function under(prefix: Key): KeySpan {
   const last = prefix.length - 1;
   return { from: prefix, to: prefix.slice(0, last) + String.fromCharCode(prefix.charCodeAt(last) + 1) };
 }
@@ -450,19 +450,6 @@ export function groupOf(name: Key): string | undefined {
 /** Like `groupOf`, but each history is a group: one transaction may write and scan thousands in a repository. */
 export function writeGroupOf(name: Key): string | undefined {
   return name.startsWith("c") ? throughPartAt(name, name.indexOf("\0") + 1) : groupOf(name);
-}
-
-/**
- * Returns the prefix that a key shares with its family: rows that are scanned together, and of which there are mostly
- * none or one. They are what names a digest, the tags at a manifest, and a repository's attachments and blob registers.
- */
-export function familyOf(name: Key): Key | undefined {
-  const letter = name.charAt(0);
-  const first = "rfxTt".includes(letter) ? name.indexOf("\0") + 1 : 0;
-  if (first === 0) return undefined;
-  if (letter === "t") return name.startsWith("sha256-", first) ? `${name.slice(0, first)}sha256-` : undefined;
-  const end = letter === "T" ? name.indexOf("\0", first) + 1 : first;
-  return end === 0 ? undefined : name.slice(0, end);
 }
 
 function throughPartAt(name: Key, start: number): string | undefined {

@@ -152,7 +152,6 @@ export class CommittedState {
     const { rows, pages } = originsWrittenIn(batch);
     const news = VersionVector.from([...rows, ...pages.map((page) => ({ ...page, upto: this.upto(page.origin) }))]);
     this.#unconfirmed = news;
-    this.stored.writing(written);
     const startedMs = this.#deps.clock.monotonicMs();
     try {
       await this.#deps.kv.commit(batch.checksummedWrites());

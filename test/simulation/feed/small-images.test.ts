@@ -1,10 +1,9 @@
-/** What many clients that push small images at once cost the store and the peers. */
+/** What many clients that push small images at once cost the peers. */
 import { expect, test } from "vitest";
-import { BLOB_INLINE_BYTES_MAX } from "../../../shared/limits.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { parseRepositoryName } from "../../../shared/oci/reference.ts";
-import { type Member, manifestOf, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
-import { blob, EAGER, LAZY, SETTLE_MS, tag } from "../placement/placing.ts";
+import { SimCluster, type Member, SIGNAL } from "../../support/simulated/sim-cluster.ts";
+import { blob, LAZY } from "../placement/placing.ts";
 
 const TWO = ["eu-1", "us-1"];
 const repo = parseRepositoryName("app");
@@ -40,23 +39,4 @@ test("clients that ask at once share a call to the peer, and find only what it h
 
   expect(sources).toEqual(["peer:us", undefined, ...unknown.map(() => undefined)]);
   expect(calls).toBe(3);
-});
-
-test("each node scans the store about once for each blob of an image, under a retention rule and a quota", async () => {
-  const cluster = await SimCluster.start(TWO, { tunables: { blobInlineBytesMax: BLOB_INLINE_BYTES_MAX } });
-  const eu = cluster.at("eu-1");
-  const rules = { retention: [{ match: "**", keepLast: 1_000 }], quotas: [{ match: "**", size: "1TiB" }] };
-  await cluster.apply({ replication: [EAGER], ...rules });
-  const push = async (name: string): Promise<readonly number[]> => {
-    const before = cluster.members.map(({ rowsRead }) => rowsRead.scans);
-    const blobs = Array.from({ length: 6 }, (_, index) => blob(`${name} ${index}`));
-    await headAll(eu, blobs);
-    for (const one of blobs) await eu.upload("app", one);
-    await tag(eu, `app:${name}`, manifestOf(blobs));
-    await cluster.world.runFor(SETTLE_MS);
-    return cluster.members.map(({ rowsRead }, index) => rowsRead.scans - (before[index] ?? 0));
-  };
-  await push("first");
-
-  expect(Math.max(...(await push("second")))).toBeLessThanOrEqual(12);
 });

@@ -673,7 +673,6 @@ describe("data that arrives out of order", () => {
   test("is merged with few reads from the store, however many ops there are", async () => {
     const kv = new CountingKv();
     const eu = await openMetadata(new SimKv(), "eu");
-    // A node that starts without any manifest knows what it lacks without reading.
     await push(await openMetadata(kv, "us"), imageNamed("earlier"), []);
     const us = await openMetadata(kv, "us");
     await sync(us, eu);

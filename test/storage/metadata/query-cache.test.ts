@@ -6,10 +6,9 @@ import type { Metadata } from "../../../nodes/storage/metadata/metadata.ts";
 import type { MetadataReader } from "../../../nodes/storage/reader/metadata-reader.ts";
 import { QueryCache } from "../../../nodes/storage/reader/query-cache.ts";
 import { RowCache } from "../../../nodes/storage/rows/row-cache.ts";
-import { ABSENT, Overlay, StoredView } from "../../../nodes/storage/rows/view.ts";
+import { StoredView } from "../../../nodes/storage/rows/view.ts";
 import { DamagedRowError } from "../../../nodes/storage/schema/envelope.ts";
 import * as keys from "../../../nodes/storage/schema/keys.ts";
-import { NO_BYTES } from "../../../shared/encoding/bytes.ts";
 import { type Digest, digestOf } from "../../../shared/oci/digest.ts";
 import { parseRepositoryName, parseTag } from "../../../shared/oci/reference.ts";
 import {
@@ -25,11 +24,6 @@ import {
 const OTHER = parseRepositoryName("other/app");
 const BLOB = digestOf(Buffer.from("layer"));
 const [OLD, NEW] = [imageNamed("old"), imageNamed("new")];
-const OF_IMAGES = [
-  { what: "a tag", key: keys.registerRow({ kind: "tag", repo: REPO, tag: LATEST }) },
-  { what: "a manifest", key: keys.registerRow({ kind: "manifest", repo: REPO, digest: OLD.digest }) },
-  { what: "a manifest's bytes", key: keys.CONTENTS.row(OLD.digest) },
-];
 
 /** A store that counts its reads, and can be made to answer late. */
 class CountedKv extends SimKv {
@@ -225,26 +219,6 @@ describe("a cached row", () => {
     await Promise.all(Array.from({ length: 100 }, async () => await memory.get(keys.CONTENTS.row(OLD.digest))));
 
     expect(kv.asked - askedBefore).toBe(1);
-  });
-
-  test.for(OF_IMAGES)("of $what is known to be absent from a new store, until it is being written", async ({ key }) => {
-    const memory = await RowCache.open(new StoredView(new SimKv()));
-    const before = memory.peek(key);
-
-    memory.writing([{ key, value: NO_BYTES }]);
-
-    expect([before, memory.peek(key)]).toEqual([ABSENT, undefined]);
-  });
-
-  test.for(OF_IMAGES)("of $what is found if it was there at the start, even alone", async ({ key }) => {
-    const kv = new SimKv();
-    const rows = new Overlay(new StoredView(kv));
-    rows.put(key, Buffer.from("there"));
-    await kv.commit(rows.checksummedWrites());
-
-    const memory = await RowCache.open(new StoredView(kv));
-
-    expect(Buffer.from((await memory.get(key)) ?? []).toString()).toBe("there");
   });
 
   test("that was damaged at the start is not taken for absent", async () => {

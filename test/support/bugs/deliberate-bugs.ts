@@ -411,7 +411,8 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
     breaks: "I4 dot uniqueness",
     file: HASH_CHAIN,
     correct: "if (base.length === 0 || claimed.length === 0) throw",
-    wrong: "if (base.length === 0 || claimed.length === 0) return; if (base.length === 0 || claimed.length === 0) throw",
+    wrong:
+      "if (base.length === 0 || claimed.length === 0) return; if (base.length === 0 || claimed.length === 0) throw",
     also: [
       {
         file: OP_LOG,
