@@ -2,7 +2,7 @@
 import { expect, test } from "vitest";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { parseRepositoryName } from "../../../shared/oci/reference.ts";
-import { SimCluster, type Member, SIGNAL } from "../../support/simulated/sim-cluster.ts";
+import { type Member, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { blob, LAZY } from "../placement/placing.ts";
 
 const TWO = ["eu-1", "us-1"];

@@ -66,7 +66,7 @@ async function afterDelete() {
 }
 
 const pushes = { noteFound: () => undefined, noteMounted: () => undefined };
-const NO_FILES = { confirm: async () => new Set<never>(), expectRoomForManifest: async () => {} };
+const NO_FILES = { confirm: async () => new Set<never>(), expectSpaceForManifest: async () => {} };
 const members = {
   directory: { peers: () => [] },
   membership: { members: () => [], membersByAddress: () => new Map() },
