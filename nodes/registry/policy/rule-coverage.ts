@@ -117,7 +117,7 @@ function talliesOf({ document, neverRules, replication }: Policy): readonly Tall
     (document[section] ?? []).map((written, index) => ({
       section,
       rule: parseRule(written, index),
-      holdsAnywhere:
+      ignoresOrder:
         section === "immutable" || (section === "replication" && neverRules.some((one) => one === replication[index])),
       matched: 0,
       repositories: 0,
@@ -155,8 +155,8 @@ function countTag(tallies: readonly Tally[], tag: Tag): readonly Tally[] {
   return covering;
 }
 
-function isEmptyProtection({ section, ignoresOrder: holdsAnywhere, repositories }: Tally): boolean {
-  return (holdsAnywhere || section === "security") && repositories === 0;
+function isEmptyProtection({ section, ignoresOrder: ignoresOrder, repositories }: Tally): boolean {
+  return (ignoresOrder || section === "security") && repositories === 0;
 }
 
 function whyEmpty({ rule, matched, isPartial, sample }: Tally, names: readonly RepositoryName[]): string {

@@ -60,7 +60,7 @@ async function afterDelete() {
   const region = parseRegion("us");
   const say = async () =>
     await Promise.resolve(new Map([[digest, { size: 5, region, isLinked: true, isPinned: () => true }]]));
-  const askPeers = { near: say, everybody: say, nearAboutNew: async () => (await say()).get(digest) };
+  const askPeers = { near: say, everybody: say, nearBatched: async () => (await say()).get(digest) };
   await deleteBlob({ signatures, policy, metadata, askPeers }, { repo: REPO, digest, actor }, NEVER);
   return { metadata, reader: metadata.reader, askPeers, telemetry };
 }
@@ -77,7 +77,7 @@ test("a deleted blob stays deleted, whatever is claimed by a region that has not
   const { metadata, reader, askPeers, telemetry } = await afterDelete();
   const unknown = expect.objectContaining({ code: "BLOB_UNKNOWN" });
   const never = async (): Promise<never> => await Promise.reject(new Error("nothing may be fetched"));
-  const held = new HeldBlobs({ rows: metadata.rowSource(), lost: new Set() });
+  const held = new HeldBlobs({ rows: metadata.rowSource(), lost: new Set<never>() });
   const blobs = {
     open: async () => await Promise.resolve(undefined),
     getCached: () => undefined,
