@@ -2,7 +2,7 @@
 // oxlint-disable-next-line import/no-unassigned-import -- @peculiar/x509 needs this polyfill before it loads
 import "reflect-metadata";
 
-import { createPrivateKey, KeyObject, subtle } from "node:crypto";
+import { createPrivateKey, createPublicKey, generateKeyPairSync, KeyObject, subtle } from "node:crypto";
 import { isIP } from "node:net";
 import {
   AuthorityKeyIdentifierExtension,
@@ -10,6 +10,8 @@ import {
   ExtendedKeyUsageExtension,
   KeyUsageFlags,
   KeyUsagesExtension,
+  Pkcs10CertificateRequest,
+  Pkcs10CertificateRequestGenerator,
   SubjectAlternativeNameExtension,
   SubjectKeyIdentifierExtension,
   X509Certificate,
@@ -25,6 +27,12 @@ const DAY_MS = 86_400_000;
 
 export type IssuedCertificate = TlsMaterial & { readonly expires: Date };
 export type NodeSubject = { readonly node: string; readonly hosts: readonly string[]; readonly days: number };
+/** `publicKey` is a SubjectPublicKeyInfo in DER. */
+export type CertificateRequest = {
+  readonly node: string;
+  readonly hosts: readonly string[];
+  readonly publicKey: Buffer;
+};
 
 export async function createCa(days: number): Promise<IssuedCertificate> {
   const keys = await subtle.generateKey(ALGORITHM, true, ["sign", "verify"]);
@@ -32,7 +40,7 @@ export async function createCa(days: number): Promise<IssuedCertificate> {
   const certificate = await X509CertificateGenerator.createSelfSigned({
     // Unique, so that an old and a new CA can be told apart in one file.
     name: [{ CN: [`Meridian CA ${identifier.keyId.slice(0, 8)}`] }],
-    ...validity(days),
+    ...validity(days * DAY_MS),
     keys,
     signingAlgorithm: ALGORITHM,
     extensions: [
@@ -49,6 +57,52 @@ export async function issueNodeCertificate(
   ca: TlsMaterial,
   { node, hosts, days }: NodeSubject,
 ): Promise<IssuedCertificate> {
+  const key = createKey();
+  const publicKey = createPublicKey(key).export({ type: "spki", format: "der" });
+  return { ...(await signNodeCertificate(ca, { node, hosts, publicKey }, days * DAY_MS)), key };
+}
+
+/** Returns a new private key in PEM format. */
+export function createKey(): string {
+  return generateKeyPairSync("ec", ALGORITHM).privateKey.export({ type: "pkcs8", format: "pem" });
+}
+
+/** Returns a certificate signing request in PEM format. `key` comes from `createKey`. */
+export async function createCsr(key: string, node: string, hosts: readonly string[] = []): Promise<string> {
+  const request = await Pkcs10CertificateRequestGenerator.create({
+    name: [{ CN: [node] }],
+    keys: {
+      privateKey: createPrivateKey(key).toCryptoKey(ALGORITHM, false, ["sign"]),
+      publicKey: createPublicKey(key).toCryptoKey(ALGORITHM, true, ["verify"]),
+    },
+    signingAlgorithm: ALGORITHM,
+    extensions: [alternativeNames([node, ...hosts])],
+  });
+  return request.toString("pem");
+}
+
+/** @throws unless `pem` is a certificate signing request that was signed with its own P-256 key. */
+export async function verifyCsr(pem: string): Promise<CertificateRequest> {
+  const request = new Pkcs10CertificateRequest(pem);
+  const key = createPublicKey({ key: Buffer.from(request.publicKey.rawData), type: "spki", format: "der" });
+  if (key.asymmetricKeyDetails?.namedCurve !== "prime256v1") throw new Error("its key is not ECDSA P-256");
+  if (!(await request.verify())) throw new Error("its signature is wrong");
+  const names = request.extensions.flatMap((one) =>
+    one instanceof SubjectAlternativeNameExtension ? one.names.items : [],
+  );
+  return {
+    node: request.subjectName.getField("CN").join(),
+    hosts: names.map(({ value }) => value.toLowerCase()),
+    publicKey: key.export({ type: "spki", format: "der" }),
+  };
+}
+
+/** The lifetime counts from now, and ends with the CA's at the latest. @throws when `ca` cannot sign. */
+export async function signNodeCertificate(
+  ca: TlsMaterial,
+  { node, hosts, publicKey }: CertificateRequest,
+  lifetimeMs: number,
+): Promise<Omit<IssuedCertificate, "key">> {
   const issuer = new X509Certificate(ca.cert);
   if (issuer.getExtension(BasicConstraintsExtension)?.ca !== true) throw new Error("it is not a certificate authority");
   if (issuer.notAfter.getTime() < Date.now()) throw new Error("it has expired");
@@ -56,25 +110,28 @@ export async function issueNodeCertificate(
   const issuerKey = createPrivateKey(ca.key);
   const signingAlgorithm = signingAlgorithmOf(issuerKey);
 
-  const keys = await subtle.generateKey(ALGORITHM, true, ["sign", "verify"]);
   const certificate = await X509CertificateGenerator.create({
     subject: [{ CN: [node] }],
     issuer: issuer.subjectName,
-    ...validity(days, issuer.notAfter.getTime()),
-    publicKey: keys.publicKey,
+    ...validity(lifetimeMs, issuer.notAfter.getTime()),
+    publicKey: new Uint8Array(publicKey),
     signingKey: issuerKey.toCryptoKey(signingAlgorithm, false, ["sign"]),
     signingAlgorithm,
     extensions: [
       new BasicConstraintsExtension(false, undefined, true),
       new KeyUsagesExtension(KeyUsageFlags.digitalSignature, true),
       new ExtendedKeyUsageExtension([...SERVER_AND_CLIENT_AUTH]),
-      new SubjectAlternativeNameExtension(
-        [...new Set([node, ...hosts])].map((value) => ({ type: isIP(value) === 0 ? "dns" : "ip", value })),
-      ),
+      alternativeNames([node, ...hosts]),
       ...(issuerKeyId === undefined ? [] : [new AuthorityKeyIdentifierExtension(issuerKeyId)]),
     ],
   });
-  return exportPem(certificate, KeyObject.from(keys.privateKey));
+  return { cert: `${certificate.toString("pem")}\n`, expires: certificate.notAfter };
+}
+
+function alternativeNames(hosts: readonly string[]): SubjectAlternativeNameExtension {
+  return new SubjectAlternativeNameExtension(
+    [...new Set(hosts)].map((value) => ({ type: isIP(value) === 0 ? "dns" : "ip", value })),
+  );
 }
 
 /** Returns the leaf's DNS and IP subject alternative names, in lower case. @throws when `pem` is no certificate. */
@@ -92,10 +149,10 @@ function signingAlgorithmOf(key: KeyObject) {
 }
 
 /** Backdates the certificate by a day, to tolerate clock skew. */
-function validity(days: number, latestMs = Infinity): { readonly notBefore: Date; readonly notAfter: Date } {
+function validity(lifetimeMs: number, latestMs = Infinity): { readonly notBefore: Date; readonly notAfter: Date } {
   return {
     notBefore: new Date(Date.now() - DAY_MS),
-    notAfter: new Date(Math.min(Date.now() + days * DAY_MS, latestMs)),
+    notAfter: new Date(Math.min(Date.now() + lifetimeMs, latestMs)),
   };
 }
 

@@ -26,6 +26,15 @@ export const TLS = section({
                   "This node's certificate, with the node's name as common name, followed by its intermediates.",
                 ),
                 keyFile: KEY_FILE,
+                caKeyFile: Type.Optional(
+                  pemFile("Private key of a CA in caFile. With it, this node invites nodes and renews certificates."),
+                ),
+                renew: Type.Optional(
+                  Type.Boolean({
+                    default: false,
+                    description: "Rewrites certFile after a third of its lifetime, through a node with caKeyFile.",
+                  }),
+                ),
               },
               { description: "Mutual TLS between nodes. The PEM files are reloaded when they change." },
             ),

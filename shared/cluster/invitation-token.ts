@@ -1,0 +1,62 @@
+/** The token that `members invite` prints and `join` reads: a prefix, base64url fields and a checksum, as one word. */
+import { hash } from "node:crypto";
+import { isIP } from "node:net";
+
+import { formatHostPort, isWildcardHost, parseHostPort } from "../host-port.ts";
+import { isNodeId, isRegion, type NodeId, type Region } from "./identity.ts";
+
+/**
+ * The SNI name under which the registry port of a node with the CA's key presents its peer certificate, followed by the
+ * CA. No certificate is valid for this name: a joiner verifies the chain, and that the leaf names `issuer`.
+ */
+export const JOIN_SERVER_NAME = "join.meridian.invalid";
+
+const PREFIX = "mjoin1_";
+const CHECKSUM_DIGITS = 8;
+
+export type InvitationToken = {
+  /** The only node that can redeem the token, and the URL of its registry port. */
+  readonly issuer: NodeId;
+  readonly url: string;
+  /** See `caFingerprintOf`. */
+  readonly caFingerprint: string;
+  readonly secret: string;
+  readonly node: NodeId;
+  readonly region: Region;
+  readonly host: string;
+};
+
+/** `der` is the CA's certificate. */
+export function caFingerprintOf(der: Uint8Array): string {
+  return hash("sha256", der, "base64url");
+}
+
+/** Whether `text` is one DNS name or IP address, without a port, brackets or a wildcard. */
+export function isCertifiableHost(text: string): boolean {
+  if (isWildcardHost(text) || text.includes("%")) return false;
+  return text.includes(":") ? isIP(text) === 6 : parseHostPort(formatHostPort({ host: text, port: 1 })) !== undefined;
+}
+
+export function formatToken({ issuer, url, caFingerprint, secret, node, region, host }: InvitationToken): string {
+  const fields = [issuer, url, caFingerprint, secret, node, region, host];
+  const body = PREFIX + Buffer.from(fields.join(" ")).toString("base64url");
+  return body + checksumOf(body);
+}
+
+/** @throws {TypeError} with a message for the user, which never quotes `text`. */
+export function parseToken(text: string): InvitationToken {
+  if (!text.startsWith(PREFIX)) throw new TypeError(`this is not an invitation token, which begins with ${PREFIX}`);
+  const body = text.slice(0, -CHECKSUM_DIGITS);
+  if (text !== body + checksumOf(body)) throw new TypeError("the token is truncated or mistyped");
+  const fields = Buffer.from(body.slice(PREFIX.length), "base64url").toString().split(" ");
+  const [issuer = "", url = "", caFingerprint = "", secret = "", node = "", region = "", host = ""] = fields;
+  const isHttps = URL.parse(url)?.protocol === "https:";
+  if (!isNodeId(issuer) || !isHttps || !isNodeId(node) || !isRegion(region) || !isCertifiableHost(host)) {
+    throw new TypeError("the token has invalid fields");
+  }
+  return { issuer, url, caFingerprint, secret, node, region, host };
+}
+
+function checksumOf(body: string): string {
+  return hash("sha256", body, "hex").slice(0, CHECKSUM_DIGITS);
+}
