@@ -140,8 +140,9 @@ export class WatchImpairments {
     const gone = formerMembers(membership);
     const peers = directory.reachable().filter(({ nodeInfo: { node } }) => !gone.has(node) && !drain.isDrained(node));
     const known = peers.filter(({ nodeInfo }) => nodeInfo.node === this.#healthyPeer);
-    if (known.length === 0)
+    if (known.length === 0) {
       this.#offset = this.#offset + QUERIES_PER_ROUND < peers.length ? this.#offset + QUERIES_PER_ROUND : 0;
+    }
     const asked = known.length > 0 ? known : peers.slice(this.#offset, this.#offset + QUERIES_PER_ROUND);
     const options = { timeoutMs: ASK_TIMEOUT_MS, signal };
     const reports = await Promise.all(asked.map(async (peer) => await askReport(this.#deps, peer, options, "brief")));

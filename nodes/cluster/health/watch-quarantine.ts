@@ -43,8 +43,9 @@ export class WatchQuarantine {
       const count = quarantined.filter((one) => one.reason === reason).length;
       telemetry.set("meridian_parked_origins", { reason }, count);
     }
-    for (const one of quarantined)
+    for (const one of quarantined) {
       if (!this.#logged.has(quarantineKeyOf(one)) && !this.#isDue(one)) this.#logQuarantine(one);
+    }
     this.#logged.clear();
     for (const one of quarantined) this.#logged.add(quarantineKeyOf(one));
     this.#changed.notify();

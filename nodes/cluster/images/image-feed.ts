@@ -78,8 +78,9 @@ export class ImageFeed {
     const pending = new PendingSet(kv, subscriber.name, stored?.pending);
     const onProgress = (): void => {
       this.#progressed.notify();
-      if (pending.unsavedEdits + (subscriber.rows?.unsavedEdits ?? 0) > UNSAVED_EDITS_MAX)
+      if (pending.unsavedEdits + (subscriber.rows?.unsavedEdits ?? 0) > UNSAVED_EDITS_MAX) {
         this.#editLimitReached.notify();
+      }
     };
     const parts = { log: metadata.changeLog, boot: metadata.self.boot, images: this.images, loader: this.#loader };
     const subscription = new Subscription({ ...this.#deps, ...parts, pending, onProgress }, subscriber, stored);

@@ -61,8 +61,9 @@ export class LeaveCluster {
     while (!membership.hasLeft) {
       this.#expectWriteConcernKept();
       if (this.#remainingPeers().length > 0) return;
-      if (this.#unreachableMembers().length === 0 || clock.monotonicMs() >= endMs)
+      if (this.#unreachableMembers().length === 0 || clock.monotonicMs() >= endMs) {
         throw retryLaterError(NOBODY_REACHED);
+      }
       await timers.sleep(POLL_PERIOD_MS, signal);
     }
   }

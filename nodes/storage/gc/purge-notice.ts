@@ -27,6 +27,7 @@ export function writePurgeNotices(transaction: Transaction, pins: Pins, digests:
 export async function dropExpiredNotice(transaction: Transaction, pins: Pins, digest: Digest): Promise<void> {
   const ageMs = pins.nowMs() - ((await purgeNoticedAt(transaction.view, digest)) ?? 0);
   // The age is negative if the running time has restarted from zero, after damage to its row.
-  if (ageMs < 0 || ageMs > Math.max(pins.remoteMs, NOTICE_MS_MIN))
+  if (ageMs < 0 || ageMs > Math.max(pins.remoteMs, NOTICE_MS_MIN)) {
     transaction.deleteLocal(keys.PURGE_NOTICES.row(digest));
+  }
 }

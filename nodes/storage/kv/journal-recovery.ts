@@ -365,8 +365,9 @@ class Replayer {
       } else if (found.record.kind === "start") this.#continueChain(found.record.previous, number - 1);
       else {
         const { seq, writes } = decodeBatch(found.record.payload);
-        if (broken === undefined && !found.isLinked)
+        if (broken === undefined && !found.isLinked) {
           this.#recordMissing(seq, `batch ${seq} does not follow the one before it`);
+        }
         if (seq > next) broken ??= `batch ${next} is missing in ${name}`;
         // If no number is missing, only the record that opens the file was damaged, and every batch is there.
         if (broken !== undefined) this.#recordMissing(seq > next ? seq - 1 : 0, broken);

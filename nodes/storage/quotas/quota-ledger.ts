@@ -117,8 +117,9 @@ export class QuotaLedger {
 
   #replace(digest: Digest, before: Count, now: Count): void {
     this.usedBytes += sizeOf(now) - sizeOf(before);
-    if (formatCount(now) !== formatCount(before))
+    if (formatCount(now) !== formatCount(before)) {
       this.edits.set(keys.QUOTA_PARTS.row(this.id, digest), formatCount(now));
+    }
   }
 
   async #countsOf(digests: readonly Digest[]): Promise<ReadonlyMap<Digest, Count>> {

@@ -46,8 +46,9 @@ export async function* readFormerTags(
   const limit = digests.length + 1;
   const first = await Array.fromAsync(view.rows(keys.FORMER_TAGS.under(repo), { limit }), decodeRow);
   if (first.length < limit) return yield* first;
-  for (const digest of digests)
+  for (const digest of digests) {
     yield* await Array.fromAsync(view.rows(keys.FORMER_TAGS.under(repo, digest)), decodeRow);
+  }
 }
 
 function decodeRow({ key, value }: Row): FormerTagOrFirstPush {

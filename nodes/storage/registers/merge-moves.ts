@@ -38,8 +38,9 @@ export function mergeMoves(
   const merged = new Map(own);
   for (const move of theirs) {
     const known = own.get(rowOf(move));
-    if (isCovered(move.dot, context))
+    if (isCovered(move.dot, context)) {
       merged.set(rowOf(move), known === undefined ? move : withNarrowerContext(known, move));
+    }
   }
 
   // The copy closes gaps even where the peer's moves have expired, so the history itself must flag those as missing.

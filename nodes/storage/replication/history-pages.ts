@@ -83,8 +83,9 @@ export async function mergeHistoriesPage(rows: Overlay, page: HistoriesPage, lef
   await rows.fetch(page.firstPushes.map(({ repo, digest }) => keys.FIRST_PUSHES.row(repo, digest)));
   for (const { repo, digest, atMs } of page.firstPushes) {
     const row = await rows.get(keys.FIRST_PUSHES.row(repo, digest));
-    if (row === undefined || atMs < decodeNumber(row))
+    if (row === undefined || atMs < decodeNumber(row)) {
       rows.put(keys.FIRST_PUSHES.row(repo, digest), encodeNumber(atMs));
+    }
   }
   if (page.next.length === 0) putGaps(rows, left);
 }

@@ -133,8 +133,9 @@ export class MergeRemote {
     const isQuarantined = (await this.#quarantine.get(origin)) !== undefined;
     if (isQuarantined || origin === this.#deps.self || (await this.#quarantine.isForkResolved(dot))) return;
     const held = await chainAt(this.#deps.rows, dot);
-    if (held.length > 0 && Buffer.compare(held, told) !== 0)
+    if (held.length > 0 && Buffer.compare(held, told) !== 0) {
       await this.#recordFork(origin, { seq, held, told, ops: [] });
+    }
   }
 
   async #recordFork(origin: Origin, proof: ForkProof): Promise<void> {

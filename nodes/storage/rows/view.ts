@@ -131,8 +131,9 @@ export class StoredView implements Store {
 }
 
 async function* verifyRows(entries: KvEntries): AsyncIterable<Row> {
-  for await (const group of entries)
+  for await (const group of entries) {
     for (const { key, value } of group) yield { key, value: verifyChecksum(key, value) };
+  }
 }
 
 /** The read cache that a stack of overlays shares. Their writes shadow any row that changes in the store meanwhile. */

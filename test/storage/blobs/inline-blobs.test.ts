@@ -257,8 +257,9 @@ describe("a small blob whose row is damaged or missing", () => {
 
       expect([...node.blobs.lost]).toEqual([DIGEST]);
       expect(await node.blobs.size(DIGEST)).toBeUndefined();
-      for (const row of [keys.BLOBS.row, keys.INLINE_BLOBS.row])
+      for (const row of [keys.BLOBS.row, keys.INLINE_BLOBS.row]) {
         expect(await node.kv.get(keys.bytesOf(row(DIGEST)))).toBeUndefined();
+      }
       await push(node, CONFIG);
       expect(await node.content(DIGEST)).toEqual(CONFIG);
       expect([...node.blobs.lost]).toEqual([]);
