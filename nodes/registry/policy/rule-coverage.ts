@@ -155,7 +155,7 @@ function countTag(tallies: readonly Tally[], tag: Tag): readonly Tally[] {
   return covering;
 }
 
-function isEmptyProtection({ section, ignoresOrder: ignoresOrder, repositories }: Tally): boolean {
+function isEmptyProtection({ section, ignoresOrder, repositories }: Tally): boolean {
   return (ignoresOrder || section === "security") && repositories === 0;
 }
 

@@ -77,7 +77,7 @@ test("a deleted blob stays deleted, whatever is claimed by a region that has not
   const { metadata, reader, askPeers, telemetry } = await afterDelete();
   const unknown = expect.objectContaining({ code: "BLOB_UNKNOWN" });
   const never = async (): Promise<never> => await Promise.reject(new Error("nothing may be fetched"));
-  const held = new HeldBlobs({ rows: metadata.rowSource(), lost: new Set<never>() });
+  const held = new HeldBlobs({ rows: metadata.rowSource(), lost: new Set() });
   const blobs = {
     open: async () => await Promise.resolve(undefined),
     getCached: () => undefined,
