@@ -3,8 +3,6 @@ import type { Kv } from "../../../nodes/ports/kv.ts";
 /** Counts the rows that are read through `kv`, by the letter of their keys. A key that is not there counts too. */
 export class RowCounter {
   readonly kv: Kv;
-  /** Since the start, whether or not they found a row. */
-  scans = 0;
   #counts = new Map<string, number>();
 
   constructor(inner: Kv) {
@@ -27,10 +25,7 @@ export class RowCounter {
         for (const key of keys) count(key);
         return await inner.getMany(keys);
       },
-      entries: (range) => {
-        this.scans += 1;
-        return counted(inner.entries(range));
-      },
+      entries: (range) => counted(inner.entries(range)),
       commit: async (writes) => await inner.commit(writes),
       onFailed: (listener) => inner.onFailed(listener),
       close: async () => await inner.close(),
