@@ -13,6 +13,7 @@ import { EVENTS_ROUTE } from "./api/events.ts";
 import { FRESHNESS_ROUTE } from "./api/freshness.ts";
 import { GC_ROUTES } from "./api/gc.ts";
 import { IMAGE_ROUTES } from "./api/images.ts";
+import { INVITATION_ROUTES } from "./api/invitations.ts";
 import { LAB_ROUTES } from "./api/lab.ts";
 import { MEMBER_ROUTES } from "./api/members.ts";
 import { POLICY_ROUTES } from "./api/policies.ts";
@@ -37,6 +38,7 @@ export const ROUTES: readonly Route[] = [
   ...OCI_ROUTES,
   ...CLUSTER_ROUTES,
   ...MEMBER_ROUTES,
+  ...INVITATION_ROUTES,
   FRESHNESS_ROUTE,
   ...GC_ROUTES,
   ...COPIES_ROUTES,

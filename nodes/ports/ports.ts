@@ -7,6 +7,7 @@ import type { DiskCache } from "./disk-cache.ts";
 import type { ExportTargets } from "./export-targets.ts";
 import type { Kv } from "./kv.ts";
 import type { NodeInfo, Peers } from "./peers.ts";
+import type { Pki } from "./pki.ts";
 import type { Random } from "./random.ts";
 import type { Scanner } from "./scanner.ts";
 import type { Telemetry } from "./telemetry.ts";
@@ -32,6 +33,8 @@ export type Ports = {
   readonly onBlobStoreFailed?: ((listener: () => void) => void) | undefined;
   /** Returns why clients reject the registry's certificate at this time; `undefined` while they do not. */
   readonly certificateProblem?: (() => string | undefined) | undefined;
+  /** Only under mutual TLS. */
+  readonly pki?: Pki | undefined;
   readonly kv: Kv;
   /** Called once the node knows its identity; every call carries `ownInfo()`, of which only the origin may change. */
   readonly peers: (ownInfo: () => NodeInfo) => Peers;

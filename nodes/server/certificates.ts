@@ -1,18 +1,25 @@
+import { resolve } from "node:path";
 import type { CertificateJson } from "../../shared/api/cluster.ts";
 import type { NodeConfig } from "../../shared/config/config.ts";
 import { messageOf } from "../../shared/oci/errors.ts";
 import type { MutualTls } from "../http/request/forwarder.ts";
 import type { HttpDeps } from "../http/server/server.ts";
 import { CertificateFiles } from "../platform/tls/certificate-files.ts";
+import type { TlsFiles } from "../platform/tls/check-material.ts";
+import { joinContextOf, openPki } from "../platform/tls/file-pki.ts";
 import { sharedNameWarning } from "../platform/tls/shared-name.ts";
+import type { Pki } from "../ports/pki.ts";
 import type { Telemetry } from "../ports/telemetry.ts";
 import type { TlsMaterial, TlsSource } from "../ports/tls.ts";
 import { PeerTls } from "../rpc/tls/peer-tls.ts";
+import { renewalClient } from "../rpc/tls/renewal-protocol.ts";
 import { StartError } from "./start-error.ts";
 
 export type Certificates = {
   readonly registry: TlsSource | undefined;
-  readonly peer: PeerTls | undefined;
+  readonly peer?: PeerTls;
+  readonly pki?: Pki;
+  readonly joinContext?: HttpDeps["joinContext"];
   /** Returns why clients would reject the registry's certificate now; `undefined` while it is valid. */
   readonly invalidReason: () => string | undefined;
   readonly list: () => readonly CertificateJson[];
@@ -24,14 +31,22 @@ export async function openCertificates(config: NodeConfig, telemetry: Telemetry)
   const { node, tls, peers } = config;
   let registry: CertificateFiles | undefined;
   let peer: CertificateFiles | undefined;
+  let mutual: Pick<Certificates, "peer" | "pki" | "joinContext"> = {};
+  const depsOf = (files: TlsFiles) => {
+    const isRenewed = peers?.tls?.renew === true && resolve(files.certFile) === resolve(peers.tls.certFile);
+    return { files, isRenewed, telemetry };
+  };
   const close = (): void => {
     registry?.close();
     peer?.close();
   };
   try {
-    if (tls !== undefined) registry = await CertificateFiles.open({ files: tls, listener: "registry", telemetry });
+    if (tls !== undefined) registry = await CertificateFiles.open({ ...depsOf(tls), listener: "registry" });
     if (peers?.tls !== undefined) {
-      peer = await CertificateFiles.open({ files: peers.tls, listener: "peer", node, telemetry });
+      peer = await CertificateFiles.open({ ...depsOf(peers.tls), listener: "peer", node });
+      const peerTls = new PeerTls(peer, telemetry);
+      const pki = { ...(await openPki(peers.tls, peer)), requestRenewal: renewalClient(peerTls) };
+      mutual = { peer: peerTls, pki, joinContext: peers.tls.caKeyFile === undefined ? undefined : joinContextOf(peer) };
     }
   } catch (cause) {
     close();
@@ -55,15 +70,15 @@ export async function openCertificates(config: NodeConfig, telemetry: Telemetry)
     return problem === undefined ? undefined : `its certificate ${problem}`;
   };
   const list: Certificates["list"] = () => [...(registry?.list() ?? []), ...(peer?.list() ?? [])];
-  return { registry, list, peer: peer === undefined ? undefined : new PeerTls(peer, telemetry), invalidReason, close };
+  return { registry, list, ...mutual, invalidReason, close };
 }
 
 export function httpTlsOf(
-  { registry, peer }: Certificates,
+  { registry, peer, joinContext }: Certificates,
   isEvicted: MutualTls["isEvicted"],
-): Pick<HttpDeps, "tls" | "mutualTls"> {
+): Pick<HttpDeps, "tls" | "mutualTls" | "joinContext"> {
   if (peer === undefined) return { tls: registry };
   const connect: MutualTls["connect"] = (node, address) =>
     peer.connect({ address, protocol: "http/1.1", accepts: (certified) => certified === node });
-  return { tls: registry, mutualTls: { connect, isEvicted } };
+  return { tls: registry, joinContext, mutualTls: { connect, isEvicted } };
 }

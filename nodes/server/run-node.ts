@@ -159,6 +159,7 @@ async function start(config: RunConfig, { others, ...deps }: StartDeps, cleanup:
     ...storePorts(store),
     certificates: certificates.list,
     certificateProblem: config.tls && certificates.invalidReason,
+    pki: hasPeers(config) ? certificates.pki : undefined,
     kv: data.kv,
     sendWebhook: await openWebhooks(config, telemetry),
     scanner: config.scanner && (await Trivy.open(config.scanner.trivy, config.data, telemetry)),
@@ -248,6 +249,8 @@ async function openListeners(
   };
   const { listen, limits, trustedProxies, mirrorHosts } = config;
   const { telemetry } = world;
+  const { enrollment } = operations;
+  if (enrollment !== undefined) certificates.peer?.enforce(enrollment.memberKeys);
   if (!(await canStopParser())) {
     const hint = "run Meridian on Node 26, or behind a proxy that buffers requests";
     telemetry.log("warn", "this version of Node weakens the limits on floods of requests and chunks", { hint });
@@ -288,6 +291,7 @@ async function openListeners(
       connections: others.peer,
       isEvicted: node.isEvicted,
       serveForwarded: http.serveForwarded,
+      reissue: enrollment?.renewal.reissue.bind(enrollment.renewal),
     }),
   );
   return { http, peers };

@@ -200,6 +200,8 @@ function clusterOperations(parts: Parts) {
     hubUpstreams: parts.hubUpstreams,
     refusedPulls: new RefusedPulls({ ...members, lists: storage.lists, policy: parts.policy, drain: parts.drain }),
     newNode: parts.newNode,
+    /** `undefined` without mutual TLS. */
+    enrollment: parts.enrollment,
     changeMember: new ChangeMember({ ...members, accounts, departures }),
     departures,
     /** Why the node may refuse clients' writes. */

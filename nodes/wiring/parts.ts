@@ -1,7 +1,8 @@
 /** Builds the parts of a node. One function builds each tier, and returns its parts together with those below it. */
 
+import { MEMBER_KEYS } from "../../shared/auth/enrollment.ts";
 import { bind } from "../../shared/bind.ts";
-import { READ_ONLY_FEATURE } from "../../shared/cluster/member.ts";
+import { CA_KEY_FEATURE, READ_ONLY_FEATURE } from "../../shared/cluster/member.ts";
 import type { NodeConfig } from "../../shared/config/config.ts";
 import { hubRule } from "../../shared/config/sections/edge.ts";
 import { PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN } from "../../shared/limits.ts";
@@ -12,6 +13,8 @@ import { UntrustedNodes } from "../cluster/admission/untrusted-nodes.ts";
 import { AntiEntropy } from "../cluster/anti-entropy/anti-entropy.ts";
 import { VerifyState } from "../cluster/anti-entropy/verify-state.ts";
 import { Copies } from "../cluster/census/copies.ts";
+import { MemberKeys } from "../cluster/certificates/member-keys.ts";
+import { Renewal } from "../cluster/certificates/renewal.ts";
 import { createEarlyCopy } from "../cluster/early-copy/early-copy.ts";
 import type { FollowThreshold } from "../cluster/early-copy/offer-uploads.ts";
 import { EdgeExchange } from "../cluster/edges/edge-exchange.ts";
@@ -61,6 +64,7 @@ import { UnnamedBlobs } from "../cluster/uploads/unnamed-blobs.ts";
 import { HubUpstreams } from "../cluster/upstreams/hub-upstreams.ts";
 import { UpstreamAccess } from "../cluster/upstreams/upstream-access.ts";
 import type { NodeInfo } from "../ports/peers.ts";
+import type { Pki } from "../ports/pki.ts";
 import type { Ports } from "../ports/ports.ts";
 import { OperationOutcomes } from "../protocol/outcomes.ts";
 import type { Rate } from "../protocol/token-bucket.ts";
@@ -68,6 +72,7 @@ import { AddWinsRepair } from "../registry/add-wins/add-wins-repair.ts";
 import { Backups } from "../registry/backup/backups.ts";
 import { allowedUploads } from "../registry/blobs/allowed-uploads.ts";
 import { pushBlob } from "../registry/blobs/push-blob.ts";
+import { Invitations } from "../registry/cluster/invitations.ts";
 import { AskPeers } from "../registry/consistency/ask-peers.ts";
 import { EdgeReporter } from "../registry/edges/edge-reporter.ts";
 import { FetchAhead } from "../registry/fetch-ahead/fetch-ahead.ts";
@@ -79,6 +84,7 @@ import { SignatureGuard } from "../registry/policy/signature-guard.ts";
 import { Security } from "../registry/security/security.ts";
 import { UpstreamCache } from "../registry/upstreams/upstream-cache.ts";
 import { Blobs } from "../storage/blobs/blobs.ts";
+import { DocumentView } from "../storage/documents/document-view.ts";
 import { Metadata, type MetadataDeps } from "../storage/metadata/metadata.ts";
 import { trackIn } from "../storage/outcomes/track.ts";
 import { trackedPorts } from "../storage/outcomes/tracked-ports.ts";
@@ -195,7 +201,8 @@ async function openReplication(below: Awaited<ReturnType<typeof openStorage>>, a
   });
   policy.onChange(() => directory.updateHandshake(ownInfo()));
   const upgraded = await openUpgradeState(metadata, tunables.isUpgraded);
-  const features = config.readOnly ? [...upgraded, READ_ONLY_FEATURE] : upgraded;
+  const features = config.readOnly ? [...upgraded, READ_ONLY_FEATURE] : [...upgraded];
+  if (config.peers?.tls?.caKeyFile !== undefined) features.push(CA_KEY_FEATURE);
   const isAuthenticated = config.peers?.tls !== undefined;
   const described = { ownInfo, labels, features };
   const membership = await Membership.open({ ...runtime, ...described, metadata, directory, routes, isAuthenticated });
@@ -262,6 +269,7 @@ async function openCluster(below: Awaited<ReturnType<typeof openReplication>>) {
     ...below,
     feed,
     accounts,
+    enrollment: ports.pki && (await openEnrollment(below, ports.pki, accounts)),
     upstreamAccess,
     transfers,
     placement,
@@ -276,6 +284,16 @@ async function openCluster(below: Awaited<ReturnType<typeof openReplication>>) {
     scrubBlobs: new ScrubBlobs({ ...runtime, ...storage, ...config.storage }),
     events: await Events.open({ ...runtime, ...storage, ...members, sendWebhook }, config.webhooks),
   };
+}
+
+/** Builds the parts that issue, renew and revoke the members' certificates. */
+async function openEnrollment(below: Awaited<ReturnType<typeof openReplication>>, pki: Pki, accounts: Accounts) {
+  const { core, config, ports, ownInfo, newNode } = below;
+  const memberKeys = new MemberKeys(core.metadata, await DocumentView.open(core.metadata, MEMBER_KEYS));
+  const deps = { ...core, config, ownInfo, newNode, pki, accounts, memberKeys };
+  const renewal = new Renewal(deps);
+  const certificates = () => renewal.annotate(ports.certificates?.() ?? []);
+  return { memberKeys, renewal, certificates, invitations: new Invitations(deps) };
 }
 
 /** Builds policy enforcement (quotas, security), garbage collection, upstream caching and status reporting. */
@@ -301,7 +319,7 @@ async function openRegistry(below: Awaited<ReturnType<typeof openCluster>>) {
   const lateEvents = new LateEvents(runtime);
   const clusterView = new ClusterView({
     ...core,
-    certificates: ports.certificates,
+    certificates: below.enrollment?.certificates ?? ports.certificates,
     isolation: below.isolation,
     ...reported,
     ownInfo,

@@ -21,6 +21,12 @@ export const CertificateSchema = Type.Object({
   notBefore: Type.String(),
   expires: Type.String(),
   state: Type.Enum(["valid", "expiring", "expired", "not-yet-valid"], { description: "By the clock of its node." }),
+  renewal: Type.Optional(
+    Type.Object(
+      { problem: Type.Optional(Type.String({ description: "Why the last attempt failed." })) },
+      { description: "Present on a peer certificate that its node renews." },
+    ),
+  ),
 });
 export type CertificateJson = Static<typeof CertificateSchema>;
 
@@ -78,6 +84,7 @@ export const MemberSchema = Type.Object({
     Type.Array(FailingOperationSchema, { description: "Operations that clients need, and that fail there, if any." }),
   ),
   readOnly: Type.Optional(Type.Boolean({ description: "True if it is configured to refuse clients' writes." })),
+  caKey: Type.Optional(Type.Boolean({ description: "True if it has the CA's key." })),
   drained: Type.Optional(Type.Boolean({ description: "True while /healthz/region is red at an operator's request." })),
   webhooks: Type.Optional(Type.Array(WebhookStatusSchema, { description: "Its endpoints, if it reports any." })),
   undialable: Type.Optional(
@@ -173,6 +180,7 @@ export const MemberChangedSchema = Type.Object({
   node: Type.String({ description: "Name of the member." }),
   status: Type.Enum(MEMBER_STATUSES, { description: "Its status now." }),
   drained: Type.Optional(Type.Boolean({ description: "After drain and undrain: whether it is drained now." })),
+  caKey: Type.Optional(Type.Boolean({ description: "After evict: true if it has the CA's key." })),
   confirmed: Type.Optional(Type.Boolean({ description: "After drain and undrain: whether the node has heard of it." })),
 });
 export type MemberChangedJson = Static<typeof MemberChangedSchema>;

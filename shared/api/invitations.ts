@@ -20,7 +20,7 @@ const InviteSchema = Type.Object(
 );
 export type InviteJson = Static<typeof InviteSchema>;
 
-export const InvitationSchema = Type.Object({
+const InvitationSchema = Type.Object({
   token: Type.String({ description: "For `meridian join`. It is shown only this once." }),
   expires: Type.String({ description: "When it stops working." }),
 });

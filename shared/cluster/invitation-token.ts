@@ -1,6 +1,5 @@
 /** The token that `members invite` prints and `join` reads: a prefix, base64url fields and a checksum, as one word. */
 import { hash } from "node:crypto";
-import { isIP } from "node:net";
 
 import { formatHostPort, isWildcardHost, parseHostPort } from "../host-port.ts";
 import { isNodeId, isRegion, type NodeId, type Region } from "./identity.ts";
@@ -33,8 +32,8 @@ export function caFingerprintOf(der: Uint8Array): string {
 
 /** Whether `text` is one DNS name or IP address, without a port, brackets or a wildcard. */
 export function isCertifiableHost(text: string): boolean {
-  if (isWildcardHost(text) || text.includes("%")) return false;
-  return text.includes(":") ? isIP(text) === 6 : parseHostPort(formatHostPort({ host: text, port: 1 })) !== undefined;
+  const address = formatHostPort({ host: text, port: 1 });
+  return !isWildcardHost(text) && parseHostPort(address) !== undefined && URL.canParse(`https://${address}`);
 }
 
 export function formatToken({ issuer, url, caFingerprint, secret, node, region, host }: InvitationToken): string {

@@ -128,3 +128,6 @@ export function compareUpdates(
 
 /** The feature that a member with `readOnly: true` advertises. */
 export const READ_ONLY_FEATURE = "read-only";
+
+/** The feature that a member with `peers.tls.caKeyFile` advertises. */
+export const CA_KEY_FEATURE = "ca-key";

@@ -5,7 +5,7 @@
 import type { ClusterJson, LagJson } from "../api/cluster.ts";
 import type { ConflictsJson } from "../api/repositories.ts";
 import type { Alert } from "./alert.ts";
-import { certificateAlerts, type HeldCertificate } from "./certificates.ts";
+import { certificateAlerts, type HeldCertificate, renewalAlerts } from "./certificates.ts";
 import { edgeAlerts } from "./edges.ts";
 import { conflictAlerts, copyAlerts } from "./image-alerts.ts";
 import { balancerAlerts, memberAlerts } from "./member-alerts.ts";
@@ -34,6 +34,7 @@ export function alertsOf({ cluster, lag, conflicts, observed = [] }: ClusterFact
   return [
     ...memberAlerts(cluster, lag),
     ...certificateAlerts([...held, ...proxyCertificates]),
+    ...renewalAlerts(cluster.members),
     ...balancerAlerts(cluster.members),
     ...copyAlerts(cluster.copies),
     ...conflictAlerts(conflicts),

@@ -1,6 +1,9 @@
 /** Certificate renewal dates, and the alerts of `status`, the console, `probe` and `config check`. */
-import type { CertificateJson } from "../api/cluster.ts";
+import type { CertificateJson, MemberJson } from "../api/cluster.ts";
 import { type Alert, critical, warning } from "./alert.ts";
+import { isGone } from "./members.ts";
+
+export const RENEWAL_WORKER = "certificate-renewal";
 
 const DAY_MS = 86_400_000;
 const LEAF_NOTICE_MS_MAX = 14 * DAY_MS;
@@ -16,6 +19,8 @@ const ADVICE = {
 export type CertificateDates = Pick<CertificateJson, "listener" | "role" | "subject"> & {
   readonly startMs: number;
   readonly expiryMs: number;
+  /** Set if the node renews the certificate itself, which then needs no minimum notice. */
+  readonly issuedMs?: number;
 };
 
 /** `holder` is the node, file or host that has the certificate. */
@@ -25,14 +30,15 @@ export type HeldCertificate = CertificateJson & { readonly holder: string };
  * Certbot and cert-manager renew when a third of the lifetime is left, so a warning in the last quarter means that they
  * have failed. `meridian cert` backdates by a day, which must not shorten the notice of a certificate for one day.
  */
-export function renewalDueMs({ role, startMs, expiryMs }: CertificateDates): number {
+export function renewalDueMs({ role, startMs, expiryMs, issuedMs }: CertificateDates): number {
+  if (issuedMs !== undefined) return expiryMs - Math.min((expiryMs - issuedMs) / 4, LEAF_NOTICE_MS_MAX);
   const lifetimeMs = expiryMs - startMs;
   const noticeMs = Math.max(lifetimeMs / 4, Math.min(DAY_MS, lifetimeMs - DAY_MS));
   return expiryMs - Math.min(noticeMs, role === "leaf" ? LEAF_NOTICE_MS_MAX : CA_NOTICE_MS_MAX);
 }
 
 export function certificateAt(dates: CertificateDates, nowMs: number): CertificateJson {
-  const { startMs, expiryMs, ...names } = dates;
+  const { startMs, expiryMs, issuedMs: _, ...names } = dates;
   const times = { notBefore: new Date(startMs).toISOString(), expires: new Date(expiryMs).toISOString() };
   if (nowMs > expiryMs) return { ...names, ...times, state: "expired" };
   if (nowMs < startMs) return { ...names, ...times, state: "not-yet-valid" };
@@ -57,5 +63,23 @@ export function* certificateAlerts(held: readonly HeldCertificate[]): Iterable<A
     const alert = state === "expiring" || role === "optional-ca" ? warning : critical;
     const advice = state === "not-yet-valid" ? "check the clocks of this machine and of the CA" : ADVICE[role];
     yield alert(`certificate-${state}`, `the ${name} of ${all("holder").join(", ")} ${when}`, { advice });
+  }
+}
+
+/** Alerts about members with `peers.tls.renew`. */
+export function* renewalAlerts(members: readonly MemberJson[]): Iterable<Alert> {
+  const renewing = members.flatMap(({ node, certificates = [] }) =>
+    certificates.flatMap(({ renewal, expires }) => (renewal === undefined ? [] : { node, expires, ...renewal })),
+  );
+  // A seed that has never answered may have the key.
+  const mayIssue = (member: MemberJson): boolean =>
+    member.status === undefined || (member.caKey === true && !isGone(member));
+  if (renewing.length > 0 && !members.some(mayIssue)) {
+    const advice = "restore ca.key to a member and set its peers.tls.caKeyFile, or replace the CA";
+    yield warning("no-ca-key", "no member has the CA's key, so no certificate is renewed", { advice });
+  }
+  for (const { node, expires, problem: cause } of renewing) {
+    if (cause === undefined) continue;
+    yield warning("renewal-failing", `${node} cannot renew its certificate, valid until ${expires}`, { node, cause });
   }
 }

@@ -3,6 +3,7 @@ import type { ClusterJson } from "../api/cluster.ts";
 import type { WorkerJson } from "../api/workers.ts";
 import { pluralize } from "../format.ts";
 import { type Alert, critical, warning } from "./alert.ts";
+import { RENEWAL_WORKER } from "./certificates.ts";
 
 /** Fewer consecutive failures raise no alert, because a retry may succeed. */
 const WORKER_FAILURES_MIN = 3;
@@ -59,8 +60,9 @@ export function* policyAlerts(cluster: ClusterJson): Iterable<Alert> {
 }
 
 export function* workAlerts({ node, workers = [], webhooks = [], scrub, gc }: ClusterJson): Iterable<Alert> {
-  // A webhook whose endpoint fails has an alert of its own.
+  // A webhook whose endpoint fails has an alert of its own, and so has renewal.
   const reported = new Set(webhooks.flatMap(({ failures }, index) => (failures > 0 ? `webhook-${index + 1}` : [])));
+  reported.add(RENEWAL_WORKER);
   for (const worker of workers.filter(({ name, failures }) => failures >= WORKER_FAILURES_MIN && !reported.has(name))) {
     const summary = `worker ${worker.name} has failed ${worker.failures} times in a row`;
     yield warning("worker-failing", summary, { node, cause: lastErrorOf(worker) });

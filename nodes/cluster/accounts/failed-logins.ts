@@ -26,7 +26,7 @@ export class FailedLogins {
     this.#deps = deps;
   }
 
-  /** `account` must be the name of an existing account, never what a client typed. */
+  /** `account` must be a constant or the name of an existing account, never what a client typed. */
   count(account: string | undefined): void {
     add(this.#unwritten, account, 1);
   }

@@ -2,6 +2,7 @@
 
 import type { AcceptedChange } from "../../../shared/api/admission.ts";
 import { ACCOUNTS, AUDIT_LOG, GRANTS, PROVIDERS, SIGNING_KEYS } from "../../../shared/auth/account.ts";
+import { MEMBER_KEYS } from "../../../shared/auth/enrollment.ts";
 import { FAILED_LOGINS } from "../../../shared/auth/failed-logins.ts";
 import { GROUP_MEMBERS, GROUPS } from "../../../shared/auth/local-group.ts";
 import { REMOVALS, RETIRED_CREDENTIALS } from "../../../shared/auth/removal.ts";
@@ -32,6 +33,7 @@ const BOOKKEEPING = new Set(
     DOMAINS,
     ADMISSIONS,
     FAILED_LOGINS,
+    MEMBER_KEYS,
     VERDICTS,
     LOST_TAGS,
     WANTED_IMAGES,

@@ -5,7 +5,7 @@
 
 import type { NodeId, Region } from "../../../shared/cluster/identity.ts";
 import type { ClusterMember, MemberLabels, MemberStatus } from "../../../shared/cluster/member.ts";
-import { READ_ONLY_FEATURE } from "../../../shared/cluster/member.ts";
+import { CA_KEY_FEATURE, READ_ONLY_FEATURE } from "../../../shared/cluster/member.ts";
 import { FairQueue } from "../../../shared/collections/fair-queue.ts";
 import { VersionVector } from "../../../shared/crdt/version-vector.ts";
 import { WAIT_LEASE_MS } from "../../../shared/limits.ts";
@@ -87,6 +87,7 @@ export type ObservedMember = {
   readonly incarnation: number | undefined;
   readonly labels: MemberLabels | undefined;
   readonly readOnly?: true;
+  readonly caKey?: true;
   readonly reachability: LinkState;
   /** Set if the node answers, but counts as unreachable because its version is too old. */
   readonly tooOld?: TooOld;
@@ -350,9 +351,12 @@ export class ClusterView {
 function statusFields(
   member: ClusterMember | undefined,
   nowMs: number,
-): Pick<ObservedMember, "status" | "statusForMs" | "incarnation" | "labels" | "readOnly"> {
+): Pick<ObservedMember, "status" | "statusForMs" | "incarnation" | "labels" | "readOnly" | "caKey"> {
   const statusForMs = member === undefined ? undefined : nowMs - member.sinceMs;
-  const mode = member?.features.includes(READ_ONLY_FEATURE) === true ? { readOnly: true as const } : {};
+  const mode = {
+    ...(member?.features.includes(READ_ONLY_FEATURE) === true ? { readOnly: true as const } : {}),
+    ...(member?.features.includes(CA_KEY_FEATURE) === true ? { caKey: true as const } : {}),
+  };
   return { status: member?.status, statusForMs, incarnation: member?.incarnation, labels: member?.labels, ...mode };
 }
 

@@ -134,6 +134,7 @@ function memberJson(
       writeRefusal: report?.writeRefusal,
       failing: report?.failing?.slice(),
       readOnly: member.readOnly,
+      caKey: member.caKey,
       tooOld: member.tooOld,
       drained: node !== undefined && drain.isDrained(node) ? true : undefined,
       webhooks: report?.webhooks?.slice(),

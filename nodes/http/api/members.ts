@@ -1,6 +1,7 @@
 import { CLUSTER_API } from "../../../shared/api/cluster.ts";
 import { NODE_HEADER } from "../../../shared/api/endpoint.ts";
 import { isNodeId } from "../../../shared/cluster/identity.ts";
+import { CA_KEY_FEATURE } from "../../../shared/cluster/member.ts";
 import { isJsonObject } from "../../../shared/encoding/json.ts";
 import { hostnameOf, isLoopbackHost } from "../../../shared/host-port.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
@@ -24,7 +25,8 @@ const CHANGE_ROUTE = longApiRoute(CLUSTER_API.changeMember, {
       return { node, status: member.status, drained, confirmed };
     }
     const status = await operations.changeMember.run(node, action, signal, actor);
-    return { node, status };
+    const hasCaKey = action === "evict" && operations.changeMember.find(node).features.includes(CA_KEY_FEATURE);
+    return hasCaKey ? { node, status, caKey: true } : { node, status };
   },
 });
 

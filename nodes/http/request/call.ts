@@ -11,6 +11,7 @@ import type { RunningReads } from "../../cluster/transfer/outbound/running-reads
 import type { Health } from "../../node.ts";
 import type { Operations } from "../../wiring/operations.ts";
 import type { Authenticator } from "../auth/authenticator.ts";
+import type { LoginThrottle } from "../auth/login-throttle.ts";
 import type { Principal } from "../auth/principal.ts";
 import type { Reply } from "../response/reply.ts";
 import type { SingleSignOn } from "../sso/single-sign-on.ts";
@@ -54,6 +55,7 @@ export type HandlerDeps = {
   readonly authenticator: Authenticator;
   /** Absent without `auth.sso`. */
   readonly sso?: SingleSignOn;
+  readonly joinThrottle: LoginThrottle;
   readonly forwarder: Forwarder;
   readonly health: () => Health;
   readonly regionChecks: RegionChecks;

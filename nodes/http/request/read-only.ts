@@ -27,6 +27,7 @@ const MAINTENANCE_PREFIXES = [
   "/verify",
   "/backups",
   "/members",
+  "/invitations",
   "/release",
   "/gc/run",
   "/scan/again",

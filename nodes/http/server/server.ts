@@ -7,9 +7,10 @@
 
 import type { IncomingMessage, ServerResponse } from "node:http";
 import type { Socket } from "node:net";
-import type { TLSSocket } from "node:tls";
+import type { SecureContext, TLSSocket, TlsOptions } from "node:tls";
 import { type FastifyInstance, fastify } from "fastify";
 import type { NodeIdentity } from "../../../shared/cluster/identity.ts";
+import { JOIN_SERVER_NAME } from "../../../shared/cluster/invitation-token.ts";
 import type { ConnectionLimits } from "../../../shared/collections/client-connections.ts";
 import { FairQueue } from "../../../shared/collections/fair-queue.ts";
 import type { HostPort } from "../../../shared/host-port.ts";
@@ -33,6 +34,7 @@ import type { Timers } from "../../ports/timers.ts";
 import type { TlsSource } from "../../ports/tls.ts";
 import type { Operations } from "../../wiring/operations.ts";
 import { Authenticator } from "../auth/authenticator.ts";
+import { LoginThrottle } from "../auth/login-throttle.ts";
 import type { HandlerDeps, Listener, RenderedMetrics } from "../request/call.ts";
 import { CoalescingRequest } from "../request/coalescing-request.ts";
 import { Forwarder, type MutualTls } from "../request/forwarder.ts";
@@ -66,6 +68,8 @@ export type HttpDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
   readonly sso?: SsoSettings | undefined;
   /** Certificate of the registry's listener. The ops listener is always plain HTTP. */
   readonly tls?: TlsSource | undefined;
+  /** Replaces `tls` for clients that ask for `JOIN_SERVER_NAME`. */
+  readonly joinContext?: (() => SecureContext) | undefined;
   readonly mutualTls?: MutualTls | undefined;
   readonly trustedProxies?: readonly string[];
   /** Limits of the registry's listener; by default `CONNECTIONS_MAX` and `CONNECTIONS_PER_CLIENT_MAX`. */
@@ -134,6 +138,7 @@ export async function startHttp(deps: HttpDeps): Promise<Http> {
     operations: deps.operations,
     ...(await createAuthentication(deps)),
     health: () => (isStopping ? stoppingHealth(deps.health()) : deps.health()),
+    joinThrottle: new LoginThrottle(deps.timers),
     regionChecks: new RegionChecks(deps.clock),
     rangedDownloads: new RunningReads(deps.timers.after),
     registryAddress: () => registryAddress,
@@ -230,7 +235,7 @@ async function open(
 }
 
 function createApp(
-  { headersTimeoutMs = HEADERS_TIMEOUT_MS, tls }: Pick<HttpDeps, "headersTimeoutMs" | "tls">,
+  { headersTimeoutMs = HEADERS_TIMEOUT_MS, tls, joinContext }: HttpDeps,
   router: Router,
   onMalformed: (error: { readonly code?: string }, socket: Socket) => void,
 ): FastifyInstance {
@@ -244,6 +249,10 @@ function createApp(
     // `RequestPipeline` checks this itself, and answers in the format of this API.
     requireHostHeader: false,
   };
+  const handshake: TlsOptions = { handshakeTimeout: headersTimeoutMs };
+  if (joinContext !== undefined) {
+    handshake.SNICallback = (name, use) => use(null, name === JOIN_SERVER_NAME ? joinContext() : undefined);
+  }
   return fastify({
     logger: false,
     // The request pipeline brings its own compilers. Without this, fastify would load ajv all the same.
@@ -257,7 +266,7 @@ function createApp(
     forceCloseConnections: "idle",
     return503OnClosing: false,
     trustProxy: false,
-    ...(tls === undefined ? { http } : { https: { ...http, ...tls.current(), handshakeTimeout: headersTimeoutMs } }),
+    ...(tls === undefined ? { http } : { https: { ...http, ...tls.current(), ...handshake } }),
     clientErrorHandler: onMalformed,
   });
 }

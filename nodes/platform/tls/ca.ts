@@ -2,7 +2,7 @@
 // oxlint-disable-next-line import/no-unassigned-import -- @peculiar/x509 needs this polyfill before it loads
 import "reflect-metadata";
 
-import { createPrivateKey, createPublicKey, generateKeyPairSync, KeyObject, subtle } from "node:crypto";
+import { createPrivateKey, createPublicKey, generateKeyPairSync, KeyObject, randomBytes, subtle } from "node:crypto";
 import { isIP } from "node:net";
 import {
   AuthorityKeyIdentifierExtension,
@@ -17,7 +17,8 @@ import {
   X509Certificate,
   X509CertificateGenerator,
 } from "@peculiar/x509";
-
+import { BACKDATE_MS, BACKDATED_SERIAL_PREFIX } from "../../../shared/cluster/node-certificate.ts";
+import type { CertificateRequest } from "../../ports/pki.ts";
 import type { TlsMaterial } from "../../ports/tls.ts";
 import { leafFirst, parseCertificates } from "./chain.ts";
 import { SERVER_AND_CLIENT_AUTH } from "./check-material.ts";
@@ -27,12 +28,6 @@ const DAY_MS = 86_400_000;
 
 export type IssuedCertificate = TlsMaterial & { readonly expires: Date };
 export type NodeSubject = { readonly node: string; readonly hosts: readonly string[]; readonly days: number };
-/** `publicKey` is a SubjectPublicKeyInfo in DER. */
-export type CertificateRequest = {
-  readonly node: string;
-  readonly hosts: readonly string[];
-  readonly publicKey: Buffer;
-};
 
 export async function createCa(days: number): Promise<IssuedCertificate> {
   const keys = await subtle.generateKey(ALGORITHM, true, ["sign", "verify"]);
@@ -113,6 +108,7 @@ export async function signNodeCertificate(
   const certificate = await X509CertificateGenerator.create({
     subject: [{ CN: [node] }],
     issuer: issuer.subjectName,
+    serialNumber: BACKDATED_SERIAL_PREFIX + randomBytes(12).toString("hex"),
     ...validity(lifetimeMs, issuer.notAfter.getTime()),
     publicKey: new Uint8Array(publicKey),
     signingKey: issuerKey.toCryptoKey(signingAlgorithm, false, ["sign"]),
@@ -148,12 +144,9 @@ function signingAlgorithmOf(key: KeyObject) {
   return kty === "EC" ? { ...ALGORITHM, namedCurve: crv } : { name: crv };
 }
 
-/** Backdates the certificate by a day, to tolerate clock skew. */
 function validity(lifetimeMs: number, latestMs = Infinity): { readonly notBefore: Date; readonly notAfter: Date } {
-  return {
-    notBefore: new Date(Date.now() - DAY_MS),
-    notAfter: new Date(Math.min(Date.now() + lifetimeMs, latestMs)),
-  };
+  const nowMs = Date.now();
+  return { notBefore: new Date(nowMs - BACKDATE_MS), notAfter: new Date(Math.min(nowMs + lifetimeMs, latestMs)) };
 }
 
 function exportPem(certificate: X509Certificate, key: KeyObject): IssuedCertificate {

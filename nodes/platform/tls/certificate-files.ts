@@ -5,6 +5,7 @@
  */
 import { isDeepStrictEqual } from "node:util";
 import type { CertificateJson } from "../../../shared/api/cluster.ts";
+import type { NodeCertificate } from "../../../shared/cluster/node-certificate.ts";
 import { messageOf } from "../../../shared/oci/errors.ts";
 import { type CertificateDates, certificateAt, renewalDueMs } from "../../../shared/status/certificates.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
@@ -20,6 +21,8 @@ export type CertificateFilesDeps = {
   readonly listener: "registry" | "peer";
   /** The node that the certificate must name, for mutual TLS. */
   readonly node?: string;
+  /** Whether the node renews this certificate itself. */
+  readonly isRenewed?: boolean;
   readonly telemetry: Telemetry;
 };
 
@@ -42,7 +45,7 @@ export class CertificateFiles implements TlsSource {
     this.#raw = material;
     this.#loaded = checkMaterial(material, deps.files, deps.node);
     this.#reportLoaded();
-    this.#timer = setTimeout(() => void this.#reload(), POLL_MS).unref();
+    this.#timer = setTimeout(() => void this.reload(), POLL_MS).unref();
   }
 
   readonly current = (): TlsOptions => ({ ...this.#loaded.material, ciphers: cipherOrder() });
@@ -56,14 +59,18 @@ export class CertificateFiles implements TlsSource {
 
   /** Returns the certificate in use, and the CAs on which it depends. */
   list(): readonly CertificateJson[] {
-    return this.#loaded.dates.map((dates) => certificateAt(dates, Date.now()));
+    return this.#dates().map((dates) => certificateAt(dates, Date.now()));
+  }
+
+  leaf(): NodeCertificate {
+    return this.#loaded.leaf;
   }
 
   close(): void {
     clearTimeout(this.#timer);
   }
 
-  async #reload(): Promise<void> {
+  async reload(): Promise<void> {
     const { files, listener, telemetry } = this.#deps;
     try {
       const material = await readMaterial(files);
@@ -92,9 +99,15 @@ export class CertificateFiles implements TlsSource {
     for (const notify of this.#listeners) notify(this.current());
   }
 
+  #dates(): readonly CertificateDates[] {
+    const { dates, leaf } = this.#loaded;
+    if (this.#deps.isRenewed !== true) return dates;
+    return dates.map((one) => (one.role === "leaf" ? { ...one, issuedMs: leaf.issuedMs } : one));
+  }
+
   #reportLoaded(): void {
     const { files, listener, telemetry } = this.#deps;
-    const { dates } = this.#loaded;
+    const dates = this.#dates();
     const { expiryMs } = validityOf(dates);
     const fields = { listener, file: files.certFile, expires: new Date(expiryMs).toISOString() };
     // Not fatal: a node whose peer certificate has expired can still serve its own region.

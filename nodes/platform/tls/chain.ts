@@ -58,7 +58,7 @@ function buildPath([leaf, ...others]: Chain): Chain {
   return issuer === undefined ? [leaf] : [leaf, ...buildPath([issuer, ...others.filter((one) => one !== issuer)])];
 }
 
-function latestIssuer(
+export function latestIssuer(
   certificate: X509Certificate,
   candidates: readonly X509Certificate[],
 ): X509Certificate | undefined {

@@ -3,6 +3,7 @@ import { createPrivateKey, type KeyObject, type X509Certificate } from "node:cry
 import { createSecureContext } from "node:tls";
 
 import { certifiedNode } from "../../../shared/cluster/certified-node.ts";
+import { describeCertificate, type NodeCertificate } from "../../../shared/cluster/node-certificate.ts";
 import { messageOf } from "../../../shared/oci/errors.ts";
 import type { CertificateDates } from "../../../shared/status/certificates.ts";
 import type { TlsMaterial } from "../../ports/tls.ts";
@@ -16,6 +17,7 @@ export const SERVER_AND_CLIENT_AUTH = ["1.3.6.1.5.5.7.3.1", "1.3.6.1.5.5.7.3.2"]
 export type CheckedMaterial = {
   /** The chain is reordered to begin with the leaf, which OpenSSL requires. */
   readonly material: TlsMaterial;
+  readonly leaf: NodeCertificate;
   readonly dates: readonly CertificateDates[];
 };
 
@@ -33,7 +35,7 @@ export function checkMaterial(given: TlsMaterial, files: TlsFiles, node?: string
     throw new Error(`OpenSSL refuses ${files.certFile} or its key: ${messageOf(cause)}`, { cause });
   }
   if (node !== undefined) checkNodeCertificate(leaf, files.certFile, node);
-  return { material, dates: checkChain(chain, files, material.ca) };
+  return { material, leaf: describeCertificate(leaf), dates: checkChain(chain, files, material.ca) };
 }
 
 /** Returns the dates on which handshakes depend. `ca` is the content of `caFile`. @throws as `checkMaterial` does. */
@@ -53,7 +55,7 @@ function checkNodeCertificate(certificate: X509Certificate, file: string, node: 
   }
 }
 
-function parsePrivateKey(pem: string, file: string): KeyObject {
+export function parsePrivateKey(pem: string, file: string): KeyObject {
   try {
     return createPrivateKey(pem);
   } catch (cause) {

@@ -14,6 +14,8 @@ import { invariant } from "../../../shared/invariant.ts";
 import { PEER_CONNECTIONS_MAX } from "../../../shared/limits.ts";
 import type { PeerAddress } from "../../ports/peers.ts";
 import type { Grpc } from "../grpc.ts";
+import { RENEWAL_ALPN } from "../tls/peer-tls.ts";
+import { type Reissue, serveRenewal } from "../tls/renewal-protocol.ts";
 import { AcceptedSockets } from "./accepted-sockets.ts";
 import type { GrpcServerDeps } from "./grpc-server.ts";
 
@@ -23,6 +25,7 @@ export type PeerServerDeps = Omit<GrpcServerDeps, "proto" | "isAuthenticated" | 
   readonly grpc: Grpc;
   /** Takes the verified connections on which other nodes forward requests of clients. */
   readonly serveForwarded?: (socket: TLSSocket) => void;
+  readonly reissue?: Reissue | undefined;
   /** `PEER_CONNECTIONS_MAX` by default. One address may have half of them, because many nodes may share it. */
   readonly connections?: number;
 };
@@ -44,14 +47,19 @@ export async function startPeerServer({
   grpc,
   connections = PEER_CONNECTIONS_MAX,
   serveForwarded = (socket) => void socket.destroy(),
+  reissue,
   ...deps
 }: PeerServerDeps): Promise<PeerServer> {
   const limits = { connections, connectionsPerClient: Math.ceil(connections / 2) };
   const callers = new ClientConnections(limits);
   const sockets = new AcceptedSockets(limits);
   const server = grpc.createServer({ ...deps, onBlobRead: (from, reader) => sockets.noteBlobRead(from, reader) });
-  const route = (socket: TLSSocket): void =>
-    socket.alpnProtocol === "http/1.1" ? serveForwarded(socket) : server.serve(socket);
+  const route = (socket: TLSSocket): void => {
+    if (socket.alpnProtocol === "http/1.1") serveForwarded(socket);
+    else if (socket.alpnProtocol !== RENEWAL_ALPN) server.serve(socket);
+    else if (reissue === undefined) socket.destroy();
+    else void serveRenewal(socket, reissue);
+  };
   const handshakes = grpc.tls?.createListener(route);
   const listener = createServer({ noDelay: true }, (socket) => {
     if (callers.admit(socket) !== "serve") {

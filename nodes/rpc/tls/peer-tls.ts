@@ -5,6 +5,7 @@
  * The peer port carries gRPC (`h2`) and forwarded client requests (`http/1.1`), told apart by ALPN. The registry port
  * would not do for the latter: it may have a public certificate, or a proxy in front that ends TLS.
  */
+import { X509Certificate } from "node:crypto";
 import { isIP, type Socket } from "node:net";
 import {
   connect,
@@ -19,19 +20,23 @@ import { LRUCache } from "lru-cache";
 
 import { certifiedNode } from "../../../shared/cluster/certified-node.ts";
 import type { NodeId } from "../../../shared/cluster/identity.ts";
+import { describeCertificate, type NodeCertificate } from "../../../shared/cluster/node-certificate.ts";
 import { parseHostPort } from "../../../shared/host-port.ts";
 import type { PeerAddress } from "../../ports/peers.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import type { TlsOptions, TlsSource } from "../../ports/tls.ts";
 import { withTrustAnchors } from "./trust-anchors.ts";
 
+/** See `renewal-protocol.ts`. */
+export const RENEWAL_ALPN = "meridian-renew/1";
+const REVOKED = "its key was revoked when the node was replaced";
 const HANDSHAKE_TIMEOUT_MS = 10_000;
 /** Codes of a network failure, or of a TCP health check: they say nothing about certificates. */
 const NETWORK_ERROR = /^(?:E[A-Z]+|EAI_\w+|ERR_TLS_HANDSHAKE_TIMEOUT)$/;
 
 export type TlsConnectOptions = {
   readonly address: PeerAddress;
-  readonly protocol: "h2" | "http/1.1";
+  readonly protocol: "h2" | "http/1.1" | typeof RENEWAL_ALPN;
   /** Whether to accept the node that the peer's certificate names. */
   readonly accepts: (node: NodeId) => boolean;
   /** A connection that is already open. */
@@ -40,11 +45,18 @@ export type TlsConnectOptions = {
 
 type Credentials = { readonly options: SecureContextOptions; readonly context: SecureContext };
 
+type Revocations = {
+  readonly isRevoked: (certificate: NodeCertificate) => boolean;
+  readonly onChange: (listener: () => void) => void;
+};
+
 export class PeerTls {
   readonly #telemetry: Telemetry;
   /** Peers retry several times a second, so each failure is logged once a minute. */
   readonly #logged = new LRUCache<string, true>({ max: 1_000, ttl: 60_000 });
+  readonly #open = new Map<TLSSocket, NodeCertificate>();
   #credentials: () => Credentials;
+  #revocations: Revocations | undefined;
 
   constructor(source: TlsSource, telemetry: Telemetry) {
     this.#telemetry = telemetry;
@@ -54,11 +66,19 @@ export class PeerTls {
     });
   }
 
+  /** Refuses revoked certificates in both directions, and closes their open connections. */
+  enforce(revocations: Revocations): void {
+    this.#revocations = revocations;
+    revocations.onChange(() => {
+      for (const [socket, certificate] of this.#open) if (revocations.isRevoked(certificate)) socket.destroy();
+    });
+  }
+
   /** The socket emits `secureConnect` when the peer is verified, else `error`. */
   connect({ address, protocol, accepts, socket }: TlsConnectOptions): TLSSocket {
     const target = parseHostPort(address);
     if (target === undefined) throw new TypeError(`${address} is not a host and a port`);
-    const secured = connect({
+    const secured: TLSSocket = connect({
       ...(socket === undefined ? target : { socket }),
       ...(isIP(target.host) === 0 ? { servername: target.host } : {}),
       secureContext: this.#credentials().context,
@@ -66,6 +86,7 @@ export class PeerTls {
       // Explicit, so that NODE_TLS_REJECT_UNAUTHORIZED cannot switch it off.
       rejectUnauthorized: true,
       checkServerIdentity: (_host, certificate) => {
+        if (!this.#admit(secured, describeCertificate(new X509Certificate(certificate.raw)))) return new Error(REVOKED);
         const node = certifiedNode(certificate);
         return node !== undefined && accepts(node)
           ? undefined
@@ -85,10 +106,16 @@ export class PeerTls {
         ...used.options,
         requestCert: true,
         rejectUnauthorized: true,
-        ALPNProtocols: ["h2", "http/1.1"],
+        ALPNProtocols: ["h2", "http/1.1", RENEWAL_ALPN],
         handshakeTimeout: HANDSHAKE_TIMEOUT_MS,
       },
-      onSecure,
+      (socket) => {
+        // Renewal checks for revocation itself, and tells the caller.
+        if (socket.alpnProtocol === RENEWAL_ALPN || this.#admit(socket, peerCertificateOf(socket)))
+          return onSecure(socket);
+        this.#reportFailure(socket.remoteAddress, REVOKED);
+        socket.destroy();
+      },
     );
     listener.on("tlsClientError", (error: NodeJS.ErrnoException, socket) => {
       // A rejected certificate shows as a reset; the socket has the reason, as a string despite its type.
@@ -105,6 +132,14 @@ export class PeerTls {
     return listener;
   }
 
+  /** Returns false for a revoked certificate. Otherwise tracks the connection, for later revocations. */
+  #admit(socket: TLSSocket, certificate: NodeCertificate): boolean {
+    if (this.#revocations?.isRevoked(certificate) === true) return false;
+    this.#open.set(socket, certificate);
+    socket.once("close", () => this.#open.delete(socket));
+    return true;
+  }
+
   #reportFailure(address: string | undefined, problem: string): void {
     if (NETWORK_ERROR.test(problem)) return;
     this.#telemetry.count("meridian_peer_handshake_failures_total", {});
@@ -113,6 +148,10 @@ export class PeerTls {
     this.#logged.set(key, true);
     this.#telemetry.log("warn", "a TLS handshake with a peer failed", { address, problem });
   }
+}
+
+export function peerCertificateOf(socket: TLSSocket): NodeCertificate {
+  return describeCertificate(new X509Certificate(socket.getPeerCertificate().raw));
 }
 
 /** The function returns the same object until a CA expires or becomes valid. */

@@ -51,7 +51,7 @@ const readers: Allowed = (repo) => (repo === "public/app" ? EVERYBODY : inTeam("
 /** The first row that matches `METHOD PATH` counts. A route that none matches is for administrators only. */
 const TABLE: readonly (readonly [RegExp, Allowed])[] = [
   [/ \/(token|livez|readyz|healthz\/(region|peers)|api\/v1\/openapi.json|assets\/.*|)$/, () => EVERYBODY],
-  [/^POST \/api\/v1\/sessions$/, () => EVERYBODY],
+  [/^POST \/api\/v1\/(sessions|invitations\/(check|redeem))$/, () => EVERYBODY],
   [/ \/(sso\/callback|api\/v1\/sso(\/.+)?)$/, () => EVERYBODY],
   [/ \/v2\/(_catalog|_oci\/ext\/discover|)$/, () => [...ACCOUNTS, "anonymous"]],
   [

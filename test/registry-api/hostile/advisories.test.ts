@@ -331,12 +331,13 @@ describe("Harbor", () => {
     );
 
     // These are questions with a body. A session, like a token, is signed and not stored.
-    // Single sign-on writes only the login that the body proves.
+    // Single sign-on writes only the login that the body proves, and joining needs an invitation in the body.
     const terminal = ["terminal", "terminal/check", "terminal/confirm", "terminal/poll"];
     const sso = ["browser", "browser/finish", "browser/password", ...terminal, "device", "device/poll", "logout"].map(
       (step) => `/api/v1/sso/${step}`,
     );
-    expect(open.map(({ path }) => path)).toEqual(["/api/v1/wait", "/api/v1/sessions", ...sso, "/token"]);
+    const joining = ["/api/v1/invitations/check", "/api/v1/invitations/redeem"];
+    expect(open.map(({ path }) => path)).toEqual([...joining, "/api/v1/wait", "/api/v1/sessions", ...sso, "/token"]);
   });
 
   test("CVE-2025-30086: a list cannot be filtered or sorted by a field that the client names", async ({

@@ -18,6 +18,7 @@ import { createCountLine } from "../../terminal/progress.ts";
 import type { Session } from "../../terminal/session.ts";
 import { type Column, formatTable } from "../../terminal/table.ts";
 import { type FailingPulls, findFailingPulls, type NodeRemoval, warnOfFailingPulls } from "./failing-pulls.ts";
+import { expectNoInviteOptions, type InviteOptions, invite, warnOfCaKey, withInviteOptions } from "./invite.ts";
 
 const COLUMNS: readonly Column[] = [
   { title: "NODE" },
@@ -38,52 +39,50 @@ const COLUMNS: readonly Column[] = [
 const LEAVE_TIMEOUT_MS = 90_000;
 
 export function define(program: Command, session: Session): void {
-  withNodeOptions(withHttpOptions(withOutputOptions(program.command("members"))))
+  withInviteOptions(withNodeOptions(withHttpOptions(withOutputOptions(program.command("members")))))
     .description(
       "List every node: its status in the cluster, and whether the queried node reaches it. `evict NODE` gives one up for " +
         "good, `admit NODE` takes it back or merges what it accepted before it met the cluster, " +
         "`leave NODE` lets one hand over what only it has, and then leave until it is admitted again. " +
-        "`drain NODE` turns its /healthz/region and /healthz/serving red while it keeps serving and replicating, until `undrain NODE`.",
+        "`drain NODE` turns its /healthz/region and /healthz/serving red while it keeps serving and replicating, until `undrain NODE`. " +
+        "`invite NODE` prints the command with which a new machine joins.",
     )
-    .addArgument(new Argument("[action]", "what to do").choices([...MEMBER_ACTIONS]))
+    .addArgument(new Argument("[action]", "what to do").choices([...MEMBER_ACTIONS, "invite"]))
     .argument("[node]", "the member's name")
     .option("--dry-run", "only list the pulls that would fail, or with admit what would be merged")
     .addHelpText(
       "after",
       examples([
         ["meridian members --format json", "for scripts"],
+        ["meridian members invite us-1 --region us --host us.example.com", "add a node"],
         ["meridian members leave ap-1", "before you decommission its machine; not needed for a restart"],
         ["meridian members drain eu-1", "rehearse a failover, or prepare for maintenance"],
         ["meridian members evict ap-1", "when it is lost for good: nothing waits for it any more"],
       ]),
     )
-    .action(
-      async (
-        action: MemberAction | undefined,
-        node: string | undefined,
-        options: ServerOptions & { dryRun?: true },
-      ) => {
-        if (options.dryRun === true) {
-          if (action === "admit" && node !== undefined) return await reviewAdmission(node, options, session);
-          const removal = removalOf(action, node);
-          if (removal !== undefined) return await dryRun(removal, options, session);
-          throw new CliError({
-            exitCode: EXIT.usage,
-            what: "--dry-run works only with admit, drain, leave or evict, and a node",
-            where: "meridian members",
-            hint: "`meridian status` names the nodes that wait for admission",
-          });
-        }
-        if (action === undefined) return await list(options, session);
-        if (node !== undefined) return await change(action, node, options, session);
+    .action(async (action: MemberAction | "invite" | undefined, node: string | undefined, options: InviteOptions) => {
+      if (action !== "invite") expectNoInviteOptions(options);
+      if (options.dryRun === true) {
+        if (action === "admit" && node !== undefined) return await reviewAdmission(node, options, session);
+        const removal = removalOf(action, node);
+        if (removal !== undefined) return await dryRun(removal, options, session);
         throw new CliError({
           exitCode: EXIT.usage,
-          what: `\`members ${action}\` needs the name of a node`,
+          what: "--dry-run works only with admit, drain, leave or evict, and a node",
           where: "meridian members",
-          hint: "`meridian members` lists them",
+          hint: "`meridian status` names the nodes that wait for admission",
         });
-      },
-    );
+      }
+      if (action === "invite") return await invite(node, options, session);
+      if (action === undefined) return await list(options, session);
+      if (node !== undefined) return await change(action, node, options, session);
+      throw new CliError({
+        exitCode: EXIT.usage,
+        what: `\`members ${action}\` needs the name of a node`,
+        where: "meridian members",
+        hint: "`meridian members` lists them",
+      });
+    });
 }
 
 async function list(options: ServerOptions, session: Session): Promise<void> {
@@ -107,11 +106,12 @@ async function list(options: ServerOptions, session: Session): Promise<void> {
 }
 
 /** Leaves out the role `full`, which is the default. */
-function labelsOf({ zone, role, costClass }: MemberJson): string {
-  return [zone, role === "full" ? undefined : role, costClass].filter((label) => label !== undefined).join(" ");
+function labelsOf({ zone, role, costClass, caKey }: MemberJson): string {
+  const labels = [zone, role === "full" ? undefined : role, costClass, caKey === true ? "ca-key" : undefined];
+  return labels.filter((label) => label !== undefined).join(" ");
 }
 
-function removalOf(action: MemberAction | undefined, node: string | undefined): NodeRemoval | undefined {
+function removalOf(action: string | undefined, node: string | undefined): NodeRemoval | undefined {
   const isRemoval = action === "drain" || action === "leave" || action === "evict";
   return isRemoval && node !== undefined ? { action, node } : undefined;
 }
@@ -139,6 +139,7 @@ async function change(action: MemberAction, node: string, options: ServerOptions
 
   const failing = action === "drain" ? await count() : before;
   await printResult(session, options.format, { value: { ...outcome, ...failing?.json }, text: `${node} ${state}\n` });
+  if (outcome.caKey === true) warnOfCaKey(node, session);
   if (failing !== undefined) warnOfFailingPulls(failing, session);
 }
 

@@ -1,0 +1,61 @@
+/** `meridian members invite`. */
+import type { Command } from "commander";
+import { INVITATIONS_API } from "../../../../shared/api/invitations.ts";
+import { durationOf, type ServerOptions } from "../../options.ts";
+import { findServer } from "../../remote/find-server.ts";
+import { CliError, EXIT } from "../../terminal/cli-error.ts";
+import { note, printResult, warn } from "../../terminal/output.ts";
+import type { Session } from "../../terminal/session.ts";
+import { safeText } from "../../terminal/table.ts";
+
+export type InviteOptions = ServerOptions & {
+  readonly region?: string;
+  readonly host?: string;
+  readonly expires?: number;
+  readonly withCaKey?: true;
+  readonly replace?: true;
+  readonly dryRun?: true;
+};
+
+export function withInviteOptions(command: Command): Command {
+  return command
+    .option("--region <name>", "with invite: the new node's region")
+    .option("--host <host>", "with invite: the DNS name or IP address at which nodes and clients reach it")
+    .option("--expires <duration>", "with invite: how long the token works, at most 7d (default: 1h)", durationOf)
+    .option("--with-ca-key", "with invite: give it the CA's key, so that it can invite and renew too")
+    .option("--replace", "with invite: replace the member of this name, and revoke its key");
+}
+
+export function expectNoInviteOptions({ region, host, expires, withCaKey, replace }: InviteOptions): void {
+  if ((region ?? host ?? expires ?? withCaKey ?? replace) === undefined) return;
+  throw usageError("--region, --host, --expires, --with-ca-key and --replace work only with invite");
+}
+
+export async function invite(node: string | undefined, options: InviteOptions, session: Session): Promise<void> {
+  const { region, host, expires, withCaKey, replace } = options;
+  if (node === undefined || region === undefined || host === undefined) {
+    throw usageError("`members invite` needs the name of a node, --region and --host");
+  }
+  const client = await findServer(options, session);
+  const members = replace === true ? (await client.cluster(session.signal)).members : [];
+  const json = { node, region, host, expiresInMs: expires, withCaKey, replace };
+  const value = await client.request(INVITATIONS_API.invite, { json }, session.signal);
+  note(session, options.quiet, `run this on ${host} before ${safeText(value.expires)}; it works once, and is a secret`);
+  await printResult(session, options.format, {
+    value,
+    text: `sudo meridian join ${safeText(value.token)} --systemd\n`,
+  });
+  if (members.some((member) => member.node === node && member.caKey === true)) warnOfCaKey(node, session);
+}
+
+export function warnOfCaKey(node: string, session: Session): void {
+  warn(
+    session,
+    `${node} has the CA's key, with which anybody can join: replace the CA, unless that disk was destroyed`,
+  );
+}
+
+function usageError(what: string): CliError {
+  const hint = "for example: meridian members invite us-1 --region us --host us.example.com";
+  return new CliError({ exitCode: EXIT.usage, what, where: "meridian members", hint });
+}

@@ -1,0 +1,111 @@
+/**
+ * Both sides of certificate renewal: the worker of a node with `peers.tls.renew`, and the checks of a node with the
+ * CA's key. A renewal keeps the private key, so it replaces one file and no crash can leave a mismatched pair.
+ */
+import type { CertificateJson } from "../../../shared/api/cluster.ts";
+import { CA_KEY_FEATURE, type ClusterMember, isInCluster } from "../../../shared/cluster/member.ts";
+import { lifetimeMsOf, type NodeCertificate } from "../../../shared/cluster/node-certificate.ts";
+import type { NodeConfig } from "../../../shared/config/config.ts";
+import { messageOf } from "../../../shared/oci/errors.ts";
+import { RENEWAL_WORKER } from "../../../shared/status/certificates.ts";
+import type { Pki } from "../../ports/pki.ts";
+import type { Ports } from "../../ports/ports.ts";
+import type { AuditLog } from "../accounts/audit-log.ts";
+import type { Membership } from "../membership/membership.ts";
+import type { PeerDirectory } from "../membership/peer-directory.ts";
+import type { NewNode } from "../replication/new-node.ts";
+import { within } from "../runtime/deadline.ts";
+import type { Workers } from "../runtime/worker.ts";
+import type { MemberKeys } from "./member-keys.ts";
+
+const POLL_MS = 1_000;
+const REQUEST_TIMEOUT_MS = 10_000;
+const RETRY_MS_MAX = 30_000;
+/** Shortens the backoff of short-lived certificates. */
+const RETRIES_PER_LIFETIME_MIN = 30;
+
+type RenewalDeps = Pick<Ports, "clock" | "timers"> & {
+  readonly config: NodeConfig;
+  readonly pki: Pki;
+  readonly memberKeys: MemberKeys;
+  readonly membership: Pick<Membership, "members">;
+  readonly directory: Pick<PeerDirectory, "peer">;
+  readonly newNode: Pick<NewNode, "isWaiting">;
+  readonly accounts: { readonly auditLog: Pick<AuditLog, "isWritable"> };
+  readonly workers: Workers;
+};
+
+export class Renewal {
+  readonly #deps: RenewalDeps;
+
+  constructor(deps: RenewalDeps) {
+    this.#deps = deps;
+    if (deps.config.peers?.tls?.renew !== true) return;
+    const retryMs = Math.ceil(lifetimeMsOf(deps.pki.ownCertificate()) / RETRIES_PER_LIFETIME_MIN);
+    deps.workers.every(POLL_MS, {
+      name: RENEWAL_WORKER,
+      work: async (signal) => await this.#renewIfDue(signal),
+      retry: { firstMs: POLL_MS, maxMs: Math.max(POLL_MS, Math.min(RETRY_MS_MAX, retryMs)) },
+    });
+  }
+
+  /** Returns the members that have the CA's key, this node first. */
+  issuers(): readonly ClusterMember[] {
+    const members = this.#deps.membership.members();
+    return members.filter(({ status, features }) => isInCluster(status) && features.includes(CA_KEY_FEATURE));
+  }
+
+  /** Adds the state of renewal to the peer certificate among `certificates`. */
+  annotate(certificates: readonly CertificateJson[]): readonly CertificateJson[] {
+    const worker = this.#deps.workers.status().find(({ name }) => name === RENEWAL_WORKER);
+    if (worker === undefined) return certificates;
+    const renewal = worker.failures > 0 && worker.lastError ? { problem: worker.lastError.message } : {};
+    return certificates.map((one) => (one.listener === "peer" && one.role === "leaf" ? { ...one, renewal } : one));
+  }
+
+  /** The caller must have proved that it holds the key of `certificate`. @throws with the reason of a refusal. */
+  async reissue(certificate: NodeCertificate): Promise<string> {
+    const { membership, memberKeys, newNode, pki } = this.#deps;
+    const member = membership.members().find(({ node }) => node === certificate.node);
+    if (member === undefined) throw new Error(`${certificate.node} is not a member`);
+    const { node, status, isSelf } = member;
+    if (!isInCluster(status)) throw new Error(`${node} ${status === "left" ? "has left" : "was evicted"}`);
+    if (memberKeys.isRevoked(certificate)) throw new Error(`${node} was replaced by a machine with a newer key`);
+    // A node that has lost its data knows no revocations yet. It may need its own certificate to catch up.
+    if (!newNode.isWaiting) await memberKeys.recordIfNew(certificate);
+    else if (!isSelf) throw new Error("it has not caught up with the cluster yet");
+    return await pki.reissue(node, certificate);
+  }
+
+  async #renewIfDue(signal: AbortSignal): Promise<void> {
+    const { pki, clock, memberKeys, accounts } = this.#deps;
+    const own = pki.ownCertificate();
+    // Recorded early, so that the others know the key's age even if this node later renews during a partition.
+    if (accounts.auditLog.isWritable) await memberKeys.recordIfNew(own);
+    if (clock.wallMs() >= own.issuedMs + lifetimeMsOf(own) / 3) await this.#renew(own, signal);
+  }
+
+  async #renew(own: NodeCertificate, signal: AbortSignal): Promise<void> {
+    const { pki, clock, timers, directory } = this.#deps;
+    const problems: string[] = [];
+    for (const { node, address, isSelf } of this.issuers()) {
+      const request = async (limit: AbortSignal): Promise<string> =>
+        await pki.requestRenewal(node, directory.peer(node)?.address ?? address, limit);
+      try {
+        return await pki.install(
+          await (isSelf ? this.reissue(own) : within(timers, REQUEST_TIMEOUT_MS, request, signal)),
+        );
+      } catch (cause) {
+        signal.throwIfAborted();
+        problems.push(`through ${node}: ${messageOf(cause)}`);
+      }
+    }
+    if (problems.length === 0) problems.push("no member has the CA's key");
+    if (clock.wallMs() > own.expiryMs) {
+      problems.push(
+        `it has expired, so run meridian members invite ${own.node} --replace and join again, which keeps the data`,
+      );
+    }
+    throw new Error(problems.join("; "));
+  }
+}

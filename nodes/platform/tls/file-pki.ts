@@ -1,0 +1,112 @@
+/** The `Pki` port on the files of `peers.tls`. `ca.ts` is imported on first use, because its library is slow to load. */
+import { X509Certificate } from "node:crypto";
+import { chmod, realpath, stat } from "node:fs/promises";
+import { BlockList, connect } from "node:net";
+import { basename, dirname } from "node:path";
+import { createSecureContext, type SecureContext } from "node:tls";
+
+import { caFingerprintOf } from "../../../shared/cluster/invitation-token.ts";
+import { lifetimeMsOf } from "../../../shared/cluster/node-certificate.ts";
+import type { HostPort } from "../../../shared/host-port.ts";
+import { invariant } from "../../../shared/invariant.ts";
+import { LINK_LOCAL_SUBNETS } from "../../../shared/link-local.ts";
+import { messageOf } from "../../../shared/oci/errors.ts";
+import type { Pki } from "../../ports/pki.ts";
+import type { TlsMaterial } from "../../ports/tls.ts";
+import { writeAtomically } from "../files/directories.ts";
+import { readPemFile } from "../files/secret-file.ts";
+import { type CertificateFiles, readMaterial } from "./certificate-files.ts";
+import { latestIssuer, parseCertificates } from "./chain.ts";
+import { checkMaterial, parsePrivateKey, type TlsFiles } from "./check-material.ts";
+
+const DIAL_TIMEOUT_MS = 5_000;
+
+type PkiFiles = Required<TlsFiles> & { readonly caKeyFile?: string; readonly renew?: boolean };
+
+/** @throws when the CA's key is unusable, or a renewal would overwrite more than the certificate. */
+export async function openPki(files: PkiFiles, source: CertificateFiles): Promise<Omit<Pki, "requestRenewal">> {
+  if (files.caKeyFile !== undefined) await readCa(files);
+  if (files.renew === true) expectOwnFile(source.current(), files);
+  return {
+    ownCertificate: () => source.leaf(),
+    caFingerprint: () => caFingerprintOf(trustAnchorOf(source.current()).raw),
+    verifyCsr: async (csr) => await (await import("./ca.ts")).verifyCsr(csr),
+    sign: async (request, lifetimeMs) => {
+      const [signer, { signNodeCertificate }] = [await readCa(files), await import("./ca.ts")];
+      const { cert } = await signNodeCertificate(signer, request, lifetimeMs);
+      return { certificate: cert, ca: signer.ca, caKey: signer.key };
+    },
+    reissue: async (node, old) => {
+      const [signer, { signNodeCertificate, hostsOf }] = [await readCa(files), await import("./ca.ts")];
+      if (signer.expires.getTime() <= old.expiryMs)
+        throw new Error(`the CA expires at ${signer.expires.toISOString()}`);
+      const publicKey = new X509Certificate(old.pem).publicKey.export({ type: "spki", format: "der" });
+      return (await signNodeCertificate(signer, { node, hosts: hostsOf(old.pem), publicKey }, lifetimeMsOf(old))).cert;
+    },
+    install: async (cert) => {
+      // Checked against the files, not the loaded copy: an operator may just have replaced the key.
+      const material = await readMaterial(files);
+      expectOwnFile(material, files);
+      checkMaterial({ ...material, cert }, { ...files, certFile: "the new certificate" }, source.leaf().node);
+      const path = await realpath(files.certFile);
+      const { mode } = await stat(path);
+      await writeAtomically(dirname(path), basename(path), Buffer.from(cert));
+      await chmod(path, mode);
+      await source.reload();
+    },
+    dialBack,
+  };
+}
+
+/** Returns a getter of the TLS context for joiners: the peer certificate, followed by its CA. */
+export function joinContextOf(source: CertificateFiles): () => SecureContext {
+  let context: SecureContext | undefined;
+  source.onChange(() => {
+    context = undefined;
+  });
+  return () => {
+    const material = source.current();
+    context ??= createSecureContext({ key: material.key, cert: material.cert + trustAnchorOf(material).toString() });
+    return context;
+  };
+}
+
+function trustAnchorOf({ cert, ca = "" }: TlsMaterial): X509Certificate {
+  const anchors = parseCertificates(ca, "caFile");
+  const [anchor] = parseCertificates(cert, "certFile").flatMap((one) => latestIssuer(one, anchors) ?? []);
+  invariant(anchor !== undefined, "a loaded peer certificate chains to a CA in caFile");
+  return anchor;
+}
+
+/** `cert` is the longest-lived certificate of the CA's key, and `ca` all of `caFile`. */
+async function readCa({ caFile, caKeyFile }: PkiFiles): Promise<Required<TlsMaterial> & { readonly expires: Date }> {
+  if (caKeyFile === undefined) throw new Error("it does not have the CA's key");
+  const [ca, key] = [await readPemFile(caFile), await readPemFile(caKeyFile)];
+  const [signer] = parseCertificates(ca, caFile)
+    .filter((one) => one.checkPrivateKey(parsePrivateKey(key, caKeyFile)))
+    .toSorted((left, right) => right.validToDate.getTime() - left.validToDate.getTime());
+  if (signer === undefined) throw new Error(`${caKeyFile} is not the key of a CA in ${caFile}`);
+  return { cert: signer.toString(), key, ca, expires: signer.validToDate };
+}
+
+function expectOwnFile({ cert, ca }: TlsMaterial, { certFile }: PkiFiles): void {
+  if (cert !== ca && !cert.includes("PRIVATE KEY")) return;
+  throw new Error(`renew would overwrite the key or the CA in ${certFile}; give the certificate a file of its own`);
+}
+
+async function dialBack(address: HostPort, nonce: string): Promise<string | undefined> {
+  const blockList = new BlockList();
+  for (const subnet of LINK_LOCAL_SUBNETS) blockList.addSubnet(subnet.address, subnet.prefix, subnet.family);
+  const signal = AbortSignal.timeout(DIAL_TIMEOUT_MS);
+  let received = "";
+  try {
+    for await (const chunk of connect({ ...address, blockList, signal })) {
+      received += String(chunk);
+      if (received.length >= nonce.length) break;
+    }
+  } catch (cause) {
+    if (signal.aborted) return `no answer within ${DIAL_TIMEOUT_MS / 1000} s`;
+    return messageOf(cause instanceof AggregateError ? cause.errors[0] : cause);
+  }
+  return received.startsWith(nonce) ? undefined : "another program or machine answers there";
+}

@@ -1,0 +1,31 @@
+import type { NodeId } from "../../shared/cluster/identity.ts";
+import type { NodeCertificate } from "../../shared/cluster/node-certificate.ts";
+import type { HostPort } from "../../shared/host-port.ts";
+
+/** `publicKey` is a SubjectPublicKeyInfo in DER. */
+export type CertificateRequest = {
+  readonly node: string;
+  readonly hosts: readonly string[];
+  readonly publicKey: Buffer;
+};
+
+/** The files of `peers.tls`, and the cryptography and connections for issuing certificates. All text is PEM. */
+export type Pki = {
+  readonly ownCertificate: () => NodeCertificate;
+  /** Of the CA that a joiner sees after this node's certificate. */
+  readonly caFingerprint: () => string;
+  readonly verifyCsr: (csr: string) => Promise<CertificateRequest>;
+  /** @throws without a usable CA key, as does `reissue`. */
+  readonly sign: (
+    request: CertificateRequest,
+    lifetimeMs: number,
+  ) => Promise<{ readonly certificate: string; readonly ca: string; readonly caKey: string }>;
+  /** Returns a new certificate with the same key, names and lifetime. */
+  readonly reissue: (node: NodeId, certificate: NodeCertificate) => Promise<string>;
+  /** Has `issuer` reissue this node's certificate. @throws with the reason of a refusal. */
+  readonly requestRenewal: (issuer: NodeId, address: string, signal: AbortSignal) => Promise<string>;
+  /** Validates this node's new certificate, replaces the file atomically, and loads it. */
+  readonly install: (certificate: string) => Promise<void>;
+  /** Returns why a TCP connection to `address` does not yield `nonce`; `undefined` if it does. Sends nothing. */
+  readonly dialBack: (address: HostPort, nonce: string) => Promise<string | undefined>;
+};

@@ -1,0 +1,22 @@
+/** The replicated documents about joining. They hold no secret. Times are in ms since 1970. */
+import { type Static, Type } from "typebox";
+import { defineCollection } from "../crdt/document.ts";
+
+const INVITATION = Type.Object({
+  /** A key that is certified for the node's name after this time voids the invitation. */
+  createdMs: Type.Number(),
+  expiresMs: Type.Number(),
+  withCaKey: Type.Boolean(),
+  replace: Type.Boolean(),
+  /** Whether the name was evicted when it was invited, and has yet to be readmitted. */
+  readmits: Type.Boolean(),
+  /** Fingerprint of the key that redeemed it. */
+  usedBy: Type.Optional(Type.String()),
+});
+export type Invitation = Static<typeof INVITATION>;
+
+/** Named by the hash of the whole token, which therefore authenticates the token's node, region and host. */
+export const INVITATIONS = defineCollection("auth/invitations", INVITATION);
+
+/** When a key was first certified for a node. Named `NODE FINGERPRINT`. */
+export const MEMBER_KEYS = defineCollection("auth/member-keys", Type.Object({ sinceMs: Type.Number() }));

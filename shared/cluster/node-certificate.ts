@@ -1,0 +1,39 @@
+import { hash, type X509Certificate } from "node:crypto";
+
+import { certifiedNode } from "./certified-node.ts";
+import type { NodeId } from "./identity.ts";
+
+/** Meridian backdates its certificates by this much, to tolerate clock skew. */
+export const BACKDATE_MS = 86_400_000;
+/** X.509 has no field for the time of issue, so the serial number of a backdated certificate begins with this. */
+export const BACKDATED_SERIAL_PREFIX = "4D524431";
+
+/** What renewal and revocation need to know of a peer certificate. Times are in ms since 1970. */
+export type NodeCertificate = {
+  readonly pem: string;
+  readonly node: NodeId | undefined;
+  readonly keyFingerprint: string;
+  /** In whole seconds, and never later than the real time of issue. */
+  readonly issuedMs: number;
+  readonly expiryMs: number;
+};
+
+export function describeCertificate(certificate: X509Certificate): NodeCertificate {
+  const { publicKey, serialNumber, validFromDate, validToDate } = certificate;
+  return {
+    pem: certificate.toString(),
+    node: certifiedNode(certificate.toLegacyObject()),
+    keyFingerprint: keyFingerprintOf(publicKey.export({ type: "spki", format: "der" })),
+    issuedMs: validFromDate.getTime() + (serialNumber.startsWith(BACKDATED_SERIAL_PREFIX) ? BACKDATE_MS : 0),
+    expiryMs: validToDate.getTime(),
+  };
+}
+
+/** `publicKey` is a SubjectPublicKeyInfo in DER. */
+export function keyFingerprintOf(publicKey: Uint8Array): string {
+  return hash("sha256", publicKey, "base64url");
+}
+
+export function lifetimeMsOf({ issuedMs, expiryMs }: NodeCertificate): number {
+  return expiryMs - issuedMs;
+}

@@ -1,0 +1,152 @@
+/** Real nodes in this process, which get their certificates through the invitation API. */
+import { X509Certificate } from "node:crypto";
+import { mkdtemp, readFile, writeFile } from "node:fs/promises";
+import { dirname, join } from "node:path";
+import { inspect } from "node:util";
+import { expect, onTestFinished } from "vitest";
+import { createCa, createCsr, createKey, signNodeCertificate, verifyCsr } from "../../../nodes/platform/tls/ca.ts";
+import { saveCertificate, tlsConfigOf } from "../../../nodes/platform/tls/certificate-directory.ts";
+import type { TlsMaterial } from "../../../nodes/ports/tls.ts";
+import type { ClusterJson } from "../../../shared/api/cluster.ts";
+import type { RedeemedJson } from "../../../shared/api/invitations.ts";
+import { parseToken } from "../../../shared/cluster/invitation-token.ts";
+import { alertSentence } from "../../../shared/status/alert.ts";
+import { alertsOf } from "../../../shared/status/alerts.ts";
+import { type } from "../../support/clients/cli-session.ts";
+import { eventually } from "../../support/eventually.ts";
+import { requestWith } from "../../support/fixtures/certificates.ts";
+import { reservedPort } from "../../support/reserved-port.ts";
+import { type ConfiguredNode, startConfiguredNode } from "../../support/servers/configured-node.ts";
+import { temporaryFolder } from "../../support/temporary-folder.ts";
+
+export const HOST = "127.0.0.1";
+const YEAR_MS = 365 * 86_400_000;
+const PASSWORD = "the first password";
+const AUTH = btoa(`admin:${PASSWORD}`);
+
+type Files = Required<TlsMaterial> & { readonly caKey?: string | undefined };
+type Settings = { readonly join?: readonly string[]; readonly renew?: boolean };
+export type Machine = Awaited<ReturnType<typeof createMachine>>;
+
+/** Starts `eu-1`, which has the CA's key. */
+export async function startFounder(lifetimeMs = YEAR_MS) {
+  const ca = await createCa(3650);
+  const issueByHand = async (node: string, forMs = lifetimeMs): Promise<Files> => {
+    const key = createKey();
+    const { cert } = await signNodeCertificate(ca, await verifyCsr(await createCsr(key, node, [HOST])), forMs);
+    return { cert, key, ca: ca.cert };
+  };
+  return { ...(await startMachine("eu-1", { ...(await issueByHand("eu-1")), caKey: ca.key })), issueByHand };
+}
+
+/** Resolves when the node knows the cluster's accounts. */
+export async function startMachine(node: string, files: Files, settings: Settings = {}): Promise<Machine> {
+  const machine = await createMachine(node, files, settings);
+  await machine.start();
+  await eventually(async () => (await machine.request("/v2/_catalog")).statusCode === 200);
+  return machine;
+}
+
+export async function createMachine(node: string, files: Files, { renew = true, ...keys }: Settings = {}) {
+  const root = await temporaryFolder();
+  const write = async (name: string, text: string): Promise<string> => {
+    await writeFile(join(root.path, name), text);
+    return join(root.path, name);
+  };
+  const { certFile } = await saveCertificate(root.path, node, files);
+  const { tls, peers } = tlsConfigOf(root.path, node);
+  const [registry, peer] = [`${HOST}:${await reservedPort()}`, `${HOST}:${await reservedPort()}`];
+  const caKey = files.caKey === undefined ? {} : { caKeyFile: await write("ca.key", files.caKey) };
+  const config = {
+    ...keys,
+    node,
+    region: node.slice(0, 2),
+    data: await mkdtemp(join(root.path, "data-")),
+    tls,
+    listen: { registry, peer, ops: `${HOST}:0` },
+    advertise: { shared: "https://registry.test" },
+    peers: { tls: { ...peers.tls, ...caKey, renew } },
+    auth: { adminPasswordFile: await write("password", PASSWORD) },
+  };
+  const environment = {
+    MERIDIAN_CA_FILE: await write("ca.crt", files.ca),
+    DOCKER_CONFIG: dirname(await write("config.json", JSON.stringify({ auths: { [registry]: { auth: AUTH } } }))),
+  };
+  const logged: string[] = [];
+  let running: ConfiguredNode | undefined;
+  onTestFinished(async () => {
+    await running?.stop();
+    await root.remove();
+  });
+  return {
+    files,
+    registry,
+    peer,
+    logged,
+    directory: root.path,
+    data: config.data,
+    start: async () => {
+      running = await startConfiguredNode(config, (_, event, fields) => {
+        logged.push(`${event} ${inspect(typeof fields === "function" ? fields() : fields)}`);
+      });
+    },
+    stop: async () => await running?.stop(),
+    certificate: async () => new X509Certificate(await readFile(certFile)),
+    cli: async (line: string) => await type([...line.split(" "), "--server", `https://${registry}`], { environment }),
+    request: async (path: string, options: Parameters<typeof requestWith>[2] = {}) =>
+      await requestWith({ ca: files.ca }, `https://${registry}${path}`, {
+        headers: { authorization: `Basic ${AUTH}` },
+        ...options,
+      }),
+  };
+}
+
+/** `words` are the node's name and further flags. */
+export async function invite(at: Machine, words: string): Promise<string> {
+  const { exitCode, out, err } = await at.cli(`members invite ${words} --region ${words.slice(0, 2)} --host ${HOST}`);
+  expect(exitCode, err).toBe(0);
+  return /^sudo meridian join ([\w-]+) --systemd\n$/.exec(out)?.[1] ?? out;
+}
+
+/** Calls without credentials. @throws with the status and the body of a refusal. */
+export async function post(at: Machine, step: "check" | "redeem", json: object): Promise<string> {
+  const { statusCode, body } = await at.request(`/api/v1/invitations/${step}`, {
+    method: "POST",
+    headers: {},
+    body: JSON.stringify(json),
+  });
+  if (statusCode !== 200) throw new Error(`${statusCode} ${body.toString()}`);
+  return body.toString();
+}
+
+export async function redeem(at: Machine, token: string, key = createKey()) {
+  const redeemed: RedeemedJson = JSON.parse(
+    await post(at, "redeem", { token, csr: await createCsr(key, parseToken(token).node) }),
+  );
+  return { ...redeemed, cert: redeemed.certificate, key };
+}
+
+export async function enroll(at: Machine, words: string): Promise<Machine> {
+  const token = await invite(at, words);
+  const redeemed = await redeem(at, token);
+  const machine = await startMachine(parseToken(token).node, redeemed, { join: redeemed.join });
+  await eventually(async () => (await reaches(at, machine)) && (await reaches(machine, at)));
+  return machine;
+}
+
+async function statusOf(at: Machine): Promise<ClusterJson> {
+  return JSON.parse((await at.request("/api/v1/cluster")).body.toString());
+}
+
+export async function reaches(from: Machine, to: Machine): Promise<boolean> {
+  const { members } = await statusOf(from);
+  return members.some(
+    ({ address, status, reachability }) => address === to.peer && status === "alive" && reachability === "reachable",
+  );
+}
+
+/** Returns the alerts of `status` that concern certificates. */
+export async function certificateAlertsAt(at: Machine): Promise<string> {
+  const alerts = alertsOf({ cluster: await statusOf(at), lag: [], conflicts: undefined }).map(alertSentence);
+  return alerts.filter((sentence) => sentence.includes("certificate")).join("\n");
+}

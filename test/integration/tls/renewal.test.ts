@@ -1,0 +1,143 @@
+import { X509Certificate } from "node:crypto";
+import { text } from "node:stream/consumers";
+import { setTimeout as delay } from "node:timers/promises";
+import { connect } from "node:tls";
+import { expect, test } from "vitest";
+import { createKey } from "../../../nodes/platform/tls/ca.ts";
+import { saveCertificate } from "../../../nodes/platform/tls/certificate-directory.ts";
+import type { TlsMaterial } from "../../../nodes/ports/tls.ts";
+import { RENEWAL_ALPN } from "../../../nodes/rpc/tls/peer-tls.ts";
+import { describeCertificate, lifetimeMsOf } from "../../../shared/cluster/node-certificate.ts";
+import { parseHostPort } from "../../../shared/host-port.ts";
+import { eventually } from "../../support/eventually.ts";
+import { requestWith } from "../../support/fixtures/certificates.ts";
+import { layer } from "../../support/fixtures/oci-fixtures.ts";
+import { effort } from "../../support/runner/effort.ts";
+import {
+  certificateAlertsAt,
+  createMachine,
+  enroll,
+  invite,
+  type Machine,
+  reaches,
+  redeem,
+  startFounder,
+  startMachine,
+} from "./enrolled-cluster.ts";
+
+const LIFETIME_MS = effort(30_000, 120_000);
+
+async function renewAt(issuer: Machine, { cert, key, ca }: TlsMaterial): Promise<string> {
+  return await text(connect({ ...parseHostPort(issuer.peer), cert, key, ca, ALPNProtocols: [RENEWAL_ALPN] }));
+}
+
+async function peerPortAccepts(at: Machine, material: TlsMaterial): Promise<boolean> {
+  return (await requestWith(material, `https://${at.peer}/livez`).catch(() => undefined))?.statusCode === 200;
+}
+
+function renewalsOf({ logged }: Machine): number {
+  return new Set(logged.filter((line) => /^loaded a certificate.*'registry'/s.test(line))).size - 1;
+}
+
+test("the cluster serves through three renewals, although the CA's node is away for one", {
+  timeout: 5 * LIFETIME_MS,
+}, async () => {
+  const eu = await startFounder(LIFETIME_MS);
+  const [us, ap] = [await enroll(eu, "us-1"), await enroll(eu, "ap-1")];
+  await eventually(async () => (await reaches(us, ap)) && (await reaches(ap, us)));
+  let rounds = 0;
+  // Each request makes a new TLS connection, which checks the certificate's dates.
+  const serveUntil = async (isDone: () => Promise<boolean> | boolean): Promise<void> =>
+    await eventually(async () => {
+      rounds += 1;
+      const { digest, bytes } = layer(`round ${rounds}`);
+      const pushed = await us.request(`/v2/app/blobs/uploads/?digest=${digest}`, { method: "POST", body: bytes });
+      const pulled = await ap.request(`/v2/app/blobs/${digest}`);
+      expect([pushed.statusCode, pulled.statusCode]).toEqual([201, 200]);
+      await delay(200);
+      return await isDone();
+    }, 2 * LIFETIME_MS);
+
+  await serveUntil(() => renewalsOf(us) >= 1);
+  await eu.stop();
+  await serveUntil(async () => /us-1 cannot renew.*through eu-1/.test(await certificateAlertsAt(ap)));
+  await eu.start();
+  await serveUntil(() => [eu, us, ap].every((machine) => renewalsOf(machine) >= 3));
+
+  expect(await certificateAlertsAt(ap)).toBe("");
+  const [first, last] = [new X509Certificate(us.files.cert), await us.certificate()];
+  expect(last.subjectAltName).toBe(first.subjectAltName);
+  expect(lifetimeMsOf(describeCertificate(last))).toBe(LIFETIME_MS);
+  expect(last.validToDate.getTime() - first.validToDate.getTime()).toBeGreaterThanOrEqual(LIFETIME_MS);
+});
+
+test("a replaced machine loses its connections, and can neither connect nor renew", async () => {
+  const eu = await startFounder();
+  const old = await startMachine("us-1", await eu.issueByHand("us-1"), { join: [eu.peer], renew: false });
+  await eventually(async () => (await reaches(eu, old)) && (await reaches(old, eu)));
+  expect(await peerPortAccepts(eu, old.files)).toBe(true);
+
+  const replacement = await enroll(eu, "us-1 --replace");
+
+  await eventually(async () => !(await reaches(eu, old)) && !(await reaches(old, eu)));
+  expect(await peerPortAccepts(eu, old.files)).toBe(false);
+  expect(await renewAt(eu, old.files)).toBe("us-1 was replaced by a machine with a newer key");
+  expect(await renewAt(eu, replacement.files)).toContain("BEGIN CERTIFICATE");
+  // Times of issue are whole seconds.
+  await eventually(async () => await peerPortAccepts(eu, await eu.issueByHand("us-1")));
+});
+
+test("only members renew, and --replace readmits an evicted name once", async () => {
+  const eu = await startFounder();
+  const old = await startMachine("us-1", await eu.issueByHand("us-1"), { join: [eu.peer] });
+  await eventually(async () => await reaches(eu, old));
+  expect(await renewAt(eu, old.files)).toContain("BEGIN CERTIFICATE");
+  expect(await renewAt(eu, await eu.issueByHand("ap-1"))).toBe("ap-1 is not a member");
+  await old.stop();
+  await eu.cli("members evict us-1");
+  expect(await renewAt(eu, old.files)).toBe("us-1 was evicted");
+
+  const token = await invite(eu, "us-1 --replace");
+  const files = await redeem(eu, token);
+  const replacement = await startMachine("us-1", files, { join: files.join });
+
+  await eventually(async () => await reaches(eu, replacement));
+  expect(await peerPortAccepts(eu, old.files)).toBe(false);
+  await eu.cli("members evict us-1");
+  await expect(redeem(eu, token, files.key)).rejects.toThrow("evicted after the invitation");
+});
+
+test("an expired node says how to recover, and comes back with its data", async () => {
+  const eu = await startFounder();
+  const us = await enroll(eu, "us-1");
+  await us.stop();
+  await saveCertificate(us.directory, "us-1", await eu.issueByHand("us-1", -1_000));
+  await us.start();
+  await eventually(async () => us.logged.some((line) => line.includes("members invite us-1 --replace")));
+  await us.stop();
+
+  await saveCertificate(us.directory, "us-1", await redeem(eu, await invite(eu, "us-1 --replace")));
+  await us.start();
+
+  await eventually(async () => (await reaches(eu, us)) && (await reaches(us, eu)));
+  expect(await certificateAlertsAt(eu)).toBe("");
+});
+
+test("without renew, an overdue certificate is left alone", async () => {
+  const eu = await startFounder();
+  const files = { ...(await eu.issueByHand("us-1", 2_000)), caKey: eu.files.caKey };
+  const [off, on] = [await createMachine("us-1", files, { renew: false }), await createMachine("us-1", files)];
+
+  await off.start();
+  await on.start();
+  await eventually(async () => renewalsOf(on) >= 2);
+
+  expect((await off.certificate()).toString()).toBe(files.cert);
+});
+
+test("a node does not start with a wrong CA key, or if a renewal would overwrite its key", async () => {
+  const { files } = await startFounder();
+
+  await expect(startMachine("eu-1", { ...files, caKey: createKey() })).rejects.toThrow("is not the key of a CA in");
+  await expect(startMachine("eu-1", { ...files, cert: files.cert + files.key })).rejects.toThrow("would overwrite");
+});
