@@ -2,12 +2,12 @@
  * Lists every command, with its line in `meridian --help`. A command's module is loaded only when the command runs:
  * `meridian version` must not pay for gRPC.
  */
-import type { Command } from "commander";
 
+import type { CliCommand } from "./options.ts";
 import type { Session } from "./terminal/session.ts";
 
 /** Adds one command, with its arguments, options, examples and action, to the program. */
-export type DefineCommand = (program: Command, session: Session) => void;
+export type DefineCommand = (program: CliCommand, session: Session) => void;
 
 export type CommandEntry = {
   readonly name: string;
@@ -25,98 +25,78 @@ function group(subject: string, rows: readonly Row[]): readonly CommandEntry[] {
 
 export const COMMANDS: readonly CommandEntry[] = [
   ...group("Images", [
-    ["push", "push an image to a registry", async () => await import("./commands/images/push.ts")],
-    ["pull", "pull an image into a folder or a file", async () => await import("./commands/images/pull.ts")],
-    ["copy", "copy an image between repositories or registries", async () => await import("./commands/images/copy.ts")],
-    ["import", "copy a whole registry", async () => await import("./commands/images/import.ts")],
-    ["tag", "give an image another tag", async () => await import("./commands/images/tag.ts")],
-    ["digest", "print the digest that a tag points to", async () => await import("./commands/images/digest.ts")],
-    ["inspect", "show what an image is made of", async () => await import("./commands/images/inspect.ts")],
-    ["scan", "show the vulnerabilities of an image", async () => await import("./commands/security/scan.ts")],
+    ["push", "push an image to a registry", () => import("./commands/images/push.ts")],
+    ["pull", "pull an image into a folder or a file", () => import("./commands/images/pull.ts")],
+    ["copy", "copy an image between repositories or registries", () => import("./commands/images/copy.ts")],
+    ["import", "copy a whole registry", () => import("./commands/images/import.ts")],
+    ["tag", "give an image another tag", () => import("./commands/images/tag.ts")],
+    ["digest", "print the digest that a tag points to", () => import("./commands/images/digest.ts")],
+    ["inspect", "show what an image is made of", () => import("./commands/images/inspect.ts")],
+    ["scan", "show the vulnerabilities of an image", () => import("./commands/security/scan.ts")],
     [
       "vulnerabilities",
       "find the images that have a vulnerability",
-      async () => await import("./commands/security/vulnerabilities.ts"),
+      () => import("./commands/security/vulnerabilities.ts"),
     ],
-    ["rollback", "point a tag back at its previous image", async () => await import("./commands/tags/rollback.ts")],
-    ["rm", "remove a tag, a manifest or a repository", async () => await import("./commands/images/rm.ts")],
-    ["undelete", "bring back a deleted image", async () => await import("./commands/images/undelete.ts")],
-    ["tags", "list the tags of a repository", async () => await import("./commands/images/tags.ts")],
-    ["repos", "list the repositories of a registry", async () => await import("./commands/images/repos.ts")],
-    [
-      "history",
-      "show who moved a tag, when, where, from and to what",
-      async () => await import("./commands/images/history.ts"),
-    ],
+    ["rollback", "point a tag back at its previous image", () => import("./commands/tags/rollback.ts")],
+    ["rm", "remove a tag, a manifest or a repository", () => import("./commands/images/rm.ts")],
+    ["undelete", "bring back a deleted image", () => import("./commands/images/undelete.ts")],
+    ["tags", "list the tags of a repository", () => import("./commands/images/tags.ts")],
+    ["repos", "list the repositories of a registry", () => import("./commands/images/repos.ts")],
+    ["history", "show who moved a tag, when, where, from and to what", () => import("./commands/images/history.ts")],
   ]),
   ...group("Replication and policy", [
-    ["policy", "show, test, plan or apply the policy", async () => await import("./commands/policy/policy.ts")],
+    ["policy", "show, test, plan or apply the policy", () => import("./commands/policy/policy.ts")],
     [
       "replication",
       "show which regions have an image, and how much of it",
-      async () => await import("./commands/cluster/replication.ts"),
+      () => import("./commands/cluster/replication.ts"),
     ],
-    ["wait", "wait until regions or edges have an image", async () => await import("./commands/cluster/wait.ts")],
-    [
-      "retention",
-      "list what the retention rules would delete",
-      async () => await import("./commands/policy/retention.ts"),
-    ],
-    [
-      "upstream",
-      "show or warm the cache of other registries",
-      async () => await import("./commands/upstream/upstream.ts"),
-    ],
-    ["sync", "show or run what is followed and exported", async () => await import("./commands/policy/sync.ts")],
-    ["edges", "list the edges of this hub; remove one", async () => await import("./commands/edges/edges.ts")],
-    ["lag", "show how far each node is behind every other", async () => await import("./commands/cluster/lag.ts")],
-    [
-      "conflicts",
-      "list tags that were moved concurrently",
-      async () => await import("./commands/cluster/conflicts.ts"),
-    ],
+    ["wait", "wait until regions or edges have an image", () => import("./commands/cluster/wait.ts")],
+    ["retention", "list what the retention rules would delete", () => import("./commands/policy/retention.ts")],
+    ["upstream", "show or warm the cache of other registries", () => import("./commands/upstream/upstream.ts")],
+    ["sync", "show or run what is followed and exported", () => import("./commands/policy/sync.ts")],
+    ["edges", "list the edges of this hub; remove one", () => import("./commands/edges/edges.ts")],
+    ["lag", "show how far each node is behind every other", () => import("./commands/cluster/lag.ts")],
+    ["conflicts", "list tags that were moved concurrently", () => import("./commands/cluster/conflicts.ts")],
   ]),
   ...group("Cluster", [
-    ["status", "show the cluster at a glance", async () => await import("./commands/cluster/status.ts")],
-    ["probe", "push and pull through a name, as a client would", async () => await import("./probe/probe.ts")],
-    ["events", "print or follow what happens in the cluster", async () => await import("./commands/cluster/events.ts")],
-    ["gc", "inspect and run garbage collection", async () => await import("./commands/gc/gc.ts")],
-    ["members", "list the nodes; evict or readmit one", async () => await import("./commands/cluster/members.ts")],
+    ["status", "show the cluster at a glance", () => import("./commands/cluster/status.ts")],
+    ["probe", "push and pull through a name, as a client would", () => import("./probe/probe.ts")],
+    ["events", "print or follow what happens in the cluster", () => import("./commands/cluster/events.ts")],
+    ["gc", "inspect and run garbage collection", () => import("./commands/gc/gc.ts")],
+    ["members", "list the nodes; evict or readmit one", () => import("./commands/cluster/members.ts")],
     [
       "verify",
       "check that all nodes hold the same, and list what differs",
-      async () => await import("./commands/cluster/verify.ts"),
+      () => import("./commands/cluster/verify.ts"),
     ],
-    ["release", "merge changes that a node holds back", async () => await import("./commands/cluster/release.ts")],
+    ["release", "merge changes that a node holds back", () => import("./commands/cluster/release.ts")],
   ]),
   ...group("Accounts", [
-    ["login", "log in to a registry", async () => await import("./commands/login/login.ts")],
-    ["logout", "erase the credentials for a registry", async () => await import("./commands/login/logout.ts")],
-    ["whoami", "print the name that you are logged in with", async () => await import("./commands/login/whoami.ts")],
-    ["user", "add, list and remove users", async () => await import("./commands/accounts/user.ts")],
-    ["robot", "add, list, renew and remove robots", async () => await import("./commands/accounts/robot.ts")],
-    ["group", "add, list and remove groups", async () => await import("./commands/accounts/group.ts")],
-    ["access", "grant, revoke and test rights", async () => await import("./commands/accounts/access.ts")],
-    ["audit", "show the audit log", async () => await import("./commands/accounts/audit.ts")],
+    ["login", "log in to a registry", () => import("./commands/login/login.ts")],
+    ["logout", "erase the credentials for a registry", () => import("./commands/login/logout.ts")],
+    ["whoami", "print the name that you are logged in with", () => import("./commands/login/whoami.ts")],
+    ["user", "add, list and remove users", () => import("./commands/accounts/user.ts")],
+    ["robot", "add, list, renew and remove robots", () => import("./commands/accounts/robot.ts")],
+    ["group", "add, list and remove groups", () => import("./commands/accounts/group.ts")],
+    ["access", "grant, revoke and test rights", () => import("./commands/accounts/access.ts")],
+    ["audit", "show the audit log", () => import("./commands/accounts/audit.ts")],
   ]),
   ...group("Node", [
-    ["serve", "run a node", async () => await import("./commands/node/serve.ts")],
-    ["cert", "create certificates for TLS", async () => await import("./commands/node/cert.ts")],
+    ["serve", "run a node", () => import("./commands/node/serve.ts")],
+    ["cert", "create certificates for TLS", () => import("./commands/node/cert.ts")],
     [
       "config",
       "check or print the configuration of a node, client or proxy",
-      async () => await import("./commands/node/config.ts"),
+      () => import("./commands/node/config.ts"),
     ],
-    ["backup", "back up a running node into a folder", async () => await import("./commands/node/backup.ts")],
-    ["restore", "make a data directory from a backup", async () => await import("./commands/node/restore.ts")],
+    ["backup", "back up a running node into a folder", () => import("./commands/node/backup.ts")],
+    ["restore", "make a data directory from a backup", () => import("./commands/node/restore.ts")],
   ]),
   ...group("Other", [
-    ["lab", "run three regions here, and inject faults", async () => await import("./lab/lab.ts")],
-    [
-      "completion",
-      "print a completion script for bash, zsh or fish",
-      async () => await import("./commands/node/completion.ts"),
-    ],
-    ["version", "print the version", async () => await import("./commands/node/version.ts")],
+    ["lab", "run three regions here, and inject faults", () => import("./lab/lab.ts")],
+    ["completion", "print a completion script for bash, zsh or fish", () => import("./commands/node/completion.ts")],
+    ["version", "print the version", () => import("./commands/node/version.ts")],
   ]),
 ];

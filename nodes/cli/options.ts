@@ -1,6 +1,6 @@
 /** Options that commands share, so that each has the same name, help and parser everywhere. */
 
-import { type Command, InvalidArgumentError, Option } from "commander";
+import { Command, InvalidArgumentError, Option } from "commander";
 import { isNodeId } from "../../shared/cluster/identity.ts";
 import { formatDuration } from "../../shared/format.ts";
 import { invariant } from "../../shared/invariant.ts";
@@ -13,8 +13,36 @@ export const IDLE_MS_DEFAULT = 60_000;
 export type OutputOptions = { readonly format: OutputFormat; readonly quiet?: true };
 export type HttpOptions = { readonly plainHttp?: true; readonly caFile?: string; readonly timeout: number };
 export type ServerOptions = OutputOptions & HttpOptions & { readonly server?: string; readonly node?: string };
+export type Example = readonly [command: string, what: string];
 
-export function withOutputOptions(command: Command): Command {
+export class CliCommand extends Command {
+  declare readonly commands: readonly CliCommand[];
+
+  override createCommand(name?: string): CliCommand {
+    return new CliCommand(name);
+  }
+
+  examples(lines: readonly Example[]): this {
+    return this.addHelpText("after", examples(lines));
+  }
+
+  /** Adds the HTTP options of a command whose `--timeout` limits a wait, instead of an idle connection. */
+  waitOptions(timeoutHelp: string, defaultMs: number): this {
+    return this.addOption(timeoutOption(timeoutHelp, defaultMs)).addOption(plainHttpOption()).addOption(caFileOption());
+  }
+}
+
+/** Adds a subcommand that makes HTTP requests and prints a result. */
+export function httpCommand(parent: CliCommand, usage: string, idleMs?: number): CliCommand {
+  return withHttpOptions(withOutputOptions(parent.command(usage)), idleMs);
+}
+
+/** Like `httpCommand`, with `--server`. */
+export function serverCommand(parent: CliCommand, usage: string, idleMs?: number): CliCommand {
+  return withServerOption(httpCommand(parent, usage, idleMs));
+}
+
+export function withOutputOptions<Of extends Command>(command: Of): Of {
   return command
     .addOption(new Option("--format <format>", "output format").choices(FORMATS).default("table"))
     .option("-q, --quiet", "print no progress and no notes");
@@ -24,18 +52,18 @@ export function plainHttpOption(): Option {
   return new Option("--plain-http", "use HTTP without TLS (the default on loopback)");
 }
 
-export function caFileOption(): Option {
+function caFileOption(): Option {
   return new Option("--ca-file <file>", "also trust the authorities in this PEM file; else MERIDIAN_CA_FILE");
 }
 
-export function withHttpOptions(command: Command, idleMs = IDLE_MS_DEFAULT): Command {
+export function withHttpOptions<Of extends Command>(command: Of, idleMs = IDLE_MS_DEFAULT): Of {
   return command
     .addOption(plainHttpOption())
     .addOption(caFileOption())
     .addOption(timeoutOption("give up after receiving nothing for this long", idleMs).argParser(idleMsOf));
 }
 
-export function withServerOption(command: Command): Command {
+export function withServerOption<Of extends Command>(command: Of): Of {
   return command.option(
     "--server <url>",
     "node to ask; else MERIDIAN_SERVER, else the lab's first node, else http://127.0.0.1:5000",
@@ -43,7 +71,7 @@ export function withServerOption(command: Command): Command {
 }
 
 /** Adds `--node` and `--server`, for a command whose result depends on the node that answers. */
-export function withNodeOptions(command: Command): Command {
+export function withNodeOptions<Of extends Command>(command: Of): Of {
   return withServerOption(command).option(
     "--node <name>",
     "the member that must answer; the server passes the request on to it",
@@ -77,7 +105,7 @@ function idleMsOf(text: string): number {
 }
 
 /** What `--help` shows after the options. */
-export function examples(lines: readonly (readonly [command: string, what: string])[]): string {
+export function examples(lines: readonly Example[]): string {
   invariant(lines.length > 0, "every command has an example");
   const width = Math.max(...lines.map(([command]) => command.length));
   return `\nExamples:\n${lines.map(([command, what]) => `  $ ${command.padEnd(width)}  ${what}\n`).join("")}`;

@@ -1,9 +1,10 @@
 /** Runs a command line and returns its exit code. Whatever a command throws is explained to the user here. */
-import { Command, CommanderError } from "commander";
+import { CommanderError } from "commander";
 import { messageOf } from "../../shared/oci/errors.ts";
 import { nearestTo } from "../../shared/yaml/nearest.ts";
 import { COMMANDS, type CommandEntry } from "./commands.ts";
 import { COMPLETE_COMMAND, completions } from "./complete.ts";
+import { CliCommand } from "./options.ts";
 import { EXIT, type ExitCode, exitCodeOf, isUserError, type UserError, usageError } from "./terminal/cli-error.ts";
 import { getEnv, isColourful, type Session } from "./terminal/session.ts";
 import { safeText } from "./terminal/table.ts";
@@ -35,8 +36,8 @@ async function printCompletions(words: readonly string[], session: Session): Pro
   return EXIT.done;
 }
 
-async function programFor(entry: CommandEntry | undefined, session: Session): Promise<Command> {
-  const program = new Command("meridian");
+async function programFor(entry: CommandEntry | undefined, session: Session): Promise<CliCommand> {
+  const program = new CliCommand("meridian");
   program
     .description("One container registry that lives in many regions.")
     .exitOverride()
@@ -75,7 +76,7 @@ Exit codes: 0 done, 1 failed, 2 usage, 3 not found, 4 denied, 5 conflict or prec
 `;
 
 /** Shows the help for no arguments or `--help`. Any other first argument is an unknown command. */
-function refuseUnknown(program: Command, words: readonly string[]): void {
+function refuseUnknown(program: CliCommand, words: readonly string[]): void {
   const [first] = words;
   if (first === undefined) return program.help({ error: true });
   if (first === "--help" || first === "-h") return;

@@ -5,7 +5,6 @@
  *   snapshots/NAME.metadata   its metadata (`storage/backup/metadata-dump.ts`)
  *   blobs/sha256/ab/ab12…     blobs, as in a data directory
  */
-import { createHash } from "node:crypto";
 import { open, readdir, rm, stat } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
 import { type Static, Type } from "typebox";
@@ -26,6 +25,7 @@ import { DumpView } from "../../storage/backup/dump-view.ts";
 import { DumpedImages } from "../../storage/backup/dumped-images.ts";
 import { rowsOfDump } from "../../storage/backup/metadata-dump.ts";
 import { DATA_FORMAT } from "../../storage/repair/upgrades.ts";
+import { hashStream } from "../images/verify-stream.ts";
 import { CliError, EXIT, unlessFailing } from "../terminal/cli-error.ts";
 
 const READ_BYTES = 1024 * 1024;
@@ -143,7 +143,7 @@ export class BackupDirectory {
 
   async writeMetadata(name: string, dump: AsyncIterable<Uint8Array>): Promise<Digest> {
     await writeAtomically(this.#snapshots, `${name}.metadata`, dump);
-    return digestFromHex("sha256", await hashFile(this.#metadataPath(name), "sha256"));
+    return digestFromHex("sha256", await hashStream(chunksOf(this.#metadataPath(name))));
   }
 
   async writeBlob(digest: Digest, bytes: AsyncIterable<Uint8Array>): Promise<void> {
@@ -203,17 +203,12 @@ export async function sizeOf(path: string): Promise<number | undefined> {
 export async function faultOf(path: string, digest: Digest): Promise<string | undefined> {
   if ((await sizeOf(path)) === undefined) return "is missing";
   try {
-    return (await hashFile(path, algorithmOf(digest))) === hexOf(digest) ? undefined : "does not match its digest";
+    const hex = await hashStream(chunksOf(path), algorithmOf(digest));
+    return hex === hexOf(digest) ? undefined : "does not match its digest";
   } catch (cause) {
     if (codeOf(cause) === "EIO") return "cannot be read";
     throw cause;
   }
-}
-
-async function hashFile(path: string, algorithm: string): Promise<string> {
-  const hash = createHash(algorithm);
-  for await (const chunk of chunksOf(path)) hash.update(chunk);
-  return hash.digest("hex");
 }
 
 function checksumOf(snapshot: object): string {

@@ -3,7 +3,7 @@
  * layer. If a size is given, both share another layer with a file of that size. The name and the size determine every
  * byte: the same sample has the same digests everywhere and at any time.
  */
-import { createCipheriv, createHash, hash } from "node:crypto";
+import { createCipheriv, hash } from "node:crypto";
 import { invariant } from "../../../shared/invariant.ts";
 import type { SupportedDescriptor } from "../../../shared/oci/descriptor.ts";
 import { type Digest, digestFromHex, digestOf } from "../../../shared/oci/digest.ts";
@@ -11,6 +11,7 @@ import { OCI_IMAGE_CONFIG, OCI_IMAGE_INDEX, OCI_IMAGE_MANIFEST } from "../../../
 import type { ManifestContent } from "../../platform/registry-client/content.ts";
 import type { ImageReader } from "./image.ts";
 import { BLOCK_BYTES, checksumOf } from "./tar.ts";
+import { hashStream } from "./verify-stream.ts";
 
 export const SAMPLE_BYTES_MAX = 4 * 1024 * 1024 * 1024;
 const LAYER_TYPE = "application/vnd.oci.image.layer.v1.tar";
@@ -53,9 +54,7 @@ class Sample {
     // Zeros up to the next block, and the two empty blocks that end an archive.
     const tail = Buffer.alloc((Math.ceil(size / BLOCK_BYTES) + 2) * BLOCK_BYTES - size);
     const blob = { size: header.length + size + tail.length, open: () => concatChunks(header, open(), tail) };
-    const hasher = createHash("sha256");
-    for await (const chunk of blob.open()) hasher.update(chunk);
-    const digest = digestFromHex("sha256", hasher.digest("hex"));
+    const digest = digestFromHex("sha256", await hashStream(blob.open()));
     this.#blobs.set(digest, blob);
     return { mediaType: LAYER_TYPE, digest, size: blob.size };
   }

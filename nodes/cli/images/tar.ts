@@ -7,11 +7,12 @@
  *
  * Format: POSIX.1-2017 `pax`, "ustar Interchange Format"; GNU's long names and base-256 sizes.
  */
-import { createHash } from "node:crypto";
 import type { FileHandle } from "node:fs/promises";
 import { posix } from "node:path";
+import { hashStream } from "./verify-stream.ts";
 
 export const BLOCK_BYTES = 512;
+const CHUNK_BYTES = 256 * 1024;
 const NAME_BYTES = 100;
 const PREFIX_BYTES = 155;
 const ENTRIES_MAX = 100_000;
@@ -53,14 +54,10 @@ export async function readTarIndex(file: FileHandle): Promise<ReadonlyMap<string
   throw new TarError(`the archive holds more than ${ENTRIES_MAX} entries`);
 }
 
-export async function* readTarEntry(
-  file: FileHandle,
-  entry: TarEntry,
-  chunkBytes = 256 * 1024,
-): AsyncGenerator<Uint8Array> {
+export async function* readTarEntry(file: FileHandle, entry: TarEntry): AsyncGenerator<Uint8Array> {
   let done = 0;
   while (done < entry.size) {
-    const chunk = await readAt(file, entry.start + done, Math.min(chunkBytes, entry.size - done));
+    const chunk = await readAt(file, entry.start + done, Math.min(CHUNK_BYTES, entry.size - done));
     done += chunk.length;
     yield chunk;
   }
@@ -200,9 +197,7 @@ function withLinks({ entries, links }: Index): ReadonlyMap<string, TarEntry> {
 }
 
 async function hashOf(file: FileHandle, entry: TarEntry): Promise<string> {
-  const hash = createHash("sha256");
-  for await (const chunk of readTarEntry(file, entry)) hash.update(chunk);
-  return hash.digest("hex");
+  return await hashStream(readTarEntry(file, entry));
 }
 
 /** @throws {TarError} when the path would lead out of the directory it is extracted in. */

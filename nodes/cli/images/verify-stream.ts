@@ -26,3 +26,10 @@ export async function* verifyStream(
   const actual = hash.digest("hex");
   if (actual !== hexOf(digest)) throw new ContentMismatchError(`${digest} has wrong content, with digest ${actual}`);
 }
+
+/** Returns the hash in hex. */
+export async function hashStream(chunks: AsyncIterable<Uint8Array>, algorithm = "sha256"): Promise<string> {
+  const hash = createHash(algorithm);
+  for await (const chunk of chunks) hash.update(chunk);
+  return hash.digest("hex");
+}

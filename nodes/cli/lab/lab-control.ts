@@ -95,7 +95,6 @@ export class LabControl {
     throw new CliError({
       exitCode: response.status === 400 ? EXIT.usage : EXIT.failed,
       what: typeof error === "string" ? error : `the lab answered ${response.status}`,
-      where: undefined,
       hint:
         response.status === 400
           ? "meridian lab --help lists the commands"
@@ -132,7 +131,6 @@ function startingError({ pid }: LabState): CliError {
   return new CliError({
     exitCode: EXIT.conflict,
     what: `process ${pid} is already starting a lab`,
-    where: undefined,
     hint: "try again in a moment",
   });
 }
@@ -141,7 +139,6 @@ function stopTimeoutError(pid: number): CliError {
   return new CliError({
     exitCode: EXIT.timedOut,
     what: `the lab (process ${pid}) did not stop within a minute`,
-    where: undefined,
     hint: `kill ${pid} stops it and its nodes`,
   });
 }

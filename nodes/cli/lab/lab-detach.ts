@@ -50,7 +50,6 @@ function startError(reason: unknown): CliError {
   return new CliError({
     exitCode: EXIT.failed,
     what: `the lab did not start: ${typeof reason === "string" ? reason : "its process exited"}`,
-    where: undefined,
     hint: "run meridian lab up without --detach to see more",
   });
 }

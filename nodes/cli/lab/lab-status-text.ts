@@ -1,24 +1,11 @@
 import type { LabStatus } from "../../../cluster-sim/lab/control.ts";
 import type { FrontStatus } from "../../../cluster-sim/lab/front/front.ts";
 import { formatDuration, formatSize } from "../../../shared/format.ts";
-import { type Column, formatTable } from "../terminal/table.ts";
+import { alignRight, formatTable } from "../terminal/table.ts";
 
-const NODE_COLUMNS: readonly Column[] = [
-  { title: "REGION" },
-  { title: "NODE" },
-  { title: "PROCESS" },
-  { title: "REGISTRY" },
-  { title: "OPS" },
-  { title: "LOG" },
-];
-const LINK_COLUMNS: readonly Column[] = [
-  { title: "FROM" },
-  { title: "TO" },
-  { title: "ONE WAY", align: "right" },
-  { title: "BANDWIDTH", align: "right" },
-  { title: "STATE" },
-];
-const BALANCER_COLUMNS: readonly Column[] = [{ title: "CLIENTS IN" }, { title: "ADDRESS" }, { title: "LEADS TO" }];
+const NODE_COLUMNS = ["REGION", "NODE", "PROCESS", "REGISTRY", "OPS", "LOG"];
+const LINK_COLUMNS = ["FROM", "TO", alignRight("ONE WAY"), alignRight("BANDWIDTH"), "STATE"];
+const BALANCER_COLUMNS = ["CLIENTS IN", "ADDRESS", "LEADS TO"];
 
 type Link = LabStatus["links"][number];
 

@@ -44,7 +44,7 @@ export async function labUp(options: UpOptions, session: Session): Promise<void>
     if (isDetached && cause instanceof Error) process.send?.({ failed: cause.message });
     if (!(cause instanceof NodeStartError)) throw cause;
     const hint = "read the whole log of the node, which --keep DIR leaves in DIR";
-    throw new CliError({ exitCode: EXIT.failed, what: cause.message, where: undefined, hint });
+    throw new CliError({ exitCode: EXIT.failed, what: cause.message, hint });
   } finally {
     removeLabState(session.environment);
   }

@@ -1,5 +1,5 @@
-import { type Command, Option } from "commander";
-import { examples, type OutputOptions, withOutputOptions } from "../options.ts";
+import { Option } from "commander";
+import { type CliCommand, examples, type OutputOptions, withOutputOptions } from "../options.ts";
 import { CliError, EXIT } from "../terminal/cli-error.ts";
 import { note, printResult } from "../terminal/output.ts";
 import type { Session } from "../terminal/session.ts";
@@ -7,18 +7,15 @@ import type { DrillOptions } from "./drill/drill-command.ts";
 import type { LabControl } from "./lab-control.ts";
 import type { UpOptions } from "./up-options.ts";
 
-export function define(program: Command, session: Session): void {
+export function define(program: CliCommand, session: Session): void {
   const lab = program
     .command("lab")
     .description("Run three regions on this machine, as real processes, on a network that you can break.")
-    .addHelpText(
-      "after",
-      examples([
-        ["meridian lab up", "three regions and a prompt; quit stops them and cleans up"],
-        ["meridian lab up --detach", "return when all are ready; meridian lab down ends it"],
-        ["meridian lab cut eu us && meridian lab heal", "from any terminal"],
-      ]),
-    );
+    .examples([
+      ["meridian lab up", "three regions and a prompt; quit stops them and cleans up"],
+      ["meridian lab up --detach", "return when all are ready; meridian lab down ends it"],
+      ["meridian lab cut eu us && meridian lab heal", "from any terminal"],
+    ]);
   defineUp(lab, session);
   defineDown(lab, session);
   defineStatus(lab, session);
@@ -26,7 +23,7 @@ export function define(program: Command, session: Session): void {
   for (const entry of SUBCOMMANDS) defineSubcommand(lab, session, entry);
 }
 
-function defineUp(lab: Command, session: Session): void {
+function defineUp(lab: CliCommand, session: Session): void {
   withOutputOptions(lab.command("up"))
     .description("Start the lab and stay at its prompt, or return when every node is ready.")
     .option("--regions <names>", "one node each, or several: eu:3,us,ap", "eu,us,ap")
@@ -40,14 +37,11 @@ function defineUp(lab: Command, session: Session): void {
     .option("--keep <folder>", "keep the data in this folder; otherwise it is deleted at the end")
     .option("--port-base <number>", "first port to use; 0 takes any free ones", "5000")
     .addOption(new Option("--background", "how --detach starts the process that stays").hideHelp())
-    .addHelpText(
-      "after",
-      examples([
-        ["meridian lab up", "eu on 5001, us on 5002, ap on 5003"],
-        ["meridian lab up --front", "5201 leads to eu, and to us while eu fails"],
-        ["meridian lab up --detach --keep ./lab-data", "for CI, with the logs kept"],
-      ]),
-    )
+    .examples([
+      ["meridian lab up", "eu on 5001, us on 5002, ap on 5003"],
+      ["meridian lab up --front", "5201 leads to eu, and to us while eu fails"],
+      ["meridian lab up --detach --keep ./lab-data", "for CI, with the logs kept"],
+    ])
     .action(async (options: UpOptions) => {
       if (options.detach === true) {
         const { startDetachedLab } = await import("./lab-detach.ts");
@@ -59,10 +53,10 @@ function defineUp(lab: Command, session: Session): void {
     });
 }
 
-function defineDown(lab: Command, session: Session): void {
+function defineDown(lab: CliCommand, session: Session): void {
   withOutputOptions(lab.command("down"))
     .description("Stop the lab: all of its processes, and no others.")
-    .addHelpText("after", examples([["meridian lab down", "no process, port or file is left behind"]]))
+    .examples([["meridian lab down", "no process, port or file is left behind"]])
     .action(async ({ format, quiet }: OutputOptions) => {
       const control = await runningLab(session);
       await control.down(session.signal);
@@ -71,10 +65,10 @@ function defineDown(lab: Command, session: Session): void {
     });
 }
 
-function defineStatus(lab: Command, session: Session): void {
+function defineStatus(lab: CliCommand, session: Session): void {
   withOutputOptions(lab.command("status"))
     .description("Show which nodes run where, where the clients' addresses lead, and the faults on the links.")
-    .addHelpText("after", examples([["meridian lab status --format json", "addresses, process numbers, links"]]))
+    .examples([["meridian lab status --format json", "addresses, process numbers, links"]])
     .action(async ({ format }: OutputOptions) => {
       const status = await (await runningLab(session)).status(session.signal);
       const { labStatusText } = await import("./lab-status-text.ts");
@@ -82,7 +76,7 @@ function defineStatus(lab: Command, session: Session): void {
     });
 }
 
-function defineDrill(lab: Command, session: Session): void {
+function defineDrill(lab: CliCommand, session: Session): void {
   withOutputOptions(lab.command("drill").argument("<file>"))
     .description(
       "Inject faults under load, and check availability, lost images and time to recover. Starts a lab if none runs.",
@@ -223,13 +217,13 @@ const SUBCOMMANDS: readonly LabSubcommand[] = [
 ];
 
 function defineSubcommand(
-  lab: Command,
+  lab: CliCommand,
   session: Session,
   { verb, form, summary, flags = [], example }: LabSubcommand,
 ): void {
   const command = withOutputOptions(lab.command(`${verb} ${form}`)).description(summary);
   for (const [flag, what] of flags) command.option(flag, what);
-  command.addHelpText("after", examples([example])).action(async () => {
+  command.examples([example]).action(async () => {
     const { format }: OutputOptions = command.opts();
     const given = flags.map(([flag]) => flag).filter((flag) => command.getOptionValueSource(camelCase(flag)) === "cli");
     const done = await (await runningLab(session)).perform([verb, ...command.args, ...given], session.signal);
@@ -250,7 +244,6 @@ async function runningLab(session: Session): Promise<LabControl> {
   throw new CliError({
     exitCode: EXIT.unreachable,
     what: "no lab is running",
-    where: undefined,
     hint: "meridian lab up --detach starts one",
   });
 }

@@ -1,4 +1,4 @@
-import { type Command, InvalidArgumentError, Option } from "commander";
+import { InvalidArgumentError, Option } from "commander";
 import { formatDuration, formatSize, pluralize } from "../../../shared/format.ts";
 import { alertSentence } from "../../../shared/status/alert.ts";
 import { certificateAlerts } from "../../../shared/status/certificates.ts";
@@ -7,8 +7,8 @@ import { findCredentials } from "../../platform/registry-client/auth/docker-conf
 import { RemoteError } from "../../platform/registry-client/remote-error.ts";
 import { SAMPLE_BYTES_MAX } from "../images/sample-image.ts";
 import {
+  type CliCommand,
   durationOf,
-  examples,
   type HttpOptions,
   type OutputOptions,
   withHttpOptions,
@@ -36,7 +36,7 @@ const WAIT_MS = 30_000;
 /** More than nginx takes by default, which is 1 MiB. */
 const LAYER_BYTES = 2 * 1024 * 1024;
 
-export function define(program: Command, session: Session): void {
+export function define(program: CliCommand, session: Session): void {
   withHttpOptions(withOutputOptions(program.command("probe").argument("<repository>", "HOST/REPOSITORY")), IDLE_MS)
     .description(
       "Try a name as a client would: TLS, login, uploads, a range, a manifest, its arrival in each region and a pull. Names the node that answered, and the mistakes of proxies and certificates. It pushes one image under a random tag and removes it again, so use a repository of its own.",
@@ -56,14 +56,11 @@ export function define(program: Command, session: Session): void {
         .argParser(sizeOf)
         .default(LAYER_BYTES, formatSize(LAYER_BYTES)),
     )
-    .addHelpText(
-      "after",
-      examples([
-        ["meridian probe registry.example.com/probe", "every step once"],
-        ["meridian probe registry.example.com/probe --size 1GiB", "finds a higher limit on bodies"],
-        ["meridian probe registry.example.com/probe --watch 5m", "meanwhile: meridian members drain NODE"],
-      ]),
-    )
+    .examples([
+      ["meridian probe registry.example.com/probe", "every step once"],
+      ["meridian probe registry.example.com/probe --size 1GiB", "finds a higher limit on bodies"],
+      ["meridian probe registry.example.com/probe --watch 5m", "meanwhile: meridian members drain NODE"],
+    ])
     .action(async (text: string, options: ProbeOptions) => await probe(text, options, session));
 }
 

@@ -1,6 +1,6 @@
 /** The results of a probe, as `--format json` has them, and as lines for people. */
 import { formatDuration } from "../../../shared/format.ts";
-import { safeText } from "../terminal/table.ts";
+import { formatLines } from "../terminal/table.ts";
 
 export type StepName =
   | "tls"
@@ -43,5 +43,5 @@ export function stepText({ step, result, nodes, tookMs, detail, where, hint }: S
     ...(where === undefined ? [] : [`${indent}where: ${where}`]),
     ...(hint === undefined ? [] : [`${indent}try:   ${hint}`]),
   ];
-  return lines.map((line) => `${safeText(line)}\n`).join("");
+  return formatLines(lines);
 }

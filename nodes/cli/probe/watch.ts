@@ -6,7 +6,7 @@
 import { setMaxListeners } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";
 import { formatDuration, pluralize } from "../../../shared/format.ts";
-import { safeText } from "../terminal/table.ts";
+import { formatLines, safeText } from "../terminal/table.ts";
 import { errorOf } from "./clean-up.ts";
 import { HEALTH_PATH } from "./diagnose.ts";
 import { type Access, ProbeClient, responderOf } from "./probe-client.ts";
@@ -146,7 +146,7 @@ export function watchedText({
     }),
     ...(moves.length === 0 ? ["clients did not move"] : moves.map(failoverText)),
   ];
-  return lines.map((line) => `${safeText(line)}\n`).join("");
+  return formatLines(lines);
 }
 
 function failoverText({ from, to, atMs, after, tookMs }: Failover): string {

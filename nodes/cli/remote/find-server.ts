@@ -1,10 +1,34 @@
+import type { InputOf, JsonEndpoint, ResponseOf } from "../../../shared/api/endpoint.ts";
 import type { ServerOptions } from "../options.ts";
+import { printResult } from "../terminal/output.ts";
 import type { Session } from "../terminal/session.ts";
 import { type HttpSettings, httpClientFor, resolveServer } from "./connect.ts";
 import { ManagementClient } from "./management-client.ts";
+import { findImage, type RegistryImage } from "./registry-image.ts";
 
 /** Returns the management API of the node to ask when a command names no image. */
 export async function findServer(options: ServerOptions & HttpSettings, session: Session): Promise<ManagementClient> {
   const base = await resolveServer(options.server, options, session);
   return new ManagementClient(base, httpClientFor(options, session), options.node);
+}
+
+/** Makes one API call and prints the response. `textOf` renders it for the table format. */
+export async function printCall<Of extends JsonEndpoint>(
+  session: Session,
+  options: ServerOptions,
+  [endpoint, input]: readonly [Of, NoInfer<InputOf<Of>>],
+  textOf: (value: ResponseOf<Of>) => string,
+): Promise<ResponseOf<Of>> {
+  const value = await (await findServer(options, session)).request<Of>(endpoint, input, session.signal);
+  await printResult(session, options.format, { value, text: textOf(value) });
+  return value;
+}
+
+export type ManagedImage = { readonly client: ManagementClient; readonly image: RegistryImage };
+
+/** Finds an image, and the management API of its host. @throws {CliError} usage, when `text` names no image. */
+export async function findManagedImage(text: string, options: HttpSettings, session: Session): Promise<ManagedImage> {
+  const http = httpClientFor(options, session);
+  const image = await findImage(text, options, session, http);
+  return { client: new ManagementClient(image.client.base, http), image };
 }

@@ -18,6 +18,7 @@ import {
   type ResponseOf,
 } from "../../../shared/api/endpoint.ts";
 import { PROGRESS_TYPE } from "../../../shared/api/progress.ts";
+import { type HistoryJson, REPOSITORIES_API } from "../../../shared/api/repositories.ts";
 import { tryParseJson } from "../../../shared/encoding/try-parse-json.ts";
 import type { HttpSender } from "../../platform/registry-client/client.ts";
 import { displayUrl, type HttpRequest, type HttpResponse } from "../../platform/registry-client/http/message.ts";
@@ -140,6 +141,10 @@ export class ManagementClient {
     return await this.request(CLUSTER_API.lag, {}, signal);
   }
 
+  async history(name: string, tag: string, signal: AbortSignal): Promise<HistoryJson> {
+    return await this.request(REPOSITORIES_API.history, { params: { name, tag } }, signal);
+  }
+
   async changeMember(
     change: MemberChangeRequestJson,
     signal: AbortSignal,
@@ -149,6 +154,16 @@ export class ManagementClient {
     const once = change.action === "leave" ? { attemptsMax: 1 } : {};
     return await this.request(CLUSTER_API.changeMember, { json: change, ...once, ...options }, signal);
   }
+}
+
+/** Reads a paginated list to its end. `last` is the previous page's `next`. */
+export async function readAllPages<Page extends { readonly next?: string }>(
+  read: (last: string | undefined) => Promise<Page>,
+): Promise<readonly Page[]> {
+  const pages: Page[] = [];
+  do pages.push(await read(pages.at(-1)?.next));
+  while (pages.at(-1)?.next !== undefined);
+  return pages;
 }
 
 function badResponseError(url: URL): CliError {

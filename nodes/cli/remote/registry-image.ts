@@ -147,7 +147,6 @@ function parseName(text: string): ImageName {
     throw new CliError({
       exitCode: EXIT.usage,
       what: cause.message,
-      where: undefined,
       hint: "write HOST:PORT/NAME:TAG, such as 127.0.0.1:5001/hello:v1",
       cause,
     });

@@ -1,5 +1,4 @@
 /** Completes the short digests that `history` prints. */
-import { REPOSITORIES_API } from "../../../shared/api/repositories.ts";
 import { type Digest, hexOf, isDigest } from "../../../shared/oci/digest.ts";
 import { isTag, type RepositoryName, type Tag } from "../../../shared/oci/reference.ts";
 import type { RegistryHttpClient } from "../../platform/registry-client/client.ts";
@@ -31,7 +30,7 @@ export async function expandDigest(
   await forEachAbortable(tags, signal, async (each, limit) => {
     const history = await unlessFailing(
       [EXIT.notFound, EXIT.denied, EXIT.failed],
-      management.request(REPOSITORIES_API.history, { params: { name: repo, tag: each } }, limit),
+      management.history(repo, each, limit),
     );
     if (history === undefined) known.add((await registry.resolve(repo, byTag(each), limit)).digest);
     for (const { from = "", to = "" } of history?.moves ?? []) known.add(from).add(to);

@@ -22,7 +22,7 @@ export type CliFailure = {
   /** What happened, as a sentence without a full stop. */
   readonly what: string;
   /** The address, file or image it happened at. */
-  readonly where: string | undefined;
+  readonly where?: string | undefined;
   /** What the person can do about it; a command to type where there is one. */
   readonly hint: string;
   readonly cause?: unknown;
@@ -45,7 +45,7 @@ export class CliError extends Error {
 
 /** An invalid command line or input, with no location to report. */
 export function usageError(what: string, hint: string): CliError {
-  return new CliError({ exitCode: EXIT.usage, what, where: undefined, hint });
+  return new CliError({ exitCode: EXIT.usage, what, hint });
 }
 
 export type UserError = CliError | RemoteError;

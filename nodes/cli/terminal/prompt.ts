@@ -15,12 +15,7 @@ export function isInteractive(session: Session): boolean {
 export async function confirm(session: Session, question: string, isConfirmed: boolean | undefined): Promise<void> {
   if (isConfirmed === true || !isInteractive(session)) return;
   if (/^y(?:es)?$/i.test((await askLine(session, `${question} [y/N] `)).trim())) return;
-  throw new CliError({
-    exitCode: EXIT.failed,
-    what: "cancelled; nothing was changed",
-    where: undefined,
-    hint: "answer y, or add --yes",
-  });
+  throw new CliError({ exitCode: EXIT.failed, what: "cancelled; nothing was changed", hint: "answer y, or add --yes" });
 }
 
 /** Returns the next line of input, or the empty string when the input ends first. */

@@ -3,15 +3,26 @@ import { safeText } from "../../../shared/format.ts";
 
 export { safeText };
 
-export type Alignment = "left" | "right";
-export type Column = { readonly title: string; readonly align?: Alignment };
+type AlignedColumn = { readonly title: string; readonly align?: "right" };
+/** A bare title is a left-aligned column. */
+export type Column = string | AlignedColumn;
 
 const GAP = "  ";
 /** Longer cells are truncated; `--format json` shows them in full. */
 const CELL_LENGTH_MAX = 100;
 
+export function alignRight(title: string): Column {
+  return { title, align: "right" };
+}
+
+/** Makes each line safe for a terminal, and ends it with a newline. */
+export function formatLines(lines: readonly string[]): string {
+  return lines.map((line) => `${safeText(line)}\n`).join("");
+}
+
 /** The lines of a table, titles first; every line ends in a newline. */
-export function formatTable(columns: readonly Column[], rows: readonly (readonly string[])[]): string {
+export function formatTable(header: readonly Column[], rows: readonly (readonly string[])[]): string {
+  const columns = header.map((column) => (typeof column === "string" ? { title: column } : column));
   const cells = [columns.map(({ title }) => title), ...rows.map((row) => columns.map((_, at) => cellOf(row[at])))];
   const widths = columns.map((_, at) => Math.max(...cells.map((row) => (row[at] ?? "").length)));
   return cells.map((row) => `${formatRow(row, columns, widths)}\n`).join("");
@@ -23,7 +34,7 @@ function cellOf(text: string | undefined): string {
   return cell.length > CELL_LENGTH_MAX ? `${cell.slice(0, CELL_LENGTH_MAX - 1)}…` : cell;
 }
 
-function formatRow(row: readonly string[], columns: readonly Column[], widths: readonly number[]): string {
+function formatRow(row: readonly string[], columns: readonly AlignedColumn[], widths: readonly number[]): string {
   return row
     .map((cell, at) => (columns[at]?.align === "right" ? cell.padStart(widths[at] ?? 0) : cell.padEnd(widths[at] ?? 0)))
     .join(GAP)

@@ -1,21 +1,21 @@
-import { type Command, InvalidArgumentError } from "commander";
+import { InvalidArgumentError } from "commander";
 import { ACCOUNTS_API, type GrantJson } from "../../../../shared/api/accounts.ts";
 import { grantName } from "../../../../shared/auth/account.ts";
 import { PERMISSIONS, type Permission } from "../../../../shared/auth/caller.ts";
 import { granteeOf, groupIn } from "../../../../shared/auth/group.ts";
 import { Permissions } from "../../../../shared/auth/permissions.ts";
-import type { ServerOptions } from "../../options.ts";
-import { findServer } from "../../remote/find-server.ts";
+import type { CliCommand, ServerOptions } from "../../options.ts";
+import { findServer, printCall } from "../../remote/find-server.ts";
 import { CliError, EXIT } from "../../terminal/cli-error.ts";
 import { printResult, warn } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
-import { safeText } from "../../terminal/table.ts";
-import { addExamples, apiCommand, printCall, tableOf } from "./api-command.ts";
+import { formatTable, safeText } from "../../terminal/table.ts";
+import { addExamples, apiCommand } from "./api-command.ts";
 
 const WHO = "an account, group:NAME, or anonymous";
 const PERMISSIONS_HELP = `some of ${PERMISSIONS.join(",")}`;
 
-export function define(program: Command, session: Session): void {
+export function define(program: CliCommand, session: Session): void {
   const access = program
     .command("access")
     .description(
@@ -59,7 +59,7 @@ export function define(program: Command, session: Session): void {
   ]);
 }
 
-function defineChange(access: Command, session: Session, action: "grant" | "revoke", description: string): void {
+function defineChange(access: CliCommand, session: Session, action: "grant" | "revoke", description: string): void {
   apiCommand(access, action, description)
     .argument("<who>", WHO)
     .argument("<rights>", PERMISSIONS_HELP, parsePermissions)
@@ -87,7 +87,7 @@ function defineChange(access: Command, session: Session, action: "grant" | "revo
     });
 }
 
-function defineTest(access: Command, session: Session): void {
+function defineTest(access: CliCommand, session: Session): void {
   apiCommand(access, "test", "Show what an account may do in a repository, and by which grant.")
     .argument("<who>", WHO)
     .argument("<rights>", `${PERMISSIONS_HELP}; exits with 4 unless it has them all`, parsePermissions)
@@ -95,7 +95,7 @@ function defineTest(access: Command, session: Session): void {
     .action(async (who: string, wanted: Permission[], repository: string, options: ServerOptions) => {
       const call = [ACCOUNTS_API.testAccess, { query: { who, repository } }] as const;
       const outcome = await printCall(session, options, call, ({ rights }) =>
-        tableOf(
+        formatTable(
           ["RIGHT", "ALLOWED", "BY GRANT"],
           rights.map(({ right, allowed, grant }) => [
             right,
@@ -110,12 +110,7 @@ function defineTest(access: Command, session: Session): void {
         .join(",");
       if (missing === "") return;
       const hint = `meridian access list ${who}`;
-      throw new CliError({
-        exitCode: EXIT.denied,
-        what: `${who} lacks ${missing} on ${repository}`,
-        where: undefined,
-        hint,
-      });
+      throw new CliError({ exitCode: EXIT.denied, what: `${who} lacks ${missing} on ${repository}`, hint });
     });
 }
 
@@ -127,7 +122,7 @@ function parsePermissions(text: string): Permission[] {
 }
 
 function grantsTable(grants: readonly GrantJson[]): string {
-  return tableOf(["WHO", "RIGHTS", "REPOSITORIES"], grants.map(cellsOf));
+  return formatTable(["WHO", "RIGHTS", "REPOSITORIES"], grants.map(cellsOf));
 }
 
 function cellsOf({ who, rights, match }: GrantJson): readonly string[] {

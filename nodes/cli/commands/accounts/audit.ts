@@ -1,12 +1,12 @@
-import type { Command } from "commander";
 import { ACCOUNTS_API } from "../../../../shared/api/accounts.ts";
-import { examples, type ServerOptions } from "../../options.ts";
+import type { CliCommand, ServerOptions } from "../../options.ts";
+import { printCall } from "../../remote/find-server.ts";
 import { note } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
-import { safeText } from "../../terminal/table.ts";
-import { apiCommand, printCall, tableOf } from "./api-command.ts";
+import { formatTable, safeText } from "../../terminal/table.ts";
+import { apiCommand } from "./api-command.ts";
 
-export function define(program: Command, session: Session): void {
+export function define(program: CliCommand, session: Session): void {
   apiCommand(
     program,
     "audit",
@@ -14,11 +14,11 @@ export function define(program: Command, session: Session): void {
   )
     .option("-n, --limit <count>", "number of entries", "100")
     .option("--after <id>", "continue where an earlier page ended")
-    .addHelpText("after", examples([["meridian audit -n 20", "the last 20 changes"]]))
+    .examples([["meridian audit -n 20", "the last 20 changes"]])
     .action(async (options: ServerOptions & { readonly limit: string; readonly after?: string }) => {
       const call = [ACCOUNTS_API.audit, { query: { n: options.limit, last: options.after } }] as const;
       const { next } = await printCall(session, options, call, ({ entries }) =>
-        tableOf(
+        formatTable(
           ["WHEN", "NODE", "ACTOR", "ACTION", "SUBJECT", "DETAIL"],
           entries.map(({ at, node, actor, action, subject, detail = "" }) => [
             at,

@@ -1,12 +1,12 @@
-import type { Command } from "commander";
 import { GROUPS_API } from "../../../../shared/api/groups.ts";
-import type { ServerOptions } from "../../options.ts";
+import type { CliCommand, ServerOptions } from "../../options.ts";
+import { printCall } from "../../remote/find-server.ts";
 import { warn } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
-import { safeText } from "../../terminal/table.ts";
-import { addExamples, apiCommand, printCall, tableOf } from "./api-command.ts";
+import { formatTable, safeText } from "../../terminal/table.ts";
+import { addExamples, apiCommand } from "./api-command.ts";
 
-export function define(program: Command, session: Session): void {
+export function define(program: CliCommand, session: Session): void {
   const parent = program
     .command("group")
     .description("Manage groups of accounts. What is granted to group:NAME holds for all its members.");
@@ -22,7 +22,7 @@ export function define(program: Command, session: Session): void {
   apiCommand(parent, "list", "List the groups, including those of single sign-on.").action(
     async (options: ServerOptions) => {
       await printCall(session, options, [GROUPS_API.list, {}], ({ groups }) =>
-        tableOf(
+        formatTable(
           ["NAME", "KIND", "MEMBERS"],
           groups.map(({ name, kind, members }) => [name, kind, members.join(", ")]),
         ),

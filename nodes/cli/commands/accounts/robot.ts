@@ -1,12 +1,13 @@
-import { type Command, Option } from "commander";
+import { Option } from "commander";
 import { ACCOUNTS_API, ROBOT_LIFETIME_MS_DEFAULT, ROBOT_OVERLAP_MS_DEFAULT } from "../../../../shared/api/accounts.ts";
-import { durationOf, type ServerOptions } from "../../options.ts";
+import { type CliCommand, durationOf, type ServerOptions } from "../../options.ts";
+import { printCall } from "../../remote/find-server.ts";
 import { note } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
-import { safeText } from "../../terminal/table.ts";
-import { addExamples, apiCommand, defineRemove, printCall, tableOf } from "./api-command.ts";
+import { formatTable, safeText } from "../../terminal/table.ts";
+import { addExamples, apiCommand, defineRemove } from "./api-command.ts";
 
-export function define(program: Command, session: Session): void {
+export function define(program: CliCommand, session: Session): void {
   const robot = program
     .command("robot")
     .description("Manage accounts for programs. A robot logs in with its name, and its token as the password.");
@@ -16,19 +17,15 @@ export function define(program: Command, session: Session): void {
     .option("--within <glob>", "confine it to a team's repositories; default for a team's administrator: the team's")
     .action(async (name: string, options: ServerOptions & { readonly expires: number; readonly within?: string }) => {
       const json = { name, expiresInMs: options.expires, within: options.within };
-      const { expires = "", within } = await printCall(
-        session,
-        options,
-        [ACCOUNTS_API.addRobot, { json }],
-        ({ token }) => `${safeText(token)}\n`,
-      );
+      const call = [ACCOUNTS_API.addRobot, { json }] as const;
+      const { expires = "", within } = await printCall(session, options, call, tokenLine);
       note(session, options.quiet, `this token of ${name} is not shown again; it expires ${safeText(expires)}`);
       if (within !== undefined) note(session, options.quiet, `it can be granted rights within ${safeText(within)}`);
     });
 
   apiCommand(robot, "list", "List the robots, and when their tokens expire.").action(async (options: ServerOptions) => {
     await printCall(session, options, [ACCOUNTS_API.robots, {}], ({ robots }) =>
-      tableOf(
+      formatTable(
         ["NAME", "EXPIRES", "STATE", "WITHIN"],
         robots.map(({ name, expires = "", within = "" }) => [
           name,
@@ -52,7 +49,7 @@ export function define(program: Command, session: Session): void {
   ]);
 }
 
-function defineRenew(robot: Command, session: Session): void {
+function defineRenew(robot: CliCommand, session: Session): void {
   apiCommand(robot, "renew <name>", "Give a robot a new token, and print it. The robot keeps its grants.")
     .addOption(expiresOption())
     .addOption(
@@ -62,16 +59,16 @@ function defineRenew(robot: Command, session: Session): void {
     )
     .action(async (name: string, options: ServerOptions & { readonly expires: number; readonly overlap: number }) => {
       const json = { expiresInMs: options.expires, overlapMs: options.overlap };
-      const { expires = "", overlapEnds } = await printCall(
-        session,
-        options,
-        [ACCOUNTS_API.renewRobot, { params: { account: name }, json }],
-        ({ token }) => `${safeText(token)}\n`,
-      );
+      const call = [ACCOUNTS_API.renewRobot, { params: { account: name }, json }] as const;
+      const { expires = "", overlapEnds } = await printCall(session, options, call, tokenLine);
       const earlier = overlapEnds === undefined ? "no longer works" : `works until ${safeText(overlapEnds)}`;
       note(session, options.quiet, `this token of ${name} is not shown again; it expires ${safeText(expires)}`);
       note(session, options.quiet, `the old token ${earlier}`);
     });
+}
+
+function tokenLine({ token }: { readonly token: string }): string {
+  return `${safeText(token)}\n`;
 }
 
 function expiresOption(): Option {

@@ -1,16 +1,17 @@
-import type { Command } from "commander";
 import { ACCOUNTS_API } from "../../../../shared/api/accounts.ts";
-import type { ServerOptions } from "../../options.ts";
+import type { CliCommand, ServerOptions } from "../../options.ts";
+import { printCall } from "../../remote/find-server.ts";
 import { note } from "../../terminal/output.ts";
 import { readNewPassword } from "../../terminal/password.ts";
 import type { Session } from "../../terminal/session.ts";
-import { addExamples, apiCommand, defineRemove, printCall, tableOf } from "./api-command.ts";
+import { formatTable } from "../../terminal/table.ts";
+import { addExamples, apiCommand, defineRemove } from "./api-command.ts";
 
 type PasswordOptions = ServerOptions & { readonly passwordStdin?: true };
 
 const FROM_STDIN = ["--password-stdin", "read the password from standard input instead of asking"] as const;
 
-export function define(program: Command, session: Session): void {
+export function define(program: CliCommand, session: Session): void {
   const user = program
     .command("user")
     .description("Manage the users of the cluster. They are the same in every region.");
@@ -28,7 +29,7 @@ export function define(program: Command, session: Session): void {
     "List the users, including those of htpasswd files and OIDC rules, and people of single sign-on.",
   ).action(async (options: ServerOptions) => {
     await printCall(session, options, [ACCOUNTS_API.users, {}], ({ users, people = [] }) =>
-      tableOf(
+      formatTable(
         ["NAME", "KIND", ...(people.length === 0 ? [] : ["LOGINS", "LAST LOGIN", "SUBJECT"])],
         [
           ...users.map(({ name, kind }) => [name, kind]),

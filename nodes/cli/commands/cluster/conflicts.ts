@@ -1,7 +1,7 @@
-import type { Command } from "commander";
 import { type ConflictsJson, REPOSITORIES_API } from "../../../../shared/api/repositories.ts";
-import { examples, type ServerOptions, withHttpOptions, withOutputOptions, withServerOption } from "../../options.ts";
+import { type CliCommand, type ServerOptions, serverCommand } from "../../options.ts";
 import { findServer } from "../../remote/find-server.ts";
+import { readAllPages } from "../../remote/management-client.ts";
 import { note, printResult } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
 import { formatTable } from "../../terminal/table.ts";
@@ -10,30 +10,23 @@ import { DIGEST_LENGTH } from "../images/history.ts";
 type Conflict = ConflictsJson["conflicts"][number];
 type OverriddenDelete = NonNullable<ConflictsJson["overruledDeletes"]>[number];
 
-const COLUMNS = ["IMAGE", "OUTCOME", "DIGEST", "REGION", "BY", "WHEN"].map((title) => ({ title }));
+const COLUMNS = ["IMAGE", "OUTCOME", "DIGEST", "REGION", "BY", "WHEN"];
 
-export function define(program: Command, session: Session): void {
-  withServerOption(withHttpOptions(withOutputOptions(program.command("conflicts"))))
+export function define(program: CliCommand, session: Session): void {
+  serverCommand(program, "conflicts")
     .description("List the tags that were moved in two places at once, and the deletes that lost against a tag.")
-    .addHelpText(
-      "after",
-      examples([
-        ["meridian conflicts", "after a partition has healed"],
-        ["meridian tag shop/api@sha256:5cc7c8a97e51 v1", "settles one, in favour of this digest"],
-        ["meridian tag shop/api:v1 v1", "accepts that a delete was overruled"],
-      ]),
-    )
+    .examples([
+      ["meridian conflicts", "after a partition has healed"],
+      ["meridian tag shop/api@sha256:5cc7c8a97e51 v1", "settles one, in favour of this digest"],
+      ["meridian tag shop/api:v1 v1", "accepts that a delete was overruled"],
+    ])
     .action(async (options: ServerOptions) => {
       const client = await findServer(options, session);
-      const conflicts: Conflict[] = [];
-      const overruledDeletes: OverriddenDelete[] = [];
-      let last: string | undefined;
-      do {
-        const page = await client.request(REPOSITORIES_API.conflicts, { query: { last } }, session.signal);
-        conflicts.push(...page.conflicts);
-        overruledDeletes.push(...(page.overruledDeletes ?? []));
-        last = page.next;
-      } while (last !== undefined);
+      const pages = await readAllPages((last) =>
+        client.request(REPOSITORIES_API.conflicts, { query: { last } }, session.signal),
+      );
+      const conflicts = pages.flatMap((page) => page.conflicts);
+      const overruledDeletes = pages.flatMap((page) => page.overruledDeletes ?? []);
 
       const rows = [...conflicts.flatMap(rowsOf), ...overruledDeletes.map(rowOfDelete)];
       if (rows.length === 0) note(session, options.quiet, "no conflicts");

@@ -1,11 +1,11 @@
 import { setTimeout as sleep } from "node:timers/promises";
-import { type Command, Option } from "commander";
+import { Option } from "commander";
 import { createParser, type EventSourceMessage } from "eventsource-parser";
 import { LRUCache } from "lru-cache";
 import { Check } from "typebox/schema";
 
 import { EVENT_TYPES, EVENTS_API, type EventJson, EventSchema } from "../../../../shared/api/events.ts";
-import { examples, type ServerOptions, withHttpOptions, withNodeOptions, withOutputOptions } from "../../options.ts";
+import { type CliCommand, httpCommand, type ServerOptions, withNodeOptions } from "../../options.ts";
 import { findServer } from "../../remote/find-server.ts";
 import { EXIT, hasExitCode } from "../../terminal/cli-error.ts";
 import { note, printRecord } from "../../terminal/output.ts";
@@ -24,8 +24,8 @@ type EventsOptions = ServerOptions & {
   readonly match?: string;
 };
 
-export function define(program: Command, session: Session): void {
-  withNodeOptions(withHttpOptions(withOutputOptions(program.command("events"))))
+export function define(program: CliCommand, session: Session): void {
+  withNodeOptions(httpCommand(program, "events"))
     .description("Print pushes, deletes, tag moves, conflicts, scans and outages, one per line.")
     .option("-f, --follow", "keep printing new events, and reconnect when the node goes away")
     .option("--since <duration>", "begin this long ago (default: 1h, or now with --follow)")
@@ -36,13 +36,10 @@ export function define(program: Command, session: Session): void {
         "follow",
       ),
     )
-    .addHelpText(
-      "after",
-      examples([
-        ["meridian events --follow", "as they happen"],
-        ["meridian events --since 24h --match 'prod/**' --format json", "a CloudEvent on each line"],
-      ]),
-    )
+    .examples([
+      ["meridian events --follow", "as they happen"],
+      ["meridian events --since 24h --match 'prod/**' --format json", "a CloudEvent on each line"],
+    ])
     .action(async (options: EventsOptions) => await printEvents(options, session));
 }
 

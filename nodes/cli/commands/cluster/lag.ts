@@ -1,23 +1,19 @@
-import type { Command } from "commander";
-import type { LagJson } from "../../../../shared/api/cluster.ts";
+import { CLUSTER_API, type LagJson } from "../../../../shared/api/cluster.ts";
 import { formatDuration, formatSize } from "../../../../shared/format.ts";
 
-import { examples, type ServerOptions, withHttpOptions, withOutputOptions, withServerOption } from "../../options.ts";
-import { findServer } from "../../remote/find-server.ts";
-import { printResult } from "../../terminal/output.ts";
+import { type CliCommand, type ServerOptions, serverCommand } from "../../options.ts";
+import { printCall } from "../../remote/find-server.ts";
 import type { Session } from "../../terminal/session.ts";
 import { formatTable } from "../../terminal/table.ts";
 
-export function define(program: Command, session: Session): void {
-  withServerOption(withHttpOptions(withOutputOptions(program.command("lag"))))
+export function define(program: CliCommand, session: Session): void {
+  serverCommand(program, "lag")
     .description(
       "Show how far each node (column) is behind the others (rows): age and number of changes it lacks, plus bytes of layers still to copy.",
     )
-    .addHelpText("after", examples([["meridian lag", "✗ where one cannot reach the other"]]))
+    .examples([["meridian lag", "✗ where one cannot reach the other"]])
     .action(async (options: ServerOptions) => {
-      const client = await findServer(options, session);
-      const lag = await client.lag(session.signal);
-      await printResult(session, options.format, { value: lag, text: lagText(lag) });
+      await printCall(session, options, [CLUSTER_API.lag, {}], lagText);
     });
 }
 
@@ -26,7 +22,7 @@ type LagEntry = LagJson["entries"][number];
 export function lagText({ entries }: LagJson): string {
   const nodes = [...new Set(entries.flatMap(({ source, target }) => [target, source]))];
   if (nodes.length === 0) return "this is the only node, so nothing lags\n";
-  const columns = [{ title: "from\\to" }, ...nodes.map((title) => ({ title }))];
+  const columns = ["from\\to", ...nodes];
   const rows = nodes.map((source) => [
     source,
     ...nodes.map((target) => cellOf(entries.find((entry) => entry.source === source && entry.target === target))),

@@ -1,35 +1,24 @@
-import type { Command } from "commander";
 import { REPLICATION_API, type ReplicationJson } from "../../../../shared/api/replication.ts";
 import { formatSize } from "../../../../shared/format.ts";
 import { formatForApi } from "../../../../shared/oci/image-name.ts";
 import { alertSentence } from "../../../../shared/status/alert.ts";
 import { describeCopies } from "../../../../shared/status/image-alerts.ts";
 import { neverAnsweredAlert } from "../../../../shared/status/member-alerts.ts";
-import { examples, type HttpOptions, type OutputOptions, withHttpOptions, withOutputOptions } from "../../options.ts";
-import { findManagedImage } from "../../remote/managed-image.ts";
+import { type CliCommand, type HttpOptions, httpCommand, type OutputOptions } from "../../options.ts";
+import { findManagedImage } from "../../remote/find-server.ts";
 import { CliError, EXIT } from "../../terminal/cli-error.ts";
 import { printResult } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
-import { type Column, formatTable, safeText } from "../../terminal/table.ts";
+import { alignRight, formatTable, safeText } from "../../terminal/table.ts";
 
-const COLUMNS: readonly Column[] = [
-  { title: "REGION" },
-  { title: "STATE" },
-  { title: "PARTS LEFT", align: "right" },
-  { title: "BYTES LEFT", align: "right" },
-  { title: "OF", align: "right" },
-  { title: "WHY" },
-];
+const COLUMNS = ["REGION", "STATE", ...["PARTS LEFT", "BYTES LEFT", "OF"].map(alignRight), "WHY"];
 
-export function define(program: Command, session: Session): void {
-  withHttpOptions(withOutputOptions(program.command("replication").argument("<image>")))
+export function define(program: CliCommand, session: Session): void {
+  httpCommand(program, "replication <image>")
     .description(
       "Show which regions have an image: known (tag and manifest), pullable (every layer can be pulled there) or resident (every layer is stored there).",
     )
-    .addHelpText(
-      "after",
-      examples([["meridian replication 127.0.0.1:5001/hello:v1", "asked in eu, about all regions"]]),
-    )
+    .examples([["meridian replication 127.0.0.1:5001/hello:v1", "asked in eu, about all regions"]])
     .action(async (text: string, options: OutputOptions & HttpOptions) => {
       const { client, image } = await findManagedImage(text, options, session);
       const query = { image: formatForApi(image.name) };

@@ -1,4 +1,3 @@
-import type { Command } from "commander";
 import type { ClusterJson, LagJson, MemberJson, ScrubJson } from "../../../../shared/api/cluster.ts";
 import { REPOSITORIES_API } from "../../../../shared/api/repositories.ts";
 import { formatDuration, formatSize } from "../../../../shared/format.ts";
@@ -6,13 +5,13 @@ import { alertsOf, type ClusterFacts, CONFLICTS_QUERY } from "../../../../shared
 import { isGone, linkLabel } from "../../../../shared/status/members.ts";
 import { lastErrorOf } from "../../../../shared/status/node-alerts.ts";
 import { NOT_MEASURED } from "../../../../shared/status/throughput.ts";
-import { examples, type ServerOptions, withHttpOptions, withNodeOptions, withOutputOptions } from "../../options.ts";
+import { type CliCommand, httpCommand, type ServerOptions, withNodeOptions } from "../../options.ts";
 import { findServer } from "../../remote/find-server.ts";
 import type { ManagementClient } from "../../remote/management-client.ts";
 import { ObservedCertificates } from "../../remote/observed-certificates.ts";
 import { printResult } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
-import { type Column, formatTable, safeText } from "../../terminal/table.ts";
+import { alignRight, formatTable, safeText } from "../../terminal/table.ts";
 import { alertsText } from "../alerts-text.ts";
 import { copiesText } from "../copies-text.ts";
 import { stateLine, uploadsLine } from "../gc/gc-text.ts";
@@ -20,30 +19,24 @@ import { stateLine, uploadsLine } from "../gc/gc-text.ts";
 const IMAGES_LISTED = 5;
 const HASH_DIGITS = 8;
 const CONFLICTS_TIMEOUT_MS = 5_000;
-const COLUMNS: readonly Column[] = [
-  { title: "REGION" },
-  { title: "NODE" },
-  { title: "STATE" },
-  { title: "RTT", align: "right" },
-  { title: "LAG", align: "right" },
-  { title: "REPOSITORIES", align: "right" },
-  { title: "TAGS", align: "right" },
-  { title: "CONTENT" },
-  { title: "UPTIME", align: "right" },
-  { title: "THROUGHPUT" },
+const COLUMNS = [
+  "REGION",
+  "NODE",
+  "STATE",
+  ...["RTT", "LAG", "REPOSITORIES", "TAGS"].map(alignRight),
+  "CONTENT",
+  alignRight("UPTIME"),
+  "THROUGHPUT",
 ];
 
-export function define(program: Command, session: Session): void {
-  withNodeOptions(withHttpOptions(withOutputOptions(program.command("status"))))
+export function define(program: CliCommand, session: Session): void {
+  withNodeOptions(httpCommand(program, "status"))
     .description("The cluster at a glance, as one node sees it. Equal CONTENT means equal tags and manifests.")
     .option("--verbose", "also list the node's background workers: state, backlog and last error")
-    .addHelpText(
-      "after",
-      examples([
-        ["meridian status", "the lab's, if one is running"],
-        ["meridian status --node us-1", "as us-1 sees it"],
-      ]),
-    )
+    .examples([
+      ["meridian status", "the lab's, if one is running"],
+      ["meridian status --node us-1", "as us-1 sees it"],
+    ])
     .action(async (options: ServerOptions & { readonly verbose?: true }) => {
       const observed = new ObservedCertificates();
       const client = await findServer({ ...options, onCertificate: observed.onCertificate }, session);
@@ -133,13 +126,7 @@ function formatCount(count: number | undefined): string {
   return count === undefined ? "" : String(count);
 }
 
-const WORKER_COLUMNS: readonly Column[] = [
-  { title: "WORKER" },
-  { title: "STATE" },
-  { title: "BACKLOG", align: "right" },
-  { title: "FAILED AT" },
-  { title: "LAST ERROR" },
-];
+const WORKER_COLUMNS = ["WORKER", "STATE", alignRight("BACKLOG"), "FAILED AT", "LAST ERROR"];
 
 export function workersTable({ node, workers }: ClusterJson): string {
   if (workers === undefined) return `\n${safeText(node)} runs a release that does not report its workers\n`;

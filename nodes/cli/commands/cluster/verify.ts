@@ -1,10 +1,9 @@
-import type { Command } from "commander";
 import { type StoreCheckJson, VERIFY_API, type VerifyOutcomeJson } from "../../../../shared/api/verify.ts";
 import { formatDuration, pluralize } from "../../../../shared/format.ts";
 import { VERIFY_TIMEOUT_MS_DEFAULT } from "../../../../shared/limits.ts";
 import { copyAlerts } from "../../../../shared/status/image-alerts.ts";
 import {
-  examples,
+  type CliCommand,
   plainHttpOption,
   type ServerOptions,
   timeoutOption,
@@ -15,7 +14,7 @@ import { findServer } from "../../remote/find-server.ts";
 import { CliError, EXIT } from "../../terminal/cli-error.ts";
 import { note, printResult } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
-import { type Column, formatTable, safeText } from "../../terminal/table.ts";
+import { alignRight, formatTable, safeText } from "../../terminal/table.ts";
 import { alertsText } from "../alerts-text.ts";
 import { copiesText } from "../copies-text.ts";
 import { hashStores } from "./hash-stores.ts";
@@ -23,23 +22,12 @@ import { hashStores } from "./hash-stores.ts";
 /** Added to `--timeout`, because the node may have to read its whole state before it answers. */
 const EXTRA_TIMEOUT_MS = 10 * 60 * 1000;
 
-const NODE_COLUMNS: readonly Column[] = [
-  { title: "NODE" },
-  { title: "REGION" },
-  { title: "STATE" },
-  { title: "DIFFERENCES", align: "right" },
-];
-const DIFFERENCE_COLUMNS: readonly Column[] = [
-  { title: "NODE" },
-  { title: "KIND" },
-  { title: "NAME" },
-  { title: "HERE" },
-  { title: "THERE" },
-];
+const NODE_COLUMNS = ["NODE", "REGION", "STATE", alignRight("DIFFERENCES")];
+const DIFFERENCE_COLUMNS = ["NODE", "KIND", "NAME", "HERE", "THERE"];
 
 type VerifyOptions = ServerOptions & { readonly deep?: boolean };
 
-export function define(program: Command, session: Session): void {
+export function define(program: CliCommand, session: Session): void {
   withServerOption(withOutputOptions(program.command("verify")))
     .description(
       "Compare the state of every other node with that of the queried one, list what differs, have every node look for its files, and count the images with too few copies or none.",
@@ -47,14 +35,11 @@ export function define(program: Command, session: Session): void {
     .option("--deep", "first hash every blob on every node")
     .addOption(plainHttpOption())
     .addOption(timeoutOption("how long to wait for changes that are still on their way", VERIFY_TIMEOUT_MS_DEFAULT))
-    .addHelpText(
-      "after",
-      examples([
-        ["meridian verify", "exit code 1: nodes differ, or an image cannot be pulled; 5, 6: not all was checked"],
-        ["meridian verify --deep", "also finds files whose bytes have changed"],
-        ["meridian verify --timeout 1m --format json", "while clients push"],
-      ]),
-    )
+    .examples([
+      ["meridian verify", "exit code 1: nodes differ, or an image cannot be pulled; 5, 6: not all was checked"],
+      ["meridian verify --deep", "also finds files whose bytes have changed"],
+      ["meridian verify --timeout 1m --format json", "while clients push"],
+    ])
     .action(async (options: VerifyOptions) => await verify(options, session));
 }
 
@@ -155,40 +140,28 @@ function divergenceError(node: string, nodes: readonly NodeJson[]): CliError {
   });
 }
 
+function incompleteError(host: string, what: string, hint: string): CliError {
+  return new CliError({ exitCode: EXIT.partial, what, where: host, hint });
+}
+
 function notComparedError(host: string, nodes: readonly NodeJson[], timeoutMs: number): CliError {
-  return new CliError({
-    exitCode: EXIT.partial,
-    what: `not compared: ${nodes.map(({ node, verdict }) => `${node} (${verdict})`).join(", ")} after ${formatDuration(timeoutMs)}`,
-    where: host,
-    hint: "meridian lag shows what is on its way; a longer --timeout waits for it",
-  });
+  const what = `not compared: ${nodes.map(({ node, verdict }) => `${node} (${verdict})`).join(", ")} after ${formatDuration(timeoutMs)}`;
+  return incompleteError(host, what, "meridian lag shows what is on its way; a longer --timeout waits for it");
 }
 
 function neverAnsweredError(host: string, addresses: readonly string[]): CliError {
-  return new CliError({
-    exitCode: EXIT.partial,
-    what: `not compared: no node has ever answered at ${addresses.join(", ")}`,
-    where: host,
-    hint: "start that node, or remove its address from `join`",
-  });
+  const what = `not compared: no node has ever answered at ${addresses.join(", ")}`;
+  return incompleteError(host, what, "start that node, or remove its address from `join`");
 }
 
-function notCheckedError(host: string, what: string): CliError {
-  return new CliError({
-    exitCode: EXIT.partial,
-    what: `not checked: ${what}`,
-    where: host,
-    hint: "meridian status shows the members, and a node's log why its check failed",
-  });
+function notCheckedError(host: string, subject: string): CliError {
+  const what = `not checked: ${subject}`;
+  return incompleteError(host, what, "meridian status shows the members, and a node's log why its check failed");
 }
 
 function notFetchedError(host: string, images: number): CliError {
-  return new CliError({
-    exitCode: EXIT.partial,
-    what: `no complete copy of ${pluralize(images, "image")} yet: layers have still to come from an upstream`,
-    where: host,
-    hint: "try again; meridian upstream status shows the upstream's last error",
-  });
+  const what = `no complete copy of ${pluralize(images, "image")} yet: layers have still to come from an upstream`;
+  return incompleteError(host, what, "try again; meridian upstream status shows the upstream's last error");
 }
 
 function noCopyError(host: string, images: number): CliError {

@@ -1,4 +1,4 @@
-import { type Command, Option } from "commander";
+import { Option } from "commander";
 import {
   REPLICATION_API,
   REPLICATION_LEVELS,
@@ -10,15 +10,13 @@ import {
 import { formatDuration } from "../../../../shared/format.ts";
 import { formatForApi } from "../../../../shared/oci/image-name.ts";
 import {
-  caFileOption,
-  examples,
+  type CliCommand,
+  type HttpOptions,
   IDLE_MS_DEFAULT,
   type OutputOptions,
-  plainHttpOption,
-  timeoutOption,
   withOutputOptions,
 } from "../../options.ts";
-import { findManagedImage } from "../../remote/managed-image.ts";
+import { findManagedImage } from "../../remote/find-server.ts";
 import type { ManagementClient } from "../../remote/management-client.ts";
 import { CliError, EXIT, usageError } from "../../terminal/cli-error.ts";
 import { note, printResult, warn } from "../../terminal/output.ts";
@@ -27,14 +25,8 @@ import { awaitedEdgesText, checkEdges, edgeWaitError, pollEdges } from "../edges
 import { replicationText } from "./replication.ts";
 
 type Level = WaitRequestJson["level"];
-type WaitOptions = OutputOptions & {
-  readonly regions: string;
-  readonly edges?: string;
-  readonly level: Level;
-  /** In ms. */
-  readonly timeout: number;
-  readonly plainHttp?: true;
-};
+type WaitOptions = OutputOptions &
+  HttpOptions & { readonly regions: string; readonly edges?: string; readonly level: Level };
 
 export const WAIT_MS_DEFAULT = 5 * 60 * 1000;
 /** Limit on one long poll, so that a dead node is noticed and the next request can reach another. */
@@ -43,7 +35,7 @@ const LONG_POLL_MS_MAX = 20_000;
 const EXTRA_TIMEOUT_MS = 5_000;
 const LEVEL_DEFAULT: Level = "pullable";
 
-export function define(program: Command, session: Session): void {
+export function define(program: CliCommand, session: Session): void {
   withOutputOptions(program.command("wait").argument("<image>"))
     .description(
       "Wait until regions have an image: known, pullable (the tag and every layer can be pulled there) or resident (every layer is stored there; the region fetches what it lacks).",
@@ -51,17 +43,12 @@ export function define(program: Command, session: Session): void {
     .option("--regions <names>", "eu,us, or all that the policy allows", "all")
     .option("--edges <glob>", "also wait until edges store and serve it: all that follow it, or a glob on their names")
     .addOption(new Option("--level <level>", "level to wait for").choices(WAIT_LEVELS).default(LEVEL_DEFAULT))
-    .addOption(timeoutOption("longest time to wait", WAIT_MS_DEFAULT))
-    .addOption(plainHttpOption())
-    .addOption(caFileOption())
-    .addHelpText(
-      "after",
-      examples([
-        ["meridian wait 127.0.0.1:5001/hello:v1", "until it can be pulled in every region"],
-        ["meridian wait 127.0.0.1:5001/hello:v1 --regions us,ap --timeout 2m", "before a rollout"],
-        ["meridian wait 127.0.0.1:5001/shop/app:v42 --edges all", "names the sites that lack it"],
-      ]),
-    )
+    .waitOptions("longest time to wait", WAIT_MS_DEFAULT)
+    .examples([
+      ["meridian wait 127.0.0.1:5001/hello:v1", "until it can be pulled in every region"],
+      ["meridian wait 127.0.0.1:5001/hello:v1 --regions us,ap --timeout 2m", "before a rollout"],
+      ["meridian wait 127.0.0.1:5001/shop/app:v42 --edges all", "names the sites that lack it"],
+    ])
     .action(async (text: string, options: WaitOptions) => await wait(text, options, session));
 }
 

@@ -1,30 +1,32 @@
-import { Argument, type Command } from "commander";
+import { Argument } from "commander";
 import { EDGES_API, type EdgeJson, type EdgesJson } from "../../../../shared/api/edges.ts";
 import { formatSize } from "../../../../shared/format.ts";
-import { examples, type ServerOptions } from "../../options.ts";
+import type { CliCommand, ServerOptions } from "../../options.ts";
+import { printCall } from "../../remote/find-server.ts";
 import { usageError } from "../../terminal/cli-error.ts";
 import { note } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
-import { type Column, formatTable, safeText } from "../../terminal/table.ts";
-import { apiCommand, printCall } from "../accounts/api-command.ts";
+import { alignRight, formatTable, safeText } from "../../terminal/table.ts";
+import { apiCommand } from "../accounts/api-command.ts";
 
-const COLUMNS: readonly Column[] = [
-  ...["EDGE", "MATCH", "STATE"].map((title) => ({ title })),
-  ...["IMAGES", "BEHIND", "FREE"].map((title): Column => ({ title, align: "right" })),
-  ...["LAST CONTACT", "ROBOT", "VERSION"].map((title) => ({ title })),
+const COLUMNS = [
+  "EDGE",
+  "MATCH",
+  "STATE",
+  ...["IMAGES", "BEHIND", "FREE"].map(alignRight),
+  "LAST CONTACT",
+  "ROBOT",
+  "VERSION",
 ];
 
-export function define(program: Command, session: Session): void {
+export function define(program: CliCommand, session: Session): void {
   apiCommand(program, "edges", "List the edges that report to this hub. `rm NAME` removes one from the list.")
     .addArgument(new Argument("[action]", "what to do").choices(["rm"]))
     .argument("[name]", "the edge's name or ID")
-    .addHelpText(
-      "after",
-      examples([
-        ["meridian edges", "each site's state, free disk and last contact"],
-        ["meridian edges rm shop-17", "when the site has closed: nothing waits for it any more"],
-      ]),
-    )
+    .examples([
+      ["meridian edges", "each site's state, free disk and last contact"],
+      ["meridian edges rm shop-17", "when the site has closed: nothing waits for it any more"],
+    ])
     .action(async (action: "rm" | undefined, name: string | undefined, options: ServerOptions) => {
       if (action === undefined) await printCall(session, options, [EDGES_API.list, {}], edgesText);
       else await remove(name ?? "", options, session);

@@ -17,8 +17,7 @@ import type { ManagementClient } from "../../remote/management-client.ts";
 import { CliError, EXIT } from "../../terminal/cli-error.ts";
 import { warn } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
-import { safeText } from "../../terminal/table.ts";
-import { tableOf } from "../accounts/api-command.ts";
+import { formatTable, safeText } from "../../terminal/table.ts";
 
 type WaitRequest = Omit<WaitRequestJson, "timeoutMs">;
 
@@ -87,7 +86,7 @@ export function awaitedEdgesText(edges: readonly AwaitedEdgeJson[]): string {
   if (edges.length === 0) return "";
   const unconfirmed = edges.filter(({ reached }) => !reached);
   const rows = unconfirmed.map(({ name, state, lastContact, why = "" }) => [name, state, lastContact, why]);
-  const table = rows.length === 0 ? "" : tableOf(["EDGE", "STATE", "LAST CONTACT", "WHY NOT"], rows);
+  const table = rows.length === 0 ? "" : formatTable(["EDGE", "STATE", "LAST CONTACT", "WHY NOT"], rows);
   return `\nconfirmed by ${(edges.length - unconfirmed.length).toLocaleString("en")} of ${pluralize(edges.length, "edge")}\n${table}`;
 }
 

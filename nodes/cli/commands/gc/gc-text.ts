@@ -1,16 +1,11 @@
 import type { GcCluster, GcCycle, GcReport, GcState, GcWhy, UnfinishedUploadsJson } from "../../../../shared/api/gc.ts";
 import { formatDuration, formatSize } from "../../../../shared/format.ts";
-import { type Column, formatTable, safeText } from "../../terminal/table.ts";
+import { alignRight, formatLines, formatTable, safeText } from "../../terminal/table.ts";
 
 export type GcCommand = "status" | "plan" | "run";
 
 const ITEMS_SHOWN_MAX = 20;
-const ITEM_COLUMNS: readonly Column[] = [
-  { title: "NODE" },
-  { title: "DIGEST" },
-  { title: "SIZE", align: "right" },
-  { title: "WOULD BE" },
-];
+const ITEM_COLUMNS = ["NODE", "DIGEST", alignRight("SIZE"), "WOULD BE"];
 const OUTCOME_TITLES: Readonly<Record<GcCommand, readonly string[]>> = {
   status: ["FREED SINCE START", "LAST CYCLE"],
   plan: ["WOULD REMOVE", "WOULD EVICT"],
@@ -35,9 +30,7 @@ export function uploadsLine(node: string, uploads: UnfinishedUploadsJson | undef
 }
 
 export function clusterText({ nodes, unreachable }: GcCluster, action: GcCommand): string {
-  const amounts = ["IN GRACE", "IN TRASH", ...OUTCOME_TITLES[action]].map(
-    (title): Column => ({ title, align: "right" }),
-  );
+  const amounts = ["IN GRACE", "IN TRASH", ...OUTCOME_TITLES[action]].map(alignRight);
   const rows = nodes.map(({ region, node, state, cycle, freedBytes }) => {
     const outcome =
       action === "status"
@@ -51,9 +44,9 @@ export function clusterText({ nodes, unreachable }: GcCluster, action: GcCommand
     ...unreachable.map((node) => `! ${node} did not answer`),
   ];
   return [
-    formatTable([{ title: "REGION" }, { title: "NODE" }, { title: "STATE" }, ...amounts], rows),
+    formatTable(["REGION", "NODE", "STATE", ...amounts], rows),
     action === "plan" ? itemsText(nodes) : "",
-    nodes.map(({ node, uploads }) => uploadsLine(node, uploads)).join("") + linesOf([...new Set(notes)]),
+    nodes.map(({ node, uploads }) => uploadsLine(node, uploads)).join("") + formatLines([...new Set(notes)]),
   ]
     .filter((part) => part !== "")
     .join("\n");
@@ -69,11 +62,11 @@ export function whyText(why: GcWhy): string {
   if (keepers.length > 0) lines.push(`the policy keeps it on ${keepers.join(", ")}; other copies may be evicted`);
   if (pinnedForMs > 0) lines.push(`pinned by an upload, mount or HEAD for ${formatDuration(pinnedForMs)} more`);
   if (pinnedForPeerMs > 0) lines.push(`pinned by another node for ${formatDuration(pinnedForPeerMs)} more`);
-  if (stage === "referenced" || stage === "absent") return linesOf(lines);
+  if (stage === "referenced" || stage === "absent") return formatLines(lines);
   lines.push(
     `${STAGES[stage]}; removed ${removableInMs === 0 ? "by the next complete cycle" : `in ${formatDuration(removableInMs)} at the earliest`}`,
   );
-  return linesOf(lines) + stateLine(why.collection);
+  return formatLines(lines) + stateLine(why.collection);
 }
 
 function notesOf({ node, reason, evictionWaits, retention, graceMs, trashMs }: GcReport): readonly string[] {
@@ -105,8 +98,4 @@ function itemsText(nodes: readonly GcReport[]): string {
 function amountText(amount: GcCycle["grace"] | undefined): string {
   if (amount === undefined) return "";
   return amount.count === 0 ? "0" : `${amount.count} (${formatSize(amount.bytes)})`;
-}
-
-function linesOf(lines: readonly string[]): string {
-  return lines.map((line) => `${safeText(line)}\n`).join("");
 }

@@ -1,15 +1,8 @@
-import { type Command, InvalidArgumentError } from "commander";
+import { InvalidArgumentError } from "commander";
 import { GC_API } from "../../../../shared/api/gc.ts";
 import { type Digest, isDigest } from "../../../../shared/oci/digest.ts";
-import {
-  examples,
-  type ServerOptions,
-  withHttpOptions,
-  withNodeOptions,
-  withOutputOptions,
-  withServerOption,
-} from "../../options.ts";
-import { findServer } from "../../remote/find-server.ts";
+import { type CliCommand, httpCommand, type ServerOptions, serverCommand, withNodeOptions } from "../../options.ts";
+import { findServer, printCall } from "../../remote/find-server.ts";
 import { CliError, EXIT } from "../../terminal/cli-error.ts";
 import { printResult } from "../../terminal/output.ts";
 import { createCountLine } from "../../terminal/progress.ts";
@@ -44,30 +37,28 @@ const SUBCOMMANDS: readonly Subcommand[] = [
   },
 ];
 
-export function define(program: Command, session: Session): void {
+export function define(program: CliCommand, session: Session): void {
   const gc = program
     .command("gc")
     .description("Inspect and run garbage collection, which frees the space of deleted images.")
-    .addHelpText("after", examples([["meridian gc status", "what is garbage, and what holds it up"]]));
+    .examples([["meridian gc status", "what is garbage, and what holds it up"]]);
   for (const subcommand of SUBCOMMANDS) defineAction(gc, subcommand, session);
   definePurge(gc, CYCLE_TIMEOUT_MS, session);
 
-  withNodeOptions(withHttpOptions(withOutputOptions(gc.command("why"))))
+  withNodeOptions(httpCommand(gc, "why"))
     .description("Explain what keeps a blob or manifest on one node, or when it may go.")
     .argument("<digest>", "of a layer, a config or a manifest", digestArgument)
-    .addHelpText("after", examples([["meridian gc why $(meridian digest localhost:5001/app:v1)", "a manifest"]]))
+    .examples([["meridian gc why $(meridian digest localhost:5001/app:v1)", "a manifest"]])
     .action(async (digest: Digest, options: ServerOptions) => {
-      const client = await findServer(options, session);
-      const why = await client.request(GC_API.why, { query: { digest } }, session.signal);
-      await printResult(session, options.format, { value: why, text: whyText(why) });
+      await printCall(session, options, [GC_API.why, { query: { digest } }], whyText);
     });
 }
 
-function defineAction(gc: Command, { action, description, example }: Subcommand, session: Session): void {
+function defineAction(gc: CliCommand, { action, description, example }: Subcommand, session: Session): void {
   const timeoutMs = action === "status" ? undefined : CYCLE_TIMEOUT_MS;
-  withServerOption(withHttpOptions(withOutputOptions(gc.command(action)), timeoutMs))
+  serverCommand(gc, action, timeoutMs)
     .description(description)
-    .addHelpText("after", examples([[`meridian gc ${action}`, example]]))
+    .examples([[`meridian gc ${action}`, example]])
     .action(async (options: ServerOptions) => {
       const client = await findServer(options, session);
       const call = action === "status" ? {} : { progress: createCountLine(session, options.quiet) };

@@ -1,41 +1,32 @@
-import type { Command } from "commander";
 import { GC_API } from "../../../../shared/api/gc.ts";
 import type { PurgeRequestJson, PurgeResult } from "../../../../shared/api/purge.ts";
 import { formatSize } from "../../../../shared/format.ts";
-import { examples, type ServerOptions, withHttpOptions, withOutputOptions, withServerOption } from "../../options.ts";
-import { findServer } from "../../remote/find-server.ts";
-import { findManagedImage } from "../../remote/managed-image.ts";
+import { type CliCommand, type ServerOptions, serverCommand } from "../../options.ts";
+import { findManagedImage, findServer } from "../../remote/find-server.ts";
 import type { ManagementClient } from "../../remote/management-client.ts";
 import { SHORT_DIGEST } from "../../remote/registry-image.ts";
 import { CliError, EXIT, usageError } from "../../terminal/cli-error.ts";
 import { printResult } from "../../terminal/output.ts";
 import { confirm } from "../../terminal/prompt.ts";
 import type { Session } from "../../terminal/session.ts";
-import { type Column, formatTable, safeText } from "../../terminal/table.ts";
+import { alignRight, formatLines, formatTable, safeText } from "../../terminal/table.ts";
 import { expandDeletedDigest } from "../images/undelete.ts";
 
 type PurgeOptions = ServerOptions & { readonly trash?: true; readonly yes?: true };
 type Target = { readonly client: ManagementClient; readonly json: PurgeRequestJson; readonly description: string };
 
-const COLUMNS: readonly Column[] = [
-  { title: "NODE" },
-  { title: "REMOVED", align: "right" },
-  { title: "FREED", align: "right" },
-];
+const COLUMNS = ["NODE", alignRight("REMOVED"), alignRight("FREED")];
 
-export function definePurge(gc: Command, timeoutMs: number, session: Session): void {
-  withServerOption(withHttpOptions(withOutputOptions(gc.command("purge")), timeoutMs))
+export function definePurge(gc: CliCommand, timeoutMs: number, session: Session): void {
+  serverCommand(gc, "purge", timeoutMs)
     .description("Remove a deleted image, or all of them, from every node now. It can no longer be undeleted.")
     .argument("[image]", "NAME@DIGEST of a deleted manifest, or of an upload that no manifest names")
     .option("--trash", "all deleted images, abandoned uploads and other garbage")
     .option("-y, --yes", "do not ask on a terminal")
-    .addHelpText(
-      "after",
-      examples([
-        ["meridian gc purge 127.0.0.1:5001/app@sha256:…", "a leaked secret, after meridian rm"],
-        ["meridian gc purge --trash", "a full disk; exit code 6 unless every node confirms"],
-      ]),
-    )
+    .examples([
+      ["meridian gc purge 127.0.0.1:5001/app@sha256:…", "a leaked secret, after meridian rm"],
+      ["meridian gc purge --trash", "a full disk; exit code 6 unless every node confirms"],
+    ])
     .action(async (text: string | undefined, options: PurgeOptions) => {
       const { client, json, description } = await findTarget(text, options, session);
       await confirm(session, `Purge ${description} from every node? This cannot be undone.`, options.yes);
@@ -94,5 +85,5 @@ function resultText({ complete, nodes, deleted, kept }: PurgeResult): string {
   ];
   if (complete && rows.length === 0) lines.push(`nothing ${kept.length === 0 ? "" : "else "}to purge`);
   else if (complete) lines.push(`purged from every node${kept.length === 0 ? "" : ", except for what is kept"}`);
-  return (rows.length === 0 ? "" : formatTable(COLUMNS, rows)) + lines.map((line) => `${safeText(line)}\n`).join("");
+  return (rows.length === 0 ? "" : formatTable(COLUMNS, rows)) + formatLines(lines);
 }

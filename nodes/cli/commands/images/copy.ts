@@ -1,8 +1,7 @@
-import type { Command } from "commander";
 import { AllTagsCopy, warnOfLeftReferrers } from "../../copy/copy-all-tags.ts";
 import { type CopySettings, RepositoryCopy } from "../../copy/repository-copy.ts";
 import { forPlatform } from "../../images/platform.ts";
-import { examples, type HttpOptions, type OutputOptions, withHttpOptions, withOutputOptions } from "../../options.ts";
+import { type CliCommand, type HttpOptions, httpCommand, type OutputOptions } from "../../options.ts";
 import { httpClientFor } from "../../remote/connect.ts";
 import { findImage, type RegistryImage, readFromRegistry } from "../../remote/registry-image.ts";
 import { CliError, EXIT } from "../../terminal/cli-error.ts";
@@ -12,23 +11,20 @@ import { printTransferred } from "./print-transferred.ts";
 
 type CopyOptions = OutputOptions & HttpOptions & CopySettings & { readonly allTags?: true };
 
-export function define(program: Command, session: Session): void {
-  withHttpOptions(withOutputOptions(program.command("copy").argument("<source>").argument("<target>")))
+export function define(program: CliCommand, session: Session): void {
+  httpCommand(program, "copy <source> <target>")
     .description(
       "Copy an image between repositories or registries, byte for byte; within one registry nothing is sent.",
     )
     .option("--platform <os/arch>", "only this platform of a multi-platform image")
     .option("--referrers", "also copy signatures, SBOMs and other attachments, including cosign's tags")
     .option("--all-tags", "copy every tag of a repository, skipping those that are there")
-    .addHelpText(
-      "after",
-      examples([
-        ["meridian copy 127.0.0.1:5001/hello:v1 127.0.0.1:5001/prod/hello:v1", "layers are mounted, not sent"],
-        ["meridian copy old.example.com/app:1 127.0.0.1:5001/app:1", "from another registry"],
-        ["meridian copy --referrers staging/app:1 prod/app:1", "promote it with its signatures"],
-        ["meridian copy --all-tags old.example.com/app 127.0.0.1:5001/app", "a whole repository"],
-      ]),
-    )
+    .examples([
+      ["meridian copy 127.0.0.1:5001/hello:v1 127.0.0.1:5001/prod/hello:v1", "layers are mounted, not sent"],
+      ["meridian copy old.example.com/app:1 127.0.0.1:5001/app:1", "from another registry"],
+      ["meridian copy --referrers staging/app:1 prod/app:1", "promote it with its signatures"],
+      ["meridian copy --all-tags old.example.com/app 127.0.0.1:5001/app", "a whole repository"],
+    ])
     .action(async (sourceName: string, targetName: string, options: CopyOptions) => {
       const { signal } = session;
       const http = httpClientFor(options, session);

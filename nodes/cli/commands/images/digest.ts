@@ -1,8 +1,6 @@
-import type { Command } from "commander";
-import { REPOSITORIES_API } from "../../../../shared/api/repositories.ts";
 import { parseDigest } from "../../../../shared/oci/digest.ts";
-import { examples, type HttpOptions, type OutputOptions, withHttpOptions, withOutputOptions } from "../../options.ts";
-import { findManagedImage } from "../../remote/managed-image.ts";
+import { type CliCommand, type HttpOptions, httpCommand, type OutputOptions } from "../../options.ts";
+import { findManagedImage } from "../../remote/find-server.ts";
 import { exactName, findImage } from "../../remote/registry-image.ts";
 import { printResult, warn } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
@@ -12,18 +10,15 @@ import { notATagError } from "./history.ts";
 
 type DigestOptions = OutputOptions & HttpOptions & { readonly at?: number };
 
-export function define(program: Command, session: Session): void {
-  withHttpOptions(withOutputOptions(program.command("digest").argument("<image>")))
+export function define(program: CliCommand, session: Session): void {
+  httpCommand(program, "digest <image>")
     .description("Print the digest that a tag points to in the image's registry.")
     .option("--at <time>", "at a past time: RFC 3339 (UTC without a zone), or a duration before now", parseTime)
-    .addHelpText(
-      "after",
-      examples([
-        ["meridian digest 127.0.0.1:5001/hello:v1", "sha256:…"],
-        ["meridian digest 127.0.0.1:5003/hello:v1", "the same, once the push has reached ap"],
-        ["meridian digest 127.0.0.1:5001/hello:v1 --at 2h", "two hours ago, from the tag's history"],
-      ]),
-    )
+    .examples([
+      ["meridian digest 127.0.0.1:5001/hello:v1", "sha256:…"],
+      ["meridian digest 127.0.0.1:5003/hello:v1", "the same, once the push has reached ap"],
+      ["meridian digest 127.0.0.1:5001/hello:v1 --at 2h", "two hours ago, from the tag's history"],
+    ])
     .action(async (text: string, options: DigestOptions) => {
       if (options.at !== undefined) return await printPast(text, options.at, options, session);
       const image = await findImage(text, options, session);
@@ -41,14 +36,7 @@ export function define(program: Command, session: Session): void {
 async function printPast(text: string, atMs: number, options: DigestOptions, session: Session): Promise<void> {
   const { client, image } = await findManagedImage(text, options, session);
   if (image.reference.kind !== "tag") throw notATagError(image.fullName);
-  const move = moveAt(
-    await client.request(
-      REPOSITORIES_API.history,
-      { params: { name: image.repo, tag: image.reference.tag } },
-      session.signal,
-    ),
-    atMs,
-  );
+  const move = moveAt(await client.history(image.repo, image.reference.tag, session.signal), atMs);
   const digest = parseDigest(move.to);
   if (move.outcome === "conflict-lost") {
     warn(session, `this move, made in ${safeText(move.region)}, lost a conflict; other regions may not have served it`);

@@ -1,40 +1,27 @@
-import type { Command } from "commander";
-import { type HistoryJson, REPOSITORIES_API } from "../../../../shared/api/repositories.ts";
+import type { HistoryJson } from "../../../../shared/api/repositories.ts";
 
-import { examples, type HttpOptions, type OutputOptions, withHttpOptions, withOutputOptions } from "../../options.ts";
-import { findManagedImage } from "../../remote/managed-image.ts";
+import { type CliCommand, type HttpOptions, httpCommand, type OutputOptions } from "../../options.ts";
+import { findManagedImage } from "../../remote/find-server.ts";
 import { CliError, EXIT } from "../../terminal/cli-error.ts";
 import { printResult } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
-import { type Column, formatTable } from "../../terminal/table.ts";
+import { formatTable } from "../../terminal/table.ts";
 
 /** `sha256:` and 12 digits: enough to tell digests apart; `--format json` shows all of them. */
 export const DIGEST_LENGTH = 19;
-const COLUMNS: readonly Column[] = [
-  { title: "WHEN" },
-  { title: "REGION" },
-  { title: "NODE" },
-  { title: "BY" },
-  { title: "FROM" },
-  { title: "TO" },
-  { title: "OUTCOME" },
-];
+const COLUMNS = ["WHEN", "REGION", "NODE", "BY", "FROM", "TO", "OUTCOME"];
 
-export function define(program: Command, session: Session): void {
-  withHttpOptions(withOutputOptions(program.command("history").argument("<image>")))
+export function define(program: CliCommand, session: Session): void {
+  httpCommand(program, "history <image>")
     .description(
       "Show every move of a tag, newest first: who, where, when, from and to what. Of two concurrent moves, one is marked conflict-lost.",
     )
-    .addHelpText("after", examples([["meridian history 127.0.0.1:5001/hello:v1", "every move on record"]]))
+    .examples([["meridian history 127.0.0.1:5001/hello:v1", "every move on record"]])
     .action(async (text: string, options: OutputOptions & HttpOptions) => {
       const { client, image } = await findManagedImage(text, options, session);
       const { tag } = image.name;
       if (tag === undefined) throw notATagError(image.fullName);
-      const history = await client.request(
-        REPOSITORIES_API.history,
-        { params: { name: image.repo, tag } },
-        session.signal,
-      );
+      const history = await client.history(image.repo, tag, session.signal);
       await printResult(session, options.format, { value: history, text: historyText(history) });
     });
 }

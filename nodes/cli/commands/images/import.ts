@@ -1,10 +1,9 @@
-import type { Command } from "commander";
 import type { Digest } from "../../../../shared/oci/digest.ts";
 import { isRepositoryName, type RepositoryName } from "../../../../shared/oci/reference.ts";
 import { RegistryClient } from "../../../platform/registry-client/registry-client.ts";
 import { AllTagsCopy, invalidName } from "../../copy/copy-all-tags.ts";
 import { RepositoryCopy } from "../../copy/repository-copy.ts";
-import { examples, type HttpOptions, type OutputOptions, withHttpOptions, withOutputOptions } from "../../options.ts";
+import { type CliCommand, type HttpOptions, httpCommand, type OutputOptions } from "../../options.ts";
 import { copyByNameHint, readCatalog } from "../../remote/catalog.ts";
 import { httpClientFor, resolveServer } from "../../remote/connect.ts";
 import { CliError, EXIT, hasExitCode, unlessFailing } from "../../terminal/cli-error.ts";
@@ -15,18 +14,15 @@ type ImportOptions = OutputOptions & HttpOptions;
 /** A registry, or the repositories in it under a prefix. */
 type Namespace = { readonly client: RegistryClient; readonly prefix: string };
 
-export function define(program: Command, session: Session): void {
-  withHttpOptions(withOutputOptions(program.command("import").argument("<source>").argument("<target>")))
+export function define(program: CliCommand, session: Session): void {
+  httpCommand(program, "import <source> <target>")
     .description(
       "Copy every tag of every repository in a registry's catalogue, with signatures and other referrers. Digests stay the same, and what is there is skipped. SOURCE and TARGET are HOST or HOST/PREFIX.",
     )
-    .addHelpText(
-      "after",
-      examples([
-        ["meridian import old.example.com 127.0.0.1:5001", "everything; run it again for what is new"],
-        ["meridian import old.example.com/team 127.0.0.1:5001/shop", "team/api becomes shop/api"],
-      ]),
-    )
+    .examples([
+      ["meridian import old.example.com 127.0.0.1:5001", "everything; run it again for what is new"],
+      ["meridian import old.example.com/team 127.0.0.1:5001/shop", "team/api becomes shop/api"],
+    ])
     .action(async (source: string, target: string, options: ImportOptions) => {
       await importAll(
         await findNamespace(source, options, session),
@@ -56,7 +52,7 @@ async function importAll(
       const other = sources.getOrInsert(renamed, repo);
       if (other !== repo) {
         const what = `${other} and ${repo} would both become ${renamed}`;
-        throw new CliError({ exitCode: EXIT.conflict, what, where: undefined, hint: "give the target a prefix" });
+        throw new CliError({ exitCode: EXIT.conflict, what, hint: "give the target a prefix" });
       }
       const copy = new RepositoryCopy({ ...source, repo }, { ...target, repo: renamed }, settings, session);
       await all.copy(copy, await listTags(source.client, repo, session.signal));

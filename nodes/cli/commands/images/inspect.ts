@@ -1,41 +1,31 @@
-import type { Command } from "commander";
 import { formatSize } from "../../../../shared/format.ts";
 import { unreachable } from "../../../../shared/invariant.ts";
-import type { Descriptor } from "../../../../shared/oci/descriptor.ts";
-import { formatPlatform } from "../../../../shared/oci/descriptor.ts";
+import { type Descriptor, formatPlatform } from "../../../../shared/oci/descriptor.ts";
 import type { Manifest } from "../../../../shared/oci/manifest.ts";
 import type { ManifestContent } from "../../../platform/registry-client/content.ts";
 import { manifestIn } from "../../images/transfer.ts";
-import { examples, type HttpOptions, type OutputOptions, withHttpOptions, withOutputOptions } from "../../options.ts";
-import { findManagedImage } from "../../remote/managed-image.ts";
+import { type CliCommand, type HttpOptions, httpCommand, type OutputOptions } from "../../options.ts";
+import { findManagedImage } from "../../remote/find-server.ts";
 import { exactName } from "../../remote/registry-image.ts";
 import { printResult } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
-import { type Column, formatTable, safeText } from "../../terminal/table.ts";
+import { alignRight, formatTable, safeText } from "../../terminal/table.ts";
 import { findSource, tagsOfManifest } from "../tags/provenance.ts";
 
 type InspectOptions = OutputOptions & HttpOptions & { readonly raw?: true };
 
-const COLUMNS: readonly Column[] = [
-  { title: "PART" },
-  { title: "DIGEST" },
-  { title: "SIZE", align: "right" },
-  { title: "TYPE" },
-];
+const COLUMNS = ["PART", "DIGEST", alignRight("SIZE"), "TYPE"];
 
-export function define(program: Command, session: Session): void {
-  withHttpOptions(withOutputOptions(program.command("inspect").argument("<image>")))
+export function define(program: CliCommand, session: Session): void {
+  httpCommand(program, "inspect <image>")
     .description(
       "Show what an image is made of: its platforms, or its config and layers; its source commit, and its tags.",
     )
     .option("--raw", "print the manifest byte for byte")
-    .addHelpText(
-      "after",
-      examples([
-        ["meridian inspect 127.0.0.1:5001/hello:v1", "platforms, or layers"],
-        ["meridian inspect --raw 127.0.0.1:5001/hello:v1 | sha256sum", "compute the digest yourself"],
-      ]),
-    )
+    .examples([
+      ["meridian inspect 127.0.0.1:5001/hello:v1", "platforms, or layers"],
+      ["meridian inspect --raw 127.0.0.1:5001/hello:v1 | sha256sum", "compute the digest yourself"],
+    ])
     .action(async (text: string, options: InspectOptions) => {
       const managed = await findManagedImage(text, options, session);
       const { image } = managed;

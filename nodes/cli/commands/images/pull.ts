@@ -1,4 +1,3 @@
-import type { Command } from "commander";
 import { formatPlatform } from "../../../../shared/oci/descriptor.ts";
 import { formatImageName } from "../../../../shared/oci/image-name.ts";
 import { platformDistance } from "../../../../shared/oci/platform-match.ts";
@@ -8,7 +7,7 @@ import { type FileLocation, parseTargetName } from "../../images/source-name.ts"
 import { transferImage } from "../../images/transfer.ts";
 import { createArchive } from "../../images/write/archive-writer.ts";
 import { createOciLayout } from "../../images/write/layout-writer.ts";
-import { examples, type HttpOptions, type OutputOptions, withHttpOptions, withOutputOptions } from "../../options.ts";
+import { type CliCommand, type HttpOptions, httpCommand, type OutputOptions } from "../../options.ts";
 import { exactName, findImage, type RegistryImage, readFromRegistry } from "../../remote/registry-image.ts";
 import { note, printResult, warn } from "../../terminal/output.ts";
 import { createProgress } from "../../terminal/progress.ts";
@@ -17,21 +16,18 @@ import { noteExternal } from "./print-transferred.ts";
 
 type PullOptions = OutputOptions & HttpOptions & { readonly platform?: string };
 
-export function define(program: Command, session: Session): void {
-  withHttpOptions(withOutputOptions(program.command("pull").argument("<image>").argument("<target>")))
+export function define(program: CliCommand, session: Session): void {
+  httpCommand(program, "pull <image> <target>")
     .description("Pull an image to TARGET: oci:DIR, oci-archive:FILE, or docker-archive:FILE for docker load.")
     .option(
       "--platform <os/arch>",
       "only this platform of a multi-platform image; default for a Docker archive: this machine's",
     )
-    .addHelpText(
-      "after",
-      examples([
-        ["meridian pull 127.0.0.1:5003/hello:v1 oci:./hello", "all of it; a second pull adds what is new"],
-        ["meridian pull 127.0.0.1:5003/hello:v1 docker-archive:hello.tar", "then: docker load -i hello.tar"],
-        ["meridian pull --platform linux/arm64 127.0.0.1:5003/hello:v1 oci:./arm", "one platform only"],
-      ]),
-    )
+    .examples([
+      ["meridian pull 127.0.0.1:5003/hello:v1 oci:./hello", "all of it; a second pull adds what is new"],
+      ["meridian pull 127.0.0.1:5003/hello:v1 docker-archive:hello.tar", "then: docker load -i hello.tar"],
+      ["meridian pull --platform linux/arm64 127.0.0.1:5003/hello:v1 oci:./arm", "one platform only"],
+    ])
     .action(async (image: string, target: string, options: PullOptions) => {
       await pull(await findImage(image, options, session), parseTargetName(target), options, session);
     });

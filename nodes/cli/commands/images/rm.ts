@@ -1,12 +1,11 @@
-import type { Command } from "commander";
 import { DELETED_API } from "../../../../shared/api/deleted.ts";
 import { TAGS_API } from "../../../../shared/api/tags.ts";
 import { describeIndexes, describeUnsigned, pluralize } from "../../../../shared/format.ts";
 import type { Digest } from "../../../../shared/oci/digest.ts";
 import type { Tag } from "../../../../shared/oci/reference.ts";
 import { removeManifest } from "../../../platform/registry-client/referrers.ts";
-import { examples, type HttpOptions, type OutputOptions, withHttpOptions, withOutputOptions } from "../../options.ts";
-import { findManagedImage, type ManagedImage } from "../../remote/managed-image.ts";
+import { type CliCommand, type HttpOptions, httpCommand, type OutputOptions } from "../../options.ts";
+import { findManagedImage, type ManagedImage } from "../../remote/find-server.ts";
 import { CliError, EXIT, isUserError, unlessFailing, usageError } from "../../terminal/cli-error.ts";
 import { note, printResult, warn } from "../../terminal/output.ts";
 import { confirm, isInteractive } from "../../terminal/prompt.ts";
@@ -28,20 +27,17 @@ const ALL_TIMEOUT_MS = 60 * 60_000;
 /** The error of older nodes without this route. The code is not enough: `refuseDeletes` returns the same one. */
 const UNKNOWN_ROUTE = /^(?:the operation is unsupported|no such endpoint) \(UNSUPPORTED\)$/;
 
-export function define(program: Command, session: Session): void {
-  withHttpOptions(withOutputOptions(program.command("rm").argument("<image>")))
+export function define(program: CliCommand, session: Session): void {
+  httpCommand(program, "rm <image>")
     .description("Remove a tag, or a manifest (by its digest) with every tag that points to it, in all regions.")
     .option("--all", "remove the whole repository; asks first, and a script needs --yes")
     .option("-y, --yes", "do not ask before other tags go with the manifest or an index breaks, or before --all")
-    .addHelpText(
-      "after",
-      examples([
-        ["meridian rm 127.0.0.1:5001/hello:v1", "the tag; the manifest stays, and its other tags"],
-        ["meridian rm 127.0.0.1:5001/hello@sha256:…", "the manifest and all its tags"],
-        ["meridian rm 127.0.0.1:5001/hello --all", "the repository; meridian undelete brings it back"],
-      ]),
-    )
-    .action(async (text: string, options: RmOptions, command: Command) => {
+    .examples([
+      ["meridian rm 127.0.0.1:5001/hello:v1", "the tag; the manifest stays, and its other tags"],
+      ["meridian rm 127.0.0.1:5001/hello@sha256:…", "the manifest and all its tags"],
+      ["meridian rm 127.0.0.1:5001/hello --all", "the repository; meridian undelete brings it back"],
+    ])
+    .action(async (text: string, options: RmOptions, command: CliCommand) => {
       const needsLongTimeout = options.all === true && command.getOptionValueSource("timeout") === "default";
       const managed = await findManagedImage(
         text,

@@ -1,25 +1,20 @@
-import type { Command } from "commander";
-
 import { SCANS_API } from "../../../../shared/api/scans.ts";
 import type { Digest } from "../../../../shared/oci/digest.ts";
 import { formatImageName } from "../../../../shared/oci/image-name.ts";
 import { isTag, type Tag } from "../../../../shared/oci/reference.ts";
 import { byTag } from "../../../platform/registry-client/registry-client.ts";
-import { examples, type HttpOptions, type OutputOptions, withHttpOptions, withOutputOptions } from "../../options.ts";
-import { findManagedImage, type ManagedImage } from "../../remote/managed-image.ts";
+import { type CliCommand, type HttpOptions, httpCommand, type OutputOptions } from "../../options.ts";
+import { findManagedImage, type ManagedImage } from "../../remote/find-server.ts";
 import { withRetryHint } from "../../remote/retry-hint.ts";
 import { EXIT, unlessFailing, usageError } from "../../terminal/cli-error.ts";
 import { printResult, warn } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
 import { safeText } from "../../terminal/table.ts";
 
-export function define(program: Command, session: Session): void {
-  withHttpOptions(withOutputOptions(program.command("tag").argument("<image>").argument("<tags...>")))
+export function define(program: CliCommand, session: Session): void {
+  httpCommand(program, "tag <image> <tags...>")
     .description("Add tags to an image, in its own repository.")
-    .addHelpText(
-      "after",
-      examples([["meridian tag 127.0.0.1:5001/hello:v1 stable latest", "moves them if they exist"]]),
-    )
+    .examples([["meridian tag 127.0.0.1:5001/hello:v1 stable latest", "moves them if they exist"]])
     .action(async (text: string, words: readonly string[], options: OutputOptions & HttpOptions) => {
       const tags = words.map(parseTagWord);
       const managed = await findManagedImage(text, options, session);

@@ -1,31 +1,26 @@
-import type { Command } from "commander";
 import type { TagsJson } from "../../../../shared/api/repositories.ts";
-import { examples, type HttpOptions, type OutputOptions, withHttpOptions, withOutputOptions } from "../../options.ts";
+import { type CliCommand, type HttpOptions, httpCommand, type OutputOptions } from "../../options.ts";
 import { findImage } from "../../remote/registry-image.ts";
 import { readTagStates } from "../../remote/tag-states.ts";
 import { EXIT, unlessFailing } from "../../terminal/cli-error.ts";
 import { printResult, warn } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
-import { formatTable, safeText } from "../../terminal/table.ts";
+import { formatLines, formatTable } from "../../terminal/table.ts";
 
-const COLUMNS = ["TAG", "PUSHED", "LAST PULL"].map((title) => ({ title }));
+const COLUMNS = ["TAG", "PUSHED", "LAST PULL"];
 
-export function define(program: Command, session: Session): void {
-  withHttpOptions(withOutputOptions(program.command("tags").argument("<repository>")))
+export function define(program: CliCommand, session: Session): void {
+  httpCommand(program, "tags <repository>")
     .description("List the tags of a repository, one a line, in byte order.")
     .option("-l, --long", "also show the last push, and the last pull in any region")
-    .addHelpText(
-      "after",
-      examples([
-        ["meridian tags 127.0.0.1:5001/hello", "v1"],
-        ["meridian tags shop/api", "at the default server"],
-        ["meridian tags --long shop/api", "which of them are in use"],
-      ]),
-    )
+    .examples([
+      ["meridian tags 127.0.0.1:5001/hello", "v1"],
+      ["meridian tags shop/api", "at the default server"],
+      ["meridian tags --long shop/api", "which of them are in use"],
+    ])
     .action(async (name: string, options: OutputOptions & HttpOptions & { readonly long?: true }) => {
       const { client, host, repo } = await findImage(name, options, session);
-      const tags: string[] = [];
-      for await (const tag of client.tags(repo, session.signal)) tags.push(tag);
+      const tags = await Array.fromAsync(client.tags(repo, session.signal));
       const isLong = options.long === true;
       // Ignore errors: a proxy may forward only /v2/, and the tag names are useful without the times.
       const states =
@@ -37,7 +32,7 @@ export function define(program: Command, session: Session): void {
         warn(session, `pulls from ${states.pullsMissingFrom.join(", ")} are left out`);
       }
       const value = { repository: `${host}/${repo}`, tags, ...(states && pullsOf(states)) };
-      const text = isLong && states !== undefined ? tableOf(states) : tags.map((tag) => `${safeText(tag)}\n`).join("");
+      const text = isLong && states !== undefined ? tableOf(states) : formatLines(tags);
       await printResult(session, options.format, { value, text });
     });
 }

@@ -1,7 +1,7 @@
-import type { Command } from "commander";
 import { DELETED_API, type DeletedImagesJson, type UndeletedJson } from "../../../../shared/api/deleted.ts";
-import { examples, type HttpOptions, type OutputOptions, withHttpOptions, withOutputOptions } from "../../options.ts";
-import { findManagedImage, type ManagedImage } from "../../remote/managed-image.ts";
+import { type CliCommand, type HttpOptions, httpCommand, type OutputOptions } from "../../options.ts";
+import { findManagedImage, type ManagedImage } from "../../remote/find-server.ts";
+import { readAllPages } from "../../remote/management-client.ts";
 import { SHORT_DIGEST } from "../../remote/registry-image.ts";
 import { withRetryHint } from "../../remote/retry-hint.ts";
 import { CliError, EXIT, unlessFailing } from "../../terminal/cli-error.ts";
@@ -16,26 +16,23 @@ type Deleted = DeletedImagesJson["images"];
 /** `digest` may be a short one. */
 type Target = ManagedImage & { readonly tag: string | undefined; readonly digest: string | undefined };
 
-const COLUMNS = ["DIGEST", "TAGS", "DELETED", "REGION", "BY", "NOTE"].map((title) => ({ title }));
+const COLUMNS = ["DIGEST", "TAGS", "DELETED", "REGION", "BY", "NOTE"];
 const LIST_HINT = "meridian undelete NAME --list shows what can come back";
 const OTHERS_NOTE =
   "other deleted images can still come back: --list shows them, and the same command again undoes an earlier rm --all";
 
-export function define(program: Command, session: Session): void {
-  withHttpOptions(withOutputOptions(program.command("undelete").argument("<image>")))
+export function define(program: CliCommand, session: Session): void {
+  httpCommand(program, "undelete <image>")
     .description(
       "Bring back a deleted image with its tags, children and signatures, in all regions, until garbage collection has taken it. A name alone means all deleted images, back to the last rm --all; repeat it to undo the one before.",
     )
     .option("--list", "only show what can come back")
     .option("-y, --yes", "do not ask on a terminal before a whole repository comes back")
-    .addHelpText(
-      "after",
-      examples([
-        ["meridian undelete 127.0.0.1:5001/hello --list", "what can come back"],
-        ["meridian undelete 127.0.0.1:5001/hello:v1", "the image that had this tag"],
-        ["meridian undelete 127.0.0.1:5001/hello", "undo rm --all"],
-      ]),
-    )
+    .examples([
+      ["meridian undelete 127.0.0.1:5001/hello --list", "what can come back"],
+      ["meridian undelete 127.0.0.1:5001/hello:v1", "the image that had this tag"],
+      ["meridian undelete 127.0.0.1:5001/hello", "undo rm --all"],
+    ])
     .action(async (text: string, options: UndeleteOptions) => {
       const [, named = text, short] = SHORT_DIGEST.exec(text) ?? [];
       const managed = await findManagedImage(named, options, session);
@@ -55,15 +52,11 @@ export function define(program: Command, session: Session): void {
 }
 
 async function listDeleted({ client, image, tag, digest = "" }: Target, { signal }: Session): Promise<Deleted> {
-  const images: Deleted = [];
-  let last: string | undefined;
-  do {
-    const call = { params: { name: image.repo }, query: { n: "1000", last } };
-    const page = await client.request(DELETED_API.list, call, signal);
-    images.push(...page.images);
-    last = page.next;
-  } while (last !== undefined);
-  return images
+  const pages = await readAllPages((last) =>
+    client.request(DELETED_API.list, { params: { name: image.repo }, query: { n: "1000", last } }, signal),
+  );
+  return pages
+    .flatMap((page) => page.images)
     .filter((one) => one.digest.startsWith(digest) || one.digest.includes(`:${digest}`))
     .filter((one) => tag === undefined || one.tags.includes(tag) || one.skippedTags.some((other) => other.tag === tag));
 }
@@ -103,18 +96,13 @@ async function undelete(
   reference: string | undefined,
   { signal }: Session,
 ): Promise<UndeletedJson> {
-  const all: UndeletedJson = { name: image.repo, images: [], failed: [] };
   const params = { name: image.repo };
-  let last: string | undefined;
-  do {
+  const pages = await readAllPages(async (last) => {
     // The first request selects which delete to undo; `last` ties the following pages to it.
     const call = { params, json: { reference, last }, isAtMostOnce: reference === undefined && last === undefined };
-    const page = await client.request(DELETED_API.undelete, call, signal);
-    all.images.push(...page.images);
-    all.failed.push(...page.failed);
-    last = page.next;
-  } while (last !== undefined);
-  return all;
+    return await client.request(DELETED_API.undelete, call, signal);
+  });
+  return { ...params, images: pages.flatMap((page) => page.images), failed: pages.flatMap((page) => page.failed) };
 }
 
 async function printUndeleted(

@@ -1,11 +1,11 @@
 import { join } from "node:path";
-import { type Command, InvalidArgumentError } from "commander";
+import { InvalidArgumentError } from "commander";
 import { formatSize } from "../../../../shared/format.ts";
 import { BackupDirectory } from "../../backup/backup-directory.ts";
 import { backupFailure } from "../../backup/backup-failure.ts";
 import { describeGaps, describeImage } from "../../backup/snapshot-gaps.ts";
 import { type BackupChoices, type BackupResult, takeBackup } from "../../backup/take-backup.ts";
-import { examples, type ServerOptions, withHttpOptions, withNodeOptions, withOutputOptions } from "../../options.ts";
+import { type CliCommand, httpCommand, type ServerOptions, withNodeOptions } from "../../options.ts";
 import { findServer } from "../../remote/find-server.ts";
 import { CliError, EXIT } from "../../terminal/cli-error.ts";
 import { note, printResult, warn } from "../../terminal/output.ts";
@@ -14,8 +14,8 @@ import type { Session } from "../../terminal/session.ts";
 
 type BackupOptions = ServerOptions & BackupChoices;
 
-export function define(program: Command, session: Session): void {
-  withNodeOptions(withHttpOptions(withOutputOptions(program.command("backup"))))
+export function define(program: CliCommand, session: Session): void {
+  withNodeOptions(httpCommand(program, "backup"))
     .description(
       "Add a consistent snapshot of a running node to a folder. Blobs that the folder has are not copied again.",
     )
@@ -31,13 +31,10 @@ export function define(program: Command, session: Session): void {
       "afterwards remove all but this many snapshots, except those that no later one replaces",
       countOf,
     )
-    .addHelpText(
-      "after",
-      examples([
-        ["meridian backup /backups/eu-1 --node eu-1", "what that node holds"],
-        ["meridian backup /backups/all --all --keep 7", "every image; a week of daily runs"],
-      ]),
-    )
+    .examples([
+      ["meridian backup /backups/eu-1 --node eu-1", "what that node holds"],
+      ["meridian backup /backups/all --all --keep 7", "every image; a week of daily runs"],
+    ])
     .action(async (dir: string, options: BackupOptions) => await backup(dir, options, session));
 }
 

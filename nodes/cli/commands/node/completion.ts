@@ -1,6 +1,6 @@
-import { Argument, type Command } from "commander";
+import { Argument } from "commander";
 import { COMPLETE_COMMAND } from "../../complete.ts";
-import { examples } from "../../options.ts";
+import type { CliCommand } from "../../options.ts";
 import type { Session } from "../../terminal/session.ts";
 
 /** Each script asks meridian for candidates, and offers file names when there are none. */
@@ -26,18 +26,15 @@ complete -c meridian -f -a '(__meridian_complete)'
 `,
 } as const;
 
-export function define(program: Command, session: Session): void {
+export function define(program: CliCommand, session: Session): void {
   program
     .command("completion")
     .addArgument(new Argument("<shell>").choices(Object.keys(SCRIPTS)))
     .description("Print a script that makes bash, zsh or fish complete commands, options and their values.")
-    .addHelpText(
-      "after",
-      examples([
-        ['eval "$(meridian completion bash)"', "in ~/.bashrc"],
-        ['eval "$(meridian completion zsh)"', "in ~/.zshrc, after compinit"],
-        ["meridian completion fish | source", "in ~/.config/fish/config.fish"],
-      ]),
-    )
+    .examples([
+      ['eval "$(meridian completion bash)"', "in ~/.bashrc"],
+      ['eval "$(meridian completion zsh)"', "in ~/.zshrc, after compinit"],
+      ["meridian completion fish | source", "in ~/.config/fish/config.fish"],
+    ])
     .action((shell: keyof typeof SCRIPTS) => session.out.write(SCRIPTS[shell]));
 }

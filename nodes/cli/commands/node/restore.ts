@@ -1,12 +1,11 @@
 import { resolve } from "node:path";
-import type { Command } from "commander";
 import { formatSize } from "../../../../shared/format.ts";
 import { BackupDirectory } from "../../backup/backup-directory.ts";
 import { backupFailure } from "../../backup/backup-failure.ts";
 import { restoreBackup } from "../../backup/restore-backup.ts";
 import { describeGaps } from "../../backup/snapshot-gaps.ts";
 import { loadConfig } from "../../config/load-config.ts";
-import { examples, type OutputOptions, withOutputOptions } from "../../options.ts";
+import { type CliCommand, type OutputOptions, withOutputOptions } from "../../options.ts";
 import { CliError, EXIT } from "../../terminal/cli-error.ts";
 import { note, printResult, warn } from "../../terminal/output.ts";
 import { createProgress } from "../../terminal/progress.ts";
@@ -19,7 +18,7 @@ type RestoreOptions = OutputOptions & {
   readonly partial?: true;
 };
 
-export function define(program: Command, session: Session): void {
+export function define(program: CliCommand, session: Session): void {
   withOutputOptions(program.command("restore"))
     .description("Verify a backup and restore it into an empty data directory, on which a node can then be started.")
     .argument("<dir>", "a folder that meridian backup has written")
@@ -27,13 +26,10 @@ export function define(program: Command, session: Session): void {
     .option("-c, --config <file>", "the node's configuration, else MERIDIAN_CONFIG; with S3, blobs go to its bucket")
     .option("--snapshot <name>", "a snapshot other than the latest")
     .option("--partial", "leave out damaged blobs instead of failing, and name the images that are lost")
-    .addHelpText(
-      "after",
-      examples([
-        ["meridian restore /backups/eu-1 --data ./data", "the latest snapshot"],
-        ["meridian restore /backups/eu-1 --config eu-1.yaml", "into the node's data directory and bucket"],
-      ]),
-    )
+    .examples([
+      ["meridian restore /backups/eu-1 --data ./data", "the latest snapshot"],
+      ["meridian restore /backups/eu-1 --config eu-1.yaml", "into the node's data directory and bucket"],
+    ])
     .action(async (dir: string, options: RestoreOptions) => await restore(dir, options, session));
 }
 

@@ -1,14 +1,12 @@
-import type { Command } from "commander";
 import { POLICIES_API, type PolicyAppliedJson } from "../../../../shared/api/policies.ts";
-import type { ServerOptions } from "../../options.ts";
-import { examples } from "../../options.ts";
+import { type CliCommand, type ServerOptions, serverCommand } from "../../options.ts";
 import { withRetryHint } from "../../remote/retry-hint.ts";
 import { note, printResult } from "../../terminal/output.ts";
 import { confirm } from "../../terminal/prompt.ts";
 import type { Session } from "../../terminal/session.ts";
 import { safeText } from "../../terminal/table.ts";
 import { policyPlanText, removedText } from "./plan.ts";
-import { PolicyClient, selectorOf, serverCommand } from "./policy-client.ts";
+import { PolicyClient, selectorOf } from "./policy-client.ts";
 import { warningsText } from "./warnings.ts";
 
 type ApplyOptions = ServerOptions & { readonly yes?: true };
@@ -18,11 +16,11 @@ type PolicyChange = {
   readonly send: () => Promise<PolicyAppliedJson>;
 };
 
-export function defineApply(parent: Command, session: Session): void {
+export function defineApply(parent: CliCommand, session: Session): void {
   serverCommand(parent, "apply <file>")
     .description("Replace the policy in all regions, which also settles a conflict. `-` reads standard input.")
     .option("-y, --yes", "do not ask on a terminal")
-    .addHelpText("after", examples([["meridian policy apply policy.yaml", "shows the plan, and asks first"]]))
+    .examples([["meridian policy apply policy.yaml", "shows the plan, and asks first"]])
     .action(async (file: string, options: ApplyOptions) => {
       const client = await PolicyClient.open(options, session);
       const text = await client.readDraft(file);
@@ -32,17 +30,14 @@ export function defineApply(parent: Command, session: Session): void {
     });
 }
 
-export function defineRollback(parent: Command, session: Session): void {
+export function defineRollback(parent: CliCommand, session: Session): void {
   serverCommand(parent, "rollback [version]")
     .description("Apply an earlier version again, as a new version. What was deleted meanwhile stays deleted.")
     .option("-y, --yes", "do not ask on a terminal")
-    .addHelpText(
-      "after",
-      examples([
-        ["meridian policy rollback", "to the previous version"],
-        ["meridian policy rollback 3", "to one that meridian policy history lists"],
-      ]),
-    )
+    .examples([
+      ["meridian policy rollback", "to the previous version"],
+      ["meridian policy rollback 3", "to one that meridian policy history lists"],
+    ])
     .action(async (selector: string | undefined, options: ApplyOptions) => {
       const client = await PolicyClient.open(options, session);
       const earlier = await client.version(selector ?? "previous");

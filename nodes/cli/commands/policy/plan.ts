@@ -1,4 +1,3 @@
-import type { Command } from "commander";
 import {
   type ExportPlanJson,
   type FollowPlanJson,
@@ -12,32 +11,25 @@ import type { UpstreamJson } from "../../../../shared/api/upstreams.ts";
 import { formatDuration, formatSize, pluralize } from "../../../../shared/format.ts";
 import { describeCoverage, describeEstimate, describeExport } from "../../../../shared/policy/plan-text.ts";
 import { formatRule } from "../../../../shared/policy/rule.ts";
-import { examples, type ServerOptions } from "../../options.ts";
+import { type CliCommand, type ServerOptions, serverCommand } from "../../options.ts";
 import { printResult } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
-import { type Column, formatTable, safeText } from "../../terminal/table.ts";
-import { PolicyClient, serverCommand } from "./policy-client.ts";
+import { alignRight, formatLines, formatTable, safeText } from "../../terminal/table.ts";
+import { PolicyClient } from "./policy-client.ts";
 import { retentionText } from "./retention.ts";
 import { upstreamTerms } from "./upstream-terms.ts";
 import { warningsText } from "./warnings.ts";
 
 const RETENTION_ROWS_MAX = 10;
-const COLUMNS: readonly Column[] = [
-  { title: "REGION" },
-  ...["IMAGES", "TO COPY", "DISK", "MIN. TIME", "TO REMOVE"].map((title): Column => ({ title, align: "right" })),
-  { title: "EST. TIME" },
-];
+const COLUMNS = ["REGION", ...["IMAGES", "TO COPY", "DISK", "MIN. TIME", "TO REMOVE"].map(alignRight), "EST. TIME"];
 
-export function definePlan(parent: Command, session: Session): void {
+export function definePlan(parent: CliCommand, session: Session): void {
   serverCommand(parent, "plan [file]")
     .description("Show what a policy would copy and remove in each region, and what it would block. Changes nothing.")
-    .addHelpText(
-      "after",
-      examples([
-        ["meridian policy plan policy.yaml", "what applying it would do"],
-        ["meridian policy plan", "what the policy in force has still to do"],
-      ]),
-    )
+    .examples([
+      ["meridian policy plan policy.yaml", "what applying it would do"],
+      ["meridian policy plan", "what the policy in force has still to do"],
+    ])
     .action(async (file: string | undefined, options: ServerOptions) => {
       const client = await PolicyClient.open(options, session);
       const value = await client.plan(await client.readDraft(file), options.quiet);
@@ -96,7 +88,7 @@ function followText({ rule, match, remote, tags, toCopy, toPrune, copies, prunes
     ...names("prune", prunes, toPrune),
     ...(problem === undefined ? [] : [`! the numbers of ${rule} are incomplete: ${problem}`]),
   ];
-  return lines.map((line) => `${safeText(line)}\n`).join("");
+  return formatLines(lines);
 }
 
 function exportLine(plan: ExportPlanJson): string {
@@ -127,5 +119,5 @@ function gateText(plan: GatePlanJson): string {
     }
   }
   if (plan.stillBlocked > 0) lines.push(`security would go on blocking ${pluralize(plan.stillBlocked, "image")}`);
-  return lines.map((line) => `${safeText(line)}\n`).join("");
+  return formatLines(lines);
 }

@@ -1,7 +1,6 @@
 /** The API client and the file handling that the policy commands share. */
 
 import { buffer } from "node:stream/consumers";
-import type { Command } from "commander";
 import {
   POLICIES_API,
   type PolicyPlanJson,
@@ -17,16 +16,11 @@ import { formatMistake } from "../../../../shared/yaml/problem.ts";
 import { parseYaml, readYaml } from "../../../../shared/yaml/read-yaml.ts";
 import { readYamlSource } from "../../config/read-source.ts";
 import type { ServerOptions } from "../../options.ts";
-import { withHttpOptions, withOutputOptions, withServerOption } from "../../options.ts";
 import { findServer } from "../../remote/find-server.ts";
 import type { ManagementClient } from "../../remote/management-client.ts";
 import { CliError, EXIT } from "../../terminal/cli-error.ts";
 import { createCountLine } from "../../terminal/progress.ts";
 import type { Session } from "../../terminal/session.ts";
-
-export function serverCommand(parent: Command, usage: string): Command {
-  return withServerOption(withHttpOptions(withOutputOptions(parent.command(usage))));
-}
 
 export class PolicyClient {
   readonly api: ManagementClient;
@@ -102,7 +96,7 @@ function hasRules(text: string): boolean {
 }
 
 function refusal(what: string, hint: string): CliError {
-  return new CliError({ exitCode: EXIT.failed, what, where: undefined, hint });
+  return new CliError({ exitCode: EXIT.failed, what, hint });
 }
 
 export function selectorOf({ version, node }: PolicyVersionJson): string {

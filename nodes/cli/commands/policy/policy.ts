@@ -1,24 +1,20 @@
-import type { Command } from "commander";
-import { examples } from "../../options.ts";
+import type { CliCommand } from "../../options.ts";
 import type { Session } from "../../terminal/session.ts";
 import { defineApply, defineRollback } from "./apply.ts";
 import { definePlan } from "./plan.ts";
 import { defineHistory, defineShow } from "./show.ts";
 import { defineTest } from "./test-image.ts";
 
-export function define(program: Command, session: Session): void {
+export function define(program: CliCommand, session: Session): void {
   const policy = program
     .command("policy")
     .description(
       "Show and change the cluster's policy: one YAML document that says where images are kept, and for how long.",
     )
-    .addHelpText(
-      "after",
-      examples([
-        ["meridian policy show > policy.yaml", "the text in force, to edit"],
-        ["meridian policy apply policy.yaml", "shows the plan, asks, and applies it in all regions"],
-      ]),
-    );
+    .examples([
+      ["meridian policy show > policy.yaml", "the text in force, to edit"],
+      ["meridian policy apply policy.yaml", "shows the plan, asks, and applies it in all regions"],
+    ]);
   for (const defineOne of [defineShow, defineTest, definePlan, defineApply, defineHistory, defineRollback]) {
     defineOne(policy, session);
   }

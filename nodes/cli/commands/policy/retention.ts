@@ -1,32 +1,30 @@
-import type { Command } from "commander";
 import { POLICIES_API, type RetentionPlanJson } from "../../../../shared/api/policies.ts";
 import { describeClockJump, describeTakenTags } from "../../../../shared/policy/plan-text.ts";
 import { formatRule } from "../../../../shared/policy/rule.ts";
-import type { ServerOptions } from "../../options.ts";
-import { examples } from "../../options.ts";
+import { type CliCommand, type Example, type ServerOptions, serverCommand } from "../../options.ts";
 import { printResult } from "../../terminal/output.ts";
 import { createCountLine } from "../../terminal/progress.ts";
 import type { Session } from "../../terminal/session.ts";
 import { formatTable, safeText } from "../../terminal/table.ts";
-import { PolicyClient, serverCommand } from "./policy-client.ts";
+import { PolicyClient } from "./policy-client.ts";
 import { warningsText } from "./warnings.ts";
 
-const DELETE_COLUMNS = ["DELETE", "IMAGE", "PUSHED", "RULE", "IMAGE STAYS AS"].map((title) => ({ title }));
-const EXAMPLES = examples([
+const DELETE_COLUMNS = ["DELETE", "IMAGE", "PUSHED", "RULE", "IMAGE STAYS AS"];
+const EXAMPLES: readonly Example[] = [
   ["meridian retention plan", "under the policy in force"],
   ["meridian retention plan policy.yaml", "under a draft"],
-]);
+];
 
-export function define(program: Command, session: Session): void {
+export function define(program: CliCommand, session: Session): void {
   const retention = program
     .command("retention")
     .description(
       "The policy's retention rules delete old tags and manifests. They run by themselves, or with meridian gc run.",
     )
-    .addHelpText("after", EXAMPLES);
+    .examples(EXAMPLES);
   serverCommand(retention, "plan [file]")
     .description("List the tags and manifests that retention would delete now. Changes nothing.")
-    .addHelpText("after", EXAMPLES)
+    .examples(EXAMPLES)
     .action(async (file: string | undefined, options: ServerOptions) => {
       const client = await PolicyClient.open(options, session);
       const json = { text: await client.readDraft(file) };

@@ -1,28 +1,23 @@
-import type { Command } from "commander";
 import { POLICIES_API, type PolicyVersionJson } from "../../../../shared/api/policies.ts";
 import { POLICY_SCHEMA } from "../../../../shared/policy/policy.ts";
 import { readYaml } from "../../../../shared/yaml/read-yaml.ts";
-import type { ServerOptions } from "../../options.ts";
-import { examples } from "../../options.ts";
+import { type CliCommand, type ServerOptions, serverCommand } from "../../options.ts";
 import { findServer } from "../../remote/find-server.ts";
 import { note, printResult } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
 import { formatTable, safeText } from "../../terminal/table.ts";
-import { PolicyClient, selectorOf, serverCommand } from "./policy-client.ts";
+import { PolicyClient, selectorOf } from "./policy-client.ts";
 
 const NO_POLICY = "# No policy was applied yet; the defaults hold.\n";
-const HISTORY_COLUMNS = ["VERSION", "WHEN", "REGION", "NODE", "BY", "OUTCOME", "NOTE"].map((title) => ({ title }));
+const HISTORY_COLUMNS = ["VERSION", "WHEN", "REGION", "NODE", "BY", "OUTCOME", "NOTE"];
 
-export function defineShow(parent: Command, session: Session): void {
+export function defineShow(parent: CliCommand, session: Session): void {
   serverCommand(parent, "show [version]")
     .description("Print the policy as it was written, and name the edits that conflict with it.")
-    .addHelpText(
-      "after",
-      examples([
-        ["meridian policy show > policy.yaml", "the text in force"],
-        ["meridian policy show 3@us-1", "one of two concurrent edits"],
-      ]),
-    )
+    .examples([
+      ["meridian policy show > policy.yaml", "the text in force"],
+      ["meridian policy show 3@us-1", "one of two concurrent edits"],
+    ])
     .action(async (selector: string | undefined, options: ServerOptions) => {
       const client = await PolicyClient.open(options, session);
       const { state } = client;
@@ -56,10 +51,10 @@ function authorText({ actor, node, at }: PolicyVersionJson): string {
   return safeText(`applied by ${actor} through ${node} at ${at}`);
 }
 
-export function defineHistory(parent: Command, session: Session): void {
+export function defineHistory(parent: CliCommand, session: Session): void {
   serverCommand(parent, "history")
     .description("List the versions of the policy, newest first.")
-    .addHelpText("after", examples([["meridian policy history", "who changed it, where and when"]]))
+    .examples([["meridian policy history", "who changed it, where and when"]])
     .action(async (options: ServerOptions) => {
       const client = await findServer(options, session);
       const value = await client.request(POLICIES_API.history, {}, session.signal);

@@ -1,46 +1,39 @@
-import type { Command } from "commander";
 import { SYNC_API, type SyncJson, type SyncRuleJson } from "../../../../shared/api/sync.ts";
 import { subjectOf } from "../../../../shared/status/sync-problems.ts";
-import {
-  examples,
-  type ServerOptions,
-  withHttpOptions,
-  withNodeOptions,
-  withOutputOptions,
-  withServerOption,
-} from "../../options.ts";
-import { findServer } from "../../remote/find-server.ts";
+import { type CliCommand, httpCommand, type ServerOptions, serverCommand, withNodeOptions } from "../../options.ts";
+import { findServer, printCall } from "../../remote/find-server.ts";
 import { CliError, EXIT } from "../../terminal/cli-error.ts";
 import { printResult } from "../../terminal/output.ts";
 import { createCountLine } from "../../terminal/progress.ts";
 import type { Session } from "../../terminal/session.ts";
-import { type Column, formatTable, safeText } from "../../terminal/table.ts";
+import { alignRight, formatTable, safeText } from "../../terminal/table.ts";
 
-const COLUMNS: readonly Column[] = [
-  ...["RULE", "MATCH", "REGISTRY", "STATE"].map((title) => ({ title })),
-  ...["BEHIND", "COPIED", "PRUNED"].map((title): Column => ({ title, align: "right" })),
-  { title: "CHECKED" },
-  { title: "NODES" },
+const COLUMNS = [
+  "RULE",
+  "MATCH",
+  "REGISTRY",
+  "STATE",
+  ...["BEHIND", "COPIED", "PRUNED"].map(alignRight),
+  "CHECKED",
+  "NODES",
 ];
 
-export function define(program: Command, session: Session): void {
+export function define(program: CliCommand, session: Session): void {
   const sync = program
     .command("sync")
     .description("Inspect and run the rules that follow other registries, or export to them.")
-    .addHelpText("after", examples([["meridian sync status", "what is behind, since when and why"]]));
+    .examples([["meridian sync status", "what is behind, since when and why"]]);
 
-  withServerOption(withHttpOptions(withOutputOptions(sync.command("status"))))
+  serverCommand(sync, "status")
     .description("Show for each rule what is still to be copied, since when and why.")
-    .addHelpText("after", examples([["meridian sync status --format json", "for a script"]]))
+    .examples([["meridian sync status --format json", "for a script"]])
     .action(async (options: ServerOptions) => {
-      const client = await findServer(options, session);
-      const value = await client.request(SYNC_API.status, {}, session.signal);
-      await printResult(session, options.format, { value, text: syncText(value) });
+      await printCall(session, options, [SYNC_API.status, {}], syncText);
     });
 
-  withNodeOptions(withHttpOptions(withOutputOptions(sync.command("run"))))
+  withNodeOptions(httpCommand(sync, "run"))
     .description("Compare and copy everything that the rules match now, on one node, and wait for the end.")
-    .addHelpText("after", examples([["meridian sync run", "exit code 6 when a rule fails or is still behind"]]))
+    .examples([["meridian sync run", "exit code 6 when a rule fails or is still behind"]])
     .action(async (options: ServerOptions) => {
       const client = await findServer(options, session);
       const progress = createCountLine(session, options.quiet);

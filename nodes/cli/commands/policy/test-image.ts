@@ -1,29 +1,24 @@
-import type { Command } from "commander";
 import { POLICIES_API, type PolicyTestJson } from "../../../../shared/api/policies.ts";
 import { formatDuration } from "../../../../shared/format.ts";
 import { formatImageName } from "../../../../shared/oci/image-name.ts";
 import { formatRule } from "../../../../shared/policy/rule.ts";
-import type { ServerOptions } from "../../options.ts";
-import { examples } from "../../options.ts";
+import { type CliCommand, type ServerOptions, serverCommand } from "../../options.ts";
 import { findImage } from "../../remote/registry-image.ts";
 import { printResult } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
 import { formatTable, safeText } from "../../terminal/table.ts";
-import { PolicyClient, serverCommand } from "./policy-client.ts";
+import { PolicyClient } from "./policy-client.ts";
 import { upstreamTerms } from "./upstream-terms.ts";
 
-const COLUMNS = [{ title: "REGION" }, { title: "MODE" }];
+const COLUMNS = ["REGION", "MODE"];
 
-export function defineTest(parent: Command, session: Session): void {
+export function defineTest(parent: CliCommand, session: Session): void {
   serverCommand(parent, "test <image> [file]")
     .description("Name the rules that an image meets, in the policy in force or in a file. The image need not exist.")
-    .addHelpText(
-      "after",
-      examples([
-        ["meridian policy test prod/api:v1", "under the policy in force"],
-        ["meridian policy test prod/api:v1 policy.yaml", "under a draft"],
-      ]),
-    )
+    .examples([
+      ["meridian policy test prod/api:v1", "under the policy in force"],
+      ["meridian policy test prod/api:v1 policy.yaml", "under a draft"],
+    ])
     .action(async (typed: string, file: string | undefined, options: ServerOptions) => {
       const { name, client: registry } = await findImage(typed, options, session);
       const client = await PolicyClient.open({ server: registry.base.origin, ...options }, session);

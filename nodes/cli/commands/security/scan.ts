@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from "node:timers/promises";
-import { type Command, Option } from "commander";
+import { Option } from "commander";
 import {
   type Finding,
   NO_PLATFORM_CACHED,
@@ -13,16 +13,14 @@ import { formatDuration } from "../../../../shared/format.ts";
 import { ANY_HOST, formatForApi } from "../../../../shared/oci/image-name.ts";
 import { severitiesFrom } from "../../../../shared/security/verdict.ts";
 import {
-  caFileOption,
-  examples,
+  type CliCommand,
+  type HttpOptions,
   IDLE_MS_DEFAULT,
   type OutputOptions,
-  plainHttpOption,
-  timeoutOption,
   withOutputOptions,
 } from "../../options.ts";
-import { findManagedImage } from "../../remote/managed-image.ts";
-import { CliError, EXIT } from "../../terminal/cli-error.ts";
+import { findManagedImage } from "../../remote/find-server.ts";
+import { CliError, type CliFailure, EXIT } from "../../terminal/cli-error.ts";
 import { note, printResult } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
 import { formatTable, safeText } from "../../terminal/table.ts";
@@ -30,15 +28,9 @@ import { formatTable, safeText } from "../../terminal/table.ts";
 const WAIT_MS_DEFAULT = 10 * 60_000;
 const POLL_PERIOD_MS = 250;
 
-type ScanOptions = OutputOptions & {
-  readonly again?: true;
-  readonly failOn?: Severity;
-  readonly timeout: number;
-  readonly plainHttp?: true;
-};
-type Failure = Omit<ConstructorParameters<typeof CliError>[0], "where">;
+type ScanOptions = OutputOptions & HttpOptions & { readonly again?: true; readonly failOn?: Severity };
 
-export function define(program: Command, session: Session): void {
+export function define(program: CliCommand, session: Session): void {
   withOutputOptions(program.command("scan").argument("<image>"))
     .description(
       "Wait for the vulnerability scan of an image, and print its findings and whether the policy blocks it.",
@@ -50,17 +42,12 @@ export function define(program: Command, session: Session): void {
         "exit with 1 for a finding this severe or worse, unless the policy ignores it, and for a partly read image",
       ).choices(SEVERITIES),
     )
-    .addOption(timeoutOption("longest time to wait", WAIT_MS_DEFAULT))
-    .addOption(plainHttpOption())
-    .addOption(caFileOption())
-    .addHelpText(
-      "after",
-      examples([
-        ["meridian scan 127.0.0.1:5001/hello:v1", "findings, with the versions that fix them"],
-        ["meridian scan 127.0.0.1:5001/hello:v1 --fail-on high", "in a pipeline"],
-        ["meridian scan 127.0.0.1:5001/hello:v1 --again", "after an upgrade of Trivy, or a failed scan"],
-      ]),
-    )
+    .waitOptions("longest time to wait", WAIT_MS_DEFAULT)
+    .examples([
+      ["meridian scan 127.0.0.1:5001/hello:v1", "findings, with the versions that fix them"],
+      ["meridian scan 127.0.0.1:5001/hello:v1 --fail-on high", "in a pipeline"],
+      ["meridian scan 127.0.0.1:5001/hello:v1 --again", "after an upgrade of Trivy, or a failed scan"],
+    ])
     .action(async (text: string, options: ScanOptions) => await runScan(text, options, session));
 }
 
@@ -91,7 +78,7 @@ async function runScan(text: string, options: ScanOptions, session: Session): Pr
   if (failure !== undefined) throw new CliError({ ...failure, where: image.fullName });
 }
 
-function failureOf(result: ScanJson, { failOn, timeout }: ScanOptions): Failure | undefined {
+function failureOf(result: ScanJson, { failOn, timeout }: ScanOptions): CliFailure | undefined {
   switch (result.status) {
     case "pending":
       return {
@@ -119,7 +106,7 @@ function failureOf(result: ScanJson, { failOn, timeout }: ScanOptions): Failure 
   }
 }
 
-function thresholdFailureOf({ platforms }: ScanJson, failOn: Severity): Failure | undefined {
+function thresholdFailureOf({ platforms }: ScanJson, failOn: Severity): CliFailure | undefined {
   if (platforms.some((platform) => reachesSeverity(platform, failOn))) {
     return {
       exitCode: EXIT.failed,
@@ -146,7 +133,7 @@ function reasonOf({ status, platforms }: ScanJson): string | undefined {
   return reason === undefined ? undefined : safeText(reason);
 }
 
-const COLUMNS = ["SEVERITY", "ID", "PACKAGE", "INSTALLED", "FIXED IN", "TITLE"].map((title) => ({ title }));
+const COLUMNS = ["SEVERITY", "ID", "PACKAGE", "INSTALLED", "FIXED IN", "TITLE"];
 
 function scanText({ image, platforms, gate }: ScanJson): string {
   const sections = platforms.map((scan) => {

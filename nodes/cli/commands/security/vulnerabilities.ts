@@ -1,4 +1,4 @@
-import { type Command, Option } from "commander";
+import { Option } from "commander";
 import { SEVERITIES } from "../../../../shared/api/scans.ts";
 import {
   type AffectedImageJson,
@@ -8,45 +8,38 @@ import {
 import { pluralize } from "../../../../shared/format.ts";
 import { fixOf, namesOf, pullWarnings, searchedText, searchWarnings } from "../../../../shared/security/search-text.ts";
 import type { FindingQuery } from "../../../cluster/scanning/finding-filter.ts";
-import { examples, type ServerOptions, withHttpOptions, withOutputOptions, withServerOption } from "../../options.ts";
+import { type CliCommand, type ServerOptions, serverCommand } from "../../options.ts";
 import { findServer } from "../../remote/find-server.ts";
+import { readAllPages } from "../../remote/management-client.ts";
 import { CliError, EXIT } from "../../terminal/cli-error.ts";
 import { note, printResult, warn } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
 import { formatTable, safeText } from "../../terminal/table.ts";
 
-const TITLES = ["IMAGE", "PLATFORM", "SEVERITY", "ID", "PACKAGE", "INSTALLED", "FIXED IN", "LAST PULLED"];
-const COLUMNS = TITLES.map((title) => ({ title }));
+const COLUMNS = ["IMAGE", "PLATFORM", "SEVERITY", "ID", "PACKAGE", "INSTALLED", "FIXED IN", "LAST PULLED"];
 
 type SearchOptions = ServerOptions & FindingQuery & { readonly match?: string };
 
-export function define(program: Command, session: Session): void {
-  withServerOption(withHttpOptions(withOutputOptions(program.command("vulnerabilities"))))
+export function define(program: CliCommand, session: Session): void {
+  serverCommand(program, "vulnerabilities")
     .description("List the images that you may pull and that have a vulnerability, with its fix and their last pull.")
     .option("--id <id>", "only this vulnerability, such as CVE-2024-3094")
     .option("--package <name>", "only vulnerabilities of this package")
     .addOption(new Option("--severity <severity>", "only this severity and worse").choices(SEVERITIES))
     .option("--match <glob>", "only these repositories")
-    .addHelpText(
-      "after",
-      examples([
-        ["meridian vulnerabilities --id CVE-2024-3094", "where is it?"],
-        ["meridian vulnerabilities --severity critical --match 'prod/**'", "what to rebuild first"],
-      ]),
-    )
+    .examples([
+      ["meridian vulnerabilities --id CVE-2024-3094", "where is it?"],
+      ["meridian vulnerabilities --severity critical --match 'prod/**'", "what to rebuild first"],
+    ])
     .action(async (options: SearchOptions) => await search(options, session));
 }
 
 async function search(options: SearchOptions, session: Session): Promise<void> {
   const client = await findServer(options, session);
   const query = { id: options.id, package: options.package, severity: options.severity, match: options.match };
-  const pages: VulnerabilitiesJson[] = [];
-  let last: string | undefined;
-  do {
-    const page = await client.request(VULNERABILITIES_API.search, { query: { ...query, last } }, session.signal);
-    pages.push(page);
-    last = page.next;
-  } while (last !== undefined);
+  const pages = await readAllPages((last) =>
+    client.request(VULNERABILITIES_API.search, { query: { ...query, last } }, session.signal),
+  );
 
   const value = mergePages(pages);
   const rows = value.images.flatMap((image) => rowsOf(image, pullWarnings(value).length === 0 ? "never" : "unknown"));
@@ -55,7 +48,7 @@ async function search(options: SearchOptions, session: Session): Promise<void> {
   for (const warning of [...searchWarnings(value), ...pullWarnings(value)]) warn(session, safeText(warning));
   if (value.isIndexing) {
     const hint = "try again later, or at another node; meridian status shows a worker that fails";
-    throw new CliError({ exitCode: EXIT.partial, what: "the answer is incomplete", where: undefined, hint });
+    throw new CliError({ exitCode: EXIT.partial, what: "the answer is incomplete", hint });
   }
   if (value.coverage?.images === value.coverage?.unscanned) {
     const hint = "check --match and your rights, and that a node has a scanner: see docs/scanning.md";

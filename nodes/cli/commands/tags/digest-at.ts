@@ -32,7 +32,6 @@ export function moveAt({ name, tag, moves }: HistoryJson, atMs: number): MoveJso
     new CliError({
       exitCode: EXIT.notFound,
       what: `no digest is on record for ${name}:${tag} at ${new Date(atMs).toISOString()}: ${reason}`,
-      where: undefined,
       hint: "meridian history lists the moves",
     });
   if (move === undefined) throw notOnRecord(`its history begins at ${moves.at(-1)?.at}`);

@@ -9,7 +9,7 @@ import type { Digest } from "../../../../shared/oci/digest.ts";
 import type { Manifest } from "../../../../shared/oci/manifest.ts";
 import { byDigest } from "../../../platform/registry-client/registry-client.ts";
 import { manifestIn } from "../../images/transfer.ts";
-import type { ManagedImage } from "../../remote/managed-image.ts";
+import type { ManagedImage } from "../../remote/find-server.ts";
 import type { RegistryImage } from "../../remote/registry-image.ts";
 import { EXIT, isUserError, unlessFailing } from "../../terminal/cli-error.ts";
 

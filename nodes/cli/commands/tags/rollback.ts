@@ -1,10 +1,9 @@
-import { type Command, InvalidArgumentError } from "commander";
+import { InvalidArgumentError } from "commander";
 import { TAGS_API } from "../../../../shared/api/tags.ts";
 import { isJsonObject } from "../../../../shared/encoding/json.ts";
 import { parseDigest } from "../../../../shared/oci/digest.ts";
-import type { HttpOptions, OutputOptions } from "../../options.ts";
-import { examples, withHttpOptions, withOutputOptions } from "../../options.ts";
-import { findManagedImage } from "../../remote/managed-image.ts";
+import { type CliCommand, type HttpOptions, httpCommand, type OutputOptions } from "../../options.ts";
+import { findManagedImage } from "../../remote/find-server.ts";
 import { exactName, findImage } from "../../remote/registry-image.ts";
 import { withRetryHint } from "../../remote/retry-hint.ts";
 import { CliError, EXIT } from "../../terminal/cli-error.ts";
@@ -14,19 +13,16 @@ import { safeText } from "../../terminal/table.ts";
 
 type RollbackOptions = OutputOptions & HttpOptions & { readonly to?: string };
 
-export function define(program: Command, session: Session): void {
-  withHttpOptions(withOutputOptions(program.command("rollback").argument("<image>")))
+export function define(program: CliCommand, session: Session): void {
+  httpCommand(program, "rollback <image>")
     .description(
       "Point a tag back at the manifest that it had before, in all regions, or restore a removed tag. A second rollback undoes the first.",
     )
     .option("--to <digest>", "go to this manifest; the short form that meridian history prints will do", digestArgument)
-    .addHelpText(
-      "after",
-      examples([
-        ["meridian rollback 127.0.0.1:5001/hello:stable", "undo the last move"],
-        ["meridian rollback 127.0.0.1:5001/hello:stable --to sha256:…", "go further back"],
-      ]),
-    )
+    .examples([
+      ["meridian rollback 127.0.0.1:5001/hello:stable", "undo the last move"],
+      ["meridian rollback 127.0.0.1:5001/hello:stable --to sha256:…", "go further back"],
+    ])
     .action(async (text: string, options: RollbackOptions) => {
       const { client, image } = await findManagedImage(text, options, session);
       if (!image.hasReference || image.reference.kind !== "tag") {

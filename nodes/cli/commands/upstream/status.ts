@@ -1,28 +1,24 @@
-import type { Command } from "commander";
 import { UPSTREAMS_API, type UpstreamStatusJson, type UpstreamsJson } from "../../../../shared/api/upstreams.ts";
 import { formatSize } from "../../../../shared/format.ts";
 import { upstreamName } from "../../../../shared/policy/sections/upstreams.ts";
-import { examples, type ServerOptions, withHttpOptions, withOutputOptions, withServerOption } from "../../options.ts";
-import { findServer } from "../../remote/find-server.ts";
-import { printResult } from "../../terminal/output.ts";
+import { type CliCommand, type ServerOptions, serverCommand } from "../../options.ts";
+import { printCall } from "../../remote/find-server.ts";
 import type { Session } from "../../terminal/session.ts";
-import { type Column, formatTable, safeText } from "../../terminal/table.ts";
+import { alignRight, formatTable, safeText } from "../../terminal/table.ts";
 
-const COLUMNS: readonly Column[] = [
-  { title: "UPSTREAM" },
-  { title: "URL" },
-  ...["HITS", "MISSES", "STALE", "FETCHED", "SAVED", "ERRORS"].map((title): Column => ({ title, align: "right" })),
-  { title: "PULLS LEFT" },
+const COLUMNS = [
+  "UPSTREAM",
+  "URL",
+  ...["HITS", "MISSES", "STALE", "FETCHED", "SAVED", "ERRORS"].map(alignRight),
+  "PULLS LEFT",
 ];
 
-export function defineStatus(parent: Command, session: Session): void {
-  withServerOption(withHttpOptions(withOutputOptions(parent.command("status"))))
+export function defineStatus(parent: CliCommand, session: Session): void {
+  serverCommand(parent, "status")
     .description("Show hits, bytes, errors and the remaining rate limit of each upstream, over all nodes.")
-    .addHelpText("after", examples([["meridian upstream status --format json", "with the start of each node"]]))
+    .examples([["meridian upstream status --format json", "with the start of each node"]])
     .action(async (options: ServerOptions) => {
-      const client = await findServer(options, session);
-      const value = await client.request(UPSTREAMS_API.status, {}, session.signal);
-      await printResult(session, options.format, { value, text: statusText(value) });
+      await printCall(session, options, [UPSTREAMS_API.status, {}], statusText);
     });
 }
 

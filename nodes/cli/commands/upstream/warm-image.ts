@@ -111,5 +111,5 @@ function mayPush({ accounts, grants }: WhoAmIJson, repo: string): boolean {
 }
 
 function failure(exitCode: ExitCode, what: string, hint: string): CliError {
-  return new CliError({ exitCode, what, where: undefined, hint });
+  return new CliError({ exitCode, what, hint });
 }

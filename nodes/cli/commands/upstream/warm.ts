@@ -1,16 +1,12 @@
-import type { Command } from "commander";
 import { ACCOUNTS_API } from "../../../../shared/api/accounts.ts";
 import { UPSTREAMS_API } from "../../../../shared/api/upstreams.ts";
 import { formatImageName } from "../../../../shared/oci/image-name.ts";
 import { forEachAbortable } from "../../concurrently.ts";
 import { ownPlatform, parsePlatform } from "../../images/platform.ts";
 import {
-  caFileOption,
-  examples,
+  type CliCommand,
   IDLE_MS_DEFAULT,
-  plainHttpOption,
   type ServerOptions,
-  timeoutOption,
   withOutputOptions,
   withServerOption,
 } from "../../options.ts";
@@ -19,7 +15,7 @@ import { ManagementClient } from "../../remote/management-client.ts";
 import { CliError, EXIT, exitCodeOf, isUserError, type UserError } from "../../terminal/cli-error.ts";
 import { printResult } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
-import { safeText } from "../../terminal/table.ts";
+import { formatLines } from "../../terminal/table.ts";
 import { parseRegions, WAIT_MS_DEFAULT } from "../cluster/wait.ts";
 import { cachedName } from "./cached-name.ts";
 import { ALL_PLATFORMS } from "./fetch-platforms.ts";
@@ -31,7 +27,7 @@ type WarmOptions = ServerOptions & {
   readonly refresh?: true;
 };
 
-export function defineWarm(parent: Command, session: Session): void {
+export function defineWarm(parent: CliCommand, session: Session): void {
   withServerOption(withOutputOptions(parent.command("warm <images...>")))
     .description(
       "Fetch images from their upstreams, and wait until regions store them. Only --server is contacted, never the host in a name.",
@@ -43,16 +39,11 @@ export function defineWarm(parent: Command, session: Session): void {
       (text, earlier: readonly string[] | undefined) => [...(earlier ?? []), ...text.split(",")],
     )
     .option("--refresh", "check the tags at the upstream now; needs the right to push")
-    .addOption(timeoutOption("longest time for each image", WAIT_MS_DEFAULT))
-    .addOption(plainHttpOption())
-    .addOption(caFileOption())
-    .addHelpText(
-      "after",
-      examples([
-        ["meridian upstream warm alpine:3 registry.k8s.io/pause:3.10", "into every region"],
-        ["meridian upstream warm nginx --regions ap --platform all", "every platform, into one region"],
-      ]),
-    )
+    .waitOptions("longest time for each image", WAIT_MS_DEFAULT)
+    .examples([
+      ["meridian upstream warm alpine:3 registry.k8s.io/pause:3.10", "into every region"],
+      ["meridian upstream warm nginx --regions ap --platform all", "every platform, into one region"],
+    ])
     .action(
       async (texts: readonly string[], options: WarmOptions) => await warm([...new Set(texts)], options, session),
     );
@@ -83,7 +74,7 @@ async function warm(texts: readonly string[], options: WarmOptions, session: Ses
   );
   await printResult(session, options.format, {
     value: { platforms, warmed, failed: failed.map(({ image, error }) => ({ image, error: error.message })) },
-    text: lines.map((line) => `${safeText(line)}\n`).join(""),
+    text: formatLines(lines),
   });
   const [first] = failed;
   if (first === undefined) return;

@@ -22,7 +22,7 @@ import { CliError, EXIT } from "../../terminal/cli-error.ts";
 import { withFileFailure } from "../../terminal/file-failure.ts";
 import { note, printResult, warn } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
-import { type Column, formatTable, safeText } from "../../terminal/table.ts";
+import { alignRight, type Column, formatTable, safeText } from "../../terminal/table.ts";
 import { LabAccess } from "../lab-access.ts";
 import { findLab, LabControl } from "../lab-control.ts";
 import { createLoadClient } from "../load-client.ts";
@@ -100,7 +100,7 @@ function summaryOf(result: DrillResult): string {
 /** Columns of figures are aligned to the right. */
 function columnsOf(names: readonly string[]): readonly Column[] {
   return names.map((name, index) =>
-    index === 0 || name === "Served by" ? { title: name.toUpperCase() } : { title: name.toUpperCase(), align: "right" },
+    index === 0 || name === "Served by" ? name.toUpperCase() : alignRight(name.toUpperCase()),
   );
 }
 

@@ -53,7 +53,7 @@ async function applyPolicy(text: string, { lab, client, signal }: DrillDeps): Pr
   const node = (await lab.status(signal)).nodes.find(({ state }) => state === "up");
   if (node === undefined) {
     const hint = "meridian lab restart NODE starts one";
-    throw new CliError({ exitCode: EXIT.unreachable, what: "no node of the lab is running", where: undefined, hint });
+    throw new CliError({ exitCode: EXIT.unreachable, what: "no node of the lab is running", hint });
   }
   await client.management(node.registry).request(POLICIES_API.apply, { json: { text } }, signal);
 }
