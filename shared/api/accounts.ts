@@ -4,9 +4,21 @@ import { PERMISSIONS } from "../auth/caller.ts";
 import { repositoryGlobField } from "../glob/glob.ts";
 import { checkedString } from "../yaml/fields.ts";
 import { PATHS } from "./endpoint.ts";
-import { AUTHOR_FIELDS, CLOSED, NEXT_PAGE, PageQuerySchema } from "./fields.ts";
+import {
+  AUTHOR_FIELDS,
+  CLOSED,
+  flag,
+  listOf,
+  NEXT_PAGE,
+  oneOf,
+  optionalList,
+  optionalText,
+  PageQuerySchema,
+  strictObject,
+  text,
+} from "./fields.ts";
 
-const NAME = Type.String({ description: "Name of the account." });
+const NAME = text("Name of the account.");
 const NEW_NAME = checkedString(isAccountName, ACCOUNT_NAME_RULE, { description: "Name of the account." });
 const PASSWORD = Type.String({ minLength: 1, maxLength: 1024 });
 const WHO = Type.String({ maxLength: 320, description: "Name of an account, `group:NAME`, or `anonymous`." });
@@ -16,9 +28,9 @@ export type AccountKind = (typeof ACCOUNT_KINDS)[number];
 
 export const AccountSchema = Type.Object({
   name: NAME,
-  kind: Type.Enum(ACCOUNT_KINDS, { description: "password-file: `admin`, until its password is set." }),
-  expires: Type.Optional(Type.String({ description: "When a robot's token expires." })),
-  within: Type.Optional(Type.String({ description: "The glob to which a team's robot is confined." })),
+  kind: oneOf(ACCOUNT_KINDS, "password-file: `admin`, until its password is set."),
+  expires: optionalText("When a robot's token expires."),
+  within: optionalText("The glob to which a team's robot is confined."),
 });
 export type AccountJson = Static<typeof AccountSchema>;
 
@@ -35,13 +47,11 @@ export type PersonJson = Static<typeof PersonSchema>;
 export const UsersSchema = Type.Object({
   users: Type.Array(AccountSchema),
   // A separate list, because older clients reject `users` if it has an unknown kind.
-  people: Type.Optional(
-    Type.Array(PersonSchema, { description: "Those who have logged in by single sign-on, if any." }),
-  ),
+  people: optionalList(PersonSchema, "Those who have logged in by single sign-on, if any."),
 });
 export const RobotsSchema = Type.Object({ robots: Type.Array(AccountSchema) });
-export const AddUserSchema = Type.Object({ name: NEW_NAME, password: PASSWORD }, CLOSED);
-export const SetPasswordSchema = Type.Object({ password: PASSWORD }, CLOSED);
+export const AddUserSchema = strictObject({ name: NEW_NAME, password: PASSWORD });
+export const SetPasswordSchema = strictObject({ password: PASSWORD });
 
 const DAY_MS = 86_400_000;
 export const ROBOT_LIFETIME_MS_DEFAULT = 90 * DAY_MS;
@@ -50,31 +60,29 @@ const ROBOT_LIFETIME_MS_MAX = 3650 * DAY_MS;
 const ROBOT_LIFETIME = Type.Optional(
   Type.Integer({ minimum: 1, maximum: ROBOT_LIFETIME_MS_MAX, default: ROBOT_LIFETIME_MS_DEFAULT }),
 );
-export const AddRobotSchema = Type.Object(
-  { name: NEW_NAME, expiresInMs: ROBOT_LIFETIME, within: Type.Optional(repositoryGlobField()) },
-  CLOSED,
-);
+export const AddRobotSchema = strictObject({
+  name: NEW_NAME,
+  expiresInMs: ROBOT_LIFETIME,
+  within: Type.Optional(repositoryGlobField()),
+});
 export const NewRobotSchema = Type.Object({
   ...AccountSchema.properties,
-  token: Type.String({ description: "The robot's password. It is not shown again." }),
+  token: text("The robot's password. It is not shown again."),
 });
-const RenewRobotSchema = Type.Object(
-  {
-    expiresInMs: ROBOT_LIFETIME,
-    overlapMs: Type.Optional(
-      Type.Integer({
-        minimum: 0,
-        maximum: ROBOT_LIFETIME_MS_MAX,
-        default: ROBOT_OVERLAP_MS_DEFAULT,
-        description: "How long earlier tokens stay valid at most.",
-      }),
-    ),
-  },
-  CLOSED,
-);
+const RenewRobotSchema = strictObject({
+  expiresInMs: ROBOT_LIFETIME,
+  overlapMs: Type.Optional(
+    Type.Integer({
+      minimum: 0,
+      maximum: ROBOT_LIFETIME_MS_MAX,
+      default: ROBOT_OVERLAP_MS_DEFAULT,
+      description: "How long earlier tokens stay valid at most.",
+    }),
+  ),
+});
 const RenewedRobotSchema = Type.Object({
   ...NewRobotSchema.properties,
-  overlapEnds: Type.Optional(Type.String({ description: "When the last earlier token ends, unless all have ended." })),
+  overlapEnds: optionalText("When the last earlier token ends, unless all have ended."),
 });
 
 const StartSessionSchema = Type.Object({ token: Type.String({ minLength: 1, description: "An OIDC token." }) }, CLOSED);
@@ -90,31 +98,22 @@ export type SessionJson = Static<typeof SessionSchema>;
 const GrantSchema = Type.Object({
   who: WHO,
   rights: Type.Array(Type.Enum(PERMISSIONS)),
-  match: Type.String({ description: "Glob on the repository name." }),
+  match: text("Glob on the repository name."),
 });
 export type GrantJson = Static<typeof GrantSchema>;
 const GrantsQuerySchema = Type.Object({ groupsOf: Type.Optional(WHO) });
 export const GrantsSchema = Type.Object({
   grants: Type.Array(GrantSchema),
-  groups: Type.Optional(
-    Type.Array(Type.String(), { description: "Those in `grants` that the account `groupsOf` is in." }),
-  ),
+  groups: optionalList(Type.String(), "Those in `grants` that the account `groupsOf` is in."),
 });
-export const ChangePermissionsSchema = Type.Object(
-  {
-    who: WHO,
-    rights: Type.Array(Type.Enum(PERMISSIONS), { minItems: 1, maxItems: PERMISSIONS.length }),
-    match: repositoryGlobField(),
-  },
-  CLOSED,
-);
+export const ChangePermissionsSchema = strictObject({
+  who: WHO,
+  rights: Type.Array(Type.Enum(PERMISSIONS), { minItems: 1, maxItems: PERMISSIONS.length }),
+  match: repositoryGlobField(),
+});
 export const PermissionsChangedSchema = Type.Object({
-  changed: Type.Array(Type.Enum(PERMISSIONS), {
-    description: "The rights that were not granted, or not revoked, before.",
-  }),
-  grants: Type.Array(GrantSchema, {
-    description: "The grants that now apply to the account, as far as the caller may see them.",
-  }),
+  changed: listOf(Type.Enum(PERMISSIONS), "The rights that were not granted, or not revoked, before."),
+  grants: listOf(GrantSchema, "The grants that now apply to the account, as far as the caller may see them."),
   warning: Type.Optional(Type.String()),
 });
 
@@ -126,44 +125,42 @@ export const AccessTestSchema = Type.Object({
       right: Type.Enum(PERMISSIONS),
       allowed: Type.Boolean(),
       grant: Type.Optional(GrantSchema),
-      group: Type.Optional(Type.String({ description: "The group through which the grant applies." })),
+      group: optionalText("The group through which the grant applies."),
     }),
   ),
 });
 
 export const RotatedKeySchema = Type.Object({
-  keyId: Type.String({ description: "Identifies the new key in tokens." }),
+  keyId: text("Identifies the new key in tokens."),
 });
 
 export const WhoAmISchema = Type.Object({
   name: WHO,
-  accounts: Type.Boolean({ description: "Whether accounts are on. Without them everybody may do everything." }),
-  admin: Type.Boolean({ description: "Whether the caller is a cluster administrator." }),
-  sso: Type.Optional(Type.Boolean({ description: "True if the caller has logged in by single sign-on." })),
-  groups: Type.Optional(Type.Array(Type.String(), { description: "The caller's groups, if it has any." })),
+  accounts: flag("Whether accounts are on. Without them everybody may do everything."),
+  admin: flag("Whether the caller is a cluster administrator."),
+  sso: Type.Optional(flag("True if the caller has logged in by single sign-on.")),
+  groups: optionalList(Type.String(), "The caller's groups, if it has any."),
   grants: Type.Array(GrantSchema),
 });
 export type WhoAmIJson = Static<typeof WhoAmISchema>;
 
 const AuditQuerySchema = Type.Object({
   ...PageQuerySchema.properties,
-  actor: Type.Optional(Type.String({ description: "Only entries by this account: its whole name, in any case." })),
-  action: Type.Optional(Type.String({ description: "Only this action, such as user.add, or its kind, such as user." })),
-  since: Type.Optional(Type.String({ description: "Only entries from this time on: RFC 3339, or a day in UTC." })),
-  until: Type.Optional(Type.String({ description: "Only entries before this time." })),
+  actor: optionalText("Only entries by this account: its whole name, in any case."),
+  action: optionalText("Only this action, such as user.add, or its kind, such as user."),
+  since: optionalText("Only entries from this time on: RFC 3339, or a day in UTC."),
+  until: optionalText("Only entries before this time."),
 });
 
 export const AuditLogSchema = Type.Object({
-  entries: Type.Array(
+  entries: listOf(
     Type.Object({
       ...AUTHOR_FIELDS,
-      action: Type.String({
-        description: "Such as user.add, access.revoke, policy.apply, backup.start or login.fail.",
-      }),
-      subject: Type.String({ description: "The account, group, node or policy version." }),
+      action: text("Such as user.add, access.revoke, policy.apply, backup.start or login.fail."),
+      subject: text("The account, group, node or policy version."),
       detail: Type.Optional(Type.String()),
     }),
-    { description: "Newest first." },
+    "Newest first.",
   ),
   next: NEXT_PAGE,
 });

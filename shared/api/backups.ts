@@ -1,4 +1,5 @@
 import { type Static, Type } from "typebox";
+import { listOf, text } from "./fields.ts";
 
 /** A running backup ends by itself unless it is renewed within this time. */
 export const BACKUP_LEASE_MS = 5 * 60 * 1000;
@@ -7,13 +8,13 @@ export const BackupSchema = Type.Object({
   id: Type.String(),
   cluster: Type.String(),
   node: Type.String(),
-  version: Type.String({ description: "The version of Meridian that the node runs." }),
+  version: text("The version of Meridian that the node runs."),
   dataFormat: Type.Integer({ minimum: 1, description: "The format of the rows of its metadata." }),
 });
 export type BackupJson = Static<typeof BackupSchema>;
 
 export const CaughtUpSchema = Type.Object({
-  behind: Type.Array(Type.String(), { description: "Nodes that may have changes which this one still lacks." }),
+  behind: listOf(Type.String(), "Nodes that may have changes which this one still lacks."),
 });
 
 export const BACKUPS_API = {

@@ -1,21 +1,20 @@
 /** Repositories with their sizes, last pushes and last pulls. */
 
 import { type Static, Type } from "typebox";
-import { count, NEXT_PAGE } from "./fields.ts";
+import { count, flag, listOf, NEXT_PAGE, oneOf, optionalList, optionalText, text } from "./fields.ts";
 import { SearchQuerySchema } from "./images.ts";
 import { PullCoverageSchema } from "./repositories.ts";
 
-const OrderSchema = Type.Enum(["name", "-name", "size", "-size", "pushed", "-pushed", "pulled", "-pulled"], {
-  description: "Descending with a minus; by default `name`. `last` must be the `next` of a page in the same order.",
-});
+const OrderSchema = oneOf(
+  ["name", "-name", "size", "-size", "pushed", "-pushed", "pulled", "-pulled"],
+  "Descending with a minus; by default `name`. `last` must be the `next` of a page in the same order.",
+);
 export type CatalogOrder = Static<typeof OrderSchema>;
 
 const QuerySchema = Type.Object({
   ...SearchQuerySchema.properties,
   prefix: Type.Optional(Type.String({ maxLength: 255, description: "Only names that begin with it, such as team/." })),
-  grouped: Type.Optional(
-    Type.Enum(["true", "false"], { description: "Sums up the repositories that share their first part." }),
-  ),
+  grouped: Type.Optional(oneOf(["true", "false"], "Sums up the repositories that share their first part.")),
   sort: Type.Optional(OrderSchema),
 });
 
@@ -24,17 +23,17 @@ const SIZE = Type.Optional(
 );
 
 const EntrySchema = Type.Object({
-  name: Type.String({ description: "A repository, or the first part of a group with its slash." }),
+  name: text("A repository, or the first part of a group with its slash."),
   tags: count("Number of tags."),
   manifests: count("Number of manifests."),
   sizeBytes: SIZE,
-  lastPushed: Type.Optional(Type.String({ description: "The last write of a tag or manifest that is still there." })),
-  lastPulled: Type.Optional(Type.String({ description: "The last pull of one of them, in any region." })),
-  firstTags: Type.Optional(Type.Array(Type.String(), { description: "Of a repository: the first few in byte order." })),
+  lastPushed: optionalText("The last write of a tag or manifest that is still there."),
+  lastPulled: optionalText("The last pull of one of them, in any region."),
+  firstTags: optionalList(Type.String(), "Of a repository: the first few in byte order."),
   group: Type.Optional(
     Type.Object({
       repositories: count("Two or more."),
-      firstNames: Type.Array(Type.String(), { description: "The first few, in the order of `sort`." }),
+      firstNames: listOf(Type.String(), "The first few, in the order of `sort`."),
     }),
   ),
 });
@@ -43,9 +42,7 @@ export type CatalogEntryJson = Static<typeof EntrySchema>;
 export const CatalogSchema = Type.Object({
   entries: Type.Array(EntrySchema),
   total: Type.Object({ repositories: count("On all pages."), sizeBytes: SIZE }),
-  isCounting: Type.Boolean({
-    description: "Some figures are still missing or old, so the order may change. Ask again.",
-  }),
+  isCounting: flag("Some figures are still missing or old, so the order may change. Ask again."),
   ...PullCoverageSchema.properties,
   next: NEXT_PAGE,
 });

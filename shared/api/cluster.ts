@@ -5,7 +5,7 @@ import { AdmissionReviewSchema, UnadmittedSchema } from "./admission.ts";
 import { CopiesSchema, RefusedPullsSchema } from "./copies.ts";
 import { PATHS } from "./endpoint.ts";
 import { LateEventsSchema, WebhookStatusSchema } from "./events.ts";
-import { CLOSED, count } from "./fields.ts";
+import { CLOSED, count, flag, listOf, oneOf, optionalList, optionalText, strictObject, text } from "./fields.ts";
 import { GcStateSchema, UnfinishedUploadsSchema } from "./gc.ts";
 import { WorkerSchema } from "./workers.ts";
 
@@ -34,16 +34,16 @@ export const REACHABILITIES = ["connecting", "reachable", "unreachable"] as cons
 
 const UnlistedSchema = Type.Object({
   node: Type.String(),
-  program: Type.String({ description: "`haproxy`, `nginx` or `gdnsd`." }),
-  region: Type.String({ description: "Of the front's clients; empty if no member is there." }),
+  program: text("`haproxy`, `nginx` or `gdnsd`."),
+  region: text("Of the front's clients; empty if no member is there."),
 });
 export type UnlistedJson = Static<typeof UnlistedSchema>;
 
 const FailingOperationSchema = Type.Object({
-  operation: Type.String({ description: `One of ${CHECKED_OPERATIONS.join(", ")}; later releases may add others.` }),
-  reason: Type.String({ description: "Why its last self-test has failed." }),
+  operation: text(`One of ${CHECKED_OPERATIONS.join(", ")}; later releases may add others.`),
+  reason: text("Why its last self-test has failed."),
   forMs: Type.Number({ minimum: 0, description: "How long it has been failing." }),
-  needsRestart: Type.Boolean({ description: "True if it fails until the node is restarted." }),
+  needsRestart: flag("True if it fails until the node is restarted."),
 });
 export type FailingOperationJson = Static<typeof FailingOperationSchema>;
 
@@ -116,46 +116,38 @@ export type MemberJson = Static<typeof MemberSchema>;
 const QUARANTINE_REASONS = ["clock", "equivocation"] as const;
 
 const QuarantinedSchema = Type.Object({
-  origin: Type.String({ description: "ID of the data directory whose changes are held back." }),
-  reason: Type.Enum(QUARANTINE_REASONS, {
-    description: "clock: its clock is far ahead; equivocation: it sent two different histories under the same numbers.",
-  }),
-  since: Type.String({ description: "Since when." }),
+  origin: text("ID of the data directory whose changes are held back."),
+  reason: oneOf(
+    QUARANTINE_REASONS,
+    "clock: its clock is far ahead; equivocation: it sent two different histories under the same numbers.",
+  ),
+  since: text("Since when."),
   from: count("Number of its first change that is not merged."),
   kept: count("Number of changes that are held back."),
-  until: Type.Optional(
-    Type.String({ description: "When they merge automatically; absent if an operator must release them." }),
-  ),
-  proof: Type.Optional(Type.String({ description: "Where the two histories diverge." })),
+  until: optionalText("When they merge automatically; absent if an operator must release them."),
+  proof: optionalText("Where the two histories diverge."),
 });
 export type QuarantinedJson = Static<typeof QuarantinedSchema>;
 
 const UNAPPLIED_REASONS = ["unknown", "unreadable", "failed"] as const;
 
 const UnappliedSchema = Type.Object({
-  reason: Type.Enum(UNAPPLIED_REASONS, {
-    description:
-      "unknown: written by a later version; unreadable: not valid for this version; failed: this version fails on them.",
-  }),
-  origin: Type.Optional(
-    Type.String({
-      description: "ID of the data directory that wrote them; absent if they came without their history.",
-    }),
+  reason: oneOf(
+    UNAPPLIED_REASONS,
+    "unknown: written by a later version; unreadable: not valid for this version; failed: this version fails on them.",
   ),
+  origin: optionalText("ID of the data directory that wrote them; absent if they came without their history."),
   changes: count("Number of such changes."),
   first: Type.Optional(count("The number of the first of them.")),
-  since: Type.String({ description: "When the first of them arrived." }),
+  since: text("When the first of them arrived."),
 });
 export type UnappliedJson = Static<typeof UnappliedSchema>;
 
-export const ReleaseRequestSchema = Type.Object(
-  { origin: Type.String({ description: "An origin that is held back." }) },
-  CLOSED,
-);
+export const ReleaseRequestSchema = strictObject({ origin: text("An origin that is held back.") });
 
 export const ReleasedSchema = Type.Object({
-  node: Type.String({ description: "The node that merges its changes again." }),
-  origin: Type.String({ description: "The origin." }),
+  node: text("The node that merges its changes again."),
+  origin: text("The origin."),
 });
 
 export const MEMBER_ACTIONS = ["evict", "admit", "leave", "drain", "undrain"] as const;
@@ -186,10 +178,8 @@ export const MemberChangedSchema = Type.Object({
 export type MemberChangedJson = Static<typeof MemberChangedSchema>;
 
 const ScrubSchema = Type.Object({
-  since: Type.Optional(
-    Type.String({ description: "When the current round began, or else the last one; absent before the first." }),
-  ),
-  underWay: Type.Boolean({ description: "Whether a round is under way." }),
+  since: optionalText("When the current round began, or else the last one; absent before the first."),
+  underWay: flag("Whether a round is under way."),
   blobs: count("Blobs hashed in that round."),
   bytes: count("Their size."),
   rotten: count("Corrupt blobs among them."),
@@ -198,84 +188,66 @@ const ScrubSchema = Type.Object({
 export type ScrubJson = Static<typeof ScrubSchema>;
 
 export const ClusterSchema = Type.Object({
-  cluster: Type.String({ description: "Name of the cluster." }),
-  node: Type.String({ description: "The node that answers." }),
-  region: Type.String({ description: "Its region." }),
-  shared: Type.Optional(Type.String({ description: "Its `advertise.shared`: the URL that clients type." })),
-  members: Type.Array(MemberSchema, { description: "The answering node first." }),
-  parked: Type.Optional(
-    Type.Array(QuarantinedSchema, { description: "Origins whose changes the answering node holds back." }),
+  cluster: text("Name of the cluster."),
+  node: text("The node that answers."),
+  region: text("Its region."),
+  shared: optionalText("Its `advertise.shared`: the URL that clients type."),
+  members: listOf(MemberSchema, "The answering node first."),
+  parked: optionalList(QuarantinedSchema, "Origins whose changes the answering node holds back."),
+  expiringRobots: optionalList(
+    ExpiringRobotSchema,
+    "Robots within 14 days of their expiry, the earliest first. Administrators see all, and a robot itself.",
   ),
-  expiringRobots: Type.Optional(
-    Type.Array(ExpiringRobotSchema, {
-      description:
-        "Robots within 14 days of their expiry, the earliest first. Administrators see all, and a robot itself.",
+  unhealthyEdges: optionalList(
+    Type.Object({
+      state: Type.Enum(["silent", "failing"]),
+      count: count("Edges in this state."),
+      names: listOf(Type.String(), "The first ten."),
     }),
+    "Edges that need attention. Only administrators see them.",
   ),
-  unhealthyEdges: Type.Optional(
-    Type.Array(
-      Type.Object({
-        state: Type.Enum(["silent", "failing"]),
-        count: count("Edges in this state."),
-        names: Type.Array(Type.String(), { description: "The first ten." }),
-      }),
-      { description: "Edges that need attention. Only administrators see them." },
-    ),
-  ),
-  unadmitted: Type.Optional(
-    Type.Array(UnadmittedSchema, { description: "Nodes that are kept out until an administrator admits them." }),
-  ),
+  unadmitted: optionalList(UnadmittedSchema, "Nodes that are kept out until an administrator admits them."),
   gc: Type.Optional(GcStateSchema),
   uploads: Type.Optional(UnfinishedUploadsSchema),
   scrub: Type.Optional(ScrubSchema),
   stranded: Type.Optional(
     Type.Object({
       count: count("Only from an evicted node: images that no reachable member has whole."),
-      images: Type.Array(Type.String(), { description: "The first few that the caller may pull." }),
+      images: listOf(Type.String(), "The first few that the caller may pull."),
     }),
   ),
   copies: Type.Optional(CopiesSchema),
-  webhooks: Type.Optional(Type.Array(WebhookStatusSchema, { description: "Endpoints of the answering node." })),
-  workers: Type.Optional(Type.Array(WorkerSchema, { description: "Background work of the answering node." })),
+  webhooks: optionalList(WebhookStatusSchema, "Endpoints of the answering node."),
+  workers: optionalList(WorkerSchema, "Background work of the answering node."),
   policyUnreadable: Type.Optional(
     Type.Object({
-      problem: Type.Optional(
-        Type.String({ description: "Why the answering node cannot read it; for administrators." }),
-      ),
-      fallback: Type.Enum(["last-readable", "none"], { description: "With none, pulls, pushes and deletes get 503." }),
+      problem: optionalText("Why the answering node cannot read it; for administrators."),
+      fallback: oneOf(["last-readable", "none"], "With none, pulls, pushes and deletes get 503."),
     }),
   ),
-  refusedGlobs: Type.Optional(
-    Type.Array(Type.String(), {
-      description: "For administrators: globs in force that would now be refused, and why.",
-    }),
+  refusedGlobs: optionalList(Type.String(), "For administrators: globs in force that would now be refused, and why."),
+  unsatisfiableRules: optionalList(
+    Type.String(),
+    "Replication rules that need more regions than can hold their images.",
   ),
-  unsatisfiableRules: Type.Optional(
-    Type.Array(Type.String(), { description: "Replication rules that need more regions than can hold their images." }),
-  ),
-  refusedPulls: Type.Optional(
-    Type.Array(RefusedPullsSchema, { description: "What other regions refuse of the pulls of drained regions." }),
-  ),
-  pushedBelowUpstreams: Type.Optional(
-    Type.Array(Type.String(), {
-      description: "Manifests that were pushed below an upstream's prefix: the first 20 that the caller may pull.",
-    }),
+  refusedPulls: optionalList(RefusedPullsSchema, "What other regions refuse of the pulls of drained regions."),
+  pushedBelowUpstreams: optionalList(
+    Type.String(),
+    "Manifests that were pushed below an upstream's prefix: the first 20 that the caller may pull.",
   ),
   policyConflict: Type.Optional(Type.Literal(true, { description: "Concurrent edits of the policy are unsettled." })),
-  unapplied: Type.Optional(
-    Type.Array(UnappliedSchema, { description: "Changes that the answering node stores but could not apply." }),
-  ),
+  unapplied: optionalList(UnappliedSchema, "Changes that the answering node stores but could not apply."),
 });
 export type ClusterJson = Static<typeof ClusterSchema>;
 
 export const LagSchema = Type.Object({
-  entries: Type.Array(
+  entries: listOf(
     Type.Object({
-      source: Type.String({ description: "The node that wrote." }),
-      sourceRegion: Type.String({ description: "Its region." }),
-      target: Type.String({ description: "The node that is to receive the changes." }),
-      targetRegion: Type.String({ description: "Its region." }),
-      reachable: Type.Optional(Type.Boolean({ description: "Whether the target can reach the source." })),
+      source: text("The node that wrote."),
+      sourceRegion: text("Its region."),
+      target: text("The node that is to receive the changes."),
+      targetRegion: text("Its region."),
+      reachable: Type.Optional(flag("Whether the target can reach the source.")),
       pendingOps: Type.Optional(count("Changes that the target lacks.")),
       lagMs: Type.Optional(Type.Number({ minimum: 0, description: "Age of the oldest of them." })),
       roundTripMs: Type.Optional(Type.Number({ minimum: 0, description: "As the target measures it." })),
@@ -284,7 +256,7 @@ export const LagSchema = Type.Object({
       ),
       pendingBytes: Type.Optional(count("Bytes of blobs that the target has yet to copy from the source.")),
     }),
-    { description: "Each pair of nodes, in both directions. Values are absent if the node did not answer." },
+    "Each pair of nodes, in both directions. Values are absent if the node did not answer.",
   ),
 });
 export type LagJson = Static<typeof LagSchema>;
@@ -296,7 +268,7 @@ export const CLUSTER_API = {
   reviewAdmission: {
     method: "GET",
     path: "/members/unadmitted",
-    query: Type.Object({ node: Type.String({ description: "Name of the node." }) }),
+    query: Type.Object({ node: text("Name of the node.") }),
     response: AdmissionReviewSchema,
   },
   release: { method: "POST", path: "/release", body: ReleaseRequestSchema, response: ReleasedSchema },

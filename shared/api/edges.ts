@@ -1,6 +1,6 @@
 /** Edge reports, and the hub's API about its edges. Reports use ages, because an edge's clock may be wrong. */
 import { type Static, Type } from "typebox";
-import { count } from "./fields.ts";
+import { count, flag, listOf, oneOf, optionalText, text } from "./fields.ts";
 
 export const EDGE_REPORT_BYTES_MAX = 256 * 1024;
 export const EDGE_PULLS_MAX = 500;
@@ -59,36 +59,34 @@ export type EdgeReport = Static<typeof EdgeReportSchema>;
 export const EdgeReceiptSchema = Type.Object({
   periodMs: count("When the next report is due, unless something changes."),
   questions: EdgeQuestionsSchema,
-  pullsRecorded: Type.Boolean({ description: "If false, the edge sends these pulls again." }),
+  pullsRecorded: flag("If false, the edge sends these pulls again."),
 });
 export type EdgeReceipt = Static<typeof EdgeReceiptSchema>;
 
 const CONTACT_FIELDS = {
-  name: Type.String({
-    description: "Its `node`, or its robot's name if that is the default. Edges that share a name get `.ID` after it.",
-  }),
-  state: Type.Enum(EDGE_STATES, { description: "As in its sync status; silent: no report for three minutes." }),
-  lastContact: Type.String({ description: "When its last report arrived." }),
+  name: text("Its `node`, or its robot's name if that is the default. Edges that share a name get `.ID` after it."),
+  state: oneOf(EDGE_STATES, "As in its sync status; silent: no report for three minutes."),
+  lastContact: text("When its last report arrived."),
 };
 
 const EdgeSchema = Type.Object({
   ...CONTACT_FIELDS,
-  id: Type.String({ description: "Follows from its robot, its `node` and its data directory." }),
-  robot: Type.Optional(Type.String({ description: "Absent if the hub had no accounts." })),
+  id: text("Follows from its robot, its `node` and its data directory."),
+  robot: optionalText("Absent if the hub had no accounts."),
   ...STATUS_FIELDS,
 });
 export type EdgeJson = Static<typeof EdgeSchema>;
 
 const EdgesSchema = Type.Object({
-  edges: Type.Array(EdgeSchema, { description: "Sorted by name." }),
-  unanswered: Type.Array(Type.String(), { description: "Members that may have newer reports." }),
+  edges: listOf(EdgeSchema, "Sorted by name."),
+  unanswered: listOf(Type.String(), "Members that may have newer reports."),
 });
 export type EdgesJson = Static<typeof EdgesSchema>;
 
 export const AwaitedEdgeSchema = Type.Object({
   ...CONTACT_FIELDS,
-  reached: Type.Boolean({ description: "Whether it has confirmed during this request that it serves the image." }),
-  why: Type.Optional(Type.String({ description: "Why not." })),
+  reached: flag("Whether it has confirmed during this request that it serves the image."),
+  why: optionalText("Why not."),
 });
 export type AwaitedEdgeJson = Static<typeof AwaitedEdgeSchema>;
 

@@ -1,7 +1,7 @@
 /** Events as clients and webhooks get them: CloudEvents 1.0 in the JSON format. */
 import { type Static, Type } from "typebox";
 
-import { count } from "./fields.ts";
+import { count, oneOf, optionalList, optionalText, text } from "./fields.ts";
 import { ScanGapsSchema, SeverityCountsSchema } from "./scans.ts";
 
 export const EVENT_TYPES = [
@@ -16,18 +16,16 @@ export const EVENT_TYPES = [
 ] as const;
 export type EventType = (typeof EVENT_TYPES)[number];
 
-const optionalText = (description: string) => Type.Optional(Type.String({ description }));
-
 const EventDataSchema = Type.Object({
-  node: Type.String({ description: "The node where it happened." }),
-  region: Type.String({ description: "That node's region." }),
+  node: text("The node where it happened."),
+  region: text("That node's region."),
   actor: optionalText("Who made the change."),
   repository: optionalText("Absent in events about regions."),
   tag: optionalText("The tag that moved, or the first one under which the image was pushed."),
   digest: optionalText("The manifest. Absent when a tag was deleted."),
   mediaType: optionalText("Of a pushed manifest."),
   previous: optionalText("The digest that the tag had before."),
-  losers: Type.Optional(Type.Array(Type.String(), { description: "Digests that lost a conflict." })),
+  losers: optionalList(Type.String(), "Digests that lost a conflict."),
   status: optionalText("Of a scan: scanned or failed."),
   reason: optionalText("Why a scan failed or is incomplete."),
   counts: Type.Optional(SeverityCountsSchema),
@@ -38,11 +36,11 @@ export type EventData = Static<typeof EventDataSchema>;
 
 export const EventSchema = Type.Object({
   specversion: Type.Literal("1.0"),
-  id: Type.String({ description: "The same in every delivery, and at every node." }),
-  source: Type.String({ description: "/meridian/CLUSTER" }),
-  type: Type.String({ description: `One of ${EVENT_TYPES.join(", ")}. Later versions may add more.` }),
-  subject: Type.String({ description: "The image or the region." }),
-  time: Type.String({ description: "When it happened." }),
+  id: text("The same in every delivery, and at every node."),
+  source: text("/meridian/CLUSTER"),
+  type: text(`One of ${EVENT_TYPES.join(", ")}. Later versions may add more.`),
+  subject: text("The image or the region."),
+  time: text("When it happened."),
   data: EventDataSchema,
   rejectedby: optionalText("Only with rejected=true: the webhooks that have rejected it, and their answers."),
 });
@@ -54,15 +52,13 @@ export const EventsQuerySchema = Type.Object({
   types: optionalText("Only these types, separated by commas."),
   match: optionalText("Only events of repositories that match this glob."),
   rejected: Type.Optional(
-    Type.Enum(["true", "false"], {
-      description: "true lists the events that a webhook of this node has rejected, and ends.",
-    }),
+    oneOf(["true", "false"], "true lists the events that a webhook of this node has rejected, and ends."),
   ),
-  follow: Type.Optional(Type.Enum(["true", "false"], { description: "false ends the stream at the latest event." })),
+  follow: Type.Optional(oneOf(["true", "false"], "false ends the stream at the latest event.")),
 });
 
 export const WebhookStatusSchema = Type.Object({
-  endpoint: Type.String({ description: "Number and origin of the endpoint; the rest of a URL may be secret." }),
+  endpoint: text("Number and origin of the endpoint; the rest of a URL may be secret."),
   failures: count("Attempts that have failed since the last success."),
   waitingSince: optionalText("Time of the oldest event that could not be delivered."),
   error: optionalText("Why the last attempt failed."),
@@ -71,7 +67,7 @@ export const WebhookStatusSchema = Type.Object({
 export type WebhookStatusJson = Static<typeof WebhookStatusSchema>;
 
 export const LateEventsSchema = Type.Object({
-  worker: Type.String({ description: "resident-events, which records image.resident, or webhook-N for endpoint N." }),
+  worker: text("resident-events, which records image.resident, or webhook-N for endpoint N."),
   delayMs: Type.Number({ minimum: 0, description: "How long the oldest has been waiting." }),
 });
 export type LateEventsJson = Static<typeof LateEventsSchema>;

@@ -6,38 +6,78 @@
  * Lists come in pages: `next` is the `last` parameter of the request for the next page, and absent on the last one.
  */
 
-import { type TInteger, Type } from "typebox";
+import {
+  type TArray,
+  type TBoolean,
+  type TEnum,
+  type TEnumValue,
+  type TInteger,
+  type TObject,
+  type TOptional,
+  type TProperties,
+  type TSchema,
+  type TString,
+  Type,
+} from "typebox";
 
 /** Schema options for request bodies: unknown keys are errors. Responses allow them, so fields can be added. */
 export const CLOSED = { additionalProperties: false } as const;
+
+export function strictObject<Properties extends TProperties>(properties: Properties): TObject<Properties> {
+  return Type.Object(properties, CLOSED);
+}
+
+export function text(description: string): TString {
+  return Type.String({ description });
+}
+
+export function optionalText(description: string): TOptional<TString> {
+  return Type.Optional(text(description));
+}
+
+export function flag(description: string): TBoolean {
+  return Type.Boolean({ description });
+}
+
+export function oneOf<Values extends TEnumValue[]>(values: readonly [...Values], description: string): TEnum<Values> {
+  return Type.Enum<Values>(values, { description });
+}
+
+export function listOf<Item extends TSchema>(item: Item, description: string): TArray<Item> {
+  return Type.Array(item, { description });
+}
+
+export function optionalList<Item extends TSchema>(item: Item, description: string): TOptional<TArray<Item>> {
+  return Type.Optional(listOf(item, description));
+}
 
 export function count(description: string): TInteger {
   return Type.Integer({ minimum: 0, description });
 }
 
 export const PageQuerySchema = Type.Object({
-  n: Type.Optional(Type.String({ description: "Maximum number of entries on the page." })),
-  last: Type.Optional(Type.String({ description: "The page begins after this entry." })),
+  n: optionalText("Maximum number of entries on the page."),
+  last: optionalText("The page begins after this entry."),
 });
 
-export const NEXT_PAGE = Type.Optional(Type.String({ description: "`last` of the next page." }));
+export const NEXT_PAGE = optionalText("`last` of the next page.");
 
 export const ImageQuerySchema = Type.Object({
-  image: Type.Optional(Type.String({ description: "NAME:TAG or NAME@DIGEST." })),
+  image: optionalText("NAME:TAG or NAME@DIGEST."),
 });
 
 export const AUTHOR_FIELDS = {
-  at: Type.String({ description: "When it was written." }),
-  node: Type.String({ description: "Through which node." }),
-  region: Type.String({ description: "In which region." }),
-  actor: Type.String({ description: "By whom." }),
+  at: text("When it was written."),
+  node: text("Through which node."),
+  region: text("In which region."),
+  actor: text("By whom."),
 };
 
 export const ErrorsSchema = Type.Object({
   errors: Type.Array(
     Type.Object({
-      code: Type.String({ description: "One of distribution-spec's codes, or UNAVAILABLE." }),
-      message: Type.String({ description: "A sentence for a person." }),
+      code: text("One of distribution-spec's codes, or UNAVAILABLE."),
+      message: text("A sentence for a person."),
       detail: Type.Optional(Type.Unknown()),
     }),
   ),

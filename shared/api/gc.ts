@@ -2,7 +2,7 @@
 
 import { type Static, Type } from "typebox";
 import { Check } from "typebox/schema";
-import { count } from "./fields.ts";
+import { count, listOf, optionalText, text } from "./fields.ts";
 import { PurgeRequestSchema, PurgeResultSchema } from "./purge.ts";
 
 /** The actions that one node can perform. `retain` runs retention, and `run` a collection cycle. */
@@ -17,8 +17,8 @@ function amount(description: string) {
 
 export const GcStateSchema = Type.Object({
   state: Type.Enum(["on", "waiting", "off"]),
-  reason: Type.Optional(Type.String({ description: "Why collection waits, or is off." })),
-  waitingFor: Type.Array(Type.String(), { description: "Members that hold it up." }),
+  reason: optionalText("Why collection waits, or is off."),
+  waitingFor: listOf(Type.String(), "Members that hold it up."),
 });
 export type GcState = Static<typeof GcStateSchema>;
 
@@ -33,18 +33,18 @@ export const UnfinishedUploadsSchema = Type.Object(
 export type UnfinishedUploadsJson = Static<typeof UnfinishedUploadsSchema>;
 
 const GcCycleSchema = Type.Object({
-  at: Type.String({ description: "When it ended." }),
+  at: text("When it ended."),
   grace: amount("Unreferenced, but pinned, within the grace period or waiting for a member."),
   trash: amount("In the trash."),
   removed: amount("Garbage that was removed."),
   evicted: amount("Copies that were removed because the policy does not want them."),
-  items: Type.Array(
+  items: listOf(
     Type.Object({
       digest: Type.String(),
       bytes: count("Size."),
       stage: Type.Enum(["grace", "trash", "removed", "evicted"]),
     }),
-    { description: `The largest ${GC_LISTED_MAX} of all these; none in a status.` },
+    `The largest ${GC_LISTED_MAX} of all these; none in a status.`,
   ),
 });
 export type GcCycle = Static<typeof GcCycleSchema>;
@@ -60,12 +60,12 @@ const GcReportSchema = Type.Object({
     Type.Object({
       tags: count("Deleted."),
       manifests: count("Deleted."),
-      waits: Type.Optional(Type.String({ description: "Why it stopped early." })),
+      waits: optionalText("Why it stopped early."),
     }),
   ),
   cycle: Type.Optional(GcCycleSchema),
   uploads: Type.Optional(UnfinishedUploadsSchema),
-  evictionWaits: Type.Optional(Type.String({ description: "Why copies that should go are still here." })),
+  evictionWaits: optionalText("Why copies that should go are still here."),
 });
 export type GcReport = Static<typeof GcReportSchema>;
 
@@ -75,21 +75,19 @@ export function isGcReport(value: unknown): value is GcReport {
 
 export const GcClusterSchema = Type.Object({
   nodes: Type.Array(GcReportSchema),
-  unreachable: Type.Array(Type.String(), { description: "Members that did not answer, or are too old to." }),
+  unreachable: listOf(Type.String(), "Members that did not answer, or are too old to."),
 });
 export type GcCluster = Static<typeof GcClusterSchema>;
 
-export const GcWhyQuerySchema = Type.Object({ digest: Type.String({ description: "Of a blob or a manifest." }) });
+export const GcWhyQuerySchema = Type.Object({ digest: text("Of a blob or a manifest.") });
 
 export const GcWhySchema = Type.Object({
   node: Type.String(),
   digest: Type.String(),
   bytes: Type.Optional(count("Its size, if this node stores it.")),
   stage: Type.Enum(["referenced", "grace", "trash", "absent"]),
-  references: Type.Array(Type.String(), {
-    description: `Up to ${GC_LISTED_MAX} manifests that are it or name it, as NAME@DIGEST.`,
-  }),
-  keepers: Type.Array(Type.String(), { description: "Nodes on which the policy wants the blob." }),
+  references: listOf(Type.String(), `Up to ${GC_LISTED_MAX} manifests that are it or name it, as NAME@DIGEST.`),
+  keepers: listOf(Type.String(), "Nodes on which the policy wants the blob."),
   pinnedForMs: count("Time left of the pin for this node's clients."),
   pinnedForPeerMs: count("Time left of the pins for other nodes."),
   removableInMs: Type.Optional(count("Earliest removal as garbage.")),

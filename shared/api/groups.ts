@@ -1,7 +1,7 @@
 import { Type } from "typebox";
 import { GROUP_NAME_RULE, isGroupName } from "../auth/group.ts";
 import { checkedString } from "../yaml/fields.ts";
-import { CLOSED } from "./fields.ts";
+import { listOf, strictObject } from "./fields.ts";
 
 /** Limit per request, so that all member names fit into one audit entry. */
 const MEMBERS_MAX = 500;
@@ -13,13 +13,13 @@ const MEMBER = Type.String({ maxLength: 320, description: "Name of an account." 
 const GroupSchema = Type.Object({
   name: Type.String(),
   kind: Type.Enum(["local", "provider"]),
-  members: Type.Array(Type.String(), { description: "Of a provider's group, those who have logged in with it." }),
+  members: listOf(Type.String(), "Of a provider's group, those who have logged in with it."),
 });
 
-const MembersSchema = Type.Object({ group: GROUP, members: Type.Array(MEMBER, { maxItems: MEMBERS_MAX }) }, CLOSED);
+const MembersSchema = strictObject({ group: GROUP, members: Type.Array(MEMBER, { maxItems: MEMBERS_MAX }) });
 const ChangedSchema = Type.Object({
   group: Type.String(),
-  changed: Type.Array(Type.String(), { description: "The accounts that this added or removed." }),
+  changed: listOf(Type.String(), "The accounts that this added or removed."),
 });
 
 export const GROUPS_API = {
@@ -29,7 +29,7 @@ export const GROUPS_API = {
   remove: {
     method: "POST",
     path: "/groups/remove",
-    body: Type.Object({ group: GROUP }, CLOSED),
+    body: strictObject({ group: GROUP }),
     response: ChangedSchema,
   },
 } as const;

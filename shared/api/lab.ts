@@ -1,26 +1,25 @@
 import { type Static, Type } from "typebox";
-import { CLOSED } from "./fields.ts";
+import { listOf, strictObject, text } from "./fields.ts";
 
 export const LabSchema = Type.Object({
   nodes: Type.Array(Type.Object({ name: Type.String(), state: Type.Enum(["up", "down", "destroyed"]) })),
-  links: Type.Array(
+  links: listOf(
     Type.Object({
       source: Type.String(),
       target: Type.String(),
       mode: Type.Enum(["pass", "refuse", "silent"]),
       isCut: Type.Boolean(),
     }),
-    { description: "Each pair of nodes, in both directions." },
+    "Each pair of nodes, in both directions.",
   ),
 });
 export type LabJson = Static<typeof LabSchema>;
 
-export const LabCommandSchema = Type.Object(
-  { words: Type.Array(Type.String(), { minItems: 1, description: 'As at the prompt: ["cut", "eu", "us"].' }) },
-  CLOSED,
-);
+export const LabCommandSchema = strictObject({
+  words: Type.Array(Type.String(), { minItems: 1, description: 'As at the prompt: ["cut", "eu", "us"].' }),
+});
 
-export const LabDoneSchema = Type.Object({ done: Type.String({ description: "What was done, as a sentence." }) });
+export const LabDoneSchema = Type.Object({ done: text("What was done, as a sentence.") });
 
 export const LAB_API = {
   status: { method: "GET", path: "/lab", response: LabSchema },

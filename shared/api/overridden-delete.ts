@@ -1,12 +1,10 @@
 import { type Static, Type } from "typebox";
 import { defineCollection } from "../crdt/document.ts";
-import { AUTHOR_FIELDS } from "./fields.ts";
+import { AUTHOR_FIELDS, oneOf, text } from "./fields.ts";
 
 export const DeletedSchema = Type.Object({
-  kind: Type.Enum(["manifest", "blob", "tag"], {
-    description: "What was deleted; a tag is that of a signature.",
-  }),
-  reference: Type.String({ description: "Its digest or tag." }),
+  kind: oneOf(["manifest", "blob", "tag"], "What was deleted; a tag is that of a signature."),
+  reference: text("Its digest or tag."),
   ...AUTHOR_FIELDS,
 });
 export type DeletedJson = Static<typeof DeletedSchema>;

@@ -1,7 +1,17 @@
 import { type Static, Type } from "typebox";
 import { ImageCopiesSchema } from "./copies.ts";
 import { AwaitedEdgeSchema } from "./edges.ts";
-import { CLOSED, count, ImageQuerySchema } from "./fields.ts";
+import {
+  count,
+  flag,
+  ImageQuerySchema,
+  listOf,
+  oneOf,
+  optionalList,
+  optionalText,
+  strictObject,
+  text,
+} from "./fields.ts";
 
 /** How long one request may wait for an image to be replicated. */
 export const WAIT_MS_MAX = 60 * 60 * 1000;
@@ -11,57 +21,48 @@ export const REPLICATION_LEVELS = ["unknown", "known", "pullable", "resident"] a
 export const WAIT_LEVELS = ["known", "pullable", "resident"] as const;
 
 const REPLICATION_FIELDS = {
-  image: Type.String({ description: "The image as requested." }),
-  digest: Type.Optional(Type.String({ description: "Its digest; absent when no node that can be reached knows it." })),
+  image: text("The image as requested."),
+  digest: optionalText("Its digest; absent when no node that can be reached knows it."),
   regions: Type.Array(
     Type.Object({
-      region: Type.String({ description: "Region." }),
-      level: Type.Enum(REPLICATION_LEVELS, {
-        description:
-          "known: the metadata is there; pullable: every layer can be pulled; resident: every layer is stored there.",
-      }),
-      mode: Type.Optional(
-        Type.Enum(["eager", "lazy", "never"], { description: "What the policy says of the region." }),
+      region: text("Region."),
+      level: oneOf(
+        REPLICATION_LEVELS,
+        "known: the metadata is there; pullable: every layer can be pulled; resident: every layer is stored there.",
       ),
-      target: Type.Optional(Type.Boolean({ description: "Whether the region gets a copy without a pull." })),
+      mode: Type.Optional(oneOf(["eager", "lazy", "never"], "What the policy says of the region.")),
+      target: Type.Optional(flag("Whether the region gets a copy without a pull.")),
       partsMissing: count("Number of manifests and blobs that are missing there."),
       bytesMissing: count("Their size."),
       bytesTotal: count("Size of the whole image."),
-      why: Type.Optional(Type.String({ description: "Why the region has not reached the next level." })),
+      why: optionalText("Why the region has not reached the next level."),
     }),
   ),
   copies: Type.Optional(ImageCopiesSchema),
-  unheard: Type.Array(Type.String(), { description: "Addresses at which no node has ever answered." }),
+  unheard: listOf(Type.String(), "Addresses at which no node has ever answered."),
 };
 
 export const ReplicationSchema = Type.Object(REPLICATION_FIELDS);
 export type ReplicationJson = Static<typeof ReplicationSchema>;
 
 export const WaitOutcomeSchema = Type.Object({
-  reached: Type.Boolean({ description: "Whether every region, and every awaited edge, got there in time." }),
+  reached: flag("Whether every region, and every awaited edge, got there in time."),
   ...REPLICATION_FIELDS,
-  unconfirmed: Type.Optional(
-    Type.Array(Type.String(), {
-      description:
-        "Members of these regions that did not confirm the image. One that is dead does not delay `reached`.",
-    }),
+  unconfirmed: optionalList(
+    Type.String(),
+    "Members of these regions that did not confirm the image. One that is dead does not delay `reached`.",
   ),
-  edges: Type.Optional(
-    Type.Array(AwaitedEdgeSchema, { description: "The requested edges that follow the image. None is no success." }),
-  ),
+  edges: optionalList(AwaitedEdgeSchema, "The requested edges that follow the image. None is no success."),
 });
 export type WaitOutcomeJson = Static<typeof WaitOutcomeSchema>;
 
-export const WaitRequestSchema = Type.Object(
-  {
-    image: Type.String({ description: "NAME:TAG or NAME@DIGEST; a registry's host in front is ignored." }),
-    regions: Type.Union([Type.Enum(["all"]), Type.Array(Type.String(), { minItems: 1, maxItems: 300 })]),
-    level: Type.Enum(WAIT_LEVELS),
-    edges: Type.Optional(Type.String({ description: "Also wait for edges: `all`, or a glob on their names." })),
-    timeoutMs: Type.Integer({ minimum: 0, maximum: WAIT_MS_MAX, description: "How long to wait at most." }),
-  },
-  CLOSED,
-);
+export const WaitRequestSchema = strictObject({
+  image: text("NAME:TAG or NAME@DIGEST; a registry's host in front is ignored."),
+  regions: Type.Union([Type.Enum(["all"]), Type.Array(Type.String(), { minItems: 1, maxItems: 300 })]),
+  level: Type.Enum(WAIT_LEVELS),
+  edges: optionalText("Also wait for edges: `all`, or a glob on their names."),
+  timeoutMs: Type.Integer({ minimum: 0, maximum: WAIT_MS_MAX, description: "How long to wait at most." }),
+});
 export type WaitRequestJson = Static<typeof WaitRequestSchema>;
 
 export const REPLICATION_API = {

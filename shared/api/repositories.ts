@@ -1,32 +1,38 @@
 import { type Static, Type } from "typebox";
-import { AUTHOR_FIELDS, NEXT_PAGE, PageQuerySchema } from "./fields.ts";
+import {
+  AUTHOR_FIELDS,
+  flag,
+  listOf,
+  NEXT_PAGE,
+  oneOf,
+  optionalList,
+  optionalText,
+  PageQuerySchema,
+  text,
+} from "./fields.ts";
 import { DeletedSchema } from "./overridden-delete.ts";
 
 export const MOVE_OUTCOMES = ["current", "replaced", "conflict-lost"] as const;
 
 export const RepositoriesSchema = Type.Object({
-  repositories: Type.Array(Type.Object({ name: Type.String({ description: "Name." }) })),
+  repositories: Type.Array(Type.Object({ name: text("Name.") })),
   next: NEXT_PAGE,
 });
 
-export const LAST_PULLED = Type.Optional(
-  Type.String({ description: "When a client last pulled the tag or its digest, in any region." }),
-);
+export const LAST_PULLED = optionalText("When a client last pulled the tag or its digest, in any region.");
 
 export const PullCoverageSchema = Type.Object({
-  pullsCompleteSince: Type.Optional(Type.String({ description: "Records of earlier pulls may be missing." })),
-  pullsMissingFrom: Type.Optional(
-    Type.Array(Type.String(), { description: "Members that could not be asked about pulls." }),
-  ),
+  pullsCompleteSince: optionalText("Records of earlier pulls may be missing."),
+  pullsMissingFrom: optionalList(Type.String(), "Members that could not be asked about pulls."),
 });
 export type PullCoverageJson = Static<typeof PullCoverageSchema>;
 
 export const TagsSchema = Type.Object({
-  name: Type.String({ description: "Repository." }),
+  name: text("Repository."),
   tags: Type.Array(
     Type.Object({
-      tag: Type.String({ description: "Tag." }),
-      digest: Type.String({ description: "The manifest that it points to." }),
+      tag: text("Tag."),
+      digest: text("The manifest that it points to."),
       ...AUTHOR_FIELDS,
       lastPulled: LAST_PULLED,
     }),
@@ -36,85 +42,77 @@ export const TagsSchema = Type.Object({
 });
 export type TagsJson = Static<typeof TagsSchema>;
 
-const LISTED_VERSION = Type.String({ description: "Lets a follower tell which of two answers is newer." });
+const LISTED_VERSION = text("Lets a follower tell which of two answers is newer.");
 
 const DigestsQuerySchema = Type.Object({
-  versions: Type.Optional(
-    Type.String({ description: "`true` adds versions and `manifests`. An unknown repository is then empty." }),
-  ),
+  versions: optionalText("`true` adds versions and `manifests`. An unknown repository is then empty."),
 });
 const DigestsSchema = Type.Object({
-  name: Type.String({ description: "Repository." }),
-  tags: Type.Array(Type.Object({ tag: Type.String(), digest: Type.String(), version: Type.Optional(LISTED_VERSION) }), {
-    description: "In any order.",
-  }),
-  referrers: Type.Array(Type.Object({ subject: Type.String(), digest: Type.String() }), {
-    description: "The manifests that have a subject.",
-  }),
+  name: text("Repository."),
+  tags: listOf(
+    Type.Object({ tag: Type.String(), digest: Type.String(), version: Type.Optional(LISTED_VERSION) }),
+    "In any order.",
+  ),
+  referrers: listOf(
+    Type.Object({ subject: Type.String(), digest: Type.String() }),
+    "The manifests that have a subject.",
+  ),
   manifests: Type.Optional(
     Type.Array(
       Type.Object({
         digest: Type.String(),
         version: LISTED_VERSION,
-        untagged: Type.Optional(Type.Boolean({ description: "It has no tag and no subject, and no index lists it." })),
+        untagged: Type.Optional(flag("It has no tag and no subject, and no index lists it.")),
       }),
     ),
   ),
 });
 export type DigestsJson = Static<typeof DigestsSchema>;
 
-const TombstoneQuerySchema = Type.Object({ reference: Type.String({ description: "A tag or digest." }) });
+const TombstoneQuerySchema = Type.Object({ reference: text("A tag or digest.") });
 const TombstoneSchema = Type.Object(
   { version: Type.Optional(LISTED_VERSION) },
   { description: "Without a version, this node has recorded no delete." },
 );
 
 export const HistorySchema = Type.Object({
-  name: Type.String({ description: "Repository." }),
-  tag: Type.String({ description: "Tag." }),
-  moves: Type.Array(
+  name: text("Repository."),
+  tag: text("Tag."),
+  moves: listOf(
     Type.Object({
       ...AUTHOR_FIELDS,
-      from: Type.Optional(
-        Type.String({ description: "What the tag pointed to before; absent when it did not exist." }),
-      ),
-      to: Type.Optional(Type.String({ description: "What it pointed to afterwards; absent when it was deleted." })),
-      outcome: Type.Enum(MOVE_OUTCOMES, {
-        description: "conflict-lost: it lost against a concurrent move.",
-      }),
-      followsGap: Type.Optional(
-        Type.Boolean({ description: "Moves just before this one may be missing, so `from` may be wrong." }),
-      ),
+      from: optionalText("What the tag pointed to before; absent when it did not exist."),
+      to: optionalText("What it pointed to afterwards; absent when it was deleted."),
+      outcome: oneOf(MOVE_OUTCOMES, "conflict-lost: it lost against a concurrent move."),
+      followsGap: Type.Optional(flag("Moves just before this one may be missing, so `from` may be wrong.")),
     }),
-    { description: "Newest first." },
+    "Newest first.",
   ),
 });
 export type HistoryJson = Static<typeof HistorySchema>;
 
 const VERSION = Type.Object({
-  digest: Type.Optional(Type.String({ description: "Absent when the tag was deleted." })),
+  digest: optionalText("Absent when the tag was deleted."),
   ...AUTHOR_FIELDS,
 });
 
 export const ConflictsSchema = Type.Object({
   conflicts: Type.Array(
     Type.Object({
-      name: Type.String({ description: "Repository." }),
-      tag: Type.String({ description: "Tag." }),
+      name: text("Repository."),
+      tag: text("Tag."),
       winner: VERSION,
       losers: Type.Array(VERSION),
     }),
   ),
-  overruledDeletes: Type.Optional(
-    Type.Array(
-      Type.Object({
-        name: Type.String({ description: "Repository." }),
-        tag: Type.String({ description: "The tag that has kept its image." }),
-        tagged: VERSION,
-        deleted: DeletedSchema,
-      }),
-      { description: "Deletes that lost against a concurrent tag. They begin on the page of the last conflict." },
-    ),
+  overruledDeletes: optionalList(
+    Type.Object({
+      name: text("Repository."),
+      tag: text("The tag that has kept its image."),
+      tagged: VERSION,
+      deleted: DeletedSchema,
+    }),
+    "Deletes that lost against a concurrent tag. They begin on the page of the last conflict.",
   ),
   next: NEXT_PAGE,
 });

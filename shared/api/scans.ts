@@ -1,7 +1,7 @@
 /** The vulnerability scan of an image, and the security gate's decision. */
 import { type Static, Type } from "typebox";
 
-import { CLOSED, count } from "./fields.ts";
+import { count, flag, listOf, oneOf, optionalList, optionalText, strictObject, text } from "./fields.ts";
 
 /** From the most severe down. */
 export const SEVERITIES = ["critical", "high", "medium", "low", "unknown"] as const;
@@ -10,39 +10,38 @@ export type Severity = (typeof SEVERITIES)[number];
 /** An index has the first of these that any of its platforms has. */
 export const SCAN_STATUSES = ["pending", "failed", "unscanned", "scanned", "not-applicable"] as const;
 
-const optionalText = (description: string) => Type.Optional(Type.String({ description }));
-
-const STATUS = Type.Enum(SCAN_STATUSES, {
-  description: "pending: a node will scan it; unscanned: no node can; not-applicable: not a container image.",
-});
+const STATUS = oneOf(
+  SCAN_STATUSES,
+  "pending: a node will scan it; unscanned: no node can; not-applicable: not a container image.",
+);
 
 export const SeverityCountsSchema = Type.Record(Type.Enum(SEVERITIES), count("Distinct vulnerabilities."));
 export type SeverityCounts = Static<typeof SeverityCountsSchema>;
 
 export const FindingSchema = Type.Object({
-  id: Type.String({ description: "Such as CVE-2024-3094." }),
+  id: text("Such as CVE-2024-3094."),
   severity: Type.Enum(SEVERITIES),
   package: Type.String(),
   installedVersion: Type.String(),
   fixedVersion: optionalText("Absent if there is no fix."),
   title: optionalText("A summary."),
   url: optionalText("Where to read more; always https."),
-  ignored: Type.Optional(Type.Boolean({ description: "The policy has an exception for it." })),
+  ignored: Type.Optional(flag("The policy has an exception for it.")),
 });
 export type Finding = Static<typeof FindingSchema>;
 
 const ScanGapSchema = Type.Object({
-  kind: Type.String({
-    description:
-      "unsupported: no advisories apply; expired: the system's support has ended; partial: a part was not read.",
-  }),
+  kind: text(
+    "unsupported: no advisories apply; expired: the system's support has ended; partial: a part was not read.",
+  ),
   message: Type.String(),
 });
 export type ScanGap = Static<typeof ScanGapSchema>;
 
-export const ScanGapsSchema = Type.Array(ScanGapSchema, {
-  description: "What the scan could not judge. An image without findings is clean only if this is empty.",
-});
+export const ScanGapsSchema = listOf(
+  ScanGapSchema,
+  "What the scan could not judge. An image without findings is clean only if this is empty.",
+);
 
 export function formatGaps(gaps: readonly ScanGap[]): string {
   return gaps.map(({ kind, message }) => `${kind}: ${message}`).join("; ");
@@ -53,12 +52,12 @@ const PlatformScanSchema = Type.Object({
   platform: optionalText("Such as linux/amd64, if an index names it."),
   status: STATUS,
   reason: optionalText("Why there is no result, why it is incomplete or out of date, or why `findings` is absent."),
-  isRequested: Type.Optional(Type.Boolean({ description: "A new scan was requested, and has not ended." })),
+  isRequested: Type.Optional(flag("A new scan was requested, and has not ended.")),
   scannedAt: optionalText("When it was last scanned."),
   scannedBy: optionalText("The node that scanned it."),
   counts: Type.Optional(SeverityCountsSchema),
   gaps: Type.Optional(ScanGapsSchema),
-  findings: Type.Optional(Type.Array(FindingSchema, { description: "The most severe first." })),
+  findings: optionalList(FindingSchema, "The most severe first."),
   report: optionalText("Digest of the referrer that holds the scanner's report."),
   sbom: optionalText("Digest of the referrer that holds the CycloneDX SBOM."),
 });
@@ -69,7 +68,7 @@ export const ScanSchema = Type.Object({
   digest: Type.String(),
   status: STATUS,
   counts: Type.Optional(SeverityCountsSchema),
-  platforms: Type.Array(PlatformScanSchema, { description: "One entry, or one for each image of an index." }),
+  platforms: listOf(PlatformScanSchema, "One entry, or one for each image of an index."),
   gate: Type.Optional(
     Type.Object(
       {
@@ -84,12 +83,12 @@ export const ScanSchema = Type.Object({
 export type ScanJson = Static<typeof ScanSchema>;
 
 export const ScanQuerySchema = Type.Object({
-  image: Type.String({ description: "NAME:TAG or NAME@DIGEST." }),
-  findings: Type.Optional(Type.Enum(["true", "false"], { description: "false leaves the findings out." })),
+  image: text("NAME:TAG or NAME@DIGEST."),
+  findings: Type.Optional(oneOf(["true", "false"], "false leaves the findings out.")),
   minVersion: optionalText("The `version` of a request for a scan. A node that lacks it waits, or answers 503."),
 });
 
-const ScanRequestSchema = Type.Object({ image: ScanQuerySchema.properties.image }, CLOSED);
+const ScanRequestSchema = strictObject({ image: ScanQuerySchema.properties.image });
 const ScanRequestedSchema = Type.Object({
   digest: Type.String(),
   version: optionalText("For `minVersion`; absent if there is nothing to scan."),

@@ -1,36 +1,34 @@
 /** Progress of the policy's `follow` and `exports` rules. */
 import { type Static, Type } from "typebox";
-import { count } from "./fields.ts";
+import { count, listOf, oneOf, optionalText, text } from "./fields.ts";
 
 export const SYNC_PROBLEMS_MAX = 20;
 
 const PROBLEM = Type.Object({
-  repository: Type.Optional(Type.String({ description: "Its name here. Absent: the problem is the whole rule's." })),
-  reference: Type.Optional(Type.String({ description: "A tag or digest." })),
-  kind: Type.String({
-    description: "unreachable, limited, denied, missing, invalid, quota, disk, blocked, outdated or unpruned.",
-  }),
+  repository: optionalText("Its name here. Absent: the problem is the whole rule's."),
+  reference: optionalText("A tag or digest."),
+  kind: text("unreachable, limited, denied, missing, invalid, quota, disk, blocked, outdated or unpruned."),
   message: Type.String(),
-  since: Type.String({ description: "When it was first seen." }),
+  since: text("When it was first seen."),
 });
 export type SyncProblem = Static<typeof PROBLEM>;
 
 const RULE_FIELDS = {
   kind: Type.Union([Type.Literal("follow"), Type.Literal("export")]),
-  rule: Type.String({ description: "Its place in the policy, such as upstreams[0].follow[1] or exports[0]." }),
-  match: Type.String({ description: "The rule's glob on repositories." }),
-  remote: Type.String({ description: "The address of the other registry." }),
+  rule: text("Its place in the policy, such as upstreams[0].follow[1] or exports[0]."),
+  match: text("The rule's glob on repositories."),
+  remote: text("The address of the other registry."),
 };
 const SyncRuleSchema = Type.Object(RULE_FIELDS);
 export type SyncRule = Static<typeof SyncRuleSchema>;
 
 const PROGRESS_FIELDS = {
-  checkedAt: Type.Optional(Type.String({ description: "When the last round over all that the rule matches ended." })),
+  checkedAt: optionalText("When the last round over all that the rule matches ended."),
   behind: count("Images that are still to be copied."),
-  behindSince: Type.Optional(Type.String({ description: "Since when an image has waited, or the rule has failed." })),
+  behindSince: optionalText("Since when an image has waited, or the rule has failed."),
   copied: count("Images, since the node's start."),
   pruned: count("Tags and images, since the node's start."),
-  problems: Type.Array(PROBLEM, { description: `The oldest first, at most ${SYNC_PROBLEMS_MAX}.` }),
+  problems: listOf(PROBLEM, `The oldest first, at most ${SYNC_PROBLEMS_MAX}.`),
 };
 
 /** One node's progress on a rule, as reported to its peers. */
@@ -40,17 +38,15 @@ export const SyncReportsSchema = Type.Array(SyncReportSchema);
 
 const RULE_STATUS = Type.Object({
   ...RULE_FIELDS,
-  state: Type.Enum(["current", "behind", "failing", "unknown"], {
-    description: "unknown: no node that answered has ended a round yet.",
-  }),
-  nodes: Type.Array(Type.String(), { description: "Those that work on the rule. The numbers are their sums." }),
+  state: oneOf(["current", "behind", "failing", "unknown"], "unknown: no node that answered has ended a round yet."),
+  nodes: listOf(Type.String(), "Those that work on the rule. The numbers are their sums."),
   ...PROGRESS_FIELDS,
 });
 export type SyncRuleJson = Static<typeof RULE_STATUS>;
 
 const SyncSchema = Type.Object({
   rules: Type.Array(RULE_STATUS),
-  unanswered: Type.Array(Type.String(), { description: "Members whose work is missing." }),
+  unanswered: listOf(Type.String(), "Members whose work is missing."),
 });
 export type SyncJson = Static<typeof SyncSchema>;
 

@@ -1,10 +1,10 @@
 import { type Static, Type } from "typebox";
-import { count } from "./fields.ts";
+import { count, flag, listOf, optionalList, optionalText, text } from "./fields.ts";
 
 export const UPSTREAM_FIELDS = {
-  prefix: Type.String({ description: "Empty for the hub of an edge." }),
+  prefix: text("Empty for the hub of an edge."),
   url: Type.String(),
-  default: Type.Boolean({ description: "Whether the mirror address serves it." }),
+  default: flag("Whether the mirror address serves it."),
   tagTtlMs: count("How long a tag is trusted."),
   unusedForMs: Type.Optional(count("How long an image stays after its last pull.")),
 };
@@ -22,28 +22,26 @@ const COUNTS = {
 };
 export type UpstreamCounter = keyof typeof COUNTS;
 
-const OBSERVED = { node: Type.String(), at: Type.String({ description: "When that node saw it." }) };
-const PRIVATE = Type.Optional(Type.String({ description: "Only for a caller who may pull the repository." }));
+const OBSERVED = { node: Type.String(), at: text("When that node saw it.") };
+const PRIVATE = optionalText("Only for a caller who may pull the repository.");
 
 const ACTIVITY = {
   ...COUNTS,
   lastError: Type.Optional(
     Type.Object({
       ...OBSERVED,
-      kind: Type.String({ description: "unreachable, limited, denied, missing, invalid or quota." }),
+      kind: text("unreachable, limited, denied, missing, invalid or quota."),
       repository: PRIVATE,
       message: PRIVATE,
     }),
   ),
-  logins: Type.Optional(
-    Type.Array(
-      Type.Object({
-        ...OBSERVED,
-        entry: Type.Optional(Type.String({ description: "The key or helper in upstreamAuthFile. Absent: no login." })),
-        repository: Type.String(),
-      }),
-      { description: "The last use of each login, among the repositories that the caller may pull. Latest first." },
-    ),
+  logins: optionalList(
+    Type.Object({
+      ...OBSERVED,
+      entry: optionalText("The key or helper in upstreamAuthFile. Absent: no login."),
+      repository: Type.String(),
+    }),
+    "The last use of each login, among the repositories that the caller may pull. Latest first.",
   ),
   rateLimit: Type.Optional(
     Type.Object(
@@ -67,15 +65,15 @@ const UPSTREAM_STATUS = Type.Object({
 export type UpstreamStatusJson = Static<typeof UPSTREAM_STATUS>;
 
 const UpstreamsSchema = Type.Object({
-  upstreams: Type.Array(UPSTREAM_STATUS, { description: "With the sums of the nodes that answered." }),
-  nodes: Type.Array(Type.Object({ node: Type.String(), since: Type.String({ description: "Its start." }) }), {
-    description: "Those that answered, the one that has counted for longest first.",
-  }),
-  unanswered: Type.Array(Type.String(), { description: "Members whose counts are missing." }),
-  hubUpstreams: Type.Optional(
-    Type.Array(Type.Object({ prefix: Type.String(), url: Type.String() }), {
-      description: "At an edge: the upstreams of its hub, if it can list them.",
-    }),
+  upstreams: listOf(UPSTREAM_STATUS, "With the sums of the nodes that answered."),
+  nodes: listOf(
+    Type.Object({ node: Type.String(), since: text("Its start.") }),
+    "Those that answered, the one that has counted for longest first.",
+  ),
+  unanswered: listOf(Type.String(), "Members whose counts are missing."),
+  hubUpstreams: optionalList(
+    Type.Object({ prefix: Type.String(), url: Type.String() }),
+    "At an edge: the upstreams of its hub, if it can list them.",
   ),
 });
 export type UpstreamsJson = Static<typeof UpstreamsSchema>;

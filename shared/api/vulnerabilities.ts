@@ -1,16 +1,15 @@
 /** The search for images by their vulnerabilities. */
 import { type Static, Type } from "typebox";
-import { count, NEXT_PAGE, PageQuerySchema } from "./fields.ts";
+import { count, flag, listOf, NEXT_PAGE, oneOf, optionalText, PageQuerySchema, text } from "./fields.ts";
 import { PullCoverageSchema } from "./repositories.ts";
 import { SEVERITIES } from "./scans.ts";
 
-const optionalText = (description: string) => Type.Optional(Type.String({ description }));
 const term = (description: string) => Type.Optional(Type.String({ minLength: 1, maxLength: 256, description }));
 
 const QuerySchema = Type.Object({
   id: term("Such as CVE-2024-3094, in any case."),
   package: term("The whole name of a vulnerable package, in any case."),
-  severity: Type.Optional(Type.Enum(SEVERITIES, { description: "This severity or worse." })),
+  severity: Type.Optional(oneOf(SEVERITIES, "This severity or worse.")),
   match: term("Glob on the repository name."),
   ...PageQuerySchema.properties,
 });
@@ -21,18 +20,18 @@ const ListedFindingSchema = Type.Object({
   package: optionalText("Absent if the result has not recorded it. Then the fix is unknown too."),
   installedVersion: Type.Optional(Type.String()),
   fixedVersion: optionalText("Absent if there is no fix for the package."),
-  ignored: Type.Optional(Type.Boolean({ description: "The policy has an exception for it." })),
+  ignored: Type.Optional(flag("The policy has an exception for it.")),
 });
 export type ListedFinding = Static<typeof ListedFindingSchema>;
 
 const NAMES = { digest: Type.String(), tags: Type.Array(Type.String()) };
 
 const AffectedImageSchema = Type.Object({
-  name: Type.String({ description: "Repository." }),
+  name: text("Repository."),
   ...NAMES,
   platform: optionalText("Such as linux/amd64, if an index names it."),
-  indexes: Type.Array(Type.Object(NAMES), { description: "Those that list it, at any depth." }),
-  findings: Type.Array(ListedFindingSchema, { description: "The 10 most severe that match." }),
+  indexes: listOf(Type.Object(NAMES), "Those that list it, at any depth."),
+  findings: listOf(ListedFindingSchema, "The 10 most severe that match."),
   moreFindings: count("Further ones that match."),
   scannedAt: Type.String(),
   lastPulled: optionalText("When a client last pulled it or one of `indexes`, in any region."),
@@ -54,10 +53,10 @@ const CoverageSchema = Type.Object(
 export type SearchCoverageJson = Static<typeof CoverageSchema>;
 
 const VulnerabilitiesSchema = Type.Object({
-  images: Type.Array(AffectedImageSchema, { description: "By repository. A page may be empty and yet have `next`." }),
+  images: listOf(AffectedImageSchema, "By repository. A page may be empty and yet have `next`."),
   coverage: Type.Optional(CoverageSchema),
-  isIndexing: Type.Boolean({ description: "The node's index is not up to date, so images may be missing." }),
-  isStale: Type.Boolean({ description: "The node may lack pushes and scans of other members." }),
+  isIndexing: flag("The node's index is not up to date, so images may be missing."),
+  isStale: flag("The node may lack pushes and scans of other members."),
   ...PullCoverageSchema.properties,
   next: NEXT_PAGE,
 });

@@ -15,4 +15,22 @@ export type Metric =
   | (Described & { readonly type: "counter" | "gauge" })
   | (Described & { readonly type: "histogram"; readonly buckets: readonly number[] });
 
+type MetricOf<Type extends MetricType> = Metric & { readonly type: Type };
+
 export type MetricTable = Readonly<Record<`meridian_${string}`, Metric>>;
+
+export function counter(help: string, labels: readonly string[] = []): MetricOf<"counter"> {
+  return { type: "counter", help, labels };
+}
+
+export function gauge(help: string, labels: readonly string[] = []): MetricOf<"gauge"> {
+  return { type: "gauge", help, labels };
+}
+
+export function histogram(
+  help: string,
+  buckets: readonly number[],
+  labels: readonly string[] = [],
+): MetricOf<"histogram"> {
+  return { type: "histogram", help, labels, buckets };
+}
