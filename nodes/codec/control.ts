@@ -11,7 +11,7 @@ import { type DomainReport, isDomainReport } from "../../shared/auth/trust-domai
 import { isClusterId, isNodeId, isOrigin, isRegion } from "../../shared/cluster/identity.ts";
 import { decodeVersionVector, encodeVersionVector, VersionVector } from "../../shared/crdt/version-vector.ts";
 import type { LagFrom, NodeInfo, NodeReport, PlacementReport } from "../ports/peers.ts";
-import { decodeOrigin, integer, MalformedMessageError, milliseconds, required } from "./fields.ts";
+import { decodeJson, decodeOrigin, integer, MalformedMessageError, milliseconds, required } from "./fields.ts";
 
 const STATE_HASH = /^[0-9a-f]{0,128}$/;
 
@@ -163,14 +163,7 @@ function webhookFromMessage({ endpoint, waitingSince, error, ...counts }: Webhoo
 }
 
 function decodeDomainReport(json: string): DomainReport {
-  let report: unknown;
-  try {
-    report = JSON.parse(json);
-  } catch (cause) {
-    throw new MalformedMessageError("a domain report is no JSON", { cause });
-  }
-  if (isDomainReport(report)) return report;
-  throw new MalformedMessageError("a domain report does not fit its schema");
+  return decodeJson(json, isDomainReport, "a domain report");
 }
 
 function placementFromMessage({

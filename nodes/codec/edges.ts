@@ -5,16 +5,12 @@ import {
   parseEdgeRecordsPage,
   parseEdgeRecordsRequest,
 } from "../../shared/api/edge-records.ts";
-import { MalformedMessageError } from "./fields.ts";
+import { required } from "./fields.ts";
 
 export function edgeRequestFromMessage({ json }: { readonly json: string }): EdgeRecordsRequest {
-  const request = parseEdgeRecordsRequest(json);
-  if (request === undefined) throw new MalformedMessageError("a request for records of edges cannot be read");
-  return request;
+  return required(parseEdgeRecordsRequest(json), "a request for records of edges cannot be read");
 }
 
 export function edgePageFromMessage({ json }: { readonly json: string }): EdgeRecordsPage {
-  const page = parseEdgeRecordsPage(json);
-  if (page === undefined) throw new MalformedMessageError("the records of edges cannot be read");
-  return page;
+  return required(parseEdgeRecordsPage(json), "the records of edges cannot be read");
 }

@@ -22,6 +22,18 @@ export function jsonToMessage(value: unknown): { readonly json: string } {
   return { json: JSON.stringify(value) };
 }
 
+/** `subject` names the field in an error, such as "a report". */
+export function decodeJson<Value>(json: string, isValid: (value: unknown) => value is Value, subject: string): Value {
+  let value: unknown;
+  try {
+    value = JSON.parse(json);
+  } catch (cause) {
+    throw new MalformedMessageError(`${subject} is no JSON`, { cause });
+  }
+  if (isValid(value)) return value;
+  throw new MalformedMessageError(`${subject} does not fit its schema`);
+}
+
 export function required<Value>(value: Value | null | undefined, errorMessage: string): Value {
   if (value === null || value === undefined) throw new MalformedMessageError(errorMessage);
   return value;

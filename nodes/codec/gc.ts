@@ -8,7 +8,7 @@ import { GC_ACTIONS, type GcAction, type GcReport, isGcReport } from "../../shar
 import { isNodeId, type NodeId } from "../../shared/cluster/identity.ts";
 import { DIGEST_STEPS, type PurgeAnswer, type PurgeStep } from "../../shared/cluster/purge-step.ts";
 import { isRepositoryName } from "../../shared/oci/reference.ts";
-import { decodeDigest, integer, MalformedMessageError, required } from "./fields.ts";
+import { decodeDigest, decodeJson, integer, MalformedMessageError, required } from "./fields.ts";
 
 export function settleRequestFromMessage({ members }: SettleRequest__Output): readonly NodeId[] {
   if (members.every(isNodeId)) return members;
@@ -23,14 +23,7 @@ export function collectRequestFromMessage({ action }: CollectRequest__Output): G
 }
 
 export function collectAnswerFromMessage({ reportJson }: CollectAnswer__Output): GcReport {
-  let report: unknown;
-  try {
-    report = JSON.parse(reportJson);
-  } catch (cause) {
-    throw new MalformedMessageError("a report is no JSON", { cause });
-  }
-  if (isGcReport(report)) return report;
-  throw new MalformedMessageError("a report does not fit its schema");
+  return decodeJson(reportJson, isGcReport, "a report");
 }
 
 export function purgeStepToMessage(step: PurgeStep): PurgeRequest {

@@ -23,15 +23,15 @@ const SHARD_NAME = /^[0-9a-f]{2}$/;
 
 export class BlobDirectories {
   readonly staging: string;
+  readonly quarantine: string;
   readonly #blobs: string;
-  readonly #quarantine: string;
   /** Shards whose directory entry this process has synced. A crashed process may have left others unsynced. */
   readonly #syncedShards = new Set<string>();
 
   private constructor(blobs: string, workRoot: string) {
     this.#blobs = blobs;
     this.staging = join(workRoot, "staging");
-    this.#quarantine = join(workRoot, "quarantine");
+    this.quarantine = join(workRoot, "quarantine");
   }
 
   /** Makes the directories below `root`, durably. @throws {DataDirectoryError} when they are not on one mount. */
@@ -40,7 +40,7 @@ export class BlobDirectories {
     await makeDirectories(blobs, 0o700);
     const directories = new BlobDirectories(blobs, (await canRename(root, blobs)) ? root : blobs);
     await makeDirectory(directories.staging);
-    await makeDirectory(directories.#quarantine);
+    await makeDirectory(directories.quarantine);
     await syncDirectory(root);
     for (const algorithm of DIGEST_ALGORITHMS) await makeDirectory(join(directories.#blobs, algorithm));
     await syncDirectory(directories.#blobs);
@@ -57,12 +57,8 @@ export class BlobDirectories {
     return join(this.directoryOf(digest), hexOf(digest));
   }
 
-  get quarantine(): string {
-    return this.#quarantine;
-  }
-
   quarantinePath(digest: Digest): string {
-    return join(this.#quarantine, `${algorithmOf(digest)}-${hexOf(digest)}`);
+    return join(this.quarantine, `${algorithmOf(digest)}-${hexOf(digest)}`);
   }
 
   /** Yields the digests of all blob files, in order. */
@@ -94,7 +90,7 @@ export class BlobDirectories {
 
   async #expectOneFileSystem(): Promise<void> {
     const blobs = DIGEST_ALGORITHMS.map((algorithm) => join(this.#blobs, algorithm));
-    for (const path of [...blobs, this.#quarantine]) {
+    for (const path of [...blobs, this.quarantine]) {
       if (await canRename(this.staging, path)) continue;
       throw new DataDirectoryError(
         `${this.staging} and ${path} must be on one file system; mount the volume at ${this.#blobs}`,

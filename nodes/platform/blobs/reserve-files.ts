@@ -76,7 +76,7 @@ export class ReserveFiles implements Reserve {
     for (const name of names) this.#held.delete(name);
     this.#unfinished.clear();
     for (const name of names) {
-      await withDiskErrors("releasing the reserve", async () => await rm(join(this.#directory, name), { force: true }));
+      await withDiskErrors("releasing the reserve", () => rm(join(this.#directory, name), { force: true }));
     }
     await this.measure();
   };

@@ -101,9 +101,9 @@ async function lockAndOpen(root: string, telemetry: Telemetry): Promise<DataDire
     await reserve.measure();
     if (reserve.freeBytes() < COMMIT_SPACE_BYTES) await reserve.release();
     const holder = { pid: process.pid, since: new Date().toISOString() };
-    await withDiskErrors("a marker file", async () => await writeJson(root, HOLDER, holder));
+    await withDiskErrors("a marker file", () => writeJson(root, HOLDER, holder));
     const directory = join(root, STORE);
-    await withDiskErrors("a marker file", async () => await markStarting(directory));
+    await withDiskErrors("a marker file", () => markStarting(directory));
     await upgrade(root, format, kv, telemetry);
     if (hasSpares) await removeLegacyCopy(root, LEGACY_SPARES);
     const disk = await FileDisk.open(root, reserve);

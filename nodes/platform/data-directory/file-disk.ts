@@ -45,14 +45,14 @@ export class FileDisk implements Disk {
   readonly stage = async (name: StagingName): Promise<Staging> => {
     const path = this.#directories.stagingPath(name);
     const flags = constants.O_RDWR | constants.O_CREAT | constants.O_EXCL | constants.O_NOFOLLOW;
-    const handle = await withDiskErrors("a new upload", async () => await open(path, flags, PRIVATE_FILE));
+    const handle = await withDiskErrors("a new upload", () => open(path, flags, PRIVATE_FILE));
     return this.#stagingOf(name, handle, 0);
   };
 
   readonly resume = async (name: StagingName): Promise<Staging | undefined> => {
     invariant(!this.#openNames.has(name), "what is being staged has one writer");
     const path = this.#directories.stagingPath(name);
-    const handle = await withDiskErrors("an upload", async () => await openExisting(path, constants.O_RDWR));
+    const handle = await withDiskErrors("an upload", () => openExisting(path, constants.O_RDWR));
     if (handle === undefined) return undefined;
     const { size } = await statOrClose(handle);
     return this.#stagingOf(name, handle, Number(size));
@@ -61,12 +61,12 @@ export class FileDisk implements Disk {
   readonly rename = async (from: StagingName, to: StagingName): Promise<void> => {
     invariant(!this.#openNames.has(from) && !this.#openNames.has(to), "only closed bytes are renamed");
     const paths = [this.#directories.stagingPath(from), this.#directories.stagingPath(to)] as const;
-    await withDiskErrors("renaming staged bytes", async () => await rename(...paths));
+    await withDiskErrors("renaming staged bytes", () => rename(...paths));
   };
 
   readonly staged = async (): Promise<readonly StagedEntry[]> => {
     const entries: StagedEntry[] = [];
-    const names = await withDiskErrors("listing uploads", async () => await readdir(this.#directories.staging));
+    const names = await withDiskErrors("listing uploads", () => readdir(this.#directories.staging));
     for (const name of names.toSorted()) {
       const found = isStagingName(name) ? await statExisting(join(this.#directories.staging, name)) : undefined;
       if (found?.isFile() === true) entries.push({ name, size: found.size });
@@ -94,7 +94,7 @@ export class FileDisk implements Disk {
   readonly quarantine = async (digest: Digest): Promise<void> => {
     const [from, to] = [this.#directories.blobPath(digest), this.#directories.quarantinePath(digest)];
     try {
-      await withDiskErrors("quarantining a blob", async () => await rename(from, to));
+      await withDiskErrors("quarantining a blob", () => rename(from, to));
     } catch (error) {
       if (codeOf(error) === "ENOENT") return;
       throw error;
@@ -105,7 +105,7 @@ export class FileDisk implements Disk {
 
   readonly release = async (digest: Digest): Promise<void> => {
     const path = this.#directories.quarantinePath(digest);
-    await withDiskErrors("removing a quarantined blob", async () => await rm(path, { force: true }));
+    await withDiskErrors("removing a quarantined blob", () => rm(path, { force: true }));
   };
 
   readonly stat = async (digest: Digest): Promise<number | undefined> => {
@@ -136,10 +136,7 @@ export class FileDisk implements Disk {
   }
 
   readonly freeBytes = async (): Promise<number> => {
-    const { bavail, frsize } = await withDiskErrors(
-      "asking for room",
-      async () => await statfs(this.#directories.staging),
-    );
+    const { bavail, frsize } = await withDiskErrors("asking for room", () => statfs(this.#directories.staging));
     return bavail * frsize;
   };
 
@@ -172,10 +169,7 @@ export class FileDisk implements Disk {
 }
 
 async function openExisting(path: string, access: number): Promise<FileHandle | undefined> {
-  return await withDiskErrors(
-    "opening a blob",
-    async () => await unlessMissing(open(path, access | constants.O_NOFOLLOW)),
-  );
+  return await withDiskErrors("opening a blob", () => unlessMissing(open(path, access | constants.O_NOFOLLOW)));
 }
 
 /** Closes the handle if `stat` fails: Node crashes when it garbage-collects an open handle. */
@@ -189,5 +183,5 @@ async function statOrClose(handle: FileHandle): Promise<BigIntStats> {
 }
 
 async function statExisting(path: string): Promise<Stats | undefined> {
-  return await withDiskErrors("looking for a blob", async () => await unlessMissing(lstat(path)));
+  return await withDiskErrors("looking for a blob", () => unlessMissing(lstat(path)));
 }

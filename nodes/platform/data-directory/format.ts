@@ -61,7 +61,7 @@ export async function upgrade(root: string, from: Format | undefined, kv: Kv, te
   const number = from?.number ?? 1;
   const backup = join(root, `format-${number}.backup`);
   if (from?.isBackedUp === false) {
-    await withDiskErrors("a backup", async () => await backUp(root, backup));
+    await withDiskErrors("a backup", () => backUp(root, backup));
     await writeJson(root, FILE, { format: DATA_FORMAT, upgradingFrom: number });
   }
   for (const step of UPGRADES.slice(number - 1)) await commitInGroups(kv, step(kv));

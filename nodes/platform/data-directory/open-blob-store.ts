@@ -52,7 +52,7 @@ export async function openBlobStore(
   // With `isMarked`, the store only checks its marker object in the bucket, and never writes it.
   const isMarked = (await isRecorded(config.data, location)) || isReadOnly;
   const onMarked = async (): Promise<void> =>
-    await withDiskErrors(FILE, async () => await writeJson(config.data, FILE, { location }));
+    await withDiskErrors(FILE, () => writeJson(config.data, FILE, { location }));
   // The SDK takes long to load.
   const driver = await import("../s3/s3-blob-store.ts");
   const bucket = new driver.S3BlobStore({ config: s3, prefix, telemetry, isMarked, onMarked });

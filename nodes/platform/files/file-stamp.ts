@@ -10,9 +10,6 @@ export function stampOf({ ino, size, mtimeNs, ctimeNs }: BigIntStats): string {
 
 /** Returns `undefined` when there is no file. */
 export async function stampAt(path: string): Promise<string | undefined> {
-  const found = await withDiskErrors(
-    "looking for a file",
-    async () => await unlessMissing(lstat(path, { bigint: true })),
-  );
+  const found = await withDiskErrors("looking for a file", () => unlessMissing(lstat(path, { bigint: true })));
   return found && stampOf(found);
 }

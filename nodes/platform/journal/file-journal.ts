@@ -41,7 +41,7 @@ export class FileJournal implements JournalFiles {
 
   readonly open = async (name: string): Promise<JournalFile> => {
     const flags = constants.O_RDWR | constants.O_CREAT | constants.O_NOFOLLOW;
-    const handle = await withDiskErrors("the journal", async () => await open(this.#path(name), flags, PRIVATE_FILE));
+    const handle = await withDiskErrors("the journal", () => open(this.#path(name), flags, PRIVATE_FILE));
     try {
       await syncDirectory(this.#directory);
       return new AppendOnlyFile(handle, (await handle.stat()).size);

@@ -136,10 +136,7 @@ export function levelStoreAt(
 }
 
 async function markForSalvage(directory: string): Promise<void> {
-  await withDiskErrors(
-    "a marker file",
-    async () => await writeFile(join(directory, SALVAGE_MARKER), "", { mode: PRIVATE_FILE }),
-  );
+  await withDiskErrors("a marker file", () => writeFile(join(directory, SALVAGE_MARKER), "", { mode: PRIVATE_FILE }));
   await syncDirectory(directory);
 }
 
@@ -157,10 +154,7 @@ async function findUnsalvaged(path: string): Promise<string | undefined> {
 async function openRepairedCopy(damaged: string, copy: string): Promise<SalvagedRows | undefined> {
   try {
     await makeDirectory(copy);
-    const damagedFiles = await withDiskErrors(
-      "a copy of the damaged store",
-      async () => await copyIntact(damaged, copy),
-    );
+    const damagedFiles = await withDiskErrors("a copy of the damaged store", () => copyIntact(damaged, copy));
     await ClassicLevel.repair(copy);
     const store = await LevelStore.open(copy);
     const close = async (): Promise<void> => {
@@ -359,7 +353,7 @@ async function release(iterator: RowIterator, last: readonly KvEntry[]): Promise
 async function create(directory: string): Promise<void> {
   const temporary = temporaryPath(directory);
   // LevelDB would make the directory, like its files, readable by everybody.
-  await withDiskErrors("the metadata store", async () => await makeDirectory(temporary));
+  await withDiskErrors("the metadata store", () => makeDirectory(temporary));
   const store = await openStore(temporary, { createIfMissing: true });
   const key = Buffer.from("a first synced write");
   await store.batch(

@@ -13,6 +13,7 @@
 import { open, readdir, rm, stat, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { setImmediate as nextTurn } from "node:timers/promises";
+import { unlessInvalid } from "../../../shared/unless.ts";
 import { PRIVATE_FILE, readIfExists } from "../files/directories.ts";
 import { codeOf, unlessMissing } from "../system/system-error.ts";
 import { crc32c, maskCrc } from "./crc32c.ts";
@@ -157,11 +158,9 @@ function isValid(bytes: Buffer, { offset, size }: BlockHandle): boolean {
 function entriesAt(bytes: Buffer, block: BlockHandle): readonly TableEntry[] | undefined {
   if (!isValid(bytes, block)) return undefined;
   const content = bytes.subarray(block.offset, block.offset + block.size);
-  try {
-    return entriesIn(bytes[block.offset + block.size] === UNCOMPRESSED ? content : decompressSnappy(content));
-  } catch {
-    return undefined;
-  }
+  return unlessInvalid(() =>
+    entriesIn(bytes[block.offset + block.size] === UNCOMPRESSED ? content : decompressSnappy(content)),
+  );
 }
 
 /** A block holds entries, each key without the bytes that it shares with the last, then the offsets of restart points. */

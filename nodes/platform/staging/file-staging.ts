@@ -44,8 +44,7 @@ export class FileStaging implements Staging {
   readonly #received: ReceivedBytes;
   readonly #incoming: Incoming = {
     copyRecent: (target, at) => this.#received.copyRecent(target, at),
-    waitUntilWritten: async (end) =>
-      await withDiskErrors("a blob", async () => await this.#received.waitUntilWritten(end)),
+    waitUntilWritten: async (end) => await withDiskErrors("a blob", () => this.#received.waitUntilWritten(end)),
   };
   #size: number;
   #state: State = "open";
@@ -90,7 +89,7 @@ export class FileStaging implements Staging {
       invariant(size >= 0 && size <= this.#size, "bytes are cut back to what there is");
       await this.#received.truncate(size);
       this.#size = size;
-      await withDiskErrors("truncating an upload", async () => await this.#file.handle.truncate(size));
+      await withDiskErrors("truncating an upload", () => this.#file.handle.truncate(size));
     });
   }
 
@@ -118,7 +117,7 @@ export class FileStaging implements Staging {
   async commit(digest: Digest): Promise<void> {
     await this.#withLock(async () => {
       try {
-        await withDiskErrors("a blob", async () => await this.#received.settle());
+        await withDiskErrors("a blob", () => this.#received.settle());
         await this.#syncBytes();
         await withDiskErrors("the name of a blob", async () => {
           await this.#directories.prepare(digest);
@@ -141,7 +140,7 @@ export class FileStaging implements Staging {
       await this.#received.close();
       const path = this.#directories.stagingPath(this.name);
       try {
-        await withDiskErrors("discarding an upload", async () => await rm(path, { force: true }));
+        await withDiskErrors("discarding an upload", () => rm(path, { force: true }));
       } finally {
         await this.#end();
       }
@@ -223,7 +222,7 @@ export class FileStaging implements Staging {
       const { size } = await this.#file.handle.stat();
       invariant(size >= this.#size, "a file holds what was written to it");
       if (size > this.#size) {
-        await withDiskErrors("the length of a blob", async () => await this.#file.handle.truncate(this.#size));
+        await withDiskErrors("the length of a blob", () => this.#file.handle.truncate(this.#size));
       }
     }
     await this.#sync();
@@ -240,6 +239,6 @@ export class FileStaging implements Staging {
     this.#state = "ended";
     this.#onEnd();
     // Some file systems report a failed write only here.
-    await withDiskErrors("closing a blob", async () => await this.#file.release());
+    await withDiskErrors("closing a blob", () => this.#file.release());
   }
 }
