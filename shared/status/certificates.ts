@@ -71,10 +71,9 @@ export function* renewalAlerts(members: readonly MemberJson[]): Iterable<Alert> 
   const renewing = members.flatMap(({ node, certificates = [] }) =>
     certificates.flatMap(({ renewal, expires }) => (renewal === undefined ? [] : { node, expires, ...renewal })),
   );
-  // A seed that has never answered may have the key.
-  const mayIssue = (member: MemberJson): boolean =>
-    member.status === undefined || (member.caKey === true && !isGone(member));
-  if (renewing.length > 0 && !members.some(mayIssue)) {
+  const [, ...others] = members;
+  const isJoining = others.length > 0 && others.every(({ status }) => status === undefined);
+  if (renewing.length > 0 && !isJoining && !members.some((member) => member.caKey === true && !isGone(member))) {
     const advice = "restore ca.key to a member and set its peers.tls.caKeyFile, or replace the CA";
     yield warning("no-ca-key", "no member has the CA's key, so no certificate is renewed", { advice });
   }

@@ -89,6 +89,13 @@ test("bad tokens and requests are refused with their reasons, counted, and use n
   await redeem(eu, token);
 });
 
+test("a flood of bad tokens is throttled", async () => {
+  const eu = await startFounder();
+  const attempt = async () => await post(eu, "redeem", { token: "", csr: "" }).catch(String);
+
+  expect(await Promise.all(Array.from({ length: 30 }, attempt))).toContainEqual(expect.stringContaining("429"));
+});
+
 test("of two joiners at once, with one token or two for one name, one succeeds", async () => {
   const eu = await startFounder();
   const race = async (...tokens: readonly string[]): Promise<readonly string[]> => {

@@ -1,12 +1,14 @@
 import { X509Certificate } from "node:crypto";
+import { once } from "node:events";
 import { text } from "node:stream/consumers";
 import { setTimeout as delay } from "node:timers/promises";
 import { connect } from "node:tls";
 import { expect, test } from "vitest";
+import { SimTelemetry } from "../../../cluster-sim/ports/sim-telemetry.ts";
 import { createKey } from "../../../nodes/platform/tls/ca.ts";
 import { saveCertificate } from "../../../nodes/platform/tls/certificate-directory.ts";
 import type { TlsMaterial } from "../../../nodes/ports/tls.ts";
-import { RENEWAL_ALPN } from "../../../nodes/rpc/tls/peer-tls.ts";
+import { PeerTls, RENEWAL_ALPN } from "../../../nodes/rpc/tls/peer-tls.ts";
 import { describeCertificate, lifetimeMsOf } from "../../../shared/cluster/node-certificate.ts";
 import { parseHostPort } from "../../../shared/host-port.ts";
 import { eventually } from "../../support/eventually.ts";
@@ -85,6 +87,17 @@ test("a replaced machine loses its connections, and can neither connect nor rene
   expect(await renewAt(eu, replacement.files)).toContain("BEGIN CERTIFICATE");
   // Times of issue are whole seconds.
   await eventually(async () => await peerPortAccepts(eu, await eu.issueByHand("us-1")));
+});
+
+test("a node does not dial a machine whose key is revoked", async () => {
+  const eu = await startFounder();
+  const material = await eu.issueByHand("us-1");
+  const tls = new PeerTls({ current: () => material, onChange: () => undefined }, new SimTelemetry());
+  tls.enforce({ isRevoked: ({ pem }) => pem === eu.files.cert, onChange: () => undefined });
+
+  const socket = tls.connect({ address: eu.peer, protocol: "h2", accepts: () => true });
+
+  await expect(once(socket, "secureConnect")).rejects.toThrow("its key was revoked");
 });
 
 test("only members renew, and --replace readmits an evicted name once", async () => {
