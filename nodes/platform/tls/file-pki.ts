@@ -38,8 +38,9 @@ export async function openPki(files: PkiFiles, source: CertificateFiles): Promis
     },
     reissue: async (node, old) => {
       const [signer, { signNodeCertificate, hostsOf }] = [await readCa(files), await import("./ca.ts")];
-      if (signer.expires.getTime() <= old.expiryMs)
+      if (signer.expires.getTime() <= old.expiryMs) {
         throw new Error(`the CA expires at ${signer.expires.toISOString()}`);
+      }
       const publicKey = new X509Certificate(old.pem).publicKey.export({ type: "spki", format: "der" });
       return (await signNodeCertificate(signer, { node, hosts: hostsOf(old.pem), publicKey }, lifetimeMsOf(old))).cert;
     },

@@ -71,8 +71,9 @@ export class Invitations {
     if (!isNodeId(node) || !isRegion(region)) {
       throw refusal(400, "the name of the node or region is invalid", "use lower-case letters, digits and hyphens");
     }
-    if (!isCertifiableHost(host))
+    if (!isCertifiableHost(host)) {
       throw refusal(400, "the host is invalid", "give one DNS name or IP address, without a port");
+    }
     if (expiresInMs > WEEK_MS) throw refusal(400, "an invitation lasts at most 7d", "shorten --expires");
     if (config.tls === undefined || !url.startsWith("https:")) {
       throw refusal(
@@ -102,8 +103,9 @@ export class Invitations {
     await metadata.transact(actor, async (transaction) => {
       // Expired invitations stay for a week, so that a late joiner gets the right reason.
       for (const { name, value } of earlier) {
-        if (value !== undefined && value.expiresMs + WEEK_MS < nowMs)
+        if (value !== undefined && value.expiresMs + WEEK_MS < nowMs) {
           await transaction.deleteDocument(INVITATIONS, name);
+        }
       }
       await transaction.putDocument(INVITATIONS, hashSecret(token), invitation);
       const detail = auditDetail({ region, host, invitation });
@@ -211,8 +213,9 @@ export class Invitations {
   #expectRedeemable({ node, invitation }: IssuedToken, keyFingerprint: string | undefined): void {
     const { config, memberKeys, membership } = this.#deps;
     const { usedBy, createdMs, replace, readmits } = invitation;
-    if (usedBy !== undefined && usedBy !== keyFingerprint)
+    if (usedBy !== undefined && usedBy !== keyFingerprint) {
       throw refusal(403, "the token was already used", INVITE_AGAIN);
+    }
     const isSuperseded =
       usedBy === undefined
         ? memberKeys.newestMs(node) > createdMs || (!replace && this.#isMember(node))

@@ -58,7 +58,7 @@ export async function startPeerServer({
     if (socket.alpnProtocol === "http/1.1") serveForwarded(socket);
     else if (socket.alpnProtocol !== RENEWAL_ALPN) server.serve(socket);
     else if (reissue === undefined) socket.destroy();
-    else void serveRenewal(socket, reissue);
+    else serveRenewal(socket, reissue).catch(() => socket.destroy());
   };
   const handshakes = grpc.tls?.createListener(route);
   const listener = createServer({ noDelay: true }, (socket) => {

@@ -111,8 +111,9 @@ export class PeerTls {
       },
       (socket) => {
         // Renewal checks for revocation itself, and tells the caller.
-        if (socket.alpnProtocol === RENEWAL_ALPN || this.#admit(socket, peerCertificateOf(socket)))
+        if (socket.alpnProtocol === RENEWAL_ALPN || this.#admit(socket, peerCertificateOf(socket))) {
           return onSecure(socket);
+        }
         this.#reportFailure(socket.remoteAddress, REVOKED);
         socket.destroy();
       },

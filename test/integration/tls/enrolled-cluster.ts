@@ -26,10 +26,20 @@ const AUTH = btoa(`admin:${PASSWORD}`);
 
 type Files = Required<TlsMaterial> & { readonly caKey?: string | undefined };
 type Settings = { readonly join?: readonly string[]; readonly renew?: boolean };
-export type Machine = Awaited<ReturnType<typeof createMachine>>;
+export type Machine = Readonly<Record<"registry" | "peer" | "directory" | "data", string>> & {
+  readonly files: Files;
+  readonly logged: readonly string[];
+  readonly start: () => Promise<void>;
+  readonly stop: () => Promise<void>;
+  readonly certificate: () => Promise<X509Certificate>;
+  readonly cli: (line: string) => ReturnType<typeof type>;
+  /** As `admin`, unless `options` has headers. */
+  readonly request: (path: string, options?: Parameters<typeof requestWith>[2]) => ReturnType<typeof requestWith>;
+};
+type Founder = Machine & { readonly issueByHand: (node: string, lifetimeMs?: number) => Promise<Files> };
 
 /** Starts `eu-1`, which has the CA's key. */
-export async function startFounder(lifetimeMs = YEAR_MS) {
+export async function startFounder(lifetimeMs = YEAR_MS): Promise<Founder> {
   const ca = await createCa(3650);
   const issueByHand = async (node: string, forMs = lifetimeMs): Promise<Files> => {
     const key = createKey();
@@ -47,7 +57,11 @@ export async function startMachine(node: string, files: Files, settings: Setting
   return machine;
 }
 
-export async function createMachine(node: string, files: Files, { renew = true, ...keys }: Settings = {}) {
+export async function createMachine(
+  node: string,
+  files: Files,
+  { renew = true, ...keys }: Settings = {},
+): Promise<Machine> {
   const root = await temporaryFolder();
   const write = async (name: string, text: string): Promise<string> => {
     await writeFile(join(root.path, name), text);
@@ -92,8 +106,8 @@ export async function createMachine(node: string, files: Files, { renew = true, 
     },
     stop: async () => await running?.stop(),
     certificate: async () => new X509Certificate(await readFile(certFile)),
-    cli: async (line: string) => await type([...line.split(" "), "--server", `https://${registry}`], { environment }),
-    request: async (path: string, options: Parameters<typeof requestWith>[2] = {}) =>
+    cli: async (line) => await type([...line.split(" "), "--server", `https://${registry}`], { environment }),
+    request: async (path, options) =>
       await requestWith({ ca: files.ca }, `https://${registry}${path}`, {
         headers: { authorization: `Basic ${AUTH}` },
         ...options,
@@ -119,7 +133,7 @@ export async function post(at: Machine, step: "check" | "redeem", json: object):
   return body.toString();
 }
 
-export async function redeem(at: Machine, token: string, key = createKey()) {
+export async function redeem(at: Machine, token: string, key = createKey()): Promise<RedeemedJson & Files> {
   const redeemed: RedeemedJson = JSON.parse(
     await post(at, "redeem", { token, csr: await createCsr(key, parseToken(token).node) }),
   );
@@ -135,7 +149,8 @@ export async function enroll(at: Machine, words: string): Promise<Machine> {
 }
 
 async function statusOf(at: Machine): Promise<ClusterJson> {
-  return JSON.parse((await at.request("/api/v1/cluster")).body.toString());
+  const status: ClusterJson = JSON.parse((await at.request("/api/v1/cluster")).body.toString());
+  return status;
 }
 
 export async function reaches(from: Machine, to: Machine): Promise<boolean> {
