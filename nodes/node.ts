@@ -3,6 +3,7 @@
  * `createNode` and differ only in the ports and tunables that they pass.
  */
 
+import { isInCluster } from "../shared/cluster/member.ts";
 import { type Health, healthChecks, RESCUE_CHECK, trafficChecks } from "./cluster/health/health-checks.ts";
 import type { Membership } from "./cluster/membership/membership.ts";
 import { createPeerService } from "./cluster/peer-service.ts";
@@ -33,6 +34,8 @@ export type Node = {
   /** Schedules periodic work for such code. */
   readonly workers: Pick<Workers, "every">;
   readonly isEvicted: Membership["isEvicted"];
+  /** Returns the other members' peer addresses; `undefined` while this node may not know them yet. */
+  readonly memberAddresses: () => readonly string[] | undefined;
   /** Starts peer discovery and the background workers. Requests are served before that too. */
   readonly start: () => void;
   /** Announces the shutdown, so that degraded members stay ready instead of shedding their clients to this node. */
@@ -88,6 +91,7 @@ export function nodeOf(parts: Parts): Node {
     peerService: guardedPeerService(parts),
     writes: metadata,
     workers,
+    memberAddresses: () => memberAddressesOf(parts),
     isEvicted: (node) => membership.isEvicted(node),
     start: () => {
       isStarted = true;
@@ -115,4 +119,10 @@ function guardedPeerService(parts: Parts): PeerService {
   const handlers = { transfers, replicate, audit, pushes, departures, placement, pulls, addWins, gc, clusterView };
   const service = createPeerService({ ...core, ...earlyCopy, ...handlers, upstreamAccess, edgeExchange, ownInfo });
   return parts.accounts.guard(guardPolicy(guardStandalone(service, parts.newNode), parts.policy, ownInfo()));
+}
+
+function memberAddressesOf({ members, newNode }: Parts): readonly string[] | undefined {
+  const others = members.membership.members().filter(({ isSelf }) => !isSelf);
+  if (newNode.isWaiting || others.length === 0) return undefined;
+  return others.flatMap(({ status, advertise }) => (isInCluster(status) ? advertise.peer : [])).toSorted();
 }

@@ -84,6 +84,8 @@ export const COMMANDS: readonly CommandEntry[] = [
     ["audit", "show the audit log", () => import("./commands/accounts/audit.ts")],
   ]),
   ...group("Node", [
+    ["init", "set up the first node of a cluster", () => import("./setup/init.ts")],
+    ["join", "set up a node from an invitation", () => import("./setup/join.ts")],
     ["serve", "run a node", () => import("./commands/node/serve.ts")],
     ["cert", "create certificates for TLS", () => import("./commands/node/cert.ts")],
     [

@@ -66,7 +66,7 @@ export function withHttpOptions<Of extends Command>(command: Of, idleMs = IDLE_M
 export function withServerOption<Of extends Command>(command: Of): Of {
   return command.option(
     "--server <url>",
-    "node to ask; else MERIDIAN_SERVER, else the lab's first node, else http://127.0.0.1:5000",
+    "node to ask; else MERIDIAN_SERVER, the lab's first node, the node of init or join, or http://127.0.0.1:5000",
   );
 }
 

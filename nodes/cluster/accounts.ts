@@ -1,7 +1,14 @@
 /** Brings a node from `pending` to `ready`, then keeps its htpasswd users and OIDC rules published. Idle while accounts are off. */
 
 import type { ExpiringRobotJson } from "../../shared/api/cluster.ts";
-import { PROVIDERS, SIGNING_KEY_NAME, SIGNING_KEYS, type SigningKey } from "../../shared/auth/account.ts";
+import {
+  ACCOUNTS,
+  ADMIN,
+  PROVIDERS,
+  SIGNING_KEY_NAME,
+  SIGNING_KEYS,
+  type SigningKey,
+} from "../../shared/auth/account.ts";
 import { RETIRED_CREDENTIALS } from "../../shared/auth/removal.ts";
 import { hashSecret } from "../../shared/auth/secret-hash.ts";
 import { DOMAIN_NAME, DOMAINS, isDomainId, NO_DOMAIN } from "../../shared/auth/trust-domain.ts";
@@ -58,6 +65,8 @@ export class Accounts {
   readonly admission: Admission;
   readonly personLogins: PersonLogins;
   readonly loginReplication: LoginReplication;
+  /** Stored as the password of `admin` together with the cluster's first signing key, so it never undoes a change. */
+  initialAdminHash: string | undefined;
   readonly #inspector: Inspector;
   readonly #joinDomain: JoinDomain;
   readonly #deps: AccountsDeps;
@@ -244,6 +253,8 @@ export class Accounts {
       }
       if (hasLiveVersion(await transaction.document(SIGNING_KEYS, SIGNING_KEY_NAME))) return;
       await transaction.putDocument(SIGNING_KEYS, SIGNING_KEY_NAME, newSigningKey(random));
+      const hash = this.initialAdminHash;
+      if (hash !== undefined) await transaction.putDocument(ACCOUNTS, ADMIN, { kind: "user", hash });
     });
     telemetry.log("info", "this node enforces the cluster's accounts");
     await this.auditLog.record(node, { action: "member.join", subject: node });

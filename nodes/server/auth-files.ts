@@ -1,4 +1,5 @@
 import { argon2Sync } from "node:crypto";
+import { existsSync } from "node:fs";
 import { parseHtpasswd } from "../../shared/auth/htpasswd.ts";
 import { advertisedBy, type NodeConfig } from "../../shared/config/config.ts";
 import { SSO_DEFAULTS } from "../../shared/config/sections/sso.ts";
@@ -7,6 +8,7 @@ import { invariant } from "../../shared/invariant.ts";
 import { messageOf } from "../../shared/oci/errors.ts";
 import { parseDuration } from "../../shared/units.ts";
 import type { Accounts } from "../cluster/accounts.ts";
+import { PasswordHasher } from "../http/auth/password-hasher.ts";
 import type { SsoSettings } from "../http/sso/settings.ts";
 import { decodeSecret, describeHiddenCharacters, NOT_TEXT, readSecretFile } from "../platform/files/secret-file.ts";
 import type { HttpFetch } from "../ports/http-fetch.ts";
@@ -20,11 +22,19 @@ const RELOAD_MS = 2_000;
  * @throws {StartError} when a file is unusable at the start.
  */
 export async function loadAuthFiles(
-  { auth, cluster, node }: NodeConfig,
-  { directory }: Accounts,
+  { auth, cluster, node, join }: NodeConfig,
+  accounts: Accounts,
   { log }: Telemetry,
 ): Promise<() => Promise<void>> {
-  const { adminPasswordFile, htpasswdFile } = auth ?? {};
+  const { directory } = accounts;
+  const { adminPasswordFile, initialPasswordFile: initialFile, htpasswdFile } = auth ?? {};
+  // A node with seeds gets its accounts from its cluster, so the operator may have deleted the file.
+  if (initialFile !== undefined && accounts.phase === "pending" && (join.length === 0 || existsSync(initialFile))) {
+    const password = await readSecret("initialPasswordFile", initialFile);
+    const hasher = new PasswordHasher();
+    accounts.initialAdminHash = await hasher.hash(password, node);
+    await hasher.close();
+  }
   const adminPassword = adminPasswordFile === undefined ? undefined : await readAdminPassword(adminPasswordFile, log);
   const adminFingerprint = adminPassword === undefined ? undefined : fingerprintOf(adminPassword, `${cluster}/${node}`);
   let text = htpasswdFile === undefined ? "" : decodeText(await readBytes("htpasswdFile", htpasswdFile));

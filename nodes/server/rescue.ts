@@ -19,7 +19,7 @@ export const NO_PEERS: Ports["peers"] = () => ({
 });
 
 /** Makes a live node's configuration safe to use beside that node. @throws {StartError} without a data directory. */
-export async function rescueConfig({ scanner: _unused, ...config }: RunConfig): Promise<RunConfig> {
+export async function rescueConfig({ scanner: _unused, joinFile: _unread, ...config }: RunConfig): Promise<RunConfig> {
   if ((await listIfExists(config.data))?.includes("journal") !== true) {
     throw new StartError({
       kind: "notFound",

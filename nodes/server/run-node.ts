@@ -46,6 +46,7 @@ import { createGrpc, type Grpc } from "../rpc/grpc.ts";
 import { startPeerServer } from "../rpc/server/server.ts";
 import { loadAuthFiles, loadSso } from "./auth-files.ts";
 import { type Certificates, httpTlsOf, openCertificates } from "./certificates.ts";
+import { readSeeds, updateJoinFile } from "./join-file.ts";
 import { loadJwksFiles } from "./jwks-files.ts";
 import { openUpstreams, openWebhooks } from "./open-outbound.ts";
 import { expectUsableAccounts, NO_PEERS } from "./rescue.ts";
@@ -87,9 +88,10 @@ const FREE_PORT_TRIES_MAX = 5;
  */
 export async function runNode(configured: RunConfig, log: Log, overrides: RunOverrides = {}): Promise<RunningNode> {
   const { others, ...fitted } = await limitsOnThisMachine(configured, log);
+  const join = await readSeeds(configured);
   for (let triesLeft = FREE_PORT_TRIES_MAX - 1; ; triesLeft -= 1) {
     try {
-      return await tryToRun(await withFreePorts({ ...configured, ...fitted }), { others, log, overrides });
+      return await tryToRun(await withFreePorts({ ...configured, ...fitted, join }), { others, log, overrides });
     } catch (cause) {
       if (triesLeft === 0 || !lostPortRace(configured, cause)) throw cause;
     }
@@ -177,6 +179,7 @@ async function start(config: RunConfig, { others, ...deps }: StartDeps, cleanup:
   const stopAuthFiles = await loadAuthFiles(config, node.operations.accounts, telemetry);
   cleanup.push(stopAuthFiles);
   await loadJwksFiles(config, node);
+  updateJoinFile(config, node);
   authFile?.watch(node.workers);
   const { self } = node;
   const runtime = `node ${process.versions.node}`;

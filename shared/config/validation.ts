@@ -22,9 +22,14 @@ function listenersOf({ follow }: NodeConfig): readonly (typeof LISTENERS)[number
   return LISTENERS.filter((name) => name !== "peer" || follow === undefined);
 }
 
-function edgeProblems({ follow, join }: NodeConfig): readonly Problem[] {
-  if (follow === undefined || join.length === 0) return [];
-  return [problem(["join"], "cannot be used with follow: an edge has no peers; a member can have readOnly: true")];
+function edgeProblems({ follow, join, joinFile }: NodeConfig): readonly Problem[] {
+  if (follow === undefined || (join.length === 0 && joinFile === undefined)) return [];
+  return [
+    problem(
+      [join.length > 0 ? "join" : "joinFile"],
+      "cannot be used with follow: an edge has no peers; a member can have readOnly: true",
+    ),
+  ];
 }
 
 function exposureProblems(config: NodeConfig): readonly Problem[] {
@@ -88,8 +93,8 @@ function isSame(left: HostPort, right: HostPort): boolean {
  * A node without peers need not advertise its addresses. One that joins others must, because they forward requests to
  * it.
  */
-function unreachableProblems({ listen, advertise, join }: NodeConfig): readonly Problem[] {
-  if (join.length === 0) return [];
+function unreachableProblems({ listen, advertise, join, joinFile }: NodeConfig): readonly Problem[] {
+  if (join.length === 0 && joinFile === undefined) return [];
   return (["registry", "peer"] as const)
     .filter((name) => advertise[name] === undefined && isWildcardHost(listen[name].host))
     .map((name) => problem(["advertise", name], `is needed: other nodes cannot reach ${formatHostPort(listen[name])}`));

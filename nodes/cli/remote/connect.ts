@@ -14,6 +14,7 @@ import { fileFailure } from "../terminal/file-failure.ts";
 import { note, warn } from "../terminal/output.ts";
 import { getEnv, type Session } from "../terminal/session.ts";
 import { safeText } from "../terminal/table.ts";
+import { findLocalNode, localCredentials } from "./local-node.ts";
 import { defaultServer, parseServer } from "./server-address.ts";
 
 export type HttpSettings = HttpOptions &
@@ -34,7 +35,12 @@ export function httpClientFor(
     onCertificate: options.onCertificate,
     ...(credentials === "none"
       ? {}
-      : { credentials: async (host: string) => credentials ?? (await findCredentials(host, session)) }),
+      : {
+          credentials: async (host: string) =>
+            credentials ??
+            (await findCredentials(host, session)) ??
+            (await localCredentials(host, session.environment)),
+        }),
     onWarning: (text) => warn(session, text),
     onNotice: (line) => note(session, options.quiet, safeText(line)),
   });
@@ -69,7 +75,7 @@ export async function speaksTls(url: URL, signal: AbortSignal): Promise<boolean>
 }
 
 function caFileOf({ caFile }: HttpOptions, session: Session): string | undefined {
-  return caFile ?? getEnv(session.environment, "MERIDIAN_CA_FILE");
+  return caFile ?? getEnv(session.environment, "MERIDIAN_CA_FILE") ?? findLocalNode(session.environment)?.caFile;
 }
 
 function readCertificates(path: string): string {

@@ -4,15 +4,16 @@ import { DOCKER_HUB, isDockerHub } from "../../../shared/oci/docker-hub.ts";
 import { baseOf } from "../../platform/registry-client/address.ts";
 import { CliError, EXIT } from "../terminal/cli-error.ts";
 import { getEnv, type Session } from "../terminal/session.ts";
+import { findLocalNode } from "./local-node.ts";
 
 const SERVER_DEFAULT = "127.0.0.1:5000";
 
-/** Returns `MERIDIAN_SERVER`, else the first live node of a running lab, else the default address. */
+/** Returns `MERIDIAN_SERVER`, else the first live node of a running lab, else the local node, else the default. */
 export async function defaultServer(environment: Session["environment"]): Promise<string> {
   const text = getEnv(environment, "MERIDIAN_SERVER");
   if (text !== undefined) return text;
   const { defaultRegistry } = await import("../../../cluster-sim/lab/state-file.ts");
-  return (await defaultRegistry(environment)) ?? SERVER_DEFAULT;
+  return (await defaultRegistry(environment)) ?? findLocalNode(environment)?.url ?? SERVER_DEFAULT;
 }
 
 /** Parses `HOST[:PORT]`, alone or after `http://`, `https://` or `docker://`. @throws {CliError} usage */

@@ -10,7 +10,7 @@
  * replicated signing key or a peer's handshake says so. The handshake comes before any data, so a new
  * node never serves images that it receives ahead of the key.
  */
-import { AUDIT_LOG, SIGNING_KEYS, type SigningKey } from "../../../shared/auth/account.ts";
+import { ACCOUNTS, ADMIN, AUDIT_LOG, SIGNING_KEYS, type SigningKey } from "../../../shared/auth/account.ts";
 import { ANONYMOUS } from "../../../shared/auth/caller.ts";
 import { DOMAIN_NAME, DOMAINS, isDomainId, NO_DOMAIN, WAITING } from "../../../shared/auth/trust-domain.ts";
 import { FIRST_PROTOCOL_WITH } from "../../../shared/cluster/protocol-features.ts";
@@ -124,7 +124,8 @@ export class Enforcement {
     const { phase } = this;
     if (phase === "off" || (phase === "ready" && actor !== ANONYMOUS)) return;
     const isOwn = key.kind === "document" && [SIGNING_KEYS.name, DOMAINS.name].includes(key.collection);
-    if (isOwn && actor === this.#metadata.self.node) return;
+    const isAdmin = key.kind === "document" && key.collection === ACCOUNTS.name && key.name === ADMIN;
+    if ((isOwn || isAdmin) && actor === this.#metadata.self.node) return;
     const message = "this node has met a cluster with accounts since the request began";
     throw new RegistryError("UNAVAILABLE", undefined, { message, retryAfterSeconds: 1 });
   }

@@ -27,7 +27,13 @@ const ALGORITHM = { name: "ECDSA", namedCurve: "P-256", hash: "SHA-256" } as con
 const DAY_MS = 86_400_000;
 
 export type IssuedCertificate = TlsMaterial & { readonly expires: Date };
-export type NodeSubject = { readonly node: string; readonly hosts: readonly string[]; readonly days: number };
+export type NodeSubject = {
+  readonly node: string;
+  readonly hosts: readonly string[];
+  readonly days: number;
+  /** For a proxy or an edge. The certificate lacks clientAuth, and its common name is no valid node name. */
+  readonly isServerOnly?: boolean;
+};
 
 export async function createCa(days: number): Promise<IssuedCertificate> {
   const keys = await subtle.generateKey(ALGORITHM, true, ["sign", "verify"]);
@@ -50,11 +56,11 @@ export async function createCa(days: number): Promise<IssuedCertificate> {
 /** Issues one certificate for both listeners of a node. @throws when `ca` cannot sign. */
 export async function issueNodeCertificate(
   ca: TlsMaterial,
-  { node, hosts, days }: NodeSubject,
+  { days, ...subject }: NodeSubject,
 ): Promise<IssuedCertificate> {
   const key = createKey();
   const publicKey = createPublicKey(key).export({ type: "spki", format: "der" });
-  return { ...(await signNodeCertificate(ca, { node, hosts, publicKey }, days * DAY_MS)), key };
+  return { ...(await signNodeCertificate(ca, { ...subject, publicKey }, days * DAY_MS)), key };
 }
 
 /** Returns a new private key in PEM format. */
@@ -95,7 +101,7 @@ export async function verifyCsr(pem: string): Promise<CertificateRequest> {
 /** The lifetime counts from now, and ends with the CA's at the latest. @throws when `ca` cannot sign. */
 export async function signNodeCertificate(
   ca: TlsMaterial,
-  { node, hosts, publicKey }: CertificateRequest,
+  { node, hosts, publicKey, isServerOnly = false }: CertificateRequest & Pick<NodeSubject, "isServerOnly">,
   lifetimeMs: number,
 ): Promise<Omit<IssuedCertificate, "key">> {
   const issuer = new X509Certificate(ca.cert);
@@ -106,7 +112,7 @@ export async function signNodeCertificate(
   const signingAlgorithm = signingAlgorithmOf(issuerKey);
 
   const certificate = await X509CertificateGenerator.create({
-    subject: [{ CN: [node] }],
+    subject: [{ CN: [isServerOnly ? `server ${node}`.slice(0, 64) : node] }],
     issuer: issuer.subjectName,
     serialNumber: BACKDATED_SERIAL_PREFIX + randomBytes(12).toString("hex"),
     ...validity(lifetimeMs, issuer.notAfter.getTime()),
@@ -116,8 +122,8 @@ export async function signNodeCertificate(
     extensions: [
       new BasicConstraintsExtension(false, undefined, true),
       new KeyUsagesExtension(KeyUsageFlags.digitalSignature, true),
-      new ExtendedKeyUsageExtension([...SERVER_AND_CLIENT_AUTH]),
-      alternativeNames([node, ...hosts]),
+      new ExtendedKeyUsageExtension(isServerOnly ? [SERVER_AND_CLIENT_AUTH[0]] : [...SERVER_AND_CLIENT_AUTH]),
+      alternativeNames(isServerOnly ? hosts : [node, ...hosts]),
       ...(issuerKeyId === undefined ? [] : [new AuthorityKeyIdentifierExtension(issuerKeyId)]),
     ],
   });

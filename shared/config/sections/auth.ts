@@ -60,6 +60,18 @@ export const AUTH = section({
               "Turns accounts on. File with the password of `admin`, valid at this node until one is set with `meridian user passwd`.",
           }),
         ),
+        initialPasswordFile: Type.Optional(
+          Type.String({
+            minLength: 1,
+            description:
+              "Turns accounts on. File with the password that `admin` gets, in all regions, if this node starts a new cluster.",
+          }),
+        ),
+        required: Type.Optional(
+          Type.Boolean({
+            description: "`true` turns accounts on without adding one, for a node that joins a cluster.",
+          }),
+        ),
         htpasswdFile: Type.Optional(
           Type.String({
             minLength: 1,
@@ -83,7 +95,9 @@ export const AUTH = section({
   },
   read: ({ auth = {} }, report) => {
     const isOn =
-      (auth.adminPasswordFile ?? auth.htpasswdFile ?? auth.sso) !== undefined || (auth.oidc ?? []).length > 0;
+      auth.required === true ||
+      (auth.adminPasswordFile ?? auth.initialPasswordFile ?? auth.htpasswdFile ?? auth.sso) !== undefined ||
+      (auth.oidc ?? []).length > 0;
     if (!isOn && (auth.admins ?? []).length > 0) {
       report({ path: ["auth", "admins"], message: "needs adminPasswordFile, htpasswdFile or oidc beside it" });
     }

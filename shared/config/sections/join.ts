@@ -5,7 +5,7 @@ import { PEERS_MAX } from "../../limits.ts";
 import { checkedString, validated } from "../../yaml/fields.ts";
 import { section } from "../section.ts";
 
-type Join = { join: readonly string[]; routes: ReadonlyMap<NodeId, string> };
+type Join = { join: readonly string[]; joinFile?: string; routes: ReadonlyMap<NodeId, string> };
 
 export const JOIN = section({
   keys: {
@@ -14,6 +14,13 @@ export const JOIN = section({
         default: [],
         maxItems: PEERS_MAX,
         description: "host:port of the peer listeners of other nodes. A name or load balancer may lead to several.",
+      }),
+    ),
+    joinFile: Type.Optional(
+      Type.String({
+        minLength: 1,
+        description:
+          "File with more such addresses, one per line, which the node keeps up to date. Put it outside `data`.",
       }),
     ),
     routes: Type.Optional(
@@ -27,8 +34,9 @@ export const JOIN = section({
       ),
     ),
   },
-  read: ({ join = [], routes = [] }): Join => ({
+  read: ({ join = [], joinFile, routes = [] }): Join => ({
     join: [...new Set(join)],
+    ...(joinFile !== undefined && { joinFile }),
     routes: new Map(routes.map((route) => validated(parseRoute(route)))),
   }),
   write: ({ routes }) => ({ routes: [...routes].map(([node, address]) => `${node}=${address}`) }),

@@ -1,3 +1,4 @@
+import { X509Certificate } from "node:crypto";
 import { existsSync } from "node:fs";
 import { isIP } from "node:net";
 import { type Command, InvalidArgumentError } from "commander";
@@ -67,6 +68,29 @@ export function define(program: Command, session: Session): void {
     .option("--force", "replace the node's certificate, to renew it; without --host it keeps its hosts")
     .addHelpText("after", examples([NODE_EXAMPLE, ADD_EXAMPLE]))
     .action(async (node: string, options: NodeOptions) => await createNode(node, options, session));
+
+  withCertOptions(cert.command("create-server").argument("<name>", "the name of its files", parseNode), 365)
+    .description("Create NAME.crt and NAME.key for a proxy or an edge. No node accepts this certificate as a peer.")
+    .requiredOption("--host <host...>", "names and IP addresses by which clients reach the server", addHosts)
+    .option("--force", "replace the server's certificate, to renew it")
+    .addHelpText(
+      "after",
+      examples([
+        ["meridian cert create-server proxy --dir /etc/meridian --host registry.example.com", "with the CA of init"],
+      ]),
+    )
+    .action(async (name: string, options: NodeOptions) => await createServer(name, options, session));
+}
+
+async function createServer(name: string, options: NodeOptions, session: Session): Promise<void> {
+  const { dir, days, host: hosts = [] } = options;
+  // --force must not destroy the key of a node.
+  const earlier = await readPemFile(certificatePaths(dir, name).certFile)
+    .then((pem) => new X509Certificate(pem))
+    .catch(() => undefined);
+  if (earlier?.subject.startsWith("CN=server ") !== true) expectNew(dir, name, "choose another name");
+  if (options.force !== true) expectNew(dir, name, "add --force to renew it");
+  await save(name, await issue(dir, { node: name, hosts, days, isServerOnly: true }), options, session);
 }
 
 async function createNode(node: string, options: NodeOptions, session: Session): Promise<void> {

@@ -1,0 +1,60 @@
+/** The last step of `init` and `join`: starts the service, and prints what to do next. */
+import { advertisedBy, type NodeConfig } from "../../../shared/config/config.ts";
+import { messageOf } from "../../../shared/oci/errors.ts";
+import { readPemFile } from "../../platform/files/secret-file.ts";
+import { sharedNameWarning } from "../../platform/tls/shared-name.ts";
+import { loadConfig } from "../config/load-config.ts";
+import { saveLocalNode } from "../remote/local-node.ts";
+import { note, printResult, warn } from "../terminal/output.ts";
+import type { Session } from "../terminal/session.ts";
+import { copyScriptOf, shellWord } from "./public-certificate.ts";
+import type { Layout, SetupOptions } from "./setup-options.ts";
+import { startService } from "./systemd.ts";
+
+export async function finishSetup(layout: Layout, { format, quiet }: SetupOptions, session: Session): Promise<void> {
+  const { configFile, caFile, publicTls, isService } = layout;
+  const { config, warnings } = await loadConfig(configFile, {});
+  const missingName = publicTls && sharedNameWarning(config, await readPemFile(publicTls.certFile));
+  for (const warning of [warnings, missingName ?? []].flat()) warn(session, warning);
+  const { node, region, listen, auth } = config;
+  const url = advertisedBy(config, listen).registry;
+  const access = { url, caFile, passwordFile: auth?.initialPasswordFile };
+  await saveLocalNode(access, session.environment).catch((cause: unknown) => {
+    warn(session, `other commands will need --server and --ca-file: ${messageOf(cause)}`);
+  });
+  if (isService) {
+    note(session, quiet, "starting the service");
+    await startService({ ...layout, data: config.data }, listen.ops, session.signal);
+  }
+  const steps = nextSteps(layout, config, new URL(url)).map(([label, step]) => `  ${label.padEnd(12)}${step}\n`);
+  await printResult(session, format, {
+    value: { node, region, configFile, ...access, started: isService },
+    text: `node ${node} in region ${region} is ${isService ? "running" : "set up"}\n${steps.join("")}`,
+  });
+}
+
+function nextSteps(layout: Layout, { auth, peers, tls }: NodeConfig, { origin, host }: URL) {
+  const { configFile, caFile, passwordFile, directory, publicTls, isService } = layout;
+  const meridian = isService ? "sudo meridian" : "meridian";
+  const isFirst = auth?.initialPasswordFile !== undefined;
+  const steps: (readonly [label: string, step: string])[] = [];
+  if (!isService) steps.push(["start it", `meridian serve --config ${shellWord(configFile)}`]);
+  steps.push(["console", origin], ["log in", `${meridian} login ${shellWord(origin)} -u admin`]);
+  steps.push(["password", isFirst ? `in ${passwordFile}` : "the same as at the first node"]);
+  if (tls?.certFile === layout.certFile) {
+    steps.push(["Docker", `copy ${caFile} to /etc/docker/certs.d/${host}/ca.crt`]);
+    steps.push([
+      "containerd",
+      `copy it to /etc/containerd/certs.d/${host}/ca.crt, and set config_path to that certs.d`,
+    ]);
+  }
+  if (publicTls !== undefined && isService)
+    steps.push(["renewal", `${copyScriptOf(layout)} must run after each renewal of --cert`]);
+  if (peers?.tls?.caKeyFile === undefined) return steps;
+  steps.push(["back up", `${directory}, and keep it secret: ca.key admits nodes and renews their certificates`]);
+  steps.push([
+    "add a node",
+    `${isFirst ? "" : "log in, then "}${meridian} members invite NAME --region REGION --host HOST`,
+  ]);
+  return steps;
+}

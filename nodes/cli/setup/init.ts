@@ -1,0 +1,109 @@
+import { randomBytes } from "node:crypto";
+import { type Command, InvalidArgumentError } from "commander";
+import { isNodeId } from "../../../shared/cluster/identity.ts";
+import { isCertifiableHost } from "../../../shared/cluster/invitation-token.ts";
+import { originOf } from "../../../shared/config/sections/listen.ts";
+import { formatHostPort, hostnameOf } from "../../../shared/host-port.ts";
+import { listIfExists, readIfExists } from "../../platform/files/directories.ts";
+import { createCa, issueNodeCertificate } from "../../platform/tls/ca.ts";
+import { examples } from "../options.ts";
+import { CliError, EXIT, usageError } from "../terminal/cli-error.ts";
+import { withFileFailure } from "../terminal/file-failure.ts";
+import { warn } from "../terminal/output.ts";
+import { readNewPassword } from "../terminal/password.ts";
+import type { Session } from "../terminal/session.ts";
+import { finishSetup } from "./finish-setup.ts";
+import { configText, expectFreePorts, listenersFor } from "./node-config.ts";
+import { publicCertificateFiles } from "./public-certificate.ts";
+import { createDirectories, createFiles, expectAbsent, WORLD_READABLE } from "./setup-files.ts";
+import { type Layout, layoutOf, type SetupOptions, withSetupOptions } from "./setup-options.ts";
+import { ensureServiceUser, expectInstallable } from "./systemd.ts";
+
+type InitOptions = SetupOptions & {
+  readonly region: string;
+  readonly host: string;
+  readonly node?: string;
+  readonly shared?: string;
+  readonly passwordStdin?: true;
+};
+
+export function define(program: Command, session: Session): void {
+  const command = program
+    .command("init")
+    .description("Set up the first node of a new cluster, with a CA, TLS and accounts. No file is overwritten.")
+    .requiredOption("--region <region>", "the node's region", parseName)
+    .requiredOption("--host <host>", "DNS name or IP address at which clients and nodes reach it", parseHost)
+    .option("--node <name>", "the node's name; else REGION-1", parseName)
+    .option("--shared <host>", "one name for all regions, which every node's certificate will include", parseShared)
+    .option("--password-stdin", "read the password of admin from standard input; else it is generated");
+  withSetupOptions(command)
+    .addHelpText(
+      "after",
+      examples([
+        ["meridian init --region eu --host eu.example.com --systemd", "as root, on a server"],
+        ["meridian init --region eu --host 127.0.0.1 --dir eu", "a trial on this machine"],
+      ]),
+    )
+    .action(async (options: InitOptions) => {
+      const layout = layoutOf(options);
+      if (layout.isService) await expectInstallable(layout);
+      await createFirstNode(layout, options, session);
+      await finishSetup(layout, options, session);
+    });
+}
+
+async function createFirstNode(layout: Layout, options: InitOptions, session: Session): Promise<void> {
+  const { region, host, shared, node = `${region}-1` } = options;
+  const { configFile, passwordFile, data } = layout;
+  if (!isNodeId(node)) throw usageError(`${node} is too long for a node's name`, "give a shorter one with --node");
+  const listen = await listenersFor(host, layout);
+  const auth = { initialPasswordFile: passwordFile };
+  const config = configText(layout, { node, region, host, shared, listen, hasCaKey: true, auth });
+  // The configuration is written last. If it is there, an earlier run can only have failed to start the service.
+  if (layout.isService && (await withFileFailure(configFile, readIfExists(configFile)))?.toString() === config) {
+    warn(session, `${node} is already set up, so its keys and password stay as they are`);
+    return;
+  }
+
+  const password = options.passwordStdin === true ? await readNewPassword(session, true) : randomBytes(18).toHex();
+  const ca = await createCa(3650);
+  const hosts = shared === undefined ? [host] : [host, hostnameOf(new URL(shared))];
+  const { cert, key } = await issueNodeCertificate(ca, { node, hosts, days: 365 });
+  const files = [
+    ...(await publicCertificateFiles(layout, host)),
+    { path: layout.caKeyFile, text: ca.key },
+    { path: layout.keyFile, text: key },
+    { path: passwordFile, text: `${password}\n` },
+    { path: layout.caFile, text: ca.cert, mode: WORLD_READABLE },
+    { path: layout.certFile, text: cert, mode: WORLD_READABLE },
+    { path: layout.joinFile, text: "", mode: WORLD_READABLE },
+    { path: configFile, text: config },
+  ];
+  expectAbsent(files.map(({ path }) => path).toReversed());
+  if ((await withFileFailure(data, listIfExists(data)))?.some((name) => name !== "lost+found") === true) {
+    const hint = "a new cluster needs an empty one; choose it with --data";
+    throw new CliError({ exitCode: EXIT.conflict, what: "the data directory is not empty", where: data, hint });
+  }
+  await expectFreePorts(listen);
+
+  const user = layout.isService ? await ensureServiceUser() : undefined;
+  await createDirectories(layout, user);
+  await createFiles(files, user);
+}
+
+function parseName(text: string): string {
+  if (isNodeId(text)) return text;
+  throw new InvalidArgumentError("Use lower-case letters, digits and inner hyphens.");
+}
+
+function parseHost(text: string): string {
+  const origin = isCertifiableHost(text) ? originOf(`https://${formatHostPort({ host: text, port: 443 })}`) : undefined;
+  if (origin !== undefined) return hostnameOf(new URL(origin));
+  throw new InvalidArgumentError("Write one DNS name or IP address, without scheme or port.");
+}
+
+function parseShared(text: string): string {
+  const origin = originOf(`https://${text.replace(/^https:\/\//, "")}`);
+  if (origin !== undefined && isCertifiableHost(hostnameOf(new URL(origin)))) return origin;
+  throw new InvalidArgumentError("Write HOST or HOST:PORT, such as registry.example.com.");
+}

@@ -1,0 +1,153 @@
+/**
+ * Sets up a node from an invitation. Everything that can be checked is checked before the token is redeemed. The key
+ * is stored before that too: the issuer accepts a used token again for the same key, so a failed run can be repeated.
+ */
+import { randomUUID } from "node:crypto";
+import { existsSync } from "node:fs";
+import { text as readText } from "node:stream/consumers";
+import type { Command } from "commander";
+import { INVITATIONS_API } from "../../../shared/api/invitations.ts";
+import {
+  caFingerprintOf,
+  formatToken,
+  type InvitationToken,
+  parseToken,
+} from "../../../shared/cluster/invitation-token.ts";
+import type { NodeConfig } from "../../../shared/config/config.ts";
+import { formatHostPort, type HostPort, parseHostPort } from "../../../shared/host-port.ts";
+import { CLOCK_OFFSET_REFUSED_MS } from "../../../shared/limits.ts";
+import { messageOf } from "../../../shared/oci/errors.ts";
+import { readPemFile } from "../../platform/files/secret-file.ts";
+import { createCsr, createKey } from "../../platform/tls/ca.ts";
+import { parseCertificates } from "../../platform/tls/chain.ts";
+import { loadConfig } from "../config/load-config.ts";
+import { examples } from "../options.ts";
+import { CliError, EXIT, usageError } from "../terminal/cli-error.ts";
+import { warn } from "../terminal/output.ts";
+import type { Session } from "../terminal/session.ts";
+import { safeText } from "../terminal/table.ts";
+import { finishSetup } from "./finish-setup.ts";
+import { callIssuer } from "./issuer-client.ts";
+import { configText, expectFreePorts, listenersFor, listenOn } from "./node-config.ts";
+import { publicCertificateFiles } from "./public-certificate.ts";
+import { createDirectories, createFiles, expectAbsent, replaceFile, WORLD_READABLE } from "./setup-files.ts";
+import { type Layout, layoutOf, type SetupOptions, withSetupOptions } from "./setup-options.ts";
+import { ensureServiceUser, expectInstallable } from "./systemd.ts";
+
+export function define(program: Command, session: Session): void {
+  withSetupOptions(program.command("join").argument("<token>", "from meridian members invite; - reads standard input"))
+    .description("Set up a node that joins a cluster. A node that is already set up only gets a new certificate.")
+    .addHelpText(
+      "after",
+      examples([
+        ["meridian join TOKEN --systemd", "as root, on a server"],
+        ["meridian join - --dir us --ports 5002,7002,9002 < token", "a second node on this machine"],
+      ]),
+    )
+    .action(async (word: string, options: SetupOptions) => {
+      const token = await readToken(word, session);
+      const layout = layoutOf(options);
+      if (layout.isService) await expectInstallable(layout);
+      await enroll(token, layout, session);
+      await finishSetup(layout, options, session);
+    });
+}
+
+async function readToken(word: string, { input }: Session): Promise<InvitationToken> {
+  try {
+    // `members invite` prints a whole command, which may be piped in as it is.
+    const text = word === "-" ? await readText(input) : word;
+    return parseToken(/meridian join (\S+)/.exec(text)?.[1] ?? text.trim());
+  } catch (cause) {
+    throw usageError(messageOf(cause), "copy the whole token that meridian members invite printed");
+  }
+}
+
+async function enroll(token: InvitationToken, layout: Layout, session: Session): Promise<void> {
+  const { configFile, caFile, caKeyFile, keyFile } = layout;
+  const existing = await configOfSameNode(token, layout);
+  const publicFiles = existing === undefined ? await publicCertificateFiles(layout, token.host) : [];
+  if (existing === undefined) expectAbsent([configFile, caFile, caKeyFile, ...publicFiles.map(({ path }) => path)]);
+  const listen = existing?.listen ?? (await listenersFor(token.host, layout));
+  await expectFreePorts(listen);
+  const hasKey = existsSync(keyFile);
+  const { key, csr } = await prepareRequest(token, hasKey ? keyFile : undefined);
+  await checkWithIssuer(token, csr, listen.peer, session.signal);
+
+  const user = layout.isService ? await ensureServiceUser() : undefined;
+  await createDirectories({ ...layout, data: existing?.data ?? layout.data }, user);
+  if (!hasKey) await createFiles([{ path: keyFile, text: key }], user);
+  const redeemed = await callIssuer(token, INVITATIONS_API.redeem, { token: formatToken(token), csr }, session.signal);
+  const { ca, caKey, cluster, shared } = redeemed;
+  await replaceFile(layout.certFile, redeemed.certificate);
+  await replaceFile(layout.joinFile, redeemed.join.map((address) => `${address}\n`).join(""));
+  const hasCaKey = caKey !== undefined;
+  const files = hasCaKey && !existsSync(caKeyFile) ? [{ path: caKeyFile, text: caKey }] : [];
+  if (existing !== undefined) {
+    await createFiles(files, user);
+    const missingKey =
+      hasCaKey && existing.peers?.tls?.caKeyFile === undefined ? `; add peers.tls.caKeyFile: ${caKeyFile}` : "";
+    warn(session, `${token.node} is already set up, so ${configFile} stays as it is${missingKey}`);
+    return;
+  }
+  const text = configText(layout, { ...token, cluster, shared, listen, hasCaKey, auth: { required: true } });
+  await createFiles(
+    [...files, ...publicFiles, { path: caFile, text: ca, mode: WORLD_READABLE }, { path: configFile, text }],
+    user,
+  );
+}
+
+/** Returns the directory's configuration, if `init` or `join` wrote it for the token's node and cluster. */
+async function configOfSameNode(token: InvitationToken, layout: Layout): Promise<NodeConfig | undefined> {
+  if (!existsSync(layout.configFile)) return undefined;
+  const { config } = await loadConfig(layout.configFile, {});
+  const cas = await readPemFile(layout.caFile)
+    .then((pem) => parseCertificates(pem, layout.caFile))
+    .catch(() => []);
+  const isSame =
+    config.node === token.node &&
+    config.region === token.region &&
+    parseHostPort(config.advertise.peer ?? "")?.host === token.host &&
+    config.peers?.tls?.certFile === layout.certFile &&
+    cas.some(({ raw }) => caFingerprintOf(raw) === token.caFingerprint);
+  return isSame ? config : undefined;
+}
+
+async function prepareRequest({ node }: InvitationToken, keyFile: string | undefined) {
+  try {
+    const key = keyFile === undefined ? createKey() : await readPemFile(keyFile);
+    return { key, csr: await createCsr(key, node) };
+  } catch (cause) {
+    const what = `cannot use the node's key: ${messageOf(cause)}`;
+    throw new CliError({ exitCode: EXIT.failed, what, where: keyFile, hint: "remove the file to get a new key" });
+  }
+}
+
+/** Checks the token, the clock, and that the issuer can connect to the peer port. The token stays unused. */
+async function checkWithIssuer(
+  token: InvitationToken,
+  csr: string,
+  peer: HostPort,
+  signal: AbortSignal,
+): Promise<void> {
+  const json = { token: formatToken(token), csr, peerPort: peer.port, nonce: randomUUID() };
+  const server = await listenOn(peer, json.nonce);
+  const sentMs = Date.now();
+  const { time, dialProblem } = await callIssuer(token, INVITATIONS_API.check, json, signal).finally(() =>
+    server.close(),
+  );
+  // The issuer read its clock during the call, so a slow link is never mistaken for an offset.
+  const offsetMs = Math.max(sentMs - Date.parse(time), Date.parse(time) - Date.now());
+  if (offsetMs > CLOCK_OFFSET_REFUSED_MS) {
+    const what = `this machine's clock differs from that of ${token.issuer} by at least ${(offsetMs / 1000).toFixed(1)} s`;
+    const hint = "synchronise both clocks (timedatectl set-ntp true), and repeat the command; the token is still valid";
+    throw new CliError({ exitCode: EXIT.failed, what, where: undefined, hint });
+  }
+  if (dialProblem === undefined) return;
+  throw new CliError({
+    exitCode: EXIT.unreachable,
+    what: `${token.issuer} cannot connect to this machine: ${safeText(dialProblem)}`,
+    where: formatHostPort({ host: token.host, port: peer.port }),
+    hint: `check that ${token.host} leads here and that port ${peer.port} is open, and repeat the command; the token is still valid`,
+  });
+}

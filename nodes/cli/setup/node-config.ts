@@ -1,0 +1,69 @@
+/** Builds a new node's configuration, and checks that its ports are free. */
+import { lookup } from "node:dns/promises";
+import { once } from "node:events";
+import { createServer, type Server } from "node:net";
+import { stringify } from "yaml";
+import { formatHostPort, type HostPort, isLoopbackHost } from "../../../shared/host-port.ts";
+import { messageOf } from "../../../shared/oci/errors.ts";
+import { codeOf } from "../../platform/system/system-error.ts";
+import { CliError, EXIT } from "../terminal/cli-error.ts";
+import type { Layout } from "./setup-options.ts";
+
+export type Listeners = Readonly<Record<keyof Layout["ports"], HostPort>>;
+
+type NodeSettings = {
+  readonly node: string;
+  readonly region: string;
+  readonly host: string;
+  readonly listen: Listeners;
+  readonly cluster?: string;
+  readonly shared?: string | undefined;
+  readonly hasCaKey: boolean;
+  readonly auth: object;
+};
+
+export function configText(layout: Layout, settings: NodeSettings): string {
+  const { node, region, cluster, host, listen, shared, hasCaKey, auth } = settings;
+  const { data, ports, joinFile, caFile, caKeyFile, certFile, keyFile, publicTls } = layout;
+  const registry = new URL(`https://${formatHostPort({ host, port: ports.registry })}`).origin;
+  return stringify({
+    node,
+    region,
+    cluster,
+    data,
+    listen: Object.fromEntries(Object.entries(listen).map(([name, address]) => [name, formatHostPort(address)])),
+    advertise: { registry, peer: formatHostPort({ host, port: ports.peer }), shared },
+    joinFile,
+    tls: publicTls !== undefined && layout.isService ? layout.publicCopy : (publicTls ?? { certFile, keyFile }),
+    peers: { tls: { caFile, certFile, keyFile, ...(hasCaKey && { caKeyFile }), renew: true } },
+    auth,
+  });
+}
+
+export async function listenersFor(host: string, { ports }: Layout): Promise<Listeners> {
+  // The name may not be in DNS yet, or resolve only for other machines.
+  const addresses = await lookup(host, { all: true }).catch(() => []);
+  const wildcard = addresses.length > 0 && addresses.every(({ family }) => family === 6) ? "::" : "0.0.0.0";
+  const at = (port: number): HostPort => ({ host: isLoopbackHost(host) ? host : wildcard, port });
+  return { registry: at(ports.registry), peer: at(ports.peer), ops: at(ports.ops) };
+}
+
+export async function expectFreePorts({ registry, peer, ops }: Listeners): Promise<void> {
+  for (const address of [registry, peer, ops]) await once((await listenOn(address, "")).close(), "close");
+}
+
+/** Starts a server that writes `reply` to each connection and closes it. @throws {CliError} */
+export async function listenOn(address: HostPort, reply: string): Promise<Server> {
+  const server = createServer((socket) => socket.on("error", () => undefined).end(reply, () => socket.destroy()));
+  await once(server.listen(address), "listening").catch((cause: unknown) => {
+    const remedy =
+      codeOf(cause) === "EACCES" ? "run this as root with --systemd" : "stop the program that listens there";
+    throw new CliError({
+      exitCode: EXIT.conflict,
+      what: `cannot listen on port ${address.port}: ${codeOf(cause) === "EADDRINUSE" ? "it is in use" : messageOf(cause)}`,
+      where: formatHostPort(address),
+      hint: `${remedy}, or choose other ports with --ports`,
+    });
+  });
+  return server;
+}
