@@ -32,7 +32,7 @@ export async function expectInstallable({ directory, data, configFile }: Layout)
   if (process.getuid?.() !== 0) throw usageError("--systemd needs root", "run it with sudo, or leave out --systemd");
   await run("systemctl show --property=Version", "leave out --systemd on a machine that does not run systemd");
   const where = [DROP_IN, UNIT].find((path) => existsSync(path));
-  if (where !== undefined && !(existsSync(configFile) && readFileSync(where, "utf8").includes(configFile))) {
+  if (where !== undefined && !(where === DROP_IN && readFileSync(where, "utf8").includes(` ${configFile}\n`))) {
     const hint = `if that node is gone: systemctl disable --now meridian; rm -r ${UNIT}*`;
     throw new CliError({ exitCode: EXIT.conflict, what: "the service of another node is installed", where, hint });
   }

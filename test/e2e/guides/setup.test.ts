@@ -6,7 +6,7 @@ import { needs } from "../../support/runner/requirements.ts";
 describe("the commands work as written, and print what the guide shows", needs("curl"), () => {
   test("tutorial", async () => await typePage("docs/tutorial.md", { cwd: PROJECT }));
 
-  test("deployment", async () => await typePage("docs/deployment.md"));
+  test("deployment by hand", async () => await typePage("docs/reference/deployment.md"));
 
   test("one-name", async () => await typePage("docs/one-name.md", { demo: "make demo FRONT=1" }));
 });

@@ -26,6 +26,11 @@ export class PrivateMachine implements AsyncDisposable {
     return new PrivateMachine(folder, holder);
   }
 
+  /** Names the network namespace, as in `ip link set DEVICE netns PID`. */
+  get pid(): number | undefined {
+    return this.#holder.pid;
+  }
+
   /** Returns what the script prints. @throws unless it succeeds. */
   async shell(script: string, env: NodeJS.ProcessEnv = {}): Promise<string> {
     return (await run("nsenter", this.#entering(script), { env: { ...this.#environment(), ...env } })).stdout;

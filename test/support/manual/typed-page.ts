@@ -16,6 +16,7 @@ import { temporaryFolder } from "../temporary-folder.ts";
 import { codeBlocks } from "./markdown.ts";
 
 const ADDRESS = /127\.0\.0\.1:\d+/g;
+const LISTED_PORT = /(?<=--ports [\d,]*)\d+/g;
 const END_OF_STEP = "end-of-step";
 /** Stops the nodes that a failed step leaves, and lets the test report that step. */
 const PROLOGUE = "exec 2>&1\ntrap 'set +e; kill $(jobs -p); wait; exit 0' EXIT\n";
@@ -83,13 +84,16 @@ async function startDemo(command: string, env: Environment): Promise<Demo> {
 
 async function onFreePorts(text: string, known: ReadonlyMap<string, string>): Promise<string> {
   const moved = new Map(known);
-  for (const address of new Set(text.match(ADDRESS))) {
+  const listed = (text.match(LISTED_PORT) ?? []).map((port) => `127.0.0.1:${port}`);
+  for (const address of new Set([...(text.match(ADDRESS) ?? []), ...listed])) {
     if (!moved.has(address)) moved.set(address, `127.0.0.1:${await reservedPort()}`);
   }
-  return text.replaceAll(ADDRESS, (address) => moved.get(address) ?? address);
+  return text
+    .replaceAll(ADDRESS, (address) => moved.get(address) ?? address)
+    .replaceAll(LISTED_PORT, (port) => moved.get(`127.0.0.1:${port}`)?.split(":")[1] ?? port);
 }
 
-function stepsOf(text: string): readonly Step[] {
+export function stepsOf(text: string): readonly Step[] {
   return codeBlocks(text).flatMap((block, index, blocks) => {
     const next = blocks[index + 1];
     if (block.language === "sh") return { commands: block.text, shown: next?.language === "text" ? next.text : "" };
@@ -99,7 +103,7 @@ function stepsOf(text: string): readonly Step[] {
 }
 
 /** Matches output that has these lines in this order. The width of a table's columns depends on what is left out. */
-function patternOf(shown: string): RegExp {
+export function patternOf(shown: string): RegExp {
   const lines = shown.split("\n").filter((line) => line !== "");
   const patternOfWord = (word: string): string => RegExp.escape(word).replaceAll("…", ".*");
   return new RegExp(lines.map((line) => `^${line.split(/ +/).map(patternOfWord).join(" +")}$`).join("[^]*"), "m");

@@ -36,6 +36,7 @@ export type RequirementName =
   | "mounts"
   | "packetlink"
   | "strace"
+  | "systemd"
   | "trivy"
   | "cosign"
   | "crane"
@@ -231,6 +232,11 @@ export const REQUIREMENTS: Readonly<Record<RequirementName, Requirement>> = {
             "no namespace with a TUN device",
           ),
       ]),
+  },
+  systemd: {
+    requiredBy: "REQUIRE_TOOLS",
+    remedy: "apt-get install systemd",
+    probe: () => probeProgram("systemd-analyze", ["--version"], "systemd-analyze does not run"),
   },
   strace: {
     requiredBy: "REQUIRE_ROOT",

@@ -1,0 +1,107 @@
+import { readFile } from "node:fs/promises";
+import { join } from "node:path";
+import { describe, expect, test } from "vitest";
+import { PROJECT } from "../../support/deploy/programs.ts";
+import { startServiceMachine } from "../../support/deploy/service-machine.ts";
+import { eventually } from "../../support/eventually.ts";
+import { patternOf, stepsOf } from "../../support/manual/typed-page.ts";
+import { needs } from "../../support/runner/requirements.ts";
+import { temporaryFolder } from "../../support/temporary-folder.ts";
+
+const HOSTS = "127.0.0.1 localhost\n10.0.0.1 eu.example.com\n10.0.0.2 us.example.com\n10.0.0.3 ap.example.com";
+
+type Machine = Awaited<ReturnType<typeof startServiceMachine>>;
+
+async function startMachines(stack: AsyncDisposableStack) {
+  const { path, remove } = await temporaryFolder();
+  stack.defer(remove);
+  const start = async (name: string) => await startServiceMachine(join(path, name), stack);
+  const machines = { eu: await start("eu"), us: await start("us"), ap: await start("ap") };
+  await machines.eu.shell("ip link add switch up type bridge");
+  for (const [index, { pid, shell }] of Object.values(machines).entries()) {
+    await machines.eu.shell(`ip link add port${index} up master switch type veth peer name lan netns ${pid}`);
+    await shell(
+      `ip address add 10.0.0.${index + 1}/24 dev lan; ip link set lan up; rm -f /etc/hosts; echo '${HOSTS}' > /etc/hosts`,
+    );
+  }
+  return machines;
+}
+
+/** Types each command on the machine that the comment above it names. Returns the commands. */
+async function typeGuide(machines: Readonly<Record<string, Machine>>): Promise<readonly string[]> {
+  const typed: string[] = [];
+  for (const { commands, shown } of stepsOf(await readFile(join(PROJECT, "docs/deployment.md"), "utf8"))) {
+    let printed = "";
+    for (const [, name = "", lines = ""] of commands.matchAll(/# on (\w+).*\n([^#]*)/g)) {
+      typed.push(...lines.trim().split("\n"));
+      const token = printed.match(/mjoin1_\S+/g)?.at(-1) ?? "";
+      printed += (await machines[name]?.shell(`umask 077; ${lines.replace("TOKEN", token)}`)) ?? "";
+    }
+    expect(printed).toMatch(patternOf(shown));
+  }
+  return typed;
+}
+
+describe("machines with a service", needs("linux", "root", "mounts", "skopeo", "systemd", "curl"), () => {
+  test("the guide sets up three regions in at most ten commands, and skopeo pushes in one and pulls in another", async () => {
+    await using stack = new AsyncDisposableStack();
+    const { eu, us, ap } = await startMachines(stack);
+
+    const typed = await typeGuide({ eu, us, ap });
+
+    expect(typed.length).toBeLessThanOrEqual(10);
+    expect(typed.filter((line) => !/^sudo meridian [^;&|<>]+$/.test(line))).toEqual([]);
+    const password = (await eu.shell("cat /etc/meridian/admin-password")).trim();
+    const skopeo = async ({ shell }: Machine, host: string, words: string) =>
+      await shell(`install -D /etc/meridian/ca.crt /etc/containers/certs.d/${host}/ca.crt
+        export REGISTRY_AUTH_FILE=$PWD/auth.json; skopeo login -u admin -p ${password} ${host} >&2
+        skopeo --insecure-policy copy -q --digestfile digest ${words}; cat digest`);
+    await skopeo(us, "us.example.com", "docker://us.example.com/team/app:v1 dir:image");
+    const pushed = await skopeo(
+      us,
+      "us.example.com",
+      "--dest-compress-format zstd dir:image docker://us.example.com/other:v1",
+    );
+    await us.shell(
+      `echo ${password} | meridian login -u admin --password-stdin; meridian wait us.example.com/other:v1 --regions all`,
+    );
+    expect(await skopeo(ap, "ap.example.com", "docker://ap.example.com/other:v1 dir:image")).toBe(pushed);
+
+    expect(await us.shell("systemd-analyze verify /etc/systemd/system/meridian.service 2>&1")).toBe("");
+    // The node has written this file, as it writes a renewed certificate: by a rename in the same directory.
+    expect(await eu.shell("cat /etc/meridian/state/members")).toBe("ap.example.com:7000\nus.example.com:7000\n");
+    const find = async (user: string, condition: string) =>
+      await eu.shell(
+        `cd /etc/meridian; setpriv --reuid ${user} --regid $(id -g ${user}) --clear-groups find . -maxdepth 1 ${condition}`,
+      );
+    expect(await find("meridian", "-writable")).toBe("./state\n");
+    expect(await find("nobody", "-type f -readable")).toBe("./ca.crt\n");
+    expect(await us.shell("ls /etc/meridian")).toBe("ca.crt\nca.key\nconfig.yaml\nnode.key\nstate\n");
+    expect(await ap.shell("ls /etc/meridian")).toBe("ca.crt\nconfig.yaml\nnode.key\nstate\n");
+  });
+
+  test("with certbot's root-only certificate, a failed init or join can be repeated, and a renewal is served", async () => {
+    await using stack = new AsyncDisposableStack();
+    const { eu, us, ap } = await startMachines(stack);
+    const live = "/etc/letsencrypt/live/eu";
+    const issue = `rm -rf ${live}; umask 077; meridian cert create-ca --dir ${live}; meridian cert create-server web --dir ${live} --host eu.example.com`;
+    const init = `meridian init --region eu --host eu.example.com --systemd --cert ${live}/web.crt --key ${live}/web.key`;
+    const check = `curl -s --cacert ${live}/ca.crt https://eu.example.com/healthz/region || true`;
+    await eu.shell(issue);
+
+    await expect(eu.shell(`touch /run/refuse-start; ${init}`)).rejects.toThrow("journalctl");
+    expect(await eu.shell(`rm /run/refuse-start; ${init}`)).toContain("is running");
+    await expect(eu.shell(`${init} --dir /etc/other`)).rejects.toThrow("the service of another node");
+    await expect(eu.shell(`${init} --dir $PWD/'a b'`)).rejects.toThrow("the service cannot use");
+
+    const token = /mjoin1_\S+/.exec(
+      await eu.shell(`meridian members invite us-1 --region us --host us.example.com --ca-file ${live}/ca.crt`),
+    )?.[0];
+    await expect(ap.shell(`meridian join ${token}`)).rejects.toThrow("eu-1 cannot connect to this machine");
+    expect(await us.shell(`meridian join ${token}`)).toContain("is set up");
+
+    expect(await eu.shell(check)).toContain("ok");
+    await eu.shell(`${issue}; /etc/letsencrypt/renewal-hooks/deploy/meridian`);
+    await eventually(async () => (await eu.shell(check)).includes("ok"));
+  });
+});

@@ -1,0 +1,207 @@
+import { X509Certificate } from "node:crypto";
+import { existsSync } from "node:fs";
+import { mkdir, readFile, rm, stat, symlink, writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import { expect, onTestFinished, test, vi } from "vitest";
+import { parse } from "yaml";
+import { listenOn } from "../../../nodes/cli/setup/node-config.ts";
+import { systemClock } from "../../../nodes/platform/system/system-clock.ts";
+import { certifiedNode } from "../../../shared/cluster/certified-node.ts";
+import { formatToken, parseToken } from "../../../shared/cluster/invitation-token.ts";
+import { type Typed, type } from "../../support/clients/cli-session.ts";
+import { eventually } from "../../support/eventually.ts";
+import { reservedPort } from "../../support/reserved-port.ts";
+import { startConfiguredNode } from "../../support/servers/configured-node.ts";
+import { temporaryFolder } from "../../support/temporary-folder.ts";
+
+const DONE = { exitCode: 0 };
+
+/** A home directory and three ports, for one node. */
+async function newMachine() {
+  const { path: home, remove } = await temporaryFolder();
+  onTestFinished(remove);
+  const ports = [await reservedPort(), await reservedPort(), await reservedPort()] as const;
+  const at = (name = ""): string => join(home, "node", name);
+  const read = async (name: string) => await readFile(at(name), "utf8");
+  const run = async (line: string, input = "") =>
+    await type(line.trim().split(" "), { environment: { HOME: home, DOCKER_CONFIG: home }, input });
+  const flags = `--dir ${at()} --ports ${ports.join()}`;
+  const health = async () => await (await fetch(`http://127.0.0.1:${ports[2]}/healthz/region`)).text();
+  const ready = async () => await eventually(async () => (await health()).trim() === "ok");
+  const start = async () => {
+    const node = await startConfiguredNode(parse(await read("config.yaml")));
+    onTestFinished(node.stop);
+    return node;
+  };
+  return {
+    ports,
+    at,
+    read,
+    run,
+    health,
+    ready,
+    start,
+    init: async (more = "") =>
+      await run(`init --region eu --host 127.0.0.1 --password-stdin ${flags} ${more}`, "first"),
+    join: async (token: string) => await run(`join - ${flags}`, token),
+    logIn: async (password: string) => (await run("login -u admin --password-stdin", password)).exitCode,
+    invite: async (more = ""): Promise<string> => {
+      const result = await run(`members invite us-1 --region us --host 127.0.0.1 --format json ${more}`);
+      expect(result).toMatchObject(DONE);
+      return JSON.parse(result.out).token;
+    },
+  };
+}
+
+async function firstNode() {
+  const machine = await newMachine();
+  expect(await machine.init()).toMatchObject(DONE);
+  const { stop } = await machine.start();
+  await machine.ready();
+  return { ...machine, stop };
+}
+
+async function twoNodes() {
+  const [eu, us] = [await firstNode(), await newMachine()];
+  expect(await us.join(await eu.invite())).toMatchObject(DONE);
+  const { stop } = await us.start();
+  await us.ready();
+  return { eu, us: { ...us, stop } };
+}
+
+function refusal(exitCode: number, reason: string): Typed {
+  return { exitCode, out: "", err: expect.stringContaining(reason) };
+}
+
+test.each([
+  "--host a:1",
+  "--host 0.0.0.0",
+  "--host 1.2.3.999",
+  "--shared http://a",
+  "--shared *.a",
+  "--ports 1,1,2",
+  "--region EU",
+  "--cert a",
+  "--cert a --key b",
+])("init refuses %s, and writes nothing", async (flags) => {
+  const eu = await newMachine();
+
+  expect((await eu.init(flags)).exitCode).toBe(2);
+  expect(existsSync(eu.at())).toBe(false);
+});
+
+test("init can be repeated after a failure, and overwrites nothing", async () => {
+  const eu = await newMachine();
+  await mkdir(eu.at("old/blobs"), { recursive: true });
+  expect(await eu.init(`--data ${eu.at("old")}`)).toEqual(refusal(5, "not empty"));
+  // A dangling link makes the last write fail.
+  await symlink("nowhere", eu.at("config.yaml"));
+  expect(await eu.init()).toEqual(refusal(5, "config.yaml"));
+  await rm(eu.at("config.yaml"));
+
+  expect(await eu.init()).toMatchObject(DONE);
+
+  const key = await eu.read("ca.key");
+  expect(await eu.init()).toEqual(refusal(5, "not overwritten"));
+  expect(await eu.read("ca.key")).toBe(key);
+  for (const name of ["ca.key", "node.key", "admin-password"]) expect((await stat(eu.at(name))).mode & 0o77).toBe(0);
+});
+
+test("the first password works in every region, and a first node that loses its data brings back neither it nor a new cluster", async () => {
+  const { eu, us } = await twoNodes();
+  expect((await eu.run(`whoami https://127.0.0.1:${us.ports[0]}`)).out).not.toContain("admin");
+  expect(await us.logIn("first")).toBe(0);
+  expect(await us.run("user passwd admin --password-stdin", "second")).toMatchObject(DONE);
+  await eventually(async () => (await eu.read("state/members")) !== "");
+  await Promise.all([eu.stop(), us.stop()]);
+  await rm(eu.at("data"), { recursive: true });
+
+  await eu.start();
+  await eventually(async () => (await eu.health()).includes(`waits for 127.0.0.1:${us.ports[1]}`));
+  expect(await eu.read("state/members")).toBe(`127.0.0.1:${us.ports[1]}\n`);
+  await us.start();
+  await eu.ready();
+
+  expect([await eu.logIn("first"), await eu.logIn("second")]).toEqual([4, 0]);
+});
+
+test("a node does not start with a damaged or missing joinFile", async () => {
+  const eu = await newMachine();
+  await eu.init();
+
+  await writeFile(eu.at("state/members"), "nonsense");
+  await expect(eu.start()).rejects.toThrow("not host:port");
+  await rm(eu.at("state/members"));
+  await expect(eu.start()).rejects.toThrow("cannot use joinFile");
+});
+
+test("join names each problem before it writes a file or uses up the token", async () => {
+  const [eu, other, us] = [await firstNode(), await firstNode(), await newMachine()];
+  const token = await eu.invite();
+  const fields = parseToken(token);
+
+  expect(await us.join(token.slice(0, -5))).toEqual(refusal(2, "truncated"));
+  expect(await us.join(formatToken({ ...fields, url: `https://127.0.0.1:${other.ports[0]}` }))).toEqual(
+    refusal(4, "another CA"),
+  );
+  expect(await us.join(formatToken({ ...fields, issuer: fields.node }))).toEqual(refusal(4, "the server is not us-1"));
+  expect(await other.join(token)).toEqual(refusal(5, "not overwritten"));
+  const occupant = await listenOn({ host: "127.0.0.1", port: us.ports[0] }, "");
+  expect(await us.join(token)).toEqual(refusal(5, "in use"));
+  occupant.close();
+  const clock = vi.spyOn(systemClock, "wallMs").mockImplementation(() => Date.now() - 50_000);
+  expect(await us.join(token).finally(() => clock.mockRestore())).toEqual(refusal(1, "clock differs"));
+
+  expect(existsSync(us.at())).toBe(false);
+  expect(await us.join(token)).toMatchObject(DONE);
+});
+
+test("a join that fails after it has redeemed the token can be repeated, but not on another machine", async () => {
+  const [eu, us, other] = [await firstNode(), await newMachine(), await newMachine()];
+  const token = await eu.invite("--with-ca-key");
+  await mkdir(us.at());
+  await symlink("nowhere", us.at("config.yaml"));
+  expect(await us.join(token)).toEqual(refusal(5, "config.yaml"));
+  await rm(us.at("config.yaml"));
+
+  expect(await other.join(token)).toEqual(refusal(4, "used"));
+  expect(await us.join(token)).toMatchObject({ ...DONE, out: expect.stringContaining("log in, then") });
+  expect(await us.read("ca.key")).toBe(await eu.read("ca.key"));
+});
+
+test("invite --replace and join give a node a new certificate in place, or move it to another machine", async () => {
+  const { eu, us } = await twoNodes();
+  await us.stop();
+  const [config, certificate] = [`${await us.read("config.yaml")}# edited\n`, await us.read("state/node.crt")];
+  await writeFile(us.at("config.yaml"), config);
+
+  expect(await us.join(await eu.invite("--replace"))).toMatchObject(DONE);
+  expect(await us.read("config.yaml")).toBe(config);
+  expect(await us.read("state/node.crt")).not.toBe(certificate);
+
+  const spare = await newMachine();
+  expect(await spare.join(await eu.invite("--replace"))).toMatchObject(DONE);
+  await spare.start();
+  await spare.ready();
+  expect(await spare.logIn("first")).toBe(0);
+});
+
+test("a server's certificate names no node, lacks clientAuth, and never replaces a node's key", async () => {
+  const [eu, us] = [await newMachine(), await newMachine()];
+  await eu.init();
+  const create = async (words: string) => await eu.run(`cert create-server ${words} --dir ${eu.at()} --host eu-1.test`);
+
+  expect([await create("eu-1"), await create("eu-1"), await create("eu-1 --force")]).toMatchObject([
+    DONE,
+    { exitCode: 5 },
+    DONE,
+  ]);
+  expect(await create("node --force")).toEqual(refusal(5, "another name"));
+
+  const fields = new X509Certificate(await eu.read("eu-1.crt")).toLegacyObject();
+  expect(certifiedNode(fields)).toBeUndefined();
+  expect(fields).toMatchObject({ ext_key_usage: ["1.3.6.1.5.5.7.3.1"], subjectaltname: "DNS:eu-1.test" });
+  expect(await us.init(`--cert ${eu.at("eu-1.crt")} --key ${eu.at("eu-1.key")}`)).toEqual(
+    refusal(2, "not valid for 127.0.0.1"),
+  );
+});

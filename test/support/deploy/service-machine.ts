@@ -1,0 +1,45 @@
+/**
+ * A machine with Meridian installed, on which `--systemd` can run. Its /etc, users and /var are private. systemd does not
+ * run there: `systemctl enable --now` starts the unit's command with the unit's user, capabilities and writable paths.
+ */
+import { mkdir, writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import { PrivateMachine } from "./private-machine.ts";
+import { PROJECT } from "./programs.ts";
+
+const ENVIRONMENT = "export PATH=/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin; unset XDG_CONFIG_HOME";
+
+const PROGRAMS = {
+  sudo: 'exec "$@"',
+  systemctl: `case $1 in enable) [ ! -e /run/refuse-start ]; echo > /run/start ;; esac`,
+  service: `read -r line < /run/start
+    setting() { sed -n "s/^$1=//p" /etc/systemd/system/meridian.service /etc/systemd/system/meridian.service.d/* | tail -1; }
+    user=$(setting User)
+    install -d -o $user /var/lib/meridian /var/cache/meridian
+    for path in $(setting ReadWritePaths); do mount --bind \${path#-} \${path#-}; done
+    mount -o remount,bind,ro /etc
+    caps=-all$(setting AmbientCapabilities | sed s/CAP_/,+/ | tr A-Z a-z)
+    cd /var/lib/meridian
+    umask $(setting UMask)
+    exec setpriv --reuid $user --regid $user --clear-groups --inh-caps $caps --ambient-caps $caps --pdeathsig KILL \\
+      env -i PATH=/usr/local/bin:/usr/bin:/bin XDG_CACHE_HOME=/var/cache $(setting ExecStart)`,
+};
+
+export async function startServiceMachine(folder: string, stack: AsyncDisposableStack) {
+  await mkdir(join(folder, "bin"), { recursive: true });
+  for (const [name, script] of Object.entries(PROGRAMS)) {
+    await writeFile(join(folder, "bin", name), `#!/bin/sh -e\n${script}\n`, { mode: 0o755 });
+  }
+  const machine = stack.use(await PrivateMachine.start(folder));
+  await machine.shell(`umask 022; mkdir root; mount -t tmpfs none root; cd root
+    mkdir -p upper work local/meridian local/bin; cp ../bin/* local/bin; touch local/bin/node
+    mount --bind '${process.execPath}' local/bin/node
+    mount --bind -o ro '${PROJECT}' local/meridian
+    ln -s ../meridian/nodes/cli/meridian local/bin
+    mount --rbind local /usr/local
+    mount -t overlay -o lowerdir=/etc,upperdir=$PWD/upper,workdir=$PWD/work none /etc
+    for path in /run /var/lib /var/cache /var/log; do mount -t tmpfs -o mode=755 none $path; done
+    mkfifo /run/start`);
+  machine.daemon("service", "unshare --mount /usr/local/bin/service");
+  return { pid: machine.pid, shell: async (script: string) => await machine.shell(`${ENVIRONMENT}; ${script}`) };
+}
