@@ -124,5 +124,5 @@ function guardedPeerService(parts: Parts): PeerService {
 function memberAddressesOf({ members, newNode }: Parts): readonly string[] | undefined {
   const others = members.membership.members().filter(({ isSelf }) => !isSelf);
   if (newNode.isWaiting || others.length === 0) return undefined;
-  return others.flatMap(({ status, advertise }) => (isInCluster(status) ? advertise.peer : [])).toSorted();
+  return others.flatMap(({ status, address }) => (isInCluster(status) ? address : [])).toSorted();
 }

@@ -95,7 +95,7 @@ test("a first release takes a push through a port-forward", async () => {
 test("two regions start from cold with TLS and accounts", async () => {
   await manual.follow("Two regions with TLS and accounts");
 
-  const ca = await manual.type("cat https/ca.crt");
+  const ca = await manual.type("cat certs/ca.crt");
   const login = `traffic:${await manual.type("meridian robot add traffic")}`;
   await manual.type("meridian access grant traffic pull,push '**'");
   [eu, us] = [new ServiceClient("eu", ca, login), new ServiceClient("us", ca, login)];

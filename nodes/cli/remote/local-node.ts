@@ -29,8 +29,9 @@ export function findLocalNode(environment: Environment): LocalNode | undefined {
 export async function saveLocalNode(node: LocalNode, environment: Environment): Promise<void> {
   const earlier = findLocalNode(environment);
   const hasPassword = earlier?.passwordFile !== undefined && existsSync(earlier.passwordFile);
-  if (hasPassword && earlier.caFile !== node.caFile && readFileSync(earlier.caFile).equals(readFileSync(node.caFile)))
+  if (hasPassword && earlier.caFile !== node.caFile && readFileSync(earlier.caFile).equals(readFileSync(node.caFile))) {
     return;
+  }
   await mkdir(dirname(recordPath(environment)), { recursive: true });
   await writeFile(recordPath(environment), `${JSON.stringify(node)}\n`);
 }

@@ -48,8 +48,9 @@ function nextSteps(layout: Layout, { auth, peers, tls }: NodeConfig, { origin, h
       `copy it to /etc/containerd/certs.d/${host}/ca.crt, and set config_path to that certs.d`,
     ]);
   }
-  if (publicTls !== undefined && isService)
+  if (publicTls !== undefined && isService) {
     steps.push(["renewal", `${copyScriptOf(layout)} must run after each renewal of --cert`]);
+  }
   if (peers?.tls?.caKeyFile === undefined) return steps;
   steps.push(["back up", `${directory}, and keep it secret: ca.key admits nodes and renews their certificates`]);
   steps.push([

@@ -4,7 +4,7 @@ import { isNodeId } from "../../../shared/cluster/identity.ts";
 import { isCertifiableHost } from "../../../shared/cluster/invitation-token.ts";
 import { originOf } from "../../../shared/config/sections/listen.ts";
 import { formatHostPort, hostnameOf } from "../../../shared/host-port.ts";
-import { listIfExists, readIfExists } from "../../platform/files/directories.ts";
+import { readIfExists } from "../../platform/files/directories.ts";
 import { createCa, issueNodeCertificate } from "../../platform/tls/ca.ts";
 import { examples } from "../options.ts";
 import { CliError, EXIT, usageError } from "../terminal/cli-error.ts";
@@ -15,7 +15,7 @@ import type { Session } from "../terminal/session.ts";
 import { finishSetup } from "./finish-setup.ts";
 import { configText, expectFreePorts, listenersFor } from "./node-config.ts";
 import { publicCertificateFiles } from "./public-certificate.ts";
-import { createDirectories, createFiles, expectAbsent, WORLD_READABLE } from "./setup-files.ts";
+import { createDirectories, createFiles, expectAbsent, isEmpty, WORLD_READABLE } from "./setup-files.ts";
 import { type Layout, layoutOf, type SetupOptions, withSetupOptions } from "./setup-options.ts";
 import { ensureServiceUser, expectInstallable } from "./systemd.ts";
 
@@ -80,7 +80,7 @@ async function createFirstNode(layout: Layout, options: InitOptions, session: Se
     { path: configFile, text: config },
   ];
   expectAbsent(files.map(({ path }) => path).toReversed());
-  if ((await withFileFailure(data, listIfExists(data)))?.some((name) => name !== "lost+found") === true) {
+  if (!(await isEmpty(data))) {
     const hint = "a new cluster needs an empty one; choose it with --data";
     throw new CliError({ exitCode: EXIT.conflict, what: "the data directory is not empty", where: data, hint });
   }

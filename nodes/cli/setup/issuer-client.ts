@@ -17,7 +17,7 @@ import { tryParseJson } from "../../../shared/encoding/try-parse-json.ts";
 import { hostnameOf } from "../../../shared/host-port.ts";
 import { messageOf } from "../../../shared/oci/errors.ts";
 import { codeOf } from "../../platform/system/system-error.ts";
-import { CliError, EXIT } from "../terminal/cli-error.ts";
+import { CliError, EXIT, isUserError } from "../terminal/cli-error.ts";
 import { safeText } from "../terminal/table.ts";
 
 const TIMEOUT_MS = 30_000;
@@ -34,7 +34,7 @@ export async function callIssuer<Of extends JsonEndpoint>(
 ): Promise<ResponseOf<Of>> {
   const deadline = AbortSignal.any([signal, AbortSignal.timeout(TIMEOUT_MS)]);
   const { status, body } = await post(token, pathOf(endpoint, {}), json, deadline).catch((cause: unknown) => {
-    if (cause instanceof CliError || signal.aborted) throw cause;
+    if (isUserError(cause) || signal.aborted) throw cause;
     const hint = /^CERT_(?:HAS_EXPIRED|NOT_YET_VALID)$/.test(codeOf(cause) ?? "")
       ? `check this machine's clock, which shows ${new Date().toISOString()}`
       : `check that ${token.issuer} is running, and that DNS and firewalls let this machine reach it; then repeat the command`;
@@ -85,8 +85,9 @@ async function fetchCa(target: ConnectionOptions, token: InvitationToken, signal
     // A root is its own issuer, so the set stops growing there.
     const chain = new Set([socket.getPeerCertificate(true)]);
     for (const certificate of chain) {
-      if (caFingerprintOf(certificate.raw) === token.caFingerprint)
+      if (caFingerprintOf(certificate.raw) === token.caFingerprint) {
         return new X509Certificate(certificate.raw).toString();
+      }
       if (Object.hasOwn(certificate, "issuerCertificate")) chain.add(certificate.issuerCertificate);
     }
     throw wrongServer(token, "has another CA than the token names");

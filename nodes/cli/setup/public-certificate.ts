@@ -14,8 +14,9 @@ export async function publicCertificateFiles(layout: Layout, host: string): Prom
   try {
     const { material, dates } = checkMaterial(await readMaterial(publicTls), publicTls);
     if (!isValidForHost(material.cert, publicTls.certFile, host)) throw new Error(`it is not valid for ${host}`);
-    if (dates.some(({ role, expiryMs }) => role !== "optional-ca" && expiryMs < Date.now()))
+    if (dates.some(({ role, expiryMs }) => role !== "optional-ca" && expiryMs < Date.now())) {
       throw new Error("it has expired");
+    }
     if (!layout.isService) return [];
     const commands = (["keyFile", "certFile"] as const).map(
       (name) => `install -g meridian -m 640 ${shellWord(publicTls[name])} ${publicCopy[name]}\n`,

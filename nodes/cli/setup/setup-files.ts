@@ -1,8 +1,8 @@
 /** Writes a node's files, all or none, with the owners and modes that the service needs. */
-import { existsSync, lstatSync } from "node:fs";
-import { access, chmod, chown, constants, mkdir, open, rename, rm } from "node:fs/promises";
+import { existsSync } from "node:fs";
+import { access, chmod, constants, lchown, mkdir, open, rename, rm } from "node:fs/promises";
 import { dirname } from "node:path";
-import { syncDirectory } from "../../platform/files/directories.ts";
+import { listIfExists, syncDirectory } from "../../platform/files/directories.ts";
 import { CliError, EXIT } from "../terminal/cli-error.ts";
 import { fileFailure, withFileFailure } from "../terminal/file-failure.ts";
 import type { Layout } from "./setup-options.ts";
@@ -24,10 +24,13 @@ export async function createDirectories({ directory, state, data }: Layout, user
   for (const path of [directory, state, data]) {
     await withFileFailure(path, createDirectory(path, path === directory ? 0o755 : 0o700));
     await withFileFailure(path, access(path, constants.W_OK));
-    // The service may have created a link, which root must not follow.
-    if (user !== undefined && path !== directory && lstatSync(path).isDirectory())
-      await chown(path, user.uid, user.gid);
+    // A directory with contents keeps its owner. The service may have created a link, which root must not follow.
+    if (user !== undefined && path !== directory && (await isEmpty(path))) await lchown(path, user.uid, user.gid);
   }
+}
+
+export async function isEmpty(directory: string): Promise<boolean> {
+  return ((await withFileFailure(directory, listIfExists(directory))) ?? []).every((name) => name === "lost+found");
 }
 
 /** Sets modes explicitly, because under a strict umask the service could not reach its files. */

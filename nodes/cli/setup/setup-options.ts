@@ -1,6 +1,7 @@
 /** The options that `init` and `join` share, and the paths that follow from them. */
 import { join, resolve } from "node:path";
 import { type Command, InvalidArgumentError } from "commander";
+import type { TlsFiles } from "../../platform/tls/check-material.ts";
 import { type OutputOptions, withOutputOptions } from "../options.ts";
 import { usageError } from "../terminal/cli-error.ts";
 
@@ -15,7 +16,15 @@ export type SetupOptions = OutputOptions & {
   readonly systemd?: true;
 };
 
-export type Layout = ReturnType<typeof layoutOf>;
+export type Layout = Required<TlsFiles> &
+  Readonly<
+    Record<"directory" | "state" | "data" | "configFile" | "caKeyFile" | "passwordFile" | "joinFile", string>
+  > & {
+    readonly isService: boolean;
+    readonly ports: Ports;
+    readonly publicTls: TlsFiles | undefined;
+    readonly publicCopy: TlsFiles;
+  };
 
 export function withSetupOptions(command: Command): Command {
   return withOutputOptions(command)
@@ -28,12 +37,15 @@ export function withSetupOptions(command: Command): Command {
 }
 
 /** All paths are absolute, so the node can be started from any directory. */
-export function layoutOf({ dir, data, ports, cert, key, systemd }: SetupOptions) {
+export function layoutOf({ dir, data, ports, cert, key, systemd }: SetupOptions): Layout {
   if ((cert === undefined) !== (key === undefined)) throw usageError("--cert and --key go together", "give both");
   if ([dir, data, cert, key].includes("")) throw usageError("a path is empty", "check the variables in the command");
   const isService = systemd === true;
   const directory = resolve(dir ?? (isService ? "/etc/meridian" : "meridian"));
   const at = (name: string): string => join(directory, name);
+  if (data !== undefined && at("state/").startsWith(join(resolve(data), "/"))) {
+    throw usageError("the node's files would be inside --data, and lost with it", "choose another --dir or --data");
+  }
   return {
     isService,
     directory,

@@ -2,15 +2,13 @@ import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { PROJECT } from "../../support/deploy/programs.ts";
-import { startServiceMachine } from "../../support/deploy/service-machine.ts";
+import { type ServiceMachine, startServiceMachine } from "../../support/deploy/service-machine.ts";
 import { eventually } from "../../support/eventually.ts";
 import { patternOf, stepsOf } from "../../support/manual/typed-page.ts";
 import { needs } from "../../support/runner/requirements.ts";
 import { temporaryFolder } from "../../support/temporary-folder.ts";
 
 const HOSTS = "127.0.0.1 localhost\n10.0.0.1 eu.example.com\n10.0.0.2 us.example.com\n10.0.0.3 ap.example.com";
-
-type Machine = Awaited<ReturnType<typeof startServiceMachine>>;
 
 async function startMachines(stack: AsyncDisposableStack) {
   const { path, remove } = await temporaryFolder();
@@ -28,7 +26,7 @@ async function startMachines(stack: AsyncDisposableStack) {
 }
 
 /** Types each command on the machine that the comment above it names. Returns the commands. */
-async function typeGuide(machines: Readonly<Record<string, Machine>>): Promise<readonly string[]> {
+async function typeGuide(machines: Readonly<Record<string, ServiceMachine>>): Promise<readonly string[]> {
   const typed: string[] = [];
   for (const { commands, shown } of stepsOf(await readFile(join(PROJECT, "docs/deployment.md"), "utf8"))) {
     let printed = "";
@@ -52,7 +50,7 @@ describe("machines with a service", needs("linux", "root", "mounts", "skopeo", "
     expect(typed.length).toBeLessThanOrEqual(10);
     expect(typed.filter((line) => !/^sudo meridian [^;&|<>]+$/.test(line))).toEqual([]);
     const password = (await eu.shell("cat /etc/meridian/admin-password")).trim();
-    const skopeo = async ({ shell }: Machine, host: string, words: string) =>
+    const skopeo = async ({ shell }: ServiceMachine, host: string, words: string) =>
       await shell(`install -D /etc/meridian/ca.crt /etc/containers/certs.d/${host}/ca.crt
         export REGISTRY_AUTH_FILE=$PWD/auth.json; skopeo login -u admin -p ${password} ${host} >&2
         skopeo --insecure-policy copy -q --digestfile digest ${words}; cat digest`);

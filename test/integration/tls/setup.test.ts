@@ -29,7 +29,8 @@ async function newMachine() {
   const health = async () => await (await fetch(`http://127.0.0.1:${ports[2]}/healthz/region`)).text();
   const ready = async () => await eventually(async () => (await health()).trim() === "ok");
   const start = async () => {
-    const node = await startConfiguredNode(parse(await read("config.yaml")));
+    const config: { data: string } = parse(await read("config.yaml"));
+    const node = await startConfiguredNode(config);
     onTestFinished(node.stop);
     return node;
   };
@@ -48,7 +49,8 @@ async function newMachine() {
     invite: async (more = ""): Promise<string> => {
       const result = await run(`members invite us-1 --region us --host 127.0.0.1 --format json ${more}`);
       expect(result).toMatchObject(DONE);
-      return JSON.parse(result.out).token;
+      const { token }: { token: string } = JSON.parse(result.out);
+      return token;
     },
   };
 }
@@ -94,6 +96,7 @@ test("init can be repeated after a failure, and overwrites nothing", async () =>
   const eu = await newMachine();
   await mkdir(eu.at("old/blobs"), { recursive: true });
   expect(await eu.init(`--data ${eu.at("old")}`)).toEqual(refusal(5, "not empty"));
+  expect(await eu.init(`--data ${eu.at()}`)).toEqual(refusal(2, "inside --data"));
   // A dangling link makes the last write fail.
   await symlink("nowhere", eu.at("config.yaml"));
   expect(await eu.init()).toEqual(refusal(5, "config.yaml"));

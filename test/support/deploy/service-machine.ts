@@ -25,7 +25,9 @@ const PROGRAMS = {
       env -i PATH=/usr/local/bin:/usr/bin:/bin XDG_CACHE_HOME=/var/cache $(setting ExecStart)`,
 };
 
-export async function startServiceMachine(folder: string, stack: AsyncDisposableStack) {
+export type ServiceMachine = Pick<PrivateMachine, "pid" | "shell">;
+
+export async function startServiceMachine(folder: string, stack: AsyncDisposableStack): Promise<ServiceMachine> {
   await mkdir(join(folder, "bin"), { recursive: true });
   for (const [name, script] of Object.entries(PROGRAMS)) {
     await writeFile(join(folder, "bin", name), `#!/bin/sh -e\n${script}\n`, { mode: 0o755 });
