@@ -31,7 +31,7 @@ import type { UpstreamAccess } from "./upstreams/upstream-access.ts";
 export type PeerServiceDeps = EarlyCopy & {
   readonly ownInfo: () => NodeInfo;
   readonly metadata: Metadata;
-  readonly transfers: Pick<Transfers, "serveBlobs" | "serveBatches" | "limiter" | "fetchers">;
+  readonly transfers: Pick<Transfers, "serveBlobs" | "serveBatch" | "limiter" | "fetchers">;
   readonly upstreamAccess: Pick<UpstreamAccess, "answerPeer">;
   readonly blobs: Blobs;
   readonly addWins: GcDeps["addWins"];
@@ -70,7 +70,7 @@ function expectUniqueName({ directory }: PeerServiceDeps, caller: NodeInfo): voi
 
 function callsFor(deps: PeerServiceDeps, caller: NodeInfo): PeerCalls {
   const { metadata, replicate, membership, placement } = deps;
-  const { serveBlobs, serveBatches, limiter, fetchers } = deps.transfers;
+  const { serveBlobs, serveBatch, limiter, fetchers } = deps.transfers;
   return {
     handshake: async (nodeInfo) => {
       deps.directory.reportInboundCall(nodeInfo);
@@ -119,7 +119,7 @@ function callsFor(deps: PeerServiceDeps, caller: NodeInfo): PeerCalls {
         { ...options, region: caller.region, checksRanges: supports(caller, "rangeChecks"), digest, offset },
         signal,
       ),
-    readBatch: (request, signal) => serveBatches.read(caller.region, request, signal),
+    readBatch: (request, signal) => serveBatch(caller.region, request, signal),
     chooseFetcher: async (digest, proposed) => await Promise.resolve(fetchers.choose(digest, proposed)),
     askUpstream: async (question, signal) => await deps.upstreamAccess.answerPeer(caller.region, question, signal),
     reserveBandwidth: async (target) => await Promise.resolve(limiter.reserve(target)),

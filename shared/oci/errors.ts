@@ -1,3 +1,5 @@
+import { UNAVAILABLE_RETRY_AFTER_SECONDS } from "../limits.ts";
+
 /**
  * Reasons to refuse a request. Fourteen codes are those of distribution-spec, "Error Codes". The fifteenth,
  * `UNAVAILABLE`, is spelt as in the CNCF registry: the specification has no code for content that exists but cannot be
@@ -57,6 +59,11 @@ export class RegistryError extends Error {
     this.retryAfterSeconds = options.retryAfterSeconds;
     this.others = options.others ?? [];
   }
+}
+
+/** A 503 with the usual `Retry-After`. */
+export function retryableError(message: string, detail?: unknown): RegistryError {
+  return new RegistryError("UNAVAILABLE", detail, { message, retryAfterSeconds: UNAVAILABLE_RETRY_AFTER_SECONDS });
 }
 
 /** Returns the message of whatever was thrown, without the name of its class. */

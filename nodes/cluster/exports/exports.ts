@@ -5,12 +5,15 @@
  * restores what a target has lost.
  */
 import type { SyncReport, SyncRule } from "../../../shared/api/sync.ts";
+import type { NodeIdentity } from "../../../shared/cluster/identity.ts";
 import { invariant } from "../../../shared/invariant.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
+import { isNever } from "../../../shared/policy/evaluate.ts";
 import { type Fingerprint, fingerprintOf } from "../../../shared/policy/fingerprint.ts";
+import type { Policy } from "../../../shared/policy/policy.ts";
 import { type ExportRule, isExported } from "../../../shared/policy/sections/exports.ts";
 import type { Ports } from "../../ports/ports.ts";
-import type { Ring } from "../../protocol/placement.ts";
+import { ownersOf, type Ring } from "../../protocol/placement.ts";
 import type { ImageRoot, ManifestName } from "../../storage/images/repository-graph.ts";
 import type { StartCatchUp } from "../health/start-catch-up.ts";
 import type { ImageFeed } from "../images/image-feed.ts";
@@ -26,7 +29,6 @@ import type { Progress, Workers } from "../runtime/worker.ts";
 import type { SyncWork } from "../sync/sync-work.ts";
 import { ExportBacklog, type ExportReason, type QueuedImage } from "./export-backlog.ts";
 import { failureOf } from "./export-failure.ts";
-import { ExportOwners } from "./export-owners.ts";
 import { mayExport } from "./exported-names.ts";
 import { ImageExport, type ImageExportDeps } from "./image-export.ts";
 
@@ -270,4 +272,31 @@ export class Exports implements SyncWork {
 
 function syncRuleOf({ number, match, to }: ExportRule): SyncRule {
   return { kind: "export", rule: `exports[${number - 1}]`, match: match.pattern, remote: to };
+}
+
+type Candidate = Pick<NodeIdentity, "node" | "region">;
+
+/**
+ * Which repositories this node exports, as of one moment. The candidates are the nodes that it can reach, not all live
+ * ones: each side of a partition then exports what is pushed there.
+ */
+class ExportOwners {
+  /** Two instances with equal fingerprints choose the same owners under the same policy. */
+  readonly fingerprint: string;
+  readonly #ring: Ring;
+  readonly #self: Candidate;
+  readonly #candidates: readonly Candidate[];
+
+  constructor(ring: Ring, self: Candidate, reached: readonly Candidate[]) {
+    this.#ring = ring;
+    this.#self = self;
+    this.#candidates = [self, ...reached];
+    const names = reached.map(({ node }) => node).toSorted();
+    this.fingerprint = `${ring.fingerprint} ${names.join()}`;
+  }
+
+  isOwn(policy: Policy, repo: RepositoryName): boolean {
+    const allowed = this.#candidates.filter(({ region }) => !isNever(policy, repo, region));
+    return ownersOf({ kind: "repository", ring: this.#ring, repo }, allowed)[0] === this.#self.node;
+  }
 }

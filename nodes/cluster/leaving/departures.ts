@@ -6,12 +6,10 @@
 import type { ClusterMember } from "../../../shared/cluster/member.ts";
 import { supports } from "../../../shared/cluster/protocol-features.ts";
 import type { NodeConfig } from "../../../shared/config/config.ts";
-import { UNAVAILABLE_RETRY_AFTER_SECONDS } from "../../../shared/limits.ts";
-import { RegistryError } from "../../../shared/oci/errors.ts";
+import { RegistryError, retryableError } from "../../../shared/oci/errors.ts";
 import type { DepartureRefusal, DepartureRequest, NodeInfo } from "../../ports/peers.ts";
 import type { Ports } from "../../ports/ports.ts";
-import type { NoAnswer } from "../membership/ask-members.ts";
-import { askPeer } from "../membership/ask-members.ts";
+import { askPeer, type NoAnswer } from "../membership/ask-members.ts";
 import type { Membership } from "../membership/membership.ts";
 import { isReachable, type PeerDirectory } from "../membership/peer-directory.ts";
 import { within } from "../runtime/deadline.ts";
@@ -59,7 +57,7 @@ export class Departures {
     const { isConflict, message, detail } = refusal;
     throw isConflict
       ? new RegistryError("UNSUPPORTED", detail, { status: 409, message })
-      : new RegistryError("UNAVAILABLE", detail, { message, retryAfterSeconds: UNAVAILABLE_RETRY_AFTER_SECONDS });
+      : retryableError(message, detail);
   }
 
   /** Answers `PeerCalls.depart`. */

@@ -9,8 +9,7 @@ import type { NodeId, Origin, Region } from "../../../shared/cluster/identity.ts
 import { type ClusterMember, isBelievedAlive } from "../../../shared/cluster/member.ts";
 import type { VersionVector } from "../../../shared/crdt/version-vector.ts";
 import { formatSize, pluralize } from "../../../shared/format.ts";
-import { UNAVAILABLE_RETRY_AFTER_SECONDS } from "../../../shared/limits.ts";
-import { RegistryError } from "../../../shared/oci/errors.ts";
+import { RegistryError, retryableError } from "../../../shared/oci/errors.ts";
 import { describeUnsatisfiable, writeConcernLost } from "../../../shared/policy/unsatisfiable-rules.ts";
 import type { NodeReport } from "../../ports/peers.ts";
 import type { Ports } from "../../ports/ports.ts";
@@ -274,5 +273,5 @@ export class LeaveCluster {
 
 function retryLaterError(why: string): RegistryError {
   const message = `${why}; this node stays in the cluster; try again, and it continues where it stopped`;
-  return new RegistryError("UNAVAILABLE", { why }, { message, retryAfterSeconds: UNAVAILABLE_RETRY_AFTER_SECONDS });
+  return retryableError(message, { why });
 }

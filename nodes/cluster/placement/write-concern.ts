@@ -9,8 +9,7 @@
 import type { Region } from "../../../shared/cluster/identity.ts";
 import type { CausalToken } from "../../../shared/crdt/causal-token.ts";
 import { formatDuration } from "../../../shared/format.ts";
-import { UNAVAILABLE_RETRY_AFTER_SECONDS } from "../../../shared/limits.ts";
-import { RegistryError } from "../../../shared/oci/errors.ts";
+import { retryableError } from "../../../shared/oci/errors.ts";
 import type { WriteConcern } from "../../../shared/policy/sections/replication.ts";
 import type { HoldRequest } from "../../ports/peers.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
@@ -85,7 +84,7 @@ export async function awaitWriteConcern(
       : `write concern not met: the image cannot be pulled, because ${defect}`;
   if (!isFailed) return message;
   const detail = { digest: push.digest, required, regions: held };
-  throw new RegistryError("UNAVAILABLE", detail, { message, retryAfterSeconds: UNAVAILABLE_RETRY_AFTER_SECONDS });
+  throw retryableError(message, detail);
 }
 
 /** Returns the regions that hold the image, as soon as there are enough or the timeout expires. */

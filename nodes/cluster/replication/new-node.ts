@@ -14,8 +14,7 @@
 import type { NodeId } from "../../../shared/cluster/identity.ts";
 import type { NodeConfig } from "../../../shared/config/config.ts";
 import { VersionVector } from "../../../shared/crdt/version-vector.ts";
-import { UNAVAILABLE_RETRY_AFTER_SECONDS } from "../../../shared/limits.ts";
-import { RegistryError } from "../../../shared/oci/errors.ts";
+import { RegistryError, retryableError } from "../../../shared/oci/errors.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
 import type { NodeReport } from "../../ports/peers.ts";
 import type { Ports } from "../../ports/ports.ts";
@@ -166,10 +165,7 @@ export class NewNode {
     if (reason === undefined) return;
     // A name conflict makes every peer refuse this node, so report that as the cause.
     this.#deps.metadata.writeGate.expectNoHold("name");
-    throw new RegistryError("UNAVAILABLE", undefined, {
-      message: `this node does not know the cluster's images and policy yet: ${reason}`,
-      retryAfterSeconds: UNAVAILABLE_RETRY_AFTER_SECONDS,
-    });
+    throw retryableError(`this node does not know the cluster's images and policy yet: ${reason}`);
   }
 
   /** Resolves when `node` may have this node's changes. */

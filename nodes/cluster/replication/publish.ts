@@ -2,10 +2,8 @@ import type { NodeId, Origin, Region } from "../../../shared/cluster/identity.ts
 import { type VectorEntry, VersionVector, vectorHash } from "../../../shared/crdt/version-vector.ts";
 import { InvariantError, unreachable } from "../../../shared/invariant.ts";
 import { OP_CREDIT_BYTES, VECTOR_RANGES_SENT_MAX } from "../../../shared/limits.ts";
-import type { Clock } from "../../ports/clock.ts";
 import type { NodeInfo, OpBatch, PublisherFrame, SubscriberFrame } from "../../ports/peers.ts";
-import type { Telemetry } from "../../ports/telemetry.ts";
-import type { Timers } from "../../ports/timers.ts";
+import type { Ports } from "../../ports/ports.ts";
 import { creditOf } from "../../protocol/replication/credit.ts";
 import { REFUSED_RETRY_MS_MAX } from "../../protocol/replication/replication.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
@@ -38,14 +36,11 @@ const RESUBSCRIBE_MS_MAX = 2 * REFUSED_RETRY_MS_MAX;
 /** Weight of the newest batch in the mean size of an op. */
 const OP_BYTES_SMOOTHING = 1 / 16;
 
-export type PublishDeps = {
+export type PublishDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
   readonly metadata: Pick<
     Metadata,
     "self" | "versionVector" | "upto" | "chain" | "closedHlc" | "closedAgoMs" | "onCommitted" | "opsFrom"
   >;
-  readonly clock: Clock;
-  readonly timers: Timers;
-  readonly telemetry: Telemetry;
   /** Returns an origin's watermark, as an age: all its older ops have been applied here. */
   readonly closedAgoMs: (origin: Origin) => number | undefined;
 };

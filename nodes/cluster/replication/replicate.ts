@@ -3,10 +3,9 @@ import { isBelievedAlive, isInCluster } from "../../../shared/cluster/member.ts"
 import { VersionVector, vectorHash } from "../../../shared/crdt/version-vector.ts";
 import { unreachable } from "../../../shared/invariant.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
-import type { Clock } from "../../ports/clock.ts";
 import type { LagFrom, NodeInfo, OpBatch, PublisherFrame, PullFrame, SubscriberFrame } from "../../ports/peers.ts";
-import type { Telemetry } from "../../ports/telemetry.ts";
-import type { Timer, Timers } from "../../ports/timers.ts";
+import type { Ports } from "../../ports/ports.ts";
+import type { Timer } from "../../ports/timers.ts";
 import { Replication } from "../../protocol/replication/replication.ts";
 import type { ReplicationEffect, ReplicationInput } from "../../protocol/replication/replication-io.ts";
 import { MESH_NODES_MAX, planSpread, type SpreadPeer } from "../../protocol/replication/spread.ts";
@@ -28,13 +27,10 @@ import { LagMonitor } from "./lag-monitor.ts";
 import { Publish } from "./publish.ts";
 import { PullSession } from "./pull-session.ts";
 
-export type ReplicateDeps = {
+export type ReplicateDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
   readonly metadata: Metadata;
   readonly directory: PeerDirectory;
   readonly membership: Pick<Membership, "members" | "onChanged">;
-  readonly clock: Clock;
-  readonly timers: Timers;
-  readonly telemetry: Telemetry;
   /** Maximum rate at which each origin's ops are taken from streams; `RECEIVED_CHANGES_PER_SECOND` by default. */
   readonly receivedRate?: Rate | undefined;
   /** Called when a peer holds `head` ops of this node's own `origin`, and the local ones are fewer or different. */

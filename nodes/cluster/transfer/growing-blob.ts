@@ -17,11 +17,12 @@
 import { invariant } from "../../../shared/invariant.ts";
 import { BLOB_READ_CHUNK_BYTES } from "../../../shared/limits.ts";
 import type { ByteSpan } from "../../../shared/oci/byte-range.ts";
+import { retryableError } from "../../../shared/oci/errors.ts";
 import type { StoredBlob } from "../../ports/blob-store.ts";
 import type { Staging } from "../../ports/staging.ts";
 import { readStored, type Sendfile } from "./sendfile.ts";
 import type { ArrivingBlob } from "./single/target.ts";
-import { restartedError, retryableError } from "./unavailable.ts";
+import { restartedError } from "./unavailable.ts";
 
 /** Bytes at the end of each reader's span that it gets only when the blob is verified. */
 const HELD_BACK_BYTES = BLOB_READ_CHUNK_BYTES;

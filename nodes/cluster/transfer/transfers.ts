@@ -1,4 +1,6 @@
 /** Wires everything that moves blobs between nodes. */
+
+import { type Bound, bind } from "../../../shared/bind.ts";
 import { DEFAULT_POLICY, type PolicyView } from "../../../shared/policy/policy.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
@@ -13,7 +15,7 @@ import { createFollowers, type Followers } from "./gateway.ts";
 import { HolderCache } from "./holder-cache.ts";
 import { BandwidthLimiter } from "./outbound/bandwidth-limiter.ts";
 import { Pacer } from "./outbound/pacer.ts";
-import { ServeBatches } from "./outbound/serve-batches.ts";
+import { serveBatch } from "./outbound/serve-batches.ts";
 import { ServeBlobs } from "./outbound/serve-blobs.ts";
 import { PeerPools } from "./pool/peer-pools.ts";
 import { Residency } from "./residency.ts";
@@ -39,7 +41,7 @@ export type Transfers = {
   readonly fetchBlob: FetchBlob;
   readonly fetchRange: FetchRange;
   readonly serveBlobs: ServeBlobs;
-  readonly serveBatches: ServeBatches;
+  readonly serveBatch: Bound<typeof serveBatch>;
   readonly limiter: BandwidthLimiter;
   readonly residency: Residency;
   readonly pools: PeerPools;
@@ -70,7 +72,7 @@ export function createTransfers(deps: TransfersDeps): Transfers {
     fetchBlob,
     fetchRange: new FetchRange({ ...deps, fetchBlob }),
     serveBlobs,
-    serveBatches: new ServeBatches({ ...deps, fetchBlob, residency, pacer }),
+    serveBatch: bind(serveBatch, { ...deps, fetchBlob, residency, pacer }),
     limiter,
     residency,
     pools,

@@ -2,7 +2,7 @@ import type { NodeIdentity } from "../../../shared/cluster/identity.ts";
 import type { Author } from "../../../shared/crdt/register.ts";
 import { HOLDERS_LISTED_MAX, UNAVAILABLE_RETRY_AFTER_SECONDS } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
-import { RegistryError } from "../../../shared/oci/errors.ts";
+import { RegistryError, retryableError } from "../../../shared/oci/errors.ts";
 import type { BlobFetchEffect } from "../../protocol/blob-fetch.ts";
 import { isReachable, type PeerDirectory } from "../membership/peer-directory.ts";
 
@@ -37,8 +37,4 @@ export function blobUnavailable(
 
 export function restartedError(): RegistryError {
   return retryableError("another node sent wrong bytes; the transfer started over");
-}
-
-export function retryableError(message: string): RegistryError {
-  return new RegistryError("UNAVAILABLE", undefined, { message, retryAfterSeconds: UNAVAILABLE_RETRY_AFTER_SECONDS });
 }

@@ -1,7 +1,6 @@
 import type { CausalToken } from "../../../shared/crdt/causal-token.ts";
-import { UNAVAILABLE_RETRY_AFTER_SECONDS } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
-import { RegistryError } from "../../../shared/oci/errors.ts";
+import { RegistryError, retryableError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
@@ -51,7 +50,7 @@ export async function deleteBlob(
     await transaction.set({ kind: "blob", repo, digest }, { kind: "removed" }, undefined, true);
     if (!(await transaction.linksBlob(repo, digest))) return;
     const message = "a manifest that names this blob was pushed at a node whose clock is ahead; try again shortly";
-    throw new RegistryError("UNAVAILABLE", { digest }, { message, retryAfterSeconds: UNAVAILABLE_RETRY_AFTER_SECONDS });
+    throw retryableError(message, { digest });
   });
   return token;
 }

@@ -10,8 +10,7 @@ import type { FetchRange } from "../../cluster/transfer/fetch-range.ts";
 import { type FetchedBlob, type FetchedFrom, localBlob } from "../../cluster/transfer/fetched-blob.ts";
 import type { Residency } from "../../cluster/transfer/residency.ts";
 import type { CachedBlobs } from "../../cluster/transfer/upstream/cached-blobs.ts";
-import type { Telemetry } from "../../ports/telemetry.ts";
-import type { Timers } from "../../ports/timers.ts";
+import type { Ports } from "../../ports/ports.ts";
 import type { OperationOutcomes } from "../../protocol/outcomes.ts";
 import type { ReadPlan } from "../../storage/blobs/blob-reader.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
@@ -38,7 +37,7 @@ export type PullBlobOptions = Pick<Puller, "caller"> & {
   readonly isInspecting?: boolean;
 };
 
-export type PullBlobDeps = {
+export type PullBlobDeps = Pick<Ports, "timers" | "telemetry"> & {
   readonly reader: MetadataReader;
   readonly held: HeldBlobs;
   readonly blobs: Pick<Blobs, "open" | "getCached" | "lost">;
@@ -52,8 +51,6 @@ export type PullBlobDeps = {
   readonly gate: Pick<PullGate, "isKnownToPass" | "expectBlob">;
   readonly rules: Pick<Gate, "check">;
   readonly outcomes: Pick<OperationOutcomes, "failing">;
-  readonly timers: Timers;
-  readonly telemetry: Telemetry;
 };
 
 /**

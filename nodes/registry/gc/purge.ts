@@ -7,20 +7,23 @@
 import { PURGE_LISTED_MAX, type PurgeResult } from "../../../shared/api/purge.ts";
 import type { NodeId } from "../../../shared/cluster/identity.ts";
 import type { PurgeAnswer, PurgeItem, PurgeStep, PurgeTarget } from "../../../shared/cluster/purge-step.ts";
+import { RETENTION_ACTOR_PREFIX } from "../../../shared/crdt/register.ts";
+import { ACTOR_LENGTH_MAX } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
+import type { RepositoryName } from "../../../shared/oci/reference.ts";
+import type { PolicyView } from "../../../shared/policy/policy.ts";
 import type { Accounts } from "../../cluster/accounts.ts";
-import type { Collector } from "../../cluster/gc/collector.ts";
-import { CYCLE_TIMEOUT_MS } from "../../cluster/gc/collector.ts";
-import type { AskMembersDeps } from "../../cluster/membership/ask-members.ts";
-import { askMembers } from "../../cluster/membership/ask-members.ts";
-import type { MemberSources } from "../../cluster/membership/outdated-members.ts";
-import { expectNoOutdatedMembers } from "../../cluster/membership/outdated-members.ts";
+import { type Collector, CYCLE_TIMEOUT_MS } from "../../cluster/gc/collector.ts";
+import { type AskMembersDeps, askMembers } from "../../cluster/membership/ask-members.ts";
+import { expectNoOutdatedMembers, type MemberSources } from "../../cluster/membership/outdated-members.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import { possibleChildren } from "../../storage/gc/served-children.ts";
 import { formatManifestName } from "../../storage/images/images.ts";
-import type { ManifestName } from "../../storage/images/repository-graph.ts";
-import { type DeleteOrphansDeps, deleteOrphans } from "./delete-orphans.ts";
+import { type ManifestName, RepositoryGraph } from "../../storage/images/repository-graph.ts";
+import type { Metadata } from "../../storage/metadata/metadata.ts";
+import { removeManifest } from "../manifests/delete-manifest.ts";
+import { expectDeletable } from "../policy/immutable-tags.ts";
 
 /** Limits retries: pushes and pulls can bring a blob back while it is being purged. */
 const RETRIES_MAX = 3;
@@ -250,4 +253,33 @@ function inUse(image: string, keptBy: readonly string[]): RegistryError {
     ? [`${image} is not deleted`, "delete it by its digest with meridian rm first"]
     : [`${image} is kept by ${keptBy.join(", ")}`, "delete and purge what keeps it"];
   return new RegistryError("DENIED", { image, keptBy, hint }, { status: 409, message });
+}
+
+type DeleteOrphansDeps = { readonly metadata: Metadata; readonly policy: Pick<PolicyView, "current"> };
+
+/**
+ * Deletes the manifests that have no tag of their own and no parent, and returns them. Like retention's, these deletes
+ * lose against every concurrent push. So the caller deletes their children only after confirming that no push has won.
+ */
+async function deleteOrphans(
+  { metadata, policy }: DeleteOrphansDeps,
+  repo: RepositoryName,
+  manifests: readonly Digest[],
+  actor: string,
+): Promise<readonly Digest[]> {
+  const author = `${RETENTION_ACTOR_PREFIX}purge by ${actor}`.slice(0, ACTOR_LENGTH_MAX);
+  const { result } = await metadata.transact(author, async (transaction) => {
+    const graph = new RepositoryGraph(transaction.view, repo);
+    const orphans: Digest[] = [];
+    for (const digest of manifests) {
+      const [root] = await graph.asRoot(digest);
+      if (root?.tags.length === 0 && (await graph.ancestorsOf(digest).next()).done === true) orphans.push(digest);
+    }
+    for (const digest of orphans) {
+      await expectDeletable(transaction, policy.current(), repo, digest);
+      await removeManifest(transaction, repo, digest);
+    }
+    return orphans;
+  });
+  return result;
 }

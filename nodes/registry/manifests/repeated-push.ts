@@ -10,17 +10,19 @@
  * the push that follows at another node.
  */
 
-import { UNAVAILABLE_RETRY_AFTER_SECONDS } from "../../../shared/limits.ts";
-import { RegistryError } from "../../../shared/oci/errors.ts";
+import { MISS_PROBE_TIMEOUT_MS } from "../../../shared/limits.ts";
+import type { Digest } from "../../../shared/oci/digest.ts";
+import { RegistryError, retryableError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import { hasWriteConcern } from "../../../shared/policy/evaluate.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
 import { firstMatch } from "../../../shared/policy/rule.ts";
 import { mayDeleteManifests } from "../../../shared/policy/sections/retention.ts";
+import type { AskMembersDeps } from "../../cluster/membership/ask-members.ts";
+import { locateBlobs } from "../../cluster/placement/locate-blobs.ts";
 import type { Placement } from "../../cluster/placement/placement.ts";
 import type { PullRecorder } from "../../cluster/pulls/pull-recorder.ts";
 import type { Images } from "../../storage/images/images.ts";
-import { type AvailabilityDeps, availabilityOf } from "../consistency/availability.ts";
 import type { PulledManifest } from "./pull-manifest.ts";
 
 /** Whether a HEAD precedes a push. `possible`: readers send the same. `comparing`: the client has this digest. */
@@ -56,7 +58,7 @@ export async function checkRepeatedPush(
     : "met";
   if (state === "out-of-reach" && pusher === "possible" && found.tag !== undefined) {
     const message = "too few regions answer to confirm the write concern";
-    throw new RegistryError("UNAVAILABLE", detail, { message, retryAfterSeconds: UNAVAILABLE_RETRY_AFTER_SECONDS });
+    throw retryableError(message, detail);
   }
   if (state !== "met") throw new RegistryError("MANIFEST_UNKNOWN", detail);
   if (mayExpire(deps, repo, found)) pulls.record(repo, found.tag?.tag ?? found.digest, "push");
@@ -80,4 +82,21 @@ function mayExpire(deps: RepeatedPushDeps, repo: RepositoryName, { tag }: Pulled
   return tag === undefined
     ? mayDeleteManifests(retention, repo)
     : firstMatch(retention, repo, tag.tag)?.keep !== undefined;
+}
+
+type AvailabilityDeps = AskMembersDeps & { readonly images: Pick<Images, "stored"> };
+
+/** `lost`: all members responded, and a blob is on none. `out-of-reach`: an unreachable member may have it. */
+type Availability = "available" | "out-of-reach" | "lost";
+
+/** Finds out whether the cluster still has blobs. Peers are asked only for those that are not here, and pin nothing. */
+async function availabilityOf(
+  deps: AvailabilityDeps,
+  blobs: readonly Digest[],
+  signal: AbortSignal,
+): Promise<Availability> {
+  const missing = new Set(blobs).difference(await deps.images.stored(blobs));
+  const { sizes, isComplete } = await locateBlobs(deps, missing, MISS_PROBE_TIMEOUT_MS, signal);
+  if (sizes.size === missing.size) return "available";
+  return isComplete ? "lost" : "out-of-reach";
 }

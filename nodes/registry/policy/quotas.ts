@@ -5,14 +5,10 @@
 
 import type { QuotaUsageJson } from "../../../shared/api/policies.ts";
 import { formatDuration, formatSize } from "../../../shared/format.ts";
-import {
-  UNAVAILABLE_RETRY_AFTER_SECONDS,
-  UPLOAD_ABANDONED_MS,
-  UPLOAD_RETRY_AFTER_SECONDS,
-} from "../../../shared/limits.ts";
+import { UPLOAD_ABANDONED_MS, UPLOAD_RETRY_AFTER_SECONDS } from "../../../shared/limits.ts";
 import { isSupported } from "../../../shared/oci/descriptor.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
-import { RegistryError } from "../../../shared/oci/errors.ts";
+import { RegistryError, retryableError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { Policy } from "../../../shared/policy/policy.ts";
 import { firstMatch, ruleJson } from "../../../shared/policy/rule.ts";
@@ -267,8 +263,7 @@ function tooManyOpenUploads({ match }: Quota): RegistryError {
 
 /** A retryable error, because deletes that are not counted yet may have freed space. */
 function stillCounting({ match }: Quota): RegistryError {
-  return new RegistryError("UNAVAILABLE", undefined, {
-    message: `the quota for ${match.pattern} may be exceeded, and this node is still counting recent changes; try again`,
-    retryAfterSeconds: UNAVAILABLE_RETRY_AFTER_SECONDS,
-  });
+  return retryableError(
+    `the quota for ${match.pattern} may be exceeded, and this node is still counting recent changes; try again`,
+  );
 }

@@ -6,10 +6,9 @@
  * twice: first to verify the signatures, and then in the transaction, with those results.
  */
 import { InvariantError } from "../../../shared/invariant.ts";
-import { UNAVAILABLE_RETRY_AFTER_SECONDS } from "../../../shared/limits.ts";
 import type { SupportedDescriptor } from "../../../shared/oci/descriptor.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
-import { messageOf, RegistryError } from "../../../shared/oci/errors.ts";
+import { messageOf, RegistryError, retryableError } from "../../../shared/oci/errors.ts";
 import type { Manifest } from "../../../shared/oci/manifest.ts";
 import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
 import { securityRulesFor } from "../../../shared/policy/evaluate.ts";
@@ -18,7 +17,7 @@ import { firstMatch } from "../../../shared/policy/rule.ts";
 import type { SecurityRule } from "../../../shared/policy/sections/security.ts";
 import { within } from "../../cluster/runtime/deadline.ts";
 import { ScanReader } from "../../cluster/scanning/scan-reader.ts";
-import type { Clock } from "../../ports/clock.ts";
+import type { Ports } from "../../ports/ports.ts";
 import type { Timers } from "../../ports/timers.ts";
 import { RepositoryGraph, subjectOfTag } from "../../storage/images/repository-graph.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
@@ -32,12 +31,10 @@ type Write =
   | { readonly kind: "digest"; readonly digest: Digest }
   | { readonly kind: "tag"; readonly tag: Tag; readonly to?: Manifest };
 
-type SignatureGuardDeps = {
+type SignatureGuardDeps = Pick<Ports, "clock" | "timers"> & {
   readonly reader: MetadataReader;
   readonly policy: Pick<PolicyView, "current">;
   readonly verifier: SignatureVerifier;
-  readonly clock: Clock;
-  readonly timers: Timers;
 };
 
 type Verify = (layer: SupportedDescriptor, subject: Digest) => Promise<boolean>;
@@ -195,6 +192,5 @@ async function anySigns(check: Check, layers: readonly SupportedDescriptor[], su
 }
 
 function cannotVerify(reason: string): RegistryError {
-  const message = `cannot tell whether an immutable tag needs this signature: ${reason}`;
-  return new RegistryError("UNAVAILABLE", undefined, { message, retryAfterSeconds: UNAVAILABLE_RETRY_AFTER_SECONDS });
+  return retryableError(`cannot tell whether an immutable tag needs this signature: ${reason}`);
 }

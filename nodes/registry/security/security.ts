@@ -61,13 +61,6 @@ export class Security {
     invariant(scanner !== undefined, "a node that is configured to scan has a scanner");
     const { concurrency, timeout, refresh } = config.scanner;
     const limits = { concurrency, timeoutMs: millisecondsOf(timeout), refreshMs: millisecondsOf(refresh) };
-    new ScanWatcher({
-      ...deps,
-      ...limits,
-      scanner,
-      content,
-      classifier,
-      verdicts,
-    }).addTo(deps.workers);
+    new ScanWatcher({ ...deps, ...limits, scanner, content, classifier, verdicts }).addTo(deps.workers);
   }
 }

@@ -5,9 +5,8 @@
  */
 import type { CausalToken } from "../../../shared/crdt/causal-token.ts";
 import { sameDot, winnerOf } from "../../../shared/crdt/register.ts";
-import { UNAVAILABLE_RETRY_AFTER_SECONDS } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
-import { RegistryError } from "../../../shared/oci/errors.ts";
+import { RegistryError, retryableError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
 import { type MemberSources, outdatedMembers } from "../../cluster/membership/outdated-members.ts";
@@ -161,7 +160,7 @@ async function stillDeleted(transaction: Transaction, { repo, manifests }: Resto
     const winner = winnerOf(await transaction.register({ kind: "manifest", repo, digest }));
     if (winner?.value.kind !== "removed") continue;
     if (tombstone === undefined || !sameDot(tombstone.dot, winner.dot)) {
-      throw tryAgain(`${digest} was deleted just now`);
+      throw retryableError(`${digest} was deleted just now`);
     }
     deleted.push(digest);
   }
@@ -181,7 +180,7 @@ async function relinkBlobs(
     const size = holder === "here" ? await transaction.blobSize(digest) : holder.size;
     const { region, isPinned } = holder === "here" ? { ...metadata.self, isPinned: () => true } : holder;
     if (size === undefined || !isPinned(await purgeNoticedAt(transaction.view, digest))) {
-      throw tryAgain(`${digest} may have been collected just now`);
+      throw retryableError(`${digest} may have been collected just now`);
     }
     held.set(digest, { size, region, isPinned, isLinked: true });
     if ((await linkStateOf(transaction, repo, digest)) !== "removed") continue;
@@ -194,7 +193,9 @@ async function relinkBlobs(
 function refusal({ repo, digest }: Restore, obstacle: MissingPart, unreachable: readonly string[]): RegistryError {
   const failure = `${repo}@${digest} cannot be restored`;
   if (unreachable.length > 0) {
-    return tryAgain(`${failure} now: ${obstacle.digest} may be on ${unreachable.join(", ")}, which cannot be reached`);
+    return retryableError(
+      `${failure} now: ${obstacle.digest} may be on ${unreachable.join(", ")}, which cannot be reached`,
+    );
   }
   const detail = { digest: obstacle.digest, hint: "push the image again, or take it from a backup" };
   return new RegistryError("MANIFEST_UNKNOWN", detail, { message: `${failure}: ${explain(obstacle)}` });
@@ -202,8 +203,4 @@ function refusal({ repo, digest }: Restore, obstacle: MissingPart, unreachable: 
 
 function explain({ kind, digest }: MissingPart): string {
   return kind === "gone" ? `no node has ${digest} any more` : `no node has ${digest} for this repository`;
-}
-
-function tryAgain(message: string): RegistryError {
-  return new RegistryError("UNAVAILABLE", undefined, { message, retryAfterSeconds: UNAVAILABLE_RETRY_AFTER_SECONDS });
 }

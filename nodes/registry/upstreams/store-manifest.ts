@@ -13,9 +13,8 @@ import {
   repositoryMarkName,
   SENT_BLOBS,
 } from "../../../shared/crdt/upstream-verification.ts";
-import { UNAVAILABLE_RETRY_AFTER_SECONDS } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
-import { RegistryError } from "../../../shared/oci/errors.ts";
+import { retryableError } from "../../../shared/oci/errors.ts";
 import type { Manifest } from "../../../shared/oci/manifest.ts";
 import type { Tag } from "../../../shared/oci/reference.ts";
 import { securityRulesFor } from "../../../shared/policy/evaluate.ts";
@@ -63,10 +62,9 @@ export type StoreDeps = {
 export function expectWritable(metadata: Metadata, { rule }: UpstreamRepository): void {
   metadata.writeGate.expectNoHold();
   if (metadata.fenceReason() === undefined) return;
-  throw new RegistryError("UNAVAILABLE", undefined, {
-    message: `this node accepts no writes, so it fetches nothing from the upstream ${upstreamName(rule)}; use another region`,
-    retryAfterSeconds: UNAVAILABLE_RETRY_AFTER_SECONDS,
-  });
+  throw retryableError(
+    `this node accepts no writes, so it fetches nothing from the upstream ${upstreamName(rule)}; use another region`,
+  );
 }
 
 /** @throws {RegistryError} as a push does for a quota, an immutable tag, or a node that refuses writes. */

@@ -21,13 +21,10 @@ import {
 import { algorithmOf, type Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { BlobStore, StoredBlob } from "../../ports/blob-store.ts";
-import type { Clock } from "../../ports/clock.ts";
-import type { Disk } from "../../ports/disk.ts";
 import type { DiskCache } from "../../ports/disk-cache.ts";
 import type { StoreCheckPage, StoreCheckRequest } from "../../ports/peers.ts";
-import type { Random } from "../../ports/random.ts";
+import type { Ports } from "../../ports/ports.ts";
 import type { Staging, StagingName } from "../../ports/staging.ts";
-import type { Telemetry } from "../../ports/telemetry.ts";
 import { AgeClock } from "../expiry/age-clock.ts";
 import type { Metadata } from "../metadata/metadata.ts";
 import { fencedError } from "../writer/group-commit.ts";
@@ -44,15 +41,11 @@ import { newFetchName } from "./staging-names.ts";
 import { UploadSpace } from "./upload-space.ts";
 import type { BlobCheck } from "./verified-blobs.ts";
 
-export type BlobsDeps = {
-  readonly disk: Disk;
+export type BlobsDeps = Pick<Ports, "disk" | "clock" | "random" | "telemetry"> & {
   /** Where blobs are kept; `disk` by default. */
   readonly blobStore?: BlobStore | undefined;
   readonly diskCache?: DiskCache | undefined;
   readonly metadata: Metadata;
-  readonly clock: Clock;
-  readonly random: Random;
-  readonly telemetry: Telemetry;
   /** Maximum size of inline blobs; `BLOB_INLINE_BYTES_MAX` unless a simulation picks another. */
   readonly blobInlineBytesMax?: number;
   /** How long an upload, mount or HEAD pins a blob. */

@@ -3,30 +3,25 @@
 import { NO_LABELS } from "../../../shared/api/metrics.ts";
 import type { Origin } from "../../../shared/cluster/identity.ts";
 import { decodeRegister } from "../../../shared/crdt/change.ts";
-import type { Hlc } from "../../../shared/crdt/hlc.ts";
-import { hlcOf } from "../../../shared/crdt/hlc.ts";
+import { type Hlc, hlcOf } from "../../../shared/crdt/hlc.ts";
 import { winnerOf } from "../../../shared/crdt/register.ts";
 import { VersionVector } from "../../../shared/crdt/version-vector.ts";
 import { DiskFullError } from "../../../shared/disk-errors.ts";
 import { SUM_BITS } from "../../../shared/encoding/sha256.ts";
-import type { Clock } from "../../ports/clock.ts";
 import type { Kv } from "../../ports/kv.ts";
-import type { Telemetry } from "../../ports/telemetry.ts";
+import type { Ports } from "../../ports/ports.ts";
 import type { Timers } from "../../ports/timers.ts";
 import { ChangeLog } from "../feed/change-log.ts";
 import { originsWrittenIn, readOrigins } from "../rows/origins.ts";
 import { RowCache } from "../rows/row-cache.ts";
-import type { Overlay, Replacement, RowSource, View } from "../rows/view.ts";
-import { StoredView } from "../rows/view.ts";
+import { type Overlay, type Replacement, type RowSource, StoredView, type View } from "../rows/view.ts";
 import type { Write } from "../rows/writes.ts";
 import * as keys from "../schema/keys.ts";
 import { decodeCounters, decodeHlc, NO_COUNTERS } from "../schema/rows.ts";
 
-type CommittedStateDeps = {
+type CommittedStateDeps = Pick<Ports, "clock" | "telemetry"> & {
   readonly kv: Kv;
-  readonly clock: Clock;
   readonly timers?: Timers;
-  readonly telemetry: Telemetry;
 };
 
 export class CommittedState {

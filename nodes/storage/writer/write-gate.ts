@@ -6,8 +6,7 @@
  */
 
 import type { RegisterKey } from "../../../shared/crdt/register.ts";
-import { UNAVAILABLE_RETRY_AFTER_SECONDS } from "../../../shared/limits.ts";
-import { RegistryError } from "../../../shared/oci/errors.ts";
+import { retryableError } from "../../../shared/oci/errors.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 
 export const HOLD_NAMES = ["identity", "name", "clock", "disk", "leaving", "membership", "peers"] as const;
@@ -77,10 +76,7 @@ export class WriteGate {
   expectNoHold(name?: HoldName): void {
     const [first] = name === undefined ? this.#reasons.values() : [this.#reasons.get(name)];
     if (first === undefined) return;
-    throw new RegistryError("UNAVAILABLE", undefined, {
-      message: `this node accepts no writes for now: ${first}`,
-      retryAfterSeconds: UNAVAILABLE_RETRY_AFTER_SECONDS,
-    });
+    throw retryableError(`this node accepts no writes for now: ${first}`);
   }
 
   /** Like `expectNoHold`, but a full disk does not block deletes, which free space. */

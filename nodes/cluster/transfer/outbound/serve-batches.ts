@@ -20,7 +20,7 @@ import type { Pacer } from "./pacer.ts";
 const READ_AHEAD = 8;
 const WAIT_PERIOD_MS = 5_000;
 
-export type ServeBatchesDeps = {
+type Deps = {
   readonly metadata: Pick<Metadata, "self">;
   readonly blobs: Pick<Blobs, "open">;
   readonly fetchBlob: Pick<FetchBlob, "prefetchAsGateway">;
@@ -32,70 +32,75 @@ export type ServeBatchesDeps = {
 
 type Pieces = Iterable<Uint8Array> | AsyncIterable<Uint8Array>;
 
-export class ServeBatches {
-  readonly #deps: ServeBatchesDeps;
+/** `region` is the caller's. @throws {RegistryError} `DENIED` when a new policy bars one of the blobs from it. */
+export async function* serveBatch(
+  deps: Deps,
+  region: Region,
+  request: BatchRequest,
+  signal: AbortSignal,
+): AsyncGenerator<Uint8Array, void> {
+  const { metadata, residency, policy, pacer } = deps;
+  const isNear = region === metadata.self.region;
+  if (isNear && request.isRelayed) yield* fetchMissing(deps, request, signal);
 
-  constructor(deps: ServeBatchesDeps) {
-    this.#deps = deps;
+  let checkedPolicy = policy.current();
+  const prepare = async (item: BatchItem): Promise<Pieces> => {
+    const pieces = piecesOf(deps, item, region);
+    return item.size > RPC_BLOB_CHUNK_BYTES ? pieces : await Array.fromAsync(pieces, (piece) => Buffer.from(piece));
+  };
+  const bytesMax = request.blobs.reduce((bytes, { size }) => bytes + 1 + size, 0);
+  const chunks = packChunks(mapAhead(request.blobs, READ_AHEAD, prepare), bytesMax);
+  for await (const chunk of isNear ? chunks : pacer.inBackground(chunks, region, signal)) {
+    if (signal.aborted) return;
+    // Checked after the pacer: under a low limit, one chunk of many blobs takes minutes.
+    if (checkedPolicy !== policy.current()) {
+      checkedPolicy = policy.current();
+      for (const { digest, repo } of request.blobs) await residency.expectNotBarred(digest, region, repo);
+    }
+    yield chunk;
   }
+}
 
-  /** `region` is the caller's. @throws {RegistryError} `DENIED` when a new policy bars one of the blobs from it. */
-  async *read(region: Region, request: BatchRequest, signal: AbortSignal): AsyncGenerator<Uint8Array, void> {
-    const { metadata, residency, policy, pacer } = this.#deps;
-    const isNear = region === metadata.self.region;
-    if (isNear && request.isRelayed) yield* this.#fetchMissing(request, signal);
-
-    let checkedPolicy = policy.current();
-    const prepare = async (item: BatchItem): Promise<Pieces> => {
-      const pieces = this.#piecesOf(item, region);
-      return item.size > RPC_BLOB_CHUNK_BYTES ? pieces : await Array.fromAsync(pieces, (piece) => Buffer.from(piece));
-    };
-    const bytesMax = request.blobs.reduce((bytes, { size }) => bytes + 1 + size, 0);
-    const chunks = packChunks(mapAhead(request.blobs, READ_AHEAD, prepare), bytesMax);
-    for await (const chunk of isNear ? chunks : pacer.inBackground(chunks, region, signal)) {
-      if (signal.aborted) return;
-      // Checked after the pacer: under a low limit, one chunk of many blobs takes minutes.
-      if (checkedPolicy !== policy.current()) {
-        checkedPolicy = policy.current();
-        for (const { digest, repo } of request.blobs) await residency.expectNotBarred(digest, region, repo);
-      }
-      yield chunk;
-    }
+/** Sends `WAIT` markers while fetching, or the caller would time out and cross the WAN. Failed blobs are absent. */
+async function* fetchMissing(
+  deps: Deps,
+  { blobs, isBackfill }: BatchRequest,
+  signal: AbortSignal,
+): AsyncGenerator<Uint8Array, void> {
+  const { fetchBlob, timers } = deps;
+  const ended = new Notifier();
+  const left = new Set(blobs);
+  const fetching = Promise.allSettled(
+    blobs.map(async (item) => {
+      await fetchBlob.prefetchAsGateway({ ...item, isBackfill }, signal).finally(() => {
+        if (left.delete(item) && left.size === 0) ended.notify();
+      });
+    }),
+  );
+  while (left.size > 0) {
+    yield Uint8Array.of(WAIT);
+    await ended.nextWithin(timers, WAIT_PERIOD_MS, signal);
+    signal.throwIfAborted();
   }
-
-  /** Sends `WAIT` markers while fetching, or the caller would time out and cross the WAN. Failed blobs are absent. */
-  async *#fetchMissing({ blobs, isBackfill }: BatchRequest, signal: AbortSignal): AsyncGenerator<Uint8Array, void> {
-    const { fetchBlob, timers } = this.#deps;
-    const ended = new Notifier();
-    const left = new Set(blobs);
-    const fetching = Promise.allSettled(
-      blobs.map(async (item) => {
-        await fetchBlob.prefetchAsGateway({ ...item, isBackfill }, signal).finally(() => {
-          if (left.delete(item) && left.size === 0) ended.notify();
-        });
-      }),
-    );
-    while (left.size > 0) {
-      yield Uint8Array.of(WAIT);
-      await ended.nextWithin(timers, WAIT_PERIOD_MS, signal);
-      signal.throwIfAborted();
-    }
-    for (const result of await fetching) {
-      if (result.status === "rejected" && result.reason instanceof InvariantError) throw result.reason;
-    }
+  for (const result of await fetching) {
+    if (result.status === "rejected" && result.reason instanceof InvariantError) throw result.reason;
   }
+}
 
-  async *#piecesOf({ digest, size, repo }: BatchItem, region: Region): AsyncGenerator<Uint8Array, void> {
-    const { blobs, residency } = this.#deps;
-    const blob = (await residency.isBarred(digest, region, repo))
-      ? undefined
-      : await blobs.open(digest, { firstSpan: wholeSpan });
-    try {
-      yield Uint8Array.of(blob?.size === size ? PRESENT : ABSENT);
-      if (blob?.size === size) yield* blob.read({ start: 0, end: size });
-    } finally {
-      await blob?.close();
-    }
+async function* piecesOf(
+  deps: Deps,
+  { digest, size, repo }: BatchItem,
+  region: Region,
+): AsyncGenerator<Uint8Array, void> {
+  const { blobs, residency } = deps;
+  const blob = (await residency.isBarred(digest, region, repo))
+    ? undefined
+    : await blobs.open(digest, { firstSpan: wholeSpan });
+  try {
+    yield Uint8Array.of(blob?.size === size ? PRESENT : ABSENT);
+    if (blob?.size === size) yield* blob.read({ start: 0, end: size });
+  } finally {
+    await blob?.close();
   }
 }
 
