@@ -133,7 +133,7 @@ export class HubPort implements Upstreams {
   changes(_: UpstreamRoot, agoMs: number, signal: AbortSignal): AsyncIterable<UpstreamEvent> {
     return this.#send({ call: "changes" }, signal, async function* events({ operations, self }, open) {
       yield { node: self.node };
-      const messages = operations.events.stream.read(
+      const messages = operations.events.stream(
         { cursor: undefined, agoMs, isFollowing: true, isWanted: ({ type }) => EVENT_TYPES.has(type) },
         open,
       );

@@ -16,7 +16,7 @@ const KEEP_ALIVE_MS = 15_000;
 const RESUME_OVERLAP_MS = 60_000;
 export const CURSOR_PATTERN = /^([a-z0-9-]+)\.(\d{1,15})\.(\d{1,15})$/;
 
-type EventStreamDeps = Pick<Ports, "clock" | "timers"> & {
+type Deps = Pick<Ports, "clock" | "timers"> & {
   readonly store: EventStore;
   readonly self: Pick<NodeIdentity, "node" | "cluster">;
 };
@@ -35,56 +35,55 @@ type StreamRequest = {
 /** A message without an event is sent at the start, and then regularly to keep the connection open. */
 export type EventMessage = { readonly cursor: string; readonly event?: EventJson };
 
-export class EventStream {
-  readonly #deps: EventStreamDeps;
+export async function* streamEvents(
+  deps: Deps,
+  request: StreamRequest,
+  signal: AbortSignal,
+): AsyncGenerator<EventMessage, void> {
+  const { store, self, clock, timers } = deps;
+  const notifier = new Notifier();
+  using cleanup = new DisposableStack();
+  cleanup.use(store.onAppended(() => notifier.notify()));
+  const cursorAt = (seq: number, timeMs: number): string => `${self.node}.${seq}.${Math.floor(Math.max(0, timeMs))}`;
+  const start = await startOf(deps, request);
+  let { position } = start;
+  let cursor = cursorAt(position, start.timeMs);
+  let keepAliveAtMs = clock.monotonicMs();
 
-  constructor(deps: EventStreamDeps) {
-    this.#deps = deps;
-  }
-
-  async *read(request: StreamRequest, signal: AbortSignal): AsyncGenerator<EventMessage, void> {
-    const { store, self, clock, timers } = this.#deps;
-    const notifier = new Notifier();
-    using cleanup = new DisposableStack();
-    cleanup.use(store.onAppended(() => notifier.notify()));
-    const cursorAt = (seq: number, timeMs: number): string => `${self.node}.${seq}.${Math.floor(Math.max(0, timeMs))}`;
-    const start = await this.#startOf(request);
-    let { position } = start;
-    let cursor = cursorAt(position, start.timeMs);
-    let keepAliveAtMs = clock.monotonicMs();
-
-    while (!signal.aborted) {
-      if (clock.monotonicMs() >= keepAliveAtMs) {
-        keepAliveAtMs = clock.monotonicMs() + KEEP_ALIVE_MS;
-        yield { cursor };
-      }
-      const page = await store.after(position);
-      for (const row of page) {
-        position = row.seq;
-        const event = shownEvent(row, request, self.cluster);
-        if (event === undefined) continue;
-        cursor = cursorAt(row.seq, row.recordedMs);
-        yield { cursor, event };
-      }
-      if (page.length > 0) continue;
-      if (!request.isFollowing) return;
-      await notifier.nextWithin(timers, keepAliveAtMs - clock.monotonicMs(), signal);
+  while (!signal.aborted) {
+    if (clock.monotonicMs() >= keepAliveAtMs) {
+      keepAliveAtMs = clock.monotonicMs() + KEEP_ALIVE_MS;
+      yield { cursor };
     }
-  }
-
-  async #startOf({ cursor = "", agoMs }: StreamRequest): Promise<{ position: number; timeMs: number }> {
-    const { store, self, clock } = this.#deps;
-    const parts = CURSOR_PATTERN.exec(cursor);
-    if (parts === null) {
-      if (agoMs === undefined) return { position: await store.head(), timeMs: clock.wallMs() };
-      const timeMs = clock.wallMs() - agoMs;
-      return { position: await store.positionAt(timeMs), timeMs };
+    const page = await store.after(position);
+    for (const row of page) {
+      position = row.seq;
+      const event = shownEvent(row, request, self.cluster);
+      if (event === undefined) continue;
+      cursor = cursorAt(row.seq, row.recordedMs);
+      yield { cursor, event };
     }
-    const [position, timeMs] = [Number(parts[2]), Number(parts[3])];
-    // After a restore, the position is beyond the end of the log, or belongs to a later event.
-    const isExact = parts[1] === self.node && position <= (await store.positionAt(timeMs + 1));
-    return { position: isExact ? position : await store.positionAt(timeMs - RESUME_OVERLAP_MS), timeMs };
+    if (page.length > 0) continue;
+    if (!request.isFollowing) return;
+    await notifier.nextWithin(timers, keepAliveAtMs - clock.monotonicMs(), signal);
   }
+}
+
+async function startOf(
+  deps: Deps,
+  { cursor = "", agoMs }: StreamRequest,
+): Promise<{ position: number; timeMs: number }> {
+  const { store, self, clock } = deps;
+  const parts = CURSOR_PATTERN.exec(cursor);
+  if (parts === null) {
+    if (agoMs === undefined) return { position: await store.head(), timeMs: clock.wallMs() };
+    const timeMs = clock.wallMs() - agoMs;
+    return { position: await store.positionAt(timeMs), timeMs };
+  }
+  const [position, timeMs] = [Number(parts[2]), Number(parts[3])];
+  // After a restore, the position is beyond the end of the log, or belongs to a later event.
+  const isExact = parts[1] === self.node && position <= (await store.positionAt(timeMs + 1));
+  return { position: isExact ? position : await store.positionAt(timeMs - RESUME_OVERLAP_MS), timeMs };
 }
 
 function shownEvent(row: EventRow, request: StreamRequest, cluster: string): EventJson | undefined {

@@ -1,5 +1,6 @@
 /** Runs the background work of the event log: expiry, events about regions, and one worker per webhook. */
 import type { WebhookStatusJson } from "../../../shared/api/events.ts";
+import { type Bound, bind } from "../../../shared/bind.ts";
 import type { WebhookConfig } from "../../../shared/config/sections/webhooks.ts";
 import { InvariantError, invariant } from "../../../shared/invariant.ts";
 import type { Ports } from "../../ports/ports.ts";
@@ -8,7 +9,7 @@ import { EventStore } from "../../storage/events/event-store.ts";
 import type { AgeClock } from "../../storage/expiry/age-clock.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { Workers } from "../runtime/worker.ts";
-import { EventStream } from "./event-stream.ts";
+import { streamEvents } from "./event-stream.ts";
 import { RegionWatch, type RegionWatchDeps } from "./region-watch.ts";
 import { STORE_RETRY_MS, WebhookDelivery } from "./webhook-delivery.ts";
 
@@ -25,7 +26,7 @@ type EventsDeps = Pick<Ports, "clock" | "timers" | "random" | "telemetry" | "sen
 
 export class Events {
   readonly store: EventStore;
-  readonly stream: EventStream;
+  readonly stream: Bound<typeof streamEvents>;
   readonly #deps: EventsDeps;
   readonly #deliveries: readonly WebhookDelivery[];
 
@@ -34,7 +35,7 @@ export class Events {
     const store = new EventStore(metadata.rowSource());
     this.#deps = deps;
     this.store = store;
-    this.stream = new EventStream({ ...deps, store, self: metadata.self });
+    this.stream = bind(streamEvents, { ...deps, store, self: metadata.self });
     this.#deliveries = webhooks.map((webhook, index) => {
       invariant(sendWebhook !== undefined, "a node with webhooks can send them");
       return new WebhookDelivery({ ...deps, store, sendWebhook }, webhook, index);

@@ -3,7 +3,14 @@
  * only, and writes nothing that is replicated. See docs/reference/garbage-collection.md.
  */
 
-import type { GcAction, GcCycle, GcReport, GcState, GcWhy } from "../../../shared/api/gc.ts";
+import {
+  GC_LISTED_MAX,
+  type GcAction,
+  type GcCycle,
+  type GcReport,
+  type GcState,
+  type GcWhy,
+} from "../../../shared/api/gc.ts";
 import { NO_LABELS } from "../../../shared/api/metrics.ts";
 import type { OnRead } from "../../../shared/api/progress.ts";
 import type { PurgeAnswer, PurgeStep } from "../../../shared/cluster/purge-step.ts";
@@ -11,13 +18,15 @@ import { Mutex } from "../../../shared/collections/mutex.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { messageOf } from "../../../shared/oci/errors.ts";
+import { stageEndMs } from "../../protocol/garbage.ts";
+import { readMark } from "../../storage/blobs/garbage-mark.ts";
+import { eachLiveManifest, findReferences } from "../../storage/gc/references.ts";
 import { readState, saveState } from "../../storage/metadata/saved-state.ts";
 import { pause } from "../runtime/deadline.ts";
 import { untilDueMs } from "../runtime/schedule.ts";
 import { collectionState, removalState, waitingState } from "./barrier.ts";
 import { type CycleOutcome, runCycle } from "./cycle.ts";
 import { Evictor } from "./evictor.ts";
-import { explain } from "./explain.ts";
 import { type GcDeps, type PassDeps, tableScanOf } from "./gc-deps.ts";
 import { PurgeSteps } from "./purge-steps.ts";
 
@@ -186,4 +195,48 @@ export class Collector {
 
 function failedState(cause: unknown): GcState {
   return waitingState(`collection failed: ${messageOf(cause)}`);
+}
+
+/** Explains what keeps a blob or manifest on this node, or when it can be removed. */
+async function explain(deps: GcDeps, digest: Digest, signal: AbortSignal): Promise<Omit<GcWhy, "collection">> {
+  const { metadata, blobs, placement, config } = deps;
+  const { reader } = metadata;
+  const { pins } = blobs;
+  const timeUntil = (atMs: number): number => Math.max(0, Math.ceil(atMs - pins.nowMs()));
+  const bytes = (await reader.blobSize(digest)) ?? (await reader.content(digest))?.length;
+  const facts = {
+    node: metadata.self.node,
+    digest,
+    ...(bytes === undefined ? {} : { bytes }),
+    references: await referencesTo(deps, digest, signal),
+    keepers: (await placement.map.replicasOf(digest)).map(({ node }) => node).toSorted(),
+    pinnedForMs: timeUntil(await pins.expiry(digest, "client")),
+    pinnedForPeerMs: timeUntil(await pins.expiry(digest, "peer")),
+  };
+  if (facts.references.length > 0) return { ...facts, stage: "referenced" };
+  if (bytes === undefined) return { ...facts, stage: "absent" };
+  if ((await findReferences(tableScanOf(deps, signal))).needed.has(digest)) return { ...facts, stage: "referenced" };
+
+  const mark = (await readMark(reader.view, digest)) ?? { stage: "grace", sinceMs: pins.nowMs() };
+  const leftMs = timeUntil(stageEndMs(mark, await pins.lastExpiry(digest), config.gc));
+  return {
+    ...facts,
+    stage: mark.stage,
+    removableInMs: leftMs + (mark.stage === "grace" ? Math.ceil(config.gc.trashMs) : 0),
+  };
+}
+
+async function referencesTo(deps: GcDeps, digest: Digest, signal: AbortSignal): Promise<string[]> {
+  const { reader } = deps.metadata;
+  const names: string[] = [];
+  if ((await reader.content(digest)) !== undefined) {
+    await eachLiveManifest(tableScanOf(deps, signal), (repo, live) => {
+      if (live === digest) names.push(`${repo}@${digest}`);
+    });
+  }
+  for await (const { repo, digest: manifest } of deps.placement.images.manifestsReferencing(digest)) {
+    if (names.length >= GC_LISTED_MAX) break;
+    if (manifest !== digest) names.push(`${repo}@${manifest}`);
+  }
+  return names.slice(0, GC_LISTED_MAX);
 }

@@ -13,6 +13,7 @@
  */
 
 import type { NodeId, Region } from "../../../shared/cluster/identity.ts";
+import { totalSize } from "../../../shared/collections/total-size.ts";
 import { DIGESTS_PER_CALL_MAX, HANDOVER_QUEUE_MAX, MANIFEST_INLINE_BYTES_MAX } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { BlobFound } from "../../ports/peers.ts";
@@ -20,8 +21,7 @@ import type { Ports } from "../../ports/ports.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import { askHave } from "../membership/ask-have.ts";
-import type { NoAnswer, PeerCall } from "../membership/ask-members.ts";
-import { askPeer } from "../membership/ask-members.ts";
+import { askPeer, type NoAnswer, type PeerCall } from "../membership/ask-members.ts";
 import type { Membership } from "../membership/membership.ts";
 import type { PeerDirectory, ReachablePeer } from "../membership/peer-directory.ts";
 import type { HandOverPolicy } from "./hand-over-policy.ts";
@@ -61,7 +61,7 @@ export class HandOverBlobs {
 
   /** The count and size of the blobs that no other node has promised to keep yet. */
   get pending(): { readonly blobs: number; readonly bytes: number } {
-    return { blobs: this.#pending.size, bytes: this.#pending.values().reduce((sum, { size }) => sum + size, 0) };
+    return { blobs: this.#pending.size, bytes: totalSize(this.#pending.values()) };
   }
 
   /** Offers the pending blobs to peers once, then those not yet examined. Resolves early when `signal` aborts. */

@@ -179,8 +179,9 @@ export class Publish {
   }
 
   #open(stream: Stream): void {
-    if (this.#streams.size === 0)
+    if (this.#streams.size === 0) {
       this.#stopListening = this.#deps.metadata.onCommitted((committed) => this.#onCommitted(committed));
+    }
     this.#streams.add(stream);
     this.#hashRounds.start();
     this.#countStreams();

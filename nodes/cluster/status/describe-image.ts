@@ -17,18 +17,14 @@ const MISSING_LISTED_MAX = 1_000;
 /** Enough for the largest index and its children. Nested indexes could name an unbounded number. */
 const MANIFESTS_READ_MAX = 1 + MANIFEST_DESCRIPTORS_MAX;
 
-export type DescribeImageDeps = {
+type Deps = {
   readonly reader: MetadataReader;
   readonly blobs: Pick<Blobs, "confirm">;
   readonly timers: Timers;
 };
 
 /** Returns how much of an image is on this node: its parts, and those of them that are durable and readable here. */
-export async function describeImage(
-  deps: DescribeImageDeps,
-  repo: RepositoryName,
-  reference: Reference,
-): Promise<ImageState> {
+export async function describeImage(deps: Deps, repo: RepositoryName, reference: Reference): Promise<ImageState> {
   if (reference.kind === "digest") return await describeDigest(deps, repo, reference.digest);
   const { context } = await deps.reader.register({ kind: "tag", repo, tag: reference.tag });
   const seen = VersionVector.upto(context);
@@ -36,7 +32,7 @@ export async function describeImage(
   return { ...(written === undefined ? UNKNOWN_IMAGE : await describeDigest(deps, repo, written.digest)), seen };
 }
 
-async function describeDigest(deps: DescribeImageDeps, repo: RepositoryName, digest: Digest): Promise<ImageState> {
+async function describeDigest(deps: Deps, repo: RepositoryName, digest: Digest): Promise<ImageState> {
   const { parts: all, defect, isCached } = await readParts(deps, repo, digest);
   if (all.length === 0) return { ...UNKNOWN_IMAGE, digest };
 
@@ -71,7 +67,7 @@ const UNKNOWN_IMAGE: ImageState = {
 
 /** Also returns the first reason why no region can serve the image, and whether a manifest came from an upstream. */
 async function readParts(
-  { reader, timers }: DescribeImageDeps,
+  { reader, timers }: Deps,
   repo: RepositoryName,
   root: Digest,
 ): Promise<{ parts: readonly Part[]; defect: string | undefined; isCached: boolean }> {

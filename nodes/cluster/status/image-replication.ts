@@ -1,5 +1,6 @@
 import { REPLICATION_LEVELS } from "../../../shared/api/replication.ts";
 import type { NodeId, Origin, Region } from "../../../shared/cluster/identity.ts";
+import { totalSize } from "../../../shared/collections/total-size.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { ImageState, NodeReport } from "../../ports/peers.ts";
 
@@ -171,7 +172,7 @@ function missingFromAll(nodes: readonly AnswerWithImage[]): Missing {
   const held = image.missing.filter(isElsewhere);
   return {
     parts: partsMissingAt(image) - held.length,
-    bytes: image.bytesTotal - image.bytesHeld - held.reduce((sum, { size }) => sum + size, 0),
+    bytes: image.bytesTotal - image.bytesHeld - totalSize(held),
     listed: image.missing.filter((part) => !held.includes(part)).map(({ digest }) => digest),
   };
 }

@@ -6,6 +6,7 @@ import { RegistryError, retryableError } from "../../../shared/oci/errors.ts";
 import type { BlobFetchEffect } from "../../protocol/blob-fetch.ts";
 import { isReachable, type PeerDirectory } from "../membership/peer-directory.ts";
 
+type Deps = { readonly self: Pick<NodeIdentity, "node">; readonly directory: Pick<PeerDirectory, "peer" | "peers"> };
 export type GiveUpReason = (BlobFetchEffect & { readonly kind: "give-up" })["reason"];
 
 const DAMAGED = "known, but every node that has it sends damaged bytes";
@@ -13,10 +14,7 @@ const LOST = "known, but no node that can be reached has it any more";
 
 /** Explains why a transfer failed, and names the nodes that are likely to hold the blob. */
 export function blobUnavailable(
-  {
-    self,
-    directory,
-  }: { readonly self: Pick<NodeIdentity, "node">; readonly directory: Pick<PeerDirectory, "peer" | "peers"> },
+  { self, directory }: Deps,
   digest: Digest,
   authors: readonly Author[],
   reason: GiveUpReason,

@@ -41,7 +41,7 @@ export const EVENTS_ROUTE: Route = rawApiRoute(EVENTS_API.stream, {
       isRejectedOnly,
       isFollowing: !isRejectedOnly && query.follow !== "false",
     };
-    return streamReply(HEADERS, (signal) => encodeEvents(operations.events.stream.read(request, signal), caller), {
+    return streamReply(HEADERS, (signal) => encodeEvents(operations.events.stream(request, signal), caller), {
       isEndless: true,
     });
   },

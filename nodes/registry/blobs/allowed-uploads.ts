@@ -8,7 +8,7 @@ import { QuotaExceededError, type Quotas } from "../policy/quotas.ts";
 
 export type UploadSessions = Pick<Uploads, "start" | "append" | "finish" | "status" | "cancel">;
 
-type AllowedUploadsDeps = {
+type Deps = {
   readonly names: Pick<Residency, "expectAllowed">;
   readonly unnamed: Pick<UnnamedBlobs, "pushes" | "add">;
   /** Absent for the scanner's uploads: a full quota must not keep an image unscanned. */
@@ -19,10 +19,7 @@ type AllowedUploadsDeps = {
  * Wraps upload sessions to enforce `names` (which repositories accept uploads) and quotas, even on sessions older than
  * the rule. Records which push each request and blob belongs to.
  */
-export function allowedUploads(
-  uploads: UploadSessions,
-  { names, unnamed, quotas }: AllowedUploadsDeps,
-): UploadSessions {
+export function allowedUploads(uploads: UploadSessions, { names, unnamed, quotas }: Deps): UploadSessions {
   const inPush = async <Result>(
     { repo, id }: { readonly repo: RepositoryName; readonly id?: string },
     request: (push: Push) => Promise<Result>,

@@ -6,18 +6,14 @@ import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { Page } from "../../storage/reader/lists.ts";
 import { rankedPage } from "./ranked-page.ts";
 
-type UntaggedImagesDeps = { readonly metadata: Pick<Metadata, "bulkReads" | "reader"> };
+type Deps = { readonly metadata: Pick<Metadata, "bulkReads" | "reader"> };
 type UntaggedPage = { readonly entries: readonly Digest[]; readonly next: string | undefined };
 
 /**
  * Lists the manifests that have no tag and belong to no other, newest first. Reads the whole repository for each page.
  * @throws {RegistryError} `NAME_UNKNOWN`; `UNSUPPORTED` (400) when `after` is not a cursor.
  */
-export async function listUntaggedImages(
-  deps: UntaggedImagesDeps,
-  repo: RepositoryName,
-  page: Page,
-): Promise<UntaggedPage> {
+export async function listUntaggedImages(deps: Deps, repo: RepositoryName, page: Page): Promise<UntaggedPage> {
   const { bulkReads, reader } = deps.metadata;
   if (!(await reader.repositoryExists(repo))) throw new RegistryError("NAME_UNKNOWN", { name: repo });
   const untagged = (await untaggedManifests(bulkReads, repo)).map(({ digest, hlc }) => ({ name: digest, rank: hlc }));

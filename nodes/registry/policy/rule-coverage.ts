@@ -20,7 +20,7 @@ const SAMPLE_TAGS_MAX = 200;
 /** Limits "did you mean" suggestions, each of which tries several globs on all repository names. */
 const SUGGESTIONS_MAX = 20;
 
-type RuleCoverageDeps = Pick<Ports, "clock" | "timers"> & { readonly metadata: Pick<Metadata, "lists"> };
+type Deps = Pick<Ports, "clock" | "timers"> & { readonly metadata: Pick<Metadata, "lists"> };
 
 export type PolicyCoverage = { readonly coverage: RuleCoverageJson[]; readonly warnings: PolicyWarningJson[] };
 
@@ -47,7 +47,7 @@ type Options = {
 type Scan = Pick<Options, "onRead"> & { readonly signal: AbortSignal; readonly tagsUntilMs: number };
 
 export async function countRuleCoverage(
-  deps: RuleCoverageDeps,
+  deps: Deps,
   policy: Policy,
   signal: AbortSignal,
   { tagsMsMax = Infinity, onRead }: Options = {},
@@ -69,7 +69,7 @@ export async function countRuleCoverage(
 
 /** Returns the names of all repositories. */
 async function countRepositories(
-  deps: RuleCoverageDeps,
+  deps: Deps,
   policy: Policy,
   tallies: readonly Tally[],
   scan: Scan,
@@ -91,12 +91,7 @@ async function countRepositories(
   }
 }
 
-async function countTags(
-  deps: RuleCoverageDeps,
-  repo: RepositoryName,
-  tallies: readonly Tally[],
-  scan: Scan,
-): Promise<void> {
+async function countTags(deps: Deps, repo: RepositoryName, tallies: readonly Tally[], scan: Scan): Promise<void> {
   const covering = new Set<Tally>();
   let page: readonly Tag[] = [];
   do {

@@ -27,7 +27,7 @@ import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { Gate } from "./gate/gate.ts";
 import { warningOf } from "./gate/violation.ts";
 
-type DescribeScanDeps = MemberSources & {
+type Deps = MemberSources & {
   readonly metadata: Metadata;
   readonly policy: Pick<PolicyView, "current">;
   readonly content: BlobContent;
@@ -40,7 +40,7 @@ type Status = Pick<PlatformScanJson, "status" | "reason">;
 
 /** Reports the scan of every platform of an image, and whether the gate blocks it here. */
 export async function describeScan(
-  deps: DescribeScanDeps,
+  deps: Deps,
   { repo, digest }: ManifestName,
   withFindings: boolean,
   signal: AbortSignal,
@@ -91,7 +91,7 @@ export async function describeScan(
 }
 
 async function decisionOn(
-  { gate }: DescribeScanDeps,
+  { gate }: Deps,
   repo: RepositoryName,
   digests: readonly Digest[],
 ): Promise<NonNullable<ScanJson["gate"]>> {
@@ -106,12 +106,7 @@ async function decisionOn(
   return { blocked: false };
 }
 
-async function mayBeImage(
-  deps: DescribeScanDeps,
-  images: ScanReader,
-  leaf: LeafManifest,
-  signal: AbortSignal,
-): Promise<boolean> {
+async function mayBeImage(deps: Deps, images: ScanReader, leaf: LeafManifest, signal: AbortSignal): Promise<boolean> {
   try {
     return await deps.classifier.isImage({ images, signal }, leaf);
   } catch (cause) {
@@ -120,7 +115,7 @@ async function mayBeImage(
   }
 }
 
-function statusWithoutVerdict(deps: DescribeScanDeps, repo: RepositoryName, { manifest }: LeafManifest): Status {
+function statusWithoutVerdict(deps: Deps, repo: RepositoryName, { manifest }: LeafManifest): Status {
   if (manifest?.kind === "index") return { status: "unscanned", reason: "it lists images that are hosted elsewhere" };
   const members = deps.membership.members();
   const scanners = scannersFor(members, deps.policy.current(), repo);
@@ -135,7 +130,7 @@ function statusWithoutVerdict(deps: DescribeScanDeps, repo: RepositoryName, { ma
 }
 
 async function findingsOf(
-  { content, policy, clock }: DescribeScanDeps,
+  { content, policy, clock }: Deps,
   repo: RepositoryName,
   { repo: holder, result }: SharedResult,
   signal: AbortSignal,

@@ -9,7 +9,7 @@ import type { Clock } from "../../ports/clock.ts";
 import type { ManifestName } from "../../storage/images/repository-graph.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 
-type RequestScanDeps = MemberSources & {
+type Deps = MemberSources & {
   readonly metadata: Metadata;
   readonly policy: Pick<PolicyView, "current">;
   readonly verdicts: VerdictStore;
@@ -20,10 +20,7 @@ type RequestScanDeps = MemberSources & {
  * Requests a rescan of an image. The request is stored with its verdict, so it survives partitions and restarts.
  * @throws {RegistryError} `UNSUPPORTED` (409) without a scanner, or while a member runs an older release.
  */
-export async function requestScan(
-  deps: RequestScanDeps,
-  { repo, digest }: ManifestName,
-): Promise<CausalToken | undefined> {
+export async function requestScan(deps: Deps, { repo, digest }: ManifestName): Promise<CausalToken | undefined> {
   const { metadata, membership, policy, verdicts, clock } = deps;
   expectNoOutdatedMembers(deps, "request a scan", "scanRequests");
   if (scannersFor(membership.members(), policy.current(), repo).length === 0) {

@@ -14,12 +14,12 @@ import type { FormerTag } from "./deleted-images.ts";
 export type SkippedTag = { readonly tag: Tag; readonly reason: string };
 export type RestorableTags = { readonly free: readonly FormerTag[]; readonly skippedTags: readonly SkippedTag[] };
 
-type FreeTagsDeps = MemberSources & { readonly policy: Pick<PolicyView, "current"> };
+type Deps = MemberSources & { readonly policy: Pick<PolicyView, "current"> };
 type Scope = { readonly repo: RepositoryName; readonly isOneOfMany?: boolean };
 
 /** A tag that already points to its former image is in neither list. */
 export async function selectRestorableTags(
-  deps: FreeTagsDeps,
+  deps: Deps,
   reader: MetadataReader,
   scope: Scope,
   tags: readonly FormerTag[],
@@ -36,11 +36,7 @@ export async function selectRestorableTags(
   return { free, skippedTags };
 }
 
-function reasonToSkip(
-  deps: FreeTagsDeps,
-  { repo, isOneOfMany }: Scope,
-  { tag, isLast }: FormerTag,
-): string | undefined {
+function reasonToSkip(deps: Deps, { repo, isOneOfMany }: Scope, { tag, isLast }: FormerTag): string | undefined {
   if (upstreamPrefixOf(deps.policy.current(), repo) !== undefined) return "only the upstream sets tags here";
   if (isOneOfMany === true && !isLast) return "another image had it later";
   const keepLast = firstMatch(deps.policy.current().retention, repo, tag)?.keep?.last ?? 0;

@@ -17,6 +17,8 @@
  * rows, and three times while a checkpoint is being written. A checkpoint is renamed into place only when it is
  * complete, and what it replaces is removed after that.
  */
+
+import { totalSize } from "../../../shared/collections/total-size.ts";
 import { invariant } from "../../../shared/invariant.ts";
 import type { JournalFile, JournalFileEntry, JournalFiles } from "../../ports/journal-files.ts";
 import type { KvWrite } from "../../ports/kv.ts";
@@ -82,7 +84,7 @@ export class Journal {
   /** Sizes in bytes of all segments together, and of the last checkpoint. */
   get sizes(): { readonly segments: number; readonly checkpoint: number } {
     const checkpoint = this.#checkpoint?.size ?? 0;
-    return { segments: this.#segments.reduce((sum, { size }) => sum + size, 0), checkpoint };
+    return { segments: totalSize(this.#segments), checkpoint };
   }
 
   /** Continues the last segment, which must be intact up to its end. */

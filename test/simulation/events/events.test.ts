@@ -16,7 +16,7 @@ function eventsOf(cluster: ReplicatingCluster, index: number) {
   const read = async (cursor?: string) => {
     const isWanted = ({ type }: { type: string }) => type === "image.pushed" || type === "tag.conflict";
     const request = { cursor, agoMs: 2 * EVENT_RETENTION_MS, isFollowing: false, isWanted };
-    const messages = await world.run(Array.fromAsync(events.stream.read(request, new AbortController().signal)));
+    const messages = await world.run(Array.fromAsync(events.stream(request, new AbortController().signal)));
     return messages.filter(({ event }) => event !== undefined);
   };
   return { metadata, read };

@@ -9,7 +9,7 @@ async function announced(cluster: SimCluster): Promise<readonly string[]> {
   const request = { cursor: undefined, agoMs: 3_600_000, isFollowing: false, isWanted };
   const regions: string[] = [];
   for (const member of cluster.members) {
-    const messages = await member.run(async ({ events }) => await Array.fromAsync(events.stream.read(request, SIGNAL)));
+    const messages = await member.run(async ({ events }) => await Array.fromAsync(events.stream(request, SIGNAL)));
     regions.push(...messages.filter(({ event }) => event !== undefined).map(() => member.region));
   }
   return regions;

@@ -191,7 +191,7 @@ test("two regions that refresh one tag to different digests in a cut cause no co
   for (const member of [eu, us]) {
     const { listHistory, listConflicts, events } = member.node.operations;
     const moves = await world.run(listHistory(REPO, V1));
-    const messages = await world.run(Array.fromAsync(events.stream.read(EVENTS, SIGNAL)));
+    const messages = await world.run(Array.fromAsync(events.stream(EVENTS, SIGNAL)));
     expect(moves.map(({ outcome }) => outcome)).toEqual(["current", "replaced", "replaced"]);
     expect((await world.run(listConflicts.run({ limit: 9 }))).entries).toEqual([]);
     expect(new Set(JSON.stringify(messages).match(/tag\.\w+/g))).toEqual(new Set(["tag.moved"]));

@@ -40,7 +40,7 @@ async function levelsAt(member: Member): Promise<object> {
 async function residentEventsAt(member: Member): Promise<number> {
   const isWanted = ({ type }: { readonly type: string }): boolean => type === "image.resident";
   const request = { cursor: undefined, agoMs: 3_600_000, isFollowing: false, isWanted };
-  const messages = await member.run(async ({ events }) => await Array.fromAsync(events.stream.read(request, SIGNAL)));
+  const messages = await member.run(async ({ events }) => await Array.fromAsync(events.stream(request, SIGNAL)));
   return messages.filter(({ event }) => event !== undefined).length;
 }
 

@@ -9,6 +9,7 @@
 import PQueue from "p-queue";
 import type { NodeId } from "../../../../shared/cluster/identity.ts";
 import { supports } from "../../../../shared/cluster/protocol-features.ts";
+import { totalSize } from "../../../../shared/collections/total-size.ts";
 import { InvariantError } from "../../../../shared/invariant.ts";
 import { BATCH_BLOBS_MAX } from "../../../../shared/limits.ts";
 import type { Digest } from "../../../../shared/oci/digest.ts";
@@ -186,7 +187,7 @@ export class BatchFetch {
   }
 
   async #read(node: NodeId, batch: readonly BatchedBlob[], releaseSlot: () => void): Promise<void> {
-    const bytes = batch.reduce((sum, { size }) => sum + size, 0);
+    const bytes = totalSize(batch);
     const canStore = await this.#canStore(bytes);
     const peer = this.#deps.directory.reachable().find(({ nodeInfo }) => nodeInfo.node === node);
     const wanted = batch.filter(({ isReleased }) => !isReleased);

@@ -1,4 +1,5 @@
 import type { Region } from "../../../../shared/cluster/identity.ts";
+import { totalSize } from "../../../../shared/collections/total-size.ts";
 import { InvariantError } from "../../../../shared/invariant.ts";
 import { BLOB_FETCH_LAST_STALL_MS } from "../../../../shared/limits.ts";
 import type { Ports } from "../../../ports/ports.ts";
@@ -47,7 +48,7 @@ export async function readBatch(
     isBackfill: blobs.every(({ isBackfill }) => isBackfill),
   };
   const open: OpenStream = (via) => peer.link.readBatch(request, reading.signal, via);
-  const bytes = blobs.reduce((sum, { size }) => sum + size, 0);
+  const bytes = totalSize(blobs);
   const storedBytes = request.isRelayed ? undefined : () => bytes;
 
   const parser = new BatchParser(blobs);
