@@ -1,12 +1,12 @@
 import { randomBytes } from "node:crypto";
-import { type Command, InvalidArgumentError } from "commander";
+import { InvalidArgumentError } from "commander";
 import { isNodeId } from "../../../shared/cluster/identity.ts";
 import { isCertifiableHost } from "../../../shared/cluster/invitation-token.ts";
 import { originOf } from "../../../shared/config/sections/listen.ts";
 import { formatHostPort, hostnameOf } from "../../../shared/host-port.ts";
 import { readIfExists } from "../../platform/files/directories.ts";
 import { createCa, issueNodeCertificate } from "../../platform/tls/ca.ts";
-import { examples } from "../options.ts";
+import type { CliCommand } from "../options.ts";
 import { CliError, EXIT, usageError } from "../terminal/cli-error.ts";
 import { withFileFailure } from "../terminal/file-failure.ts";
 import { warn } from "../terminal/output.ts";
@@ -27,7 +27,7 @@ type InitOptions = SetupOptions & {
   readonly passwordStdin?: true;
 };
 
-export function define(program: Command, session: Session): void {
+export function define(program: CliCommand, session: Session): void {
   const command = program
     .command("init")
     .description("Set up the first node of a new cluster, with a CA, TLS and accounts. No file is overwritten.")
@@ -37,13 +37,10 @@ export function define(program: Command, session: Session): void {
     .option("--shared <host>", "one name for all regions, which every node's certificate will include", parseShared)
     .option("--password-stdin", "read the password of admin from standard input; else it is generated");
   withSetupOptions(command)
-    .addHelpText(
-      "after",
-      examples([
-        ["meridian init --region eu --host eu.example.com --systemd", "as root, on a server"],
-        ["meridian init --region eu --host 127.0.0.1 --dir eu", "a trial on this machine"],
-      ]),
-    )
+    .examples([
+      ["meridian init --region eu --host eu.example.com --systemd", "as root, on a server"],
+      ["meridian init --region eu --host 127.0.0.1 --dir eu", "a trial on this machine"],
+    ])
     .action(async (options: InitOptions) => {
       const layout = layoutOf(options);
       if (layout.isService) await expectInstallable(layout);

@@ -5,7 +5,6 @@
 import { randomUUID } from "node:crypto";
 import { existsSync } from "node:fs";
 import { text as readText } from "node:stream/consumers";
-import type { Command } from "commander";
 import { INVITATIONS_API } from "../../../shared/api/invitations.ts";
 import {
   caFingerprintOf,
@@ -21,7 +20,7 @@ import { readPemFile } from "../../platform/files/secret-file.ts";
 import { createCsr, createKey } from "../../platform/tls/ca.ts";
 import { parseCertificates } from "../../platform/tls/chain.ts";
 import { loadConfig } from "../config/load-config.ts";
-import { examples } from "../options.ts";
+import type { CliCommand } from "../options.ts";
 import { CliError, EXIT, usageError } from "../terminal/cli-error.ts";
 import { warn } from "../terminal/output.ts";
 import type { Session } from "../terminal/session.ts";
@@ -34,16 +33,13 @@ import { createDirectories, createFiles, expectAbsent, replaceFile, WORLD_READAB
 import { type Layout, layoutOf, type SetupOptions, withSetupOptions } from "./setup-options.ts";
 import { ensureServiceUser, expectInstallable } from "./systemd.ts";
 
-export function define(program: Command, session: Session): void {
+export function define(program: CliCommand, session: Session): void {
   withSetupOptions(program.command("join").argument("<token>", "from meridian members invite; - reads standard input"))
     .description("Set up a node that joins a cluster. A node that is already set up only gets a new certificate.")
-    .addHelpText(
-      "after",
-      examples([
-        ["meridian join TOKEN --systemd", "as root, on a server"],
-        ["meridian join - --dir us --ports 5002,7002,9002 < token", "a second node on this machine"],
-      ]),
-    )
+    .examples([
+      ["meridian join TOKEN --systemd", "as root, on a server"],
+      ["meridian join - --dir us --ports 5002,7002,9002 < token", "a second node on this machine"],
+    ])
     .action(async (word: string, options: SetupOptions) => {
       const token = await readToken(word, session);
       const layout = layoutOf(options);

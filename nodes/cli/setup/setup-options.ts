@@ -1,8 +1,8 @@
 /** The options that `init` and `join` share, and the paths that follow from them. */
 import { join, resolve } from "node:path";
-import { type Command, InvalidArgumentError } from "commander";
+import { InvalidArgumentError } from "commander";
 import type { TlsFiles } from "../../platform/tls/check-material.ts";
-import { type OutputOptions, withOutputOptions } from "../options.ts";
+import { type CliCommand, type OutputOptions, withOutputOptions } from "../options.ts";
 import { usageError } from "../terminal/cli-error.ts";
 
 type Ports = { readonly registry: number; readonly peer: number; readonly ops: number };
@@ -26,7 +26,7 @@ export type Layout = Required<TlsFiles> &
     readonly publicCopy: TlsFiles;
   };
 
-export function withSetupOptions(command: Command): Command {
+export function withSetupOptions(command: CliCommand): CliCommand {
   return withOutputOptions(command)
     .option("--dir <directory>", "for configuration and keys; else ./meridian, or /etc/meridian with --systemd")
     .option("--data <directory>", "for images; else DIR/data, or /var/lib/meridian/data with --systemd")

@@ -1,6 +1,8 @@
+import { X509Certificate } from "node:crypto";
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
+import { createCsr, signNodeCertificate, verifyCsr } from "../../../nodes/platform/tls/ca.ts";
 import { PROJECT } from "../../support/deploy/programs.ts";
 import { type ServiceMachine, startServiceMachine } from "../../support/deploy/service-machine.ts";
 import { eventually } from "../../support/eventually.ts";
@@ -40,6 +42,16 @@ async function typeGuide(machines: Readonly<Record<string, ServiceMachine>>): Pr
   return typed;
 }
 
+/** Gives ap-1 a certificate that is due in 20 s, and waits until the service has replaced the file. */
+async function expectRenewal(ap: ServiceMachine, issuer: ServiceMachine): Promise<void> {
+  const read = async ({ shell }: ServiceMachine, name: string) => await shell(`cat /etc/meridian/${name}`);
+  const ca = { cert: await read(issuer, "ca.crt"), key: await read(issuer, "ca.key") };
+  const request = await verifyCsr(await createCsr(await read(ap, "node.key"), "ap-1", ["ap.example.com"]));
+  const { cert, expires } = await signNodeCertificate(ca, request, 60_000);
+  await ap.shell(`printf %s '${cert}' > /etc/meridian/state/node.crt`);
+  await eventually(async () => new X509Certificate(await read(ap, "state/node.crt")).validToDate > expires, 60_000);
+}
+
 describe("machines with a service", needs("linux", "root", "mounts", "skopeo", "systemd", "curl"), () => {
   test("the guide sets up three regions in at most ten commands, and skopeo pushes in one and pulls in another", async () => {
     await using stack = new AsyncDisposableStack();
@@ -66,7 +78,7 @@ describe("machines with a service", needs("linux", "root", "mounts", "skopeo", "
     expect(await skopeo(ap, "ap.example.com", "docker://ap.example.com/other:v1 dir:image")).toBe(pushed);
 
     expect(await us.shell("systemd-analyze verify /etc/systemd/system/meridian.service 2>&1")).toBe("");
-    // The node has written this file, as it writes a renewed certificate: by a rename in the same directory.
+    await expectRenewal(ap, eu);
     expect(await eu.shell("cat /etc/meridian/state/members")).toBe("ap.example.com:7000\nus.example.com:7000\n");
     const find = async (user: string, condition: string) =>
       await eu.shell(
