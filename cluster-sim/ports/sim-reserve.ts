@@ -1,5 +1,5 @@
 /** The reserve of a simulated disk: only a number of bytes, which is subtracted from the free space. */
-import type { Reserve } from "../../nodes/ports/reserve.ts";
+import type { DiskReserve } from "../../nodes/ports/reserve.ts";
 import { DiskFullError, DurabilityError } from "../../shared/disk-errors.ts";
 import { RESERVE_BYTES, RESERVE_PARTS } from "../../shared/limits.ts";
 
@@ -10,7 +10,7 @@ export function plentyOfSpace(): SimReserve {
   return new SimReserve(() => Number.POSITIVE_INFINITY);
 }
 
-export class SimReserve implements Reserve {
+export class SimReserve implements DiskReserve {
   readonly #unreservedBytes: () => number;
   #parts = 0;
   #isFailing = false;

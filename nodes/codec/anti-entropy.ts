@@ -1,4 +1,4 @@
-/** Anti-entropy messages: 128-bit checksums of the registers, by lane (hash bucket) and by group of lanes. */
+/** Anti-entropy messages: 128-bit checksums of registers, by lane and lane group. `held` is a version vector. */
 import type {
   AuditAnswer__Output,
   AuditAnswer as AuditAnswerMessage,
@@ -12,19 +12,19 @@ import type { AuditRequest, AuditRequest__Output } from "../../proto/gen/meridia
 import { decodeVersionVector, encodeVersionVector } from "../../shared/crdt/version-vector.ts";
 import { unreachable } from "../../shared/invariant.ts";
 import { ANTI_ENTROPY_GROUPS, ANTI_ENTROPY_LANES } from "../../shared/limits.ts";
-import type { AuditAnswer, AuditQuestion, LaneFrame } from "../ports/peers.ts";
+import type { AuditAnswer, AuditQuery, LaneFrame } from "../ports/peers.ts";
 import { MalformedMessageError, required } from "./fields.ts";
 import { pack, unpack } from "./pack.ts";
 
 const SUM_BYTES = 16;
 
-export function auditRequestToMessage(question: AuditQuestion): AuditRequest {
-  if (question.kind === "lanes") return { groups: [...question.groups] };
-  const { root, isRoutine } = question;
+export function auditRequestToMessage(query: AuditQuery): AuditRequest {
+  if (query.kind === "lanes") return { groups: [...query.groups] };
+  const { root, isRoutine } = query;
   return { root: sumsToBytes([root]), ...(isRoutine === true ? { isRoutine } : {}) };
 }
 
-export function auditRequestFromMessage({ root, groups, isRoutine }: AuditRequest__Output): AuditQuestion {
+export function auditRequestFromMessage({ root, groups, isRoutine }: AuditRequest__Output): AuditQuery {
   if (root !== undefined) {
     const [sum, ...others] = sumsFromBytes(root);
     if (sum === undefined || others.length > 0) throw new MalformedMessageError("an audit compares one total");

@@ -47,8 +47,8 @@ import {
 } from "./gc.ts";
 import {
   historiesFromMessage,
-  historiesQuestionFromMessage,
-  historiesQuestionToMessage,
+  historiesQueryFromMessage,
+  historiesQueryToMessage,
   historiesToMessage,
   historyCoverageFromMessage,
   historyCoverageToMessage,
@@ -63,8 +63,8 @@ import {
 } from "./images.ts";
 import {
   lastValuesFromMessage,
-  lastValuesQuestionFromMessage,
-  lastValuesQuestionToMessage,
+  lastValuesQueryFromMessage,
+  lastValuesQueryToMessage,
   lastValuesToMessage,
 } from "./last-values.ts";
 import type { Proto } from "./load-proto.ts";
@@ -104,10 +104,10 @@ import {
   subscriberFrameToMessage,
 } from "./replication.ts";
 import {
-  upstreamAnswerFromMessage,
-  upstreamAnswerToMessage,
-  upstreamQuestionFromMessage,
-  upstreamQuestionToMessage,
+  upstreamQueryFromMessage,
+  upstreamQueryToMessage,
+  upstreamResultFromMessage,
+  upstreamResultToMessage,
 } from "./upstream-questions.ts";
 
 const CALLS: { readonly [Name in keyof PeerCalls]: CallRow<PeerCalls[Name]> } = {
@@ -157,7 +157,7 @@ const CALLS: { readonly [Name in keyof PeerCalls]: CallRow<PeerCalls[Name]> } = 
     response: [(changes) => ({ changes: [...changes] }), ({ changes }) => changes.map(bytes)],
   }),
   lastValues: unary((proto: Proto) => proto.metadata.LastValues, "metadata", {
-    request: [lastValuesQuestionToMessage, (message, signal) => [lastValuesQuestionFromMessage(message), signal]],
+    request: [lastValuesQueryToMessage, (message, signal) => [lastValuesQueryFromMessage(message), signal]],
     response: [lastValuesToMessage, lastValuesFromMessage],
   }),
   historyCoverage: unary((proto: Proto) => proto.metadata.HistoryCoverage, "metadata", {
@@ -165,7 +165,7 @@ const CALLS: { readonly [Name in keyof PeerCalls]: CallRow<PeerCalls[Name]> } = 
     response: [historyCoverageToMessage, historyCoverageFromMessage],
   }),
   histories: unary((proto: Proto) => proto.metadata.Histories, "metadata", {
-    request: [historiesQuestionToMessage, (message, signal) => [historiesQuestionFromMessage(message), signal]],
+    request: [historiesQueryToMessage, (message, signal) => [historiesQueryFromMessage(message), signal]],
     response: [historiesToMessage, historiesFromMessage],
   }),
   describeImage: unary((proto: Proto) => proto.metadata.DescribeImage, "metadata", {
@@ -258,8 +258,8 @@ const CALLS: { readonly [Name in keyof PeerCalls]: CallRow<PeerCalls[Name]> } = 
     response: [(node) => ({ node }), fetcherFromMessage],
   }),
   askUpstream: unary((proto: Proto) => proto.blobs.AskUpstream, "metadata", {
-    request: [upstreamQuestionToMessage, (message, signal) => [upstreamQuestionFromMessage(message), signal]],
-    response: [upstreamAnswerToMessage, upstreamAnswerFromMessage],
+    request: [upstreamQueryToMessage, (message, signal) => [upstreamQueryFromMessage(message), signal]],
+    response: [upstreamResultToMessage, upstreamResultFromMessage],
   }),
   reserveBandwidth: unary((proto: Proto) => proto.blobs.ReserveBandwidth, "control", {
     request: [

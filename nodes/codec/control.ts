@@ -1,4 +1,4 @@
-/** Messages of the Control service that describe a node. */
+/** Converts handshakes and status reports to and from protobuf. `ports/peers.ts` documents the fields. */
 
 import type { LagFrom__Output } from "../../proto/gen/meridian/v1/LagFrom.ts";
 import type { NodeInfo__Output, NodeInfo as NodeInfoMessage } from "../../proto/gen/meridian/v1/NodeInfo.ts";

@@ -1,4 +1,4 @@
-/** Messages about garbage collection and purges. */
+/** Messages of garbage collection and purges (immediate removals). `Settle` is the call that runs a barrier. */
 import type { CollectAnswer__Output } from "../../proto/gen/meridian/v1/CollectAnswer.ts";
 import type { CollectRequest__Output } from "../../proto/gen/meridian/v1/CollectRequest.ts";
 import type { PurgeAnswer as AnswerMessage, PurgeAnswer__Output } from "../../proto/gen/meridian/v1/PurgeAnswer.ts";

@@ -1,4 +1,4 @@
-/** Messages of the Metadata service by which histories are copied. */
+/** Messages that copy tag histories. A *move* is one write to a tag; `skipped` are ops the caller never applied. */
 import type { HistoriesAnswer, HistoriesAnswer__Output } from "../../proto/gen/meridian/v1/HistoriesAnswer.ts";
 import type { HistoriesRequest, HistoriesRequest__Output } from "../../proto/gen/meridian/v1/HistoriesRequest.ts";
 import type {
@@ -8,7 +8,7 @@ import type {
 import { decodeHistoryGaps, encodeHistoryGaps } from "../../shared/crdt/history-gaps.ts";
 import { decodeVersionVector, encodeVersionVector } from "../../shared/crdt/version-vector.ts";
 import { isRepositoryName } from "../../shared/oci/reference.ts";
-import type { HistoriesPage, HistoriesQuestion, HistoryCoverage } from "../ports/histories.ts";
+import type { HistoriesPage, HistoriesQuery, HistoryCoverage } from "../ports/histories.ts";
 import { bytes, decodeDigest, integer, MalformedMessageError } from "./fields.ts";
 import { decodeTag } from "./last-values.ts";
 
@@ -20,11 +20,11 @@ export function historyCoverageFromMessage({ applied, gaps }: HistoryCoverageAns
   return { applied: decodeVersionVector(applied), gaps: decodeHistoryGaps(gaps) };
 }
 
-export function historiesQuestionToMessage({ skipped, from }: HistoriesQuestion): HistoriesRequest {
+export function historiesQueryToMessage({ skipped, from }: HistoriesQuery): HistoriesRequest {
   return { skipped: encodeVersionVector(skipped), from };
 }
 
-export function historiesQuestionFromMessage({ skipped, from }: HistoriesRequest__Output): HistoriesQuestion {
+export function historiesQueryFromMessage({ skipped, from }: HistoriesRequest__Output): HistoriesQuery {
   return { skipped: decodeVersionVector(skipped), from: bytes(from) };
 }
 

@@ -1,21 +1,21 @@
-/** Messages of the Metadata service about the values that tags and manifests had before a delete. */
+/** Messages with the values of tags and manifests before a delete. `ports/last-values.ts` documents the fields. */
 import type { LastValuesAnswer, LastValuesAnswer__Output } from "../../proto/gen/meridian/v1/LastValuesAnswer.ts";
 import type { LastValuesRequest, LastValuesRequest__Output } from "../../proto/gen/meridian/v1/LastValuesRequest.ts";
 import { hlcOf } from "../../shared/crdt/hlc.ts";
 import { DIGESTS_PER_CALL_MAX } from "../../shared/limits.ts";
 import { isRepositoryName, isTag, type Tag } from "../../shared/oci/reference.ts";
-import type { LastValues, LastValuesQuestion } from "../ports/last-values.ts";
+import type { LastValues, LastValuesQuery } from "../ports/last-values.ts";
 import { decodeDigest, MalformedMessageError } from "./fields.ts";
 
-export function lastValuesQuestionToMessage({ repo, digests, tags }: LastValuesQuestion): LastValuesRequest {
+export function lastValuesQueryToMessage({ repo, digests, tags }: LastValuesQuery): LastValuesRequest {
   return { repository: repo, digests: [...digests], tags: [...tags] };
 }
 
-export function lastValuesQuestionFromMessage({
+export function lastValuesQueryFromMessage({
   repository: repo,
   digests,
   tags,
-}: LastValuesRequest__Output): LastValuesQuestion {
+}: LastValuesRequest__Output): LastValuesQuery {
   if (!isRepositoryName(repo)) throw new MalformedMessageError("a request names no repository");
   if (digests.length + tags.length > DIGESTS_PER_CALL_MAX) {
     throw new MalformedMessageError("a request has too many names");

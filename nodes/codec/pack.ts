@@ -1,27 +1,25 @@
 /**
- * Compresses the changes that a catch-up session sends. gRPC's own compression works on whole messages and on all of
- * them, including blobs and single ops, which it makes larger; and grpc-js decompresses whatever a peer sends, however
- * large it gets. Here only long lists of changes are compressed, and decompression stops at a limit.
+ * Encodes a *pack*: a deflate-compressed list of encoded register changes, as sent to a peer that is catching up.
+ * gRPC's own compression works on whole messages and on all of them, including blobs and single ops, which it makes
+ * larger; and grpc-js decompresses whatever a peer sends, however large it gets. Here only long lists of changes are
+ * compressed, and decompression stops at a limit.
  *
- * Each pack stands alone, so that a session that breaks off can be continued anywhere. Packs of 64 KiB save within a
- * few per cent of what one stream over everything would, because deflate looks back only half as far.
+ * Packs are compressed independently, so an interrupted session can resume with any peer. Packs of 64 KiB save within a
+ * few per cent of what one stream over everything would, because deflate's window is 32 KiB.
  */
 import { deflateRawSync, inflateRawSync } from "node:zlib";
 import { ByteReader, ByteWriter, MalformedBytesError } from "../../shared/encoding/bytes.ts";
 import { OP_BATCH_BYTES_MAX, RPC_MESSAGE_BYTES_MAX } from "../../shared/limits.ts";
 
-/**
- * Maximum number of changes in a pack: its sender stops at `OP_BATCH_BYTES_MAX`, and a valid change has at least the
- * eight bytes of its origin.
- */
+/** A sender ends a pack at `OP_BATCH_BYTES_MAX`, and each change has at least the eight bytes of its origin. */
 const CHANGES_MAX = OP_BATCH_BYTES_MAX / 8;
 /** Packs are one per cent larger than at zlib's default of 6, and take 40 % less time. */
-const LEVEL = 5;
+const DEFLATE_LEVEL = 5;
 
 export function pack(changes: readonly Uint8Array[]): Uint8Array {
   const writer = new ByteWriter().writeVarint(changes.length);
   for (const change of changes) writer.writeBytes(change);
-  return deflateRawSync(writer.finish(), { level: LEVEL });
+  return deflateRawSync(writer.finish(), { level: DEFLATE_LEVEL });
 }
 
 /**

@@ -1,4 +1,4 @@
-/** Messages about clients' last pulls. */
+/** Messages with the times at which clients last pulled, pushed or waited for (`meridian wait`) an image. */
 import type { LastPullsAnswer, LastPullsAnswer__Output } from "../../proto/gen/meridian/v1/LastPullsAnswer.ts";
 import type { LastPullsRequest__Output } from "../../proto/gen/meridian/v1/LastPullsRequest.ts";
 import type {
@@ -36,7 +36,7 @@ export function pullTimesFromMessage(message: LastPullsAnswer__Output, nameCount
   };
 }
 
-/** Parses `after` and `next`. */
+/** Parses a pagination cursor, the name of a repository. An empty string means that there is none. */
 export function repositoryCursorFromMessage(text: string): RepositoryName | undefined {
   return text === "" ? undefined : decodeRepository(text);
 }

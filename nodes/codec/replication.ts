@@ -1,4 +1,4 @@
-/** Messages of the Metadata service that carry ops: subscriptions and catch-up. */
+/** Messages that carry ops. `held` and `have` are version vectors, `closed` is a watermark, `chain` a hash chain. */
 import type { Chain__Output } from "../../proto/gen/meridian/v1/Chain.ts";
 import type { OpBatch__Output } from "../../proto/gen/meridian/v1/OpBatch.ts";
 import type {
@@ -23,7 +23,7 @@ import {
 } from "../../shared/crdt/version-vector.ts";
 import { unreachable } from "../../shared/invariant.ts";
 import { OP_BATCH_OPS_MAX, UNAPPLIED_MAX, VECTOR_ORIGINS_MAX } from "../../shared/limits.ts";
-import type { OpBatch, PublisherFrame, PullFrame, SubscriberFrame, Wanted } from "../ports/peers.ts";
+import type { OpBatch, PublisherFrame, PullFrame, SubscriberFrame, WantedOrigin } from "../ports/peers.ts";
 import { bytes, decodeOrigin, integer, MalformedMessageError, milliseconds, required } from "./fields.ts";
 import { pack, unpack } from "./pack.ts";
 
@@ -63,7 +63,7 @@ export function subscriberFrameFromMessage(message: SubscriberFrame__Output): Su
   }
 }
 
-function wantedFromMessage({ origins }: Want__Output): readonly Wanted[] {
+function wantedFromMessage({ origins }: Want__Output): readonly WantedOrigin[] {
   if (origins.length > VECTOR_ORIGINS_MAX) throw new MalformedMessageError("a subscriber wants too many origins");
   return origins.map(({ origin, after }) => ({ origin: decodeOrigin(origin), after: integer(after) }));
 }
@@ -74,8 +74,8 @@ export function publisherFrameToMessage(frame: PublisherFrame): PublisherFrameMe
       return { ops: batchToMessage(frame.batch) };
     case "heads": {
       const { held, chains, closed, wallMs } = frame;
-      const at = { closed: closed.toString(), wallMs, ...agesToMessage(frame) };
-      return { heads: { held: encodeVersionVector(held), chains: chainsToMessages(chains), ...at } };
+      const times = { closed: closed.toString(), wallMs, ...agesToMessage(frame) };
+      return { heads: { held: encodeVersionVector(held), chains: chainsToMessages(chains), ...times } };
     }
     case "heartbeat": {
       const { hash } = frame;
@@ -88,9 +88,12 @@ export function publisherFrameToMessage(frame: PublisherFrame): PublisherFrameMe
   }
 }
 
-type Ages = { readonly closedAgoMs: number | undefined; readonly sentMs: number | undefined };
+type FrameTimes = { readonly closedAgoMs: number | undefined; readonly sentMs: number | undefined };
 
-function agesToMessage({ closedAgoMs, sentMs }: Ages): { readonly closedAgoMs?: number; readonly sentMs?: number } {
+function agesToMessage({ closedAgoMs, sentMs }: FrameTimes): {
+  readonly closedAgoMs?: number;
+  readonly sentMs?: number;
+} {
   const ago = closedAgoMs === undefined ? {} : { closedAgoMs: Math.min(Math.ceil(closedAgoMs), CLOSED_AGO_MS_MAX) };
   return sentMs === undefined ? ago : { ...ago, sentMs };
 }
@@ -101,13 +104,18 @@ export function publisherFrameFromMessage(message: PublisherFrame__Output): Publ
       return { kind: "ops", batch: batchFromMessage(required(message.ops, "a frame holds no ops")) };
     case "heads": {
       const { held, chains, closed, closedAgoMs, wallMs, sentMs } = required(message.heads, "a frame holds no heads");
-      const at = { closed: decodeHlc(closed), closedAgoMs, wallMs: milliseconds(wallMs), sentMs: decodeSentMs(sentMs) };
-      return { kind: "heads", held: decodeVersionVector(held), chains: chainsFromMessages(chains), ...at };
+      const times = {
+        closed: decodeHlc(closed),
+        closedAgoMs,
+        wallMs: milliseconds(wallMs),
+        sentMs: decodeSentMs(sentMs),
+      };
+      return { kind: "heads", held: decodeVersionVector(held), chains: chainsFromMessages(chains), ...times };
     }
     case "heartbeat": {
       const { hash, closedAgoMs, sentMs } = required(message.heartbeat, "a frame holds no heartbeat");
-      const at = { closedAgoMs, sentMs: decodeSentMs(sentMs) };
-      return { kind: "heartbeat", hash: hash === undefined ? undefined : decodeVectorHash(hash), ...at };
+      const times = { closedAgoMs, sentMs: decodeSentMs(sentMs) };
+      return { kind: "heartbeat", hash: hash === undefined ? undefined : decodeVectorHash(hash), ...times };
     }
     case "lost":
       return { kind: "lost", origin: decodeOrigin(required(message.lost, "a frame has lost nothing").origin) };

@@ -5,20 +5,20 @@ import { UPSTREAM_FAILURES, UpstreamError } from "../../shared/cluster/upstream-
 import { isJsonObject, type JsonObject, parseJson } from "../../shared/encoding/json.ts";
 import { MANIFEST_JSON_DEPTH_MAX } from "../../shared/limits.ts";
 import { isRepositoryName } from "../../shared/oci/reference.ts";
-import type { RelayedQuestion, UpstreamAnswer } from "../ports/upstream-questions.ts";
+import type { RelayedQuery, UpstreamResult } from "../ports/upstream-questions.ts";
 import { bytes, decodeDigest, MalformedMessageError, milliseconds, required } from "./fields.ts";
 import { imageRequestFromMessage, imageRequestToMessage } from "./images.ts";
 import { decodeTag } from "./last-values.ts";
 
-export function upstreamQuestionToMessage(question: RelayedQuestion): UpstreamRequest {
-  const { method, repo, url } = question;
-  if (question.method === "tags" || question.method === "catalog") return { method, url, repository: repo };
-  const common = { method, url, isFollowing: question.isFollowing === true };
-  if (question.method === "referrers") return { ...common, repository: repo, reference: question.subject };
-  return { ...common, ...imageRequestToMessage(repo, question.reference) };
+export function upstreamQueryToMessage(query: RelayedQuery): UpstreamRequest {
+  const { method, repo, url } = query;
+  if (query.method === "tags" || query.method === "catalog") return { method, url, repository: repo };
+  const common = { method, url, isFollowing: query.isFollowing === true };
+  if (query.method === "referrers") return { ...common, repository: repo, reference: query.subject };
+  return { ...common, ...imageRequestToMessage(repo, query.reference) };
 }
 
-export function upstreamQuestionFromMessage(message: UpstreamRequest__Output): RelayedQuestion {
+export function upstreamQueryFromMessage(message: UpstreamRequest__Output): RelayedQuery {
   const { method, url, repository: repo, reference } = message;
   const common = message.isFollowing ? { url, isFollowing: true } : { url };
   if (method === "resolve" || method === "manifest") return { method, ...common, ...imageRequestFromMessage(message) };
@@ -28,8 +28,8 @@ export function upstreamQuestionFromMessage(message: UpstreamRequest__Output): R
   throw new MalformedMessageError("a request for an upstream has an unknown method");
 }
 
-export function upstreamAnswerToMessage(answer: UpstreamAnswer): UpstreamReply {
-  const { digest, manifest, tags, referrers, catalog, failure } = answer;
+export function upstreamResultToMessage(result: UpstreamResult): UpstreamReply {
+  const { digest, manifest, tags, referrers, catalog, failure } = result;
   if (failure !== undefined) {
     const { kind, message, retryAfterMs } = failure;
     return { failure: { kind, message, ...(retryAfterMs === undefined ? {} : { retryAfterMs }) } };
@@ -41,7 +41,7 @@ export function upstreamAnswerToMessage(answer: UpstreamAnswer): UpstreamReply {
   return digest === undefined ? {} : { digest };
 }
 
-export function upstreamAnswerFromMessage(message: UpstreamReply__Output): UpstreamAnswer {
+export function upstreamResultFromMessage(message: UpstreamReply__Output): UpstreamResult {
   const { digest, manifest, tags, referrers, catalog, failure } = message;
   if (failure !== null) {
     const kind = UPSTREAM_FAILURES.find((known) => known === failure.kind);

@@ -4,7 +4,7 @@ export type RegistryAnswer = {
   /** The node that answered. Behind a load balancer that may be any, even the one that asks. */
   readonly node: NodeId;
   readonly region: Region;
-  /** Whether it serves clients and reaches another member. */
+  /** Whether the responding node serves clients and can reach another member. */
   readonly reachesMember: boolean;
 };
 

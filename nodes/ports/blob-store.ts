@@ -52,7 +52,7 @@ export type BlobStore = {
    * Durably removes the blob, but keeps its bytes for manual inspection, in place of any that were kept for it before.
    */
   readonly quarantine: (digest: Digest) => Promise<void>;
-  /** Frees the bytes that `quarantine` has kept. */
+  /** Deletes the corrupt copy that `quarantine` has kept. */
   readonly release: (digest: Digest) => Promise<void>;
   /** Removes the blob, durably when it resolves. Does nothing when there is none. */
   readonly remove: (digest: Digest) => Promise<void>;

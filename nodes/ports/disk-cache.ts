@@ -8,7 +8,7 @@ import type { Digest } from "../../shared/oci/digest.ts";
 import type { StoredBlob } from "./blob-store.ts";
 import type { StagingName } from "./staging.ts";
 
-/** A blob in the store. Both ways to open it return `undefined` once it is missing or removed. */
+/** A blob in the remote store. `download` and `bypass` return `undefined` once it is missing or removed. */
 export type CacheSource = {
   readonly size: number;
   /** An unused name for the copy. */

@@ -5,7 +5,7 @@ import type { UpstreamManifest, UpstreamSource } from "./upstreams.ts";
 /** A repository at another registry. */
 export type ExportTarget = UpstreamSource;
 
-/** `open` starts at the first byte each time, and its chunks stay valid. */
+/** Each call of `open` reads the blob from its first byte. The chunks' buffers are never reused. */
 export type ExportedBlob = {
   readonly digest: Digest;
   readonly size: number;

@@ -7,10 +7,10 @@ import type { RepositoryName, Tag, TagName } from "../../shared/oci/reference.ts
 /** The callee's histories have every tag change among the ops of `applied`, except for `gaps`. */
 export type HistoryCoverage = { readonly applied: VersionVector; readonly gaps: HistoryGaps };
 
-export type HistoriesQuestion = {
+export type HistoriesQuery = {
   /** The ops whose tag changes may be missing at the caller. */
   readonly skipped: VersionVector;
-  /** `next` of the page before; empty for the first. */
+  /** The pagination cursor: `next` of the previous page, or empty for the first page. */
   readonly from: Uint8Array;
 };
 
@@ -25,6 +25,6 @@ export type HistoriesPage = {
   readonly formerTags: readonly (ManifestName & { readonly tag: Tag })[];
   /** Unix time of the first push, for manifests that were pushed again. */
   readonly firstPushes: readonly (ManifestName & { readonly atMs: number })[];
-  /** Empty on the last page. */
+  /** The cursor of the next page; empty on the last page. */
   readonly next: Uint8Array;
 };

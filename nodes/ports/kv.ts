@@ -18,10 +18,7 @@ export type KvRange = {
 
 export type KvEntry = { readonly key: Uint8Array; readonly value: Uint8Array };
 
-/**
- * Entries in batches of as many as the store reads at once, never empty: waiting for each entry would take longer than
- * reading it.
- */
+/** Entries in non-empty batches, because awaiting each entry would take longer than reading it. */
 export type KvEntries = AsyncIterable<readonly KvEntry[]>;
 
 export type Kv = {

@@ -5,12 +5,13 @@ import type { Hlc } from "../../shared/crdt/hlc.ts";
 import type { Digest } from "../../shared/oci/digest.ts";
 import type { RepositoryName, Tag } from "../../shared/oci/reference.ts";
 
-export type LastValuesQuestion = {
+export type LastValuesQuery = {
   readonly repo: RepositoryName;
   readonly digests: readonly Digest[];
   readonly tags: readonly Tag[];
 };
 
+/** A deleted manifest's last link. `absent` are the parts that a sparse manifest was pushed without. */
 export type LastLink = {
   readonly digest: Digest;
   readonly mediaType: string;
@@ -18,7 +19,7 @@ export type LastLink = {
   readonly pushed: Hlc;
 };
 
-/** `pushed` is earlier than `written` if an undelete wrote the tag. */
+/** A deleted tag's last target, with the times of its write, original push (earlier after an undelete) and delete. */
 export type LastTarget = {
   readonly tag: Tag;
   readonly digest: Digest;

@@ -6,7 +6,7 @@ import type { RepositoryName } from "../../shared/oci/reference.ts";
 /** Sequence number of an offered upload. The session's ID is not sent, because it grants write access. */
 export type UploadNumber = number;
 
-/** A large upload that is still arriving, which the callee may follow with `readUpload`. */
+/** A large upload that is still arriving, which the callee may stream with `readUpload`. */
 export type UploadOffer = { readonly kind: "upload"; readonly repo: RepositoryName; readonly upload: UploadNumber };
 
 /** A blob that is durable at the caller. */
@@ -17,7 +17,7 @@ export type StoredBlobOffer = {
   readonly size: number;
   /** The content of a very small blob, inline and not verified. */
   readonly bytes?: Uint8Array | undefined;
-  /** The upload that became the blob, if a node of the callee's region has followed it. */
+  /** The upload that became the blob, and the node of the callee's region that streamed it, if one did. */
   readonly followed?: { readonly upload: UploadNumber; readonly by: NodeId } | undefined;
 };
 

@@ -23,10 +23,10 @@ import type { Hlc } from "../../shared/crdt/hlc.ts";
 import type { Dot, VersionVector } from "../../shared/crdt/version-vector.ts";
 import type { Digest } from "../../shared/oci/digest.ts";
 import type { Reference, RepositoryName, Tag } from "../../shared/oci/reference.ts";
-import type { HistoriesPage, HistoriesQuestion, HistoryCoverage } from "./histories.ts";
-import type { LastValues, LastValuesQuestion } from "./last-values.ts";
+import type { HistoriesPage, HistoriesQuery, HistoryCoverage } from "./histories.ts";
+import type { LastValues, LastValuesQuery } from "./last-values.ts";
 import type { Offer, UploadNumber } from "./offers.ts";
-import type { RelayedQuestion, UpstreamAnswer } from "./upstream-questions.ts";
+import type { RelayedQuery, UpstreamResult } from "./upstream-questions.ts";
 
 /** `host:port` of a peer listener. */
 export type PeerAddress = string;
@@ -62,17 +62,14 @@ export type OpBatch = {
 };
 
 /** An origin whose ops are wanted, and the number of its last op that the subscriber holds. */
-export type Wanted = { readonly origin: Origin; readonly after: number };
+export type WantedOrigin = { readonly origin: Origin; readonly after: number };
 
 export type SubscriberFrame =
   /** What is durable at the subscriber, of the wanted origins. The publisher sends nothing before the first `ack`. */
   | { readonly kind: "ack"; readonly held: VersionVector }
-  /** Origins whose ops the publisher sends from then on; before the first `want`, only its own. */
-  | { readonly kind: "want"; readonly wanted: readonly Wanted[] }
-  /**
-   * Total bytes of ops that the publisher may send, counted from the beginning of the stream; before the first
-   * `credit`, `OP_CREDIT_BYTES`.
-   */
+  /** Sets the origins whose ops the publisher sends. Before the first `want`, it sends only its own. */
+  | { readonly kind: "want"; readonly wanted: readonly WantedOrigin[] }
+  /** Flow control: the total bytes of ops that this stream may carry. It starts at `OP_CREDIT_BYTES`. */
   | { readonly kind: "credit"; readonly granted: number }
   /** Asks for a `heads` frame. */
   | { readonly kind: "ask" };
@@ -99,18 +96,12 @@ export type PublisherFrame =
       readonly kind: "heartbeat";
       /** `vectorHash` of everything that is durable at the publisher; sent to a few followers at a time. */
       readonly hash: Uint8Array | undefined;
-      /**
-       * No op of a wanted origin that is older than this is still to come on this stream; `undefined` when the
-       * publisher can't promise that.
-       */
+      /** All ops of the wanted origins older than this have been sent; `undefined` if the publisher cannot tell. */
       readonly closedAgoMs: number | undefined;
       /** As in `heads`. */
       readonly sentMs: number | undefined;
     }
-  /**
-   * The publisher's log does not reach back to the subscriber's missing ops of a wanted origin, so the subscriber has
-   * to pull.
-   */
+  /** The publisher's log no longer has the ops of `origin` that the subscriber needs, so it must call `pull`. */
   | { readonly kind: "lost"; readonly origin: Origin };
 
 export type PullFrame =
@@ -120,19 +111,13 @@ export type PullFrame =
    * the caller's version vector.
    */
   | { readonly kind: "live"; readonly changes: readonly Uint8Array[] }
-  /**
-   * Changes that the callee holds but its version could not apply: single ops as their origins wrote them, and whole
-   * registers.
-   */
+  /** Changes that the callee stores but its release cannot apply: ops in their original bytes, and registers. */
   | {
       readonly kind: "unapplied";
       readonly ops: readonly { readonly dot: Dot; readonly bytes: Uint8Array }[];
       readonly registers: readonly Uint8Array[];
     }
-  /**
-   * The last frame: the caller has received everything that `held` includes, or held it before. Only then may it move
-   * its heads.
-   */
+  /** The last frame. The caller now has every op of `held`, and only now may advance its version vector. */
   | { readonly kind: "end"; readonly held: VersionVector; readonly chains: ReadonlyMap<Origin, Uint8Array> };
 
 export type BlobFound = {
@@ -172,11 +157,9 @@ export type PlacementReport = {
   readonly blobChanges: number;
   /** Blobs found missing or corrupt. */
   readonly blobLosses: number;
-  /**
-   * The node has yet to find out which files vanished while it was down, so it may claim blobs that it no longer has.
-   */
+  /** The node is still comparing its blob files with its metadata after a start, so it may claim lost blobs. */
   readonly isComparing: boolean;
-  /** `NONCE.BLOB_LOSSES` of the last process, if that stopped cleanly and this one began with all its blobs. */
+  /** The previous process's `nonce.blobLosses`, if it stopped cleanly and no blob has vanished since. */
   readonly resumedVersion: string | undefined;
   /** Why the node has paused the copies that the policy requires. */
   readonly pauseReason: string | undefined;
@@ -190,7 +173,7 @@ export type PooledRead = {
   readonly onProgress: (bytes: number) => void;
 };
 
-/** Nodes of protocol version 1 ignore these. */
+/** Options of a blob read. Nodes of protocol version 1 ignore them. */
 export type ReadOptions = Partial<PooledRead> & {
   /** The caller reads the blob in pieces and hashes all of it, so the callee need not check its copy. */
   readonly isPiece?: boolean;
@@ -250,9 +233,9 @@ export type Lease = "manifests" | "blobs";
 export type PullTimes = {
   /** One for each name that was asked about; 0 for no pull. */
   readonly pulledMs: readonly number[];
-  /** The same for pushes that a client skipped after a HEAD. Empty before protocol 4. */
+  /** For each name, when a client last skipped a push because its HEAD found the image. Empty before protocol 4. */
   readonly pushedMs: readonly number[];
-  /** The same for the last `Lease`. Empty before protocol 5. */
+  /** For each name, when its last `Lease` began. Empty before protocol 5. */
   readonly waitedMs: readonly number[];
   /** Records of earlier pulls may be lost; 0 if none is. */
   readonly completeSinceMs: number;
@@ -293,7 +276,7 @@ export type NodeReport = {
   readonly uploadingTo: readonly string[];
   /** Why the node refuses pushes. Absent in protocol version 1. */
   readonly writeRefusal?: string | undefined;
-  /** Absent if no operation is failing, and before protocol version 5. */
+  /** Storage operations that are failing. Absent if there are none, and before protocol version 5. */
   readonly failing?: readonly FailingOperationJson[];
   readonly uptimeMs: number;
   readonly repositories: number;
@@ -307,7 +290,7 @@ export type NodeReport = {
   readonly disk?: DiskSpace | undefined;
   /** Absent if the node has no webhooks, and before protocol version 3. */
   readonly webhooks?: readonly WebhookStatusJson[];
-  /** Absent if none are late, and before protocol version 4. */
+  /** Event consumers that are lagging. Absent if there are none, and before protocol version 4. */
   readonly lateEvents?: readonly LateEventsJson[];
   /** Absent without TLS, in a brief report, and before protocol version 5. */
   readonly certificates?: readonly CertificateJson[];
@@ -323,7 +306,7 @@ export type NodeReport = {
   readonly unlisted?: readonly UnlistedJson[];
   /** Nodes that are waiting here for admission. Absent if there are none, and before protocol version 4. */
   readonly unadmitted?: readonly UnadmittedJson[];
-  /** Only for an untrusted node that inspects this node. */
+  /** Describes this node's trust domain. Sent only to an untrusted node that inspects this node. */
   readonly domainReport?: DomainReport;
 };
 
@@ -345,7 +328,7 @@ export type LagFrom = {
 /**
  * Requests anti-entropy checksums of the registers, by lane (hash bucket): see `nodes/storage/repair/lane-sums.ts`.
  */
-export type AuditQuestion =
+export type AuditQuery =
   /** The sums of all groups of lanes, unless the callee's total is `root`. With `isRoutine`, those from before a restart will do. */
   | { readonly kind: "groups"; readonly root: bigint; readonly isRoutine?: true }
   /** The sums of all lanes of these groups, in their order. */
@@ -415,10 +398,10 @@ export type PeerCalls = {
    * not know it. Used when a client asks for a reference that this node does not have.
    */
   readonly lookup: (repo: RepositoryName, reference: Reference, signal: AbortSignal) => Promise<readonly Uint8Array[]>;
-  readonly lastValues: (question: LastValuesQuestion, signal: AbortSignal) => Promise<LastValues>;
-  /** Since protocol 4, like `histories`. */
+  readonly lastValues: (question: LastValuesQuery, signal: AbortSignal) => Promise<LastValues>;
+  /** Returns which ops the callee's tag histories cover. Since protocol 4, like `histories`. */
   readonly historyCoverage: (signal: AbortSignal) => Promise<HistoryCoverage>;
-  readonly histories: (question: HistoriesQuestion, signal: AbortSignal) => Promise<HistoriesPage>;
+  readonly histories: (question: HistoriesQuery, signal: AbortSignal) => Promise<HistoriesPage>;
   /** A callee before protocol 5 ignores `lease`. */
   readonly describeImage: (
     repo: RepositoryName,
@@ -440,7 +423,7 @@ export type PeerCalls = {
   readonly depart: (request: DepartureRequest, signal: AbortSignal) => Promise<DepartureRefusal | undefined>;
   /** A brief report omits `lag` and `stateHash`, whose cost grows with the cluster. Before protocol 4 none is brief. */
   readonly report: (signal: AbortSignal, detail?: "brief") => Promise<NodeReport>;
-  readonly audit: (question: AuditQuestion, signal: AbortSignal) => Promise<AuditAnswer>;
+  readonly audit: (question: AuditQuery, signal: AbortSignal) => Promise<AuditAnswer>;
   /**
    * Returns the differences in one lane. The callee reads its whole state for this, so call it only when the sums of
    * the lane differ although both nodes hold the same ops. Registers that did not fit into `known` are returned too.
@@ -487,12 +470,12 @@ export type PeerCalls = {
   ) => AsyncIterable<Uint8Array>;
   /** Like a background `readBlob` of many blobs: see `cluster/transfer/batch/batch-stream.ts`. Since protocol 3. */
   readonly readBatch: (request: BatchRequest, signal: AbortSignal, via?: PooledRead) => AsyncIterable<Uint8Array>;
-  /** Since protocol version 3. */
+  /** Verifies one page of the callee's blobs. Since protocol version 3. */
   readonly checkStore: (request: StoreCheckRequest, signal: AbortSignal) => Promise<StoreCheckPage>;
   /** Returns the node that is to fetch a blob from its upstream: the first that was proposed. Since protocol 3. */
   readonly chooseFetcher: (digest: Digest, proposed: NodeId, signal: AbortSignal) => Promise<NodeId>;
   /** Relays a request to an upstream that the caller cannot reach. The callee never relays it on. Since protocol 4. */
-  readonly askUpstream: (question: RelayedQuestion, signal: AbortSignal) => Promise<UpstreamAnswer>;
+  readonly askUpstream: (question: RelayedQuery, signal: AbortSignal) => Promise<UpstreamResult>;
   /** Reserves the next slot of the bandwidth from the callee's region to `target`. Returns the ms until it begins. */
   readonly reserveBandwidth: (target: Region, signal: AbortSignal) => Promise<number>;
 };

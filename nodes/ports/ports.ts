@@ -25,7 +25,7 @@ export type Ports = {
   readonly disk: Disk;
   /** Where blobs are kept; `disk` by default. */
   readonly blobStore?: BlobStore;
-  /** Only for a remote `blobStore`. */
+  /** Set only with a remote `blobStore`. */
   readonly diskCache?: DiskCache | undefined;
   /** Lists the certificates in use; needed only with TLS. */
   readonly certificates?: (() => readonly CertificateJson[]) | undefined;
@@ -33,7 +33,7 @@ export type Ports = {
   readonly onBlobStoreFailed?: ((listener: () => void) => void) | undefined;
   /** Returns why clients reject the registry's certificate at this time; `undefined` while they do not. */
   readonly certificateProblem?: (() => string | undefined) | undefined;
-  /** Only under mutual TLS. */
+  /** Set only under mutual TLS. */
   readonly pki?: Pki | undefined;
   readonly kv: Kv;
   /** Called once the node knows its identity; every call carries `ownInfo()`, of which only the origin may change. */

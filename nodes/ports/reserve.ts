@@ -2,7 +2,7 @@
  * Disk space that is allocated in advance, so that a node can finish what it has begun when other programs have filled
  * the disk.
  */
-export type Reserve = {
+export type DiskReserve = {
   /**
    * Queries the file system's size and free space. The two functions below return cached values, at least this recent:
    * a synchronous call to a disk that hangs would stop the whole process. The disk monitor calls this every second.
@@ -12,10 +12,10 @@ export type Reserve = {
   readonly freeBytes: () => number;
   /** Size of the file system; 0 if it has none to report. */
   readonly totalBytes: () => number;
+  /** Bytes of the reserve that are currently allocated. */
   readonly heldBytes: () => number;
-  /** Whether the entire reserve is allocated. */
   readonly isFullyAllocated: () => boolean;
-  /** Frees the reserve, except for `partsKept`. The space can be written to when this resolves. */
+  /** Frees the reserve, except for `partsKept` of its parts. The space is writable when this resolves. */
   readonly release: (partsKept?: number) => Promise<void>;
   /**
    * Allocates the next missing part, of a few MiB, so that the disk is not busy with it for long.

@@ -17,5 +17,5 @@ export type Sendable = {
    * the moment; nothing was sent then. Otherwise resolves with whether every byte was sent; if not, or if the bytes
    * can't be read, the connection is ended.
    */
-  readonly sendTo?: (span: ByteSpan, outlet: SendTarget) => Promise<boolean | undefined> | undefined;
+  readonly sendTo?: (span: ByteSpan, target: SendTarget) => Promise<boolean | undefined> | undefined;
 };

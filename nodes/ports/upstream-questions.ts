@@ -5,18 +5,18 @@ import type { Digest } from "../../shared/oci/digest.ts";
 import type { Reference, RepositoryName, Tag } from "../../shared/oci/reference.ts";
 import type { UpstreamManifest } from "./upstreams.ts";
 
-/** `method` is that of the `Upstreams` port. */
-export type UpstreamQuestion =
+/** `method` names a method of the `Upstreams` port. `isFollowing` marks a follower's request, which is no pull. */
+export type UpstreamQuery =
   | { readonly method: "resolve" | "manifest"; readonly reference: Reference; readonly isFollowing?: boolean }
   | { readonly method: "tags" }
   | { readonly method: "catalog" }
   | { readonly method: "referrers"; readonly subject: Digest; readonly isFollowing?: boolean };
 
 /** `repo` includes the upstream's prefix; `catalog` uses only that. The callee only compares `url` with its policy. */
-export type RelayedQuestion = UpstreamQuestion & { readonly repo: RepositoryName; readonly url: string };
+export type RelayedQuery = UpstreamQuery & { readonly repo: RepositoryName; readonly url: string };
 
 /** Has the field for the request's method, or `failure`, or no field if the upstream answered "not found". */
-export type UpstreamAnswer = {
+export type UpstreamResult = {
   readonly digest?: Digest | undefined;
   readonly manifest?: UpstreamManifest | undefined;
   readonly tags?: readonly Tag[] | undefined;

@@ -6,7 +6,7 @@ import type { ByteSpan } from "../../shared/oci/byte-range.ts";
 import type { Digest } from "../../shared/oci/digest.ts";
 import type { Reference, RepositoryName, Tag } from "../../shared/oci/reference.ts";
 
-/** A repository at another registry. `url` is an origin. */
+/** A repository at another registry. `url` is the scheme, host and port; `remote` is the repository's name there. */
 export type UpstreamSource = {
   readonly url: string;
   readonly remote: RepositoryName;
@@ -19,7 +19,7 @@ export type UpstreamRoot = { readonly url: string; readonly project: string };
 
 export type ListedManifest = { readonly digest: Digest; readonly version: ListedVersion; readonly untagged?: boolean };
 
-/** Releases up to 0.3.0 report neither versions nor `manifests`. */
+/** The tags, manifests and referrers of a repository. Releases up to 0.3.0 omit versions and `manifests`. */
 export type UpstreamDigests = {
   readonly tags: readonly {
     readonly tag: Tag;

@@ -43,7 +43,8 @@ export function mayJoin({ own, other }: AdmissionFacts): boolean {
 
 /**
  * Decides about an untrusted node of a release without trust domains, which checks nothing itself and cannot be
- * admitted. `hasSharedHistory`: it holds part of this node's audit log, so it has been inside the domain.
+ * admitted. `give-way`: this node yields to the other's accounts. `hasSharedHistory`: it holds part of this node's
+ * audit log, so it has been inside the domain.
  */
 export function decideForLegacyNode(
   { own, other }: AdmissionFacts,

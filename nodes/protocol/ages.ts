@@ -31,10 +31,14 @@ export type Jump = {
   readonly atMs: number;
 };
 
-export type Reading = { readonly wallMs: number; readonly runningMs: number };
+export type ClockReading = { readonly wallMs: number; readonly runningMs: number };
 
 /** Returns the jumps on probation, oldest first, after the wall clock has gained `byMs`, which may be negative. */
-export function jumpsAfter(before: readonly Jump[], byMs: number, { wallMs, runningMs }: Reading): readonly Jump[] {
+export function jumpsAfter(
+  before: readonly Jump[],
+  byMs: number,
+  { wallMs, runningMs }: ClockReading,
+): readonly Jump[] {
   // The running time starts over if its row is damaged.
   const jumps = before
     .map((jump) => ({ ...jump, atMs: Math.min(jump.atMs, runningMs) }))
@@ -60,7 +64,7 @@ export class Ages {
   /** The jumps on probation, with the running time since each. */
   readonly #jumps: readonly (Jump & { readonly agoMs: number })[];
 
-  constructor({ wallMs, runningMs }: Reading, jumps: readonly Jump[]) {
+  constructor({ wallMs, runningMs }: ClockReading, jumps: readonly Jump[]) {
     this.nowMs = wallMs;
     this.#jumps = jumps
       .map((jump) => ({ ...jump, agoMs: runningMs - jump.atMs }))

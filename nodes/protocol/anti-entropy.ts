@@ -30,7 +30,7 @@ const AUDIT_OBSERVATIONS = 3;
 /** Comparisons with one peer while the differences keep changing; after that they are left to the next round. */
 export const AUDIT_RECHECKS_MAX = 12;
 
-/** Result of one comparison: the lanes whose sums differ, and what each side held at that moment. */
+/** Result of one comparison: the lanes whose checksums differ, and both nodes' version vectors at that moment. */
 export type Observation = {
   readonly ownHeld: VersionVector;
   readonly peerHeld: VersionVector;
@@ -62,7 +62,7 @@ export type AntiEntropyInput = { readonly nowMs: number } & (
       readonly kind: "woke";
       /** Peers that can be reached. */
       readonly peers: readonly PeerKey[];
-      /** Uniform in [0, 1). */
+      /** A random number in [0, 1), which selects the peer. */
       readonly chance: number;
     }
   | { readonly kind: "compared"; readonly peer: PeerKey; readonly observation: Observation }
@@ -71,7 +71,7 @@ export type AntiEntropyInput = { readonly nowMs: number } & (
 );
 
 export type AntiEntropyEffect =
-  /** Answered by `compared` or `failed`. */
+  /** Compare checksums with the peer. The result comes back as the input `compared` or `failed`. */
   | { readonly kind: "compare"; readonly peer: PeerKey }
   /** Merge what the peer has in these lanes, and raise the alarm. */
   | { readonly kind: "repair"; readonly peer: PeerKey; readonly lanes: readonly number[] }
@@ -131,16 +131,16 @@ export class AntiEntropyMachine implements Machine<AntiEntropyInput, AntiEntropy
     const comparisons = (last?.comparisons ?? 0) + 1;
     if (comparisons > AUDIT_RECHECKS_MAX) return this.#scheduleNextRound(nowMs);
 
-    const still = last === undefined ? [] : unchangedLanes(last.first, observation);
-    if (last === undefined || still.length === 0) {
+    const unchanged = last === undefined ? [] : unchangedLanes(last.first, observation);
+    if (last === undefined || unchanged.length === 0) {
       this.#suspicion = { peer, first: observation, observations: 1, comparisons };
       return [{ kind: "wake", atMs: nowMs + this.#recheckMs }];
     }
     const observations = last.observations + (unexplainedLanes(last.first, observation).length > 0 ? 1 : 0);
     if (observations >= AUDIT_OBSERVATIONS) {
-      return [{ kind: "repair", peer, lanes: still }, ...this.#scheduleNextRound(nowMs)];
+      return [{ kind: "repair", peer, lanes: unchanged }, ...this.#scheduleNextRound(nowMs)];
     }
-    const lanes = new Map([...last.first.lanes].filter(([lane]) => still.includes(lane)));
+    const lanes = new Map([...last.first.lanes].filter(([lane]) => unchanged.includes(lane)));
     this.#suspicion = { peer, first: { ...last.first, lanes }, observations, comparisons };
     return [{ kind: "wake", atMs: nowMs + this.#recheckMs }];
   }

@@ -52,7 +52,7 @@ export type Holder = {
   /** Size of the blob in bytes, as this holder announces it. */
   readonly size: number;
   readonly roundTripMs: number | undefined;
-  /** Measured on earlier transfers; `undefined` before the first. */
+  /** The holder's throughput in earlier transfers; `undefined` before the first. */
   readonly bytesPerMs: number | undefined;
 };
 

@@ -43,7 +43,7 @@ export type ClockWatchInput =
   /** The driver sends this every second. */
   | { readonly kind: "round"; readonly wallMs: number; readonly nowMs: number };
 
-/** Writes are refused from `refuse` until `take`. `aheadMs` is how far this clock is ahead of the median. */
+/** Writes are refused from `refuse` until `take` (accept again). `aheadMs` is this clock's lead over the median. */
 export type ClockWatchEffect =
   | { readonly kind: "warn"; readonly aheadMs: number }
   | { readonly kind: "refuse"; readonly why: "offset"; readonly aheadMs: number }
@@ -72,7 +72,7 @@ export class ClockWatch implements Machine<ClockWatchInput, ClockWatchEffect> {
   #isRefusing = false;
   #isWarned = false;
   /** Consecutive rounds that contradict the current decision. */
-  #rounds = 0;
+  #contraryRounds = 0;
 
   step(input: ClockWatchInput): readonly ClockWatchEffect[] {
     switch (input.kind) {
@@ -112,9 +112,9 @@ export class ClockWatch implements Machine<ClockWatchInput, ClockWatchEffect> {
     if (aheadMs === undefined) return [];
 
     const isWrong = Math.abs(aheadMs) > CLOCK_OFFSET_REFUSED_MS;
-    this.#rounds = isWrong === this.#isRefusing ? 0 : this.#rounds + 1;
-    if (this.#rounds >= CLOCK_ROUNDS) {
-      this.#rounds = 0;
+    this.#contraryRounds = isWrong === this.#isRefusing ? 0 : this.#contraryRounds + 1;
+    if (this.#contraryRounds >= CLOCK_ROUNDS) {
+      this.#contraryRounds = 0;
       this.#isRefusing = isWrong;
       return [isWrong ? { kind: "refuse", why: "offset", aheadMs } : { kind: "take" }];
     }
@@ -126,13 +126,13 @@ export class ClockWatch implements Machine<ClockWatchInput, ClockWatchEffect> {
 
   /** Returns how far this clock is ahead of the median; `undefined` when there are too few peers to compare with. */
   #aheadMs(wallMs: number, nowMs: number): number | undefined {
-    const present = this.#aheadOfOthers(wallMs, nowMs, SAMPLE_MS_MAX);
+    const recent = this.#aheadOfOthers(wallMs, nowMs, SAMPLE_MS_MAX);
     const others =
-      this.#isRefusing && present.length < PEERS_MIN
+      this.#isRefusing && recent.length < PEERS_MIN
         ? this.#aheadOfOthers(wallMs, nowMs, Number.POSITIVE_INFINITY)
             .toSorted((left, right) => right.atMs - left.atMs)
             .slice(0, PEERS_MIN)
-        : present;
+        : recent;
     return others.length < PEERS_MIN ? undefined : medianOf([0, ...others.map(({ aheadMs }) => aheadMs)]);
   }
 
@@ -141,8 +141,10 @@ export class ClockWatch implements Machine<ClockWatchInput, ClockWatchEffect> {
     const others: Comparison[] = [];
     for (const samples of this.#samples.values()) {
       // A sample that may be off by more than the warning threshold proves nothing.
-      const good = samples.filter(({ errorMs, atMs }) => errorMs <= CLOCK_OFFSET_WARNED_MS && nowMs - atMs <= ageMsMax);
-      const [best] = good.toSorted((left, right) => left.errorMs - right.errorMs);
+      const usable = samples.filter(
+        ({ errorMs, atMs }) => errorMs <= CLOCK_OFFSET_WARNED_MS && nowMs - atMs <= ageMsMax,
+      );
+      const [best] = usable.toSorted((left, right) => left.errorMs - right.errorMs);
       if (best !== undefined) others.push({ aheadMs: wallMs - nowMs - best.lead, atMs: best.atMs });
     }
     return others;

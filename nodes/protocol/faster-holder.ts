@@ -5,17 +5,17 @@ const UNMEASURED_BYTES_PER_MS = 20_000;
 /** A transfer switches from the local region to another only below this speed: it costs a second copy over the WAN. */
 const NEAR_BYTES_PER_MS_MIN = 1_000;
 /** The cost of a switch: handshakes, slow start and dropped bytes. */
-const SWITCH = { ms: 1_000, roundTrips: 10 };
+const SWITCH_COST = { ms: 1_000, roundTrips: 10 };
 const SPEEDUP_MIN = 2;
 
-type Measured = {
+type HolderStats = {
   readonly isNear: boolean;
   readonly roundTripMs: number | undefined;
   readonly bytesPerMs: number | undefined;
 };
 
 /** Returns the one of `others` that should deliver `bytesLeft` soonest, if that is much sooner than `current` will. */
-export function fasterHolder<Holder extends Measured>(
+export function fasterHolder<Holder extends HolderStats>(
   current: Holder,
   others: readonly Holder[],
   bytesLeft: number,
@@ -24,7 +24,7 @@ export function fasterHolder<Holder extends Measured>(
   const stayMs = bytesLeft / current.bytesPerMs;
   const mayLeaveRegion = !current.isNear || current.bytesPerMs < NEAR_BYTES_PER_MS_MIN;
   const expectedMs = ({ roundTripMs = 0, bytesPerMs = UNMEASURED_BYTES_PER_MS }: Holder): number =>
-    SWITCH.ms + SWITCH.roundTrips * roundTripMs + bytesLeft / bytesPerMs;
+    SWITCH_COST.ms + SWITCH_COST.roundTrips * roundTripMs + bytesLeft / bytesPerMs;
   return others
     .filter((other) => (other.isNear || mayLeaveRegion) && SPEEDUP_MIN * expectedMs(other) < stayMs)
     .toSorted((left, right) =>

@@ -1,4 +1,4 @@
-/** Where the policy places an image. Each of its tags matches one rule, and the image gets the maximum of them. */
+/** Computes where the policy places an image: the maximum over the rules of its tags. `Ring` is the hash ring. */
 import type { NodeId, Region } from "../../shared/cluster/identity.ts";
 import type { Digest } from "../../shared/oci/digest.ts";
 import type { RepositoryName, Tag } from "../../shared/oci/reference.ts";
@@ -15,6 +15,7 @@ export type PlacedImage = {
 
 export type ImageTargets = {
   readonly allowed: readonly Region[];
+  /** Regions that copy the image right after its push, instead of at the first pull. */
   readonly eager: readonly Region[];
   /** Regions that must have a copy. Dead ones count towards what is possible, so an outage does not lower it. */
   readonly minRegions: number;
@@ -40,8 +41,8 @@ export function targetsOf(policy: Policy, ring: Ring, image: PlacedImage): Image
 export function certainTargetsOf(policy: Policy, ring: Ring, image: UntaggedImage): BlobTargets {
   const each = possibleRules(policy, image.repo).map((rule) => targetsByRules(policy, ring, image, [rule]));
   const regions = ring.regions.filter((region) => each.every((targets) => targets.regions.includes(region)));
-  const fewest = (region: Region): number => Math.min(...each.map(({ copies }) => copies.get(region) ?? 0));
-  return { regions, copies: new Map(regions.map((region) => [region, fewest(region)])) };
+  const minCopies = (region: Region): number => Math.min(...each.map(({ copies }) => copies.get(region) ?? 0));
+  return { regions, copies: new Map(regions.map((region) => [region, minCopies(region)])) };
 }
 
 export function targetsByRules(
@@ -56,14 +57,14 @@ export function targetsByRules(
   const minRegions = Math.min(Math.max(requested, eager.length), allowed.length);
 
   const live = ring.regionsFor(image.repo).filter((region) => allowed.includes(region));
-  const fixed = live.filter(
+  const required = live.filter(
     (region) => eager.includes(region) || image.authors.some((author) => author.region === region),
   );
-  const regions = [...new Set([...fixed, ...live])].slice(0, Math.max(fixed.length, requested));
+  const regions = [...new Set([...required, ...live])].slice(0, Math.max(required.length, requested));
   return { allowed, eager, minRegions, copies: copiesByRegion(ring, image.repo, rules, allowed), regions };
 }
 
-/** If regions are fewer than `minRegions`, adds the missing copies round-robin. Dead nodes count, so none moves. */
+/** With fewer regions than `minRegions`, adds copies round-robin. Dead nodes count, so an outage moves no copy. */
 function copiesByRegion(
   ring: Ring,
   repo: RepositoryName,
@@ -106,8 +107,10 @@ type Holder = { readonly node: NodeId; readonly region: Region };
 /** Reports whether the holders of a blob are enough nodes of the region, in as many zones as they can be. */
 export function hasEnoughIn(ring: Ring, targets: ImageTargets, region: Region, holders: readonly Holder[]): boolean {
   const copies = targets.copies.get(region) ?? 0;
-  const here = holders.filter((holder) => holder.region === region);
-  return here.length >= copies && (copies < 2 || ring.zonesAmong(here) >= Math.min(copies, ring.zonesIn(region)));
+  const inRegion = holders.filter((holder) => holder.region === region);
+  return (
+    inRegion.length >= copies && (copies < 2 || ring.zonesAmong(inRegion) >= Math.min(copies, ring.zonesIn(region)))
+  );
 }
 
 /**

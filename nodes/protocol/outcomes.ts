@@ -19,7 +19,7 @@ import { CHECKED_OPERATIONS, type CheckedOperation } from "../../shared/cluster/
 export const TICK_MS = 1_000;
 /** Age at which an attempt starts a self-test. It starts another each time its age has doubled. */
 const OVERDUE_TICKS = 2;
-/** A self-test has stalled after this long without progress. Together with the above, well below 10 s. */
+/** A self-test has stalled after this long without progress. With `OVERDUE_TICKS`, detection takes under 10 s. */
 const STALLED_TICKS = 5;
 /** Minimum time from the start of a successful self-test to the next, which bounds their cost. */
 const PAUSE_TICKS = 2;
@@ -57,7 +57,7 @@ export type OutcomeEffect =
 export type OutcomeCounts = { readonly succeeded: number; readonly failed: number; readonly oldestPendingMs: number };
 
 class OperationState {
-  /** The oldest first. */
+  /** The calls in progress, oldest first. */
   readonly pending = new Set<StorageAttempt>();
   succeeded = 0;
   failed = 0;

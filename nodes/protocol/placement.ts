@@ -23,13 +23,13 @@ type Preference<Name> = (key: string) => readonly Name[];
 
 /** The members that store blobs: those with the role `full` that have not left. Dead ones are skipped until they return. */
 export class Ring {
-  /** Regions that have such a member, dead or alive, sorted by name. */
+  /** The regions that have a blob-storing member, dead or alive, sorted by name. */
   readonly regions: readonly Region[];
   /** Equal for two rings that give the same answers. */
   readonly fingerprint: string;
   /**
-   * False while a member of an older release would choose other replicas. Each node fetches only what it considers its
-   * own share, so two that disagree could each leave a copy to the other.
+   * Whether copies are spread over zones and extra nodes. False while a member of an older release would choose other
+   * replicas. Two nodes that disagree could each leave a copy to the other.
    */
   readonly isSpreading: boolean;
   readonly #zones: ReadonlyMap<NodeId, string>;
@@ -63,7 +63,7 @@ export class Ring {
     return this.#members.get(region)?.length ?? 0;
   }
 
-  /** Returns how many zones those nodes are in. */
+  /** Returns the number of zones among the region's blob-storing nodes. */
   zonesIn(region: Region): number {
     return this.zonesAmong(this.#members.get(region) ?? []);
   }
@@ -78,7 +78,7 @@ export class Ring {
     return this.allRegionsFor(repo).filter((region) => this.#liveRegions.has(region));
   }
 
-  /** Like `regionsFor`, with the dead ones. */
+  /** Like `regionsFor`, but includes regions without a live node. */
   allRegionsFor(repo: RepositoryName): readonly Region[] {
     this.#regionRing ??= ringOf(new Map(this.regions.map((region) => [region, 1])));
     return this.#regionRing(repo);
@@ -105,12 +105,12 @@ export class Ring {
 
 /** Work that one node does for the others. Each kind keeps the order that released nodes compute for it. */
 export type OwnerKey =
-  /** The first replica in a region, which has the bytes or needs them anyway. */
+  /** The owner is the blob's first replica in a region, which has the bytes or needs them anyway. */
   | { readonly kind: "digest"; readonly ring: Ring; readonly region: Region; readonly digest: Digest }
   | { readonly kind: "repository"; readonly ring: Ring; readonly repo: RepositoryName }
-  /** By rendezvous hashing, preferring nodes whose region received the push and so has the layers. */
+  /** The owner is chosen by rendezvous hashing, preferring the region that received the push and has the layers. */
   | { readonly kind: "scan"; readonly digest: Digest; readonly pushedIn: string }
-  /** The first by name. */
+  /** The owner is the first node by name. */
   | { readonly kind: "singleton" };
 
 /**

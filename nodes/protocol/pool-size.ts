@@ -10,7 +10,7 @@ import { upperMedianOf } from "../../shared/collections/median.ts";
 
 /** With two connections, a range that is slow on one can be retried on the other. */
 export const CONNECTIONS_MIN = 2;
-/** The median of these samples is used, because a retransmission makes one too low and the next too high. */
+/** How many throughput samples form the median: a retransmission makes one too low and the next too high. */
 const SAMPLES_KEPT = 5;
 /** Length of a trial, not counting handshakes and slow start. A large congestion window takes longer to grow. */
 const TRIAL_SAMPLES = { ordinary: 4, longFat: 16 };
@@ -22,6 +22,7 @@ const GAIN_MIN = 1.15;
 const UNCHANGED = { min: 0.8, max: 1.6 };
 /** If throughput falls by this factor, the pool resets: its connections would congest the link, and trials are slow. */
 const COLLAPSE_FACTOR = 12;
+/** Thresholds of a "long fat" link: one with a large bandwidth-delay product. */
 const LONG_FAT = { bytesPerMs: 2_000, bytesPerRoundTrip: 256 * 1024 };
 const TRIAL_BACKOFF = { firstMs: 15_000, maxMs: 300_000 };
 

@@ -33,7 +33,7 @@ export type ManifestFacts = {
   readonly parents: readonly Digest[];
   /** The manifests that it lists. */
   readonly children: readonly Digest[];
-  /** Includes its present tags, and those of parents that retention has deleted. */
+  /** The tags that the manifest has had, including present ones and those of parents that retention has deleted. */
   readonly formerTags: readonly Tag[];
   /** Whether a tag that retention must not touch points to it: immutable, or either side of a conflict. */
   readonly isProtected: boolean;
@@ -69,7 +69,7 @@ export const NO_PULLS: PullFacts = {
 };
 
 /** Combines several rules: the one with the longest `untagged`, and the longest `keepPulledFor`, or 0. */
-type Terms = { readonly rule: RetentionRule; readonly pulledForMs: number };
+type KeepTerms = { readonly rule: RetentionRule; readonly pulledForMs: number };
 
 export type Expired = {
   readonly rule: RetentionRule | ExpiringUpstream;
@@ -86,8 +86,8 @@ export type Expired = {
 
 export type RetentionDecision = {
   readonly expired: readonly Expired[];
-  /** For each manifest that no remaining tag reaches and that some rule will delete, since when. */
-  readonly unreachable: ReadonlyMap<Digest, Terms & { readonly sinceMs: number }>;
+  /** The manifests that no remaining tag reaches and that a rule will delete, with the time they became unreachable. */
+  readonly unreachable: ReadonlyMap<Digest, KeepTerms & { readonly sinceMs: number }>;
 };
 
 export function decideRetention(
@@ -110,7 +110,7 @@ export function decideRetention(
   const expired = expiredTags(policy, facts, ages).filter(
     (one) => stillExpired?.has(nameOf(one)) !== false && !namesOf(one).some((name) => isInUse(name, one.pulledForMs)),
   );
-  const unreachable = new Map<Digest, Terms & { readonly sinceMs: number }>();
+  const unreachable = new Map<Digest, KeepTerms & { readonly sinceMs: number }>();
   if (!mayDeleteManifests(policy.retention, facts.repo)) return { expired, unreachable };
 
   const expiring = new Set(expired.flatMap((one) => (one.kind === "tag" ? one.tag : [])));
@@ -210,20 +210,20 @@ export function leasedManifests(
 function ownTerms(
   { retention }: Policy,
   { repo, gaps }: RepositoryFacts,
-): (manifest: ManifestFacts) => readonly (Terms | undefined)[] {
+): (manifest: ManifestFacts) => readonly (KeepTerms | undefined)[] {
   const rules = retention.filter(({ match }) => match.matches(repo));
-  const termsOf = (tag?: Tag): Terms | undefined => {
+  const termsOf = (tag?: Tag): KeepTerms | undefined => {
     const rule = firstMatch(rules, repo, tag);
     return rule === undefined ? undefined : { rule, pulledForMs: rule.pulledForMs ?? 0 };
   };
-  const ofGaps = gaps.tags.length === 0 ? [] : [gaps.tags.map(termsOf).reduce(longer)];
+  const gapTerms = gaps.tags.length === 0 ? [] : [gaps.tags.map(termsOf).reduce(longer)];
   return ({ formerTags, parents, firstPushMs }) => [
     ...(formerTags.length + parents.length === 0 ? [termsOf()] : formerTags.map(termsOf)),
-    ...(firstPushMs <= gaps.untilMs ? ofGaps : []),
+    ...(firstPushMs <= gaps.untilMs ? gapTerms : []),
   ];
 }
 
-function longer(left: Terms | undefined, right: Terms | undefined): Terms | undefined {
+function longer(left: KeepTerms | undefined, right: KeepTerms | undefined): KeepTerms | undefined {
   if (left?.rule.untaggedMs === undefined || right?.rule.untaggedMs === undefined) return undefined;
   const { rule } = right.rule.untaggedMs > left.rule.untaggedMs ? right : left;
   return { rule, pulledForMs: Math.max(left.pulledForMs, right.pulledForMs) };

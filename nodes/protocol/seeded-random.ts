@@ -7,7 +7,6 @@ import { invariant } from "../../shared/invariant.ts";
 export class SeededRandom {
   #state: number;
 
-  /** `seed` is 32 bits. */
   constructor(seed: number) {
     this.#state = seed | 0;
   }

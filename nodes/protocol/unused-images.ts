@@ -38,7 +38,7 @@ export function withFollowedPinned({ manifests }: CacheFacts, from: UpstreamRepo
   return { manifests: new Map(pinned) };
 }
 
-/** `nextMs` is the first time at which the same facts may let more expire; infinite if there is none. */
+/** Returns what has expired, and `nextMs`: the earliest time at which more may expire, or infinity. */
 export function decideUnused(
   rule: ExpiringUpstream,
   { manifests }: CacheFacts,

@@ -1,4 +1,4 @@
-/** Both sides of gRPC, client and server, for the services of the .proto files. */
+/** Creates the gRPC client and server for calls between nodes. */
 
 import { loadProto } from "../codec/load-proto.ts";
 import type { NodeInfo, Peers } from "../ports/peers.ts";

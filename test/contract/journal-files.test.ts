@@ -6,7 +6,7 @@ import { Prng } from "../../cluster-sim/prng.ts";
 import { World } from "../../cluster-sim/world.ts";
 import { FileJournal } from "../../nodes/platform/journal/file-journal.ts";
 import { readRecords } from "../../nodes/storage/kv/journal-reader.ts";
-import { encodeRecord, encodeStart, FIRST_LINK } from "../../nodes/storage/kv/journal-record.ts";
+import { encodeRecord, encodeStart, FIRST_HASH } from "../../nodes/storage/kv/journal-record.ts";
 import { DiskFullError } from "../../shared/disk-errors.ts";
 import { needs } from "../support/runner/requirements.ts";
 import { temporaryFolder } from "../support/temporary-folder.ts";
@@ -93,7 +93,7 @@ test("the journal's files are closed when a reader stops early", needs("linux"),
   const file = await files.open("segment");
   const start = {
     kind: "start",
-    previous: FIRST_LINK,
+    previous: FIRST_HASH,
     payload: encodeStart({ id: new Uint8Array(16), next: 1 }),
   } as const;
   await file.append(encodeRecord(start, new Uint8Array(16)));

@@ -1,6 +1,6 @@
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import type { NodeInfo, PeerCalls, PeerLink, PeerService, SubscriberFrame } from "../../nodes/ports/peers.ts";
-import type { UpstreamAnswer, UpstreamQuestion } from "../../nodes/ports/upstream-questions.ts";
+import type { UpstreamQuery, UpstreamResult } from "../../nodes/ports/upstream-questions.ts";
 import { parseClusterId, parseNodeId, parseOrigin } from "../../shared/cluster/identity.ts";
 import { digestOfMembers } from "../../shared/cluster/member-updates.ts";
 import { OriginInUseError, type PeerError } from "../../shared/cluster/peer-error.ts";
@@ -167,7 +167,7 @@ export function peersContract(name: string, makePair: () => Promise<PeersUnderTe
 
     test("carries questions for an upstream, and each kind of answer", async () => {
       const [target, tag] = [{ repo: REPO, url: "https://upstream.test/hub" }, parseTag("v1")];
-      const exchanges: readonly (readonly [UpstreamQuestion, UpstreamAnswer])[] = [
+      const exchanges: readonly (readonly [UpstreamQuery, UpstreamResult])[] = [
         [{ method: "resolve", reference: { kind: "tag", tag } }, { digest: LAYER }],
         [
           { method: "manifest", reference: { kind: "digest", digest: LAYER } },

@@ -2,7 +2,7 @@ import { decodeChange } from "../../../shared/crdt/change.ts";
 import { unreachable } from "../../../shared/invariant.ts";
 import { ANTI_ENTROPY_PERIOD_MS, ANTI_ENTROPY_SCAN_PAUSE_MS, ANTI_ENTROPY_TIMEOUT_MS } from "../../../shared/limits.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
-import type { AuditAnswer, AuditQuestion, LaneFrame } from "../../ports/peers.ts";
+import type { AuditAnswer, AuditQuery, LaneFrame } from "../../ports/peers.ts";
 import type { Ports } from "../../ports/ports.ts";
 import {
   type AntiEntropyEffect,
@@ -105,7 +105,7 @@ export class AntiEntropy {
   };
 
   /** Answers `PeerCalls.audit`. If the checksums are not ready, starts computing them and says so. */
-  answer(question: AuditQuestion): AuditAnswer {
+  answer(question: AuditQuery): AuditAnswer {
     const sums = this.#state.sums();
     const needsOwn = question.kind === "groups" && question.isRoutine !== true;
     if (sums === undefined || (needsOwn && this.#lastComputation?.isResumed === true)) {

@@ -14,7 +14,7 @@ import {
 } from "../../../shared/limits.ts";
 import type { DiskSpace } from "../../ports/peers.ts";
 import type { Ports } from "../../ports/ports.ts";
-import type { Reserve } from "../../ports/reserve.ts";
+import type { DiskReserve } from "../../ports/reserve.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import { Notifier } from "../runtime/notifier.ts";
 import type { Progress, Workers } from "../runtime/worker.ts";
@@ -25,7 +25,7 @@ export const RESERVE_START_MS = 10_000;
 const SPACE_FOR_DELETES_BYTES = 2 * COMMIT_SPACE_BYTES;
 
 export type WatchDiskDeps = Pick<Ports, "clock" | "telemetry"> & {
-  readonly reserve: Reserve;
+  readonly reserve: DiskReserve;
   readonly metadata: Pick<Metadata, "writeGate" | "fence" | "fenceReason">;
   readonly workers: Workers;
 };

@@ -2,7 +2,7 @@ import { NO_LABELS } from "../../../shared/api/metrics.ts";
 import { formatSize } from "../../../shared/format.ts";
 import { UPLOAD_FREE_BYTES_MIN } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
-import type { Reserve } from "../../ports/reserve.ts";
+import type { DiskReserve } from "../../ports/reserve.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import type { SizedBlob } from "../../storage/images/repository-graph.ts";
 import { diskFull } from "../../storage/writer/disk-full.ts";
@@ -10,7 +10,7 @@ import { diskFull } from "../../storage/writer/disk-full.ts";
 /** Copies for the policy stop well before pushes and pulls are refused. */
 export const COPY_FREE_BYTES_MIN = 2 * UPLOAD_FREE_BYTES_MIN;
 
-export type DiskBudgetDeps = { readonly reserve: Pick<Reserve, "freeBytes">; readonly telemetry: Telemetry };
+export type DiskBudgetDeps = { readonly reserve: Pick<DiskReserve, "freeBytes">; readonly telemetry: Telemetry };
 
 /** Admits copies while they leave enough free disk space, and reports when copying is paused. */
 export class DiskBudget {

@@ -13,7 +13,7 @@ import { isNever } from "../../../shared/policy/evaluate.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
 import type { UpstreamRepository } from "../../../shared/policy/sections/upstreams.ts";
 import type { Timers } from "../../ports/timers.ts";
-import type { UpstreamAnswer, UpstreamQuestion } from "../../ports/upstream-questions.ts";
+import type { UpstreamQuery, UpstreamResult } from "../../ports/upstream-questions.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import { askPeer, type PeerCall } from "../membership/ask-members.ts";
 import type { PeerDirectory, ReachablePeer } from "../membership/peer-directory.ts";
@@ -29,8 +29,8 @@ export type PeerRoutesDeps = {
   readonly timers: Timers;
 };
 
-type Call = { readonly from: UpstreamRepository; readonly question: UpstreamQuestion };
-type Relayed = { readonly node: NodeId; readonly answer: UpstreamAnswer };
+type Call = { readonly from: UpstreamRepository; readonly question: UpstreamQuery };
+type Relayed = { readonly node: NodeId; readonly answer: UpstreamResult };
 
 export class PeerRoutes {
   readonly #deps: PeerRoutesDeps;
@@ -47,7 +47,7 @@ export class PeerRoutes {
   }
 
   /** `direct` is this node's own call. Its failure is the answer if no peer reaches the upstream either. */
-  async ask(call: Call, direct: Promise<UpstreamAnswer>, signal: AbortSignal): Promise<UpstreamAnswer> {
+  async ask(call: Call, direct: Promise<UpstreamResult>, signal: AbortSignal): Promise<UpstreamResult> {
     const { url } = call.from.rule;
     const isRelayed = this.#relays.has(url);
     const [ownEnded, answered] = [new AbortController(), new AbortController()];
@@ -59,7 +59,7 @@ export class PeerRoutes {
       ownEnded.abort();
       return answer;
     });
-    const throughPeers = async (): Promise<UpstreamAnswer> => {
+    const throughPeers = async (): Promise<UpstreamResult> => {
       if (!isRelayed) await pause(this.#deps.timers, HEDGE_DELAY_MS, AbortSignal.any([limit, ownEnded.signal]));
       const relayed = isReached ? undefined : await this.#askPeers(call, limit);
       if (relayed === undefined || isReached) return await own;
@@ -79,7 +79,7 @@ export class PeerRoutes {
   /** Returns the first answer that comes from the upstream. */
   async #askPeers({ from, question }: Call, signal: AbortSignal): Promise<Relayed | undefined> {
     const relayed = { ...question, repo: from.repo, url: from.rule.url };
-    const ask: PeerCall<UpstreamAnswer> = async (link, limit) => await link.askUpstream(relayed, limit);
+    const ask: PeerCall<UpstreamResult> = async (link, limit) => await link.askUpstream(relayed, limit);
     const first = Promise.withResolvers<Relayed>();
     const calls: Promise<undefined>[] = [];
     const askOne = async (peer: ReachablePeer): Promise<undefined> => {
@@ -109,6 +109,6 @@ export class PeerRoutes {
   }
 }
 
-function hasReachedUpstream({ failure }: UpstreamAnswer): boolean {
+function hasReachedUpstream({ failure }: UpstreamResult): boolean {
   return failure?.kind !== "unreachable";
 }

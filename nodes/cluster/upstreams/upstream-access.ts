@@ -24,7 +24,7 @@ import {
   upstreamOf,
 } from "../../../shared/policy/sections/upstreams.ts";
 import type { Ports } from "../../ports/ports.ts";
-import type { RelayedQuestion, UpstreamAnswer, UpstreamQuestion } from "../../ports/upstream-questions.ts";
+import type { RelayedQuery, UpstreamQuery, UpstreamResult } from "../../ports/upstream-questions.ts";
 import type {
   UpstreamBlobRead,
   UpstreamDigests,
@@ -52,7 +52,7 @@ const CATALOG = parseRepositoryName("catalog");
 type Deps = Pick<Ports, "upstreams" | "clock" | "telemetry"> & PeerRoutesDeps & { readonly isRescue: boolean };
 
 type RequestedRepository = UpstreamRepository & Pick<UpstreamSource, "isFollowing">;
-type OwnQuestion = UpstreamQuestion & { readonly onProgress?: (() => void) | undefined };
+type OwnQuestion = UpstreamQuery & { readonly onProgress?: (() => void) | undefined };
 type Request = Pick<UpstreamCall, "method" | "item">;
 
 /**
@@ -164,7 +164,7 @@ export class UpstreamAccess {
   }
 
   /** Asks the upstream for a peer in `region`, by this node's own route, policy and credentials. */
-  async answerPeer(region: Region, question: RelayedQuestion, signal: AbortSignal): Promise<UpstreamAnswer> {
+  async answerPeer(region: Region, question: RelayedQuery, signal: AbortSignal): Promise<UpstreamResult> {
     const from = this.#expectAllowed(question, question, region);
     if (from.rule.url === question.url) return await this.#askDirectly(from, question, signal);
     const message = `the policy of this node has another upstream for ${from.repo}`;
@@ -235,7 +235,7 @@ export class UpstreamAccess {
     );
   }
 
-  async #ask(asked: UpstreamRepository, own: OwnQuestion, signal: AbortSignal): Promise<UpstreamAnswer> {
+  async #ask(asked: UpstreamRepository, own: OwnQuestion, signal: AbortSignal): Promise<UpstreamResult> {
     const { onProgress: _notForPeers, ...question } = own;
     const from = this.#expectAllowed(asked, question);
     const answer = await this.routes.ask({ from, question }, this.#askDirectly(from, own, signal), signal);
@@ -243,7 +243,7 @@ export class UpstreamAccess {
     return answer;
   }
 
-  async #askDirectly(from: UpstreamRepository, question: OwnQuestion, signal: AbortSignal): Promise<UpstreamAnswer> {
+  async #askDirectly(from: UpstreamRepository, question: OwnQuestion, signal: AbortSignal): Promise<UpstreamResult> {
     const request = { method: question.method, item: itemOf(question) };
     try {
       const isMetered = question.method === "manifest" && question.isFollowing === true;
@@ -355,7 +355,7 @@ function purposeOf({ isFollowing }: RequestedRepository): { readonly isFollowing
   return isFollowing === true ? { isFollowing } : {};
 }
 
-function itemOf(question: UpstreamQuestion): string {
+function itemOf(question: UpstreamQuery): string {
   if (question.method === "tags" || question.method === "catalog") return "";
   if (question.method === "referrers") return question.subject;
   return question.reference.kind === "tag" ? question.reference.tag : question.reference.digest;
@@ -366,7 +366,7 @@ async function callPort(
   source: UpstreamSource & UpstreamRoot,
   question: OwnQuestion,
   signal: AbortSignal,
-): Promise<UpstreamAnswer> {
+): Promise<UpstreamResult> {
   switch (question.method) {
     case "resolve":
       return {

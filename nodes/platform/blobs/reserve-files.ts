@@ -9,7 +9,7 @@ import { type FileHandle, open, readdir, rename, rm, stat, statfs } from "node:f
 import { join } from "node:path";
 
 import { FREE_FILES_MIN, RESERVE_BYTES, RESERVE_PARTS } from "../../../shared/limits.ts";
-import type { Reserve } from "../../ports/reserve.ts";
+import type { DiskReserve } from "../../ports/reserve.ts";
 import { makeDirectory, PRIVATE_FILE, syncDirectory } from "../files/directories.ts";
 import { withDiskErrors } from "../files/disk-failure.ts";
 
@@ -18,7 +18,7 @@ const WRITE_BYTES = 1024 * 1024;
 const DIRECTORY = "reserve";
 const TEMPORARY_NAME = "new";
 
-export class ReserveFiles implements Reserve {
+export class ReserveFiles implements DiskReserve {
   readonly #root: string;
   readonly #directory: string;
   readonly #held: Set<string>;

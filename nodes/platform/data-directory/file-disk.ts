@@ -6,7 +6,7 @@ import { invariant } from "../../../shared/invariant.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { StoredBlob } from "../../ports/blob-store.ts";
 import type { Disk } from "../../ports/disk.ts";
-import type { Reserve } from "../../ports/reserve.ts";
+import type { DiskReserve } from "../../ports/reserve.ts";
 import type { StagedEntry, Staging, StagingName } from "../../ports/staging.ts";
 import { BlobDirectories, isStagingName } from "../blobs/blob-directories.ts";
 import { BufferPool } from "../blobs/buffer-pool.ts";
@@ -23,7 +23,7 @@ import { codeOf, unlessMissing } from "../system/system-error.ts";
 
 export class FileDisk implements Disk {
   readonly isRemote = false;
-  readonly reserve: Reserve;
+  readonly reserve: DiskReserve;
   readonly #directories: BlobDirectories;
   readonly #pool = new BufferPool();
   readonly #slots = new SlotPool();
@@ -32,13 +32,13 @@ export class FileDisk implements Disk {
   /** Open staging files. Each has one writer, because a writer tracks the file's size in memory. */
   readonly #openNames = new Set<StagingName>();
 
-  private constructor(directories: BlobDirectories, reserve: Reserve) {
+  private constructor(directories: BlobDirectories, reserve: DiskReserve) {
     this.#directories = directories;
     this.reserve = reserve;
   }
 
   /** Creates what is missing below `root`. The caller holds the lock of the data directory. */
-  static async open(root: string, reserve?: Reserve): Promise<FileDisk> {
+  static async open(root: string, reserve?: DiskReserve): Promise<FileDisk> {
     return new FileDisk(await BlobDirectories.open(root), reserve ?? (await ReserveFiles.open(root)));
   }
 

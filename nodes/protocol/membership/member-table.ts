@@ -1,7 +1,8 @@
 /**
  * The table of all other nodes, with the latest membership update ("news") of each. Of two updates about one node, the
- * higher incarnation wins, and within one incarnation the worse standing. Only the node itself raises its incarnation,
- * so two nodes that have received the same updates hold the same table, in whatever order they arrived.
+ * higher incarnation wins, and within one incarnation the worse *standing* (alive, suspect, dead or left). Only the
+ * node itself raises its incarnation, so two nodes that have received the same updates hold the same table, in whatever
+ * order they arrived.
  *
  * In a cluster of three regions or more, a node is declared dead only when accusers from two regions agree. So nodes in
  * a partitioned region cannot declare the rest of the cluster dead: it stays suspect to them, and they replace nobody.
@@ -33,6 +34,7 @@ export type MemberEntry = {
   incarnation: number;
   standing: MemberStanding;
   accusers: readonly NodeId[];
+  /** Counts evictions and readmissions, so the node is evicted while it is odd. */
   evictions: number;
   /** When the status last changed. */
   sinceMs: number;
@@ -214,9 +216,7 @@ export class MemberTable {
     for (const entry of this.#suspects) entry.suspectedAtMs += byMs;
   }
 
-  /**
-   * Reports whether another accuser makes a difference: the timeout can still shrink, or it comes from another region.
-   */
+  /** Reports whether another accuser matters: it shortens the timeout, or comes from another region. */
   #isUseful({ accusers }: MemberEntry, accuser: NodeId): boolean {
     if (accusers.length <= CONFIRMATIONS) return true;
     if (accusers.length >= MEMBER_ACCUSERS_MAX) return false;

@@ -17,6 +17,7 @@ export type SwimSelf = {
   readonly description: MemberDescription;
   readonly incarnation: number;
   readonly reservedUpto: number;
+  /** Counts evictions and readmissions, so the node is evicted while it is odd. */
   readonly evictions: number;
   /** Whether an earlier process has left the cluster. */
   readonly hasLeft?: boolean;
@@ -34,8 +35,8 @@ export class OwnStatus {
   #description: MemberDescription;
   #incarnation: number;
   #reservedUpto: number;
-  /** Incarnation that this node takes as soon as it is reserved. */
-  #wanted = 0;
+  /** The incarnation that this node will use as soon as it is durably reserved. */
+  #nextIncarnation = 0;
   #evictions: number;
   #hasLeft: boolean;
   #duplicateAtMs = Number.NEGATIVE_INFINITY;
@@ -99,7 +100,7 @@ export class OwnStatus {
     const isOther = description !== undefined && (description.origin !== origin || description.nonce !== nonce);
     if (incarnation === this.#incarnation && !isOther) return effects;
     // The refutation is still waiting for the store, and others repeat the old news meanwhile.
-    if (incarnation < this.#wanted && this.#wanted > this.#reservedUpto) return effects;
+    if (incarnation < this.#nextIncarnation && this.#nextIncarnation > this.#reservedUpto) return effects;
     // The news comes from before a restart, or from another node with this name. Two such nodes would outbid each other
     // for ever, as fast as the network is, so the second time within a period is only reported.
     const withConflict: OwnEffects =
@@ -112,8 +113,8 @@ export class OwnStatus {
 
   onReserved(upto: number): OwnEffects {
     this.#reservedUpto = Math.max(this.#reservedUpto, upto);
-    const isDue = this.#wanted > this.#incarnation && this.#wanted <= this.#reservedUpto;
-    return isDue ? this.#raiseIncarnation(this.#wanted) : [];
+    const isDue = this.#nextIncarnation > this.#incarnation && this.#nextIncarnation <= this.#reservedUpto;
+    return isDue ? this.#raiseIncarnation(this.#nextIncarnation) : [];
   }
 
   #onEvictionCount(evictions: number): OwnEffects {
@@ -125,9 +126,9 @@ export class OwnStatus {
   }
 
   #raiseIncarnation(incarnation: number): OwnEffects {
-    this.#wanted = Math.max(this.#wanted, incarnation);
+    this.#nextIncarnation = Math.max(this.#nextIncarnation, incarnation);
     if (incarnation > this.#reservedUpto) {
-      return [{ kind: "reserve", upto: this.#wanted + INCARNATIONS_RESERVED }];
+      return [{ kind: "reserve", upto: this.#nextIncarnation + INCARNATIONS_RESERVED }];
     }
     this.#incarnation = incarnation;
     return [{ kind: "changed", node: this.node, from: undefined }];

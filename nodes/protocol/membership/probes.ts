@@ -13,8 +13,8 @@ import type { SwimEffect } from "./swim-io.ts";
 
 /** Weight of a new round trip. Source: RFC 6298, alpha. */
 const SMOOTHING = 1 / 8;
-/** Share of the remaining time that a helper has, so that its answer arrives before the result. */
-const HELPER_SHARE = 0.6;
+/** Fraction of the probe's remaining time that a helper gets, so that its reply arrives before the deadline. */
+const HELPER_TIME_FRACTION = 0.6;
 
 type Probe = {
   readonly number: number;
@@ -32,7 +32,7 @@ export type ProbeResult = {
   readonly silent: readonly NodeId[];
 };
 
-const NOTHING: ProbeResult = { effects: [], silent: [] };
+const NO_RESULT: ProbeResult = { effects: [], silent: [] };
 
 export class Probes {
   readonly #table: MemberTable;
@@ -41,7 +41,7 @@ export class Probes {
   readonly #region: Region;
   readonly #running = new Map<number, Probe>();
   readonly #roundTrips = new Map<NodeId, number>();
-  #last = 0;
+  #lastNumber = 0;
 
   constructor(table: MemberTable, health: LocalHealth, random: SeededRandom, region: Region) {
     this.#table = table;
@@ -69,10 +69,10 @@ export class Probes {
    */
   begin({ node, description }: MemberEntry, news: readonly MemberUpdate[], nowMs: number): SwimEffect {
     for (const { number, target } of this.#running.values()) if (target === node) this.#running.delete(number);
-    this.#last += 1;
+    this.#lastNumber += 1;
     const timeoutMs = this.#health.scale(PROBE_PERIOD_MS);
-    this.#running.set(this.#last, {
-      number: this.#last,
+    this.#running.set(this.#lastNumber, {
+      number: this.#lastNumber,
       target: node,
       directUntilMs: nowMs + this.#health.scale(probeTimeoutMs(this.#roundTrips.get(node))),
       endMs: nowMs + timeoutMs,
@@ -80,7 +80,7 @@ export class Probes {
       helperReplies: 0,
     });
     const address = description.advertise.peer;
-    return { kind: "probe", probeNumber: this.#last, target: node, address, timeoutMs, news };
+    return { kind: "probe", probeNumber: this.#lastNumber, target: node, address, timeoutMs, news };
   }
 
   onAnswered(number: number, roundTripMs: number): void {
@@ -93,14 +93,14 @@ export class Probes {
 
   onFailed(number: number, nowMs: number): ProbeResult {
     const probe = this.#running.get(number);
-    if (probe === undefined) return NOTHING;
+    if (probe === undefined) return NO_RESULT;
     const effects = probe.helpersAsked === undefined ? this.#askHelpers(probe, nowMs) : [];
     return { effects, silent: this.#failIfAllReplied(probe) };
   }
 
   onHelperReply(number: number, isReached: boolean): ProbeResult {
     const probe = this.#running.get(number);
-    if (probe === undefined) return NOTHING;
+    if (probe === undefined) return NO_RESULT;
     probe.helperReplies += 1;
     if (isReached) this.#succeed(probe);
     return { effects: [], silent: isReached ? [] : this.#failIfAllReplied(probe) };
@@ -137,7 +137,7 @@ export class Probes {
   }
 
   #failIfAllReplied(probe: Probe): readonly NodeId[] {
-    // By then the target has had time for three of its usual round trips.
+    // When all helpers have replied, the target has had three of its usual round trips to respond.
     return probe.helperReplies === probe.helpersAsked ? [this.#fail(probe)] : [];
   }
 
@@ -151,7 +151,7 @@ export class Probes {
   #askHelpers(probe: Probe, nowMs: number): readonly SwimEffect[] {
     const helpers = this.#drawHelpers(probe.target);
     probe.helpersAsked = helpers.length;
-    const withinMs = Math.max(1, Math.round((probe.endMs - nowMs) * HELPER_SHARE));
+    const withinMs = Math.max(1, Math.round((probe.endMs - nowMs) * HELPER_TIME_FRACTION));
     const { number: probeNumber, target } = probe;
     return helpers.map((helper) => ({ kind: "help", probeNumber, helper, target, withinMs }));
   }

@@ -29,16 +29,14 @@ const COMPARE_PERIOD_MS = 30_000;
 const PROBE_TIMEOUT_MS_MIN = 200;
 const PROBE_TIMEOUT_MS_MAX = 1_200;
 const SUSPICION_PERIODS = 4;
-const SUSPICION_STRETCH = 6;
+const SUSPICION_MAX_FACTOR = 6;
 /** Timeout for a suspect whose host is up: it may pause for 16 s, and its refutation must then reach every node. */
 export const STALL_MS = 24_000;
-/**
- * Time between two TCP probes. Most suspicions are refuted before the first; some may get lost, but one answer is enough.
- */
+/** Interval of TCP probes. Most suspicions are refuted before the first, and one successful probe is enough. */
 export const TCP_PROBE_PERIOD_MS = 1_000;
 /** Number of accusers besides the first at which the timeout is shortest. */
 export const CONFIRMATIONS = SUSPICION_PERIODS - 2;
-const TRANSMISSIONS = 4;
+const RETRANSMIT_FACTOR = 4;
 /** Cluster size above which nodes compare their member lists less often. */
 const COMPARE_MEMBERS = 32;
 export const HEALTH_MAX = 8;
@@ -57,14 +55,14 @@ export function suspicionMs(members: number, accusers: number): number {
   const shortest = SUSPICION_PERIODS * Math.max(1, Math.log10(members)) * PROBE_PERIOD_MS;
   // There are too few others to confirm the suspicion, so nobody waits for them.
   if (members - 2 < CONFIRMATIONS) return shortest;
-  const longest = shortest * SUSPICION_STRETCH;
-  const share = Math.log(accusers) / Math.log(CONFIRMATIONS + 1);
-  return Math.max(shortest, longest - (longest - shortest) * share);
+  const longest = shortest * SUSPICION_MAX_FACTOR;
+  const progress = Math.log(accusers) / Math.log(CONFIRMATIONS + 1);
+  return Math.max(shortest, longest - (longest - shortest) * progress);
 }
 
 /** Returns how many messages carry one rumour. */
 export function transmissionsOf(members: number): number {
-  return TRANSMISSIONS * Math.ceil(Math.log10(members + 1));
+  return RETRANSMIT_FACTOR * Math.ceil(Math.log10(members + 1));
 }
 
 export function comparePeriodMs(members: number): number {

@@ -1,4 +1,4 @@
-/** Inputs and effects of the machine in `swim.ts`. */
+/** Inputs and effects of the SWIM membership state machine. `news` are membership updates, and `by` their sender. */
 import type { NodeId, Origin } from "../../../shared/cluster/identity.ts";
 import type { MemberDescription, MemberStatus, MemberUpdate } from "../../../shared/cluster/member.ts";
 
@@ -79,9 +79,7 @@ export type SwimEffect =
       readonly target: NodeId;
       readonly withinMs: number;
     }
-  /**
-   * Find out whether the target's host accepts connections, whatever its process does; `opened` follows when it does.
-   */
+  /** Check whether the target's host accepts TCP connections. The input `opened` follows if it does. */
   | { readonly kind: "tcpProbe"; readonly target: NodeId }
   | { readonly kind: "reply"; readonly callNumber: number; readonly news: readonly MemberUpdate[] }
   /** Send membership updates. No input follows. */

@@ -63,7 +63,7 @@ export class Swim implements Machine<SwimInput, SwimEffect> {
   readonly #health = new LocalHealth();
   readonly #random: SeededRandom;
   #hasCompared = false;
-  #order: NodeId[] = [];
+  #probeOrder: NodeId[] = [];
   #nextProbeMs: number;
   #nextCompareMs: number;
   #wakeAtMs: number | undefined;
@@ -107,16 +107,12 @@ export class Swim implements Machine<SwimInput, SwimEffect> {
     return entry === undefined ? undefined : newsOf(entry, true);
   }
 
-  /**
-   * Returns a 16-byte hash of the member list. Nodes that have left don't count, because only one of the two may
-   * remember them.
-   */
+  /** Returns a 16-byte hash of the member list, without nodes that have left, which a peer may have forgotten. */
   digest(): Uint8Array {
     this.#digest ??= digestOfMembers(this.fullState().filter((news) => statusOf(news) !== "left"));
     return this.#digest;
   }
 
-  /** Lifeguard's local health score, from 0 (healthy) to 8. */
   get healthScore(): number {
     return this.#health.score;
   }
@@ -206,14 +202,14 @@ export class Swim implements Machine<SwimInput, SwimEffect> {
     this.#nextProbeMs = nowMs + this.#health.scale(PROBE_PERIOD_MS);
     if (this.#own.hasLeft) return;
     for (let rounds = 0; rounds < 2; rounds += 1) {
-      while (this.#order.length > 0) {
-        const node = this.#order.pop();
+      while (this.#probeOrder.length > 0) {
+        const node = this.#probeOrder.pop();
         const entry = node === undefined ? undefined : this.#table.get(node);
         if (entry === undefined || !isLiveMember(entry) || this.#probes.isRunning(entry.node)) continue;
         return this.#probe(entry, nowMs);
       }
       const live = this.#table.all().filter((entry) => isLiveMember(entry));
-      this.#order = [...this.#random.shuffled(live.map(({ node }) => node))];
+      this.#probeOrder = [...this.#random.shuffled(live.map(({ node }) => node))];
     }
   }
 
@@ -281,9 +277,9 @@ export class Swim implements Machine<SwimInput, SwimEffect> {
   }
 
   /** Sends `by` each refutation that it has missed, as its stale accusations show. */
-  #sendRefutations(by: NodeId, heard: readonly MemberUpdate[]): void {
+  #sendRefutations(by: NodeId, received: readonly MemberUpdate[]): void {
     const refuted: MemberUpdate[] = [];
-    for (const { node, incarnation, standing } of heard) {
+    for (const { node, incarnation, standing } of received) {
       const known = standing === "alive" ? undefined : this.newsOf(node);
       if (known !== undefined && known.incarnation > incarnation) refuted.push(known);
     }
@@ -338,7 +334,7 @@ export class Swim implements Machine<SwimInput, SwimEffect> {
     }
     const entry = this.#table.add(news.node, news.description, news, nowMs);
     // Inserts at a random position in the current round, or the newest node would always be probed first.
-    this.#order.splice(this.#random.below(this.#order.length + 1), 0, news.node);
+    this.#probeOrder.splice(this.#random.below(this.#probeOrder.length + 1), 0, news.node);
     this.#emitChange(entry, undefined);
     return entry;
   }
@@ -371,9 +367,9 @@ export class Swim implements Machine<SwimInput, SwimEffect> {
     this.#learned.push(this.#own.node);
   }
 
-  #setEvicted(node: NodeId, isOut: boolean, nowMs: number): void {
+  #setEvicted(node: NodeId, shouldEvict: boolean, nowMs: number): void {
     const entry = this.#table.get(node);
-    if (entry === undefined || isEvicted(entry) === isOut) return;
+    if (entry === undefined || isEvicted(entry) === shouldEvict) return;
     const from = statusOf(entry);
     this.#table.evict(entry, entry.evictions + 1, nowMs);
     this.#emitChange(entry, from);

@@ -1,4 +1,4 @@
-/** Inputs and effects of the machine in `reachability.ts`. */
+/** Inputs and effects of the state machine that tracks which peer addresses are reachable. */
 import type { NodeIdentity } from "../../../shared/cluster/identity.ts";
 
 /** `host:port` of a peer listener. */

@@ -79,9 +79,7 @@ type NameConflict<Info> = {
   readonly address: Address;
   /** Number of the last handshake that was sent there when the second node appeared. */
   readonly handshakeNumber: number;
-  /**
-   * Whether the holder has answered a later handshake. Then it has not moved, and the second is another node or a copy.
-   */
+  /** Whether the name's holder has answered a later handshake, so the second node is a duplicate, not a move. */
   readonly isConfirmed: boolean;
   /** When the second node last appeared while the holder was reachable. */
   readonly seenMs: number;
@@ -108,9 +106,7 @@ export class Reachability<Info extends HandshakeInfo> implements Machine<Reachab
     this.#own = new Set([self.advertise.peer]);
   }
 
-  /**
-   * Returns the addresses in the order of the list, without this node's own and those that a node has moved away from.
-   */
+  /** Returns the addresses in insertion order, except this node's own and those that a node has moved away from. */
   members(): readonly AddressView<Info>[] {
     const listed = this.#members.all().filter((member) => !this.#isFormer(member) && !this.#isSuperseded(member));
     const viaSeed = new Set(

@@ -34,9 +34,7 @@ export class Credit {
     return isCovered;
   }
 
-  /**
-   * Counts bytes that became durable after `queuedMs`. @returns the new total, if it is worth sending to the publisher.
-   */
+  /** Counts bytes that became durable after `queuedMs`. @returns the new grant, if it is worth sending. */
   apply(bytes: number, queuedMs: number): number | undefined {
     this.#applied += bytes;
     this.#windowBytes =

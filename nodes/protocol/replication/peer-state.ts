@@ -1,4 +1,4 @@
-/** What the replication machine keeps for each peer: its subscription, what it holds, and the pull from it. */
+/** Replication state for one peer. To *follow* it is to subscribe to its ops; a *pull* is a one-off catch-up. */
 import type { Origin } from "../../../shared/cluster/identity.ts";
 import { type VectorEntry, VersionVector } from "../../../shared/crdt/version-vector.ts";
 import type { ReplicationEffect } from "./replication-io.ts";
@@ -17,13 +17,14 @@ export type ReplicationPeer = {
   /** The wanted origins that the stream cannot deliver, because the peer's log does not reach back far enough. */
   readonly lost: Set<Origin>;
   streamFailures: number;
+  /** How many times in a row this node has rejected the peer's data. */
   refusals: number;
   /** The version vector that the peer has reported. */
   known: VersionVector;
   /** Origins for which `known` has ops that are missing locally. Never this node's own origin. */
   readonly missing: Set<Origin>;
-  /** Ops that must be durable locally before the peer's first closed timestamp for an origin counts. */
-  readonly beforePromise: Map<Origin, readonly VectorEntry[]>;
+  /** Ops that must be durable locally before the peer's first watermark for an origin takes effect. */
+  readonly prerequisites: Map<Origin, readonly VectorEntry[]>;
   /** The ops that the running pull should deliver; `undefined` when there is none. */
   pulling: ReadonlyMap<Origin, VectorEntry> | undefined;
   /** When the running pull may be hedged by one from another peer; may be infinite. */
@@ -32,7 +33,7 @@ export type ReplicationPeer = {
   pullFailures: number;
   /** The peer's most recent retired origins. */
   readonly retired: readonly Origin[];
-  /** Start of the lag until `origin` has a closed timestamp: first contact, or the last one of a retired origin. */
+  /** Lag is measured from here until `origin` has a watermark: first contact, or a retired origin's last watermark. */
   readonly sinceMs: number;
 };
 
@@ -50,7 +51,7 @@ export function newPeer(
     refusals: 0,
     known: new VersionVector(),
     missing: new Set(),
-    beforePromise: new Map(),
+    prerequisites: new Map(),
     pulling: undefined,
     overdueAtMs: nowMs,
     pullAtMs: nowMs,

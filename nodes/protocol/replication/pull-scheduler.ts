@@ -20,7 +20,7 @@ import type { PeerKey } from "./spread.ts";
 export const PULLS_MAX = 3;
 /** Minimum time that a stream gets to deliver ops that other peers already report. */
 export const STREAM_GRACE_MS_MIN = 150;
-/** The same in round trips: an op that others report is at most half a round trip away, plus jitter. */
+/** The grace period in round trips: an op that others report is at most half a round trip away, plus jitter. */
 const STREAM_GRACE_ROUND_TRIPS = 0.75;
 /** Time without progress after which ops that a stream should bring are pulled from the same peer. */
 export const STREAM_STALLED_MS = 2_000;

@@ -1,4 +1,4 @@
-/** Inputs and effects of the machine in `replication.ts`. */
+/** Inputs and effects of the replication state machine. To *follow* a peer is to subscribe to its stream of ops. */
 import type { Origin } from "../../../shared/cluster/identity.ts";
 import type { VersionVector } from "../../../shared/crdt/version-vector.ts";
 import type { PeerKey, SpreadPlan } from "./spread.ts";
@@ -27,7 +27,7 @@ export type ReplicationInput =
   | { readonly kind: "vanished"; readonly peer: PeerKey; readonly nowMs: number }
   /** The peer, which has vanished, will not come back under this key. */
   | { readonly kind: "forgotten"; readonly peer: PeerKey; readonly nowMs: number }
-  /** From the peer's stream. */
+  /** A batch of ops has arrived on the peer's stream. */
   | { readonly kind: "received"; readonly peer: PeerKey; readonly batch: ReplicationBatch; readonly nowMs: number }
   /** Which peer to ask for which origins. Before the first plan, every peer is asked for its own ops. */
   | { readonly kind: "planned"; readonly plan: SpreadPlan; readonly nowMs: number }
@@ -42,16 +42,12 @@ export type ReplicationInput =
       readonly closedAgoMs: number;
       readonly nowMs: number;
     }
-  /** From the peer's stream: a heartbeat. */
   | {
       readonly kind: "heartbeat";
       readonly peer: PeerKey;
       /** Whether the peer holds exactly what is durable here; `undefined` when it did not say. */
       readonly isSame: boolean | undefined;
-      /**
-       * Every op that the wanted origins wrote longer ago was sent before this heartbeat; `undefined` when the peer
-       * cannot guarantee that.
-       */
+      /** All ops of the wanted origins older than this have been sent; `undefined` if the peer cannot tell. */
       readonly closedAgoMs: number | undefined;
       readonly nowMs: number;
     }
@@ -87,9 +83,9 @@ export type ReplicationInput =
  * are applied in the order of their numbers; the driver begins each before it begins the next.
  */
 export type ReplicationEffect =
-  /** Open the peer's stream and ask for `wantedFrom(peer)`; its first frames report what is durable here. */
+  /** Subscribe to the origins that are wanted from the peer. The first frames report what is durable here. */
   | { readonly kind: "follow"; readonly peer: PeerKey }
-  /** Ask for `wantedFrom(peer)` instead. */
+  /** Update the set of origins that the open subscription requests. */
   | { readonly kind: "want"; readonly peer: PeerKey }
   /** Request the peer's version vector. */
   | { readonly kind: "ask"; readonly peer: PeerKey }
@@ -118,7 +114,7 @@ export type Lag = {
   readonly pendingOps: number;
   /**
    * Age in ms: everything that the peer wrote longer ago is here. 0 when nothing is known to be missing, unless no
-   * closed timestamp has confirmed that for `CLOSED_TIME_STALE_MS`.
+   * watermark has confirmed that for `CLOSED_TIME_STALE_MS`.
    */
   readonly lagMs: number;
 };

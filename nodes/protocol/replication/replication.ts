@@ -24,14 +24,14 @@ import { unreachable } from "../../../shared/invariant.ts";
 import { RECEIVED_CHANGES_BURST, RECEIVED_CHANGES_PER_SECOND } from "../../../shared/limits.ts";
 import type { Machine } from "../machine.ts";
 import type { Rate } from "../token-bucket.ts";
-import { ClosedTimes } from "./closed-times.ts";
 import { OriginRates } from "./origin-rates.ts";
 import { canBeFollowed, disconnect, newPeer, type ReplicationPeer, retryFollowing, unfollow } from "./peer-state.ts";
 import { PullScheduler } from "./pull-scheduler.ts";
 import type { Lag, ReplicationEffect, ReplicationInput } from "./replication-io.ts";
 import type { PeerKey, SpreadPlan } from "./spread.ts";
+import { Watermarks } from "./watermarks.ts";
 
-/** A peer whose closed timestamp is older than this counts as lagging; no healthy link is silent for so long. */
+/** A peer whose watermark is older than this counts as lagging; no healthy link is silent for so long. */
 export const CLOSED_TIME_STALE_MS = 10_000;
 export const FOLLOW_RETRY_MS_MIN = 100;
 export const FOLLOW_RETRY_MS_MAX = 500;
@@ -59,8 +59,9 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
   #have: VersionVector;
   readonly #pulls: PullScheduler;
   #quarantined: ReadonlySet<Origin> = new Set();
+  /** Quarantined origins whose clocks are ahead, and that will be released as time passes. */
   #early: readonly Origin[] = [];
-  readonly #closed = new ClosedTimes();
+  readonly #watermarks = new Watermarks();
   readonly #rates: OriginRates;
   #plan: SpreadPlan | undefined;
   #wakeAtMs: number | undefined;
@@ -106,7 +107,7 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
 
   /** Returns an age in ms: every op that `origin` wrote longer ago is durable here. `undefined` until that is known. */
   closedAgoMs(origin: Origin, nowMs: number): number | undefined {
-    return this.#closed.agoMs(origin, nowMs);
+    return this.#watermarks.agoMs(origin, nowMs);
   }
 
   lag(nowMs: number): readonly Lag[] {
@@ -128,7 +129,7 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
 
   /**
    * Returns for how long ops of an origin, which has been known since `sinceMs`, may have been missing; 0 while none is
-   * pending and its closed timestamp is recent.
+   * pending and its watermark is recent.
    */
   lagMs(
     { origin, pendingOps, sinceMs }: Pick<Lag, "origin" | "pendingOps"> & { readonly sinceMs: number },
@@ -181,7 +182,7 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
     if (known === undefined || known.origin !== origin) {
       const effects = known === undefined ? [] : this.#dropPeer(known);
       const wanted = this.#plan === undefined ? [origin] : (this.#plan.get(key) ?? []);
-      const past = known === undefined ? { retired: [], sinceMs: nowMs } : this.#pastOf(known, origin, nowMs);
+      const past = known === undefined ? { retired: [], sinceMs: nowMs } : this.#carriedOver(known, origin, nowMs);
       const peer = newPeer({ key, origin, boot, roundTripMs, wanted, ...past }, nowMs);
       this.#peers.set(key, peer);
       if (wanted.length > 0) this.#sources.add(peer);
@@ -201,7 +202,7 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
   }
 
   /** Returns the state that carries over to a peer's `next` origin, so that a new origin does not reset its lag. */
-  #pastOf(
+  #carriedOver(
     { origin, retired, sinceMs }: ReplicationPeer,
     next: Origin,
     nowMs: number,
@@ -289,7 +290,7 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
       return this.#backOff(peer, nowMs);
     }
     this.#noteMissing(peer, held.entries());
-    this.#recordClosedTime(peer, [peer.origin], held, nowMs - closedAgoMs);
+    this.#recordWatermark(peer, [peer.origin], held, nowMs - closedAgoMs);
     return this.#contradictIfBehind(peer, held.highest(this.#self));
   }
 
@@ -300,28 +301,28 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
     if (closedAgoMs !== undefined) {
       const origins = peer.wanted.filter((origin) => !peer.lost.has(origin));
       // The stream is in order: what was sent before the heartbeat is here, or being applied.
-      this.#recordClosedTime(peer, origins, this.#have, nowMs - closedAgoMs);
+      this.#recordWatermark(peer, origins, this.#have, nowMs - closedAgoMs);
     }
     return isSame === false ? [{ kind: "ask", peer: key }] : [];
   }
 
   /**
-   * Records closed timestamps. Readers apply one to all of a node's writes, but it covers only its current origin.
+   * Records watermarks. Readers apply one to all of a node's writes, but it covers only its current origin.
    * Retired origins are not announced, so the first one counts only once all else that the peer held then is here.
    */
-  #recordClosedTime(peer: ReplicationPeer, origins: readonly Origin[], sent: VersionVector, atMs: number): void {
-    const fresh = origins.filter((origin) => !this.#closed.hasPromised(origin) && !peer.beforePromise.has(origin));
+  #recordWatermark(peer: ReplicationPeer, origins: readonly Origin[], sent: VersionVector, atMs: number): void {
+    const fresh = origins.filter((origin) => !this.#watermarks.has(origin) && !peer.prerequisites.has(origin));
     if (fresh.length > 0) {
       const ahead = [...peer.missing, ...this.#applying.keys(), ...this.#quarantined].map((one) =>
         peer.known.entry(one),
       );
-      for (const origin of fresh) peer.beforePromise.set(origin, ahead);
+      for (const origin of fresh) peer.prerequisites.set(origin, ahead);
     }
     for (const origin of origins) {
-      const before = peer.beforePromise.get(origin) ?? [];
+      const before = peer.prerequisites.get(origin) ?? [];
       if (before.some((entry) => entry.origin !== origin && this.#isPending(entry))) continue;
-      peer.beforePromise.delete(origin);
-      this.#closed.addPromise(origin, { upto: sent.upto(origin), atMs }, this.#held.upto(origin));
+      peer.prerequisites.delete(origin);
+      this.#watermarks.add(origin, { upto: sent.upto(origin), atMs }, this.#held.upto(origin));
     }
   }
 
@@ -347,7 +348,7 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
       if ((this.#applying.get(origin) ?? 0) <= this.#held.upto(origin)) this.#applying.delete(origin);
       this.#have.merge(VersionVector.from([held.entry(origin)]));
       this.#forgetMissing(origin);
-      this.#closed.onDurable(origin, this.#held.upto(origin));
+      this.#watermarks.onDurable(origin, this.#held.upto(origin));
       if (!isProgress) continue;
       for (const peer of this.#sources) {
         if (!peer.wanted.includes(origin)) continue;
@@ -390,7 +391,7 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
     peer.pullAtMs = isDone
       ? nowMs
       : nowMs + backoffMs({ firstMs: retryMs, maxMs: PULL_RETRY_MS_MAX }, peer.pullFailures);
-    // A stream sends no closed timestamps for an origin that it has lost, so it is opened again once the ops have come
+    // A stream sends no watermarks for an origin that it has lost, so it is opened again once the ops have come
     // another way. Clearing the mark would not be enough: a heartbeat in flight may have been sent before later ops of
     // that origin.
     return [...this.#sources].flatMap((other) =>
@@ -495,7 +496,7 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
   #forgetKnown(peer: ReplicationPeer): void {
     peer.known = new VersionVector();
     peer.missing.clear();
-    peer.beforePromise.clear();
+    peer.prerequisites.clear();
     this.#ahead.delete(peer);
   }
 

@@ -63,7 +63,7 @@ export type RetireReason =
   | { readonly kind: "unconfirmed"; readonly unheard: readonly string[] };
 
 export type RollbackEffect =
-  /** Answered by `answered` or `failed`. */
+  /** Ask the peer how many of this node's ops it has. The input `answered` or `failed` follows. */
   | { readonly kind: "ask"; readonly peer: ConfirmingPeer }
   /** The last effect. The origin is retired if `doubt` is set. */
   | { readonly kind: "settle"; readonly doubt: RetireReason | undefined }

@@ -11,8 +11,8 @@
  * Relays are chosen by rendezvous hashing over the nodes that are alive. It needs no messages to agree, gives every
  * origin other relays so that the load is even, and when a node comes or goes only its own share changes. Two nodes
  * that see different members may choose differently. Then a node asks a peer that is no relay, and gets what that peer
- * has; or two ask each other and get nothing. Neither loses anything, because heads show what is missing and it is
- * pulled.
+ * has; or two ask each other and get nothing. Neither loses anything, because version vectors show what is missing and
+ * it is pulled.
  *
  * Random gossip was the alternative: eight to twelve copies of each op and several times the latency. So was an
  * epidemic broadcast tree, which finds by duplicates what is known here from the list of members.
@@ -58,10 +58,10 @@ export function planSpread(self: SpreadNode, peers: readonly SpreadPeer[]): Spre
   return plan;
 }
 
-type Named = { readonly key: PeerKey | undefined; readonly name: number };
+type HashedNode = { readonly key: PeerKey | undefined; readonly name: number };
 
 /** Returns the peers to ask for the ops of `source`, the best first; the source itself is the last resort. */
-function candidatesFor(source: SpreadPeer, self: SpreadNode, names: readonly Named[]): readonly PeerKey[] {
+function candidatesFor(source: SpreadPeer, self: SpreadNode, names: readonly HashedNode[]): readonly PeerKey[] {
   const isOwnRegion = source.region === self.region;
   const ranked = rankFor(source, names);
   const rank = ranked.indexOf(undefined);
@@ -73,12 +73,12 @@ function candidatesFor(source: SpreadPeer, self: SpreadNode, names: readonly Nam
 
   const branches = others.length < FLAT_REGION_NODES_MAX ? 0 : Math.ceil(Math.sqrt(others.length));
   const isLeaf = index >= branches;
-  const nearer = isLeaf && branches > 0 ? rotate(others.slice(0, branches), index) : [];
-  return [...nearer, ...rotate(relays, index), source.key].filter((key) => key !== undefined);
+  const branchKeys = isLeaf && branches > 0 ? rotate(others.slice(0, branches), index) : [];
+  return [...branchKeys, ...rotate(relays, index), source.key].filter((key) => key !== undefined);
 }
 
 /** Returns the keys of the region's nodes without the source, in rendezvous order; `undefined` stands for this node. */
-function rankFor(source: SpreadPeer, names: readonly Named[]): readonly (PeerKey | undefined)[] {
+function rankFor(source: SpreadPeer, names: readonly HashedNode[]): readonly (PeerKey | undefined)[] {
   const origin = hashName(source.origin);
   return names
     .filter(({ key }) => key !== source.key)

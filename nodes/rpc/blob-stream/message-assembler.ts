@@ -22,17 +22,14 @@ export class MessageAssembler {
   readonly #spare: Buffer[] = [];
   #taken: Buffer | undefined;
 
-  /** Messages are at most `bytesMax` long. */
   constructor(bytesMax: number) {
     this.#bytesMax = bytesMax;
   }
 
-  /** Number of complete messages that were not taken yet. */
   get queuedCount(): number {
     return this.#complete.length;
   }
 
-  /** Whether a message has begun and is not complete. */
   get hasPartialMessage(): boolean {
     return this.#prefixFilled > 0;
   }

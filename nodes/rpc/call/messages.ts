@@ -1,6 +1,4 @@
-/**
- * Converts between streams of messages and async iterables, and carries the back-pressure of the one over to the other.
- */
+/** Converts between message streams and async iterables, preserving backpressure. */
 import type { Readable } from "node:stream";
 
 /** A readable stream of grpc-js. `read` gives its messages a type, which the stream's own iterator does not have. */

@@ -8,6 +8,7 @@ import { REGISTRY_ERRORS, RegistryError, type RegistryErrorCode } from "../../..
 import { InvalidProtobufError, MalformedMessageError } from "../../codec/fields.ts";
 
 const ERROR_TRAILER = "meridian-error";
+/** Carries the address of a node that runs on a copy of the caller's data directory. */
 const COPY_TRAILER = "meridian-copy-address";
 
 const STATUS_OF_REFUSAL = {

@@ -1,13 +1,13 @@
 import { POOL_IDLE_MS } from "../../../shared/limits.ts";
 import type { Http2Calls } from "./http2-calls.ts";
 
-type Extra = { readonly calls: Http2Calls; streams: number; idleTimer: NodeJS.Timeout | undefined };
+type Pooled = { readonly calls: Http2Calls; streams: number; idleTimer: NodeJS.Timeout | undefined };
 
 /** The numbered connections for blobs to one peer. The first stays open; the others close when they are idle. */
 export class BlobConnections {
   readonly first: Http2Calls;
   readonly #create: () => Http2Calls;
-  readonly #extras = new Map<number, Extra>();
+  readonly #pool = new Map<number, Pooled>();
   #isClosed = false;
 
   constructor(create: () => Http2Calls) {
@@ -16,16 +16,16 @@ export class BlobConnections {
   }
 
   stream(number: number, open: (calls: Http2Calls) => AsyncIterable<Uint8Array>): AsyncIterable<Uint8Array> {
-    return number === 0 ? open(this.first) : this.#streamOnExtra(number, open);
+    return number === 0 ? open(this.first) : this.#streamOnPooled(number, open);
   }
 
   close(): void {
     this.#isClosed = true;
     this.first.close();
-    for (const number of this.#extras.keys()) this.#closeExtra(number);
+    for (const number of this.#pool.keys()) this.#closePooled(number);
   }
 
-  async *#streamOnExtra(
+  async *#streamOnPooled(
     number: number,
     open: (calls: Http2Calls) => AsyncIterable<Uint8Array>,
   ): AsyncGenerator<Uint8Array, void> {
@@ -34,20 +34,20 @@ export class BlobConnections {
       yield* open(this.first);
       return;
     }
-    const create = (): Extra => ({ calls: this.#create(), streams: 0, idleTimer: undefined });
-    const extra = this.#extras.getOrInsertComputed(number, create);
-    clearTimeout(extra.idleTimer);
-    extra.streams += 1;
+    const create = (): Pooled => ({ calls: this.#create(), streams: 0, idleTimer: undefined });
+    const pooled = this.#pool.getOrInsertComputed(number, create);
+    clearTimeout(pooled.idleTimer);
+    pooled.streams += 1;
     try {
-      yield* open(extra.calls);
+      yield* open(pooled.calls);
     } finally {
-      extra.streams -= 1;
-      if (extra.streams === 0) extra.idleTimer = setTimeout(() => this.#closeExtra(number), POOL_IDLE_MS).unref();
+      pooled.streams -= 1;
+      if (pooled.streams === 0) pooled.idleTimer = setTimeout(() => this.#closePooled(number), POOL_IDLE_MS).unref();
     }
   }
 
-  #closeExtra(number: number): void {
-    this.#extras.get(number)?.calls.close();
-    this.#extras.delete(number);
+  #closePooled(number: number): void {
+    this.#pool.get(number)?.calls.close();
+    this.#pool.delete(number);
   }
 }

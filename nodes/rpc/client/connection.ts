@@ -1,6 +1,6 @@
 /**
  * One HTTP/2 connection to a peer, opened when a call needs it and opened again after it was lost. It uses grpc-js, or
- * by Node's own HTTP/2 where grpc-js is too slow.
+ * Node's own HTTP/2 where grpc-js is too slow.
  *
  * grpc-js also reconnects by itself, but not in the way that a wide-area network needs. Calls wait for as long as an
  * attempt lasts, which is two minutes when its packets vanish. After a failure it refuses calls during an exponential
@@ -32,7 +32,7 @@ export type ConnectionDeps<Transport extends PeerTransport> = {
   readonly address: PeerAddress;
   /** Returns the `ip:port` for the next attempt. */
   readonly resolve: () => Promise<PeerAddress>;
-  /** Begins an attempt. */
+  /** Starts connecting to the resolved address. */
   readonly open: (resolved: PeerAddress) => Transport;
 };
 

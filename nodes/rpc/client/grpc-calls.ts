@@ -10,17 +10,17 @@ import { CallOutcomes } from "./outcomes.ts";
 
 export type GrpcCallsDeps = {
   readonly connection: PeerConnection<GrpcTransport>;
-  /** Sent with every call. */
+  /** Returns the gRPC headers for each call. */
   readonly metadata: () => Metadata;
   readonly telemetry: Telemetry;
 };
 
-type Running = { readonly cancel: () => void };
+type RunningCall = { readonly cancel: () => void };
 
 export class GrpcCalls {
   readonly #deps: GrpcCallsDeps;
   readonly #outcomes: CallOutcomes;
-  readonly #running = new Set<Running>();
+  readonly #running = new Set<RunningCall>();
 
   constructor(deps: GrpcCallsDeps) {
     this.#deps = deps;
@@ -67,17 +67,17 @@ export class GrpcCalls {
   }
 
   async #callUnary(client: Client, path: string, request: Buffer, signal: AbortSignal): Promise<Buffer> {
-    const answer = Promise.withResolvers<Buffer>();
+    const result = Promise.withResolvers<Buffer>();
     const metadata = this.#deps.metadata();
     const call = withoutStacks(() =>
       client.makeUnaryRequest(path, passThrough, passThrough, request, metadata, (error, response) => {
-        if (response === undefined) answer.reject(error ?? new Error("the call ended without an answer"));
-        else answer.resolve(response);
+        if (response === undefined) result.reject(error ?? new Error("the call ended without an answer"));
+        else result.resolve(response);
       }),
     );
     const release = this.#cancelOn(signal, call);
     try {
-      return await answer.promise;
+      return await result.promise;
     } finally {
       release();
     }
@@ -144,7 +144,7 @@ export class GrpcCalls {
   }
 
   /** Cancels `call` when `signal` aborts or the connection is closed. Returns a function that stops this. */
-  #cancelOn(signal: AbortSignal, call: Running): () => void {
+  #cancelOn(signal: AbortSignal, call: RunningCall): () => void {
     const cancel = (): void => call.cancel();
     this.#running.add(call);
     signal.addEventListener("abort", cancel, { once: true });

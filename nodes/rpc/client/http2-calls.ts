@@ -25,7 +25,7 @@ const QUEUED_MAX = 2;
 
 export type Http2CallsDeps = {
   readonly connection: PeerConnection<Http2Transport>;
-  /** Sent with every call. */
+  /** Returns the gRPC headers for each call. */
   readonly metadata: () => Metadata;
   readonly telemetry: Telemetry;
 };

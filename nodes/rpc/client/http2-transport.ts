@@ -1,7 +1,4 @@
-/**
- * A connection over `node:http2`. Its flow-control window is wide enough for long distances, and pings find out when
- * the connection is dead.
- */
+/** A `node:http2` connection with a flow-control window for high latency, and pings that detect a dead peer. */
 import { type ClientHttp2Session, connect as connectHttp2 } from "node:http2";
 import { connect, type Socket } from "node:net";
 import { parseHostPort } from "../../../shared/host-port.ts";
@@ -50,8 +47,8 @@ export function openHttp2Transport(address: PeerAddress, resolved = address, sta
 }
 
 /**
- * Node renews a window only when half of it is used, so a link stays full only if that half lasts a round trip. Near
- * peers keep the smaller window: they can outrun the disk, and each stream then holds its whole window in memory.
+ * Node replenishes a window only when half of it is used, so a link stays full only if that half lasts a round trip.
+ * Near peers keep the smaller window: they can outrun the disk, and each stream then holds its whole window in memory.
  */
 function widenIfFar(session: ClientHttp2Session, pingsLeft: number): void {
   if (session.destroyed || session.closed) return;

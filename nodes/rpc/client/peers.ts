@@ -46,10 +46,7 @@ const OPTIONS: ClientOptions = {
   "grpc.enable_channelz": 0,
 };
 
-/**
- * Options of the connection for metadata. The control connection needs no keepalive pings, because regular handshakes
- * do the same.
- */
+/** Options of the metadata connection. On the control connection, regular handshakes replace keepalive pings. */
 const BULK_OPTIONS: ClientOptions = {
   ...OPTIONS,
   "grpc-node.flow_control_window": RPC_WINDOW_BYTES,

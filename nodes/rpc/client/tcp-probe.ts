@@ -3,10 +3,7 @@ import { PeerError } from "../../../shared/cluster/peer-error.ts";
 import { parseHostPort } from "../../../shared/host-port.ts";
 import type { PeerAddress } from "../../ports/peers.ts";
 
-/**
- * How long a connection must stay open. A proxy in front of a dead process accepts one as well, but closes it within
- * this time.
- */
+/** How long a connection must stay open. A proxy for a dead process accepts it too, but closes it within this time. */
 const STAYS_OPEN_MS = 500;
 
 /**

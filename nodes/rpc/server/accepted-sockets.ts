@@ -8,18 +8,18 @@ import type { Socket } from "node:net";
 import type { NodeId } from "../../../shared/cluster/identity.ts";
 import { type ConnectionLimits, clientOf } from "../../../shared/collections/client-connections.ts";
 
-/** Share of each limit above which pools are shrunk. The rest is headroom for new connections. */
+/** Fraction of each connection limit above which pools are shrunk. The rest is headroom for new connections. */
 const HIGH_WATERMARK = 3 / 4;
 /** Connections of each peer that are never closed: one for blobs and one for large manifests. */
 const KEPT_PER_PEER = 2;
 
-type Accepted = { readonly socket: Socket; readonly client: string; reader?: NodeId };
+type OpenSocket = { readonly socket: Socket; readonly client: string; reader?: NodeId };
 
 export class AcceptedSockets {
   readonly #limits: ConnectionLimits;
-  /** The oldest first. */
-  readonly #open = new Set<Accepted>();
-  readonly #byAddress = new Map<string, Accepted>();
+  /** The open sockets, oldest first. */
+  readonly #open = new Set<OpenSocket>();
+  readonly #byAddress = new Map<string, OpenSocket>();
 
   constructor(limits: ConnectionLimits) {
     this.#limits = limits;
@@ -37,7 +37,7 @@ export class AcceptedSockets {
     this.#shedConnections(accepted.client);
   }
 
-  /** `address` is the remote end of the call's connection, as grpc-js names it. */
+  /** Adds a connection to the pool of the node `reader`. `address` is its remote end, as grpc-js formats it. */
   noteBlobRead(address: string, reader: NodeId): void {
     const accepted = this.#byAddress.get(address);
     if (accepted === undefined || accepted.reader !== undefined) return;
@@ -50,14 +50,14 @@ export class AcceptedSockets {
   }
 
   #shedConnections(client: string): void {
-    const ofClient = [...this.#open].filter((accepted) => accepted.client === client);
-    this.#shrinkLargestPool(ofClient, this.#limits.connectionsPerClient);
+    const clientSockets = [...this.#open].filter((accepted) => accepted.client === client);
+    this.#shrinkLargestPool(clientSockets, this.#limits.connectionsPerClient);
     this.#shrinkLargestPool([...this.#open], this.#limits.connections);
   }
 
-  #shrinkLargestPool(among: readonly Accepted[], limit: number): void {
-    if (among.length <= HIGH_WATERMARK * limit) return;
-    const pools = Map.groupBy(among, ({ reader }) => reader);
+  #shrinkLargestPool(sockets: readonly OpenSocket[], limit: number): void {
+    if (sockets.length <= HIGH_WATERMARK * limit) return;
+    const pools = Map.groupBy(sockets, ({ reader }) => reader);
     pools.delete(undefined);
     const [largest = []] = [...pools.values()].toSorted((left, right) => right.length - left.length);
     const newest = largest.slice(KEPT_PER_PEER).at(-1);

@@ -1,7 +1,4 @@
-/**
- * Reads private members of grpc-js's server calls. Its version is therefore pinned, and tests fail when a member is
- * missing.
- */
+/** Reads private members of grpc-js's server calls. Its version is pinned, and tests fail if a member is missing. */
 import type { ServerHttp2Stream } from "node:http2";
 import { Duplex } from "node:stream";
 

@@ -24,7 +24,7 @@ type Retained = { bytes: number; last: ArrayBufferLike | undefined; isReplaceabl
 
 export class CallLimits {
   readonly #telemetry: Pick<Telemetry, "count" | "log">;
-  /** The oldest first. */
+  /** The memory that each call retains, oldest call first. */
   readonly #retained = new Map<ServerHttp2Stream, Retained>();
   #bytes = 0;
   #isFirstCall = true;

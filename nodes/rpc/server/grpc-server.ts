@@ -1,7 +1,4 @@
-/**
- * The gRPC server that answers other nodes, on the connections that it is given. Everything that a peer can use up has
- * a limit.
- */
+/** The gRPC server for peers, on sockets that the caller accepts. Every resource that a peer can use is limited. */
 import type { Socket } from "node:net";
 import { logVerbosity, Server, ServerCredentials, type ServerOptions, setLogVerbosity } from "@grpc/grpc-js";
 import { RPC_MESSAGE_BYTES_MAX } from "../../../shared/limits.ts";
@@ -21,6 +18,7 @@ export type GrpcServerDeps = Omit<CallHandlersDeps, "readNodeInfo"> & {
 
 export type GrpcServer = {
   readonly serve: (socket: Socket) => void;
+  /** Resolves when the blob reads that peers have in progress have ended. */
   readonly blobsSent: () => Promise<void>;
   /** Ends subscriptions at once and everything else after `graceMs`. */
   readonly stop: (graceMs: number) => void;

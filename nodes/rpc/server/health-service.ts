@@ -1,7 +1,4 @@
-/**
- * The standard service `grpc.health.v1`, written by hand: a dependency would cost more than its forty lines. Callers
- * need not identify themselves.
- */
+/** Implements `grpc.health.v1`, which is too small to justify a dependency. Callers need not identify themselves. */
 import { type ServerWritableStream, status } from "@grpc/grpc-js";
 import type { HealthHandlers } from "../../../proto/gen/grpc/health/v1/Health.ts";
 import type { HealthCheckRequest__Output } from "../../../proto/gen/grpc/health/v1/HealthCheckRequest.ts";

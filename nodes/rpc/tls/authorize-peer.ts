@@ -1,4 +1,4 @@
-/** What a caller may do under mutual TLS. */
+/** Authorizes calls from peers under mutual TLS. */
 import { status } from "@grpc/grpc-js";
 
 import { type CertificateNames, certifiedNode } from "../../../shared/cluster/certified-node.ts";

@@ -6,7 +6,7 @@ import { PeerError } from "../../../shared/cluster/peer-error.ts";
 import type { PeerAddress } from "../../ports/peers.ts";
 import type { PeerTls } from "./peer-tls.ts";
 
-/** Starts a handshake, on `socket` or on a new connection. */
+/** Starts a TLS handshake, on `socket` or on a new connection. */
 export type StartTls = (socket?: Socket) => TLSSocket;
 
 /**

@@ -1,4 +1,4 @@
-/** What the metadata of a snapshot says about its images and blobs. */
+/** Queries the images and blobs in a backup's metadata dump. A *part* is a blob or child manifest of an image. */
 import type { Origin } from "../../../shared/cluster/identity.ts";
 import { decodeRegister } from "../../../shared/crdt/change.ts";
 import { isFromUpstream, winnerOf } from "../../../shared/crdt/register.ts";
@@ -14,7 +14,7 @@ import type { View } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
 import { decodeSelf } from "../schema/rows.ts";
 
-/** `absent`: the repository links the blob, but its bytes are not in the snapshot, or were never fetched from upstream. */
+/** `absent`: linked, but the bytes are not in the backup. `awaited`: a manifest that had not replicated yet. */
 export type MissingPart = Pick<Part, "kind" | "digest"> & { readonly reason: "absent" | "deleted" | "awaited" };
 
 export type IncompleteImage = {
@@ -24,7 +24,7 @@ export type IncompleteImage = {
   readonly lacks: readonly MissingPart[];
 };
 
-type Files = Pick<ReadonlySet<Digest>, "has">;
+type BlobFiles = Pick<ReadonlySet<Digest>, "has">;
 
 export class DumpedImages {
   readonly reader: MetadataReader;
@@ -47,11 +47,11 @@ export class DumpedImages {
   }
 
   /** Returns the images that cannot be pulled from the dump and the blobs in `files`. An attachment is listed by itself. */
-  async incomplete(files: Files): Promise<readonly IncompleteImage[]> {
+  async incomplete(files: BlobFiles): Promise<readonly IncompleteImage[]> {
     const images: IncompleteImage[] = [];
     for await (const { repo, digest, graph } of this.#manifests()) {
       const lacks = await this.#missingParts(graph, { repo, digest }, files);
-      // The cluster keeps no layers for an image that only a HEAD has cached.
+      // A *deferred* image was cached from its upstream by a HEAD request only, so no node stores its layers.
       if (lacks.length === 0 || (await isDeferred(this.reader, repo, digest))) continue;
       const tags = await this.reader.tagsAt(repo, digest);
       // An untagged child is covered by the entry of its index.
@@ -65,12 +65,12 @@ export class DumpedImages {
   }
 
   /** Reports whether a part of `repo` can be pulled from the dump and the blobs in `files`. */
-  async serves(repo: RepositoryName, { kind, digest }: MissingPart, files: Files): Promise<boolean> {
+  async serves(repo: RepositoryName, { kind, digest }: MissingPart, files: BlobFiles): Promise<boolean> {
     if (kind === "manifest") return (await this.reader.manifest(repo, digest)) !== undefined;
     return (await this.hasBytes(digest, files)) && (await this.reader.accessTo(repo, digest)) === "granted";
   }
 
-  async hasBytes(blob: Digest, files: Files): Promise<boolean> {
+  async hasBytes(blob: Digest, files: BlobFiles): Promise<boolean> {
     return files.has(blob) || (await this.reader.blob(blob))?.isInline === true;
   }
 
@@ -99,7 +99,7 @@ export class DumpedImages {
   async #missingParts(
     graph: RepositoryGraph,
     { repo, digest: top }: ManifestName,
-    files: Files,
+    files: BlobFiles,
   ): Promise<readonly MissingPart[]> {
     if ((await graph.linked(top)) === undefined) return [awaitedPart(top)];
     const lacks: MissingPart[] = [];
@@ -130,7 +130,7 @@ export class DumpedImages {
 
   /** Yields manifests whose tag has arrived but not their link, as when different nodes took the tag and the push. */
   async *#taggedOnly(): AsyncGenerator<ManifestName, void> {
-    for await (const { key } of this.reader.view.rows(keys.WAITERS.all)) {
+    for await (const { key } of this.reader.view.rows(keys.MANIFEST_WAITS.all)) {
       const waiter = keys.waiterOf(key);
       if (waiter.kind !== "tags") continue;
       const name = { repo: waiter.repo, digest: keys.digestPart(key, 0) };

@@ -16,7 +16,7 @@ import { encodeBlob, RESTORED } from "../schema/rows.ts";
 
 const LENGTH_BYTES = 4;
 
-/** One scan is one snapshot, so the dump holds whole batches only. @throws {DamagedRowError} */
+/** Streams all rows from one snapshot, so the dump has no partial commit. @throws {DamagedRowError} */
 export async function* dumpMetadata(kv: Pick<Kv, "entries">): AsyncGenerator<Uint8Array, void> {
   for await (const group of kv.entries(keys.ALL)) {
     for (const { key, value } of group) verifyChecksum(key, value);
@@ -33,16 +33,16 @@ export async function* batchesOfDump(
   dump: AsyncIterable<Uint8Array>,
 ): AsyncGenerator<{ readonly start: number; readonly bytes: Uint8Array }, void> {
   let pending = Buffer.of();
-  let passed = 0;
+  let offset = 0;
   for await (const chunk of dump) {
     pending = Buffer.concat([pending, chunk]);
     while (pending.length >= LENGTH_BYTES) {
       const end = LENGTH_BYTES + pending.readUInt32BE();
       if (end === LENGTH_BYTES) return;
       if (end > pending.length) break;
-      yield { start: passed + LENGTH_BYTES, bytes: pending.subarray(LENGTH_BYTES, end) };
+      yield { start: offset + LENGTH_BYTES, bytes: pending.subarray(LENGTH_BYTES, end) };
       pending = pending.subarray(end);
-      passed += end;
+      offset += end;
     }
   }
   throw new MalformedBytesError("the metadata is truncated");
@@ -79,7 +79,7 @@ async function* restoredRows(
     yield { kind: "delete", key: keys.bytesOf(keys.LOST_BLOBS.row(digest)) };
   }
   // The node may have written more after the backup. This makes it take a new origin, so no op number is used twice.
-  yield put(keys.SUSPICION, Buffer.from(RESTORED));
+  yield put(keys.SUSPECTED_LOSS, Buffer.from(RESTORED));
 }
 
 function put(row: keys.Key, value: Uint8Array): KvWrite {

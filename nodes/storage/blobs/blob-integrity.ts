@@ -210,7 +210,7 @@ export class BlobIntegrity {
     try {
       await this.#state.store.quarantine(digest);
     } catch (cause) {
-      this.#tolerate(digest, "a corrupt blob could not be quarantined", cause);
+      this.#logOrThrow(digest, "a corrupt blob could not be quarantined", cause);
       this.#leftInPlace.set(digest, stamp);
     }
   }
@@ -223,12 +223,12 @@ export class BlobIntegrity {
       if (this.#leftInPlace.delete(digest)) await store.remove(digest);
       await store.release(digest);
     } catch (cause) {
-      this.#tolerate(digest, "the corrupt copy of a blob could not be removed", cause);
+      this.#logOrThrow(digest, "the corrupt copy of a blob could not be removed", cause);
     }
   }
 
   /** Logs an error of the store. @throws errors that affect the whole node: a bug, or a full or failing disk. */
-  #tolerate(digest: Digest, event: string, cause: unknown): void {
+  #logOrThrow(digest: Digest, event: string, cause: unknown): void {
     const refusal = this.#state.handleDiskError(cause);
     if (refusal !== cause || cause instanceof InvariantError) throw refusal;
     this.#state.telemetry.log("warn", event, { digest, problem: String(cause) });

@@ -104,7 +104,7 @@ export class BlobReader {
     }
   }
 
-  /** Unlike `open`, never answers from memory. */
+  /** Reports whether the blob is really in the store. Unlike `open`, this bypasses the memory cache. */
   async confirm(digest: Digest, depth: ConfirmDepth): Promise<boolean> {
     const { metadata, store, verified } = this.#state;
     const row = await metadata.reader.blob(digest);

@@ -1,6 +1,6 @@
 /**
- * The self-tests for storing and reading layers: see `protocol/outcomes.ts`. They get their own view of the ports, so
- * that their calls are tracked separately from those of clients, and bypass the caches in memory.
+ * Health self-tests for storing and reading layers. They get their own view of the ports, so that their calls are
+ * tracked separately from those of clients, and bypass the caches in memory.
  *
  * A *sample* is a few random bytes, stored without a row and removed at once. No client can have a blob of that digest.
  * One that a crash leaves is adopted and collected like any other orphaned blob.

@@ -26,14 +26,16 @@ export class BlobState {
   readonly cache = new BlobCache();
   readonly diskCache: DiskCache | undefined;
   readonly verified: VerifiedBlobs;
-  /** `undefined` for a remote store, which is not listed at startup. */
+  /** Checksum of the set of blob files; `undefined` for a remote store, which is not listed at startup. */
   readonly fileSum: FileSum | undefined;
+  /** Blobs that are missing, corrupt or unreadable here, and have to be fetched again. */
   readonly lost = new Set<Digest>();
   /**
    * The subset of `lost` that only failed to be read, or whose loss is not recorded yet, each with the monotonic time
    * of its next retry. Not persisted.
    */
   readonly unreadable = new Map<Digest, number>();
+  /** Blobs that may be in the store without a metadata row. */
   readonly orphaned = new Set<Digest>();
   onProblem: (digest: Digest) => void = () => undefined;
   readonly #locks = new Map<Digest, Mutex>();
@@ -100,7 +102,7 @@ export class BlobState {
 
   addLost(digest: Digest): void {
     this.cache.forget(digest);
-    // The cache reports a failure itself, and tries again.
+    // The error is ignored, because the cache logs it and retries by itself.
     this.diskCache?.remove(digest).catch(() => undefined);
     this.lost.add(digest);
     this.telemetry.set("meridian_blobs_lost", {}, this.lost.size);

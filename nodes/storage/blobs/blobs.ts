@@ -65,7 +65,6 @@ export type CommitOptions = {
 };
 
 export class Blobs {
-  /** Space on the disk for incoming bytes. */
   readonly space: UploadSpace;
   readonly ageClock: AgeClock;
   readonly pins: Pins;
@@ -98,7 +97,7 @@ export class Blobs {
     invariant(this.#inlineBytesMax <= BLOB_INLINE_BYTES_MAX, "no row is larger than the limit");
   }
 
-  /** Also runs `compare`, unless the last run ended with `close`. Then that is left to the caller. */
+  /** Loads the blob state. After a crash this also runs `compare`; after a clean stop the caller must run it. */
   static async open(deps: BlobsDeps): Promise<Blobs> {
     const blobs = new Blobs(deps);
     for (const digest of await deps.metadata.reader.lostBlobs()) blobs.#state.lost.add(digest);
@@ -114,7 +113,7 @@ export class Blobs {
     if (this.orphaned.size === 0) await this.#state.fileSum?.save();
   }
 
-  /** False while blobs that vanished or appeared before this start may be missing from `lost` and `orphaned`. */
+  /** Whether files have been compared with rows since startup. Until then `lost` and `orphaned` may be incomplete. */
   get isCompared(): boolean {
     return this.#state.fileSum?.tally === undefined;
   }
@@ -163,7 +162,6 @@ export class Blobs {
     return this.#removal.isSuspended;
   }
 
-  /** Calls `listener` whenever a blob is lost or orphaned. */
   onProblem(listener: (digest: Digest) => void): void {
     this.#state.onProblem = listener;
   }

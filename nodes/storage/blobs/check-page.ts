@@ -1,6 +1,6 @@
 /**
- * Checks a node's blobs on request, a page at a time. The caller keeps the position, so it can show progress, and a check
- * that it abandons leaves no work behind. A blob that fails is lost, as when a pull or the scrubber finds it.
+ * Checks a node's blobs on request, a page at a time. The caller keeps the position, so it can show progress, and a
+ * check that it abandons leaves no work behind. A missing or corrupt blob is marked as lost, to be fetched again.
  */
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
@@ -11,10 +11,10 @@ import type { BlobIntegrity } from "./blob-integrity.ts";
 import type { BlobReader } from "./blob-reader.ts";
 import type { BlobState } from "./blob-state.ts";
 
-/** A page of either kind takes about a second. */
+/** Blobs per page, so that a page takes about a second. A `deep` check hashes blobs; a `plain` one checks sizes. */
 const PAGE_BLOBS = { deep: 500, plain: 5_000 };
 const PAGE_HASHED_BYTES = 256 * 1024 * 1024;
-/** More would take all the threads that read files for clients. */
+/** Higher concurrency would occupy all the threads that read files for clients. */
 const CONCURRENCY = 2;
 
 type CheckDeps = { readonly state: BlobState; readonly reader: BlobReader; readonly integrity: BlobIntegrity };

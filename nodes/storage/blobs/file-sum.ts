@@ -23,25 +23,25 @@ export class ListingSum {
   restart(): void {
     this.#last = "";
     this.sum = 0n;
-    for (const [digest, hadFile] of this.touched) if (hadFile) this.sum ^= termOf(digest);
+    for (const [digest, hadFile] of this.touched) if (hadFile) this.sum ^= low128Bits(digest);
   }
 
   add(digest: Digest): void {
     this.#last = digest;
-    if (!this.touched.has(digest)) this.sum ^= termOf(digest);
+    if (!this.touched.has(digest)) this.sum ^= low128Bits(digest);
   }
 
   touch(digest: Digest, hadFile: boolean): void {
     if (this.touched.has(digest)) return;
     this.touched.set(digest, hadFile);
-    if (hadFile && digest > this.#last) this.sum ^= termOf(digest);
+    if (hadFile && digest > this.#last) this.sum ^= low128Bits(digest);
   }
 }
 
 export class FileSum {
   /** The checksum at startup; `undefined` while it is not known. */
   atStart: bigint | undefined;
-  /** Dropped when files and rows have been compared. */
+  /** The checksum of the listing in progress; `undefined` once files and rows have been compared. */
   tally: ListingSum | undefined = new ListingSum();
   readonly #metadata: Metadata;
   #sinceStart = 0n;
@@ -77,7 +77,7 @@ export class FileSum {
     try {
       return await task();
     } finally {
-      if ((await this.#rowHasFile(digest)) !== hadFile) this.#sinceStart ^= termOf(digest);
+      if ((await this.#rowHasFile(digest)) !== hadFile) this.#sinceStart ^= low128Bits(digest);
     }
   }
 
@@ -87,6 +87,6 @@ export class FileSum {
   }
 }
 
-function termOf(digest: Digest): bigint {
+function low128Bits(digest: Digest): bigint {
   return BigInt(`0x${digest.slice(-32)}`);
 }

@@ -1,6 +1,6 @@
 /**
- * The row that says since when a blob or manifest is garbage. Only a sweep writes it. Every pin, and every change that
- * links or unlinks the digest, erases it in the same batch, which is also how a blob leaves the trash.
+ * The row that says since when a blob or manifest is garbage. Only the collector writes it. Every pin, and every change
+ * that links or unlinks the digest, erases it in the same batch, which is also how a blob leaves the trash.
  */
 import { ByteReader, ByteWriter } from "../../../shared/encoding/bytes.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";

@@ -11,7 +11,7 @@ import type { Blobs } from "./blobs.ts";
 import type { IncomingBytes } from "./incoming-bytes.ts";
 import { isPartialName, partialName } from "./staging-names.ts";
 
-/** Smaller blobs are simply fetched again. */
+/** Downloads of smaller blobs restart from the beginning. */
 const RESUMABLE_BYTES_MIN = 1024 * 1024;
 const KEPT_MAX = 64;
 export const PARTIAL_KEPT_MS = 6 * 60 * 60 * 1000;

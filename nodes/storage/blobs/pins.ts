@@ -29,7 +29,7 @@ export type PinsDeps = {
   readonly graceMs: number;
 };
 
-type Holder = Exclude<keys.BlobTime, "used" | "lease">;
+type PinOwner = Exclude<keys.BlobTime, "used" | "lease">;
 
 export class Pins {
   /** How long this node asks other nodes to pin. */
@@ -72,16 +72,16 @@ export class Pins {
   }
 
   /** Pins durably; returns false if the blob is not here. @throws {RegistryError} when the store accepts no writes. */
-  async pin(digest: Digest, holder: Holder, forMs: number): Promise<boolean> {
+  async pin(digest: Digest, owner: PinOwner, forMs: number): Promise<boolean> {
     const { metadata } = this.#deps;
     const untilMs = this.nowMs() + forMs;
     // A purge ignores pins and checks only the garbage mark. The mark is read first, because a removal deletes both.
-    const isMarked = holder === "peer" && (await readMark(metadata.reader.view, digest)) !== undefined;
-    if (!isMarked && (await this.expiry(digest, holder)) > untilMs) return true;
+    const isMarked = owner === "peer" && (await readMark(metadata.reader.view, digest)) !== undefined;
+    if (!isMarked && (await this.expiry(digest, owner)) > untilMs) return true;
     const { result } = await metadata.transact(metadata.self.node, async (transaction) => {
       if (!(await isStored(transaction, digest))) return false;
-      if ((await this.expiry(digest, holder, transaction.view)) <= untilMs) {
-        this.#write(transaction, digest, holder, forMs);
+      if ((await this.expiry(digest, owner, transaction.view)) <= untilMs) {
+        this.#write(transaction, digest, owner, forMs);
       }
       transaction.deleteLocal(keys.GARBAGE_MARKS.row(digest));
       return true;
@@ -90,9 +90,9 @@ export class Pins {
   }
 
   /** Like `pin`, but a node that cannot write still succeeds for a blob whose grace period has not begun. */
-  async pinOrTrustGrace(digest: Digest, holder: Holder, forMs: number): Promise<boolean> {
+  async pinOrTrustGrace(digest: Digest, owner: PinOwner, forMs: number): Promise<boolean> {
     try {
-      return await this.pin(digest, holder, forMs);
+      return await this.pin(digest, owner, forMs);
     } catch (cause) {
       if (!(cause instanceof RegistryError)) throw cause;
       const { reader } = this.#deps.metadata;
@@ -112,7 +112,7 @@ export class Pins {
       await metadata.transact(metadata.self.node, async (transaction) => {
         for (const digest of due) {
           const row = keys.BLOB_TIMESTAMPS.row(digest, "lease");
-          if (await isStored(transaction, digest)) transaction.putLocal(row, this.#endOf(forMs));
+          if (await isStored(transaction, digest)) transaction.putLocal(row, this.#encodeExpiry(forMs));
           else gone.add(digest);
         }
         this.saveTime(transaction);
@@ -123,9 +123,9 @@ export class Pins {
     return digests.difference(gone);
   }
 
-  /** Returns 0 without a pin. */
-  async expiry(digest: Digest, holder: Holder | "lease", view = this.#deps.metadata.reader.view): Promise<number> {
-    return await readTime(view, keys.BLOB_TIMESTAMPS.row(digest, holder));
+  /** Returns when the pin or lease expires, in running time; 0 if there is none. */
+  async expiry(digest: Digest, owner: PinOwner | "lease", view = this.#deps.metadata.reader.view): Promise<number> {
+    return await readTime(view, keys.BLOB_TIMESTAMPS.row(digest, owner));
   }
 
   async lastExpiry(digest: Digest, view?: View): Promise<number> {
@@ -164,13 +164,13 @@ export class Pins {
     this.#usesSavedMs = startedMs;
   }
 
-  #write(transaction: Transaction, digest: Digest, holder: Holder, forMs: number): void {
-    transaction.putLocal(keys.BLOB_TIMESTAMPS.row(digest, holder), this.#endOf(forMs));
+  #write(transaction: Transaction, digest: Digest, owner: PinOwner, forMs: number): void {
+    transaction.putLocal(keys.BLOB_TIMESTAMPS.row(digest, owner), this.#encodeExpiry(forMs));
     transaction.deleteLocal(keys.GARBAGE_MARKS.row(digest));
     this.saveTime(transaction);
   }
 
-  #endOf(forMs: number): Uint8Array {
+  #encodeExpiry(forMs: number): Uint8Array {
     return encodeNumber(this.nowMs() + Math.ceil(forMs * (1 + PIN_SLACK)));
   }
 }

@@ -11,9 +11,9 @@ import type { StoredBlob } from "../../ports/blob-store.ts";
 import type { RunningCheck } from "./running-check.ts";
 
 /** The withheld tail: enough to send at least one byte a second during the longest hash. */
-const HELD_BYTES_MAX = 16 * 1024;
+const TAIL_BYTES_MAX = 16 * 1024;
 
-export type Checking = {
+export type Verifier = {
   readonly check: RunningCheck;
   /** Completes the check. @throws unless the file is valid. */
   readonly expectValid: () => Promise<void>;
@@ -22,27 +22,27 @@ export type Checking = {
 export async function* readWhileChecking(
   blob: StoredBlob,
   span: ByteSpan,
-  checking: Checking,
+  verifier: Verifier,
 ): AsyncGenerator<Uint8Array, void> {
-  const { check, expectValid } = checking;
+  const { check, expectValid } = verifier;
   if (span.start === span.end) return;
-  const held = Buffer.allocUnsafeSlow(Math.min(HELD_BYTES_MAX, Math.ceil((span.end - span.start) / 2)));
-  const heldFrom = span.end - held.length;
+  const tail = Buffer.allocUnsafeSlow(Math.min(TAIL_BYTES_MAX, Math.ceil((span.end - span.start) / 2)));
+  const tailStart = span.end - tail.length;
   let at = span.start;
   for await (const chunk of blob.read(span)) {
     check.add(at, chunk);
     if (check.result !== undefined) await expectValid();
-    const free = chunk.subarray(0, Math.max(0, heldFrom - at));
-    if (free.length < chunk.length) held.set(chunk.subarray(free.length), at + free.length - heldFrom);
+    const head = chunk.subarray(0, Math.max(0, tailStart - at));
+    if (head.length < chunk.length) tail.set(chunk.subarray(head.length), at + head.length - tailStart);
     at += chunk.length;
-    if (free.length > 0) yield free;
+    if (head.length > 0) yield head;
   }
-  yield* trickleUntilVerified(held, checking);
+  yield* trickleUntilVerified(tail, verifier);
 }
 
 async function* trickleUntilVerified(
-  held: Uint8Array,
-  { check, expectValid }: Checking,
+  tail: Uint8Array,
+  { check, expectValid }: Verifier,
 ): AsyncGenerator<Uint8Array, void> {
   const { leftBytes } = check;
   const validating = expectValid();
@@ -50,10 +50,10 @@ async function* trickleUntilVerified(
   validating.catch(() => undefined);
   let sent = 0;
   for (await check.progress(); check.result === undefined; await check.progress()) {
-    const due = Math.ceil((held.length - 1) * (1 - check.leftBytes / leftBytes));
-    if (due > sent) yield held.subarray(sent, due);
+    const due = Math.ceil((tail.length - 1) * (1 - check.leftBytes / leftBytes));
+    if (due > sent) yield tail.subarray(sent, due);
     sent = due;
   }
   await validating;
-  yield held.subarray(sent);
+  yield tail.subarray(sent);
 }

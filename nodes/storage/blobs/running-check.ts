@@ -8,7 +8,7 @@ import { algorithmOf, type Digest, hexOf } from "../../../shared/oci/digest.ts";
 import type { StoredBlob } from "../../ports/blob-store.ts";
 import type { Clock } from "../../ports/clock.ts";
 
-/** Far below the idle limits of proxies, clients and peers. */
+/** The interval of progress notifications, far below the idle timeouts of proxies, clients and peers. */
 const PROGRESS_EVERY_MS = 1_000;
 
 /** `unreadable`: the disk returned an error, which may be transient. */
@@ -52,7 +52,7 @@ export class RunningCheck {
     this.#hash.update(chunk.subarray(this.#hashedBytes - at));
     this.#hashedBytes = at + chunk.length;
     if (this.leftBytes === 0) this.#compare();
-    else if (this.#deps.clock.monotonicMs() - this.#progressAtMs >= PROGRESS_EVERY_MS) this.#announce();
+    else if (this.#deps.clock.monotonicMs() - this.#progressAtMs >= PROGRESS_EVERY_MS) this.#notifyProgress();
   }
 
   /** Reads the rest from `blob`, which must stay open until this settles. Later callers share the first one's reads. */
@@ -93,11 +93,11 @@ export class RunningCheck {
   #settle(result: BlobCheck): BlobCheck {
     this.#result = result;
     this.#deps.onResult(result);
-    this.#announce();
+    this.#notifyProgress();
     return result;
   }
 
-  #announce(): void {
+  #notifyProgress(): void {
     this.#progressAtMs = this.#deps.clock.monotonicMs();
     this.#progress.resolve(undefined);
     this.#progress = Promise.withResolvers();

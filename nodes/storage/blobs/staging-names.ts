@@ -16,14 +16,14 @@ const NAME_BYTES = 12;
 /** How many characters of the node's name fit into a staging name. */
 const NODE_LENGTH_MAX = 20;
 
-/** Returns a name for a download that does not outlive the process `start`. */
-export function newFetchName(start: Boot, random: Random): StagingName {
-  return prefixOf(start) + Buffer.from(random.bytes(NAME_BYTES)).toString("hex");
+/** Returns a name for a download that does not outlive the process `run`. */
+export function newFetchName(run: Boot, random: Random): StagingName {
+  return prefixOf(run) + Buffer.from(random.bytes(NAME_BYTES)).toString("hex");
 }
 
-/** Returns a name for a copy in the disk cache, which only `start` will use. */
-export function newCacheName(start: Boot, random: Random): StagingName {
-  return newFetchName(start, random).slice(0, -CACHE_SUFFIX.length) + CACHE_SUFFIX;
+/** Returns a name for a copy in the disk cache, which only the process `run` will use. */
+export function newCacheName(run: Boot, random: Random): StagingName {
+  return newFetchName(run, random).slice(0, -CACHE_SUFFIX.length) + CACHE_SUFFIX;
 }
 
 export function isCacheName(name: StagingName): boolean {
@@ -44,9 +44,9 @@ export function isPartialName(name: StagingName): boolean {
   return name.startsWith(PARTIAL_PREFIX);
 }
 
-/** Reports whether the file belongs neither to the current process `start`, nor to an upload or a partial blob. */
-export function isAbandoned(name: StagingName, start: Boot, uploads: ReadonlySet<StagingName>): boolean {
-  return !name.startsWith(prefixOf(start)) && !uploads.has(name) && !isPartialName(name);
+/** Reports whether the file belongs neither to the current process `run`, nor to an upload or a partial blob. */
+export function isAbandoned(name: StagingName, run: Boot, uploads: ReadonlySet<StagingName>): boolean {
+  return !name.startsWith(prefixOf(run)) && !uploads.has(name) && !isPartialName(name);
 }
 
 function prefixOf({ node, boot }: Boot): string {

@@ -1,7 +1,7 @@
 import type { Metadata } from "../metadata/metadata.ts";
 import * as keys from "../schema/keys.ts";
 
-const LINKS_AT_ONCE = 1_000;
+const BATCH_LINKS = 1_000;
 
 /**
  * Takes all uploaded blobs out of their repositories, and leaves the bytes to garbage collection. Does nothing at a node
@@ -11,10 +11,10 @@ export async function unlinkUploads(metadata: Metadata): Promise<void> {
   for await (const _ of metadata.reader.view.rows(keys.CONTENTS.all, { limit: 1 })) return;
   for (;;) {
     const { result: count } = await metadata.transact(metadata.self.node, async (transaction) => {
-      const links = await Array.fromAsync(transaction.view.rows(keys.BLOB_LINKS.all, { limit: LINKS_AT_ONCE }));
+      const links = await Array.fromAsync(transaction.view.rows(keys.BLOB_LINKS.all, { limit: BATCH_LINKS }));
       for (const { key } of links) transaction.deleteLocal(keys.keyOf(key));
       return links.length;
     });
-    if (count < LINKS_AT_ONCE) return;
+    if (count < BATCH_LINKS) return;
   }
 }

@@ -61,7 +61,7 @@ export class UploadSpace {
   async expectPossible(bytes: number): Promise<void> {
     if (this.#needsRefresh(bytes)) await this.#refresh();
     if (this.#shortfallFor(bytes) <= 0) return;
-    // In this order, so that bytes which are freed meanwhile are not missed.
+    // The disk is measured second, so that bytes which are freed between the two calls are not missed.
     const reclaimableBytes = await this.reclaimableBytes();
     await this.#refresh();
     if (this.#shortfallFor(bytes) > reclaimableBytes) throw this.#refuse(bytes);

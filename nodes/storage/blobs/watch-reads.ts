@@ -9,8 +9,8 @@ export class CorruptBlobError extends RegistryError {}
 
 /** The error for a reader of a blob that has failed its check. */
 export function failedCheckError(digest: Digest, result: BlobCheck): RegistryError {
-  const Refusal = result === "corrupt" ? CorruptBlobError : RegistryError;
-  return new Refusal("UNAVAILABLE", { digest }, { message: `the stored blob is ${result}` });
+  const ErrorClass = result === "corrupt" ? CorruptBlobError : RegistryError;
+  return new ErrorClass("UNAVAILABLE", { digest }, { message: `the stored blob is ${result}` });
 }
 
 /** Wraps `blob` to call `onFailed` whenever a read fails. The reader still gets the error. */
@@ -29,7 +29,7 @@ export function watchReads(blob: StoredBlob, onFailed: (cause: unknown) => void)
         fail(cause);
       }
     },
-    ...(sendTo === undefined ? {} : { sendTo: (span, outlet) => sendTo(span, outlet)?.catch(fail) }),
+    ...(sendTo === undefined ? {} : { sendTo: (span, target) => sendTo(span, target)?.catch(fail) }),
   };
 }
 

@@ -17,7 +17,7 @@ export class LastReadablePolicy {
     this.#telemetry = telemetry;
   }
 
-  /** A damaged row counts as none. */
+  /** Loads the stored policy. A damaged row is treated as absent. */
   static async open(metadata: Metadata, telemetry: Pick<Telemetry, "log">): Promise<LastReadablePolicy> {
     const last = new LastReadablePolicy(metadata, telemetry);
     try {
@@ -30,7 +30,7 @@ export class LastReadablePolicy {
     return last;
   }
 
-  /** The winner first, then the edits that conflicted with it. */
+  /** The policy's source texts: the winning version first, then the concurrent edits that lost to it. */
   get texts(): readonly string[] {
     return this.#texts;
   }

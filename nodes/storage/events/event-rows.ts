@@ -60,7 +60,7 @@ export class EventWriter {
     this.#wallMs = wallMs;
   }
 
-  /** Inside `Overlay.decide`. Skips an expired event; most events of a new node's catch-up are expired. */
+  /** Call inside `Overlay.decide` (a synchronous step). Skips expired events, as most of a new node's catch-up are. */
   append(event: RegistryEvent): void {
     if (event.timeMs < this.#wallMs - EVENT_RETENTION_MS) return;
     const head = decodeHead(this.#rows.at(keys.EVENTS_HEAD));
@@ -73,7 +73,7 @@ export class EventWriter {
     this.#rows.delete(keys.EVENTS.row(seq));
   }
 
-  /** Stores how far a consumer has got. */
+  /** Stores the number of the last event that a consumer has processed. */
   setPosition(consumer: string, position: number): void {
     this.#rows.put(keys.EVENT_CURSORS.row(consumer), encodeNumber(position));
   }

@@ -74,7 +74,7 @@ function idOf({ dot }: Pick<Version, "dot">): string {
 
 type FinishedScan = { readonly version: Omit<Version, "value">; readonly data: Omit<EventData, "node" | "region"> };
 
-/** Returns the data of a `scan.finished` event. A rescan with the same outcome makes none: database updates cause many. */
+/** Returns a `scan.finished` event if a *verdict* (stored scan result) changed. Most rescans change nothing. */
 function finishedScan(key: RegisterKey, before: Register, after: Register): FinishedScan | undefined {
   const image = imageOfVerdict(key);
   if (image === undefined) return undefined;

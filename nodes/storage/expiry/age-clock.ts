@@ -6,7 +6,7 @@
 import { wallMsOf } from "../../../shared/crdt/hlc.ts";
 import { ByteReader, ByteWriter } from "../../../shared/encoding/bytes.ts";
 import type { Clock } from "../../ports/clock.ts";
-import { Ages, type Jump, jumpsAfter, type Reading } from "../../protocol/ages.ts";
+import { Ages, type ClockReading, type Jump, jumpsAfter } from "../../protocol/ages.ts";
 import type { Metadata } from "../metadata/metadata.ts";
 import { readState, writeIfPossible } from "../metadata/saved-state.ts";
 import { unlessDamaged } from "../schema/envelope.ts";
@@ -28,7 +28,7 @@ export class AgeClock {
   readonly #deps: AgeClockDeps;
   #runningOffsetMs: number;
   /** The reading against which the next jump is measured. */
-  #last: Reading;
+  #last: ClockReading;
   #jumps: readonly Jump[] = [];
 
   constructor(deps: AgeClockDeps) {
@@ -58,7 +58,7 @@ export class AgeClock {
       this.#observe();
       return;
     }
-    // The directory is new, restored, or of a release without this row: its last activity is the last reading.
+    // The directory is new, restored, or from an older release. Its last activity serves as the previous reading.
     const changed = await unlessDamaged(view.get(keys.CLOCK));
     const collectedMs = (await readState(this.#deps.metadata, "collection"))?.atMs ?? 0;
     const reading = this.#read();
@@ -100,7 +100,7 @@ export class AgeClock {
     await writeIfPossible(this.#deps.metadata, async (transaction) => this.saveIn(transaction));
   }
 
-  #observe(): Reading {
+  #observe(): ClockReading {
     const reading = this.#read();
     const gainMs = reading.wallMs - this.#last.wallMs - (reading.runningMs - this.#last.runningMs);
     if (Math.abs(gainMs) >= JUMP_MS_MIN) {
@@ -110,7 +110,7 @@ export class AgeClock {
     return reading;
   }
 
-  #read(): Reading {
+  #read(): ClockReading {
     return { wallMs: Math.max(0, Math.floor(this.#deps.clock.wallMs())), runningMs: this.runningMs() };
   }
 }

@@ -1,12 +1,12 @@
-/** Rebuilds the index of `registers/non-deleted-index.ts` online: deletes its old rows, then scans the registers. */
+/** Rebuilds the index of non-deleted tags and manifests online: deletes its old rows, then scans the registers. */
 import type { Kv } from "../../ports/kv.ts";
 import type { Metadata } from "../metadata/metadata.ts";
 import { INDEX_COMPLETE, readIndexState } from "../registers/non-deleted-index.ts";
 import * as keys from "../schema/keys.ts";
 
-/** Small, because clients' writes wait while a page is processed. */
+/** Pages are small, because clients' writes wait while one is processed. */
 const PAGE_ROWS = 128;
-/** In the order of their keys, so one key says how far a build has got. */
+/** The stages are in key order, so a single key records the progress. Rows of an `isStale` table are deleted. */
 const STAGES = [
   { span: keys.NON_DELETED_TAGS.all, isStale: true },
   { span: keys.NON_DELETED_MANIFESTS.all, isStale: true },

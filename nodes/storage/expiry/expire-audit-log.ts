@@ -20,8 +20,8 @@ export async function expireAuditLog(
     const entry = winnerOf(decodeRegister(value));
     if (entry?.value.kind !== "document") return false;
     // Each origin's first entry stays: admission uses them to tell the cluster's age and its past members.
-    const isFounding = from === undefined && origins.size < origins.add(entry.dot.origin).size;
-    return !isFounding && wallMsOf(entry.hlc) < beforeMs;
+    const isFirstOfOrigin = from === undefined && origins.size < origins.add(entry.dot.origin).size;
+    return !isFirstOfOrigin && wallMsOf(entry.hlc) < beforeMs;
   });
   if (expired.length > 0) {
     await metadata.transact(metadata.self.node, async (transaction) => {

@@ -1,6 +1,6 @@
 /**
- * Drops the histories of tags that were removed long ago. All moves before the removal are deleted: with a hole in it,
- * a history would name the wrong manifest for that time. Nothing replicated changes.
+ * Drops the histories of tags that were removed long ago. All *moves* (tag writes) before the removal are deleted: with
+ * a hole in it, a history would name the wrong manifest for that time. Nothing replicated changes.
  *
  * A peer may supply the moves again after a gap. So they are also deleted if the tag has been pushed since, provided
  * that it had stayed removed for the whole age.
@@ -87,7 +87,7 @@ function lastLongRemoval(moves: readonly MoveRow[], { ageMs, beforeMs }: Age): n
   });
 }
 
-/** Undelete offers an untagged or deleted image with its tags, and retention counts from their removal. */
+/** Reports whether the manifest is untagged or restorable: undelete and retention then need its tags' history. */
 async function needsHistory(reader: MetadataReader, repo: RepositoryName, digest: Digest): Promise<boolean> {
   if ((await reader.manifestLink(repo, digest)) === undefined) return (await reader.contentRow(digest)) !== undefined;
   return (await reader.tagsAt(repo, digest)).length === 0;

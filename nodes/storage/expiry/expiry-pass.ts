@@ -9,9 +9,9 @@ import type { Transaction } from "../writer/transaction.ts";
 const UNUSED_FIELDS = 3;
 
 export type ExpiryPass = {
-  /** When the pass began, in running time (`age-clock.ts`). */
+  /** When the pass began, in the node's cumulative uptime. */
   readonly runningMs: number;
-  /** `undefined` when the pass has ended. */
+  /** The key at which the pass continues; `undefined` when it has ended. */
   readonly next: keys.Key | undefined;
 };
 

@@ -11,7 +11,7 @@ import { decodeNumber, encodeNumber } from "../schema/rows.ts";
 import { changesIn, type ImageChange } from "./image-changes.ts";
 
 const ROW_CHANGES_MAX = 256;
-/** Large, to amortize a subscriber's fixed cost for each page: most changes concern blobs, and are cheap. */
+/** Pages are large, to amortize a subscriber's fixed cost for each: most changes concern blobs, and are cheap. */
 const PAGE_CHANGES_MAX = 4_096;
 /** The most manifest changes in a page. Must be at least the size of a row. */
 const PAGE_MANIFESTS_MAX = ROW_CHANGES_MAX;

@@ -1,4 +1,4 @@
-/** Stores the cursor of each subscriber of the image feed, all in one row. */
+/** Stores the cursors of all feed subscribers in one row. A *sweep* is a subscriber's full pass over the images. */
 import { bufferOf } from "../../../shared/encoding/bytes.ts";
 import { invariant } from "../../../shared/invariant.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
@@ -28,20 +28,20 @@ export type RowsFlush = {
 /** Rows that a subscriber edits in memory, and that become durable together with its cursor. */
 export type SubscriberRows = {
   readonly unsavedEdits: number;
-  /** Covers the edits that were made before the call. One flush runs at a time, and it may never be written. */
+  /** Snapshots the edits so far for writing. Only one flush runs at a time, and it may be abandoned. */
   readonly prepareFlush: () => Promise<RowsFlush>;
 };
 
 export type SweepProgress = {
   readonly scope: RepositoryScope;
   readonly after?: ManifestPosition | undefined;
-  /** What to sweep afterwards. Starting over at each request might never reach the last repository. */
+  /** The repositories to sweep next. Restarting the sweep at each request might never reach the last repository. */
   readonly next?: RepositoryScope | undefined;
 };
 
 export type Cursor = {
   readonly position: number;
-  /** Changes whenever changes were skipped. */
+  /** An ID that is replaced whenever the subscriber skips entries of the change log. */
   readonly epoch: string;
   /** Identifies the settings under which the subscriber has seen the images. Absent if it has seen none. */
   readonly fingerprint?: Fingerprint | undefined;
@@ -50,6 +50,7 @@ export type Cursor = {
   readonly sweptAtMs?: number;
 };
 
+/** Strings that a subscriber persists across restarts, by key. */
 export type KeptValues = Readonly<Record<string, string>>;
 
 export type Checkpoint = {

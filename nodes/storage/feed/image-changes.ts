@@ -14,10 +14,11 @@ import { decodeTagRow } from "../schema/rows.ts";
 
 /**
  * `manifest`: it was pushed, deleted, completed, tagged, untagged, has lost a parent, or has come into use.
+ * `verdict`: its vulnerability scan result has changed.
  * `blob-linked`, `blob-deleted`: a repository has gained or lost the blob without a change to any manifest.
  * `upload-linked`: the blob was uploaded or mounted to the repository at this node.
- * `blob-stored`, `blob-removed`: this node has gained or lost its bytes. The mark that an upstream has sent them
- * also counts as `blob-stored`, since it may complete a cached image; the bytes need not be here then.
+ * `blob-stored`, `blob-removed`: this node has gained or lost its bytes. A verification (`SENT_BLOBS`) also counts as
+ * `blob-stored`, since it may complete a cached image; the bytes need not be here then.
  */
 export type ImageChange =
   | {
@@ -41,7 +42,7 @@ export function changesIn(rows: readonly Write[]): readonly ImageChange[] {
   return [...changes.values()];
 }
 
-/** The letters are the table prefixes of `schema/keys.ts`. */
+/** Key prefixes: b blobs, l upload links, x blob registers, m manifests, t tags, T tags by manifest, r references. */
 function changesOf({ key, value }: Write): readonly ImageChange[] {
   if (key.startsWith(VERDICT_PREFIX)) {
     const image = imageOfVerdict(keys.registerOfRow(keys.bytesOf(key)));

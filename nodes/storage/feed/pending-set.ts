@@ -72,7 +72,7 @@ export class PendingSet {
     };
   }
 
-  /** Covers the edits that were made before the call. One flush at a time. */
+  /** Snapshots the edits so far for writing. Only one flush may run at a time. */
   async prepareFlush(): Promise<PendingFlush> {
     const edits = [...this.#edits];
     const before = this.#storedSize ?? (await this.#countRows());

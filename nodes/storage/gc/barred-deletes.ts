@@ -32,10 +32,10 @@ export async function findBarredDeletes(
 /** Reports whether the blob is stored and referenced, but only in barred repositories that have deleted it. */
 export async function isBarredDelete(reader: MetadataReader, digest: Digest, isBarred: IsBarred): Promise<boolean> {
   if ((await reader.blob(digest)) === undefined || (await reader.contentRow(digest)) !== undefined) return false;
-  let isNamed = false;
+  let isReferenced = false;
   for await (const { key } of reader.view.rows(keys.REFERENCES.under(digest))) {
     if (!isBarred(keys.repositoryPart(key, 1))) return false;
-    isNamed = true;
+    isReferenced = true;
   }
-  return isNamed && (await reader.repositoryOfBlob(digest)) === undefined;
+  return isReferenced && (await reader.repositoryOfBlob(digest)) === undefined;
 }

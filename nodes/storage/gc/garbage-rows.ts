@@ -1,4 +1,4 @@
-/** The steps that a sweep and a purge share inside a removal's transaction: the last check, and the rows to delete. */
+/** Steps that garbage collection and purges share when they remove a digest: a final check, and row deletes. */
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { readManifest } from "../../../shared/oci/manifest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
@@ -27,7 +27,7 @@ export async function dropContent(transaction: Transaction, digest: Digest): Pro
   }
 }
 
-/** Drops the garbage mark, the pins, and the index rows by which a linked blob references itself. */
+/** Deletes the garbage mark, the pins, and the `REFERENCES` rows that record links made without a manifest. */
 export async function dropGarbageRows(transaction: Transaction, pins: Pins, digest: Digest): Promise<void> {
   for (const { key } of await Array.fromAsync(transaction.view.rows(keys.REFERENCES.under(digest)))) {
     if (keys.digestPart(key, 2) === digest) transaction.deleteLocal(keys.keyOf(key));

@@ -15,10 +15,10 @@ import * as keys from "../schema/keys.ts";
 import { eachLiveManifest, referencedBy } from "./references.ts";
 import { manifestNames, storedManifests } from "./tables.ts";
 
-/** Keepers listed for one part. A base layer has very many. */
+/** Maximum number of keepers listed for one part. A base layer has very many. */
 const KEEPERS_MAX = 3;
 
-type Scope = {
+type Context = {
   readonly tableScan: TableScan;
   readonly reader: MetadataReader;
   readonly graph: RepositoryGraph;
@@ -26,7 +26,7 @@ type Scope = {
 };
 /** Every blob and manifest of the image, with its direct parts and attachments. */
 type Tree = ReadonlyMap<Digest, readonly Digest[]>;
-type Keep = (digest: Digest, keeper: string) => void;
+type AddKeeper = (digest: Digest, keeper: string) => void;
 
 /** Returns nothing if this node does not store the manifest, or the blob, for that repository. */
 export async function listImage(
@@ -35,20 +35,20 @@ export async function listImage(
   { repo, digest }: ManifestName,
 ): Promise<readonly PurgeItem[]> {
   if (!(await isStoredFor(reader, { repo, digest }))) return [];
-  const scope = { tableScan, reader, repo, graph: new RepositoryGraph(reader.view, repo) };
-  const tree = await readTree(scope, digest);
+  const context = { tableScan, reader, repo, graph: new RepositoryGraph(reader.view, repo) };
+  const tree = await readTree(context, digest);
 
   const keepers = new Map<Digest, Set<string>>();
-  const keep: Keep = (top, keeper) => {
-    const open = new Set([top]);
-    for (const next of open) {
+  const keep: AddKeeper = (top, keeper) => {
+    const queue = new Set([top]);
+    for (const next of queue) {
       const known = keepers.getOrInsertComputed(next, () => new Set());
       if (known.size < KEEPERS_MAX) known.add(keeper);
-      for (const below of tree.get(next) ?? []) open.add(below);
+      for (const below of tree.get(next) ?? []) queue.add(below);
     }
   };
-  await keepManifestsInUse(scope, tree, digest, keep);
-  await keepSharedParts(scope, tree, keep);
+  await keepManifestsInUse(context, tree, digest, keep);
+  await keepSharedParts(context, tree, keep);
   return [...tree.keys()].map((part) => ({ digest: part, bytes: 0, keptBy: [...(keepers.get(part) ?? [])] }));
 }
 
@@ -60,9 +60,9 @@ async function isStoredFor(reader: MetadataReader, { repo, digest }: ManifestNam
   return isOfRepository && (await reader.blob(digest)) !== undefined;
 }
 
-async function readTree(scope: Scope, top: Digest): Promise<Tree> {
-  const { graph, reader, repo } = scope;
-  const referrers = await deletedReferrers(scope);
+async function readTree(context: Context, top: Digest): Promise<Tree> {
+  const { graph, reader, repo } = context;
+  const referrers = await deletedReferrers(context);
   const tree = new Map<Digest, readonly Digest[]>();
   const manifests = new Set([top]);
   for (const digest of manifests) {
@@ -71,7 +71,7 @@ async function readTree(scope: Scope, top: Digest): Promise<Tree> {
     const attachments = [
       ...(await graph.attachmentsOf(digest)),
       ...(referrers.get(digest) ?? []),
-      ...(await formerlyAttachedByTag(scope, digest)),
+      ...(await formerlyAttachedByTag(context, digest)),
     ];
     tree.set(digest, [...parts.map((part) => part.digest), ...attachments]);
     for (const part of parts) {
@@ -93,7 +93,7 @@ async function neverPushed(reader: MetadataReader, name: ManifestName): Promise<
 }
 
 /** Returns the deleted manifests that have a subject, by that subject. */
-async function deletedReferrers({ graph, reader, repo }: Scope): Promise<Tree> {
+async function deletedReferrers({ graph, reader, repo }: Context): Promise<Tree> {
   const referrers = new Map<Digest, Digest[]>();
   for await (const { digest } of graph.links()) {
     if ((await reader.manifestLink(repo, digest)) !== undefined) continue;
@@ -103,7 +103,7 @@ async function deletedReferrers({ graph, reader, repo }: Scope): Promise<Tree> {
   return referrers;
 }
 
-async function formerlyAttachedByTag({ reader, repo }: Scope, subject: Digest): Promise<readonly Digest[]> {
+async function formerlyAttachedByTag({ reader, repo }: Context, subject: Digest): Promise<readonly Digest[]> {
   const rows = await Array.fromAsync(reader.view.rows(keys.tagsStartingWith(repo, subject.replace(":", "-"))));
   const tags = rows.map(({ key }) => keys.tagPart(key, 1)).filter((tag) => subjectOfTag(tag) === subject);
   const histories = await Promise.all(tags.map(async (tag) => await reader.history(repo, tag)));
@@ -111,8 +111,8 @@ async function formerlyAttachedByTag({ reader, repo }: Scope, subject: Digest): 
 }
 
 /** Keeps what has a tag of its own, is attached to another image, or is served by another repository. */
-async function keepManifestsInUse(scope: Scope, tree: Tree, top: Digest, keep: Keep): Promise<void> {
-  const { tableScan, graph, repo } = scope;
+async function keepManifestsInUse(context: Context, tree: Tree, top: Digest, keep: AddKeeper): Promise<void> {
+  const { tableScan, graph, repo } = context;
   await eachLiveManifest(tableScan, (other, digest) => {
     if (tree.has(digest) && (other !== repo || digest === top)) keep(digest, `${other}@${digest}`);
   });
@@ -125,7 +125,7 @@ async function keepManifestsInUse(scope: Scope, tree: Tree, top: Digest, keep: K
 }
 
 /** Keeps the parts that other manifests reference, even deleted ones: a purge must leave other images restorable. */
-async function keepSharedParts({ tableScan, reader }: Scope, tree: Tree, keep: Keep): Promise<void> {
+async function keepSharedParts({ tableScan, reader }: Context, tree: Tree, keep: AddKeeper): Promise<void> {
   const referencing = new Map<Digest, Digest[]>();
   const counts = new Map<Digest, number>();
   for await (const [digest, content] of storedManifests(tableScan)) {

@@ -18,12 +18,12 @@ import { findReferences, referencedBy } from "./references.ts";
 import { findServedChildren } from "./served-children.ts";
 import { manifestNames, storedBlobs, storedManifests } from "./tables.ts";
 
-/** Keeps messages small, and transactions within the reserve of a full disk. */
+/** The batch size keeps messages small, and transactions within the space that is reserved on a full disk. */
 const BATCH_DIGESTS = 4_000;
 
 type TrashDeps = Pick<Blobs, "pins" | "lost" | "orphaned"> & { readonly isAbandoned: (digest: Digest) => boolean };
 
-/** Lists only the first of the kept items. With `among`, lists all kept items among those digests, and nothing else. */
+/** Lists the garbage and the first kept items. With `among`, lists only the kept items among those digests. */
 export async function listTrash(
   tableScan: TableScan,
   reader: MetadataReader,
@@ -31,7 +31,7 @@ export async function listTrash(
   among?: ReadonlySet<Digest>,
 ): Promise<PurgeAnswer> {
   const { needed, live } = await findReferences(tableScan);
-  const ofDeleted = new FingerprintSet();
+  const deletedParts = new FingerprintSet();
   // A removal that was interrupted has left bytes without a row.
   const batch = new Set((await reader.removedBlobs()).filter((digest) => !needed.has(digest)));
   const kept: PurgeItem[] = [];
@@ -49,7 +49,7 @@ export async function listTrash(
   for await (const [digest, content] of storedManifests(tableScan)) {
     if (live.has(digest)) continue;
     const parts = referencedBy(content, true).filter((part) => !needed.has(part));
-    for (const part of parts) ofDeleted.add(part);
+    for (const part of parts) deletedParts.add(part);
     if (needed.has(digest) || servedChildren.has(digest) || batch.size >= BATCH_DIGESTS) continue;
     batch.add(digest);
     maybeNeverPushed.delete(digest);
@@ -62,7 +62,7 @@ export async function listTrash(
   }
   for await (const { digest } of storedBlobs(tableScan)) {
     if (needed.has(digest)) continue;
-    if (ofDeleted.has(digest) || isAbandoned(digest) || (await pins.lastExpiry(digest)) <= pins.nowMs()) {
+    if (deletedParts.has(digest) || isAbandoned(digest) || (await pins.lastExpiry(digest)) <= pins.nowMs()) {
       if (batch.size < BATCH_DIGESTS) batch.add(digest);
     } else keep(digest, "a push that may be in progress");
   }

@@ -13,7 +13,7 @@ import type { Transaction } from "../writer/transaction.ts";
 /** A notice stays as long as the pins that it revokes, and at least this long, to outlast the purge itself. */
 const NOTICE_MS_MIN = 3_600_000;
 
-/** Returns when the last notice came, in this node's running time (`Pins.nowMs`). */
+/** Returns when the last notice for the digest arrived, in this node's cumulative uptime. */
 export async function purgeNoticedAt(view: View, digest: Digest): Promise<number | undefined> {
   const row = await view.get(keys.PURGE_NOTICES.row(digest));
   return row === undefined ? undefined : decodeNumber(row);

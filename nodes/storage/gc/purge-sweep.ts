@@ -15,7 +15,7 @@ import { dropContent, dropGarbageRows, isStillGarbage } from "./garbage-rows.ts"
 import { findReferences, referencedBy } from "./references.ts";
 import { uploadLinks } from "./tables.ts";
 
-const REMOVALS_AT_ONCE = 32;
+const CONCURRENCY = 32;
 
 export type PurgeSweepDeps = {
   readonly metadata: Pick<Metadata, "self" | "transact">;
@@ -53,7 +53,7 @@ export class PurgeSweep {
       links.get(digest)?.push(keys.BLOB_LINKS.row(repo, digest));
     }
 
-    await forEachConcurrently([...links], REMOVALS_AT_ONCE, async ([digest, linkRows]) => {
+    await forEachConcurrently([...links], CONCURRENCY, async ([digest, linkRows]) => {
       let bytes: number | undefined;
       const isRemoved = await blobs.remove(digest, async (transaction) => {
         if (!(await isStillGarbage(transaction, digest)) || !mayRemove(digest)) return false;

@@ -1,7 +1,8 @@
 /**
- * The mark phase of collection: finds every digest that a live (not deleted) manifest needs. Reads both the manifests
- * and the index rows that are derived from them, because the index lacks foreign layers and unknown formats, and one
- * lost row must not cost a layer.
+ * The mark phase of garbage collection: finds every digest that a live (not deleted) manifest needs.
+ *
+ * It reads both the manifests' bytes (`CONTENTS`) and the `REFERENCES` table that is derived from them, because the
+ * table omits foreign layers and unknown formats, and one lost row must not cause a layer to be deleted.
  */
 import { winnerOf } from "../../../shared/crdt/register.ts";
 import { absentPartsOf } from "../../../shared/crdt/sparse.ts";
@@ -18,23 +19,23 @@ import { FingerprintSet } from "./fingerprint-set.ts";
 
 const ANY_DIGEST = /sha256:[0-9a-f]{64}|sha512:[0-9a-f]{128}/g;
 
-/** The scope for digests in a manifest of an unknown type. No index names their repository, so all their links stay. */
+/** A wildcard repository for digests in a manifest of an unknown type, so that they stay linked everywhere. */
 export const ANY_REPOSITORY = "*";
 
 export type References = {
-  /** Every needed digest. With a repository as the scope: the digests that manifests of that repository reference. */
+  /** `has(digest)`: some manifest needs it. `has(digest, repo)`: a manifest of that repository references it. */
   readonly needed: FingerprintSet;
-  /** Manifests that some repository has. */
+  /** Manifests that are linked in at least one repository. */
   readonly live: FingerprintSet;
-  /** Blobs that only a blob register links, as after a mount from another node. Such a link does not keep a blob. */
-  readonly selfLinked: readonly Digest[];
+  /** Blobs that are linked but in no manifest, as after a mount from another node. Such blobs are collected. */
+  readonly linkOnlyBlobs: readonly Digest[];
 };
 
-/** A deleted index among `purging` does not keep its children: the caller removes them together. */
+/** `purging` are digests that the caller removes together, so a deleted OCI index among them keeps no children. */
 export async function findReferences(tableScan: TableScan, purging?: ReadonlySet<Digest>): Promise<References> {
   const live = new FingerprintSet();
   const needed = new FingerprintSet();
-  const selfLinked = new Set<Digest>();
+  const linkOnlyBlobs = new Set<Digest>();
 
   await eachLiveManifest(tableScan, (repo, digest, absent) => {
     // Keeps the link of a part that was uploaded after its sparse manifest.
@@ -46,19 +47,19 @@ export async function findReferences(tableScan: TableScan, purging?: ReadonlySet
     const digest = keys.digestPart(key, 0);
     if (!live.has(digest) && purging?.has(digest) === true) return;
     const content = decodeContent(value);
-    for (const named of referencedBy(content, live.has(digest))) {
-      needed.add(named);
-      if (!isManifestMediaType(content.mediaType)) needed.add(named, ANY_REPOSITORY);
+    for (const part of referencedBy(content, live.has(digest))) {
+      needed.add(part);
+      if (!isManifestMediaType(content.mediaType)) needed.add(part, ANY_REPOSITORY);
     }
   });
   await tableScan.each(keys.REFERENCES.all, ({ key }) => {
-    const [named = "", repo, manifest] = keys.partsOf(key);
-    if (!isDigest(named)) return;
-    needed.add(named, repo);
-    if (named !== manifest) needed.add(named);
-    else if (!needed.has(named)) selfLinked.add(named);
+    const [part = "", repo, manifest] = keys.partsOf(key);
+    if (!isDigest(part)) return;
+    needed.add(part, repo);
+    if (part !== manifest) needed.add(part);
+    else if (!needed.has(part)) linkOnlyBlobs.add(part);
   });
-  return { needed, live, selfLinked: [...selfLinked] };
+  return { needed, live, linkOnlyBlobs: [...linkOnlyBlobs] };
 }
 
 export async function eachLiveManifest(
@@ -74,7 +75,7 @@ export async function eachLiveManifest(
 
 /** Returns a live manifest whose bytes, or a child's, have not arrived. Such a manifest could reference any blob. */
 export async function findIncomplete(view: View): Promise<Digest | undefined> {
-  for await (const { key } of view.rows(keys.WAITERS.all)) {
+  for await (const { key } of view.rows(keys.MANIFEST_WAITS.all)) {
     if (keys.waiterOf(key).kind === "repository") return keys.digestPart(key, 0);
   }
   return undefined;
@@ -87,7 +88,7 @@ export function referencedBy(content: ContentRow, isLive: boolean): readonly Dig
 
 function digestsIn({ bytes, mediaType }: ContentRow, isLive: boolean): readonly string[] {
   const manifest = readManifest(bytes, mediaType);
-  // A stored index is never checked for completeness again, so its children's bytes must stay until its own are gone.
+  // A stored OCI index is never checked for completeness again, so its children must stay as long as its bytes do.
   if (!isLive) return manifest?.children.map(({ digest }) => digest) ?? [];
   if (manifest === undefined || manifest.kind === "opaque") {
     return bufferOf(bytes).toString("latin1").match(ANY_DIGEST) ?? [];

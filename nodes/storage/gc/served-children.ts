@@ -21,17 +21,17 @@ export async function findServedChildren(
 ): Promise<ReadonlyMap<Digest, ManifestName>> {
   const children = new Map<Digest, readonly Digest[]>();
   for await (const [digest, content] of storedManifests(tableScan)) {
-    const named = live.has(digest) ? [] : referencedBy(content, false);
-    if (named.length > 0) children.set(digest, named);
+    const childDigests = live.has(digest) ? [] : referencedBy(content, false);
+    if (childDigests.length > 0) children.set(digest, childDigests);
   }
 
   const served = new Map<Digest, ManifestName>();
   if (children.size === 0) return served;
   const graphs = new Map<RepositoryName, RepositoryGraph>();
   for await (const { repo, digest: index } of manifestNames(tableScan)) {
-    const below = new Set(children.get(index));
-    for (const digest of below) {
-      for (const child of children.get(digest) ?? []) below.add(child);
+    const descendants = new Set(children.get(index));
+    for (const digest of descendants) {
+      for (const child of children.get(digest) ?? []) descendants.add(child);
       if (served.has(index) || !live.has(digest)) continue;
       const graph = graphs.getOrInsertComputed(repo, () => new RepositoryGraph(reader.view, repo));
       if ((await asUntagged(graph, digest)) !== undefined) served.set(index, { repo, digest });

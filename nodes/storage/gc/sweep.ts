@@ -26,7 +26,7 @@ export type SweepDeps = {
   readonly blobs: Pick<Blobs, "pins" | "remove">;
   readonly periods: GarbagePeriods;
   readonly tableScan: TableScan;
-  /** When the last barrier began: see `stageAt`. 0 if the barrier failed, and then garbage is only marked. */
+  /** When the last barrier began. Garbage ages only up to this time. 0 if it failed; then garbage is only marked. */
   readonly stableAtMs: number;
   /** Whether the policy keeps the repository out of this region. */
   readonly isBarred: IsBarred;
@@ -47,7 +47,7 @@ export class Sweep {
     const { tableScan, metadata, isBarred } = this.#deps;
     const references = await findReferences(tableScan);
     this.#barredDeletes = await findBarredDeletes(tableScan, metadata.reader, isBarred);
-    await this.#sweepSelfLinks(references);
+    await this.#sweepLinkOnlyBlobs(references);
     await this.#sweepTable(keys.BLOBS.all, references, (row) => decodeBlob(row).size);
     await this.#sweepTable(keys.CONTENTS.all, references, (row) => decodeContent(row).bytes.length);
     if (this.#deps.isDryRun) return;
@@ -58,9 +58,9 @@ export class Sweep {
     await this.#dropLastLinks();
   }
 
-  /** A link to a blob on another node ages like a blob, so that this node stops telling clients that it exists. */
-  async #sweepSelfLinks({ selfLinked, needed }: References): Promise<void> {
-    for (const digest of selfLinked) {
+  /** A link to a blob on another node expires like a blob, so that this node stops telling clients that it exists. */
+  async #sweepLinkOnlyBlobs({ linkOnlyBlobs, needed }: References): Promise<void> {
+    for (const digest of linkOnlyBlobs) {
       if (!needed.has(digest) && (await this.#deps.metadata.reader.blob(digest)) === undefined) {
         await this.#advance(digest);
       }

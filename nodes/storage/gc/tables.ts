@@ -14,7 +14,7 @@ export async function* storedBlobs(tableScan: TableScan): AsyncGenerator<SizedBl
   }
 }
 
-/** Includes deleted manifests whose bytes are not collected yet. */
+/** Yields each stored manifest, including deleted ones whose bytes are not collected yet. */
 export async function* storedManifests(tableScan: TableScan): AsyncGenerator<readonly [Digest, ContentRow], void> {
   for await (const page of tableScan.pages(keys.CONTENTS.all)) {
     for (const { key, value } of page) yield [keys.digestPart(key, 0), decodeContent(value)];
@@ -26,7 +26,7 @@ export function uploadLinks(tableScan: TableScan): AsyncGenerator<InRepository, 
   return namesIn(tableScan, keys.BLOB_LINKS.all);
 }
 
-/** Includes deleted manifests. */
+/** Yields the repository and digest of each manifest, including deleted ones. */
 export function manifestNames(tableScan: TableScan): AsyncGenerator<InRepository, void> {
   return namesIn(tableScan, keys.MANIFESTS.all);
 }

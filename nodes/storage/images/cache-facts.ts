@@ -1,4 +1,4 @@
-/** Distinguishes cached from pushed content by who wrote its registers, and reads the inputs of the `unusedFor` rule. */
+/** Distinguishes cached from pushed content, and reads the inputs of `unusedFor`, which expires cached images. */
 import { wallMsOf } from "../../../shared/crdt/hlc.ts";
 import { hasConflict, isFromUpstream, targetOf, type Version, winnerOf } from "../../../shared/crdt/register.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";

@@ -7,6 +7,7 @@ import type { Transaction } from "../writer/transaction.ts";
 import { formatManifestName } from "./images.ts";
 import type { ManifestName } from "./repository-graph.ts";
 
+/** Per-manifest records: attachments that the upstream lacks, images cached by HEAD only, and platforms in use. */
 const MARKS: readonly Collection<unknown>[] = [ABSENT_ATTACHMENTS, DEFERRED_IMAGES, USED_PLATFORMS];
 
 /** Deletes the pull-through cache's records of a manifest that is being deleted. They would be stale if it returned. */

@@ -10,7 +10,7 @@ import { absentPartsOf } from "../../../shared/crdt/sparse.ts";
 import { GRANTS_NO_BLOB, grantsBlobs } from "../../../shared/crdt/upstream-verification.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName, Tag, TagName } from "../../../shared/oci/reference.ts";
-import type { LastLink, LastValues, LastValuesQuestion } from "../../ports/last-values.ts";
+import type { LastLink, LastValues, LastValuesQuery } from "../../ports/last-values.ts";
 import type { MetadataReader } from "../reader/metadata-reader.ts";
 import * as keys from "../schema/keys.ts";
 import { decodeTagRow } from "../schema/rows.ts";
@@ -21,7 +21,7 @@ export type TagRemoval = Pick<Version, "hlc" | "author"> & {
   readonly tag: Tag;
   /** Whether the tag has not been written since. */
   readonly isLast: boolean;
-  /** `undefined` if this node never saw what was removed, or may be missing the move that set it. */
+  /** The tag's target before the removal; `undefined` if this node never saw it, or may have missed a write. */
   readonly from: { readonly digest: Digest; readonly written: Hlc; readonly pushed: Hlc } | undefined;
 };
 
@@ -33,7 +33,7 @@ export async function lastLink(reader: MetadataReader, { repo, digest }: Manifes
   const register = row === undefined ? current : decodeRegister(row);
   const link = winnerOf(register);
   if (link?.value.kind !== "manifest") return undefined;
-  // `GRANTS_NO_BLOB` is listed among the absent parts, so that it reaches an undelete, even one on a peer.
+  // The sentinel `GRANTS_NO_BLOB` (the manifest gives no access to its blobs) must survive an undelete on any node.
   const absent = [...absentPartsOf(register), ...(grantsBlobs(register) ? [] : [GRANTS_NO_BLOB])];
   return { digest, mediaType: link.value.mediaType, absent, pushed: link.hlc };
 }
@@ -48,7 +48,7 @@ export async function* tagRemovalsIn(reader: MetadataReader, repo: RepositoryNam
 /** Answers a peer's request for what the given deleted manifests and tags last held. */
 export async function lastValues(
   reader: MetadataReader,
-  { repo, digests, tags }: LastValuesQuestion,
+  { repo, digests, tags }: LastValuesQuery,
 ): Promise<LastValues> {
   const links = await Array.fromAsync(digests, async (digest) => (await lastLink(reader, { repo, digest })) ?? []);
   const removals = await Array.fromAsync(tags, async (tag) => await removalsOf(reader, { repo, tag }));
@@ -58,7 +58,7 @@ export async function lastValues(
   return { links: links.flat(), targets };
 }
 
-/** Newest first. */
+/** Returns the removals in the tag's history, newest first. */
 async function removalsOf(reader: MetadataReader, name: TagName): Promise<readonly TagRemoval[]> {
   const moves = await reader.checkedHistory(name.repo, name.tag);
   const lastPush = moves.findIndex(({ to }) => to !== undefined);

@@ -16,35 +16,38 @@ import type { MetadataReader } from "../reader/metadata-reader.ts";
 export type Part = {
   readonly kind: "manifest" | "blob";
   readonly digest: Digest;
-  /** As declared by the parent manifest. */
+  /** The size that the parent manifest declares. */
   readonly size: number;
   /** `awaited`: a manifest that has not arrived. A blob is `linked` wherever its bytes are. */
   readonly state: "linked" | "deleted" | "awaited";
 };
 
-type Scope = { readonly reader: MetadataReader; readonly repo: RepositoryName; readonly hasBlobRegisters: boolean };
-type Named = Pick<Part, "digest" | "size">;
+type RepoContext = {
+  readonly reader: MetadataReader;
+  readonly repo: RepositoryName;
+  readonly hasBlobRegisters: boolean;
+};
+type PartRef = Pick<Part, "digest" | "size">;
 
 export async function directParts(
-  scope: Scope,
+  scope: RepoContext,
   { manifest, absent }: { readonly manifest: Manifest | undefined; readonly absent: readonly Digest[] },
 ): Promise<readonly Part[]> {
   if (manifest === undefined) return [];
   const parts: Part[] = [];
-  for (const named of manifest.blobs) {
-    parts.push((await asBlob(scope, named)) ?? partOf(named, "blob", "linked"));
+  for (const ref of manifest.blobs) {
+    parts.push((await asBlob(scope, ref)) ?? partOf(ref, "blob", "linked"));
   }
-  for (const named of manifest.children) {
-    parts.push((await asManifest(scope, named)) ?? partOf(named, "manifest", "awaited"));
+  for (const ref of manifest.children) {
+    parts.push((await asManifest(scope, ref)) ?? partOf(ref, "manifest", "awaited"));
   }
-  for (const named of manifest.others) {
-    parts.push((await asManifest(scope, named)) ?? (await asBlob(scope, named)) ?? partOf(named, "blob", "linked"));
+  for (const ref of manifest.others) {
+    parts.push((await asManifest(scope, ref)) ?? (await asBlob(scope, ref)) ?? partOf(ref, "blob", "linked"));
   }
-  for (const named of manifest.external.filter(isSupported)) {
-    const part =
-      (manifest.kind === "image" ? undefined : await asManifest(scope, named)) ?? (await asBlob(scope, named));
+  for (const ref of manifest.external.filter(isSupported)) {
+    const part = (manifest.kind === "image" ? undefined : await asManifest(scope, ref)) ?? (await asBlob(scope, ref));
     // A client gets a deleted foreign layer from its URL.
-    if (part !== undefined && (part.state === "linked" || named.urls.length === 0)) parts.push(part);
+    if (part !== undefined && (part.state === "linked" || ref.urls.length === 0)) parts.push(part);
   }
   return parts.filter(
     ({ kind, digest, state }) => !absent.includes(digest) || (kind === "manifest" && state === "linked"),
@@ -57,19 +60,19 @@ export function describeUnserved({ kind, digest, state }: Part): string {
 }
 
 /** Returns `undefined` if the repository never had it as a manifest. */
-async function asManifest({ reader, repo }: Scope, named: Named): Promise<Part | undefined> {
-  const link = winnerOf(await reader.register({ kind: "manifest", repo, digest: named.digest }))?.value;
-  return link === undefined ? undefined : partOf(named, "manifest", link.kind === "manifest" ? "linked" : "deleted");
+async function asManifest({ reader, repo }: RepoContext, ref: PartRef): Promise<Part | undefined> {
+  const link = winnerOf(await reader.register({ kind: "manifest", repo, digest: ref.digest }))?.value;
+  return link === undefined ? undefined : partOf(ref, "manifest", link.kind === "manifest" ? "linked" : "deleted");
 }
 
-/** Returns `undefined` without a blob register. Only that can delete a blob, or link an optional one. */
-async function asBlob({ reader, repo, hasBlobRegisters }: Scope, named: Named): Promise<Part | undefined> {
+/** Returns `undefined` if the blob has no register, which only a delete or an explicit link creates. */
+async function asBlob({ reader, repo, hasBlobRegisters }: RepoContext, ref: PartRef): Promise<Part | undefined> {
   if (!hasBlobRegisters) return undefined;
-  const { versions } = await reader.register({ kind: "blob", repo, digest: named.digest });
+  const { versions } = await reader.register({ kind: "blob", repo, digest: ref.digest });
   if (versions.length === 0) return undefined;
-  return partOf(named, "blob", (await reader.linksBlob(repo, named.digest)) ? "linked" : "deleted");
+  return partOf(ref, "blob", (await reader.linksBlob(repo, ref.digest)) ? "linked" : "deleted");
 }
 
-function partOf({ digest, size }: Named, kind: Part["kind"], state: Part["state"]): Part {
+function partOf({ digest, size }: PartRef, kind: Part["kind"], state: Part["state"]): Part {
   return { kind, digest, size, state };
 }

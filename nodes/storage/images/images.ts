@@ -16,7 +16,7 @@ export type Image = ImageRoot & ImageContents;
 /** Which images are loaded for a manifest: the one whose root it is, or all that a change of it may have altered. */
 export type Relation = "root" | "affected";
 
-/** Reads in flight. More would delay those of clients, which share the store's threads. */
+/** Maximum number of concurrent reads. More would delay those of clients, which share the store's threads. */
 const READ_CONCURRENCY = 8;
 
 /** Lists the images of all repositories in pages, in constant memory. */
@@ -78,7 +78,7 @@ export class Images {
   async awaitedImages(): Promise<readonly Image[]> {
     const reader = new MetadataReader(this.#store);
     const images: Image[] = [];
-    for await (const { key } of this.#store.rows(keys.WAITERS.all)) {
+    for await (const { key } of this.#store.rows(keys.MANIFEST_WAITS.all)) {
       const [digest, waiter] = [keys.digestPart(key, 0), keys.waiterOf(key)];
       if (waiter.kind !== "repository") continue;
       const { repo } = waiter;
@@ -145,7 +145,7 @@ export class Images {
   }
 }
 
-/** Omits the blobs of a deferred image (see `isDeferred`): they are neither replicated nor reported as missing. */
+/** Omits the blobs of a *deferred* image (cached by a HEAD only): they are not replicated or reported as missing. */
 async function withoutDeferredBlobs(view: View, image: Image): Promise<Image> {
   const { repo, digest, cachedAtMs, blobs, ownBlobs } = image;
   if (cachedAtMs === undefined || !(await isDeferred(new MetadataReader(view), repo, digest))) return image;
@@ -169,7 +169,7 @@ export function inKeyOrder(names: readonly ManifestName[]): readonly ManifestNam
   );
 }
 
-/** Keeps the first of each name. */
+/** Removes duplicates by repository and digest. */
 export function distinct<Named extends ManifestName>(
   all: readonly Named[],
   seen = new Set<string>(),

@@ -13,7 +13,7 @@ export const PAGE_MANIFESTS = 256;
 export type ManifestFilter = {
   readonly isWanted?: ((repo: RepositoryName) => boolean) | undefined;
   readonly pushedSinceMs?: number | undefined;
-  /** Scans the registers, tombstones included, instead of the index. For callers that delete data based on the result. */
+  /** Scans the registers instead of the derived table of non-deleted manifests. Set by callers that delete data. */
   readonly isFromRegisters?: boolean;
 };
 

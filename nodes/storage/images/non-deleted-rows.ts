@@ -15,23 +15,23 @@ type Links = AsyncIterable<{ readonly digest: Digest; readonly register: Registe
 
 export type NonDeletedRows = {
   readonly links: Links;
-  /** Includes the removed tags that these manifests had, except for those in `withUnknownTags`. */
+  /** The tags' rows, including removed tags of the linked manifests. For `withUnknownTags` those are not recorded. */
   readonly tags: AsyncIterable<Row>;
   readonly withUnknownTags: ReadonlySet<Digest>;
   readonly lastDeleteMs: number;
 };
 
-/** Returns `undefined` if the repository has no tombstones, or the index is incomplete or differs from the counters. */
+/** Returns `undefined` if there are no tombstones, or the `NON_DELETED_*` tables are incomplete or miscounted. */
 export async function readNonDeletedRows(store: Store, repo: RepositoryName): Promise<NonDeletedRows | undefined> {
   if ((await store.get(keys.LAST_DELETES.row(repo))) === undefined) return undefined;
   return await fromIndex(store, async () => {
-    const counted = await new MetadataReader(store).repositoryRow(repo);
+    const counts = await new MetadataReader(store).repositoryRow(repo);
     // Tags are read first: a tag that is removed between the two scans is then listed in its manifest's row.
     const tags = (await Array.fromAsync(store.groups(keys.NON_DELETED_TAGS.under(repo)))).flat();
     const manifests = (await Array.fromAsync(store.groups(keys.NON_DELETED_MANIFESTS.under(repo)))).flat();
     const lastDelete = await store.get(keys.LAST_DELETES.row(repo));
-    const shown = tags.filter(({ value }) => isVisibleTag(value)).length;
-    if (lastDelete === undefined || shown !== counted.tags || manifests.length !== counted.manifests) return undefined;
+    const visible = tags.filter(({ value }) => isVisibleTag(value)).length;
+    if (lastDelete === undefined || visible !== counts.tags || manifests.length !== counts.manifests) return undefined;
 
     const removed = manifests.flatMap(({ value }) => removedTagsIn(value) ?? []);
     const names = new Set([...tags.map(({ key }) => keys.tagPart(key, 1)), ...removed]);
@@ -45,9 +45,9 @@ export async function readNonDeletedRows(store: Store, repo: RepositoryName): Pr
   });
 }
 
-export async function* rowsAt(store: Store, wanted: readonly keys.Key[]): AsyncGenerator<Row, void> {
-  for (let at = 0; at < wanted.length; at += PAGE_ROWS) {
-    const page = wanted.slice(at, at + PAGE_ROWS);
+export async function* rowsAt(store: Store, rowKeys: readonly keys.Key[]): AsyncGenerator<Row, void> {
+  for (let at = 0; at < rowKeys.length; at += PAGE_ROWS) {
+    const page = rowKeys.slice(at, at + PAGE_ROWS);
     const values = await store.getMany(page);
     for (const [index, key] of page.entries()) {
       const value = values[index];
@@ -57,8 +57,8 @@ export async function* rowsAt(store: Store, wanted: readonly keys.Key[]): AsyncG
 }
 
 async function* linksOf(store: Store, repo: RepositoryName, digests: readonly Digest[]): Links {
-  const wanted = digests.map((digest) => keys.MANIFESTS.row(repo, digest));
-  for await (const row of rowsAt(store, wanted)) yield { digest: digestIn(row), register: decodeRegister(row.value) };
+  const rowKeys = digests.map((digest) => keys.MANIFESTS.row(repo, digest));
+  for await (const row of rowsAt(store, rowKeys)) yield { digest: digestIn(row), register: decodeRegister(row.value) };
 }
 
 function digestIn({ key }: Row): Digest {

@@ -23,7 +23,7 @@ export class PrefetchedView implements View {
     this.#store = store;
   }
 
-  /** `names` are in key order. */
+  /** Prefetches the rows of the manifests `names`, which must be in key order. */
   static async around(store: Store, names: readonly ManifestName[]): Promise<View> {
     const [first, last] = [names[0], names.at(-1)];
     if (first === undefined || last === undefined || first === last) return store;
@@ -52,23 +52,23 @@ export class PrefetchedView implements View {
     const pause = this.#store.yieldIfDue();
     if (pause !== undefined) await pause;
     if (this.#values.has(key)) return this.#values.get(key);
-    const known = this.#known({ from: key, to: keys.justAfter(key) });
-    return known === undefined ? await this.#store.get(key) : known[0]?.value;
+    const cached = this.#cachedRows({ from: key, to: keys.justAfter(key) });
+    return cached === undefined ? await this.#store.get(key) : cached[0]?.value;
   }
 
   async *rows(span: keys.KeySpan, options: RowsOptions = {}): AsyncIterable<Row> {
-    const known = options.reverse === true ? undefined : this.#known(span);
-    yield* known?.slice(0, options.limit) ?? this.#store.rows(span, options);
+    const cached = options.reverse === true ? undefined : this.#cachedRows(span);
+    yield* cached?.slice(0, options.limit) ?? this.#store.rows(span, options);
   }
 
-  #known({ from, to }: keys.KeySpan): readonly Row[] | undefined {
+  #cachedRows({ from, to }: keys.KeySpan): readonly Row[] | undefined {
     const range = this.#ranges.find((one) => one.from <= from && to <= one.to);
     return range?.rows.filter(({ name }) => from <= name && name < to);
   }
 
-  async #fetch(wanted: readonly keys.Key[]): Promise<readonly (Uint8Array | undefined)[]> {
-    const values = await this.#store.getMany(wanted);
-    for (const [index, key] of wanted.entries()) this.#values.set(key, values[index]);
+  async #fetch(rowKeys: readonly keys.Key[]): Promise<readonly (Uint8Array | undefined)[]> {
+    const values = await this.#store.getMany(rowKeys);
+    for (const [index, key] of rowKeys.entries()) this.#values.set(key, values[index]);
     return values;
   }
 

@@ -1,4 +1,4 @@
-/** When clients last pulled tags and manifests from this node. The rows are local, and are deleted with their subject. */
+/** Stores when clients last pulled from this node. The rows are local, and deleted with their tag or manifest. */
 
 import { type NodeIdentity, parseOrigin } from "../../../shared/cluster/identity.ts";
 import { ByteReader, ByteWriter } from "../../../shared/encoding/bytes.ts";
@@ -11,7 +11,7 @@ import { decodeNumber, encodeNumber } from "../schema/rows.ts";
 import type { Transaction } from "../writer/transaction.ts";
 
 export type Pull = {
-  /** A `push` is one that the client skipped, because its HEAD found the image. A `wait` begins a lease. */
+  /** `push`: a client skipped its push, because a HEAD found the image. `wait`: `meridian wait` asked for it. */
   readonly kind: "pull" | "push" | "wait";
   readonly repo: RepositoryName;
   readonly name: Tag | Digest;
@@ -20,7 +20,7 @@ export type Pull = {
 
 export type MemberBoot = Pick<NodeIdentity, "origin" | "boot" | "nonce">;
 
-/** Written at a clean stop, after all pulls have been stored. */
+/** Written at a clean stop, after all pulls are stored. Pulls before `completeSinceMs` may be unrecorded. */
 export type PullCheckpoint = {
   readonly boot: number;
   readonly completeSinceMs: number;

@@ -11,7 +11,7 @@ export type RepositoryDelete = { readonly began: Hlc; readonly ended: Hlc | unde
 /** Limits the document's size. Images of older deletes can still be restored by tag or digest. */
 const EARLIER_DELETES_MAX = 100;
 
-/** Newest first. Only the newest may be unfinished. */
+/** Returns the deletes of the repository, newest first. Only the newest may be unfinished. */
 export async function repositoryDeletes(
   reader: MetadataReader,
   repo: RepositoryName,

@@ -35,7 +35,7 @@ export type ManifestName = { readonly repo: RepositoryName; readonly digest: Dig
 export type SizedBlob = { readonly digest: Digest; readonly size: number };
 
 export type ImageRoot = ManifestName & {
-  /** Includes tags for which it lost a conflict, since those can be reverted. */
+  /** The manifest's tags, including those for which it lost a conflict, since they can be reverted. */
   readonly tags: readonly Tag[];
   /** Who pushed or tagged it. */
   readonly authors: readonly Author[];

@@ -12,7 +12,7 @@ import type { MetadataReader } from "../reader/metadata-reader.ts";
 import type { Transaction } from "../writer/transaction.ts";
 import type { ManifestName } from "./repository-graph.ts";
 
-/** Call after writing the manifest, and before writing its tags. */
+/** Records the manifest's original push time. Call after writing the manifest, and before writing its tags. */
 export async function markRestored(transaction: Transaction, name: ManifestName, pushed: Hlc): Promise<void> {
   const written = String(winnerOf(await transaction.register({ kind: "manifest", ...name }))?.hlc);
   await transaction.putDocument(RESTORES, nameOf(name), { written, pushed: String(pushed) });

@@ -11,7 +11,7 @@ import type { View } from "../rows/view.ts";
 import { RepositoryGraph } from "./repository-graph.ts";
 import { hasRestores, originalPush } from "./restore-marks.ts";
 
-/** Gives the user time to change the rule, or to give the image a tag that is retained. */
+/** How long a restored image is exempt, so that the user can change the rule or add a tag that is retained. */
 const RESTORED_KEPT_MS = 7 * 24 * 60 * 60 * 1000;
 
 /** A restored tag is exempt at first, and then ages from its original push. `exemptUntilMs`: when the next exemption ends. */
@@ -28,20 +28,20 @@ export async function withExemptions(
   if (exempt.size === 0 && !(await hasRestores(reader, repo))) return { ...facts, exemptUntilMs };
 
   const isRecent = (written: Hlc): boolean => !ages.hasAge(wallMsOf(written), RESTORED_KEPT_MS);
-  const spare = ({ hlc }: { readonly hlc: Hlc }, digest: Digest): void => {
+  const addExemption = ({ hlc }: { readonly hlc: Hlc }, digest: Digest): void => {
     exempt.add(digest);
     exemptUntilMs = Math.min(exemptUntilMs, ages.dueMs(wallMsOf(hlc), RESTORED_KEPT_MS));
   };
   const tags: TagFacts[] = [];
   for (const one of facts.tags) {
     const pushed = await originalPush(reader, { repo, tag: one.tag }, one.hlc);
-    if (pushed !== undefined && isRecent(one.hlc)) spare(one, one.digest);
+    if (pushed !== undefined && isRecent(one.hlc)) addExemption(one, one.digest);
     else tags.push({ ...one, hlc: pushed ?? one.hlc });
   }
   const manifests = new Map(facts.manifests);
   for (const [digest, one] of facts.manifests) {
     const isRestored = isRecent(one.hlc) && (await originalPush(reader, { repo, digest }, one.hlc)) !== undefined;
-    if (isRestored) spare(one, digest);
+    if (isRestored) addExemption(one, digest);
     if (exempt.has(digest)) manifests.set(digest, { ...one, isProtected: true });
   }
   return { ...facts, tags, manifests, exemptUntilMs };
@@ -57,11 +57,11 @@ async function signedIndexes(
   if (securityRulesFor(policy, repo).every(({ signers }) => signers === undefined)) return signed;
   const parentsOf = (digest: Digest): readonly Digest[] => manifests.get(digest)?.parents ?? [];
   const immutable = tags.filter(({ tag }) => firstMatch(policy.immutable, repo, tag) !== undefined);
-  const above = new Set(immutable.flatMap(({ digest }) => parentsOf(digest)));
+  const ancestors = new Set(immutable.flatMap(({ digest }) => parentsOf(digest)));
   const graph = new RepositoryGraph(view, repo);
-  for (const index of above) {
+  for (const index of ancestors) {
     if ((await graph.attachmentsOf(index)).length > 0) signed.add(index);
-    for (const parent of parentsOf(index)) above.add(parent);
+    for (const parent of parentsOf(index)) ancestors.add(parent);
   }
   return signed;
 }

@@ -86,7 +86,7 @@ export async function readRetentionFacts(
   return facts;
 }
 
-/** `undefined` drops the mark. */
+/** Stores since when the manifest has been untagged. `undefined` deletes the mark. */
 export function putUntaggedMark(
   transaction: Transaction,
   repo: RepositoryName,

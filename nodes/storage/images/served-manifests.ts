@@ -10,7 +10,7 @@ import * as keys from "../schema/keys.ts";
 import { decodeContent } from "../schema/rows.ts";
 import type { LinkedManifest, ManifestName } from "./repository-graph.ts";
 
-/** Parsing more at once would hold up requests. */
+/** Parsing more manifests in one batch would block the event loop for too long. */
 const BATCH_MANIFESTS_MAX = 256;
 
 type Link = ManifestName & { readonly mediaType: string; readonly size: number; readonly hlc: Hlc };

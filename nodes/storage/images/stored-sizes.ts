@@ -3,7 +3,7 @@ import type { Store } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
 import { decodeBlob, decodeContent } from "../schema/rows.ts";
 
-/** Manifests may be mebibytes each. */
+/** Manifests are read in small batches, because each may be several mebibytes. */
 const MANIFESTS_AT_ONCE = 32;
 
 /** Returns the sizes of the locally stored blobs and manifests among `digests`. Batches its reads, and caches nothing. */
@@ -13,12 +13,12 @@ export async function storedSizes(
 ): Promise<ReadonlyMap<Digest, number>> {
   const sizes = new Map<Digest, number>();
   const read = async (
-    some: readonly Digest[],
+    batch: readonly Digest[],
     keyOf: (digest: Digest) => keys.Key,
     sizeIn: (row: Uint8Array) => number,
   ): Promise<void> => {
-    const rows = await store.getMany(some.map(keyOf));
-    for (const [index, digest] of some.entries()) {
+    const rows = await store.getMany(batch.map(keyOf));
+    for (const [index, digest] of batch.entries()) {
       const row = rows[index];
       if (row !== undefined) sizes.set(digest, sizeIn(row));
     }

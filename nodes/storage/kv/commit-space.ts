@@ -13,12 +13,12 @@ import {
   UPLOAD_FREE_BYTES_MIN,
 } from "../../../shared/limits.ts";
 import type { KvWrite } from "../../ports/kv.ts";
-import type { Reserve } from "../../ports/reserve.ts";
+import type { DiskReserve } from "../../ports/reserve.ts";
 
 export class CommitSpace {
-  readonly #reserve: Reserve;
+  readonly #reserve: DiskReserve;
 
-  constructor(reserve: Reserve) {
+  constructor(reserve: DiskReserve) {
     this.#reserve = reserve;
   }
 

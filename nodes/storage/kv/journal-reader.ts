@@ -1,45 +1,45 @@
 /** Reads one journal file, and distinguishes corruption from a torn final append. See `journal-record.ts`. */
-import { decodeStart, HEADER_BYTES, headerAt, type JournalRecord, linkAfter, recordAt } from "./journal-record.ts";
+import { chainHashAfter, decodeStart, HEADER_BYTES, headerAt, type JournalRecord, recordAt } from "./journal-record.ts";
 
 export type ReadResult =
-  /** `end` is the offset after the record. `isLinked`: it continues the hash chain, or is the file's first record. */
-  | { readonly kind: "record"; readonly record: JournalRecord; readonly end: number; readonly isLinked: boolean }
+  /** `end` is the offset after the record. `isChained`: it continues the hash chain, or is the file's first record. */
+  | { readonly kind: "record"; readonly record: JournalRecord; readonly end: number; readonly isChained: boolean }
   /** No intact record from offset `at` to the end of the file: the last append was interrupted. */
   | { readonly kind: "torn"; readonly at: number }
   /** The record at offset `at` is damaged, and intact records follow it. */
   | { readonly kind: "damaged"; readonly at: number };
 
 /**
- * Yields the records of a file, read from its beginning as `chunks`. The caller may retain them. `journal` is the
- * journal's id if it is already known, otherwise empty. With it, records are found even after a damaged first record.
+ * Yields the records of a file, read from its beginning as `chunks`. The caller may retain them. `journalId` seeds the
+ * checksums, and is empty if unknown. With it, records are found even after a damaged first record.
  */
 export async function* readRecords(
   chunks: AsyncIterable<Uint8Array>,
-  journal: Uint8Array,
+  journalId: Uint8Array,
 ): AsyncGenerator<ReadResult, void> {
   const source = new PeekableStream(chunks);
-  let id = journal;
-  let link: Uint8Array | undefined;
+  let id = journalId;
+  let chainHash: Uint8Array | undefined;
 
   try {
     while (!(await source.isAtEnd())) {
       const record = await peekRecord(source, id);
       if (record === undefined) {
-        const lost = await bytesToNextRecord(source, id);
-        if (lost === undefined) {
+        const damagedBytes = await bytesToNextRecord(source, id);
+        if (damagedBytes === undefined) {
           yield { kind: "torn", at: source.at };
           return;
         }
         yield { kind: "damaged", at: source.at };
-        source.skip(lost);
+        source.skip(damagedBytes);
         continue;
       }
       source.skip(HEADER_BYTES + record.payload.length);
-      const isLinked = link === undefined || Buffer.compare(record.previous, link) === 0;
+      const isChained = chainHash === undefined || Buffer.compare(record.previous, chainHash) === 0;
       if (record.kind === "start") ({ id } = decodeStart(record.payload));
       // A file's start record is not part of the hash chain, so the chain does not depend on file boundaries.
-      link = record.kind === "start" ? record.previous : linkAfter(record);
-      yield { kind: "record", record, end: source.at, isLinked };
+      chainHash = record.kind === "start" ? record.previous : chainHashAfter(record);
+      yield { kind: "record", record, end: source.at, isChained };
     }
   } finally {
     // A reader may stop early, and the file must not stay open.
@@ -48,8 +48,8 @@ export async function* readRecords(
 }
 
 async function peekRecord(source: PeekableStream, id: Uint8Array): Promise<JournalRecord | undefined> {
-  const head = headerAt(await source.peek(HEADER_BYTES), 0, id);
-  return head === undefined ? undefined : recordAt(await source.peek(HEADER_BYTES + head.length), 0, head, id);
+  const header = headerAt(await source.peek(HEADER_BYTES), 0, id);
+  return header === undefined ? undefined : recordAt(await source.peek(HEADER_BYTES + header.length), 0, header, id);
 }
 
 /**
@@ -65,8 +65,8 @@ async function bytesToNextRecord(source: PeekableStream, id: Uint8Array): Promis
   }
   const rest = await source.peekAll();
   for (let at = 1; at + HEADER_BYTES <= rest.length; at += 1) {
-    const head = headerAt(rest, at, id);
-    if (head !== undefined && head.kind !== "start" && recordAt(rest, at, head, id) !== undefined) return at;
+    const header = headerAt(rest, at, id);
+    if (header !== undefined && header.kind !== "start" && recordAt(rest, at, header, id) !== undefined) return at;
   }
   return undefined;
 }
@@ -82,7 +82,6 @@ class PeekableStream {
     this.#chunks = chunks[Symbol.asyncIterator]();
   }
 
-  /** Bytes skipped so far. */
   get at(): number {
     return this.#at;
   }

@@ -1,21 +1,22 @@
 /**
  * Encodes and decodes one record of the journal.
  *
- *   length of the payload (4) · checksum of this header (4) · checksum of the payload (4) · kind (1) · previous link (16)
+ *   length of the payload (4) · checksum of this header (4) · checksum of the payload (4) · kind (1) · previous hash (16)
  *   payload
  *
- * Records form a hash chain: the *link* after a record is a hash over the link before it, the kind and the payload. Each
- * record carries the link before it, so that records can't be dropped, repeated, swapped or taken from another journal
+ * Records form a hash chain: the *chain hash* after a record covers the previous one, the kind and the payload. Each
+ * record carries the previous hash, so that records can't be dropped, repeated, swapped or taken from another journal
  * without notice.
  *
- * The header has a checksum of its own because two kinds of bad records must be told apart. An append that a power failure
- * has torn is harmless, because it was never acknowledged. A record that was damaged later had been acknowledged. What
- * follows tells which it is: appends are synced one after the other, so only the last can be torn. A readable header says
- * where its record ends; if it is unreadable, the reader searches for intact records after it. All checksums are seeded
- * with the journal's id, so that nobody can push a manifest with bytes that the search takes for a record.
+ * The header has a checksum of its own because two kinds of bad records must be told apart. An append that a power
+ * failure has torn is harmless, because it was never acknowledged. A record that was damaged later had been
+ * acknowledged. What follows tells which it is: appends are synced one after the other, so only the last can be torn. A
+ * readable header says where its record ends; if it is unreadable, the reader searches for intact records after it. All
+ * checksums are seeded with the journal's id, so that nobody can push a manifest with bytes that the search takes for a
+ * record.
  *
  * The checksum is zlib's CRC-32, which is native in Node; CRC-32C would be written in JavaScript and cost ten times as
- * much. It guards single records against accidents. The links, which are SHA-256, guard the sequence.
+ * much. It guards single records against accidents. The chain hashes (SHA-256) guard the sequence.
  */
 import { crc32 } from "node:zlib";
 import { ByteReader, ByteWriter, bufferOf, MalformedBytesError, NO_BYTES } from "../../../shared/encoding/bytes.ts";
@@ -23,7 +24,7 @@ import { sha256 } from "../../../shared/encoding/sha256.ts";
 import { invariant } from "../../../shared/invariant.ts";
 import type { KvWrite } from "../../ports/kv.ts";
 
-export const LINK_BYTES = 16;
+export const HASH_BYTES = 16;
 export const HEADER_BYTES = 29;
 export const JOURNAL_ID_BYTES = 16;
 
@@ -39,16 +40,16 @@ export type RecordKind = (typeof KINDS)[number];
 
 export type JournalRecord = { readonly kind: RecordKind; readonly previous: Uint8Array; readonly payload: Uint8Array };
 
-/** The link before the journal's first record. */
-export const FIRST_LINK: Uint8Array = new Uint8Array(LINK_BYTES);
+/** The chain hash before the journal's first record. */
+export const FIRST_HASH: Uint8Array = new Uint8Array(HASH_BYTES);
 
-export function linkAfter({ kind, previous, payload }: JournalRecord): Uint8Array {
-  return sha256(previous, Uint8Array.of(KINDS.indexOf(kind)), payload).subarray(0, LINK_BYTES);
+export function chainHashAfter({ kind, previous, payload }: JournalRecord): Uint8Array {
+  return sha256(previous, Uint8Array.of(KINDS.indexOf(kind)), payload).subarray(0, HASH_BYTES);
 }
 
 /** `id` is the journal's id. It does not seed the checksums of a `start` record, from which readers learn it. */
 export function encodeRecord({ kind, previous, payload }: JournalRecord, id: Uint8Array): Uint8Array {
-  invariant(previous.length === LINK_BYTES, "a link has its length");
+  invariant(previous.length === HASH_BYTES, "a link has its length");
   const bytes = Buffer.allocUnsafe(HEADER_BYTES + payload.length);
   bytes.writeUInt32BE(payload.length, LENGTH_AT);
   bytes.writeUInt32BE(crc32(payload, saltOf(kind, id)), PAYLOAD_SUM_AT);
@@ -159,7 +160,6 @@ export function decodeBatch(payload: Uint8Array): Batch {
   return { seq: Number(bytes.readBigUInt64BE(0)), writes };
 }
 
-/** Returns the size of a write in a batch, in bytes. */
 export function sizeOfWrite(write: KvWrite): number {
   return WRITE_BYTES + write.key.length + (write.kind === "put" ? write.value.length : 0);
 }

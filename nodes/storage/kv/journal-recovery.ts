@@ -21,11 +21,11 @@ import { CHECKPOINT_DRAFT, type JournalEnd, type JournalPart, partOf } from "./j
 import { type JournalMark, readMark } from "./journal-mark.ts";
 import { readRecords } from "./journal-reader.ts";
 import {
+  chainHashAfter,
   decodeBatch,
   decodeStart,
-  FIRST_LINK,
+  FIRST_HASH,
   type JournalRecord,
-  linkAfter,
   START_BYTES_MAX,
 } from "./journal-record.ts";
 
@@ -46,7 +46,7 @@ export type Recovered = {
   readonly parts: readonly JournalPart[];
   /** Whether a new journal has to begin with the rows of the store, because `parts` can't be continued. */
   readonly startsFresh: boolean;
-  /** Whether the store has a mark of this journal, from which batches can be replayed. */
+  /** Whether the store has a *mark* for this journal: the row that records which batches it contains. */
   readonly isMarked: boolean;
   readonly report: RecoveryReport;
 };
@@ -56,7 +56,7 @@ const DRY_RUN: StoreWriter = { write: async () => await Promise.resolve() };
 
 type StoreOpener = Pick<RowStoreDirectory, "open" | "replace">;
 
-type OpenedPart = JournalPart & { readonly id: Uint8Array | undefined; readonly link: Uint8Array };
+type OpenedPart = JournalPart & { readonly id: Uint8Array | undefined; readonly hash: Uint8Array };
 
 export type RecoveryOptions = {
   /** Identity for a new journal, when there is none that can be continued. */
@@ -68,16 +68,16 @@ export type RecoveryOptions = {
 /** Leaves no store open when it rejects, so that the caller can free space and retry. */
 export async function recoverStore(
   files: JournalFiles,
-  place: RowStoreDirectory,
+  directory: RowStoreDirectory,
   options: RecoveryOptions,
 ): Promise<Recovered> {
   let store: RowStore | undefined;
   const open = async (): Promise<RowStore | undefined> => {
-    store = await openStore(files, place);
+    store = await openStore(files, directory);
     return store;
   };
   const replace = async (): Promise<RowStore> => {
-    store = await place.replace();
+    store = await directory.replace();
     return store;
   };
   try {
@@ -90,21 +90,22 @@ export async function recoverStore(
 
 async function recover(
   files: JournalFiles,
-  place: StoreOpener,
+  directory: StoreOpener,
   { newId, isUsed }: RecoveryOptions,
 ): Promise<Recovered> {
   // The store comes first, because its lock protects the journal as well.
-  const opened = await place.open();
+  const opened = await directory.open();
   const parts = await openParts(files);
   const mark = opened === undefined ? undefined : await readMark(opened);
-  if (parts.length === 0) return await startJournal(place, opened, { mark, newId, isUsed });
+  if (parts.length === 0) return await startJournal(directory, opened, { mark, newId, isUsed });
 
   const checkpoint = parts.findLast(({ kind }) => kind === "checkpoint");
   // If no journal file has a readable id, the one in the store's mark is used.
   const id = checkpoint?.id ?? parts.find((part) => part.id !== undefined)?.id ?? mark?.id ?? newId;
   const newReplayer = (): Replayer => new Replayer(files, parts, id);
   const why = whyRebuild(opened, mark, newReplayer());
-  const store = opened !== undefined && (why === undefined || (await isEmpty(opened))) ? opened : await place.replace();
+  const store =
+    opened !== undefined && (why === undefined || (await isEmpty(opened))) ? opened : await directory.replace();
   const trustedMark = why === undefined ? mark : undefined;
   const { replayer, gap } = await bringUpToDate(store, trustedMark, newReplayer);
   await replayer.truncateTornAppend();
@@ -115,7 +116,7 @@ async function recover(
   const startsFresh = lost !== undefined || damage !== undefined || hasForeign;
   return {
     store,
-    end: startsFresh ? { id: newId, seq: end.seq, link: FIRST_LINK } : end,
+    end: startsFresh ? { id: newId, seq: end.seq, hash: FIRST_HASH } : end,
     parts: parts
       .map(({ kind, number, name, size }) => ({ kind, number, name, size: replayer.sizeOf(name) ?? size }))
       .filter(({ size }) => size > 0),
@@ -125,14 +126,14 @@ async function recover(
   };
 }
 
-async function openStore(files: JournalFiles, place: RowStoreDirectory): Promise<RowStore | undefined> {
+async function openStore(files: JournalFiles, directory: RowStoreDirectory): Promise<RowStore | undefined> {
   try {
-    return await place.open();
+    return await directory.open();
   } catch (cause) {
     if (!(cause instanceof DiskFullError)) throw cause;
     // A crash may have left a draft checkpoint, as large as the store. This process holds the lock, so it may remove it.
     await files.remove(CHECKPOINT_DRAFT);
-    return await place.open();
+    return await directory.open();
   }
 }
 
@@ -164,17 +165,17 @@ async function bringUpToDate(
 
 /** Handles a store without a journal: that of a new node, or one whose journal somebody has removed. */
 async function startJournal(
-  place: StoreOpener,
+  directory: StoreOpener,
   opened: RowStore | undefined,
   { mark, newId, isUsed }: RecoveryOptions & { readonly mark: JournalMark | undefined },
 ): Promise<Recovered> {
-  const store = opened ?? (await place.replace());
+  const store = opened ?? (await directory.replace());
   const isGone = isUsed && mark === undefined && (await isEmpty(store));
   const lost = whyLost(opened, mark) ?? (isGone ? "the store and its journal are gone" : undefined);
   const hadJournal = mark !== undefined && mark.applied > 0;
   return {
     store,
-    end: { id: newId, seq: 0, link: FIRST_LINK },
+    end: { id: newId, seq: 0, hash: FIRST_HASH },
     parts: [],
     startsFresh: lost !== undefined || !(await isEmpty(store)),
     isMarked: false,
@@ -205,7 +206,7 @@ function whyRebuild(
   return replayer.reaches(mark.flushed) ? undefined : "the batches that follow its last flush are not in the journal";
 }
 
-/** Lists the files with the identity and link from their first record, by number; a checkpoint precedes a segment. */
+/** Lists the files by number, with the journal ID and chain hash of their first record. Checkpoints sort first. */
 async function openParts(files: JournalFiles): Promise<readonly OpenedPart[]> {
   const opened: OpenedPart[] = [];
   const found = await files.list();
@@ -220,7 +221,7 @@ async function openParts(files: JournalFiles): Promise<readonly OpenedPart[]> {
     opened.push({
       ...part,
       id: start === undefined ? undefined : decodeStart(start.payload).id,
-      link: start?.previous ?? FIRST_LINK,
+      hash: start?.previous ?? FIRST_HASH,
     });
   }
   return opened.toSorted((left, right) => left.number - right.number);
@@ -269,7 +270,7 @@ class Replayer {
   /** Number of the last batch that was read from the files. */
   #read = 0;
   /** The hash chain after batch `#read`; `undefined` until it has been read from a file. */
-  #link: Uint8Array | undefined;
+  #hash: Uint8Array | undefined;
   #torn: { readonly name: string; readonly at: number } | undefined;
   #lost: string | undefined;
   #damage: string | undefined;
@@ -302,7 +303,7 @@ class Replayer {
     this.#from = from;
     this.#seq = from;
     this.#read = this.#checkpoint?.number ?? 0;
-    this.#link = this.#checkpoint?.link;
+    this.#hash = this.#checkpoint?.hash;
     // The rest of the checkpoint is read only when the store is rebuilt.
     if (this.#checkpoint !== undefined && this.#checkpoint.id === undefined) {
       this.#damage ??= `${this.#checkpoint.name} is damaged at its beginning`;
@@ -327,7 +328,7 @@ class Replayer {
     readonly damage: string | undefined;
   } {
     const seq = Math.max(this.#seq, mark?.applied ?? 0);
-    const end = { id: this.id, seq, link: this.#link ?? FIRST_LINK };
+    const end = { id: this.id, seq, hash: this.#hash ?? FIRST_HASH };
     if (mark === undefined || mark.applied <= this.#read) return { end, lost: this.#lost, damage: this.#damage };
 
     const missing = `it ends at batch ${this.#read}, and the store has batch ${mark.applied}`;
@@ -336,16 +337,16 @@ class Replayer {
   }
 
   async #loadCheckpoint(store: StoreWriter, { name }: OpenedPart): Promise<void> {
-    let isWhole = false;
+    let isComplete = false;
     for await (const found of readRecords(this.#files.read(name), this.id)) {
-      if (found.kind !== "record" || !found.isLinked) {
+      if (found.kind !== "record" || !found.isChained) {
         this.#lost ??= `${name} is damaged`;
         continue;
       }
       if (found.record.kind === "rows") await store.write(decodeBatch(found.record.payload).writes);
-      isWhole = found.record.kind === "end";
+      isComplete = found.record.kind === "end";
     }
-    if (!isWhole) this.#lost ??= `${name} is cut short`;
+    if (!isComplete) this.#lost ??= `${name} is cut short`;
   }
 
   async #readSegment(store: StoreWriter, { name, number, size }: OpenedPart, isLast: boolean): Promise<void> {
@@ -365,7 +366,7 @@ class Replayer {
       } else if (found.record.kind === "start") this.#continueChain(found.record.previous, number - 1);
       else {
         const { seq, writes } = decodeBatch(found.record.payload);
-        if (broken === undefined && !found.isLinked) {
+        if (broken === undefined && !found.isChained) {
           this.#recordMissing(seq, `batch ${seq} does not follow the one before it`);
         }
         if (seq > next) broken ??= `batch ${next} is missing in ${name}`;
@@ -376,19 +377,19 @@ class Replayer {
         if (seq > this.#from) await this.#write(store, writes);
         this.#seq = Math.max(this.#seq, seq);
         this.#read = seq;
-        this.#link = linkAfter(found.record);
+        this.#hash = chainHashAfter(found.record);
       }
     }
     if (broken !== undefined) this.#recordMissing(next, broken);
   }
 
   /** Verifies and adopts the hash chain value with which a segment continues after batch `seq`. */
-  #continueChain(link: Uint8Array, seq: number): void {
-    if (this.#link !== undefined && seq === this.#read && Buffer.compare(this.#link, link) !== 0) {
+  #continueChain(hash: Uint8Array, seq: number): void {
+    if (this.#hash !== undefined && seq === this.#read && Buffer.compare(this.#hash, hash) !== 0) {
       this.#recordMissing(seq, `batch ${seq} is not the one that the next segment follows`);
     }
     this.#read = seq;
-    this.#link = link;
+    this.#hash = hash;
   }
 
   async #write(store: StoreWriter, writes: readonly KvWrite[]): Promise<void> {

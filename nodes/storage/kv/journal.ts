@@ -23,7 +23,14 @@ import { invariant } from "../../../shared/invariant.ts";
 import type { JournalFile, JournalFileEntry, JournalFiles } from "../../ports/journal-files.ts";
 import type { KvWrite } from "../../ports/kv.ts";
 import { readRecords } from "./journal-reader.ts";
-import { decodeBatch, encodeBatch, encodeRecord, encodeStart, linkAfter, type RecordKind } from "./journal-record.ts";
+import {
+  chainHashAfter,
+  decodeBatch,
+  encodeBatch,
+  encodeRecord,
+  encodeStart,
+  type RecordKind,
+} from "./journal-record.ts";
 
 const NAME = /^(segment|checkpoint)-(\d{16})$/;
 /** A checkpoint that is being written. If the process dies meanwhile, what it leaves is useless. */
@@ -50,14 +57,14 @@ function nameOf(kind: JournalPart["kind"], number: number): string {
 }
 
 /** Where a journal ends: the number of its last batch, and the hash chain after it. */
-export type JournalEnd = { readonly id: Uint8Array; readonly seq: number; readonly link: Uint8Array };
+export type JournalEnd = { readonly id: Uint8Array; readonly seq: number; readonly hash: Uint8Array };
 
 /** A journal that is open for writing. Calls must not overlap, but batches may be appended during `checkpoint`. */
 export class Journal {
   readonly id: Uint8Array;
   readonly #files: JournalFiles;
   #seq: number;
-  #link: Uint8Array;
+  #hash: Uint8Array;
   #parts: readonly JournalPart[];
   #file: JournalFile | undefined;
 
@@ -66,11 +73,10 @@ export class Journal {
     this.#files = files;
     this.id = end.id;
     this.#seq = end.seq;
-    this.#link = end.link;
+    this.#hash = end.hash;
     this.#parts = parts;
   }
 
-  /** The number of the last batch. */
   get seq(): number {
     return this.#seq;
   }
@@ -101,17 +107,16 @@ export class Journal {
     const file = this.#file ?? (await this.#beginSegment());
     const record = {
       kind: "batch",
-      previous: this.#link,
+      previous: this.#hash,
       payload: encodeBatch({ seq: this.#seq + 1, writes }),
     } as const;
     const bytes = encodeRecord(record, this.id);
     await file.append(bytes);
     this.#seq += 1;
-    this.#link = linkAfter(record);
+    this.#hash = chainHashAfter(record);
     this.#grow(bytes.length);
   }
 
-  /** Ends the segment; the next batch begins a new one. */
   async endSegment(): Promise<void> {
     await this.#file?.close();
     this.#file = undefined;
@@ -158,7 +163,7 @@ export class Journal {
     const intact = { bytes: 0, batches: 0 };
     try {
       for await (const found of readRecords(this.#files.read(name), this.id)) {
-        if (found.kind !== "record" || !found.isLinked) break;
+        if (found.kind !== "record" || !found.isChained) break;
         if (Math.floor(found.end / PAUSE_BYTES) > Math.floor(intact.bytes / PAUSE_BYTES)) await pause();
         intact.bytes = found.end;
         if (found.record.kind === "batch") intact.batches += 1;
@@ -204,7 +209,7 @@ export class Journal {
 
   /** Returns the end of the journal, for a checkpoint of the rows as they are at this moment. */
   end(): JournalEnd {
-    return { id: this.id, seq: this.#seq, link: this.#link };
+    return { id: this.id, seq: this.#seq, hash: this.#hash };
   }
 
   /**
@@ -276,7 +281,7 @@ export class Journal {
     // A process that died before its first batch may have left a segment of this name without any batch.
     await this.#files.remove(name);
     const file = await this.#files.open(name);
-    const bytes = encodeRecord(startOf({ id: this.id, seq: this.#seq, link: this.#link }), this.id);
+    const bytes = encodeRecord(startOf({ id: this.id, seq: this.#seq, hash: this.#hash }), this.id);
     try {
       await file.append(bytes);
     } catch (cause) {
@@ -301,12 +306,12 @@ export class Journal {
   }
 
   async #writeRows(file: JournalFile, end: JournalEnd, rows: AsyncIterable<readonly KvWrite[]>): Promise<number> {
-    let link = end.link;
+    let hash = end.hash;
     let size = 0;
     const put = async (kind: RecordKind, payload: Uint8Array): Promise<void> => {
-      const record = { kind, previous: link, payload };
+      const record = { kind, previous: hash, payload };
       const bytes = encodeRecord(record, end.id);
-      link = linkAfter(record);
+      hash = chainHashAfter(record);
       size += bytes.length;
       await file.append(bytes);
     };
@@ -333,12 +338,12 @@ function followsGap({ kind, number }: JournalPart, seq: number): boolean {
   return kind === "segment" && number > seq + 1;
 }
 
-function startOf({ id, seq, link }: JournalEnd): {
+function startOf({ id, seq, hash }: JournalEnd): {
   readonly kind: "start";
   readonly previous: Uint8Array;
   readonly payload: Uint8Array;
 } {
-  return { kind: "start", previous: link, payload: encodeStart({ id, next: seq + 1 }) };
+  return { kind: "start", previous: hash, payload: encodeStart({ id, next: seq + 1 }) };
 }
 
 /** Rearranges `writes` into groups of about `bytesMax` bytes, in order. */

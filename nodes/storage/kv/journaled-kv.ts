@@ -27,13 +27,13 @@ import {
 import type { JournalFiles } from "../../ports/journal-files.ts";
 import type { Kv, KvEntries, KvEntry, KvRange, KvWrite } from "../../ports/kv.ts";
 import type { Ports } from "../../ports/ports.ts";
-import type { Reserve } from "../../ports/reserve.ts";
+import type { DiskReserve } from "../../ports/reserve.ts";
 import type { RowStore, RowStoreDirectory, SalvagedRows } from "../../ports/row-store.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import { salvageRows } from "../repair/salvage.ts";
 import { closeScans } from "../rows/close-scans.ts";
 import { addChecksum, DamagedRowError, hasValidChecksum, verifyChecksum } from "../schema/envelope.ts";
-import { ALL, bytesOf, JOURNAL_MARK, keyOf, SUSPICION } from "../schema/keys.ts";
+import { ALL, bytesOf, JOURNAL_MARK, keyOf, SUSPECTED_LOSS } from "../schema/keys.ts";
 import { commitInGroups } from "./commit-in-groups.ts";
 import { CommitSpace } from "./commit-space.ts";
 import { Journal } from "./journal.ts";
@@ -54,7 +54,7 @@ export type JournaledKvDeps = Pick<Ports, "random" | "telemetry"> & {
   readonly files: JournalFiles;
   readonly place: RowStoreDirectory;
   /** Preallocated space on the disk of the journal and the store. */
-  readonly reserve: Reserve;
+  readonly reserve: DiskReserve;
   /** Rows that an earlier version kept beside the blobs, to salvage after a loss; not read otherwise. */
   readonly spares?: AsyncIterable<SalvagedRows>;
   /** Whether earlier processes have written here, according to a source other than the store. */
@@ -122,9 +122,9 @@ export class JournaledKv implements Kv {
     const kv = new JournaledKv(deps, recovered);
     try {
       await kv.#finishRecovery(recovered);
-      // Also repeats a salvage that a crash interrupted: the `SUSPICION` row stays until the metadata is open.
-      const isSuspect = (await recovered.store.get(bytesOf(SUSPICION))) !== undefined;
-      if (isSuspect) await kv.#salvage(allRemains(deps));
+      // Also repeats a salvage that a crash interrupted: the `SUSPECTED_LOSS` row stays until the metadata is open.
+      const isSuspect = (await recovered.store.get(bytesOf(SUSPECTED_LOSS))) !== undefined;
+      if (isSuspect) await kv.#salvage(salvageSources(deps));
       await deps.place.forget();
     } catch (cause) {
       kv.#isClosed = true;
@@ -319,7 +319,7 @@ export class JournaledKv implements Kv {
   async #finishRecovery({ startsFresh, isMarked }: Recovered): Promise<void> {
     const { replayed, rebuilt, lost } = this.report;
     // Written first, so that the new journal contains it. Otherwise a crash could hide that rows were lost.
-    const key = bytesOf(SUSPICION);
+    const key = bytesOf(SUSPECTED_LOSS);
     if (lost !== undefined) await this.#store.write([{ kind: "put", key, value: addChecksum(key, Buffer.from(lost)) }]);
     if (replayed > 0 || rebuilt !== undefined || startsFresh) await this.#flush();
     if (startsFresh) {
@@ -481,7 +481,7 @@ export class JournaledKv implements Kv {
 }
 
 /** Yields the store that was set aside, if there is one, and then the spares. */
-async function* allRemains({ place, spares }: JournaledKvDeps): AsyncGenerator<SalvagedRows, void> {
+async function* salvageSources({ place, spares }: JournaledKvDeps): AsyncGenerator<SalvagedRows, void> {
   const remains = await place.remains();
   if (remains !== undefined) yield remains;
   if (spares !== undefined) yield* spares;

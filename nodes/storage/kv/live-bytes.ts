@@ -28,7 +28,7 @@ export class LiveBytes {
     this.#salt = crc32(salt);
   }
 
-  /** In bytes of the journal. With n rows in the sample it is off by about one part in √n. */
+  /** The estimated live size, in journal bytes. With n rows in the sample it is off by about one part in √n. */
   get estimate(): number {
     return this.#estimate;
   }

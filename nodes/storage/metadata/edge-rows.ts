@@ -8,7 +8,7 @@ import type { Transaction } from "../writer/transaction.ts";
 import type { Metadata } from "./metadata.ts";
 import { writeIfPossible } from "./saved-state.ts";
 
-/** Skips a damaged row: a member or the edge's next report replaces it. */
+/** Reads all edge records. Skips a damaged row, which a peer's copy or the edge's next report will replace. */
 export async function readEdgeRecords(kv: Kv, wallMs: number): Promise<readonly EdgeRecord[]> {
   const { from, to } = keys.EDGES.all;
   const groups = await Array.fromAsync(kv.entries({ from: keys.bytesOf(from), to: keys.bytesOf(to) }));

@@ -41,7 +41,7 @@ export type MetadataDeps = Pick<Ports, "kv" | "clock" | "random" | "telemetry"> 
   readonly opLogOpsMax?: number;
   /** Decodes a change; `decodeChange` unless a simulation runs another version. */
   readonly read?: (bytes: Uint8Array) => Change;
-  /** Without it, reads from memory never yield to the event loop. */
+  /** Without timers, reads from memory never yield to the event loop. */
   readonly timers?: Ports["timers"];
   /** How many ops clients may make; unlimited when left out. */
   readonly writeRate?: Rate;
@@ -73,7 +73,7 @@ export class Metadata {
   /** Reads what is durable. */
   readonly reader: MetadataReader;
   readonly lists: Lists;
-  /** The durable rows, for background work: see `RowCache.bulkReads`. */
+  /** Reads durable rows without filling the cache, for background scans. */
   readonly bulkReads: Store;
   readonly changeLog: CommittedState["changeLog"];
   /** Changes that are stored and counted in the version vector, but could not be applied. */
@@ -241,7 +241,7 @@ export class Metadata {
     });
   }
 
-  /** Drains the writer, then closes the store: a write of the closed timestamp's ceiling may be in flight, unawaited. */
+  /** Drains the writer, then closes the store: a background write of the watermark's upper bound may be in flight. */
   async close(): Promise<void> {
     await this.#parts.writer.drain();
     await this.#deps.kv.close();

@@ -1,4 +1,4 @@
-/** Durable numbers about this node's membership. Unlike those of `saved-state.ts`, they survive a change of origin. */
+/** Durable flags and times (*marks*) of this node's membership. They survive a new origin. `solo` is standalone. */
 
 import { unlessDamaged } from "../schema/envelope.ts";
 import * as keys from "../schema/keys.ts";
@@ -13,7 +13,7 @@ export async function readMark({ reader }: Pick<Metadata, "reader">, name: MarkN
   return row === undefined ? undefined : decodeNumber(row);
 }
 
-/** `undefined` removes the mark. */
+/** Stores a mark, or deletes it if `value` is `undefined`. */
 export function putMark(transaction: Transaction, name: MarkName, value: number | undefined): void {
   if (value === undefined) transaction.deleteLocal(keys.SAVED_STATES.row(name));
   else transaction.putLocal(keys.SAVED_STATES.row(name), encodeNumber(value));

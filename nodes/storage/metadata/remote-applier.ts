@@ -29,7 +29,7 @@ type RemoteApplierDeps = Pick<Ports, "clock" | "telemetry"> & {
 };
 
 const APPLY: StorageCall = { operation: "apply-changes", method: "applyRemote", isRemote: false };
-const NOTHING: RemoteData = { kind: "live", changes: [] };
+const NO_CHANGES: RemoteData = { kind: "live", changes: [] };
 
 export class RemoteApplier {
   readonly unapplied: UnappliedChanges;
@@ -72,7 +72,7 @@ export class RemoteApplier {
   /** The self-test of `applyRemote`. It repeats the ops that have failed last, if any. */
   async testApply(): Promise<void> {
     const arrived = this.#failed;
-    await this.#apply(arrived ?? NOTHING).catch((cause: unknown) => {
+    await this.#apply(arrived ?? NO_CHANGES).catch((cause: unknown) => {
       if (!isInputError(cause)) throw cause;
     });
     if (this.#failed === arrived) this.#failed = undefined;
@@ -92,14 +92,14 @@ export class RemoteApplier {
   /** Retries the changes that earlier processes could not apply: this release may understand them. */
   async retryUnapplied(): Promise<void> {
     for (const span of [keys.UNAPPLIED_OPS.all, keys.UNAPPLIED_REGISTERS.all]) {
-      let some: Unapplied[] = [];
-      for await (const held of readUnapplied(this.#deps.state.stored.rows(span))) {
-        some.push(held);
-        if (some.length < TRANSACTIONS_PER_COMMIT_MAX) continue;
-        await Promise.all(some.map(async (one) => await this.#retry(one)));
-        some = [];
+      let batch: Unapplied[] = [];
+      for await (const change of readUnapplied(this.#deps.state.stored.rows(span))) {
+        batch.push(change);
+        if (batch.length < TRANSACTIONS_PER_COMMIT_MAX) continue;
+        await Promise.all(batch.map(async (one) => await this.#retry(one)));
+        batch = [];
       }
-      await Promise.all(some.map(async (one) => await this.#retry(one)));
+      await Promise.all(batch.map(async (one) => await this.#retry(one)));
     }
   }
 
@@ -140,15 +140,15 @@ export class RemoteApplier {
 
   /** Runs `merge` in a transaction. If a change throws, retries change by change, and stores that one as unapplied. */
   async #runMerge<Result>(merge: (merger: MergeRemote) => Promise<Result>, isolatesChanges = false): Promise<Result> {
-    let held: readonly Unapplied[] = [];
+    let changes: readonly Unapplied[] = [];
     try {
       const result = await this.#deps.writer.run(async (rows) => {
         const merger = this.#mergerFor(rows, isolatesChanges);
         const merged = await merge(merger);
-        ({ held } = merger);
+        ({ held: changes } = merger);
         return merged;
       });
-      this.unapplied.add(held);
+      this.unapplied.add(changes);
       return result;
     } catch (cause) {
       if (!(cause instanceof ApplyError) || isolatesChanges) throw cause;
@@ -156,13 +156,13 @@ export class RemoteApplier {
     }
   }
 
-  async #retry(held: Unapplied): Promise<void> {
+  async #retry(change: Unapplied): Promise<void> {
     try {
-      if (await this.#deps.writer.run(async (rows) => await this.#mergerFor(rows, false).retry(held))) return;
+      if (await this.#deps.writer.run(async (rows) => await this.#mergerFor(rows, false).retry(change))) return;
     } catch (cause) {
       if (!(cause instanceof ApplyError)) throw cause;
     }
-    this.unapplied.add([held]);
+    this.unapplied.add([change]);
   }
 
   async #reloadQuarantine(): Promise<void> {

@@ -65,7 +65,7 @@ export class ReplicationSource {
   /** Lists the manifests that are linked here while their bytes are elsewhere, with those who pushed them. */
   async wantedContents(): Promise<readonly WantedContent[]> {
     const wanted = new Map<Digest, Author[]>();
-    for await (const { key } of this.#deps.stored.rows(keys.WAITERS.all)) {
+    for await (const { key } of this.#deps.stored.rows(keys.MANIFEST_WAITS.all)) {
       const digest = keys.digestPart(key, 0);
       const waiter = keys.waiterOf(key);
       // A tag waits for a manifest that is not linked yet. The linking op will carry the bytes or identify their holder.

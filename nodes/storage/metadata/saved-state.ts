@@ -10,11 +10,13 @@ import * as keys from "../schema/keys.ts";
 import type { Transaction } from "../writer/transaction.ts";
 import type { Metadata } from "./metadata.ts";
 
-/** `atMs` is the Unix time of the last pass. */
+/** The state of each job. `atMs` is the Unix time of its last pass. */
 type States = {
   readonly collection: { readonly atMs: number; readonly cycle?: GcCycle };
+  /** The cache limit and placement version at the last pass, and how many more bytes fit before the next. */
   readonly eviction: { readonly version: string; readonly roomBytes: number };
   readonly audit: { readonly atMs: number; readonly stateHash: string; readonly sums: readonly string[] };
+  /** Uploaded blobs that no manifest references yet. */
   readonly unnamed: {
     readonly blobs: readonly (SizedBlob & { readonly repos: readonly RepositoryName[] })[];
     /** Whether this was saved at a clean stop. */

@@ -3,7 +3,7 @@ import type { OperationOutcomes, SelfTest, StorageCall } from "../../protocol/ou
 /** Records the outcome of `work` for health checks. Returns the same promise, so tracking adds no latency. */
 export type Track = <Result>(call: StorageCall, work: Promise<Result>) => Promise<Result>;
 
-/** With `selfTest`, the attempts are the steps of that test. */
+/** Returns a `Track` that records in `outcomes`. With `selfTest`, the calls count as steps of that health test. */
 export function trackIn(outcomes: Pick<OperationOutcomes, "begin" | "end">, selfTest?: SelfTest): Track {
   return (call, work) => {
     const attempt = outcomes.begin(call, selfTest);

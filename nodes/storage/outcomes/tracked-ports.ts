@@ -11,7 +11,7 @@ import type { Disk } from "../../ports/disk.ts";
 import type { DiskCache } from "../../ports/disk-cache.ts";
 import type { Kv } from "../../ports/kv.ts";
 import type { Ports } from "../../ports/ports.ts";
-import type { Reserve } from "../../ports/reserve.ts";
+import type { DiskReserve } from "../../ports/reserve.ts";
 import type { Staging } from "../../ports/staging.ts";
 import type { StorageCall } from "../../protocol/outcomes.ts";
 import { type Track, trackEach } from "./track.ts";
@@ -68,7 +68,7 @@ function trackedDisk(disk: Disk, track: Track): Disk {
   };
 }
 
-function trackedReserve(reserve: Reserve, track: Track): Reserve {
+function trackedReserve(reserve: DiskReserve, track: Track): DiskReserve {
   const { freeBytes, totalBytes, heldBytes, isFullyAllocated, release, take } = reserve;
   const measure = (): Promise<void> => track(committing("reserve.measure"), reserve.measure());
   return { freeBytes, totalBytes, heldBytes, isFullyAllocated, release, take, measure };

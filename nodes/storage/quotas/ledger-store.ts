@@ -1,4 +1,4 @@
-/** Loads and saves quota ledgers (`quota-ledger.ts`), and deletes the rows of dropped ledgers. */
+/** Loads and saves quota *ledgers* (the usage accounts of quotas), and deletes the rows of dropped ledgers. */
 import { bufferOf } from "../../../shared/encoding/bytes.ts";
 import { invariant } from "../../../shared/invariant.ts";
 import type { Kv } from "../../ports/kv.ts";

@@ -24,7 +24,7 @@ export type LedgerSummary = {
   readonly isBuilt: boolean;
 };
 
-type Count = {
+type RefCount = {
   /** The size of the stored bytes, once it is known. */
   measured: number | undefined;
   /** Reference counts by declared size, oldest first. Manifests may disagree; a wrong size goes with its last reference. */
@@ -60,7 +60,7 @@ export class QuotaLedger {
     return new Map(counts.map(([digest, count]) => [digest, sizeOf(count)]));
   }
 
-  /** Counts a few distinct manifests as they are stored now. */
+  /** Updates the ledger to the current state of these manifests, which must be few and distinct. */
   async count(names: readonly ManifestName[]): Promise<void> {
     const rows = names.map(({ repo, digest }) => keys.QUOTA_MANIFESTS.row(this.id, repo, digest));
     const [before, now] = await Promise.all([this.#read(rows), storedParts(this.#store, names)]);
@@ -68,8 +68,8 @@ export class QuotaLedger {
     const counts = await this.#countsOf([...released, ...now.flat()].map(({ digest }) => digest));
 
     // Nothing is awaited from here on, so a checkpoint has all of these edits or none.
-    const changed = new Map<Digest, Count>();
-    const countOf = (digest: Digest): Count =>
+    const changed = new Map<Digest, RefCount>();
+    const countOf = (digest: Digest): RefCount =>
       changed.getOrInsertComputed(digest, () => {
         const count = counts.get(digest);
         return { measured: count?.measured, references: new Map(count?.references) };
@@ -105,24 +105,25 @@ export class QuotaLedger {
 
   async #measurable(
     digests: readonly Digest[],
-  ): Promise<readonly { digest: Digest; count: Count; measured: number }[]> {
+  ): Promise<readonly { digest: Digest; count: RefCount; measured: number }[]> {
     const counts = [...(await this.#countsOf(digests))];
-    const open = counts.filter(([, { references, measured }]) => references.size > 0 && measured === undefined);
-    const rows = open.length === 0 ? [] : await this.#store.getMany(open.map(([digest]) => keys.BLOBS.row(digest)));
-    return open.flatMap(([digest, count], index) => {
+    const unsized = counts.filter(([, { references, measured }]) => references.size > 0 && measured === undefined);
+    const rows =
+      unsized.length === 0 ? [] : await this.#store.getMany(unsized.map(([digest]) => keys.BLOBS.row(digest)));
+    return unsized.flatMap(([digest, count], index) => {
       const row = rows[index];
       return row === undefined ? [] : [{ digest, count, measured: decodeBlob(row).size }];
     });
   }
 
-  #replace(digest: Digest, before: Count, now: Count): void {
+  #replace(digest: Digest, before: RefCount, now: RefCount): void {
     this.usedBytes += sizeOf(now) - sizeOf(before);
     if (formatCount(now) !== formatCount(before)) {
       this.edits.set(keys.QUOTA_PARTS.row(this.id, digest), formatCount(now));
     }
   }
 
-  async #countsOf(digests: readonly Digest[]): Promise<ReadonlyMap<Digest, Count>> {
+  async #countsOf(digests: readonly Digest[]): Promise<ReadonlyMap<Digest, RefCount>> {
     const distinct = [...new Set(digests)];
     const texts = await this.#read(distinct.map((digest) => keys.QUOTA_PARTS.row(this.id, digest)));
     return new Map(distinct.map((digest, index) => [digest, parseCount(texts[index] ?? "")]));
@@ -142,22 +143,22 @@ export class QuotaLedger {
   }
 }
 
-function addReferences({ references }: Count, size: number, added: number): void {
+function addReferences({ references }: RefCount, size: number, added: number): void {
   references.set(size, (references.get(size) ?? 0) + added);
 }
 
-function sizeOf({ measured, references }: Count): number {
+function sizeOf({ measured, references }: RefCount): number {
   const stated = references.entries().find(([, number]) => number > 0)?.[0];
   return stated === undefined ? 0 : (measured ?? stated);
 }
 
 /** `MEASURED SIZE=REFERENCES …`, where the first may be empty. */
-function formatCount({ measured, references }: Count): string {
+function formatCount({ measured, references }: RefCount): string {
   const stated = [...references].filter(([, number]) => number > 0).map((pair) => pair.join("="));
   return stated.length === 0 ? "" : [measured ?? "", ...stated].join(" ");
 }
 
-function parseCount(text: string): Count {
+function parseCount(text: string): RefCount {
   const [measured = "", ...stated] = text.split(" ");
   const pairs = stated.map((pair) => pair.split("="));
   return {

@@ -13,7 +13,7 @@ import type { Store } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
 import { decodeBlob } from "../schema/rows.ts";
 
-/** Manifests may be mebibytes each. */
+/** Manifests are read in small batches, because each may be several mebibytes. */
 const MANIFESTS_AT_ONCE = 16;
 
 /** `isMeasured`: the size is that of stored bytes, not what a manifest says. */
@@ -54,7 +54,7 @@ export function* batchesOf(names: readonly ManifestName[]): Generator<readonly M
   for (let at = 0; at < names.length; at += MANIFESTS_AT_ONCE) yield names.slice(at, at + MANIFESTS_AT_ONCE);
 }
 
-/** Adds up repositories that have no ledger, by reading all of their manifests. */
+/** Sums the usage of repositories that have no stored total, by reading all of their manifests. */
 export async function countBytes(
   store: Store,
   isWanted: (repo: RepositoryName) => boolean,

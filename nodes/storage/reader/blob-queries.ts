@@ -23,7 +23,6 @@ export class BlobQueries extends ImageQueries {
     return (await this.blob(digest))?.size;
   }
 
-  /** What is known of a blob that is durable on this node. */
   async blob(digest: Digest): Promise<BlobRow | undefined> {
     const row = await this.view.get(keys.BLOBS.row(digest));
     return row === undefined ? undefined : decodeBlob(row);
@@ -78,7 +77,7 @@ export class BlobQueries extends ImageQueries {
     return undefined;
   }
 
-  /** Yields every such repository. Reads one row for each, however many of its manifests reference the blob. */
+  /** Yields each repository that links the blob. Reads one row for each, however many manifests reference it. */
   async *repositoriesOfBlob(digest: Digest): AsyncGenerator<RepositoryName, void> {
     for (let span = keys.REFERENCES.under(digest); ; ) {
       const [row] = await Array.fromAsync(this.view.rows(span, { limit: 1 }));

@@ -33,7 +33,7 @@ type CacheEntry = { readonly tags: Promise<readonly DatedTag[]>; readonly change
 export class DatedTags {
   readonly #view: Store;
   readonly #lists: Lists;
-  /** By repository, as `keys.groupOf` its tag keys. */
+  /** The cache key is the common prefix of a repository's tag rows (`keys.groupOf`). */
   readonly #cache = new LRUCache<string, CacheEntry>({ max: REPOSITORIES_CACHED_MAX, maxSize: TAGS_CACHED_MAX });
 
   constructor(source: RowSource, lists: Lists) {

@@ -70,7 +70,7 @@ export class ImageQueries {
    */
   async listingsMayOmit(repo: RepositoryName, isRelevant: (origin: Origin) => boolean): Promise<boolean> {
     const isWrittenBy = ({ context }: Register): boolean => context.keys().some(isRelevant);
-    for await (const { key } of this.view.rows(keys.WAITERS.all)) {
+    for await (const { key } of this.view.rows(keys.MANIFEST_WAITS.all)) {
       const waiter = keys.waiterOf(key);
       if (waiter.kind !== "repository" || waiter.repo !== repo) continue;
       const digest = keys.digestPart(key, 0);
@@ -162,7 +162,7 @@ export class ImageQueries {
     return (await this.view.get(keys.REPOSITORIES.row(repo))) !== undefined;
   }
 
-  /** The last moves of a tag, newest first. */
+  /** Returns the latest *moves* (writes) of a tag, newest first. */
   async history(repo: RepositoryName, tag: Tag): Promise<readonly Move[]> {
     return await readHistory(this.view, { repo, tag }, await this.tagRow(repo, tag));
   }

@@ -37,10 +37,10 @@ export class Lists {
     return indexed ?? (await this.#tagsIn(keys.after(keys.TAGS.under(repo), after), hasVisibleVersion, limit));
   }
 
-  async #tagsIn(span: keys.KeySpan, isShown: (row: Uint8Array) => boolean, limit: number): Promise<readonly Tag[]> {
+  async #tagsIn(span: keys.KeySpan, isVisible: (row: Uint8Array) => boolean, limit: number): Promise<readonly Tag[]> {
     const tags: Tag[] = [];
     for await (const rows of this.#view.groups(span)) {
-      for (const { key, value } of rows) if (isShown(value)) tags.push(keys.tagPart(key, 1));
+      for (const { key, value } of rows) if (isVisible(value)) tags.push(keys.tagPart(key, 1));
       if (tags.length >= limit) break;
     }
     return tags.slice(0, limit);

@@ -1,4 +1,4 @@
-/** Caches the manifest versions of repositories that following registries poll. Like `DatedTags`, it rereads only changes. */
+/** Caches the register versions of manifests in repositories that followers poll. Only changed rows are reread. */
 import { LRUCache } from "lru-cache";
 import { decodeRegister } from "../../../shared/crdt/change.ts";
 import { type ListedVersion, listedVersionOf } from "../../../shared/crdt/listed-version.ts";
@@ -29,7 +29,7 @@ type CacheEntry = { readonly manifests: Promise<readonly VersionedManifest[]>; r
 export class ManifestVersions {
   readonly #store: Store;
   readonly #reader: MetadataReader;
-  /** By repository, as `keys.groupOf` its manifest keys. */
+  /** The cache key is the common prefix of a repository's manifest rows (`keys.groupOf`). */
   readonly #cache = new LRUCache<string, CacheEntry>({ maxSize: TAGS_CACHED_MAX });
 
   constructor(source: RowSource) {

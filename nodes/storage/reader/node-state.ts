@@ -14,7 +14,7 @@ export class NodeState {
     this.#view = view;
   }
 
-  /** Returns 0 if the row is absent or damaged: the signing key and the peers also show that accounts are on. */
+  /** Returns how far accounts are enabled; 0 for a missing or damaged row, as the signing key and peers show it. */
   async accountsPhase(): Promise<number> {
     try {
       const row = await this.#view.get(keys.ACCOUNTS_PHASE);
@@ -58,7 +58,7 @@ export class NodeState {
     }
   }
 
-  /** See `cluster/membership/upgrade-state.ts`. `undefined` until it is recorded; false if the row is damaged. */
+  /** Whether the cluster was upgraded from a release without policies; `undefined` if unrecorded, false if damaged. */
   async isUpgraded(): Promise<boolean | undefined> {
     try {
       const row = await this.#view.get(keys.UPGRADE_STATE);

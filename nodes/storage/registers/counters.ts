@@ -20,19 +20,20 @@ import {
 } from "../schema/rows.ts";
 
 /** The delta of one change, which may be negative. */
-type Addition = { readonly repo: RepositoryName; readonly manifests: number; readonly tags: number };
+type CounterDelta = { readonly repo: RepositoryName; readonly manifests: number; readonly tags: number };
 
-/** All methods must be called inside `Overlay.decide`, and are undone with its writes. */
+/** Call all methods inside `Overlay.decide`, a synchronous step that may be rolled back and retried. */
 export class Counters {
   readonly #rows: Overlay;
-  #additions: Addition[] = [];
+  #additions: CounterDelta[] = [];
+  /** Deltas of the additive checksums over image registers and over documents. */
   #sums = { stateSum: 0n, documentSum: 0n };
 
   constructor(rows: Overlay) {
     this.#rows = rows;
   }
 
-  add(addition: Addition): void {
+  add(addition: CounterDelta): void {
     this.#additions.push(addition);
     this.#rows.onUndone(() => this.#additions.pop());
   }
@@ -67,7 +68,7 @@ export class Counters {
   }
 
   /** @returns 1 when the repository was created, -1 when it is gone, and 0 otherwise. */
-  #writeRepository(repo: RepositoryName, additions: readonly Addition[]): number {
+  #writeRepository(repo: RepositoryName, additions: readonly CounterDelta[]): number {
     const key = keys.REPOSITORIES.row(repo);
     const row = this.#rows.at(key);
     const after = additions.reduce<RepositoryRow>(

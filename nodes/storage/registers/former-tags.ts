@@ -1,7 +1,7 @@
 /**
  * Records which tags a manifest has had, and its first push, for retention. Tag histories cover most of that, and leave
- * a row for each move that they trim. While they have gaps (`history-gaps.ts`), any tag from before the gap may have
- * pointed to any manifest from before it.
+ * a row for each *move* (tag write) that they trim. While they have gaps (`history-gaps.ts`), any tag from before the
+ * gap may have pointed to any manifest from before it.
  *
  * The rows outlive a delete of their manifest, as its register does, because the manifest can be pushed again.
  */
@@ -16,7 +16,7 @@ import { decodeMove, decodeNumber, encodeNumber } from "../schema/rows.ts";
 
 type FormerTagOrFirstPush = { readonly digest: Digest } & ({ readonly tag: Tag } | { readonly firstPushMs: number });
 
-/** Inside `Overlay.decide`. Until a manifest is written a second time, its register tells the first push. */
+/** Stores the first push time when a manifest's register is overwritten. Call inside `Overlay.decide`. */
 export function recordFirstPush(
   rows: Overlay,
   { repo, digest }: { readonly repo: RepositoryName; readonly digest: Digest },

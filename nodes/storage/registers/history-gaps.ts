@@ -42,7 +42,7 @@ export async function movesCompleteSinceMs(view: View): Promise<number> {
 }
 
 type Start = {
-  /** `damaged`: any row may be lost. */
+  /** The store's condition at startup. `whole`: intact. `damaged`: any row may be lost. */
   readonly store: "new" | "whole" | "damaged";
   /** The origin that last wrote the store, which has skipped none of its own ops. */
   readonly origin: Origin | undefined;
@@ -101,7 +101,7 @@ export async function recordSiblings(rows: Overlay, changes: readonly Change[]):
   if (inexact.entries().length > 0) putGaps(rows, withSkipped(await readGaps(rows), inexact, 0));
 }
 
-/** The clock has absorbed the writes that replaced the missing ones, so it is later than all of them. */
+/** Records a gap that ends now: the hybrid clock has passed the writes that replaced the missing ops. */
 async function recordMissing(rows: Overlay, missing: VersionVector): Promise<void> {
   const clock = missing.entries().length === 0 ? undefined : await rows.get(keys.CLOCK);
   if (clock !== undefined) putGaps(rows, withSkipped(await readGaps(rows), missing, wallMsOf(decodeHlc(clock))));

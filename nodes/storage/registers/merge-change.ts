@@ -49,7 +49,7 @@ export function withRowKey(change: Change): KeyedChange {
   return { change, rowKey: keys.registerRow(change.key) };
 }
 
-/** All methods must be called inside `Overlay.decide`. */
+/** Call all methods inside `Overlay.decide`, a synchronous step that may be rolled back and retried. */
 export class MergeChange {
   readonly #rows: Overlay;
   readonly #reader: RowReader;
@@ -151,7 +151,7 @@ export class MergeChange {
   }
 
   #repositoriesAwaiting(digest: Digest): readonly RepositoryName[] {
-    const waiters = this.#rows.in(keys.WAITERS.under(digest)).map(({ key }) => keys.waiterOf(key));
+    const waiters = this.#rows.in(keys.MANIFEST_WAITS.under(digest)).map(({ key }) => keys.waiterOf(key));
     return waiters.flatMap((waiter) => (waiter.kind === "repository" ? [waiter.repo] : []));
   }
 
@@ -175,7 +175,7 @@ export class MergeChange {
 
       this.#rows.put(keys.CONTENTS.row(next), encodeContent({ ...content, isComplete: true }));
       this.#clearServedCache();
-      for (const { key } of this.#rows.in(keys.WAITERS.under(next))) {
+      for (const { key } of this.#rows.in(keys.MANIFEST_WAITS.under(next))) {
         const waiter = keys.waiterOf(key);
         if (waiter.kind === "tags") continue;
         this.#rows.delete(keys.waitRow(next, waiter));
@@ -300,19 +300,19 @@ export class MergeChange {
   #writeTag({ repo, tag }: TagName, rowKey: keys.Key, before: TagRow, after: TagRow): boolean {
     this.#putTag({ repo, tag }, rowKey, before, after);
 
-    const wasDisputed = hasConflict(before.register);
-    const isNowDisputed = hasConflict(after.register);
-    if (isNowDisputed) this.#rows.put(keys.CONFLICTS.row(repo, tag), NO_BYTES);
-    else if (wasDisputed) this.#rows.delete(keys.CONFLICTS.row(repo, tag));
-    return isNowDisputed && !wasDisputed;
+    const hadConflict = hasConflict(before.register);
+    const isInConflict = hasConflict(after.register);
+    if (isInConflict) this.#rows.put(keys.CONFLICTS.row(repo, tag), NO_BYTES);
+    else if (hadConflict) this.#rows.delete(keys.CONFLICTS.row(repo, tag));
+    return isInConflict && !hadConflict;
   }
 
   #putTag({ repo, tag }: TagName, rowKey: keys.Key, before: TagRow, after: TagRow): void {
     const visible = this.#visibleOf(repo, after);
     // If the visible version is not in the register, every version there is later, whatever the timestamps say.
-    const shown = visible === undefined ? undefined : versionAt(after.register, visible.dot);
+    const current = visible === undefined ? undefined : versionAt(after.register, visible.dot);
     for (const version of after.register.versions) {
-      const awaited = shown === undefined || isLater(version, shown) ? targetOf(version) : undefined;
+      const awaited = current === undefined || isLater(version, current) ? targetOf(version) : undefined;
       if (awaited !== undefined) this.#rows.put(keys.waitRow(awaited, { kind: "tags", repo }), NO_BYTES);
     }
     const row = { register: after.register, visible, moves: after.moves };
@@ -389,8 +389,8 @@ function referencesOf(manifest: Manifest | undefined): ReadonlySet<Digest> {
 }
 
 function digestsOf({ register, visible }: TagRow): readonly Digest[] {
-  const shown = targetOf(visible);
-  const digests = shown === undefined ? [] : [shown];
+  const current = targetOf(visible);
+  const digests = current === undefined ? [] : [current];
   for (const version of register.versions) {
     const digest = targetOf(version);
     if (digest !== undefined && !digests.includes(digest)) digests.push(digest);

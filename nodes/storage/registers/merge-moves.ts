@@ -1,4 +1,4 @@
-/** Adds moves to a tag's history that did not arrive as ops: those copied from a peer, or salvaged from a damaged store. */
+/** Adds *moves* (tag writes) that did not arrive as ops to a tag's history: copied from a peer, or salvaged. */
 import { isCovered, sameDot } from "../../../shared/crdt/register.ts";
 import type { TagName } from "../../../shared/oci/reference.ts";
 import { RowReader } from "../rows/row-reader.ts";
@@ -23,7 +23,7 @@ export function changeHistory(rows: Overlay, name: TagName, change: (row: TagRow
 /** This node's version vector and history gaps, before and after copying a peer's histories. */
 export type CopyCoverage = { readonly before: Coverage; readonly after: Coverage };
 
-/** Like `recordMoves`, for a peer's history, newest first. Skips moves that the register has not seen: their ops follow. */
+/** Merges a peer's moves (newest first), except those whose ops are yet to come. @returns the row count if changed. */
 export function mergeMoves(
   rows: Overlay,
   { row, ...name }: TagName & { readonly row: TagRow },
@@ -61,7 +61,7 @@ export function mergeMoves(
   return trimHistory(rows, name, merged.size);
 }
 
-/** Like `recordMoves`, after a salvage has put back rows that the tag's row does not count. */
+/** Recounts and trims a history after a salvage has restored rows. @returns the row count if it has changed. */
 export function recountMoves(rows: Overlay, name: TagName, row: TagRow): number | undefined {
   const span = keys.MOVES.under(name.repo, name.tag);
   if (rows.in(span).length === row.moves) return undefined;

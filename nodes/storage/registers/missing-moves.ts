@@ -1,7 +1,7 @@
 /**
- * Finds where a tag's history may be missing moves. Between a move and the one that it seems to have replaced lie the ops
- * that its writer had seen and the earlier writer had not. Any of them may have moved the tag, unless this node has
- * applied it.
+ * Finds where a tag's history may be missing *moves* (tag writes). Between a move and the one that it seems to have
+ * replaced lie the ops that its writer had seen and the earlier writer had not. Any of them may have moved the tag,
+ * unless this node has applied it.
  */
 import type { Origin } from "../../../shared/cluster/identity.ts";
 import { type HistoryGaps, rangesOf } from "../../../shared/crdt/history-gaps.ts";
@@ -26,7 +26,7 @@ export function gapsAmong(moves: readonly MoveRow[], context: Context, coverage:
     const isGap = seen.entries().some(([origin, to]) => {
       const known = older.filter(({ dot }) => dot.origin === origin && dot.seq <= to).map(({ dot }) => dot.seq);
       const from = Math.max(replaced?.seen?.get(origin) ?? 0, ...known) + 1;
-      return from <= to && mayLack(coverage, origin, { from, to }, replaced === undefined ? 0 : wallMsOf(replaced.at));
+      return from <= to && mayMiss(coverage, origin, { from, to }, replaced === undefined ? 0 : wallMsOf(replaced.at));
     });
     if (!isGap && !move.followsExpired) continue;
     const end = replaced === undefined ? moves.length - 1 : moves.indexOf(replaced);
@@ -35,8 +35,8 @@ export function gapsAmong(moves: readonly MoveRow[], context: Context, coverage:
   return gaps;
 }
 
-/** The ops in question are no older than `sinceMs`. */
-function mayLack({ held, gaps }: Coverage, origin: Origin, range: SeqRange, sinceMs: number): boolean {
+/** Reports whether this node may have missed an op in `range`, given that none of them is older than `sinceMs`. */
+function mayMiss({ held, gaps }: Coverage, origin: Origin, range: SeqRange, sinceMs: number): boolean {
   if (!held.coversEntry({ origin, upto: 0, beyond: [range] })) return true;
   if (sinceMs > gaps.untilMs) return false;
   return rangesOf(gaps.skipped.entry(origin)).some(({ from, to }) => from <= range.to && to >= range.from);

@@ -107,7 +107,7 @@ export function indexTag(rows: Overlay, { repo, tag }: TagName, row: TagRow, bef
   else rows.delete(key);
 }
 
-/** For a rebuild, which must index all manifests before any tag. */
+/** Indexes one register during a rebuild, which must index all manifests before any tag. */
 export function indexRegister(rows: Overlay, rowKey: keys.Key): void {
   const key = keys.registerOfRow(keys.bytesOf(rowKey));
   const row = rows.at(rowKey);

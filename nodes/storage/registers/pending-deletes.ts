@@ -35,7 +35,7 @@ export type PendingDelete = {
   readonly misses: number;
 };
 
-/** What this node knew when it made a delete. */
+/** What this node knew when it made a delete: whether a manifest referenced the target, and its version vector. */
 export type OwnDelete = { readonly hlc: Hlc; readonly hadParent: boolean; readonly seen: VersionVector };
 
 type LocalWriter = { putLocal(key: keys.Key, value: Uint8Array): void; deleteLocal(key: keys.Key): void };
@@ -49,7 +49,7 @@ export function isDelete({ value, author }: Version): boolean {
   return value.kind === "removed" && author.actor !== SCANNER_ACTOR;
 }
 
-/** Inside `Overlay.decide`. A repair makes the delete pending again, because it may have undone a deliberate one too. */
+/** Marks new deletes as pending. An override does so again, because it may have undone a deliberate delete too. */
 export function notePending(rows: Overlay, key: PartKey, before: Register, after: Register): void {
   for (const version of after.versions) {
     if (!(isDelete(version) || version.author.actor === REPAIR_ACTOR) || hasDot(before, version.dot)) continue;

@@ -59,11 +59,10 @@ export class LaneSums {
   }
 
   replace({ scope, key, before, after }: Replacement): void {
-    const less = before === undefined ? 0n : sha128(this.#secret, key, before);
-    this.#change(this.laneOf(scope), sha128(this.#secret, key, after) - less);
+    const oldHash = before === undefined ? 0n : sha128(this.#secret, key, before);
+    this.#change(this.laneOf(scope), sha128(this.#secret, key, after) - oldHash);
   }
 
-  /** Returns the sum over all lanes. */
   root(): bigint {
     return this.#root;
   }

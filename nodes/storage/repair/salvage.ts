@@ -19,7 +19,7 @@ import { decodeContent, decodeTagRow } from "../schema/rows.ts";
 
 type Rows = Pick<Kv, "get">;
 
-/** Keeps the line of the log short enough to be read. */
+/** Limits the length of the log line that lists lost tags. */
 const TAGS_LOGGED_MAX = 100;
 
 /** Yields the writes that `store`, already rebuilt from the journal, is missing. Closes each damaged store in `all`. */
@@ -28,52 +28,52 @@ export async function* salvageRows(
   store: Rows,
   telemetry: Pick<Telemetry, "log">,
 ): AsyncGenerator<KvWrite, void> {
-  for await (const remains of all) {
+  for await (const damaged of all) {
     try {
-      yield* missingRows(remains, store);
-      await logLostTags(remains, store, telemetry);
+      yield* missingRows(damaged, store);
+      await logLostTags(damaged, store, telemetry);
     } finally {
-      await remains.close();
+      await damaged.close();
     }
   }
 }
 
-async function logLostTags(remains: SalvagedRows, store: Rows, telemetry: Pick<Telemetry, "log">): Promise<void> {
-  const { damagedFiles: files = [] } = remains;
+async function logLostTags(damaged: SalvagedRows, store: Rows, telemetry: Pick<Telemetry, "log">): Promise<void> {
+  const { damagedFiles: files = [] } = damaged;
   if (files.length === 0) return;
-  const tags = [...(await lostTags(remains, store))];
+  const tags = [...(await lostTags(damaged, store))];
   const event = "parts of the damaged store could not be read: these tags, and maybe others, are lost on this node";
   telemetry.log("error", event, { files, tags: tags.slice(0, TAGS_LOGGED_MAX), tagCount: tags.length });
 }
 
 /** Finds the tags whose own row is unreadable, while another row shows a change of them that the journal lacks. */
-async function lostTags(remains: SalvagedRows, store: Rows): Promise<ReadonlySet<string>> {
+async function lostTags(damaged: SalvagedRows, store: Rows): Promise<ReadonlySet<string>> {
   const lost = new Set<string>();
   for (const span of [keys.NON_DELETED_TAGS.all, keys.MOVES.all]) {
-    for await (const { key } of validRows(remains, span)) {
+    for await (const { key } of validRows(damaged, span)) {
       if ((await store.get(key)) !== undefined) continue;
       const [repo, tag] = [keys.repositoryPart(key, 0), keys.tagPart(key, 1)];
       const row = keys.bytesOf(keys.TAGS.row(repo, tag));
-      if ((await validRow(remains, row)) === undefined) lost.add(`${repo}:${tag}`);
+      if ((await validRow(damaged, row)) === undefined) lost.add(`${repo}:${tag}`);
     }
   }
   return lost;
 }
 
-async function* missingRows(remains: SalvagedRows, store: Rows): AsyncGenerator<KvWrite, void> {
+async function* missingRows(damaged: SalvagedRows, store: Rows): AsyncGenerator<KvWrite, void> {
   for (const span of keys.allRegisters()) {
-    for await (const row of validRows(remains, span)) {
-      const change = await missingChange(row, remains, store);
+    for await (const row of validRows(damaged, span)) {
+      const change = await missingChange(row, damaged, store);
       if (change !== undefined) yield change;
     }
   }
-  for await (const { key, value } of validRows(remains, keys.MOVES.all)) {
+  for await (const { key, value } of validRows(damaged, keys.MOVES.all)) {
     const tagRow = keys.registerRow({ kind: "tag", repo: keys.repositoryPart(key, 0), tag: keys.tagPart(key, 1) });
     const isMissing = (await store.get(key)) === undefined;
-    if (isMissing && (await validRow(remains, keys.bytesOf(tagRow))) !== undefined) yield { kind: "put", key, value };
+    if (isMissing && (await validRow(damaged, keys.bytesOf(tagRow))) !== undefined) yield { kind: "put", key, value };
   }
   for (const span of [...keys.smallBlobs(), keys.LAST_LINKS.all, keys.FORMER_TAGS.all]) {
-    for await (const { key, value } of validRows(remains, span)) {
+    for await (const { key, value } of validRows(damaged, span)) {
       if ((await store.get(key)) === undefined) yield { kind: "put", key, value };
     }
   }
@@ -81,21 +81,21 @@ async function* missingRows(remains: SalvagedRows, store: Rows): AsyncGenerator<
 
 /** Yields the undamaged rows of a span, still in their checksum envelopes. */
 export async function* validRows(
-  remains: Pick<Kv, "entries">,
+  damaged: Pick<Kv, "entries">,
   { from, to }: keys.KeySpan,
 ): AsyncGenerator<KvEntry, void> {
-  const rows = remains.entries({ from: keys.bytesOf(from), to: keys.bytesOf(to) });
+  const rows = damaged.entries({ from: keys.bytesOf(from), to: keys.bytesOf(to) });
   for await (const group of rows) yield* group.filter(({ key, value }) => hasValidChecksum(key, value));
 }
 
 async function missingChange(
   { key: row, value }: KvEntry,
-  remains: SalvagedRows,
+  damaged: SalvagedRows,
   store: Rows,
 ): Promise<KvWrite | undefined> {
   const key = keys.registerOfRow(row);
   const contentKey = key.kind === "manifest" ? keys.bytesOf(keys.CONTENTS.row(key.digest)) : undefined;
-  const content = contentKey === undefined ? undefined : await validRow(remains, contentKey);
+  const content = contentKey === undefined ? undefined : await validRow(damaged, contentKey);
   const hasContent = contentKey === undefined || content === undefined || (await store.get(contentKey)) !== undefined;
   const present = await store.get(row);
   if (hasContent && present !== undefined && Buffer.compare(present, value) === 0) return undefined;

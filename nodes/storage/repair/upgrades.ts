@@ -13,7 +13,7 @@ import { validRow, validRows } from "./salvage.ts";
 /** Yields the writes of one step. */
 type Upgrade = (kv: Kv) => AsyncIterable<KvWrite>;
 
-/** The first leads from format 1 to format 2, and so on. */
+/** The step at index `i` migrates from format `i + 1` to format `i + 2`. */
 export const UPGRADES: readonly Upgrade[] = [describeReferrers, keepRows, keepRows];
 
 /** The format that this version writes. */
@@ -26,7 +26,7 @@ async function* describeReferrers(kv: Kv): AsyncGenerator<KvWrite, void> {
   }
 }
 
-/** A referrer whose manifest is lost can't be listed. */
+/** Fills a referrer's row from its manifest, or deletes the row if the manifest is lost. */
 async function describeReferrer(kv: Kv, key: Uint8Array): Promise<KvWrite> {
   const digest = keys.digestPart(key, 2);
   const content = await validRow(kv, keys.bytesOf(keys.CONTENTS.row(digest)));
@@ -37,7 +37,7 @@ async function describeReferrer(kv: Kv, key: Uint8Array): Promise<KvWrite> {
 }
 
 /**
- * Every row of format 2 is one of format 3, which adds what earlier versions would misread: runs of ops, pages of dots,
- * and tags whose shown version and first move are implied. Format 4 adds documents in the same way.
+ * Formats 3 and 4 change no existing row. They add encodings that older releases would misread: rows with several ops
+ * or dots, tag rows with implied fields (3), and replicated documents (4).
  */
 async function* keepRows(): AsyncGenerator<KvWrite, void> {}

@@ -28,7 +28,7 @@ import { encodedRegisterIn } from "../schema/rows.ts";
 import { batchesOf, chainAt } from "./op-log.ts";
 import { readUnapplied } from "./unapplied.ts";
 
-/** Registers that are read at once, at least. */
+/** Minimum number of registers in one batched read. */
 const PAGE_REGISTERS = 500;
 
 type LogScan = {

@@ -1,7 +1,7 @@
 /**
- * The closed timestamp of this node: its promise that no op with this timestamp or an earlier one is still to come from
- * it. Its age tells readers at other nodes how old an answer can be. It holds even after a crash, and even if the clock
- * is set back then. That is why the store holds a *ceiling*, a little ahead of the clock: no promise goes beyond what is
+ * This node's watermark, or *closed timestamp*: its *promise* to peers that every future op has a later timestamp. Its
+ * age tells readers at other nodes how old an answer can be. It holds even after a crash, and even if the clock is set
+ * back then. That is why the store holds a *ceiling*, a little ahead of the clock: no promise goes beyond what is
  * durable, and after a start all ops are stamped later than the ceiling that was found.
  *
  * The ceiling is raised at most once a second, and only on demand: an idle node without followers writes nothing.

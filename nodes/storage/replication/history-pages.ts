@@ -7,7 +7,7 @@ import { type HistoryGaps, rangesOf } from "../../../shared/crdt/history-gaps.ts
 import { targetOf, winnerOf } from "../../../shared/crdt/register.ts";
 import { VersionVector } from "../../../shared/crdt/version-vector.ts";
 import { NO_BYTES } from "../../../shared/encoding/bytes.ts";
-import type { HistoriesPage, HistoriesQuestion } from "../../ports/histories.ts";
+import type { HistoriesPage, HistoriesQuery } from "../../ports/histories.ts";
 import { readMoves } from "../registers/history.ts";
 import { putGaps, readGaps } from "../registers/history-gaps.ts";
 import { type CopyCoverage, changeHistory, mergeMoves } from "../registers/merge-moves.ts";
@@ -20,13 +20,13 @@ import { decodeMove, decodeNumber, decodeTagRow, encodeMove, encodeNumber, type 
 const PAGE_ROWS = 2_000;
 /** Size after which a page ends. Clients' writes wait while the caller merges it. */
 const PAGE_BYTES = 64 * 1024;
-/** Tags are scanned first: a move that is trimmed during the copy is then found among the former tags. */
+/** Tags are scanned first: a *move* (tag write) that is trimmed during the copy is then found in `FORMER_TAGS`. */
 const SPANS = [keys.TAGS.all, keys.LAST_LINKS.all, keys.FORMER_TAGS.all];
 
 type Page = { readonly [Kind in Exclude<keyof HistoriesPage, "next">]: HistoriesPage[Kind][number][] };
 
 /** Answers a peer's request for one page. */
-export async function readHistoriesPage(view: View, { skipped, from }: HistoriesQuestion): Promise<HistoriesPage> {
+export async function readHistoriesPage(view: View, { skipped, from }: HistoriesQuery): Promise<HistoriesPage> {
   const page: Page = { tags: [], lastLinks: [], formerTags: [], firstPushes: [] };
   const start = keys.keyOf(from);
   const isResumed = (span: keys.KeySpan): boolean => start >= span.from && start < span.to;

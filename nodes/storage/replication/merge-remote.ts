@@ -36,10 +36,10 @@ import { ApplyError, deleteUnapplied, putUnapplied, type Unapplied, unappliedRea
 /** Everything that a peer can send. Ops and registers also arrive outside catch-up sessions. */
 export type RemoteData =
   | Exclude<PullFrame, { readonly kind: "end" }>
-  /** A peer has a different hash chain for an origin than this node. */
+  /** A peer has reported the hash chain `told` at `dot`, which differs from this node's. */
   | { readonly kind: "dispute"; readonly dot: Dot; readonly told: Uint8Array }
   | (Extract<PullFrame, { readonly kind: "end" }> & {
-      /** `Metadata.releases` when the session began; left out if it began just now. */
+      /** The count of releases from quarantine when the session began; omitted if it began just now. */
       readonly begunAt?: number;
     })
   /** Whole registers in which anti-entropy found a difference. */
@@ -80,7 +80,7 @@ const CHANGES_AT_ONCE = 500;
 
 export class MergeRemote {
   readonly #deps: MergeRemoteDeps;
-  readonly #held: Unapplied[] = [];
+  readonly #unapplied: Unapplied[] = [];
   readonly #merge: MergeChange;
   readonly #quarantine: Quarantine;
 
@@ -92,7 +92,7 @@ export class MergeRemote {
 
   /** The changes that this transaction has stored as unapplied. */
   get held(): readonly Unapplied[] {
-    return this.#held;
+    return this.#unapplied;
   }
 
   /** @throws as `Metadata.applyRemote` does, {EquivocationError}, and {ApplyError} unless `isolatesChanges` is set. */
@@ -163,7 +163,7 @@ export class MergeRemote {
     }
 
     const skewed = await this.#mergeUntilSkewed(batch, isForced);
-    // Not the origin's head, which whole registers may have advanced to where no hash chain is known.
+    // The version vector is not used here: whole registers may have advanced it to where no hash chain is known.
     const upto = skewed === undefined ? batch.from + batch.ops.length - 1 : skewed.dot.seq - 1;
     const chain = chainWithin(batch, upto);
     await this.#quarantine.dropMerged(origin, upto, chain);
@@ -233,12 +233,12 @@ export class MergeRemote {
   #storeUnapplied({ dot, bytes }: Pick<Unapplied, "dot" | "bytes">, cause: unknown): void {
     const reason = unappliedReason(cause);
     if (reason === undefined) throw cause;
-    if (this.#deps.unapplied + this.#held.length >= UNAPPLIED_MAX) {
+    if (this.#deps.unapplied + this.#unapplied.length >= UNAPPLIED_MAX) {
       throw new MalformedBytesError(`more than ${UNAPPLIED_MAX} changes can't be applied by this version`, { cause });
     }
     const held = { dot, bytes, reason, sinceMs: this.#deps.wallMs };
     putUnapplied(this.#deps.rows, held);
-    this.#held.push(held);
+    this.#unapplied.push(held);
   }
 
   /**
@@ -355,7 +355,7 @@ export class MergeRemote {
 
   /** Applies the changes in one `Overlay.decide`. If a change needs an unread row, only that change is retried. */
   async #applyAll(changes: readonly KeyedChange[]): Promise<void> {
-    const { rows, telemetry, isolatesChanges: isCareful, node, self: origin, wallMs } = this.#deps;
+    const { rows, telemetry, isolatesChanges: isIsolated, node, self: origin, wallMs } = this.#deps;
     const events = new EventWriter(rows, wallMs);
     const left = changes.values();
     let next = left.next();
@@ -364,7 +364,7 @@ export class MergeRemote {
         const transition = this.#merge.run(next.value);
         for (const event of eventsOf(transition, { node, origin })) events.append(event);
         // A failure to write the counters must roll back the change that caused it.
-        if (isCareful) this.#merge.finish();
+        if (isIsolated) this.#merge.finish();
         rows.savepoint();
         if (transition.isNewConflict) telemetry.count("meridian_conflicts_total", {});
       }

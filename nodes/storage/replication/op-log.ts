@@ -48,10 +48,7 @@ export class EquivocationError extends Error {
   }
 }
 
-/**
- * Returns the ops of `origin` from `seq` on, as many as fit one batch; `undefined` when there are none, or the ring
- * does not reach back that far.
- */
+/** Returns one batch of `origin`'s ops from `seq` on; `undefined` if there are none, or they were trimmed. */
 export async function readBatch(view: View, origin: Origin, seq: number): Promise<OpBatch | undefined> {
   const start = { origin, from: seq, base: await chainAt(view, { origin, seq: seq - 1 }) };
   if (start.base.length === 0) return undefined;

@@ -52,9 +52,9 @@ export type UnappliedSummary = Omit<Unapplied, "bytes">;
 export function unappliedReason(cause: unknown): UnappliedReason | undefined {
   if (cause instanceof UnknownKindError) return "unknown";
   if (cause instanceof MalformedBytesError) return "unreadable";
-  const isOurs = cause instanceof InvariantError || cause instanceof TypeError || cause instanceof RangeError;
+  const isBug = cause instanceof InvariantError || cause instanceof TypeError || cause instanceof RangeError;
   // A `RegistryError` means that the manifest inside the change is invalid.
-  return isOurs || (cause instanceof RegistryError && cause.code !== "UNAVAILABLE") ? "failed" : undefined;
+  return isBug || (cause instanceof RegistryError && cause.code !== "UNAVAILABLE") ? "failed" : undefined;
 }
 
 /** A change threw while it was applied. The transaction is rolled back, and retried one change at a time. */
@@ -100,24 +100,24 @@ export async function* readUnapplied(rows: AsyncIterable<Row>): AsyncGenerator<U
 /** An in-memory list of the stored unapplied changes, which also keeps their metric. */
 export class UnappliedChanges {
   readonly #telemetry: Pick<Telemetry, "set" | "log">;
-  readonly #held = new Map<keys.Key, UnappliedSummary>();
+  readonly #summaries = new Map<keys.Key, UnappliedSummary>();
   /** Those that change a tag or a manifest, by their repository. */
-  readonly #ofImages = new Map<RepositoryName, { readonly key: RegisterKey; readonly dot: Dot | undefined }[]>();
+  readonly #byRepo = new Map<RepositoryName, { readonly key: RegisterKey; readonly dot: Dot | undefined }[]>();
 
   constructor(telemetry: Pick<Telemetry, "set" | "log">) {
     this.#telemetry = telemetry;
   }
 
   get size(): number {
-    return this.#held.size;
+    return this.#summaries.size;
   }
 
   all(): readonly UnappliedSummary[] {
-    return [...this.#held.values()];
+    return [...this.#summaries.values()];
   }
 
   includes(dot: Dot): boolean {
-    return this.#held.has(keys.UNAPPLIED_OPS.row(dot));
+    return this.#summaries.has(keys.UNAPPLIED_OPS.row(dot));
   }
 
   /**
@@ -127,7 +127,7 @@ export class UnappliedChanges {
   affects(repo: RepositoryName, tag: Tag | undefined, isRelevant: (origin: Origin) => boolean = () => true): boolean {
     const isRead = (key: RegisterKey): boolean => tag === undefined || (key.kind === "tag" && key.tag === tag);
     return (
-      this.#ofImages.get(repo)?.some(({ key, dot }) => isRead(key) && (dot === undefined || isRelevant(dot.origin))) ??
+      this.#byRepo.get(repo)?.some(({ key, dot }) => isRead(key) && (dot === undefined || isRelevant(dot.origin))) ??
       false
     );
   }
@@ -136,11 +136,11 @@ export class UnappliedChanges {
   add(changes: readonly Unapplied[]): void {
     for (const change of changes) {
       const { bytes, ...held } = change;
-      if (this.#held.has(rowOf(change))) continue;
-      this.#held.set(rowOf(change), held);
+      if (this.#summaries.has(rowOf(change))) continue;
+      this.#summaries.set(rowOf(change), held);
       const { dot, reason } = held;
       const key = keyOfChange(bytes);
-      if (key?.kind === "tag" || key?.kind === "manifest") this.#ofImages.getOrInsert(key.repo, []).push({ key, dot });
+      if (key?.kind === "tag" || key?.kind === "manifest") this.#byRepo.getOrInsert(key.repo, []).push({ key, dot });
       const event = "this version cannot apply a change: it is stored, passed on, and tried again at each start";
       const level = reason === "unknown" ? "warn" : "error";
       this.#telemetry.log(level, event, { origin: dot?.origin, seq: dot?.seq, reason });

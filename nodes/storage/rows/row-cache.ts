@@ -16,7 +16,7 @@ import { ABSENT, type Row, type RowsOptions, type Store } from "./view.ts";
 import type { Write } from "./writes.ts";
 
 const ROW_MEMORY_BYTES_MAX = 16 * 1024 * 1024;
-/** All rows of `keys.WAITERS` stay in memory while there are at most this many. */
+/** `keys.MANIFEST_WAITS` has a *waiter* row for each dependent of a missing manifest. Up to this many are cached. */
 const WAITERS_CACHED_MAX = 20_000;
 
 /** Approximate size of an entry without its bytes; half of it is the cost of a buffer of its own. */
@@ -32,7 +32,7 @@ const UNCACHED_TABLES = new Set(["q", "o", "c", "T", "r", "f", "B", "#", "$", "%
 /** A larger batch comes from a catch-up, and only updates rows that are already cached. */
 const ROWS_KEPT_MAX = 1_000;
 
-/** Prefix of `keys.WAITERS`. Every push looks up several such rows, which hardly ever exist. */
+/** Prefix of `keys.MANIFEST_WAITS`. Every push looks up several such rows, which hardly ever exist. */
 const WAITER = "w";
 /** Prefix of `keys.CONTENTS`: the bytes of manifests, which may be mebibytes. */
 const CONTENT = "M";
@@ -44,7 +44,7 @@ export class RowCache implements Store {
       const pause = this.yieldIfDue();
       if (pause !== undefined) await pause;
       const known = this.peek(key);
-      if (known === undefined) return await this.#below.get(key);
+      if (known === undefined) return await this.#store.get(key);
       return known === ABSENT ? undefined : known;
     },
     getMany: async (wanted) => await this.getMany(wanted),
@@ -55,25 +55,24 @@ export class RowCache implements Store {
     yieldIfDue: () => this.yieldIfDue(),
   };
   readonly yieldIfDue: Store["yieldIfDue"];
-  readonly #below: Store;
+  readonly #store: Store;
   readonly #rows = new LRUCache<string, Uint8Array | typeof ABSENT>({ maxSize: ROW_MEMORY_BYTES_MAX });
-  readonly #contents = new FairQueue();
+  readonly #contentReads = new FairQueue();
   /** Keys that are being read. A write removes them, so that the old row is not cached. */
   readonly #reading = new Map<string, symbol>();
-  /** All rows of `keys.WAITERS`, by the digest that they wait for; `undefined` when there are too many. */
+  /** All rows of `keys.MANIFEST_WAITS`, by the digest that they wait for; `undefined` when there are too many. */
   #waiters: Map<string, Map<Key, Uint8Array>> | undefined = new Map();
   #waitersCount = 0;
 
   private constructor(below: Store, yieldIfDue: Store["yieldIfDue"]) {
     this.yieldIfDue = yieldIfDue;
-    this.#below = below;
+    this.#store = below;
   }
 
-  /** Preloads the table of waiters. */
   static async open(below: Store, yieldIfDue = below.yieldIfDue): Promise<RowCache> {
     const cache = new RowCache(below, yieldIfDue);
     try {
-      for await (const { key, value } of below.rows(keys.WAITERS.all)) {
+      for await (const { key, value } of below.rows(keys.MANIFEST_WAITS.all)) {
         cache.#cacheWaiter(keys.keyOf(key), value);
         if (cache.#waiters === undefined) break;
       }
@@ -90,7 +89,7 @@ export class RowCache implements Store {
     if (pause !== undefined) await pause;
     // In a rollout many clients read one manifest at once. The reads are serialized, so all but the first hit the cache.
     const isCostly = key.startsWith(CONTENT) && !this.#rows.has(key);
-    return await (isCostly ? this.#contents.run(key, async () => await this.#get(key)) : this.#get(key));
+    return await (isCostly ? this.#contentReads.run(key, async () => await this.#get(key)) : this.#get(key));
   }
 
   async #get(key: Key): Promise<Uint8Array | undefined> {
@@ -100,7 +99,7 @@ export class RowCache implements Store {
     const token = Symbol(key);
     this.#reading.set(key, token);
     try {
-      const row = await this.#below.get(key);
+      const row = await this.#store.get(key);
       if (this.#reading.get(key) === token && !UNCACHED_TABLES.has(key.charAt(0))) this.#cacheRow(key, row);
       return row;
     } finally {
@@ -112,7 +111,7 @@ export class RowCache implements Store {
   async getMany(wanted: readonly Key[]): Promise<readonly (Uint8Array | undefined)[]> {
     const known = wanted.map((key) => this.peek(key));
     const unknown = wanted.filter((_, index) => known[index] === undefined);
-    const rows = unknown.length === 0 ? [] : await this.#below.getMany(unknown);
+    const rows = unknown.length === 0 ? [] : await this.#store.getMany(unknown);
     const read = rows.values();
     return known.map((row) => {
       if (row === undefined) return read.next().value;
@@ -122,20 +121,20 @@ export class RowCache implements Store {
 
   rows(span: KeySpan, options: RowsOptions = {}): AsyncIterable<Row> {
     const known = this.peekRows(span);
-    if (known === undefined) return this.#below.rows(span, options);
+    if (known === undefined) return this.#store.rows(span, options);
     const { reverse = false, limit } = options;
     return toAsyncIterable((reverse ? known.toReversed() : known).slice(0, limit));
   }
 
   groups(span: KeySpan, options: RowsOptions = {}): AsyncIterable<readonly Row[]> {
-    return this.#below.groups(span, options);
+    return this.#store.groups(span, options);
   }
 
   peekRows(span: KeySpan): readonly Row[] | undefined {
     if (this.#waiters === undefined || !span.from.startsWith(WAITER)) return undefined;
     const group = keys.groupOf(span.from);
     if (group !== undefined && keys.groupOf(span.to) === group) return rowsOf(this.#waiters.get(group) ?? [], span);
-    const all = keys.WAITERS.all;
+    const all = keys.MANIFEST_WAITS.all;
     const isOfAll = span.from === all.from && span.to === all.to;
     return isOfAll
       ? rowsOf(

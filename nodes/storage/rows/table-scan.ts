@@ -5,7 +5,7 @@ import type { KeySpan } from "../schema/keys.ts";
 import type { Row, Store } from "./view.ts";
 
 const PAGE_ROWS = 32;
-/** Requests wait for a scan about this long at most. */
+/** The default time slice of a scan, and so about the longest that it delays a request. */
 const SLICE_MS = 1;
 
 export type TableScanDeps = {

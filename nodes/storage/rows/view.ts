@@ -66,7 +66,6 @@ export type Store = View & {
 /** A decision needs rows that are not in memory: see `Overlay.decide`. */
 class RowsNotLoadedError extends Error {
   override readonly name = "RowsNotLoadedError";
-  /** Fetches the missing rows. */
   readonly read: () => Promise<void>;
 
   constructor(read: () => Promise<void>) {
@@ -97,7 +96,6 @@ export class StoredView implements Store {
     });
   }
 
-  /** Nothing is kept in memory here. */
   peek(): undefined {
     return undefined;
   }
@@ -197,7 +195,7 @@ class ReadCache {
     this.#spans.set(nameOf(span), rows);
   }
 
-  /** One after the other, because together they may not fit into memory. */
+  /** Reads the rows sequentially, because together they may not fit into memory. */
   async #fetchFirstBytes(wanted: readonly Key[]): Promise<void> {
     for (const key of wanted) this.#firstBytes.set(key, (await this.store.get(key))?.[0]);
   }
@@ -281,7 +279,7 @@ export class Overlay implements View {
    * called again. So it must have no other effects before it returns. If it throws, its writes are undone as well.
    */
   async decide<Result>(decide: () => Result): Promise<Result> {
-    // The delete of a manifest makes one decision for each of its tags.
+    // Yields to the event loop, because deleting a manifest runs one decision for each of its tags.
     const pause = this.#reads.store.yieldIfDue();
     if (pause !== undefined) await pause;
     invariant(this.#undo === undefined, "decisions over the same rows follow one another");
@@ -353,7 +351,6 @@ export class Overlay implements View {
     this.#replaced.push(replacement);
   }
 
-  /** Returns the changes of registers, in order. */
   replacements(): readonly Replacement[] {
     return this.#replaced;
   }

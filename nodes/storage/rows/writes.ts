@@ -13,7 +13,7 @@ export type Write = {
 };
 
 export class Writes {
-  /** By the character code of the table prefix. */
+  /** The lists of writes, keyed by the character code of their table prefix. */
   readonly #sections = new Map<number, Section>();
 
   get isEmpty(): boolean {
@@ -71,7 +71,7 @@ function newSection(): Section {
 /** The writes to keys with one table prefix. */
 class Section {
   readonly #writes: Write[] = [];
-  /** For each write that is in the index so far, the one that it has replaced there. */
+  /** For each indexed write, the earlier write to the same key, which `undo` restores. */
   readonly #replaced: (Write | undefined)[] = [];
   #index: Map<Key, Write> | undefined;
   /** The indexed keys by `writeGroupOf`, from the first scan on: a scan of one repository skips the others. */

@@ -47,7 +47,6 @@ export function verifyChecksum(key: Uint8Array, envelope: Uint8Array): Uint8Arra
   return value;
 }
 
-/** Reports whether `verifyChecksum` would accept the value. */
 export function hasValidChecksum(key: Uint8Array, envelope: Uint8Array): boolean {
   return faultIn(key, envelope, envelope.subarray(HEADER_BYTES)) === undefined;
 }

@@ -46,8 +46,8 @@ export const REFERRERS = table<[repo: RepositoryName, subject: string, digest: D
 export const MOVES = table<[RepositoryName, Tag]>("c", 2);
 /** Tags whose concurrent versions disagree. */
 export const CONFLICTS = table<[RepositoryName, Tag]>("k", 2);
-/** What waits for a manifest: see `Waiter`. */
-export const WAITERS = table<[digest: Digest, kind: string, name: string]>("w", 3);
+/** The links, OCI indexes and tags that are waiting for a manifest to arrive: see `Waiter`. */
+export const MANIFEST_WAITS = table<[digest: Digest, kind: string, name: string]>("w", 3);
 export const NON_DELETED_TAGS = table<[RepositoryName, Tag]>("+", 2);
 export const NON_DELETED_MANIFESTS = table<[RepositoryName, Digest]>("=", 2);
 /** How far the two tables above have been built. */
@@ -85,12 +85,12 @@ export const HISTORY_GAPS: Key = "Ogaps\0";
 export const SELF: Key = "I";
 /** High-water mark of the hybrid logical clock. */
 export const CLOCK: Key = "H";
-/** Upper bound of this node's closed timestamp. */
+/** Durable upper bound of this node's watermark. */
 export const CLOSED_CEILING: Key = "E";
 export const RUNNING_TIME: Key = "K";
 export const CLOCK_JUMPS: Key = "Kjumps\0";
 /** Present when acknowledged rows may be missing. The value says why. */
-export const SUSPICION: Key = "S";
+export const SUSPECTED_LOSS: Key = "S";
 /** The highest reserved incarnation number. */
 export const INCARNATIONS: Key = "N";
 export const MEMBERS = table<[node: NodeId]>("n", 1);
@@ -406,7 +406,7 @@ export type Waiter =
   | { readonly kind: "index"; readonly digest: Digest };
 
 export function waitRow(digest: Digest, waiter: Waiter): Key {
-  return WAITERS.row(digest, waiter.kind, waiter.kind === "index" ? waiter.digest : waiter.repo);
+  return MANIFEST_WAITS.row(digest, waiter.kind, waiter.kind === "index" ? waiter.digest : waiter.repo);
 }
 
 export function waiterOf(key: Uint8Array): Waiter {

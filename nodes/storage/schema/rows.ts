@@ -20,7 +20,7 @@ import { type Digest, isDigest } from "../../../shared/oci/digest.ts";
 import { type Manifest, referrerDescriptorOf } from "../../../shared/oci/manifest.ts";
 import { isRepositoryName, type RepositoryName } from "../../../shared/oci/reference.ts";
 
-/** The value of `keys.SUSPICION` for a store that is intact, but may be older than what its node has written. */
+/** The value of `keys.SUSPECTED_LOSS` for a store that is intact, but may be older than what its node has written. */
 export const RESTORED = "restored from a backup";
 
 /** Identity of the data directory, and of its last start. */
@@ -113,7 +113,7 @@ export function isCompleteContent(firstByte: number | undefined): boolean {
 export type ReferrerRow = {
   /** Empty when the manifest references none. */
   readonly artifactType: string;
-  /** As JSON, in UTF-8. */
+  /** The OCI descriptor, as JSON in UTF-8. */
   readonly descriptor: Uint8Array;
 };
 

@@ -15,7 +15,7 @@ type IdleFilesDeps = Pick<Ports, "timers" | "telemetry"> & {
 /** Keeps the files of upload sessions open between requests, with an idle timeout and an LRU limit. */
 export class IdleFiles {
   readonly #deps: IdleFilesDeps;
-  /** The least recently used first. */
+  /** The idle timer of each session, least recently used first. */
   readonly #timers = new Map<UploadSession, Timer>();
 
   constructor(deps: IdleFilesDeps) {

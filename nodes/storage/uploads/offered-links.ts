@@ -17,7 +17,7 @@ type Link = Pick<StoredBlobOffer, "repo" | "digest">;
 
 export class OfferedLinks {
   readonly #metadata: Pick<Metadata, "self" | "transact">;
-  #waiting: Link[] = [];
+  #queued: Link[] = [];
 
   constructor(metadata: Pick<Metadata, "self" | "transact">) {
     this.#metadata = metadata;
@@ -25,21 +25,21 @@ export class OfferedLinks {
 
   /** Queued links share one transaction. When the queue is full, the link is dropped. */
   async add({ repo, digest }: Link): Promise<void> {
-    const links = this.#waiting;
+    const links = this.#queued;
     if (links.length >= OFFERS_PER_CALL_MAX || links.push({ repo, digest }) > 1) return;
-    const close = (): void => {
-      if (this.#waiting === links) this.#waiting = [];
+    const closeBatch = (): void => {
+      if (this.#queued === links) this.#queued = [];
     };
     try {
       await this.#metadata.transact(this.#metadata.self.node, async (transaction) => {
-        close();
+        closeBatch();
         for (const link of links) {
           if ((await purgeNoticedAt(transaction.view, link.digest)) !== undefined) continue;
           transaction.putLocal(keys.BLOB_LINKS.row(link.repo, link.digest), NO_BYTES);
         }
       });
     } finally {
-      close();
+      closeBatch();
     }
   }
 }

@@ -2,7 +2,7 @@ import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { Staging } from "../../ports/staging.ts";
 
-/** `digest` is the client's claim, if it has made one yet. */
+/** Identifies an upload. `digest` is the one that the client has declared, if any. */
 export type UploadName = {
   readonly repo: RepositoryName;
   readonly id: string;
@@ -34,6 +34,6 @@ export type UploadObserver = {
   /** Called before bytes that `onGrown` has reported are truncated. */
   readonly onRolledBack: (id: string) => void;
   readonly onCommitted: (upload: UploadName, blob: CommittedBlob) => void;
-  /** The last call for every session. */
+  /** Called last for every session, however it has ended. */
   readonly onEnded: (id: string) => void;
 };

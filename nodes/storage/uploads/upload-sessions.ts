@@ -25,10 +25,9 @@ export type UploadSession = {
   /** The requests with a body that are in the queue. */
   readonly senders: Set<UploadSender>;
   row: UploadRow;
-  /** Whether the row is durable. */
   isRecorded: boolean;
   offset: number;
-  /** In ms of the monotonic clock, so that a correction of the time expires nothing. */
+  /** When the last request ended, by the monotonic clock, so that a wall-clock correction expires no session. */
   idleSinceMs: number;
   staging: IncomingBytes | undefined;
   /** Whether the session may have a staging file that is not open. */
@@ -51,7 +50,6 @@ export class UploadSessions {
   readonly #deps: UploadSessionsDeps;
   readonly #sessions = new Map<string, UploadSession>();
   readonly #names = new Set<StagingName>();
-  /** Number of open sessions by client. */
   readonly #countsByClient = new Map<string, number>();
 
   constructor(deps: UploadSessionsDeps) {

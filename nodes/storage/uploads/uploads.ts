@@ -46,7 +46,7 @@ import {
   UploadSessions,
 } from "./upload-sessions.ts";
 
-/** How many leading bytes the meter gets: enough to tell most layers apart. */
+/** How many leading bytes the size limiter (`UploadMeter`) gets: enough to tell most layers apart. */
 const BEGINNING_BYTES = 512;
 
 export type UploadsDeps = UploadRecoveryDeps & {

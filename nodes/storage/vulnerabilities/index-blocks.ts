@@ -14,19 +14,22 @@ import { unlessDamaged } from "../schema/envelope.ts";
 import * as keys from "../schema/keys.ts";
 
 const BLOCK_BYTES = 24 * 1024;
-const CLEARED_AT_ONCE = 1_000;
+const CLEAR_BATCH_ROWS = 1_000;
 /** Sorts after every name. */
 const END = "~";
 
 export type IndexEntry = {
-  /** From `entryName`. */
+  /** The image's repository and digest, from `entryName`. */
   readonly name: string;
+  /** A bit set (`ENTRY_FLAGS`) that describes the image's scan. */
   readonly flags: number;
+  /** When the scan's vulnerability database was built. */
   readonly databaseMs: number;
+  /** A membership filter over the findings, by which a search skips images that cannot match. */
   readonly filter: Uint8Array;
 };
 
-/** By name; `undefined` removes an entry. */
+/** New entries by name; `undefined` removes an entry. */
 export type IndexEdits = Map<string, IndexEntry | undefined>;
 
 /** Sorts as the rows of manifests do, so a sweep fills one block after the other. */
@@ -43,7 +46,7 @@ export function imageOfEntry(name: string): ManifestName {
   return { repo, digest: parseDigest(name.slice(repo.length + 1)) };
 }
 
-/** Writes must not overlap. */
+/** Reads and writes the blocks. The caller must serialize writes. */
 export class IndexBlocks {
   readonly #kv: Kv;
   readonly #store: StoredView;
@@ -68,8 +71,8 @@ export class IndexBlocks {
 
   async clear(generation: string): Promise<void> {
     for (let isDone = false; !isDone; ) {
-      const blocks = await this.#firstKeys(keys.vulnerabilityBlocksFrom(""), CLEARED_AT_ONCE);
-      isDone = blocks.length < CLEARED_AT_ONCE;
+      const blocks = await this.#firstKeys(keys.vulnerabilityBlocksFrom(""), CLEAR_BATCH_ROWS);
+      isDone = blocks.length < CLEAR_BATCH_ROWS;
       const rows = new Map<keys.Key, Uint8Array | undefined>(blocks.map((key) => [key, undefined]));
       await this.#write(rows.set(keys.VULNERABILITY_GENERATION, isDone ? Buffer.from(generation) : undefined));
     }
@@ -94,10 +97,10 @@ export class IndexBlocks {
       const entries = [...kept, ...added].toSorted((left, right) => (left.name < right.name ? -1 : 1));
       names = names.filter((name) => name > bound);
 
-      const whole = encodeBlock(entries);
-      if (Buffer.compare(whole, row?.value ?? Buffer.of()) === 0) continue;
+      const encoded = encodeBlock(entries);
+      if (Buffer.compare(encoded, row?.value ?? Buffer.of()) === 0) continue;
       rows.set(keys.VULNERABILITY_BLOCKS.row(bound), undefined);
-      const length = Math.ceil(entries.length / Math.ceil(whole.length / BLOCK_BYTES));
+      const length = Math.ceil(entries.length / Math.ceil(encoded.length / BLOCK_BYTES));
       while (entries.length > 0) {
         const block = entries.splice(0, length);
         const last = entries.length === 0 ? undefined : block.at(-1)?.name;

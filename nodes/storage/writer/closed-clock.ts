@@ -1,4 +1,4 @@
-/** Advances this node's closed timestamp with its clock, and keeps the ceiling durable. See `closed-timestamp.ts`. */
+/** Advances this node's watermark (*closed timestamp*), and persists its *ceiling*, a bound that survives a crash. */
 
 import type { Origin } from "../../../shared/cluster/identity.ts";
 import type { Hlc } from "../../../shared/crdt/hlc.ts";
@@ -21,7 +21,7 @@ export class ClosedClock {
   readonly #deps: ClosedClockDeps;
   readonly #closed: ClosedTimestamp;
 
-  /** An earlier process may have promised anything up to `formerCeiling`. */
+  /** An earlier process may have announced any watermark up to `formerCeiling`. */
   constructor(deps: ClosedClockDeps, formerCeiling: Hlc, ceiling: Hlc) {
     const { lastHlc } = deps.state;
     this.#deps = deps;
@@ -36,7 +36,7 @@ export class ClosedClock {
     return this.#deps.writer.fenceReason() !== undefined;
   }
 
-  /** Promises that this node makes no more ops up to the returned timestamp. */
+  /** Advances and returns the watermark: every future op of this node will have a later timestamp. */
   closedHlc(): Hlc {
     // No ceiling can be raised any more, and the ops of a batch that has failed may turn up at the next start.
     if (this.#isFenced) return this.#closed.promised;

@@ -33,7 +33,7 @@ export class CommittedState {
   /** The ops of the batch that is being written, or has failed. */
   #unconfirmed: VersionVector | undefined;
   readonly #chains = new Map<Origin, Uint8Array>();
-  readonly #listeners = new Set<(news: VersionVector) => void>();
+  readonly #listeners = new Set<(newOps: VersionVector) => void>();
   readonly #writeListeners = new Set<(rows: readonly Write[]) => void>();
   readonly #replaceListeners = new Set<(replacement: Replacement) => void>();
   #counters = NO_COUNTERS;
@@ -126,7 +126,7 @@ export class CommittedState {
    * Calls `listener` after each durable batch, with the heads of the origins that it has advanced and at least their
    * new dots. Returns an unsubscribe function.
    */
-  onCommitted(listener: (news: VersionVector) => void): () => void {
+  onCommitted(listener: (newOps: VersionVector) => void): () => void {
     this.#listeners.add(listener);
     return () => this.#listeners.delete(listener);
   }
@@ -145,14 +145,14 @@ export class CommittedState {
     const confirmChanges = this.changeLog.append(batch);
     const written = batch.written();
     const { rows, pages } = originsWrittenIn(batch);
-    const news = VersionVector.from([...rows, ...pages.map((page) => ({ ...page, upto: this.upto(page.origin) }))]);
-    this.#unconfirmed = news;
+    const newOps = VersionVector.from([...rows, ...pages.map((page) => ({ ...page, upto: this.upto(page.origin) }))]);
+    this.#unconfirmed = newOps;
     const startedMs = this.#deps.clock.monotonicMs();
     try {
       await this.#deps.kv.commit(batch.checksummedWrites());
     } catch (cause) {
       if (cause instanceof DiskFullError) this.#unconfirmed = undefined;
-      else this.#recordFailure(written, failedBatchOf(batch, news));
+      else this.#recordFailure(written, failedBatchOf(batch, newOps));
       throw cause;
     }
     this.#deps.telemetry.observe(
@@ -177,18 +177,18 @@ export class CommittedState {
     if (clock !== undefined) this.#lastHlc = decodeHlc(clock);
 
     // The vector and the listeners' checksums change together, or anti-entropy would see a false difference.
-    this.#vector.merge(news);
+    this.#vector.merge(newOps);
     this.#unconfirmed = undefined;
     for (const listener of this.#replaceListeners) {
       for (const replacement of batch.replacements()) listener(replacement);
     }
-    return news;
+    return newOps;
   }
 
-  /** Notifies `onCommitted`, except for a write of `CLOSED_CEILING` alone, which would wake an idle cluster every second. */
-  announce(batch: Overlay, news: VersionVector): void {
+  /** Notifies `onCommitted`, unless the batch only raised the watermark's bound, as an idle node does every second. */
+  announce(batch: Overlay, newOps: VersionVector): void {
     if (batch.written().every(({ key }) => key === keys.CLOSED_CEILING)) return;
-    for (const listener of this.#listeners) listener(news);
+    for (const listener of this.#listeners) listener(newOps);
   }
 
   /** The store may contain the failed batch, so its rows are evicted from the caches, or reads would mix old and new. */
@@ -219,10 +219,10 @@ type FailedBatch = {
   readonly hasDeletes: boolean;
 };
 
-/** `news` are the dots that the batch would have added. */
-function failedBatchOf(batch: Overlay, news: VersionVector): FailedBatch {
+/** `newOps` are the dots that the batch would have added. */
+function failedBatchOf(batch: Overlay, newOps: VersionVector): FailedBatch {
   return {
-    ops: VersionVector.upto(news.entries().map(({ origin }) => [origin, news.highest(origin)])),
+    ops: VersionVector.upto(newOps.entries().map(({ origin }) => [origin, newOps.highest(origin)])),
     hasDeletes: batch.replacements().some(({ after }) => winnerOf(decodeRegister(after))?.value.kind === "removed"),
   };
 }

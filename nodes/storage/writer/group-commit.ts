@@ -31,7 +31,7 @@ type QueuedTransaction = {
 /** Transactions that become durable together. */
 type Batch = {
   readonly rows: Overlay;
-  readonly taken: { readonly transaction: QueuedTransaction; readonly answer: () => void }[];
+  readonly entries: { readonly transaction: QueuedTransaction; readonly settle: () => void }[];
 };
 
 /** A batch that is being written to the disk. */
@@ -54,7 +54,6 @@ export class GroupCommit {
   #transactionsInFlight = 0;
   /** Settles when the writer becomes idle. */
   #writing = Promise.resolve();
-  /** Tells the writer that a transaction is waiting. */
   #wake = (): void => {};
   #fence: Error | undefined;
 
@@ -117,12 +116,12 @@ export class GroupCommit {
     this.#isWriting = true;
     let inFlight: InFlightBatch | undefined;
     while (inFlight !== undefined || this.#waiting.length > 0) {
-      const batch: Batch = { rows: new Overlay(this.#state.stored, inFlight?.rows), taken: [] };
+      const batch: Batch = { rows: new Overlay(this.#state.stored, inFlight?.rows), entries: [] };
       const refusal = await this.#fill(batch, inFlight);
       inFlight = undefined;
       // The previous batch was rejected, so these transactions have read writes that never happened.
       if (refusal !== undefined) this.#refuse(batch, refusal);
-      else if (batch.taken.length > 0) inFlight = this.#startCommit(batch);
+      else if (batch.entries.length > 0) inFlight = this.#startCommit(batch);
     }
     this.#isWriting = false;
   }
@@ -130,7 +129,7 @@ export class GroupCommit {
   /** Runs all waiting transactions, and those that come while `before` is being written. @returns why `before` was refused. */
   async #fill(batch: Batch, before: InFlightBatch | undefined): Promise<DiskFullError | undefined> {
     while (true) {
-      const transactions = this.#next(TRANSACTIONS_PER_COMMIT_MAX - batch.taken.length, before?.isOver !== false);
+      const transactions = this.#next(TRANSACTIONS_PER_COMMIT_MAX - batch.entries.length, before?.isOver !== false);
       const woken = new Promise<void>((resolve) => {
         this.#wake = resolve;
       });
@@ -161,25 +160,25 @@ export class GroupCommit {
       this.#transactionsInFlight += 1;
       const rows = new Overlay(batch.rows);
       try {
-        const answer = await transaction.run(rows);
+        const settle = await transaction.run(rows);
         batch.rows.absorb(rows);
-        batch.taken.push({ transaction, answer });
+        batch.entries.push({ transaction, settle });
       } catch (cause) {
-        batch.taken.push({ transaction, answer: () => transaction.refuse(cause) });
+        batch.entries.push({ transaction, settle: () => transaction.refuse(cause) });
       }
     }
   }
 
   /** Commits the batch and settles its transactions. Resolves like `InFlightBatch.done`. */
   async #commit(batch: Batch): Promise<DiskFullError | undefined> {
-    const { rows, taken } = batch;
+    const { rows, entries } = batch;
     try {
       // Others may have fenced the node while the transactions were running.
       if (this.#fence !== undefined) throw this.#fence;
-      const news = rows.isEmpty ? new VersionVector() : await this.#state.commit(rows, taken.length);
-      this.#transactionsInFlight -= taken.length;
-      for (const { answer } of taken) answer();
-      this.#state.announce(rows, news);
+      const newOps = rows.isEmpty ? new VersionVector() : await this.#state.commit(rows, entries.length);
+      this.#transactionsInFlight -= entries.length;
+      for (const { settle } of entries) settle();
+      this.#state.announce(rows, newOps);
     } catch (cause) {
       if (cause instanceof DiskFullError) {
         this.#refuse(batch, cause);
@@ -187,7 +186,7 @@ export class GroupCommit {
       }
       this.fence(asError(cause));
       this.#transactionsInFlight = 0;
-      for (const transaction of [...taken.map((one) => one.transaction), ...this.#waiting.splice(0)]) {
+      for (const transaction of [...entries.map((one) => one.transaction), ...this.#waiting.splice(0)]) {
         transaction.refuse(fencedError(cause));
       }
     }
@@ -195,9 +194,9 @@ export class GroupCommit {
   }
 
   /** Rejects the transactions of a batch of which nothing was written. Later ones may find free space again. */
-  #refuse({ taken }: Batch, cause: DiskFullError): void {
-    this.#transactionsInFlight -= taken.length;
-    for (const { transaction } of taken) transaction.refuse(diskFull(undefined, cause));
+  #refuse({ entries }: Batch, cause: DiskFullError): void {
+    this.#transactionsInFlight -= entries.length;
+    for (const { transaction } of entries) transaction.refuse(diskFull(undefined, cause));
   }
 }
 

@@ -64,6 +64,7 @@ async function compare(stored: View, pause: () => Promise<void>): Promise<readon
 
 class Tally implements CountersRow {
   readonly rows = new Map<RepositoryName, RepositoryRow>();
+  /** The additive checksum over image registers. `documentSum` is that over documents. */
   stateSum = 0n;
   documentSum = 0n;
   tags = 0;

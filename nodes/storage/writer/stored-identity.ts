@@ -38,10 +38,11 @@ export async function recordStart(
   const stored = new StoredView(deps.kv);
   const row = await stored.get(keys.SELF);
   const last = row === undefined ? undefined : decodeSelf(row);
-  const suspicion = await stored.get(keys.SUSPICION);
+  const suspicion = await stored.get(keys.SUSPECTED_LOSS);
   const isSuspect = suspicion !== undefined;
   const isOwn = last?.node === name.node && !isSuspect;
   const origin = isOwn ? last.origin : newOrigin(deps.random);
+  // The nonce begins with digits of the previous boots' nonces, so that peers can trace the sequence of boots.
   const inherited = isOwn ? inheritedDigits(last.nonce) : "";
   const nonce = inherited + randomHex(deps.random).slice(inherited.length);
   const self: NodeIdentity = { ...name, origin, boot: (last?.boot ?? 0) + 1, nonce };
@@ -52,7 +53,7 @@ export async function recordStart(
   if (last === undefined && !isSuspect) rows.put(keys.NON_DELETED_STATE, keys.bytesOf(INDEX_COMPLETE));
   else if (!isResumed) rows.delete(keys.NON_DELETED_STATE);
   if (isSuspect) {
-    rows.delete(keys.SUSPICION);
+    rows.delete(keys.SUSPECTED_LOSS);
     await recount(stored, rows);
   }
   const isDamaged = isSuspect && keys.keyOf(suspicion) !== RESTORED;
@@ -62,6 +63,7 @@ export async function recordStart(
     origin: last?.origin,
     wallMs: deps.clock.wallMs(),
   });
+  // The *ceiling* is the durable upper bound of this node's watermark.
   const formerCeiling = await readHlc(stored, keys.CLOSED_CEILING);
   const ceiling = ceilingAt(deps.clock.wallMs());
   if (ceiling > formerCeiling) rows.put(keys.CLOSED_CEILING, encodeHlc(ceiling));
@@ -84,7 +86,6 @@ export class StoredIdentity {
     deps.closed.warnIfAhead(self.origin);
   }
 
-  /** Identity of this node. `rotateOrigin` changes the origin. */
   get self(): NodeIdentity {
     return this.#self;
   }
@@ -98,11 +99,11 @@ export class StoredIdentity {
   async rotateOrigin(retired: Origin): Promise<Origin | undefined> {
     const origin = newOrigin(this.#deps.random);
     const self: NodeIdentity = { ...this.#self, origin };
-    const hasBegun = await this.#deps.writer.run(async (rows) => {
+    const isUnused = await this.#deps.writer.run(async (rows) => {
       rows.put(keys.SELF, encodeSelf(self));
       return (await readOrigin(rows, retired)).upto === this.#headAtStart;
     });
-    if (!hasBegun) return undefined;
+    if (!isUnused) return undefined;
     this.#self = self;
     this.#headAtStart = 0;
     this.#deps.closed.warnIfAhead(origin);

@@ -47,7 +47,7 @@ export type TransactionDeps = {
   >;
   readonly rate: Pick<WriteRate, "expectCapacity" | "spend">;
   readonly wallMs: number;
-  /** The closed timestamp: this node has promised that every new op is later. */
+  /** The watermark that this node has announced. Every new op must have a later timestamp. */
   readonly clockFloor: Hlc;
 };
 
@@ -159,7 +159,6 @@ export class Transaction extends MetadataReader {
     this.#deps.rows.put(keys.LOST_BLOBS.row(digest), new Uint8Array());
   }
 
-  /** Removes a blob from the lost ones, because it was recovered or is no longer needed. */
   forgetLostBlob(digest: Digest): void {
     this.#deps.rows.delete(keys.LOST_BLOBS.row(digest));
   }

@@ -32,7 +32,7 @@ export class WriteGate {
     this.#telemetry = telemetry;
   }
 
-  /** Takes effect at once, even for transactions that have begun but not written yet. Clients see the latest reason. */
+  /** Starts a hold, even for transactions that have begun but not written yet. Clients see the latest reason. */
   hold(name: HoldName, reason: string): void {
     if (!this.#reasons.has(name)) this.#telemetry.log("warn", "this node accepts no writes for now", { name, reason });
     this.#reasons.set(name, reason);

@@ -46,7 +46,6 @@ export class WriteRate {
     );
   }
 
-  /** Counts an op that was made. */
   spend(): void {
     this.#bucket?.spend(1, this.#deps.clock.monotonicMs());
   }

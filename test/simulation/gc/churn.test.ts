@@ -100,7 +100,7 @@ describe("tombstones", () => {
 
   test.each([
     ["an older release", keys.FEED_BOOT],
-    ["a restore or salvage", keys.SUSPICION],
+    ["a restore or salvage", keys.SUSPECTED_LOSS],
   ])("are read again after %s, until the index is rebuilt", async (_, mark) => {
     const { member, pass, eu } = await start();
     await eu.push(app, "v1");
@@ -227,7 +227,7 @@ describe("the history of a deleted tag", () => {
     const { cluster, member, pass, eu } = await start({ gc, history });
     await eu.push(app, "pr-1");
     await eu.push(other, "stable");
-    await restartWith(member, (rows) => rows.put(keys.SUSPICION, encodeNumber(0)));
+    await restartWith(member, (rows) => rows.put(keys.SUSPECTED_LOSS, encodeNumber(0)));
     await pass(EXPIRED_MS);
     for (const reference of ["pr-1", other.digest]) await eu.remove(reference);
     await pass(EXPIRED_MS);

@@ -8,7 +8,7 @@ import type { BlobStore, StoredBlob } from "../../../nodes/ports/blob-store.ts";
 import type { DiskCache } from "../../../nodes/ports/disk-cache.ts";
 import type { JournalFile, JournalFiles } from "../../../nodes/ports/journal-files.ts";
 import type { Kv } from "../../../nodes/ports/kv.ts";
-import type { Reserve } from "../../../nodes/ports/reserve.ts";
+import type { DiskReserve } from "../../../nodes/ports/reserve.ts";
 import type { RowStore, RowStoreDirectory, SalvagedRows } from "../../../nodes/ports/row-store.ts";
 import type { Staging, StagingArea } from "../../../nodes/ports/staging.ts";
 import type { StoragePorts } from "../../../nodes/storage/outcomes/tracked-ports.ts";
@@ -21,7 +21,7 @@ type StoragePort = {
   SalvagedRows: SalvagedRows;
   JournalFiles: JournalFiles;
   JournalFile: JournalFile;
-  Reserve: Reserve;
+  Reserve: DiskReserve;
   StagingArea: StagingArea;
   Staging: Staging;
   BlobStore: BlobStore;

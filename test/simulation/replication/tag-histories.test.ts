@@ -76,7 +76,7 @@ async function salvage(client: Client, isLost: (key: string) => boolean): Promis
   const { kv, telemetry } = client.member;
   const remains = SimKv.from(kv.image().filter(({ name }) => !isLost(name)));
   kv.restore([]);
-  await client.editRows((rows) => rows.put(keys.SUSPICION, Buffer.from("the journal is damaged")));
+  await client.editRows((rows) => rows.put(keys.SUSPECTED_LOSS, Buffer.from("the journal is damaged")));
   await commitInGroups(kv, salvageRows(ReadableStream.from([remains]), kv, telemetry));
 }
 
@@ -368,7 +368,7 @@ describe("a history that has expired", () => {
       await pass(1_000);
 
       await eu.member.stop();
-      await eu.editRows((rows) => rows.put(keys.SUSPICION, Buffer.from("the journal is damaged")));
+      await eu.editRows((rows) => rows.put(keys.SUSPECTED_LOSS, Buffer.from("the journal is damaged")));
       await eu.member.start();
       await pass(5_000);
       expect(await eu.moves()).toEqual(await us.moves());

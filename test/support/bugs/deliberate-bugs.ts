@@ -73,9 +73,9 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
     name: "acknowledge before the batch is durable",
     breaks: "I3 no lost acknowledged op",
     file: GROUP_COMMIT,
-    correct: "const news = rows.isEmpty ? new VersionVector() : await this.#state.commit(rows, taken.length);",
+    correct: "const newOps = rows.isEmpty ? new VersionVector() : await this.#state.commit(rows, entries.length);",
     wrong:
-      "for (const { answer } of taken) answer(); const news = rows.isEmpty ? new VersionVector() : await this.#state.commit(rows, taken.length);",
+      "for (const { settle } of entries) settle(); const newOps = rows.isEmpty ? new VersionVector() : await this.#state.commit(rows, entries.length);",
   },
   {
     name: "choose the winner by origin and not by clock",
@@ -123,7 +123,7 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
   {
     name: "leave a settled conflict on the list",
     file: MERGE,
-    correct: "else if (wasDisputed) this.#rows.delete(keys.CONFLICTS.row(repo, tag));",
+    correct: "else if (hadConflict) this.#rows.delete(keys.CONFLICTS.row(repo, tag));",
     wrong: "",
   },
   {
