@@ -35,9 +35,9 @@ import { LocateMember } from "../registry/cluster/locate-member.ts";
 import { RefusedPulls } from "../registry/cluster/refused-pulls.ts";
 import { ReleaseOrigin } from "../registry/cluster/release-origin.ts";
 import { AwaitFreshness } from "../registry/consistency/await-freshness.ts";
+import { awaitReplication } from "../registry/consistency/await-replication.ts";
 import { awaitVersion } from "../registry/consistency/await-version.ts";
 import { findNodesAhead } from "../registry/consistency/nodes-ahead.ts";
-import { spreadChanges } from "../registry/consistency/spread-changes.ts";
 import { acceptEdgeReport } from "../registry/edges/accept-edge-report.ts";
 import { ManageEdges } from "../registry/edges/manage-edges.ts";
 import { waitForEdges } from "../registry/edges/wait-for-edges.ts";
@@ -142,7 +142,7 @@ export function createOperations(parts: Parts) {
     awaitFreshness: new AwaitFreshness({ ...runtime, metadata, clusterView }),
     /** Finds the nodes to forward a read to when either wait times out. */
     findNodesAhead: bind(findNodesAhead, members),
-    spreadChanges: bind(spreadChanges, core),
+    awaitReplication: bind(awaitReplication, core),
     locateMember: new LocateMember({ ...members, clusterView }),
 
     ...edgeOperations(parts),

@@ -178,8 +178,8 @@ async function openStorage(config: RunConfig, ports: Ports, tunables: Tunables) 
 }
 
 /** Builds peer discovery, membership and metadata replication. */
-async function openReplication(below: Awaited<ReturnType<typeof openStorage>>, advertise: Advertised) {
-  const { config, isRescue, ports, tunables, runtime, storage } = below;
+async function openReplication(lower: Awaited<ReturnType<typeof openStorage>>, advertise: Advertised) {
+  const { config, isRescue, ports, tunables, runtime, storage } = lower;
   const { metadata, writeGate, unnamed } = storage;
   const { join, forceSolo, labels, routes } = config;
   const { protocol = PROTOCOL, auditPeriodMs, laneRegistersMax, receivedRate } = tunables;
@@ -204,8 +204,8 @@ async function openReplication(below: Awaited<ReturnType<typeof openStorage>>, a
   const features = config.readOnly ? [...upgraded, READ_ONLY_FEATURE] : [...upgraded];
   if (config.peers?.tls?.caKeyFile !== undefined) features.push(CA_KEY_FEATURE);
   const isAuthenticated = config.peers?.tls !== undefined;
-  const described = { ownInfo, labels, features };
-  const membership = await Membership.open({ ...runtime, ...described, metadata, directory, routes, isAuthenticated });
+  const memberInfo = { ownInfo, labels, features };
+  const membership = await Membership.open({ ...runtime, ...memberInfo, metadata, directory, routes, isAuthenticated });
   const members = { directory, membership };
 
   discoverSeeds({ ...runtime, ...members, ownInfo, join, routes, peers });
@@ -224,7 +224,7 @@ async function openReplication(below: Awaited<ReturnType<typeof openStorage>>, a
   const audit = await AntiEntropy.open({ ...runtime, metadata, directory, periodMs: auditPeriodMs, laneRegistersMax });
   const newNode = await NewNode.open({ ...runtime, ...members, metadata, policy, config, isRescue });
   return {
-    ...below,
+    ...lower,
     members,
     policy,
     core: { ...runtime, ...storage, ...members, policy },
@@ -250,9 +250,9 @@ async function openReplication(below: Awaited<ReturnType<typeof openStorage>>, a
 }
 
 /** Builds accounts, blob transfers, placement and the other background work driven by replicated metadata. */
-async function openCluster(below: Awaited<ReturnType<typeof openReplication>>) {
-  const { config, isRescue, ports, runtime, storage, members, core, ownInfo, access } = below;
-  const { rollbackCheck, replicate, watchDisk, watchClock, drain, startCatchUp, pushes, outcomes } = below;
+async function openCluster(lower: Awaited<ReturnType<typeof openReplication>>) {
+  const { config, isRescue, ports, runtime, storage, members, core, ownInfo, access } = lower;
+  const { rollbackCheck, replicate, watchDisk, watchClock, drain, startCatchUp, pushes, outcomes } = lower;
   const { peers, certificateProblem, sendWebhook, upstreams } = ports;
   await addExpiryWorkers({ ...runtime, ...storage, ...members, config });
   const feed = await ImageFeed.open({ ...runtime, ...storage });
@@ -264,12 +264,12 @@ async function openCluster(below: Awaited<ReturnType<typeof openReplication>>) {
   const pulls = await PullRecorder.open({ ...runtime, ...storage, ...members, rollbackCheck });
   const selfTests = createSelfTests({ ...core, ports, accounts, watchClock });
   const watchOutcomes = new WatchOutcomes({ ...core, outcomes, selfTests, watchClock });
-  const watched = { watchDisk, watchOutcomes, replicate, startCatchUp, drain, certificateProblem };
+  const healthSources = { watchDisk, watchOutcomes, replicate, startCatchUp, drain, certificateProblem };
   return {
-    ...below,
+    ...lower,
     feed,
     accounts,
-    enrollment: ports.pki && (await openEnrollment(below, ports.pki, accounts)),
+    enrollment: ports.pki && (await openEnrollment(lower, ports.pki, accounts)),
     upstreamAccess,
     transfers,
     placement,
@@ -277,7 +277,7 @@ async function openCluster(below: Awaited<ReturnType<typeof openReplication>>) {
     /** `Follow` and `Exports` are added to it later, in this order. */
     sync: new SyncRules(runtime),
     watchOutcomes,
-    impairments: new WatchImpairments({ ...core, ...watched, isReadOnly: config.readOnly }),
+    impairments: new WatchImpairments({ ...core, ...healthSources, isReadOnly: config.readOnly }),
     departures: new Departures({ ...core, config, peers, ownInfo, pushes }),
     retention: new Retention({ ...core, feed, pulls }),
     vulnerabilityIndex: await VulnerabilityIndex.open({ ...runtime, ...storage, feed }),
@@ -287,8 +287,8 @@ async function openCluster(below: Awaited<ReturnType<typeof openReplication>>) {
 }
 
 /** Builds the parts that issue, renew and revoke the members' certificates. */
-async function openEnrollment(below: Awaited<ReturnType<typeof openReplication>>, pki: Pki, accounts: Accounts) {
-  const { core, config, ports, ownInfo, newNode } = below;
+async function openEnrollment(lower: Awaited<ReturnType<typeof openReplication>>, pki: Pki, accounts: Accounts) {
+  const { core, config, ports, ownInfo, newNode } = lower;
   const memberKeys = new MemberKeys(core.metadata, await DocumentView.open(core.metadata, MEMBER_KEYS));
   const deps = { ...core, config, ownInfo, newNode, pki, accounts, memberKeys };
   const renewal = new Renewal(deps);
@@ -297,15 +297,15 @@ async function openEnrollment(below: Awaited<ReturnType<typeof openReplication>>
 }
 
 /** Builds policy enforcement (quotas, security), garbage collection, upstream caching and status reporting. */
-async function openRegistry(below: Awaited<ReturnType<typeof openCluster>>) {
-  const { config, ports, tunables, runtime, storage, members, policy, core, ownInfo } = below;
-  const { newNode, replicate, watchDisk, fetchContent, probeMiss, pushes, upstreamAccess } = below;
-  const { feed, transfers, placement, impairments, watchOutcomes, retention, events, sync, pulls } = below;
+async function openRegistry(lower: Awaited<ReturnType<typeof openCluster>>) {
+  const { config, ports, tunables, runtime, storage, members, policy, core, ownInfo } = lower;
+  const { newNode, replicate, watchDisk, fetchContent, probeMiss, pushes, upstreamAccess } = lower;
+  const { feed, transfers, placement, impairments, watchOutcomes, retention, events, sync, pulls } = lower;
   const { metadata, blobs, uploads, unnamed } = storage;
   const { fetchBlob, residency, pools } = transfers;
   const { windowScans, evictionWindow, followThreshold } = tunables;
 
-  const removeAbandoned: Collector["removeAbandoned"] = async (...asked) => await gc.removeAbandoned(...asked);
+  const removeAbandoned: Collector["removeAbandoned"] = async (...args) => await gc.removeAbandoned(...args);
   const unfinished = new UnfinishedUploads({ ...core, fetchBlob, pushes, watchDisk, placement, removeAbandoned });
   const quotas = await Quotas.open({ ...runtime, ...storage, policy, feed, unfinished });
   const scanUploads = allowedUploads(uploads, { names: residency, unnamed });
@@ -315,13 +315,13 @@ async function openRegistry(below: Awaited<ReturnType<typeof openCluster>>) {
   const askPeers = new AskPeers({ ...runtime, ...storage, ...members, pins: blobs.pins, self: metadata.self });
   const addWins = new AddWinsRepair({ ...core, askPeers, fetchContent });
   const signatures = new SignatureGuard({ ...runtime, ...storage, policy, verifier: security.verifier });
-  const reported = { replicate, newNode, impairments, pushes, watchDisk, placement, events, upstreamAccess, gate };
+  const reportSources = { replicate, newNode, impairments, pushes, watchDisk, placement, events, upstreamAccess, gate };
   const lateEvents = new LateEvents(runtime);
   const clusterView = new ClusterView({
     ...core,
-    certificates: below.enrollment?.certificates ?? ports.certificates,
-    isolation: below.isolation,
-    ...reported,
+    certificates: lower.enrollment?.certificates ?? ports.certificates,
+    isolation: lower.isolation,
+    ...reportSources,
     ownInfo,
     sync,
     pools,
@@ -330,19 +330,19 @@ async function openRegistry(below: Awaited<ReturnType<typeof openCluster>>) {
     watchOutcomes,
   });
   const reports: ClusterView["reports"] = async (signal) => await clusterView.reports(signal, "brief");
-  const surveyed = { feed, images: feed.images, map: placement.map, reports, clusterView };
-  const claims = { unfinished, placement, addWins, retention, transfers };
-  const gc: Collector = new Collector({ ...core, ...claims, config, feed, evictionWindow });
+  const censusSources = { feed, images: feed.images, map: placement.map, reports, clusterView };
+  const blobUsers = { unfinished, placement, addWins, retention, transfers };
+  const gc: Collector = new Collector({ ...core, ...blobUsers, config, feed, evictionWindow });
   const caching = { ...core, ...transfers, quotas, signatures, upstreamAccess, probeMiss };
   const hubUpstreams = await HubUpstreams.open(caching, policy.current().upstreams);
-  const follow = new Follow({ ...caching, hubUpstreams, watchDisk, startCatchUp: below.startCatchUp });
+  const follow = new Follow({ ...caching, hubUpstreams, watchDisk, startCatchUp: lower.startCatchUp });
   sync.add(follow);
-  const isEdgeOnDisk = config.follow !== undefined && ports.blobStore?.isRemote !== true && !below.isRescue;
+  const isEdgeOnDisk = config.follow !== undefined && ports.blobStore?.isRemote !== true && !lower.isRescue;
   const upstreamCache = new UpstreamCache({ ...caching, gate });
   const { manifests: cachedManifests, evidence } = upstreamCache;
-  sync.add(new Exports({ ...below, ...core, gate, cachedManifests, evidence, exportTargets: ports.exportTargets }));
+  sync.add(new Exports({ ...lower, ...core, gate, cachedManifests, evidence, exportTargets: ports.exportTargets }));
   return {
-    ...below,
+    ...lower,
     unfinished,
     quotas,
     security,
@@ -352,7 +352,7 @@ async function openRegistry(below: Awaited<ReturnType<typeof openCluster>>) {
     clusterView,
     gc,
     earlyCopy: createEarlyCopy({ ...core, ...transfers, quotas, placement, followThreshold }),
-    copies: new Copies({ ...core, ...surveyed, self: metadata.self }),
+    copies: new Copies({ ...core, ...censusSources, self: metadata.self }),
     upstreamCache,
     edgeSpace: isEdgeOnDisk ? new EdgeSpace({ ...caching, follow, gc, pulls, watchDisk }) : undefined,
     hubUpstreams,
@@ -364,14 +364,14 @@ async function openRegistry(below: Awaited<ReturnType<typeof openCluster>>) {
 }
 
 /** Builds the hub's table of edges and, on an edge, the reporter to its hub. */
-async function openEdges(below: Awaited<ReturnType<typeof openRegistry>>) {
-  const { config, core, follow, pulls, watchDisk } = below;
-  const { upstreams } = below.ports;
+async function openEdges(lower: Awaited<ReturnType<typeof openRegistry>>) {
+  const { config, core, follow, pulls, watchDisk } = lower;
+  const { upstreams } = lower.ports;
   const hub = config.follow && hubRule(config.follow);
   const edgeTable = await EdgeTable.open(core);
   addEdgeGauges({ ...core, edgeTable });
   return {
-    ...below,
+    ...lower,
     edgeTable,
     edgeExchange: new EdgeExchange({ ...core, edgeTable }),
     edgeReporter: hub && upstreams && new EdgeReporter({ ...core, hub, upstreams, follow, pulls, watchDisk }),

@@ -16,47 +16,50 @@ import { defined } from "../response/json-fields.ts";
 import { progressReply } from "../response/progress-reply.ts";
 import { jsonReply, type Reply } from "../response/reply.ts";
 
-type ApiCall<Of> = Call & { readonly query: QueryOf<Of>; readonly json: BodyOf<Of> };
+type ApiCall<Api> = Call & { readonly query: QueryOf<Api>; readonly json: BodyOf<Api> };
 
-type ApiRoute<Of, Result> = Pick<Route, "access" | "isScan" | "bodyBytesMax"> & {
+type ApiRoute<Api, Result> = Pick<Route, "access" | "isScan" | "bodyBytesMax"> & {
   readonly summary: string;
   readonly contentType?: string;
   /** The image to whose repository `access` applies, if the path has no `<name>`. */
-  readonly image?: (call: ApiCall<Of>) => string | undefined;
-  readonly handle: (call: ApiCall<Of>, deps: HandlerDeps) => Promise<Result> | Result;
+  readonly image?: (call: ApiCall<Api>) => string | undefined;
+  readonly handle: (call: ApiCall<Api>, deps: HandlerDeps) => Promise<Result> | Result;
 };
 
 /** A route that answers 200 with what its handler returns, as JSON. */
-export function apiRoute<Of extends JsonEndpoint>(endpoint: Of, route: ApiRoute<Of, NoInfer<ResponseOf<Of>>>): Route {
-  return rawApiRoute<Of>(endpoint, {
+export function apiRoute<Api extends JsonEndpoint>(
+  endpoint: Api,
+  route: ApiRoute<Api, NoInfer<ResponseOf<Api>>>,
+): Route {
+  return rawApiRoute<Api>(endpoint, {
     ...route,
     handle: async (call, deps) => jsonReply(200, await route.handle(call, deps)),
   });
 }
 
 /** Like `apiRoute`, but waits for the change to replicate, so that the client's next request sees it at any node. */
-export function changeApiRoute<Of extends JsonEndpoint>(
-  endpoint: Of,
-  route: ApiRoute<Of, NoInfer<ResponseOf<Of>>>,
+export function changeApiRoute<Api extends JsonEndpoint>(
+  endpoint: Api,
+  route: ApiRoute<Api, NoInfer<ResponseOf<Api>>>,
 ): Route {
-  return apiRoute<Of>(endpoint, {
+  return apiRoute<Api>(endpoint, {
     ...route,
     handle: async (call, deps) => {
       const result = await route.handle(call, deps);
-      await deps.operations.spreadChanges(call.signal);
+      await deps.operations.awaitReplication(call.signal);
       return result;
     },
   });
 }
 
 /** Like `apiRoute`, for a call that may take minutes. A client may ask for its progress. */
-export function longApiRoute<Of extends JsonEndpoint>(
-  endpoint: Of,
-  route: Pick<ApiRoute<Of, never>, "access" | "summary"> & {
-    readonly handle: (call: ApiCall<Of>, deps: HandlerDeps, onRead?: OnRead) => Promise<NoInfer<ResponseOf<Of>>>;
+export function longApiRoute<Api extends JsonEndpoint>(
+  endpoint: Api,
+  route: Pick<ApiRoute<Api, never>, "access" | "summary"> & {
+    readonly handle: (call: ApiCall<Api>, deps: HandlerDeps, onRead?: OnRead) => Promise<NoInfer<ResponseOf<Api>>>;
   },
 ): Route {
-  return rawApiRoute<Of>(endpoint, {
+  return rawApiRoute<Api>(endpoint, {
     ...route,
     handle: async (call, deps) =>
       call.headers.accept?.includes(PROGRESS_TYPE) === true
@@ -66,7 +69,7 @@ export function longApiRoute<Of extends JsonEndpoint>(
 }
 
 /** A route whose handler chooses status, headers and body. */
-export function rawApiRoute<Of extends Endpoint>(endpoint: Of, route: ApiRoute<Of, Reply>): Route;
+export function rawApiRoute<Api extends Endpoint>(endpoint: Api, route: ApiRoute<Api, Reply>): Route;
 export function rawApiRoute(endpoint: Endpoint, declared: ApiRoute<Endpoint, Reply>): Route {
   const { method, path, query, body, response = Type.String() } = endpoint;
   const { summary, contentType = "application/json", ...route } = declared;

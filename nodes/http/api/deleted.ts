@@ -18,9 +18,9 @@ export const DELETED_ROUTES: readonly Route[] = [
       const name = parseRepositoryName(pathParam(call, "name"));
       const page = parsePage(call.target.query, PAGE_IMAGES_DEFAULT);
       const { entries, next } = await operations.listDeleted(name, page, call.signal);
-      const images = entries.map(({ digest, free, skippedTags, subject, hlc, author }) => ({
+      const images = entries.map(({ digest, restorable, skippedTags, subject, hlc, author }) => ({
         digest,
-        tags: free.map(({ tag }) => tag),
+        tags: restorable.map(({ tag }) => tag),
         skippedTags: [...skippedTags],
         ...defined({ subject }),
         ...authorJson(hlc, author),

@@ -21,7 +21,7 @@ const CHANGE_ROUTE = longApiRoute(CLUSTER_API.changeMember, {
       const [member, drained] = [operations.changeMember.find(node), action === "drain"];
       const confirmed = await operations.drain.set(node, drained, actor);
       await operations.accounts.auditLog.record(actor, { action: `member.${action}`, subject: node });
-      if (confirmed) await operations.spreadChanges(signal);
+      if (confirmed) await operations.awaitReplication(signal);
       return { node, status: member.status, drained, confirmed };
     }
     const status = await operations.changeMember.run(node, action, signal, actor);

@@ -96,8 +96,8 @@ export const REPOSITORY_ROUTES: readonly Route[] = [
       const isPastConflicts = page.after?.includes("@") === true;
       const { entries, hasMore } = await operations.listConflicts.run(isPastConflicts ? { limit: 0 } : page, caller);
       const rest = isPastConflicts ? page : { limit: hasMore ? 0 : page.limit };
-      const overruled = await operations.listConflicts.listOverridden(rest, caller);
-      const deletes = overruled.entries.map(({ repo, tag, tagged, deleted }) => ({
+      const overridden = await operations.listConflicts.listOverridden(rest, caller);
+      const deletes = overridden.entries.map(({ repo, tag, tagged, deleted }) => ({
         name: repo,
         tag,
         tagged: versionJson(tagged),
@@ -110,7 +110,7 @@ export const REPOSITORY_ROUTES: readonly Route[] = [
         losers: losers.map(versionJson),
       }));
       const last = entries.at(-1);
-      const nextDelete = overruled.hasMore ? overruled.entries.at(-1)?.cursor : undefined;
+      const nextDelete = overridden.hasMore ? overridden.entries.at(-1)?.cursor : undefined;
       const next = hasMore && last !== undefined ? `${last.repo}:${last.tag}` : nextDelete;
       return { conflicts, ...defined({ overruledDeletes: deletes.length === 0 ? undefined : deletes, next }) };
     },

@@ -7,7 +7,7 @@ export const UPSTREAMS_ROUTE: Route = apiRoute(UPSTREAMS_API.status, {
   summary: "Hits, bytes, errors and the rate limit of each upstream, over all nodes",
   handle: async ({ caller, signal }, { operations }) => {
     const status = await operations.describeUpstreams((repo) => caller.may("pull", repo), signal);
-    const ofHub = operations.restrictions.hubUrl === undefined ? undefined : operations.hubUpstreams.current();
-    return ofHub === undefined ? status : { ...status, hubUpstreams: [...ofHub] };
+    const hubList = operations.restrictions.hubUrl === undefined ? undefined : operations.hubUpstreams.current();
+    return hubList === undefined ? status : { ...status, hubUpstreams: [...hubList] };
   },
 });

@@ -60,17 +60,17 @@ export class Principal implements Caller {
     return this.hasScope("manage", undefined) && this.hasAdminAccount();
   }
 
-  may(right: Permission, repo: string): boolean {
-    return this.hasScope(right, repo) && this.hasPermission(right, repo);
+  may(permission: Permission, repo: string): boolean {
+    return this.hasScope(permission, repo) && this.hasPermission(permission, repo);
   }
 
   mayList(repo: string): boolean {
     return this.hasScope("catalog", undefined) && this.hasPermission("pull", repo);
   }
 
-  requireScope(right: Permission, repo: string, message: string): void {
-    if (this.hasScope(right, repo) || !this.hasPermission(right, repo)) return;
-    throw new UnauthorizedError(message, "insufficient_scope", right);
+  requireScope(permission: Permission, repo: string, message: string): void {
+    if (this.hasScope(permission, repo) || !this.hasPermission(permission, repo)) return;
+    throw new UnauthorizedError(message, "insufficient_scope", permission);
   }
 
   /** A password, and a token without scopes, have every scope. */
@@ -91,9 +91,9 @@ export class Principal implements Caller {
   }
 
   /** Ignores scopes, so only `authorize` should use it; handlers call `may`. */
-  hasPermission(right: Permission, repo: string): boolean {
+  hasPermission(permission: Permission, repo: string): boolean {
     const { phase, directory } = this.#deps.accounts;
     if (phase !== "ready") return phase === "off";
-    return directory.current.rights.find(this.isValid() ? this.name : ANONYMOUS, right, repo) !== undefined;
+    return directory.current.rights.find(this.isValid() ? this.name : ANONYMOUS, permission, repo) !== undefined;
   }
 }

@@ -26,7 +26,7 @@ export function grantScopes(
     const requestedActions = list.split(",");
     return aliasesOf(requestedName).flatMap((name) => {
       const actions = PERMISSIONS.filter(
-        (right) => (requestedActions.includes(right) || requestedActions.includes("*")) && caller.may(right, name),
+        (action) => (requestedActions.includes(action) || requestedActions.includes("*")) && caller.may(action, name),
       );
       return actions.length === 0 ? [] : [{ type: "repository", name, actions }];
     });
@@ -40,7 +40,8 @@ export function scopeFor(
   extraActions: readonly Permission[] = [],
 ): Scope | undefined {
   if (access === "catalog") return CATALOG;
-  if (repo === undefined || !isRepositoryName(repo) || !PERMISSIONS.some((right) => right === access)) return undefined;
+  if (repo === undefined || !isRepositoryName(repo) || !PERMISSIONS.some((action) => action === access))
+    return undefined;
   const actions = access === "push" ? ["pull", "push"] : [access];
   return { type: "repository", name: repo, actions: [...actions, ...extraActions] };
 }

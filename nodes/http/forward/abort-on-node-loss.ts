@@ -2,12 +2,12 @@ import type { NodeId } from "../../../shared/cluster/identity.ts";
 import type { Call, HandlerDeps } from "../request/call.ts";
 
 /** Runs `forward`, and aborts it if `node` stays unreachable: a hung node never closes its connections. */
-export async function abortOnNodeLoss<Answer>(
+export async function abortOnNodeLoss<Result>(
   call: Call,
   node: NodeId,
   { operations }: HandlerDeps,
-  forward: (call: Call) => Promise<Answer>,
-): Promise<Answer> {
+  forward: (call: Call) => Promise<Result>,
+): Promise<Result> {
   const [loss, watch] = [new AbortController(), new AbortController()];
   operations.locateUpload.awaitUnreachable(node, watch.signal).then(
     () => loss.abort(),

@@ -74,21 +74,21 @@ export async function forwardCommand(call: Call, target: Destination, deps: Hand
     throw new RegistryError("UNAVAILABLE", { hint }, { status: 502, message, cause });
   };
   const options = { headerNames: REQUEST_HEADERS, idleMs: IDLE_TIMEOUT_MS, body };
-  const answer = await abortOnNodeLoss(
+  const response = await abortOnNodeLoss(
     call,
     node,
     deps,
     async (request) => await forwarder.send(request, target, options),
   ).catch(throwBadGateway);
   // An unsent body is aborted with the client's request, and its `error` event would be unhandled.
-  answer.body.on("error", () => undefined);
-  if (answer.headers[NODE_HEADER] !== node) {
-    answer.body.destroy();
+  response.body.on("error", () => undefined);
+  if (response.headers[NODE_HEADER] !== node) {
+    response.body.destroy();
     throw failure("another node answers at its address", ownAddressHint);
   }
-  const [status, headers] = [answer.statusCode, pickHeaders(answer, REPLY_HEADERS)];
-  if (status < 400) return { status, headers, body: bodyOf(answer, call) };
-  const refusal = await readBody(answer, ERROR_BODY_BYTES_MAX).catch(throwBadGateway);
+  const [status, headers] = [response.statusCode, pickHeaders(response, REPLY_HEADERS)];
+  if (status < 400) return { status, headers, body: bodyOf(response, call) };
+  const refusal = await readBody(response, ERROR_BODY_BYTES_MAX).catch(throwBadGateway);
   return withOwnRealm(bytesReply(status, headers, refusal), call, deps);
 }
 

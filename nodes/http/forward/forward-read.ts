@@ -105,12 +105,15 @@ async function forwardTo(
   forwarder: Forwarder,
   budget: MemoryBudget,
 ): Promise<Reply> {
-  const answer = await forwarder.send(call, destination, { headerNames: REQUEST_HEADERS, idleMs: READ_FORWARD_MS_MAX });
-  const headers = { ...pickHeaders(answer, REPLY_HEADERS), "Meridian-Source": `peer:${destination.region}` };
+  const response = await forwarder.send(call, destination, {
+    headerNames: REQUEST_HEADERS,
+    idleMs: READ_FORWARD_MS_MAX,
+  });
+  const headers = { ...pickHeaders(response, REPLY_HEADERS), "Meridian-Source": `peer:${destination.region}` };
   if (call.method === "HEAD") {
-    await answer.body.dump();
-    const length = Number(answer.headers["content-length"] ?? 0);
-    return { status: answer.statusCode, headers, body: { kind: "described", length } };
+    await response.body.dump();
+    const length = Number(response.headers["content-length"] ?? 0);
+    return { status: response.statusCode, headers, body: { kind: "described", length } };
   }
-  return bytesReply(answer.statusCode, headers, await readBody(answer, FORWARDED_READ_BYTES_MAX, budget));
+  return bytesReply(response.statusCode, headers, await readBody(response, FORWARDED_READ_BYTES_MAX, budget));
 }

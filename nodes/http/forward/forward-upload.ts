@@ -35,9 +35,9 @@ export async function forwardUpload(call: Call, holder: Destination, deps: Handl
   try {
     return await abortOnNodeLoss(call, holder.node, deps, async (request) => {
       // The holder may respond before it has read the full body. That response is used, and the rest is not sent.
-      const answer = await deps.forwarder.send(request, holder, { headerNames, idleMs: IDLE_TIMEOUT_MS, body });
-      const bytes = await readBody(answer, REPLY_BYTES_MAX);
-      return withOwnRealm(bytesReply(answer.statusCode, pickHeaders(answer, REPLY_HEADERS), bytes), call, deps);
+      const response = await deps.forwarder.send(request, holder, { headerNames, idleMs: IDLE_TIMEOUT_MS, body });
+      const bytes = await readBody(response, REPLY_BYTES_MAX);
+      return withOwnRealm(bytesReply(response.statusCode, pickHeaders(response, REPLY_HEADERS), bytes), call, deps);
     });
   } catch (cause) {
     call.signal.throwIfAborted();

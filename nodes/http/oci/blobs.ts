@@ -76,8 +76,8 @@ export function cachedBlobHead(read: CacheableRead, { operations }: HandlerDeps)
   const repo = parseRepositoryName(pathParam(read, "name"));
   const digest = parseDigest(pathParam(read, "digest"));
   if (evaluateConditions(read.headers, digest) !== "proceed") return undefined;
-  const seen = operations.headBlob.getCached(repo, digest);
-  return seen === undefined ? undefined : headReply(seen, digest);
+  const stat = operations.headBlob.getCached(repo, digest);
+  return stat === undefined ? undefined : headReply(stat, digest);
 }
 
 function headReply({ size, source }: BlobStat, digest: Digest): Reply {
@@ -88,14 +88,14 @@ function headReply({ size, source }: BlobStat, digest: Digest): Reply {
 export async function headBlob(call: Call, { operations }: HandlerDeps): Promise<Reply> {
   const repo = parseRepositoryName(pathParam(call, "name"));
   const digest = parseDigest(pathParam(call, "digest"));
-  const seen = await operations.headBlob.run(repo, digest, call.signal);
+  const stat = await operations.headBlob.run(repo, digest, call.signal);
   switch (evaluateConditions(call.headers, digest)) {
     case "failed":
       throw preconditionFailed(digest);
     case "not-modified":
-      return emptyReply(304, headersOf(digest, seen.source));
+      return emptyReply(304, headersOf(digest, stat.source));
     case "proceed":
-      return headReply(seen, digest);
+      return headReply(stat, digest);
   }
 }
 

@@ -45,7 +45,7 @@ export async function headManifest(call: Call, deps: HandlerDeps): Promise<Reply
 }
 
 /** A 404 for a tag also gets staleness headers, because it can be as stale as any other response. */
-async function readManifest(call: Call, { operations }: HandlerDeps, how: "run" | "head"): Promise<Reply> {
+async function readManifest(call: Call, { operations }: HandlerDeps, mode: "run" | "head"): Promise<Reply> {
   const { pullManifest, checkRepeatedPush, clusterView, policy } = operations;
   const repo = parseRepositoryName(pathParam(call, "name"));
   const reference = parseLookupReference(pathParam(call, "reference"));
@@ -59,8 +59,8 @@ async function readManifest(call: Call, { operations }: HandlerDeps, how: "run" 
       isHead,
       askUpstream: askUpstream(call),
     };
-    const pulled = await pullManifest[how](repo, reference, puller);
-    const pusher = how === "head" ? pusherOf(call, { repo, reference, digest: pulled.digest }, policy) : undefined;
+    const pulled = await pullManifest[mode](repo, reference, puller);
+    const pusher = mode === "head" ? pusherOf(call, { repo, reference, digest: pulled.digest }, policy) : undefined;
     if (pusher !== undefined) await checkRepeatedPush({ repo, found: pulled, pusher }, call.signal);
     return withWarning(replyWith(pulled, call, clusterView), pulled.warning);
   } catch (error) {

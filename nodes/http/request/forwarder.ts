@@ -62,7 +62,7 @@ export class Forwarder {
     if (this.#tls?.isEvicted(to.node) === true) throw new Error(`${to.node} was evicted`);
 
     const pool = await this.#poolOf(to);
-    const answer = await pool.request({
+    const response = await pool.request({
       method,
       path: target.raw,
       body,
@@ -77,8 +77,8 @@ export class Forwarder {
         [FORWARDED_BY]: this.#self,
       },
     });
-    if (answer.headers["meridian-node"] !== undefined) return answer;
-    answer.body.on("error", () => undefined).destroy();
+    if (response.headers["meridian-node"] !== undefined) return response;
+    response.body.on("error", () => undefined).destroy();
     throw new Error("the answer is not that of a node");
   }
 

@@ -149,15 +149,15 @@ export class RequestBody {
   async buffer(bytesMax: number): Promise<BufferedBody> {
     if ((this.declaredBytes ?? 0) > bytesMax) throw tooLargeError(bytesMax);
     const { budget, loopBudget } = this.#deps;
-    const held: { whole: ByteWriter | undefined } = { whole: new ByteWriter() };
+    const held: { writer: ByteWriter | undefined } = { writer: new ByteWriter() };
     const evict = (): void => {
-      held.whole = undefined;
+      held.writer = undefined;
       this.#idleTimer?.abort(evictedError());
     };
     try {
       for await (const chunk of this.borrowedChunks(0)) {
         if (this.#receivedBytes > bytesMax) throw tooLargeError(bytesMax);
-        if (held.whole !== undefined) budget.hold(held, held.whole.append(chunk).length, evict);
+        if (held.writer !== undefined) budget.hold(held, held.writer.append(chunk).length, evict);
       }
     } catch (cause) {
       budget.release(held, evict);
@@ -166,8 +166,8 @@ export class RequestBody {
     const take = async (): Promise<Uint8Array> => {
       await loopBudget.enter();
       budget.release(held, evict);
-      if (held.whole === undefined) throw evictedError();
-      return held.whole.finish();
+      if (held.writer === undefined) throw evictedError();
+      return held.writer.finish();
     };
     return { take };
   }

@@ -38,7 +38,7 @@ export class FastPath {
   readonly #commonFields: readonly string[];
   /** Responses that the kernel has not taken in full. Each keeps its bytes in memory, even if the cache drops them. */
   readonly #unsent = new Set<Promise<undefined>>();
-  readonly #batch = new WriteBatch((exchange) => this.#leaveWhenSent(exchange));
+  readonly #batch = new WriteBatch((exchange) => this.#releaseWhenSent(exchange));
 
   constructor(deps: ResponderDeps) {
     this.#deps = deps;
@@ -66,7 +66,7 @@ export class FastPath {
     if (sentBytes <= BUFFERED_SMALL_BYTES) this.#batch.add(exchange, bytes);
     else {
       response.end(bytes);
-      this.#leaveWhenSent(exchange);
+      this.#releaseWhenSent(exchange);
     }
     const durationMs = clock.monotonicMs() - exchange.startedMs;
     accessLog.record(exchange, {
@@ -87,7 +87,7 @@ export class FastPath {
     await Promise.all(this.#unsent);
   }
 
-  #leaveWhenSent({ request: { socket }, response }: Exchange): void {
+  #releaseWhenSent({ request: { socket }, response }: Exchange): void {
     if (socket.writableLength === 0 || response.closed) this.#deps.pipelining.leave(socket);
     else this.#waitUntilSent(socket, response);
   }

@@ -51,17 +51,17 @@ function fetchFor(settings: SsoSettings): openid.CustomFetch {
   return async (url, { method, headers, body, redirect }) => {
     if (!isSecureUrl(url)) throw providerUnavailableError(settings, "it names an endpoint without https");
     const form = body instanceof URLSearchParams ? body.toString() : null;
-    const answer = await settings
+    const response = await settings
       .httpFetch(url, { method, headers, body: form, redirect, signal: AbortSignal.timeout(CALL_TIMEOUT_MS) })
       .catch((error: unknown) => {
         throw providerUnavailableError(settings, messageOf(error instanceof Error ? (error.cause ?? error) : error));
       });
-    const { status } = answer;
+    const { status } = response;
     if (status >= 500 || status === 429) {
-      throw new ProviderFault(providerUnavailableError(settings, `it answered ${status}`), tryParseJson(answer.body));
+      throw new ProviderFault(providerUnavailableError(settings, `it answered ${status}`), tryParseJson(response.body));
     }
-    const bytes = answer.body.length === 0 ? null : withStandardNames(answer.body);
-    return new Response(bytes, { status, headers: answer.headers });
+    const bytes = response.body.length === 0 ? null : withStandardNames(response.body);
+    return new Response(bytes, { status, headers: response.headers });
   };
 }
 

@@ -29,9 +29,9 @@ export class ProviderBudget {
     const rate = CLIENT_RATES[step];
     const nodeRate = { perSecond: rate.perSecond * CLIENTS_PER_NODE, burst: rate.burst * CLIENTS_PER_NODE };
     const key = `${step} ${client}`;
-    const own = this.#clientBuckets.get(key) ?? new TokenBucket(rate, nowMs);
-    this.#clientBuckets.set(key, own);
-    const buckets = [own, this.#nodeBuckets.getOrInsertComputed(step, () => new TokenBucket(nodeRate, nowMs))];
+    const clientBucket = this.#clientBuckets.get(key) ?? new TokenBucket(rate, nowMs);
+    this.#clientBuckets.set(key, clientBucket);
+    const buckets = [clientBucket, this.#nodeBuckets.getOrInsertComputed(step, () => new TokenBucket(nodeRate, nowMs))];
 
     const waitMs = Math.max(...buckets.map((bucket) => bucket.readyInMs(1, nowMs)));
     if (waitMs > 0) {

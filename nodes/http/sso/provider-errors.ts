@@ -36,8 +36,8 @@ export function isFlowBlocked(error: unknown): boolean {
 
 /** Omits the provider's own description, which unauthenticated callers must not see. */
 export function describeError(error: unknown): string {
-  const own = findRegistryError(error);
-  if (own !== undefined) return own.message;
+  const registryError = findRegistryError(error);
+  if (registryError !== undefined) return registryError.message;
   const code = errorCodeOf(error);
   if (code !== undefined) return `the provider answered ${/^\w{1,64}$/.test(code) ? code : "with an error"}`;
   const inner = error instanceof openid.ClientError ? error.cause : undefined;
@@ -50,8 +50,9 @@ export function reasonOf(error: unknown, secrets: readonly (string | null | unde
   let reason = fieldOf(error, "error_description");
   for (const secret of secrets) {
     if (typeof secret !== "string" || secret === "") continue;
-    const posted = new URLSearchParams({ "": secret }).toString().slice(1);
-    for (const spelling of [secret, posted, encodeURIComponent(secret)]) reason = reason?.replaceAll(spelling, "…");
+    const formEncoded = new URLSearchParams({ "": secret }).toString().slice(1);
+    for (const spelling of [secret, formEncoded, encodeURIComponent(secret)])
+      reason = reason?.replaceAll(spelling, "…");
   }
   return reason?.slice(0, REASON_LENGTH_MAX);
 }

@@ -74,11 +74,11 @@ export class SingleSignOn {
 
   async finishBrowser(callback: BrowserFlowJson, client: string): Promise<BrowserLoginJson> {
     const admitted = await this.#finish(callback, client, { label: LABELS.console });
-    return { ...personOf(admitted), token: await signToken(admitted.login, admitted.context) };
+    return { ...userJson(admitted), token: await signToken(admitted.login, admitted.context) };
   }
 
   async newPassword(callback: BrowserFlowJson & { readonly label: string }, client: string): Promise<PasswordJson> {
-    return await passwordOf(await this.#finish(callback, client, { label: callback.label }));
+    return await passwordJson(await this.#finish(callback, client, { label: callback.label }));
   }
 
   /** Does not contact the provider. `origin` is the address that the terminal knows, which need not be the console's. */
@@ -107,7 +107,7 @@ export class SingleSignOn {
       label: LABELS.terminal,
       expiresMs: this.checkCode(callback),
     };
-    const { expires: _, ...person } = personOf(await this.#finish(callback, client, options));
+    const { expires: _, ...person } = userJson(await this.#finish(callback, client, options));
     return person;
   }
 
@@ -120,7 +120,7 @@ export class SingleSignOn {
     if (login === undefined) return {};
     await accounts.loginReplication.wait(parseCausalToken(login.write.version));
     telemetry.log("info", "a terminal collected its login", { account: login.name, client });
-    return { login: await passwordOf({ login, context }) };
+    return { login: await passwordJson({ login, context }) };
   }
 
   async startDevice(client: string): Promise<DeviceFlowJson> {
@@ -140,9 +140,9 @@ export class SingleSignOn {
     const { flow, begunMs } = await decryptFlow(encrypted, DEVICE_FLOW, this.#context());
     this.#budget.spend("pollDevice", client);
     return await this.#withFailureLog(client, async () => {
-      const answer = await this.#provider.pollDevice(flow.deviceCode, flow.scopeChoice ?? 0);
-      if (typeof answer === "string") return { slowDown: answer === "slow_down" };
-      return { login: await passwordOf(await this.#admit(answer, client, { begunMs, label: LABELS.terminal })) };
+      const identity = await this.#provider.pollDevice(flow.deviceCode, flow.scopeChoice ?? 0);
+      if (typeof identity === "string") return { slowDown: identity === "slow_down" };
+      return { login: await passwordJson(await this.#admit(identity, client, { begunMs, label: LABELS.terminal })) };
     });
   }
 
@@ -178,12 +178,12 @@ export class SingleSignOn {
   }
 
   async #admit(
-    answer: ProviderIdentity,
+    identity: ProviderIdentity,
     client: string,
     options: LoginOptions & { readonly begunMs: number },
   ): Promise<AcceptedLogin> {
     const { accounts, telemetry } = this.#deps;
-    const { person, unmet, problem } = answer;
+    const { person, unmet, problem } = identity;
     if (unmet.length > 0) {
       // Revoke existing logins only if all claims were read: a provider failure does not prove lost access.
       if (problem === undefined) await accounts.personLogins.endAllOf(person);
@@ -213,12 +213,12 @@ function keyIdOf({ keys: [key] }: FlowContext): string {
   return key.id;
 }
 
-function personOf({ login, warning }: AcceptedLogin): Omit<PasswordJson, "password"> {
+function userJson({ login, warning }: AcceptedLogin): Omit<PasswordJson, "password"> {
   return { name: login.name, expires: new Date(login.expiresMs).toISOString(), ...defined({ warning }) };
 }
 
-async function passwordOf(admitted: AcceptedLogin): Promise<PasswordJson> {
-  return { ...personOf(admitted), password: await signSession(admitted.login, admitted.context) };
+async function passwordJson(admitted: AcceptedLogin): Promise<PasswordJson> {
+  return { ...userJson(admitted), password: await signSession(admitted.login, admitted.context) };
 }
 
 /** The console answers this refusal by asking for fewer scopes, so the login has not failed. */

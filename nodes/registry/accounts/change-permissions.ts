@@ -21,12 +21,12 @@ export async function changePermissions(deps: Deps, change: PermissionChange): P
   const { metadata, accounts } = deps;
   const { action, actor, who, rights, match } = change;
   validate(deps, change);
-  const holder = accounts.directory.grantBinding(who);
+  const granteeBinding = accounts.directory.grantBinding(who);
 
   const { result } = await metadata.transact(actor, async (transaction) => {
     const changed: Permission[] = [];
     for (const right of rights) {
-      const grant = { who, right, match, ...holder };
+      const grant = { who, right, match, ...granteeBinding };
       const name = grantName(grant);
       const wasGranted = accounts.directory.grantIn(await transaction.document(GRANTS, name)) !== undefined;
       if (wasGranted !== (action === "grant")) changed.push(right);
@@ -68,8 +68,8 @@ function validate({ accounts }: Deps, { action, actor, who, rights, match }: Per
   }
   if (who !== ANONYMOUS) {
     // Grants outlive a name that was taken out of a node's configuration.
-    const isLeftOver = action === "revoke" && current.rights.grants.some((grant) => grant.who === who);
-    if (!current.byName.has(who) && !isLeftOver) throw unknownAccount(who);
+    const isOrphanedGrant = action === "revoke" && current.rights.grants.some((grant) => grant.who === who);
+    if (!current.byName.has(who) && !isOrphanedGrant) throw unknownAccount(who);
   } else if (action === "grant" && rights.some((right) => right !== "pull")) {
     throw new RegistryError("UNSUPPORTED", undefined, {
       status: 400,

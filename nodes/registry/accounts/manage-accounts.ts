@@ -46,8 +46,8 @@ export class ManageAccounts {
     await this.#change(actor, { action: "user.passwd", subject: name }, async (transaction, kind, after, [stored]) => {
       if (name !== ADMIN) expectKind(name, kind, "user");
       if (stored?.hash !== expected?.hash) throw conflict(`${name} was changed or replaced meanwhile; try again`);
-      const kept = stored === undefined ? {} : { identity: identityOf(stored) };
-      await transaction.putDocument(ACCOUNTS, name, { kind: "user", hash, after, ...kept });
+      const keptIdentity = stored === undefined ? {} : { identity: identityOf(stored) };
+      await transaction.putDocument(ACCOUNTS, name, { kind: "user", hash, after, ...keptIdentity });
     });
   }
 
@@ -68,7 +68,7 @@ export class ManageAccounts {
 
   /** Revokes the account's grants as well. */
   async remove(actor: string, name: string, expected: StoredAccount["kind"]): Promise<void> {
-    if (expected === "user" && isPersonName(name)) return await removePerson(this.#deps, actor, name);
+    if (expected === "user" && isPersonName(name)) return await removeSsoUser(this.#deps, actor, name);
     await this.#change(actor, { action: `${expected}.remove`, subject: name }, async (transaction, kind, after) => {
       if (name === ADMIN) throw conflict(`${ADMIN} cannot be removed; change its password instead`);
       expectKind(name, kind, expected);
@@ -116,11 +116,11 @@ function expectKind(name: string, kind: AccountKind | undefined, expected: Accou
 }
 
 /** Removes an SSO user's sessions, grants and local groups. Only the identity provider can prevent a new login. */
-async function removePerson({ metadata, accounts }: Deps, actor: string, given: string): Promise<void> {
+async function removeSsoUser({ metadata, accounts }: Deps, actor: string, userName: string): Promise<void> {
   accounts.expectReady();
   const { people } = accounts.directory.current;
-  const expected = people.get(given);
-  if (expected === undefined) throw unknownAccount(given);
+  const expected = people.get(userName);
+  if (expected === undefined) throw unknownAccount(userName);
   const id = personIdOf(expected);
 
   await metadata.transact(actor, async (transaction) => {

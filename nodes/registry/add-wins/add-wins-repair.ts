@@ -52,15 +52,15 @@ const PAUSE_MS_MAX = 30_000;
 /** Pending deletes pile up while a member is away, and each run reads them all, so the pause grows with them. */
 const PAUSE_MS_PER_DELETE = 5;
 /** Attempts to find a repair's bytes before abandoning it. One is not enough, because a holder may time out. */
-const MISSES_MAX = 5;
+const LOOKUP_ATTEMPTS_MAX = 5;
 
 export type AddWinsRepairDeps = DeletedContentDeps &
   SyncBarrierDeps &
   MemberSources &
   Pick<Ports, "telemetry"> & { readonly policy: Pick<PolicyView, "current">; readonly workers: Workers };
 
-/** `isDue`: a repair is outstanding. `isNeeded`: some tag needs the part, whether or not it overrides the delete. */
-type Judged = { readonly key: PartKey; readonly isDue: boolean; readonly isNeeded: boolean };
+/** `needsRestore`: a repair is outstanding. `isNeeded`: some tag needs the part, whether or not it overrides the delete. */
+type JudgedDelete = { readonly key: PartKey; readonly needsRestore: boolean; readonly isNeeded: boolean };
 
 export class AddWinsRepair {
   readonly #deps: AddWinsRepairDeps;
@@ -225,9 +225,9 @@ export class AddWinsRepair {
     if (decision.kind === "repeat") await transaction.set(key, { kind: "removed" }, undefined, true);
     if (!("needs" in decision) || (decision.kind === "restore") !== (plan !== undefined)) return;
 
-    const below = plan === undefined ? [] : (await relink(transaction, key, plan)).slice(0, -1);
+    const restoredParts = plan === undefined ? [] : (await relink(transaction, key, plan)).slice(0, -1);
     if (outdatedMembers(this.#deps).some(({ reason }) => reason === "too-old")) return;
-    for (const undone of [...below, { key, tombstone: decision.tombstone }]) {
+    for (const undone of [...restoredParts, { key, tombstone: decision.tombstone }]) {
       for (const need of decision.needs) await recordOverride(transaction, need, undone.key, undone.tombstone);
     }
   }
@@ -241,11 +241,11 @@ export class AddWinsRepair {
     for await (const page of pendingDeletes(metadata.reader.view)) {
       this.#deps.workers.signal.throwIfAborted();
       // Deletes are judged outside the transaction, so that pushes do not wait.
-      const judged: Judged[] = [];
+      const judged: JudgedDelete[] = [];
       for (const pending of page) {
         const isNeeded = (await tagsNeeding(metadata.reader, pending.key).next()).done !== true;
         const { kind } = await judgeDelete(metadata.reader, pending, next);
-        if (kind !== "repeat") judged.push({ key: pending.key, isDue: kind === "restore", isNeeded });
+        if (kind !== "repeat") judged.push({ key: pending.key, needsRestore: kind === "restore", isNeeded });
         if (kind === "restore" || kind === "repeat") isDone = false;
       }
       await metadata.transact(metadata.self.node, async (transaction) => {
@@ -255,14 +255,18 @@ export class AddWinsRepair {
     return isDone;
   }
 
-  async #close(transaction: Transaction, { key, isDue, isNeeded }: Judged, settled: VersionVector): Promise<void> {
+  async #close(
+    transaction: Transaction,
+    { key, needsRestore, isNeeded }: JudgedDelete,
+    settled: VersionVector,
+  ): Promise<void> {
     const register = await transaction.register(key);
     const pending = await pendingDelete(transaction.view, key);
     if (pending === undefined) return;
     // The register was written during the barrier. A push does not wake the worker, so ask for another run here.
     if (!register.versions.every(({ dot }) => settled.includes(dot))) return this.#wake.notify();
-    if (isDue && pending.misses + 1 < MISSES_MAX) return countMiss(transaction, pending);
-    if (isDue) {
+    if (needsRestore && pending.misses + 1 < LOOKUP_ATTEMPTS_MAX) return countMiss(transaction, pending);
+    if (needsRestore) {
       this.#deps.telemetry.log("error", "a tag needs a deleted image whose bytes no node has", logFieldsOf(key));
     }
     dropPending(transaction, key);

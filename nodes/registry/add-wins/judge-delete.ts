@@ -77,7 +77,7 @@ type Facts = ClusterState &
   PendingDelete & {
     readonly reader: MetadataReader;
     readonly register: Register;
-    readonly own: OwnDelete | undefined;
+    readonly localDelete: OwnDelete | undefined;
     readonly isSettled: boolean;
   };
 
@@ -94,7 +94,7 @@ export async function judgeDelete(
     reader,
     register,
     isSettled,
-    own: await ownDelete(reader.view, pending.key),
+    localDelete: await ownDelete(reader.view, pending.key),
   };
   const isInForce = winnerOf(register)?.value.kind === "removed";
 
@@ -118,9 +118,10 @@ async function findOverridingTags(
   const needs = new Map<string, TagDependency>();
   for await (const need of tagsNeeding(facts.reader, facts.key)) {
     // This node has deleted the part too, knowing the tag. A repair of the other delete would undo this node's.
-    if (facts.own !== undefined && facts.own.hlc !== tombstone.hlc && hasSeen(facts.own, need)) continue;
+    if (facts.localDelete !== undefined && facts.localDelete.hlc !== tombstone.hlc && hasSeen(facts.localDelete, need))
+      continue;
     const isOverriding = isProvenConcurrent(facts, tombstone, need)
-      ? await isKeptBy(facts, need)
+      ? await isProtectedByTag(facts, need)
       : isInForce && facts.isSettled && (await isPresumedConcurrent(facts, tombstone, need));
     if (isOverriding) needs.set(need.tag, need);
     if (needs.size === TAGS_RECORDED_MAX) break;
@@ -128,7 +129,11 @@ async function findOverridingTags(
   return [...needs.values()];
 }
 
-function isProvenConcurrent({ self, register, own, arrived }: Facts, tombstone: Version, need: TagDependency): boolean {
+function isProvenConcurrent(
+  { self, register, localDelete, arrived }: Facts,
+  tombstone: Version,
+  need: TagDependency,
+): boolean {
   const { dot, hlc } = need.version;
   // A push writes its manifests just before its tag, so a deleter that missed the manifest has missed the tag.
   const hasMissedPush = register.versions.some(
@@ -136,19 +141,19 @@ function isProvenConcurrent({ self, register, own, arrived }: Facts, tombstone: 
   );
   if (hasMissedPush && need.role === "root") return true;
   if (tombstone.hlc < hlc) return dot.origin === self.origin && hlc <= arrived;
-  return own?.hlc === tombstone.hlc ? !hasSeen(own, need) : hasMissedPush;
+  return localDelete?.hlc === tombstone.hlc ? !hasSeen(localDelete, need) : hasMissedPush;
 }
 
 async function isPresumedConcurrent(facts: Facts, tombstone: Version, need: TagDependency): Promise<boolean> {
-  const { reader, own, judging, self } = facts;
+  const { reader, localDelete, judging, self } = facts;
   if (await wouldHavePrevented(facts, tombstone, need)) return true;
   if (tombstone.hlc < need.version.hlc) {
     // Only the deleter knows that the delete is recent. To a new node, every delete has just arrived.
     const { author, dot } = need.version;
-    if (own?.hlc !== tombstone.hlc || author.node === self.node || judging.has(dot.origin)) return false;
+    if (localDelete?.hlc !== tombstone.hlc || author.node === self.node || judging.has(dot.origin)) return false;
     return need.role !== "attachment" || (await deletesOverriddenBy(reader, need)).length > 0;
   }
-  if (own?.hlc === tombstone.hlc || judging.has(tombstone.dot.origin)) return false;
+  if (localDelete?.hlc === tombstone.hlc || judging.has(tombstone.dot.origin)) return false;
   // A clean-up deletes an image part by part, so a deleter that missed the tag for one part missed it for the rest.
   return (await deletesOverriddenBy(reader, need)).some(
     ({ deleted, recorded }) => deleted.node === tombstone.author.node && tombstone.hlc < recorded,
@@ -164,7 +169,7 @@ async function wouldHavePrevented(facts: Facts, { hlc }: Pick<Version, "hlc">, n
 }
 
 /** To delete a signature without its image revokes the signature, which only an immutable tag forbids. */
-async function isKeptBy(facts: Facts, need: TagDependency): Promise<boolean> {
+async function isProtectedByTag(facts: Facts, need: TagDependency): Promise<boolean> {
   return (
     need.role !== "attachment" || isImmutable(facts, need) || (await deletesOverriddenBy(facts.reader, need)).length > 0
   );
@@ -184,11 +189,11 @@ function hasSeen({ seen, hadParent }: OwnDelete, { version, role }: TagDependenc
  * loop: the new delete has seen the tags and repairs that are here, so none of them can override it.
  */
 async function isWronglyUndone(facts: Facts): Promise<boolean> {
-  const { reader, key, register, own } = facts;
+  const { reader, key, register, localDelete } = facts;
   const hasTombstone = register.versions.some((one) => isDelete(one) && !isRetentionDelete(one));
-  if ((own === undefined && !hasTombstone) || !(await isLinkedByRepairOnly(facts))) return false;
+  if ((localDelete === undefined && !hasTombstone) || !(await isLinkedByRepairOnly(facts))) return false;
   for await (const need of tagsNeeding(reader, key)) {
-    if (own === undefined || !hasSeen(own, need)) return false;
+    if (localDelete === undefined || !hasSeen(localDelete, need)) return false;
     if (need.isWinner && (need.role === "root" || (need.role === "part" && isImmutable(facts, need)))) return false;
   }
   return true;

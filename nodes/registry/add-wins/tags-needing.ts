@@ -23,15 +23,15 @@ export type TagDependency = TagName & {
 export async function* tagsNeeding(reader: MetadataReader, key: PartKey): AsyncGenerator<TagDependency, void> {
   const { repo } = key;
   const graph = new RepositoryGraph(reader.view, repo);
-  const own = new Set(key.kind === "tag" ? [] : [key.digest]);
+  const ancestors = new Set(key.kind === "tag" ? [] : [key.digest]);
   const subjects = new Set(await subjectsNamedBy(reader, key));
-  for (const manifests of [own, subjects]) {
+  for (const manifests of [ancestors, subjects]) {
     for (const digest of manifests) {
       if (manifests === subjects && (await graph.linked(digest)) === undefined) continue;
       const isRoot = key.kind !== "tag" && key.digest === digest;
       const role = isRoot ? "root" : "part";
       for (const tag of isRoot && key.kind === "blob" ? [] : await graph.tagsOf(digest)) {
-        yield* await needsOf(reader, { repo, tag }, digest, manifests === own ? role : "attachment");
+        yield* await dependenciesOf(reader, { repo, tag }, digest, manifests === ancestors ? role : "attachment");
       }
       for await (const parent of graph.parentsOf(digest)) manifests.add(parent);
       for (const subject of await graph.subjectsOf(digest)) subjects.add(subject);
@@ -40,7 +40,7 @@ export async function* tagsNeeding(reader: MetadataReader, key: PartKey): AsyncG
 }
 
 /** A write that lost against another push counts, because a user can revert to it. A removed tag needs nothing. */
-async function needsOf(
+async function dependenciesOf(
   reader: MetadataReader,
   name: TagName,
   digest: Digest,

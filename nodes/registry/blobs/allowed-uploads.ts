@@ -20,7 +20,7 @@ type Deps = {
  * the rule. Records which push each request and blob belongs to.
  */
 export function allowedUploads(uploads: UploadSessions, { names, unnamed, quotas }: Deps): UploadSessions {
-  const inPush = async <Result>(
+  const runInPush = async <Result>(
     { repo, id }: { readonly repo: RepositoryName; readonly id?: string },
     request: (push: Push) => Promise<Result>,
   ): Promise<Result> => {
@@ -43,9 +43,9 @@ export function allowedUploads(uploads: UploadSessions, { names, unnamed, quotas
     return await uploads.finish({ ...request, meter, onStored: (blob) => unnamed.add(push, blob) });
   };
   return {
-    start: async (repo, ...rest) => await inPush({ repo }, async () => await uploads.start(repo, ...rest)),
-    append: async (request) => await inPush(request, async () => await append(request)),
-    finish: async (request) => await inPush(request, async (push) => await finish(request, push)),
+    start: async (repo, ...rest) => await runInPush({ repo }, async () => await uploads.start(repo, ...rest)),
+    append: async (request) => await runInPush(request, async () => await append(request)),
+    finish: async (request) => await runInPush(request, async (push) => await finish(request, push)),
     status: async (repo, id) => await uploads.status(repo, id),
     cancel: async (repo, id) => await uploads.cancel(repo, id),
   };

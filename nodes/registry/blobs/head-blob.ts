@@ -68,15 +68,15 @@ export class HeadBlob {
     if (linkState === "removed") throw new RegistryError("BLOB_UNKNOWN", { digest });
     if (linkState === "unverified") return await this.#statFromCachedManifest(repo, digest, { digest });
     const isLinked = linkState === "linked";
-    const elsewhere = isLinked
+    const remoteBlob = isLinked
       ? (await askPeers.near(repo, [digest], signal)).get(digest)
       : await askPeers.nearBatched(repo, digest, signal);
-    if (elsewhere === undefined || !(isLinked || elsewhere.isLinked)) {
+    if (remoteBlob === undefined || !(isLinked || remoteBlob.isLinked)) {
       return await this.#statFromCachedManifest(repo, digest, isLinked ? { digest, known: true } : { digest });
     }
     const size = await reader.blobSize(digest);
     return size === undefined
-      ? { size: elsewhere.size, source: `peer:${elsewhere.region}` }
+      ? { size: remoteBlob.size, source: `peer:${remoteBlob.region}` }
       : { size, source: "local" };
   }
 

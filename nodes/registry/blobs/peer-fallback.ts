@@ -15,7 +15,7 @@ import type { Timers } from "../../ports/timers.ts";
 const LOCAL_TIMEOUT_MS = 3_000;
 
 type Copies = {
-  readonly own: () => Promise<FetchedBlob>;
+  readonly openLocal: () => Promise<FetchedBlob>;
   /** Opens a peer's copy. Returns `undefined` if no reachable node has one, or when `signal` aborts. */
   readonly peers: (signal: AbortSignal) => Promise<FetchedBlob | undefined>;
   /** Whether reading is known to fail here, so that the peers are asked first. */
@@ -26,12 +26,12 @@ type Copies = {
 
 /** If no peer has a copy, waits for the local one without a timeout. */
 export async function openWithPeerFallback(copies: Copies): Promise<FetchedBlob> {
-  if (copies.isFailing) return (await copies.peers(copies.signal)) ?? (await copies.own());
-  const opening = copies.own();
-  const other = await openPeerCopyIfNeeded(opening, copies);
-  if (other === undefined) return withFallback(await opening, copies);
+  if (copies.isFailing) return (await copies.peers(copies.signal)) ?? (await copies.openLocal());
+  const opening = copies.openLocal();
+  const peerCopy = await openPeerCopyIfNeeded(opening, copies);
+  if (peerCopy === undefined) return withFallback(await opening, copies);
   detach(opening.then(async (blob) => await blob.close()));
-  return other;
+  return peerCopy;
 }
 
 function withFallback(blob: FetchedBlob, copies: Copies): FetchedBlob {
@@ -39,8 +39,8 @@ function withFallback(blob: FetchedBlob, copies: Copies): FetchedBlob {
   const read: FetchedBlob["read"] = async function* (span, signal, sendfile) {
     const chunks = blob.read(span, signal, sendfile)[Symbol.asyncIterator]();
     const first = chunks.next();
-    const other = await openPeerCopyIfNeeded(first, copies);
-    if (other === undefined) {
+    const peerCopy = await openPeerCopyIfNeeded(first, copies);
+    if (peerCopy === undefined) {
       try {
         for (let next = await first; next.done !== true; next = await chunks.next()) yield next.value;
       } finally {
@@ -51,23 +51,23 @@ function withFallback(blob: FetchedBlob, copies: Copies): FetchedBlob {
     isAbandoned = true;
     detach(chunks.return?.());
     try {
-      yield* other.read(span, signal);
+      yield* peerCopy.read(span, signal);
     } finally {
-      await other.close();
+      await peerCopy.close();
     }
   };
   const close = async (): Promise<void> => (isAbandoned ? detach(blob.close()) : await blob.close());
   return { ...blob, read, close };
 }
 
-/** Opens a peer's copy if the local read `own` times out or fails with a storage error. */
-async function openPeerCopyIfNeeded(own: Promise<unknown>, copies: Copies): Promise<FetchedBlob | undefined> {
-  const hasFailed = own.then(() => false, isStorageError);
+/** Opens a peer's copy if `localRead` times out or fails with a storage error. */
+async function openPeerCopyIfNeeded(localRead: Promise<unknown>, copies: Copies): Promise<FetchedBlob | undefined> {
+  const hasFailed = localRead.then(() => false, isStorageError);
   const isNeeded = (await waitAtMost(copies.timers, LOCAL_TIMEOUT_MS, hasFailed)) ?? true;
   if (!isNeeded || copies.signal.aborted) return undefined;
 
   const localSucceeded = new AbortController();
-  detach(own.then(() => localSucceeded.abort()));
+  detach(localRead.then(() => localSucceeded.abort()));
   return await copies.peers(AbortSignal.any([copies.signal, localSucceeded.signal])).catch((cause: unknown) => {
     if (cause instanceof InvariantError) throw cause;
     return undefined;

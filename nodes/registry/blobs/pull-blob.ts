@@ -119,12 +119,12 @@ export class PullBlob {
     const cached = isHeld && failing?.isShared === true ? await this.#openLocal(digest, CACHED_ONLY) : undefined;
     if (cached !== undefined) return cached;
 
-    const own = async (): Promise<PulledBlob> =>
+    const openLocal = async (): Promise<PulledBlob> =>
       (isHeld ? await this.#openLocal(digest, options.plan) : undefined) ??
       (await this.#openMissing(repo, digest, options, signal));
-    const peers = async (asking: AbortSignal): Promise<PulledBlob | undefined> =>
-      await fetchRange.openRemoteCopy(repo, digest, asking);
-    return await openWithPeerFallback({ own, peers, isFailing: failing !== undefined, timers, signal });
+    const peers = async (peerSignal: AbortSignal): Promise<PulledBlob | undefined> =>
+      await fetchRange.openRemoteCopy(repo, digest, peerSignal);
+    return await openWithPeerFallback({ openLocal, peers, isFailing: failing !== undefined, timers, signal });
   }
 
   async #openMissing(
@@ -135,7 +135,7 @@ export class PullBlob {
   ): Promise<PulledBlob> {
     const linkState = await linkStateOf(this.#deps.reader, repo, digest);
     if (linkState === "removed") throw new RegistryError("BLOB_UNKNOWN", { digest });
-    if (linkState === "unverified" && caller !== undefined && (await this.#isHeldFor(caller, digest))) {
+    if (linkState === "unverified" && caller !== undefined && (await this.#isReadableElsewhere(caller, digest))) {
       const shared = await this.#openLocal(digest, plan);
       if (shared !== undefined) return shared;
     }
@@ -143,7 +143,7 @@ export class PullBlob {
   }
 
   /** Reports whether the bytes are here for some repository from which the caller could pull them now. */
-  async #isHeldFor(caller: Caller, digest: Digest): Promise<boolean> {
+  async #isReadableElsewhere(caller: Caller, digest: Digest): Promise<boolean> {
     const { reader, residency, rules } = this.#deps;
     if ((await reader.blobSize(digest)) === undefined) return false;
     for await (const repo of reader.repositoriesGranting(digest)) {

@@ -11,7 +11,7 @@ import { matcherOf } from "./search.ts";
 
 /** After this timeout, a page is returned with the statistics known so far, and counting continues. */
 const WAIT_MS_MAX = 250;
-const FIRST_NAMES = 3;
+const PREVIEW_NAMES = 3;
 
 type CatalogDeps = {
   readonly lists: Lists;
@@ -70,7 +70,7 @@ export class Catalog {
 
     const pulls = pullTimes.latest;
     const matches = matcherOf(text);
-    const shown = all
+    const visible = all
       .filter(({ name }) => name.startsWith(prefix) && matches(name) && caller.mayList(name))
       .map(({ name, tags, manifests }): Repository => {
         const { sizeBytes, pushedMs = 0 } = totals.of(name) ?? {};
@@ -85,14 +85,14 @@ export class Catalog {
           rank: rankOf({ sizeBytes, pushedMs, pulledMs }, order),
         };
       });
-    const groups = Map.groupBy(shown, ({ name }): string => (isGrouped ? groupOf(name) : name));
+    const groups = Map.groupBy(visible, ({ name }): string => (isGrouped ? groupOf(name) : name));
     const rows = Array.from(groups, ([group, members]) => rowOf(group, members, order));
 
     const { entries, next } = rankedPage(rows, order, request);
-    const { sizeBytes } = sumOf(shown);
+    const { sizeBytes } = sumOf(visible);
     return {
       entries: await Promise.all(entries.map(async (row) => await this.#entryOf(row, order))),
-      total: { repositories: shown.length, ...(sizeBytes === undefined ? {} : { sizeBytes }) },
+      total: { repositories: visible.length, ...(sizeBytes === undefined ? {} : { sizeBytes }) },
       isCounting: sizeBytes === undefined || totals.isOverdue || pulls === undefined,
       next,
       pulls,
@@ -111,9 +111,9 @@ export class Catalog {
     };
     const [only, other] = members;
     if (only !== undefined && other === undefined) {
-      return { ...stats, firstTags: [...(await this.#deps.lists.tags(only.name, { limit: FIRST_NAMES }))] };
+      return { ...stats, firstTags: [...(await this.#deps.lists.tags(only.name, { limit: PREVIEW_NAMES }))] };
     }
-    const firstNames = rankedPage(members, order, { limit: FIRST_NAMES }).entries.map((member) => member.name);
+    const firstNames = rankedPage(members, order, { limit: PREVIEW_NAMES }).entries.map((member) => member.name);
     return { ...stats, group: { repositories: members.length, firstNames } };
   }
 }

@@ -25,30 +25,30 @@ type CountedTotalsDeps = Pick<Ports, "clock"> & {
 };
 
 /** Repositories with adjacent keys, which one range scan reads. */
-type Run = CountedRepository[];
-type Counted = { readonly total: Readonly<RepositoryTotal>; readonly cooldownEndsMs: number };
+type ScanRange = CountedRepository[];
+type CachedTotal = { readonly total: Readonly<RepositoryTotal>; readonly cooldownEndsMs: number };
 
 export class CountedTotals {
   readonly #deps: CountedTotalsDeps;
-  readonly #totals = new Map<RepositoryName, Counted>();
+  readonly #totals = new Map<RepositoryName, CachedTotal>();
   /** Repositories that have not changed since their last count began. */
-  readonly #current = new Set<RepositoryName>();
+  readonly #upToDate = new Set<RepositoryName>();
   readonly #requested = new Notifier();
-  #runs: Run[] = [];
+  #ranges: ScanRange[] = [];
   #finishedMs = Number.NEGATIVE_INFINITY;
   #done: PromiseWithResolvers<void> | undefined;
 
   constructor(deps: CountedTotalsDeps) {
     this.#deps = deps;
     deps.metadata.changeLog.onAppended((changes) => {
-      if (this.#current.size === 0) return;
-      for (const { kind, repo } of changes) if (kind === "manifest") this.#current.delete(repo);
+      if (this.#upToDate.size === 0) return;
+      for (const { kind, repo } of changes) if (kind === "manifest") this.#upToDate.delete(repo);
     });
     deps.workers.add({
       name: "repository-totals",
       work: async () => await this.#count(),
       waitForWork: async (signal) => await this.#requested.next(signal),
-      backlog: () => this.#runs.reduce((sum, run) => sum + run.length, 0),
+      backlog: () => this.#ranges.reduce((sum, range) => sum + range.length, 0),
     });
   }
 
@@ -65,8 +65,8 @@ export class CountedTotals {
   /** Recounts the changed ones of `all` repositories (in byte order). May never resolve if the node stops. */
   async refresh(all: readonly CountedRepository[]): Promise<void> {
     if (this.#totals.size > all.length) this.#forgetAllBut(all);
-    this.#runs = this.#runsOf(all);
-    if (this.#runs.length > 0) {
+    this.#ranges = this.#rangesToCount(all);
+    if (this.#ranges.length > 0) {
       this.#done ??= Promise.withResolvers();
       this.#requested.notify();
     }
@@ -74,54 +74,54 @@ export class CountedTotals {
     this.#finishedMs = this.#deps.clock.monotonicMs();
   }
 
-  #runsOf(all: readonly CountedRepository[]): Run[] {
+  #rangesToCount(all: readonly CountedRepository[]): ScanRange[] {
     const nowMs = this.#deps.clock.monotonicMs();
-    const runs: Run[] = [];
+    const ranges: ScanRange[] = [];
     let capacity = 0;
     for (const repository of all) {
       const { name, manifests } = repository;
-      if (this.#current.has(name) || nowMs < (this.#totals.get(name)?.cooldownEndsMs ?? nowMs)) {
+      if (this.#upToDate.has(name) || nowMs < (this.#totals.get(name)?.cooldownEndsMs ?? nowMs)) {
         capacity = 0;
         continue;
       }
       if (capacity <= 0) {
-        runs.push([]);
+        ranges.push([]);
         capacity = STEP_MANIFESTS;
       }
-      runs.at(-1)?.push(repository);
+      ranges.at(-1)?.push(repository);
       capacity -= manifests;
     }
-    return runs;
+    return ranges;
   }
 
   async #count(): Promise<Progress> {
     for (let left = STEP_MANIFESTS; left > 0; ) {
-      const run = this.#runs.shift();
-      if (run === undefined) break;
-      await this.#countRun(run);
+      const range = this.#ranges.shift();
+      if (range === undefined) break;
+      await this.#countRange(range);
       // The fixed cost of a scan is about that of ten manifests.
-      left -= run.reduce((sum, { manifests }) => sum + manifests, 10);
+      left -= range.reduce((sum, { manifests }) => sum + manifests, 10);
     }
-    if (this.#runs.length > 0) return "busy";
+    if (this.#ranges.length > 0) return "busy";
     this.#done?.resolve();
     this.#done = undefined;
     return "idle";
   }
 
-  async #countRun(run: Run): Promise<void> {
+  async #countRange(range: ScanRange): Promise<void> {
     const { metadata, clock } = this.#deps;
-    const [first, last] = [run[0], run.at(-1)];
+    const [first, last] = [range[0], range.at(-1)];
     if (first === undefined || last === undefined) return;
-    for (const { name } of run) this.#current.add(name);
+    for (const { name } of range) this.#upToDate.add(name);
     try {
       const totals = await readTotals(metadata.bulkReads, first.name, last.name);
       const nowMs = clock.monotonicMs();
-      for (const { name, manifests } of run) {
+      for (const { name, manifests } of range) {
         const cooldownEndsMs = nowMs + COOLDOWN_MS_PER_HUNDRED * Math.floor(manifests / 100);
         this.#totals.set(name, { total: totals.get(name) ?? EMPTY, cooldownEndsMs });
       }
     } catch (cause) {
-      for (const { name } of run) this.#current.delete(name);
+      for (const { name } of range) this.#upToDate.delete(name);
       throw cause;
     }
   }
@@ -131,7 +131,7 @@ export class CountedTotals {
     for (const name of this.#totals.keys()) {
       if (names.has(name)) continue;
       this.#totals.delete(name);
-      this.#current.delete(name);
+      this.#upToDate.delete(name);
     }
   }
 }

@@ -34,8 +34,8 @@ type InspectImageDeps = ImageConfigDeps & { readonly reader: MetadataReader };
 
 /** `version` is the write of the tag, or of the manifest if it was named by digest. */
 type Details = Omit<ImageDetailsJson, keyof Author | "at" | "mayPush" | "mayDelete"> & { readonly version: Version };
-type Summary = Pick<Found, "digest"> & Pick<Details, "mediaType" | "artifactType" | "platforms" | "version">;
-type Found = { readonly digest: Digest; readonly version: Version; readonly manifest: Manifest };
+type Summary = Pick<Resolved, "digest"> & Pick<Details, "mediaType" | "artifactType" | "platforms" | "version">;
+type Resolved = { readonly digest: Digest; readonly version: Version; readonly manifest: Manifest };
 
 /** Describes an image from this node's metadata and the image's config. It reads no layer. */
 export class InspectImage {
@@ -105,15 +105,15 @@ export class InspectImage {
     return names.flat();
   }
 
-  async #find(repo: RepositoryName, reference: Reference): Promise<Found | undefined> {
+  async #find(repo: RepositoryName, reference: Reference): Promise<Resolved | undefined> {
     const { reader } = this.#deps;
-    const named =
+    const target =
       reference.kind === "tag"
         ? await reader.tag(repo, reference.tag)
         : { digest: reference.digest, version: (await reader.manifestLink(repo, reference.digest))?.version };
-    if (named?.version === undefined) return undefined;
-    const manifest = await this.#manifest(repo, named.digest);
-    return manifest && { digest: named.digest, version: named.version, manifest };
+    if (target?.version === undefined) return undefined;
+    const manifest = await this.#manifest(repo, target.digest);
+    return manifest && { digest: target.digest, version: target.version, manifest };
   }
 
   async #attachments(
@@ -144,7 +144,7 @@ export class InspectImage {
   }
 }
 
-function summaryOf({ digest, version, manifest }: Found, config: ImageConfig): Summary {
+function summaryOf({ digest, version, manifest }: Resolved, config: ImageConfig): Summary {
   const platforms = manifest.kind === "index" ? manifest.entries.map(({ platform }) => platform) : [config.platform];
   const artifactType = artifactTypeOf(manifest);
   return {

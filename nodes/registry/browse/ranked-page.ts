@@ -33,8 +33,8 @@ function compare(left: Position, right: Position): number {
 }
 
 function withoutJitter(cursor: Position, ranked: readonly Position[]): Position {
-  const now = ranked.find(({ name }) => name === cursor.name);
-  return now !== undefined && Math.abs(Number(now.rank - cursor.rank)) < PULL_JITTER_MS ? now : cursor;
+  const current = ranked.find(({ name }) => name === cursor.name);
+  return current !== undefined && Math.abs(Number(current.rank - cursor.rank)) < PULL_JITTER_MS ? current : cursor;
 }
 
 function parseCursor(text: string): Position {

@@ -6,7 +6,7 @@ import type { Lists, Page } from "../../storage/reader/lists.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import { filteredPageOf, type ListPage } from "../lists/list-page.ts";
 
-const FIRST_TAGS = 4;
+const PREVIEW_TAGS = 4;
 
 type SearchDeps = { readonly reader: MetadataReader; readonly lists: Lists };
 type FoundRepository = FoundRepositoriesJson["repositories"][number];
@@ -29,7 +29,7 @@ export class Search {
     const found = entries.map(async (name) => ({
       name,
       ...(await reader.repositoryRow(name)),
-      firstTags: [...(await lists.tags(name, { limit: FIRST_TAGS }))],
+      firstTags: [...(await lists.tags(name, { limit: PREVIEW_TAGS }))],
     }));
     return { entries: await Promise.all(found), hasMore };
   }

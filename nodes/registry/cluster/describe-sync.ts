@@ -32,10 +32,10 @@ export class DescribeSync {
     expectKnown(policy.current());
     const members = await clusterView.reports(signal, "brief");
     const progress = members.flatMap(({ node, report }) => (report?.sync ?? []).map((one) => ({ ...one, node })));
-    const silent = members.flatMap(({ node, report }) => (report === undefined ? node : []));
+    const unresponsive = members.flatMap(({ node, report }) => (report === undefined ? node : []));
     return {
       rules: sync.rules().map((rule) => statusOf(rule, progress)),
-      unanswered: [...silent, ...clusterView.unidentifiedAddresses()],
+      unanswered: [...unresponsive, ...clusterView.unidentifiedAddresses()],
     };
   }
 
@@ -50,12 +50,12 @@ export class DescribeSync {
 
 function statusOf({ kind, rule, match, remote }: SyncRule, all: readonly NodeProgress[]): SyncRuleJson {
   // A member with an older policy may have a different rule at the same index.
-  const parts = all.filter((one) => one.rule === rule && one.match === match && one.remote === remote);
-  const sum = (field: "behind" | "copied" | "pruned"): number => parts.reduce((total, one) => total + one[field], 0);
-  const checks = parts.flatMap((one) => one.checkedAt ?? []);
-  const checkedAt = checks.length === parts.length ? checks.toSorted()[0] : undefined;
-  const [behindSince] = parts.flatMap((one) => one.behindSince ?? []).toSorted();
-  const problems = parts
+  const reports = all.filter((one) => one.rule === rule && one.match === match && one.remote === remote);
+  const sum = (field: "behind" | "copied" | "pruned"): number => reports.reduce((total, one) => total + one[field], 0);
+  const checkTimes = reports.flatMap((one) => one.checkedAt ?? []);
+  const checkedAt = checkTimes.length === reports.length ? checkTimes.toSorted()[0] : undefined;
+  const [behindSince] = reports.flatMap((one) => one.behindSince ?? []).toSorted();
+  const problems = reports
     .flatMap((one) => one.problems)
     .toSorted((left, right) => Date.parse(left.since) - Date.parse(right.since));
   const progress = {
@@ -67,7 +67,7 @@ function statusOf({ kind, rule, match, remote }: SyncRule, all: readonly NodePro
     problems: problems.slice(0, SYNC_PROBLEMS_MAX),
   };
   const state = stateOf({ ...progress, problems });
-  return { kind, rule, match, remote, state, nodes: parts.map(({ node }) => node), ...progress };
+  return { kind, rule, match, remote, state, nodes: reports.map(({ node }) => node), ...progress };
 }
 
 /** An image that the security gate blocks is not a failure: the policy intends that. */

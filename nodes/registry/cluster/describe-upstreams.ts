@@ -28,9 +28,9 @@ export async function describeUpstreams(deps: Deps, mayPull: MayPull, signal: Ab
   expectKnown(policy.current());
   const members = await clusterView.reports(signal);
   const nowMs = clock.wallMs();
-  const answers = members.flatMap(({ report }) => report ?? []);
+  const nodeReports = members.flatMap(({ report }) => report ?? []);
   const byPrefix = Map.groupBy(
-    answers.flatMap(({ upstreams = [] }) => upstreams),
+    nodeReports.flatMap(({ upstreams = [] }) => upstreams),
     ({ prefix }) => prefix,
   );
   return {
@@ -44,7 +44,7 @@ export async function describeUpstreams(deps: Deps, mayPull: MayPull, signal: Ab
         ...rateLimitOf(reports, nowMs),
       };
     }),
-    nodes: answers
+    nodes: nodeReports
       .toSorted((left, right) => right.uptimeMs - left.uptimeMs)
       .map(({ nodeInfo, uptimeMs }) => ({ node: nodeInfo.node, since: new Date(nowMs - uptimeMs).toISOString() })),
     unanswered: [
@@ -81,7 +81,7 @@ function loginsOf(reports: readonly UpstreamReport[], mayPull: MayPull): Pick<Up
   const uses = latestFirst(
     reports.flatMap(({ logins = [] }) => logins.filter(({ repository }) => mayPull(repository))),
   );
-  const logins = [...Map.groupBy(uses, ({ entry }) => entry).values()].flatMap((alike) => alike.slice(0, 1));
+  const logins = [...Map.groupBy(uses, ({ entry }) => entry).values()].flatMap((sameEntry) => sameEntry.slice(0, 1));
   return logins.length === 0 ? {} : { logins };
 }
 
@@ -94,6 +94,6 @@ function rateLimitOf(reports: readonly UpstreamReport[], nowMs: number): Pick<Up
   return lowest === undefined ? {} : { rateLimit: lowest };
 }
 
-function latestFirst<Seen extends { readonly at: string }>(all: readonly Seen[]): readonly Seen[] {
+function latestFirst<Entry extends { readonly at: string }>(all: readonly Entry[]): readonly Entry[] {
   return all.toSorted((left, right) => Date.parse(right.at) - Date.parse(left.at));
 }

@@ -33,7 +33,7 @@ import type { NodeInfo } from "../../ports/peers.ts";
 import type { CertificateRequest, Pki } from "../../ports/pki.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
-import { spreadChanges } from "../consistency/spread-changes.ts";
+import { awaitReplication } from "../consistency/await-replication.ts";
 
 const LIFETIME_MS_DEFAULT = 3_600_000;
 const WEEK_MS = 7 * 86_400_000;
@@ -171,7 +171,7 @@ export class Invitations {
       });
     }
     // The members must revoke the old key before they readmit its name.
-    await spreadChanges(this.#deps, signal);
+    await awaitReplication(this.#deps, signal);
     if (!invitation.readmits) return;
     await membership.setEvicted(node, false);
     await metadata.transact(node, async (transaction) => {

@@ -18,8 +18,8 @@ type Deps = { readonly metadata: Pick<Metadata, "unapplied"> };
 
 /** Summarizes the replicated changes that this node stores but cannot apply, usually until it is upgraded. */
 export function listUnapplied({ metadata }: Deps): readonly UnappliedSummary[] {
-  const held = metadata.unapplied.all();
-  const groups = Map.groupBy(held, ({ dot, reason }) => `${dot?.origin ?? ""} ${reason}`);
+  const unapplied = metadata.unapplied.all();
+  const groups = Map.groupBy(unapplied, ({ dot, reason }) => `${dot?.origin ?? ""} ${reason}`);
   return [...groups.values()].flatMap((changes) => {
     const [one] = changes;
     if (one === undefined) return [];

@@ -33,12 +33,12 @@ export class RefusedPulls {
     const { membership, drain } = this.#deps;
     const policy = this.#deps.policy.current();
     const members = membership.members().filter(({ status }) => isInCluster(status));
-    const gone = members.filter(({ node }) => nodes.includes(node) || drain.isDrained(node));
-    const serving = regionsOf(members.filter((one) => isBelievedAlive(one.status) && !gone.includes(one)));
-    const emptied = regionsOf(gone).filter((region) => !serving.includes(region));
-    if (emptied.length === 0) return [];
+    const drained = members.filter(({ node }) => nodes.includes(node) || drain.isDrained(node));
+    const serving = regionsOf(members.filter((one) => isBelievedAlive(one.status) && !drained.includes(one)));
+    const drainedRegions = regionsOf(drained).filter((region) => !serving.includes(region));
+    if (drainedRegions.length === 0) return [];
     return await this.#find(policy, (repo) =>
-      isVisible(repo) && emptied.some((region) => !isNever(policy, repo, region)) ? serving : [],
+      isVisible(repo) && drainedRegions.some((region) => !isNever(policy, repo, region)) ? serving : [],
     );
   }
 
@@ -57,14 +57,14 @@ export class RefusedPulls {
     ];
   }
 
-  /** Groups repositories by rule and refusing regions. `askedFor` returns the regions to check for a repository. */
-  async #find(policy: Policy, askedFor: (repo: RepositoryName) => readonly Region[]): Promise<RefusedPullsJson[]> {
+  /** Groups repositories by rule and refusing regions. `regionsFor` returns the regions to check for a repository. */
+  async #find(policy: Policy, regionsFor: (repo: RepositoryName) => readonly Region[]): Promise<RefusedPullsJson[]> {
     if (policy.isUnknown || policy.neverRules.length === 0) return [];
     const groups = new Map<string, RefusedPullsJson>();
     for (let after: RepositoryName | undefined; ; ) {
       const page = await this.#deps.lists.repositories({ after, limit: PAGE_REPOSITORIES });
       for (const repo of page) {
-        const byRule = Map.groupBy(askedFor(repo), (region) => neverRuleFor(policy, repo, region)?.match.pattern);
+        const byRule = Map.groupBy(regionsFor(repo), (region) => neverRuleFor(policy, repo, region)?.match.pattern);
         for (const [match, regions] of byRule) {
           if (match === undefined) continue;
           const group = groups.getOrInsert(`${match} ${regions.join()}`, {

@@ -20,7 +20,7 @@ import type { BlobFound } from "../../ports/peers.ts";
 import type { Timers } from "../../ports/timers.ts";
 import type { Pins } from "../../storage/blobs/pins.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
-import { SharedMisses } from "./shared-misses.ts";
+import { BatchedLookups } from "./batched-lookups.ts";
 
 export type RemoteBlob = {
   readonly size: number;
@@ -43,11 +43,11 @@ export type AskPeersDeps = {
 
 export class AskPeers {
   readonly #deps: AskPeersDeps;
-  readonly #misses: SharedMisses;
+  readonly #misses: BatchedLookups;
 
   constructor(deps: AskPeersDeps) {
     this.#deps = deps;
-    this.#misses = new SharedMisses(deps.timers);
+    this.#misses = new BatchedLookups(deps.timers);
   }
 
   /** Returns which of `digests` the nearest peers hold; one that none reports in time is absent. Never rejects. */
@@ -56,19 +56,19 @@ export class AskPeers {
     digests: readonly Digest[],
     signal: AbortSignal,
   ): Promise<ReadonlyMap<Digest, RemoteBlob>> {
-    return await this.#ask(await this.#choose(repo, digests), repo, digests, signal);
+    return await this.#queryAndPin(await this.#selectPeers(repo, digests), repo, digests, signal);
   }
 
   /** Like `near`, for a blob that no manifest names here. Cheaper if no peer has it, and else up to a round trip slower. */
   async nearBatched(repo: RepositoryName, digest: Digest, signal: AbortSignal): Promise<RemoteBlob | undefined> {
     const peers = nearPeers(this.#reachable(), this.#deps.self.region);
-    const asking = peers.map(async (peer) =>
+    const lookups = peers.map(async (peer) =>
       (await this.#misses.mayHold(peer, digest))
-        ? (await this.#ask([peer], repo, [digest], signal)).get(digest)
+        ? (await this.#queryAndPin([peer], repo, [digest], signal)).get(digest)
         : undefined,
     );
-    const held = (await Promise.all(asking)).filter((answer) => answer !== undefined);
-    return held[0] && { ...held[0], isLinked: held.some(({ isLinked }) => isLinked) };
+    const found = (await Promise.all(lookups)).filter((answer) => answer !== undefined);
+    return found[0] && { ...found[0], isLinked: found.some(({ isLinked }) => isLinked) };
   }
 
   /**
@@ -80,7 +80,7 @@ export class AskPeers {
     digests: readonly Digest[],
     signal: AbortSignal,
   ): Promise<ReadonlyMap<Digest, RemoteBlob>> {
-    return await this.#ask(this.#all(), repo, digests, signal);
+    return await this.#queryAndPin(this.#allPeers(), repo, digests, signal);
   }
 
   /** Queries all peers without pinning, for a result on which no write relies. */
@@ -89,11 +89,11 @@ export class AskPeers {
     digests: readonly Digest[],
     signal: AbortSignal,
   ): Promise<ReadonlyMap<Digest, RemoteBlob>> {
-    const peers = this.#all();
+    const peers = this.#allPeers();
     return mergeResponses(peers, await this.#queryPeers(peers, { repo, digests }, signal), () => false);
   }
 
-  async #ask(
+  async #queryAndPin(
     peers: readonly ReachablePeer[],
     repo: RepositoryName | undefined,
     digests: readonly Digest[],
@@ -103,8 +103,8 @@ export class AskPeers {
 
     const { pins } = this.#deps;
     const askedMs = pins.nowMs();
-    const question = { repo, digests, pinMs: pins.remoteMs };
-    const answers = await this.#queryPeers(peers, question, signal);
+    const query = { repo, digests, pinMs: pins.remoteMs };
+    const answers = await this.#queryPeers(peers, query, signal);
     return mergeResponses(
       peers,
       answers,
@@ -114,18 +114,18 @@ export class AskPeers {
 
   async #queryPeers(
     peers: readonly ReachablePeer[],
-    question: HaveQuery,
+    query: HaveQuery,
     signal: AbortSignal,
   ): Promise<readonly (readonly BlobFound[])[]> {
     const { timers } = this.#deps;
     const askAll = async (limit: AbortSignal) =>
-      await Promise.all(peers.map(async (peer) => (await askHave(timers, peer, question, limit)).found));
+      await Promise.all(peers.map(async (peer) => (await askHave(timers, peer, query, limit)).found));
     // One deadline for all batches, because a client waits.
     return await within(timers, MISS_PROBE_TIMEOUT_MS, askAll, signal);
   }
 
   /** Selects the nearest peers and, for a single blob, the nodes where manifests that reference it were pushed. */
-  async #choose(repo: RepositoryName, digests: readonly Digest[]): Promise<readonly ReachablePeer[]> {
+  async #selectPeers(repo: RepositoryName, digests: readonly Digest[]): Promise<readonly ReachablePeer[]> {
     const reachable = this.#reachable();
     const near = nearPeers(reachable, this.#deps.self.region);
     const [only, ...others] = digests;
@@ -134,7 +134,7 @@ export class AskPeers {
     return reachable.filter((peer) => near.includes(peer) || likely.has(peer.nodeInfo.node));
   }
 
-  #all(): readonly ReachablePeer[] {
+  #allPeers(): readonly ReachablePeer[] {
     const reachable = this.#reachable();
     const near = nearPeers(reachable, this.#deps.self.region);
     return [...near, ...reachable.filter((peer) => !near.includes(peer)).slice(0, HOLDERS_QUERIED_MAX)];
@@ -152,13 +152,13 @@ function mergeResponses(
   answers: readonly (readonly BlobFound[])[],
   isPinned: RemoteBlob["isPinned"],
 ): ReadonlyMap<Digest, RemoteBlob> {
-  const held = new Map<Digest, RemoteBlob>();
+  const found = new Map<Digest, RemoteBlob>();
   for (const [index, peer] of peers.entries()) {
     for (const { digest, size, isLinked } of answers[index] ?? []) {
-      const known = held.get(digest);
-      if (known === undefined) held.set(digest, { size, region: peer.nodeInfo.region, isLinked, isPinned });
-      else if (isLinked && !known.isLinked) held.set(digest, { ...known, isLinked });
+      const known = found.get(digest);
+      if (known === undefined) found.set(digest, { size, region: peer.nodeInfo.region, isLinked, isPinned });
+      else if (isLinked && !known.isLinked) found.set(digest, { ...known, isLinked });
     }
   }
-  return held;
+  return found;
 }

@@ -31,8 +31,8 @@ export class AwaitFreshness {
   /** Returns how old the answer to a read that begins now may be; infinite when that is unknown. */
   async stalenessMs(read: ReadTarget): Promise<number> {
     const { clusterView, metadata } = this.#deps;
-    const heldMs = clusterView.stalenessMs();
-    return (await isReadBehind(metadata, read, () => true)) ? Number.POSITIVE_INFINITY : heldMs;
+    const receivedAgeMs = clusterView.stalenessMs();
+    return (await isReadBehind(metadata, read, () => true)) ? Number.POSITIVE_INFINITY : receivedAgeMs;
   }
 
   /** @throws {RegistryError} `UNAVAILABLE` when the state stays too old; `UNSUPPORTED` (400) for an invalid `maxMs`. */

@@ -28,11 +28,11 @@ export async function awaitVersion(
 ): Promise<void> {
   const dots = parseCausalToken(token);
   const isRelevant = (origin: Origin): boolean => dots.some((dot) => dot.origin === origin);
-  const isHere = async (): Promise<boolean> =>
+  const isVisible = async (): Promise<boolean> =>
     isSeen(dots, metadata.versionVector()) &&
     !dots.some((dot) => metadata.unapplied.includes(dot)) &&
     !(await isReadBehind(metadata, read, isRelevant));
-  if (await isHere()) return;
+  if (await isVisible()) return;
 
   const notifier = new Notifier();
   const stopListening = metadata.onCommitted(() => notifier.notify());
@@ -40,7 +40,7 @@ export async function awaitVersion(
     const wait = async (limit: AbortSignal): Promise<boolean> => {
       while (!limit.aborted) {
         // The version may have arrived between the first check and the adding of the listener.
-        if (await isHere()) return true;
+        if (await isVisible()) return true;
         await notifier.next(limit);
       }
       return false;

@@ -26,7 +26,7 @@ import { RecentImages } from "./recent-images.ts";
 /** Rate limit on the work that a crawler can cause: parsing, peer lookups and config fetches. */
 const EXAMINE_RATE = { perSecond: 20, burst: 100 };
 /** A manifest that is read again within this time is not examined again. */
-const FRESH_MS = 30_000;
+const REEXAMINE_MS = 30_000;
 /** Enough for some 400 layers. */
 const EXAMINED_BYTES_MAX = 64 * 1024;
 const CONFIG_BYTES_MAX = 256 * 1024;
@@ -48,7 +48,7 @@ export class FetchAhead {
   /** When each manifest was last examined. Keyed by the cached object, the cheapest key on the read path. */
   readonly #examinedMs = new WeakMap<ServedManifest, number>();
   readonly #windows = new Map<RepositoryName, LayerWindow>();
-  #admittedBytes = 0;
+  #inFlightBytes = 0;
 
   constructor(deps: FetchAheadDeps) {
     this.#deps = deps;
@@ -59,7 +59,7 @@ export class FetchAhead {
   /** Call this after serving a manifest's content to a pulling client. */
   afterManifest(repo: RepositoryName, manifest: ServedManifest): void {
     const nowMs = this.#deps.clock.monotonicMs();
-    if (nowMs - (this.#examinedMs.get(manifest) ?? Number.NEGATIVE_INFINITY) < FRESH_MS) return;
+    if (nowMs - (this.#examinedMs.get(manifest) ?? Number.NEGATIVE_INFINITY) < REEXAMINE_MS) return;
     if (!isImageMediaType(manifest.mediaType) || manifest.bytes.length > EXAMINED_BYTES_MAX) return;
     if (this.#examinations.readyInMs(1, nowMs) > 0 || !this.#deps.residency.allows(repo)) return;
     this.#examinations.spend(1, nowMs);
@@ -133,16 +133,16 @@ export class FetchAhead {
     if (!residency.allows(repo) || (await metadata.reader.blobSize(digest)) !== undefined) return;
     if ((await gate.check("blob", repo, digest)) !== undefined) return;
     if (!(await metadata.reader.linksBlob(repo, digest))) return;
-    if (disk.reserve.freeBytes() - this.#admittedBytes - size < EVICTION_FREE_BYTES_MIN) return;
+    if (disk.reserve.freeBytes() - this.#inFlightBytes - size < EVICTION_FREE_BYTES_MIN) return;
 
     if (!fetchBlob.hasPartOf(digest)) telemetry.count("meridian_blob_fetches_ahead_total", { kind });
-    this.#admittedBytes += size;
+    this.#inFlightBytes += size;
     try {
       // The client is about to request the config, which would restart a background transfer.
       const priority = kind === "config" ? "client" : "background";
       await fetchBlob.prefetch(digest, this.#deps.workers.signal, priority, { repo });
     } finally {
-      this.#admittedBytes -= size;
+      this.#inFlightBytes -= size;
     }
   }
 

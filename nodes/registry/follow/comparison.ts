@@ -14,17 +14,17 @@ import { visitAll } from "../../cluster/runtime/visit-all.ts";
 import type { Ports } from "../../ports/ports.ts";
 import { subjectOfTag } from "../../storage/images/repository-graph.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
+import { DesiredStates } from "./desired-states.ts";
 import { type ImagePartsDeps, manifestsIfComplete } from "./image-parts.ts";
 import { digestAtUpstream, followsUntagged, type ListingDeps, withUpstreamTimeout } from "./listing.ts";
 import { followedTags, newestFirst } from "./newest-first.ts";
 import { OutdatedError, type Problem } from "./problems.ts";
 import type { PruneScope } from "./prune.ts";
-import { StoredWants } from "./stored-wants.ts";
 import { isOutdated, recordedDelete } from "./upstream-versions.ts";
 
 const REQUESTS_AT_ONCE = 4;
 /** How long an image that is not downloaded yet stays wanted although the upstream no longer lists it. */
-const UNLISTED_WANT_MS = 3_600_000;
+const UNLISTED_TTL_MS = 3_600_000;
 
 type Deps = ListingDeps & ImagePartsDeps & Pick<Ports, "clock"> & { readonly metadata: Metadata };
 type KnownImage = { readonly isHeld: boolean; readonly problem: Problem | undefined };
@@ -35,7 +35,7 @@ export class Comparison {
   /** The error for each name that could not be reconciled with the listing. Its previous want is kept. */
   readonly failures = new Map<Tag | Digest, unknown>();
   readonly #deps: Deps;
-  readonly #wants: StoredWants;
+  readonly #desired: DesiredStates;
   readonly #reconciling = new Map<Tag | Digest, Promise<void>>();
   /** By subject, the tags and referrers that the list or the stored wants attach to it. */
   readonly #attached = new Map<Digest, Set<Tag | Digest>>();
@@ -44,7 +44,7 @@ export class Comparison {
   constructor(deps: Deps, scope: PruneScope) {
     this.#deps = deps;
     this.scope = scope;
-    this.#wants = new StoredWants(deps, scope.from.repo);
+    this.#desired = new DesiredStates(deps, scope.from.repo);
   }
 
   /** Stores the wants, and returns the images with their tags: newest first, the untagged ones last. */
@@ -54,8 +54,8 @@ export class Comparison {
   ): Promise<ReadonlyMap<Digest, readonly Tag[]>> {
     const { timers } = this.#deps;
     const { from, rule, listing, signal } = this.scope;
-    const wants = this.#wants.all;
-    await this.#wants.load();
+    const desired = this.#desired.all;
+    await this.#desired.load();
     await this.#reconcileUnlisted();
     const isHeld = (digest: Digest): boolean => known.get(digest)?.isHeld === true;
     const listed = await followedTags(this.#deps, this.scope, {
@@ -64,16 +64,16 @@ export class Comparison {
     });
     const withdrawn: Digest[] = [];
     await this.#forEach(listed, async (tag) => {
-      const before = wants.get(tag)?.digest;
+      const before = desired.get(tag)?.digest;
       await this.#reconcile(tag);
-      const after = wants.get(tag)?.digest;
+      const after = desired.get(tag)?.digest;
       if (before === undefined || after === undefined || before === after || isHeld(before)) return;
-      const shown = (await this.#deps.metadata.reader.tag(from.repo, tag))?.digest;
-      if (shown !== before && (shown === after || isHeld(after))) withdrawn.push(before);
+      const local = (await this.#deps.metadata.reader.tag(from.repo, tag))?.digest;
+      if (local !== before && (local === after || isHeld(after))) withdrawn.push(before);
     });
     const unlisted: Tag[] = [];
     const unselected: Tag[] = [];
-    await visitAll(timers, wants, ([name, { subject, version }]) => {
+    await visitAll(timers, desired, ([name, { subject, version }]) => {
       if (isDigest(name)) return this.#attach(subject, name);
       this.#attach(subjectOfTag(name), name);
       if (!listing.tags.has(name) && followRuleOf(from, name) === rule) unlisted.push(name);
@@ -88,7 +88,7 @@ export class Comparison {
 
     const images = new Map<Digest, Tag[]>();
     await visitAll(timers, listed.concat(unlisted), (tag) => {
-      const [digest, subject] = [wants.get(tag)?.digest, subjectOfTag(tag)];
+      const [digest, subject] = [desired.get(tag)?.digest, subjectOfTag(tag)];
       // A signature is copied as part of its image, unless that image is in another repository.
       if (digest !== undefined && (subject === undefined || !images.has(subject))) {
         images.getOrInsert(digest, []).push(tag);
@@ -96,14 +96,14 @@ export class Comparison {
     });
     // With a platform filter, new untagged manifests wait for a full round: their index may be about to be pushed.
     const isDue = (digest: Digest): boolean =>
-      rule.platforms === undefined || isRound || known.has(digest) || wants.has(digest);
+      rule.platforms === undefined || isRound || known.has(digest) || desired.has(digest);
     if (this.#followsUntagged()) await this.#addUntagged(images, listing.untagged.filter(isDue), withdrawn);
-    await this.#wants.save(signal);
+    await this.#desired.save(signal);
     return images;
   }
 
   isPulled(tag: Tag): boolean {
-    return this.#wants.all.get(tag)?.isPulled === true;
+    return this.#desired.all.get(tag)?.isPulled === true;
   }
 
   /** Lists a manifest's attachments and stores their wants. Jobs call it as they discover an index's platforms. */
@@ -115,13 +115,13 @@ export class Comparison {
       for (const digest of await this.#referrersOf(subject)) {
         names.add(digest);
         if (this.scope.listing.versions?.has(digest) === true) await this.#reconcile(digest, subject);
-        else if (!this.#wants.all.has(digest)) attachments.push({ digest, tag: undefined });
+        else if (!this.#desired.all.has(digest)) attachments.push({ digest, tag: undefined });
       }
       for (const name of names) {
-        const digest = this.#wants.all.get(name)?.digest;
+        const digest = this.#desired.all.get(name)?.digest;
         if (digest !== undefined) attachments.push({ digest, tag: isDigest(name) ? undefined : name });
       }
-      if (names.size > 0) await this.#wants.save(this.scope.signal);
+      if (names.size > 0) await this.#desired.save(this.scope.signal);
       return attachments;
     });
   }
@@ -133,16 +133,17 @@ export class Comparison {
       const digest = isDigest(name)
         ? name
         : (listing.tags.get(name) ?? (await digestAtUpstream(this.#deps, from, { kind: "tag", tag: name }, signal)));
-      const [stored, version] = [this.#wants.all.get(name), listing.versions?.get(name)];
+      const [stored, version] = [this.#desired.all.get(name), listing.versions?.get(name)];
       if (digest === stored?.digest && (version === undefined || version === stored?.version)) return;
-      if (digest === undefined) return this.#wants.set(name, undefined);
+      if (digest === undefined) return this.#desired.set(name, undefined);
       const listed: Want = {
         digest,
         ...(version === undefined ? {} : { version, url: from.rule.url }),
         ...(subject === undefined ? {} : { subject }),
         ...(stored?.isPulled === true ? { isPulled: true } : {}),
       };
-      if (!(await isOutdated(this.#deps, { from, name, stored, listed }, signal))) return this.#wants.set(name, listed);
+      if (!(await isOutdated(this.#deps, { from, name, stored, listed }, signal)))
+        return this.#desired.set(name, listed);
       if (digest === stored?.digest || isDigest(name)) return;
       const message = `the node that answers at ${from.rule.url} lacks the last change of this tag, which is kept here`;
       this.failures.set(
@@ -159,17 +160,17 @@ export class Comparison {
       const isListed = isDigest(name) ? listing.versions?.has(name) === true : listing.tags.has(name);
       if (!isListed && (isDigest(name) || this.#belongsToRule(name))) unlisted.add(name);
     };
-    await visitAll(this.#deps.timers, this.#wants.all, ([name, { digest }]) => digest !== undefined && add(name));
+    await visitAll(this.#deps.timers, this.#desired.all, ([name, { digest }]) => digest !== undefined && add(name));
     if (listing.versions === undefined) {
       // Keep the digests: behind a load balancer, a node too old to list them may have responded.
-      for (const name of unlisted) if (!isDigest(name)) this.#wants.set(name, undefined);
+      for (const name of unlisted) if (!isDigest(name)) this.#desired.set(name, undefined);
       return;
     }
-    await visitAll(this.#deps.timers, listing.held, (tag) => !this.#wants.all.has(tag) && add(tag));
+    await visitAll(this.#deps.timers, listing.localTags, (tag) => !this.#desired.all.has(tag) && add(tag));
     await this.#forEach(unlisted, async (name) => {
       const version = await recordedDelete(this.#deps, from, name, signal);
-      if (version !== undefined) this.#wants.set(name, { version, url: from.rule.url });
-      else if (await this.#isAbandoned(name)) this.#wants.set(name, undefined);
+      if (version !== undefined) this.#desired.set(name, { version, url: from.rule.url });
+      else if (await this.#isAbandoned(name)) this.#desired.set(name, undefined);
     });
   }
 
@@ -181,16 +182,16 @@ export class Comparison {
     } = this.#deps;
     const { from, rule } = this.scope;
     const { repo } = from;
-    const [want] = (await reader.document(WANTED_IMAGES, wantName(repo, name))).versions;
-    if (want === undefined) return false;
-    const here = winnerOf(
+    const [state] = (await reader.document(WANTED_IMAGES, wantName(repo, name))).versions;
+    if (state === undefined) return false;
+    const localWrite = winnerOf(
       await reader.register(
         isDigest(name) ? { kind: "manifest", repo, digest: name } : { kind: "tag", repo, tag: name },
       ),
     );
-    if (here?.value.kind === "removed" && here.hlc > want.hlc) return true;
-    if (Math.abs(clock.wallMs() - wallMsOf(want.hlc)) < UNLISTED_WANT_MS) return false;
-    if (!isDigest(name)) return here?.value.kind !== "tag";
+    if (localWrite?.value.kind === "removed" && localWrite.hlc > state.hlc) return true;
+    if (Math.abs(clock.wallMs() - wallMsOf(state.hlc)) < UNLISTED_TTL_MS) return false;
+    if (!isDigest(name)) return localWrite?.value.kind !== "tag";
     return (await manifestsIfComplete(this.#deps, from, { digest: name, platforms: rule.platforms })) === undefined;
   }
 
@@ -207,26 +208,26 @@ export class Comparison {
     withdrawn: readonly Digest[],
   ): Promise<void> {
     const { from, rule, listing } = this.scope;
-    const wants = this.#wants.all;
+    const desired = this.#desired.all;
     const untagged = new Set(await newestFirst(this.#deps, listing, listed));
     await this.#forEach(untagged, async (digest) => await this.#reconcile(digest));
     for (const digest of withdrawn) {
-      if (untagged.has(digest)) this.#wants.set(digest, { ...wants.get(digest), isWithdrawn: true });
+      if (untagged.has(digest)) this.#desired.set(digest, { ...desired.get(digest), isWithdrawn: true });
     }
     // Keep the images that a lagging upstream node omits, or still lists under a former tag.
     const outdated = new Set(this.failures.keys().map((name) => (isDigest(name) ? name : listing.tags.get(name))));
-    await visitAll(this.#deps.timers, wants, ([name, { isWithdrawn, ...want }]) => {
-      if (!isDigest(name) || want.subject !== undefined) return;
-      if (isWithdrawn === true && images.has(name)) this.#wants.set(name, want);
+    await visitAll(this.#deps.timers, desired, ([name, { isWithdrawn, ...state }]) => {
+      if (!isDigest(name) || state.subject !== undefined) return;
+      if (isWithdrawn === true && images.has(name)) this.#desired.set(name, state);
       if (listing.versions?.has(name) !== true || outdated.has(name)) untagged.add(name);
     });
     for (const digest of untagged) {
-      const want = wants.get(digest);
+      const state = desired.get(digest);
       // Skip a rolled-back image unless it is complete: its download may have finished first, or a client pulled it.
       const isLeftOut =
-        want?.isWithdrawn === true &&
+        state?.isWithdrawn === true &&
         (await manifestsIfComplete(this.#deps, from, { digest, platforms: rule.platforms }, "files")) === undefined;
-      if (want?.digest !== undefined && !isLeftOut) images.getOrInsert(digest, []);
+      if (state?.digest !== undefined && !isLeftOut) images.getOrInsert(digest, []);
       await this.#deps.timers.yieldIfDue();
     }
   }

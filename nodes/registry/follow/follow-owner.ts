@@ -18,7 +18,7 @@ import type { Timers } from "../../ports/timers.ts";
 import { ownersOf } from "../../protocol/placement.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 
-const ASK_TIMEOUT_MS = 2_000;
+const REPORT_TIMEOUT_MS = 2_000;
 
 export type FollowOwnerDeps = {
   readonly metadata: Pick<Metadata, "self" | "fenceReason">;
@@ -53,7 +53,7 @@ export class FollowOwner {
   }
 
   /** Whether this node may own any of the upstream's repositories. */
-  hasShareOf({ match }: UpstreamRule): boolean {
+  mayOwnPartOf({ match }: UpstreamRule): boolean {
     const { policy, metadata } = this.#deps;
     const isSplit = policy.current().neverRules.some((rule) => mayOverlap(rule.match, match));
     return this.#isFirst(({ region }) => !isSplit || region === metadata.self.region);
@@ -65,17 +65,17 @@ export class FollowOwner {
   }
 
   #candidates(isEligible: (member: ClusterMember) => boolean): readonly NodeId[] {
-    const able = this.#deps.membership
+    const capable = this.#deps.membership
       .members()
       .filter((one) => one.status === "alive" && one.labels.role !== "witness" && supports(one, "follow"));
-    return ownersOf({ kind: "singleton" }, able.filter(isEligible));
+    return ownersOf({ kind: "singleton" }, capable.filter(isEligible));
   }
 
   async #refusesBlobs(node: NodeId, signal: AbortSignal): Promise<boolean> {
     const { metadata, watchDisk, directory } = this.#deps;
     if (node === metadata.self.node) return metadata.fenceReason() !== undefined || watchDisk.shortage !== undefined;
     const peer = directory.reachable().find(({ nodeInfo }) => nodeInfo.node === node);
-    const report = peer && (await askReport(this.#deps, peer, { timeoutMs: ASK_TIMEOUT_MS, signal }, "brief"));
+    const report = peer && (await askReport(this.#deps, peer, { timeoutMs: REPORT_TIMEOUT_MS, signal }, "brief"));
     return report?.refusesBlobs === true;
   }
 }

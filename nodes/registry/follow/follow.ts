@@ -88,7 +88,7 @@ export class Follow implements SyncWork {
 
   /** Returns the digest that this edge can serve for `reference` without its hub, after checking the layer files. */
   async confirm(repo: RepositoryName, reference: string): Promise<Digest | undefined> {
-    const [repository] = this.#following(repo);
+    const [repository] = this.#followersOfRepo(repo);
     const wanted = repository?.images
       ?.values()
       .find(({ digest, tags }) => digest === reference || tags.some((tag) => tag === reference));
@@ -108,7 +108,7 @@ export class Follow implements SyncWork {
 
   /** The root manifests that the rules select, stored or not; `undefined` before the repository's first comparison. */
   wantedIn(repo: RepositoryName): ReadonlySet<Digest> | undefined {
-    const followed = this.#following(repo);
+    const followed = this.#followersOfRepo(repo);
     if (followed.length === 0 || followed.some(({ images }) => images === undefined)) return undefined;
     return new Set(followed.flatMap(({ images }) => [...(images?.keys() ?? [])]));
   }
@@ -124,12 +124,12 @@ export class Follow implements SyncWork {
 
   async runNow(signal: AbortSignal): Promise<readonly SyncReport[]> {
     const { policy, upstreamAccess, workers } = this.#deps;
-    const asked = AbortSignal.any([signal, workers.signal]);
+    const abort = AbortSignal.any([signal, workers.signal]);
     const reports: SyncReport[] = [];
     for (const upstream of policy.current().upstreams.filter(({ follow }) => follow.length > 0)) {
       upstreamAccess.resume(upstream);
-      for (const follower of this.#running.get(keyOf(upstream))?.followers ?? this.#followersOf(upstream, asked)) {
-        reports.push(await follower.runNow(asked));
+      for (const follower of this.#running.get(keyOf(upstream))?.followers ?? this.#followersOf(upstream, abort)) {
+        reports.push(await follower.runNow(abort));
       }
     }
     return reports;
@@ -137,7 +137,7 @@ export class Follow implements SyncWork {
 
   /** Schedules a comparison when a client on any node pulls a followed tag that is not copied, or deletes an image. */
   #noteWrite({ scope, key: encoded, before, after }: Replacement): void {
-    const followed = isRepositoryName(scope) ? this.#following(scope) : [];
+    const followed = isRepositoryName(scope) ? this.#followersOfRepo(scope) : [];
     if (followed.length === 0 && scope !== WANTED_IMAGES.name) return;
     const [key, written] = [decodeKey(encoded), winnerOf(decodeRegister(after))];
     if (written === undefined) return;
@@ -161,7 +161,7 @@ export class Follow implements SyncWork {
   }
 
   /** Returns one follower for each rule that matches the repository. */
-  #following(repo: RepositoryName): readonly RepositoryFollower[] {
+  #followersOfRepo(repo: RepositoryName): readonly RepositoryFollower[] {
     return this.#followers().flatMap(({ repositories }) => repositories.get(repo) ?? []);
   }
 
@@ -172,7 +172,7 @@ export class Follow implements SyncWork {
   #reconcileFollowers(stopping: AbortSignal): void {
     const own = this.#deps.policy
       .current()
-      .upstreams.filter((one) => one.follow.length > 0 && this.#owner.hasShareOf(one));
+      .upstreams.filter((one) => one.follow.length > 0 && this.#owner.mayOwnPartOf(one));
     const wanted = new Map(own.map((upstream) => [keyOf(upstream), upstream]));
     for (const [key, { stop }] of this.#running) {
       if (wanted.has(key)) continue;

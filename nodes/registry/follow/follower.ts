@@ -42,18 +42,18 @@ export class Follower {
   readonly #followed: Followed;
   readonly #owns: FollowerOptions["owns"];
   readonly #context: RuleContext;
-  readonly #roundWanted = new Notifier();
+  readonly #roundRequested = new Notifier();
   readonly #changed = new Notifier();
-  #comparing = 0;
+  #activeComparisons = 0;
   #isListening = false;
   /** Why the repositories could not be listed. */
   #problem: Problem | undefined;
   /** Whether other nodes follow some of the rule's repositories. */
   #isShared = false;
-  #comparedMs = Number.NEGATIVE_INFINITY;
+  #lastRoundAtMs = Number.NEGATIVE_INFINITY;
   /** The repositories whose comparison in the last round has failed, and has not succeeded since. */
   #unchecked = new Set<RepositoryFollower>();
-  #checkedMs: number | undefined;
+  #syncedAtMs: number | undefined;
   #emptySinceMs: number | undefined;
 
   /** The follower runs until `signal` aborts. */
@@ -81,14 +81,14 @@ export class Follower {
   start(): void {
     const { timers, clock } = this.#deps;
     const { signal, rule } = this.#context;
-    this.#begin(async () => {
+    this.#runInBackground(async () => {
       while (!signal.aborted) {
         await this.#runRound("round");
         const pauseMs = this.#problem === undefined ? rule.everyMs : retryPauseMs(this.#context, this.#problem);
-        await this.#roundWanted.nextWithin(timers, pauseMs, signal);
+        await this.#roundRequested.nextWithin(timers, pauseMs, signal);
       }
     });
-    this.#begin(async () => {
+    this.#runInBackground(async () => {
       while (!signal.aborted) {
         await this.#changed.nextWithin(
           timers,
@@ -111,7 +111,7 @@ export class Follower {
   noteGap(): void {
     this.#isListening = false;
     for (const repository of this.repositories.values()) repository.noteGap();
-    this.#roundWanted.notify();
+    this.#roundRequested.notify();
   }
 
   /** Handles an upstream event. `undefined` is a keep-alive of the event stream. */
@@ -125,7 +125,7 @@ export class Follower {
     const from = repositoryFor(this.#deps, this.#followed, remote);
     if (from === undefined || !this.#owns(from.repo)) return undefined;
     // The last round may have failed because no repository matched.
-    if (this.repositories.size === 0) this.#roundWanted.notify();
+    if (this.repositories.size === 0) this.#roundRequested.notify();
     return this.#repositoryOf(from);
   }
 
@@ -135,7 +135,7 @@ export class Follower {
     if (problems.length === 0) problems.push(...this.#noMatchProblems(repositories));
     let [behind, sinceMs] = [0, Number.POSITIVE_INFINITY];
     for (const { images, unfinishedSinceMs } of repositories) {
-      if (this.#checkedMs !== undefined) sinceMs = Math.min(sinceMs, unfinishedSinceMs ?? sinceMs);
+      if (this.#syncedAtMs !== undefined) sinceMs = Math.min(sinceMs, unfinishedSinceMs ?? sinceMs);
       for (const { behindSinceMs, isBlocked } of images?.values() ?? []) {
         if (behindSinceMs === undefined || isBlocked) continue;
         behind += 1;
@@ -149,7 +149,7 @@ export class Follower {
     sinceMs = Math.min(sinceMs, failed[0]?.sinceMs ?? sinceMs);
     return {
       ...describeRule(this.#followed),
-      ...(this.#checkedMs === undefined ? {} : { checkedAt: new Date(this.#checkedMs).toISOString() }),
+      ...(this.#syncedAtMs === undefined ? {} : { checkedAt: new Date(this.#syncedAtMs).toISOString() }),
       behind,
       ...(Number.isFinite(sinceMs) ? { behindSince: new Date(sinceMs).toISOString() } : {}),
       ...this.#context.counts,
@@ -161,7 +161,7 @@ export class Follower {
   /** Reports a rule that matches no image as a problem, because its glob is probably wrong. */
   #noMatchProblems(repositories: readonly RepositoryFollower[]): readonly Problem[] {
     const isEmpty = !this.#isShared && repositories.every(({ images }) => (images?.size ?? 0) === 0);
-    this.#emptySinceMs = isEmpty ? (this.#emptySinceMs ?? this.#checkedMs) : undefined;
+    this.#emptySinceMs = isEmpty ? (this.#emptySinceMs ?? this.#syncedAtMs) : undefined;
     if (this.#emptySinceMs === undefined) return [];
     const { rule, match, remote } = describeRule(this.#followed);
     const message = `${rule}: ${remote} has no image for this rule, which follows ${match}:${this.#followed.rule.tags?.pattern ?? "*"}`;
@@ -173,22 +173,23 @@ export class Follower {
     const { signal, rule } = this.#context;
     const listed = await this.#listRepositories();
     // If the catalog fails, local repositories are still compared, but once per period and not on every retry.
-    if (listed === undefined && occasion === "round" && clock.monotonicMs() - this.#comparedMs < rule.everyMs) return;
-    this.#comparedMs = clock.monotonicMs();
+    if (listed === undefined && occasion === "round" && clock.monotonicMs() - this.#lastRoundAtMs < rule.everyMs)
+      return;
+    this.#lastRoundAtMs = clock.monotonicMs();
     const all = listed ?? (await repositoriesOf(this.#deps, this.#followed, []).catch(() => []));
-    const own = all
+    const owned = all
       .filter(({ repo }) => occasion === "forced" || this.#owns(repo))
       .map((from) => this.#repositoryOf(from));
-    if (listed !== undefined) this.#keepOnly(new Set(own));
-    this.#isShared = own.length < all.length;
-    await forEachConcurrently(own, REPOSITORIES_AT_ONCE, async (repository) => {
+    if (listed !== undefined) this.#keepOnly(new Set(owned));
+    this.#isShared = owned.length < all.length;
+    await forEachConcurrently(owned, REPOSITORIES_AT_ONCE, async (repository) => {
       await repository.compare(occasion);
       signal.throwIfAborted();
     });
     // After the comparisons, because without a catalog request only they detect that the hub is a Meridian.
     await hubUpstreams.refresh(this.#followed.upstream, signal);
     if (listed === undefined) return;
-    this.#unchecked = new Set(own.filter(({ isCompared }) => !isCompared));
+    this.#unchecked = new Set(owned.filter(({ isReconciled }) => !isReconciled));
     if (this.#unchecked.size === 0) this.#noteChecked();
   }
 
@@ -217,7 +218,7 @@ export class Follower {
   }
 
   #noteChecked(): void {
-    this.#checkedMs = this.#deps.clock.wallMs();
+    this.#syncedAtMs = this.#deps.clock.wallMs();
     this.#context.problems.reset();
     this.#context.onChanged();
   }
@@ -228,14 +229,14 @@ export class Follower {
     let nextMs = Number.POSITIVE_INFINITY;
     for (const repository of this.repositories.values()) {
       if (repository.dueMs > nowMs) nextMs = Math.min(nextMs, repository.dueMs);
-      else if (!repository.isBusy && this.#comparing < CHANGES_AT_ONCE) {
-        this.#comparing += 1;
-        this.#begin(async () => {
+      else if (!repository.isBusy && this.#activeComparisons < CHANGES_AT_ONCE) {
+        this.#activeComparisons += 1;
+        this.#runInBackground(async () => {
           await repository.compare("change");
-          if (repository.isCompared && this.#unchecked.delete(repository) && this.#unchecked.size === 0) {
+          if (repository.isReconciled && this.#unchecked.delete(repository) && this.#unchecked.size === 0) {
             this.#noteChecked();
           }
-          this.#comparing -= 1;
+          this.#activeComparisons -= 1;
           this.#changed.notify();
         });
       }
@@ -257,7 +258,7 @@ export class Follower {
   }
 
   /** Runs `work` in the background. It reports expected failures as problems, so an error before the abort is a bug. */
-  #begin(work: () => Promise<void>): void {
+  #runInBackground(work: () => Promise<void>): void {
     this.#deps.workers.begin(async () => {
       try {
         await work();

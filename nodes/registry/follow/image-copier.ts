@@ -77,10 +77,10 @@ export class ImageCopier {
   /** Tags a completely copied image, and returns whether the tag moved. `wasHeld`: the manifest predates the copy. */
   async moveTag(copy: Copy, tag: Tag, digest: Digest, wasHeld: boolean): Promise<boolean> {
     const read = async () => (await this.#deps.metadata.reader.tag(copy.from.repo, tag))?.digest;
-    const shown = await read();
-    if (shown === digest) return false;
+    const localDigest = await read();
+    if (localDigest === digest) return false;
     const fetched = await this.#copyManifest(copy, digest, false);
-    await storeManifest(this.#deps, copy.from, fetched, { tag, shown, wasHeld, isFollowed: true });
+    await storeManifest(this.#deps, copy.from, fetched, { tag, localDigest, wasHeld, isFollowed: true });
     return (await read()) === digest;
   }
 

@@ -44,7 +44,7 @@ export type Listing = {
   readonly versions: ReadonlyMap<Tag | Digest, ListedVersion | undefined> | undefined;
   readonly untagged: readonly Digest[];
   /** Local tags, read before the upstream's list, so that a tag added meanwhile is not pruned. */
-  readonly held: readonly Tag[];
+  readonly localTags: readonly Tag[];
 };
 
 export function followedIn({ upstreams }: Policy): readonly Followed[] {
@@ -124,12 +124,12 @@ export async function repositoriesOf(
 
 export async function listTags(deps: ListingDeps, from: FollowedRepository, signal: AbortSignal): Promise<Listing> {
   const { upstreamAccess, metadata } = deps;
-  const held = await metadata.lists.tags(from.repo, { limit: Number.POSITIVE_INFINITY });
+  const localTags = await metadata.lists.tags(from.repo, { limit: Number.POSITIVE_INFINITY });
   const listNames = async (): Promise<Listing> => {
     const listed = await withUpstreamTimeout(deps, async (limit) => await upstreamAccess.tags(from, limit), signal);
     const tags = new Map<Tag, undefined>();
     await visitAll(deps.timers, listed ?? [], (tag) => tags.set(tag, undefined));
-    return { exists: listed !== undefined, tags, referrers: undefined, versions: undefined, untagged: [], held };
+    return { exists: listed !== undefined, tags, referrers: undefined, versions: undefined, untagged: [], localTags };
   };
   // The first response reveals whether the upstream is a Meridian.
   const names = upstreamAccess.isMeridian(from.rule) ? undefined : await listNames();
@@ -140,7 +140,7 @@ export async function listTags(deps: ListingDeps, from: FollowedRepository, sign
   await visitAll(deps.timers, digests.tags, ({ tag, digest }) => tags.set(tag, digest));
   await visitAll(deps.timers, digests.referrers ?? [], (one) => referrers.getOrInsert(one.subject, []).push(one));
   const exists = digests.manifests?.length !== 0;
-  return { exists, tags, referrers: digests.referrers && referrers, held, ...(await versionsIn(deps, digests)) };
+  return { exists, tags, referrers: digests.referrers && referrers, localTags, ...(await versionsIn(deps, digests)) };
 }
 
 async function versionsIn(
@@ -181,11 +181,11 @@ export async function historyAtUpstream(
   return await withUpstreamTimeout(deps, async (limit) => await deps.upstreamAccess.history(from, tag, limit), signal);
 }
 
-export async function withUpstreamTimeout<Answer>(
+export async function withUpstreamTimeout<Result>(
   { timers }: Pick<ListingDeps, "timers">,
-  ask: (limit: AbortSignal) => Promise<Answer>,
+  ask: (limit: AbortSignal) => Promise<Result>,
   signal: AbortSignal,
-): Promise<Answer> {
+): Promise<Result> {
   signal.throwIfAborted();
   return await within(timers, UPSTREAM_TIMEOUT_MS, async (limit) => await unlessAborted(ask(limit), limit), signal);
 }

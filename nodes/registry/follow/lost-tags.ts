@@ -7,7 +7,7 @@ import { forEachConcurrently } from "../../../shared/collections/for-each-concur
 import { LOST_TAGS } from "../../../shared/crdt/lost-tags.ts";
 import { isTag, type RepositoryName, type Tag } from "../../../shared/oci/reference.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
-import { wantOf } from "../upstreams/followed-tags.ts";
+import { desiredStateOf } from "../upstreams/followed-tags.ts";
 import {
   digestAtUpstream,
   type FollowedRepository,
@@ -20,40 +20,40 @@ import { recordedDelete } from "./upstream-versions.ts";
 const REQUESTS_AT_ONCE = 4;
 const MARKS_AT_ONCE = 100;
 
-type Absence = {
+type LossQuery = {
   readonly from: FollowedRepository;
   readonly listing: Listing;
   /** Local tags that the upstream does not list. */
   readonly unlisted: readonly Tag[];
   /** Whether this node has made no comparison since it began to follow. */
-  readonly isFirst: boolean;
-  readonly isPlan?: boolean;
+  readonly isFirstSync: boolean;
+  readonly isDryRun?: boolean;
   readonly signal: AbortSignal;
 };
 
 /** Call it before the listed tags are copied, which would make them all look unchanged. */
-export async function lostTags(deps: ListingDeps, absence: Absence): Promise<ReadonlySet<Tag>> {
-  const { from, unlisted } = absence;
-  if (hasHistory(deps, absence)) return await withoutRecordedDelete(deps, absence);
+export async function findLostTags(deps: ListingDeps, query: LossQuery): Promise<ReadonlySet<Tag>> {
+  const { from, unlisted } = query;
+  if (hasHistory(deps, query)) return await withoutRecordedDelete(deps, query);
   const known = new Set(unlisted).intersection(await readLostMarks(deps, from.repo));
-  return (await looksLikeLoss(deps, absence, unlisted.length - known.size)) ? new Set(unlisted) : known;
+  return (await looksLikeLoss(deps, query, unlisted.length - known.size)) ? new Set(unlisted) : known;
 }
 
 /**
- * Stores the result of `lostTags`; call it before copying. A mark is removed when the upstream lists its tag again, or
+ * Stores the result of `findLostTags`; call it before copying. A mark is removed when the upstream lists its tag again, or
  * the tag is deleted locally. A Meridian upstream needs no marks, because it records its deletes.
  */
 export async function recordLost(
   deps: ListingDeps & { readonly metadata: Pick<Metadata, "self" | "transact"> },
-  absence: Pick<Absence, "from" | "listing">,
+  query: Pick<LossQuery, "from" | "listing">,
   lost: ReadonlySet<Tag>,
 ): Promise<void> {
   const { metadata } = deps;
-  const { from, listing } = absence;
+  const { from, listing } = query;
   const marked = await readLostMarks(deps, from.repo);
-  const held = new Set(marked.size === 0 ? [] : listing.held);
-  const ended = [...marked].filter((tag) => listing.tags.has(tag) || !held.has(tag));
-  const changed = [...ended, ...(hasHistory(deps, absence) ? [] : lost.difference(marked))];
+  const localTags = new Set(marked.size === 0 ? [] : listing.localTags);
+  const obsoleteMarks = [...marked].filter((tag) => listing.tags.has(tag) || !localTags.has(tag));
+  const changed = [...obsoleteMarks, ...(hasHistory(deps, query) ? [] : lost.difference(marked))];
   for (let at = 0; at < changed.length; at += MARKS_AT_ONCE) {
     await metadata.transact(metadata.self.node, async (transaction) => {
       for (const tag of changed.slice(at, at + MARKS_AT_ONCE)) {
@@ -72,20 +72,20 @@ async function readLostMarks({ metadata }: ListingDeps, repo: RepositoryName): P
   return new Set((await Array.fromAsync(marks, ({ name }) => name.slice(prefix.length))).filter(isTag));
 }
 
-function hasHistory({ upstreamAccess }: ListingDeps, { from, listing }: Pick<Absence, "from" | "listing">): boolean {
+function hasHistory({ upstreamAccess }: ListingDeps, { from, listing }: Pick<LossQuery, "from" | "listing">): boolean {
   return upstreamAccess.isMeridian(from.rule) && listing.tags.values().every((digest) => digest !== undefined);
 }
 
 async function withoutRecordedDelete(
   deps: ListingDeps,
-  { from, listing, unlisted, isPlan = false, signal }: Absence,
+  { from, listing, unlisted, isDryRun = false, signal }: LossQuery,
 ): Promise<Set<Tag>> {
   const isDeleted = async (tag: Tag): Promise<boolean> => {
     if (listing.versions !== undefined) {
-      if (isPlan) return (await recordedDelete(deps, from, tag, signal)) !== undefined;
+      if (isDryRun) return (await recordedDelete(deps, from, tag, signal)) !== undefined;
       // Require a stored delete: without one, a lagging upstream node could bring the tag back.
-      const want = await wantOf(deps.metadata.reader, from.repo, tag);
-      return want !== undefined && want.digest === undefined;
+      const desired = await desiredStateOf(deps.metadata.reader, from.repo, tag);
+      return desired !== undefined && desired.digest === undefined;
     }
     const current = (await historyAtUpstream(deps, from, tag, signal)).find(({ isCurrent }) => isCurrent);
     return current !== undefined && current.to === undefined;
@@ -97,16 +97,16 @@ async function withoutRecordedDelete(
   return lost;
 }
 
-async function looksLikeLoss(deps: ListingDeps, absence: Absence, vanished: number): Promise<boolean> {
-  const { from, listing, isFirst, signal } = absence;
+async function looksLikeLoss(deps: ListingDeps, query: LossQuery, vanishedCount: number): Promise<boolean> {
+  const { from, listing, isFirstSync, signal } = query;
   if (listing.tags.size === 0) return true;
   // One vanished tag is normal: some repositories keep only their latest tag.
-  if (vanished < 2) return false;
+  if (vanishedCount < 2) return false;
   // A follower of 0.3.0, which keeps no marks, may have seen the loss, and have copied what was pushed after it.
-  if (isFirst && vanished > listing.held.length / 2) return true;
-  for (const tag of listing.held.filter((one) => listing.tags.has(one))) {
-    const shown = await deps.metadata.reader.tag(from.repo, tag);
-    if (shown?.digest === (await digestAtUpstream(deps, from, { kind: "tag", tag }, signal))) return false;
+  if (isFirstSync && vanishedCount > listing.localTags.length / 2) return true;
+  for (const tag of listing.localTags.filter((one) => listing.tags.has(one))) {
+    const localTag = await deps.metadata.reader.tag(from.repo, tag);
+    if (localTag?.digest === (await digestAtUpstream(deps, from, { kind: "tag", tag }, signal))) return false;
   }
   return true;
 }

@@ -17,17 +17,18 @@ export async function followedTags(
   { from, rule, listing }: PruneScope,
   exceptions?: Exceptions,
 ): Promise<readonly Tag[]> {
-  const own: Tag[] = [];
-  await visitAll(deps.timers, listing.tags.keys(), (tag) => followRuleOf(from, tag) === rule && own.push(tag));
-  const sorted = await newestFirst(deps, listing, own);
+  const matching: Tag[] = [];
+  await visitAll(deps.timers, listing.tags.keys(), (tag) => followRuleOf(from, tag) === rule && matching.push(tag));
+  const sorted = await newestFirst(deps, listing, matching);
   const { newest } = rule;
   if (newest === undefined) return sorted;
-  const held = new Set(listing.held);
-  let left = newest;
+  const localTags = new Set(listing.localTags);
+  let slotsLeft = newest;
   return sorted.filter((tag) => {
-    if (left === 0 || subjectOfTag(tag) !== undefined) return held.has(tag) || exceptions?.isPulled(tag) === true;
+    if (slotsLeft === 0 || subjectOfTag(tag) !== undefined)
+      return localTags.has(tag) || exceptions?.isPulled(tag) === true;
     const digest = listing.tags.get(tag);
-    if (digest === undefined || exceptions?.isBlocked(digest) !== true) left -= 1;
+    if (digest === undefined || exceptions?.isBlocked(digest) !== true) slotsLeft -= 1;
     return true;
   });
 }

@@ -21,7 +21,7 @@ import { followedTags } from "./newest-first.ts";
 import { absentTags, expectDeleted, expectNoneLost, type PruneScope } from "./prune.ts";
 
 const DEADLINE_MS = 10_000;
-const AT_ONCE = 4;
+const CONCURRENCY = 4;
 const NAMES_MAX = 5;
 
 type Deps = ListingDeps & { readonly store: Store };
@@ -46,33 +46,38 @@ async function planRule(deps: Deps, followed: Followed, signal: AbortSignal): Pr
       await work();
     } catch (cause) {
       if (cause instanceof InvariantError) throw cause;
-      const late = `${remote} could not be asked for everything within ${DEADLINE_MS / 1000} s`;
-      plan.problem ??= signal.aborted ? late : `${subject}: ${messageOf(cause)}`;
+      const timeoutMessage = `${remote} could not be asked for everything within ${DEADLINE_MS / 1000} s`;
+      plan.problem ??= signal.aborted ? timeoutMessage : `${subject}: ${messageOf(cause)}`;
     }
   };
   const planOne = async (from: FollowedRepository): Promise<void> => {
     const listing = await listTags(deps, from, signal);
-    if (!listing.exists && listing.held.length === 0) plan.problem ??= `${remote} has no repository ${from.remote}`;
-    await planRepository(deps, { from, rule: followed.rule, listing, isPlan: true, signal }, plan);
+    if (!listing.exists && listing.localTags.length === 0)
+      plan.problem ??= `${remote} has no repository ${from.remote}`;
+    await planRepository(deps, { from, rule: followed.rule, listing, isDryRun: true, signal }, plan);
   };
   await attempt(`${remote} could not be asked`, async () => {
     const all = await repositoriesOf(deps, followed, await listedNames(deps, followed, signal));
-    await forEachConcurrently(all, AT_ONCE, async (from) => await attempt(from.repo, async () => await planOne(from)));
+    await forEachConcurrently(
+      all,
+      CONCURRENCY,
+      async (from) => await attempt(from.repo, async () => await planOne(from)),
+    );
   });
   return plan;
 }
 
 async function planRepository(deps: Deps, scope: PruneScope, plan: FollowPlanJson): Promise<void> {
   const { from, rule, listing, signal } = scope;
-  const own = await followedTags(deps, scope);
+  const followedNames = await followedTags(deps, scope);
   plan.repositories += 1;
-  plan.tags += own.length;
-  await forEachConcurrently(own, AT_ONCE, async (tag) => {
+  plan.tags += followedNames.length;
+  await forEachConcurrently(followedNames, CONCURRENCY, async (tag) => {
     const listed = listing.tags.get(tag);
-    const shown = await deps.metadata.reader.tag(from.repo, tag);
-    if (shown !== undefined) {
-      if (!isFromUpstream(shown.version)) return;
-      if ((listed ?? (await digestAtUpstream(deps, from, { kind: "tag", tag }, signal))) === shown.digest) return;
+    const local = await deps.metadata.reader.tag(from.repo, tag);
+    if (local !== undefined) {
+      if (!isFromUpstream(local.version)) return;
+      if ((listed ?? (await digestAtUpstream(deps, from, { kind: "tag", tag }, signal))) === local.digest) return;
     }
     plan.toCopy += 1;
     if (plan.copies.length < NAMES_MAX) plan.copies.push(`${from.repo}:${tag}`);

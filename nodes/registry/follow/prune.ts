@@ -19,9 +19,9 @@ import { readCacheFacts } from "../../storage/images/cache-facts.ts";
 import { RepositoryGraph, subjectOfTag } from "../../storage/images/repository-graph.ts";
 import type { Store } from "../../storage/rows/view.ts";
 import { type DeleteManifestDeps, type DeleteManifestRequest, deleteManifest } from "../manifests/delete-manifest.ts";
-import { wantOf } from "../upstreams/followed-tags.ts";
+import { desiredStateOf } from "../upstreams/followed-tags.ts";
 import { digestAtUpstream, type FollowedRepository, type Listing, type ListingDeps } from "./listing.ts";
-import { lostTags } from "./lost-tags.ts";
+import { findLostTags } from "./lost-tags.ts";
 import { UnprunedError } from "./problems.ts";
 import { recordedDelete } from "./upstream-versions.ts";
 
@@ -37,7 +37,7 @@ export type PruneScope = {
   readonly rule: FollowRule;
   readonly listing: Listing;
   /** A dry run: no comparison has stored the desired state for this listing. */
-  readonly isPlan?: boolean;
+  readonly isDryRun?: boolean;
   readonly signal: AbortSignal;
 };
 
@@ -59,10 +59,10 @@ type StaleTag = { readonly tag: Tag; readonly digest: Digest };
 /** The local tags of the rule that the upstream no longer lists. */
 export type Absent = { readonly deleted: readonly StaleTag[]; readonly lost: ReadonlySet<Tag> };
 
-/** Call it before copying from the listing. `isFirst`: this node has not compared the repository before. */
-export async function absentTags(deps: StaleDeps, scope: PruneScope, isFirst = true): Promise<Absent> {
+/** Call it before copying from the listing. `isFirstSync`: this node has not compared the repository before. */
+export async function absentTags(deps: StaleDeps, scope: PruneScope, isFirstSync = true): Promise<Absent> {
   const stale = await unlistedTags(deps, scope);
-  const lost = await lostTags(deps, { ...scope, unlisted: stale.map(({ tag }) => tag), isFirst });
+  const lost = await findLostTags(deps, { ...scope, unlisted: stale.map(({ tag }) => tag), isFirstSync });
   return { deleted: stale.filter(({ tag }) => !lost.has(tag)), lost };
 }
 
@@ -135,17 +135,17 @@ export async function prune(deps: PruneDeps, pruning: Pruning): Promise<void> {
 /** Finds the tags to prune. A signature's tag is kept if its image is protected from pruning. */
 async function unlistedTags(deps: StaleDeps, scope: PruneScope): Promise<readonly StaleTag[]> {
   const { from, rule, listing } = scope;
-  const unlisted = listing.held.filter((tag) => !listing.tags.has(tag));
-  const attaching = unlisted.some((tag) => subjectOfTag(tag) !== undefined);
-  const spared = attaching ? protectedManifests(await factsOf(deps, scope), scope) : new Set();
+  const unlisted = listing.localTags.filter((tag) => !listing.tags.has(tag));
+  const hasAttachmentTags = unlisted.some((tag) => subjectOfTag(tag) !== undefined);
+  const exempt = hasAttachmentTags ? protectedManifests(await factsOf(deps, scope), scope) : new Set();
   const stale: StaleTag[] = [];
   for (const tag of unlisted) {
     const subject = subjectOfTag(tag);
-    if (subject === undefined ? followRuleOf(from, tag) !== rule : spared.has(subject)) continue;
+    if (subject === undefined ? followRuleOf(from, tag) !== rule : exempt.has(subject)) continue;
     const { versions } = await deps.metadata.reader.register({ kind: "tag", repo: from.repo, tag });
-    const shown = await deps.metadata.reader.tag(from.repo, tag);
+    const localTag = await deps.metadata.reader.tag(from.repo, tag);
     const wasPushed = versions.some((one) => one.value.kind === "tag" && !isFromUpstream(one));
-    if (shown !== undefined && !wasPushed) stale.push({ tag, digest: shown.digest });
+    if (localTag !== undefined && !wasPushed) stale.push({ tag, digest: localTag.digest });
   }
   return stale;
 }
@@ -165,11 +165,11 @@ async function staleManifests(
   if (unconfirmed.length === 0) return [];
 
   const facts = await factsOf(deps, pruning);
-  const spared = protectedManifests(facts, pruning);
+  const exempt = protectedManifests(facts, pruning);
   const gone = new Set<Digest>();
-  const unspared = new Set(unconfirmed).difference(spared);
-  const asked = needsAnnouncement ? unspared.intersection(withDescendants(facts, announced)) : unspared;
-  await forEachConcurrently(asked, REQUESTS_AT_ONCE, async (digest) => {
+  const prunable = new Set(unconfirmed).difference(exempt);
+  const candidates = needsAnnouncement ? prunable.intersection(withDescendants(facts, announced)) : prunable;
+  await forEachConcurrently(candidates, REQUESTS_AT_ONCE, async (digest) => {
     if (await isDeleted(deps, pruning, digest)) gone.add(digest);
   });
   const { manifests } = facts;
@@ -179,7 +179,7 @@ async function staleManifests(
   const deleted = [...gone.difference(kept).difference(withDescendants(facts, gone.intersection(kept)))];
   // Local scan reports do not come from the upstream, and are deleted with their image.
   const attached = deleted.flatMap((digest) => manifests.get(digest)?.attachments ?? []);
-  const reports = attached.filter((digest) => manifests.get(digest)?.fetchedMs === 0 && !spared.has(digest));
+  const reports = attached.filter((digest) => manifests.get(digest)?.fetchedMs === 0 && !exempt.has(digest));
   return [...deleted, ...reports];
 }
 
@@ -190,7 +190,7 @@ async function isDeleted(
 ): Promise<boolean> {
   if (listing.versions !== undefined) {
     // A manifest that is still wanted is kept until a comparison has stored its delete.
-    if ((await wantOf(deps.metadata.reader, from.repo, digest))?.digest !== undefined) return false;
+    if ((await desiredStateOf(deps.metadata.reader, from.repo, digest))?.digest !== undefined) return false;
     return (await recordedDelete(deps, from, digest, signal)) !== undefined;
   }
   try {
@@ -211,11 +211,11 @@ async function factsOf({ store, policy }: StaleDeps, { from, signal }: PruneScop
 
 /** Returns the manifests that are pushed locally, immutable or tagged outside pruning rules, and their descendants. */
 function protectedManifests({ manifests }: CacheFacts, { from }: PruneScope): ReadonlySet<Digest> {
-  const spared = new Set<Digest>();
+  const exempt = new Set<Digest>();
   for (const [digest, { isPinned, tags }] of manifests) {
-    if (isPinned || tags.some(({ tag }) => followRuleOf(from, tag)?.prunes !== true)) spared.add(digest);
+    if (isPinned || tags.some(({ tag }) => followRuleOf(from, tag)?.prunes !== true)) exempt.add(digest);
   }
-  return withDescendants({ manifests }, spared);
+  return withDescendants({ manifests }, exempt);
 }
 
 function withDescendants({ manifests }: CacheFacts, roots: ReadonlySet<Digest>): ReadonlySet<Digest> {

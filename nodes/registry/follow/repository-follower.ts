@@ -61,19 +61,19 @@ export class RepositoryFollower {
   readonly #prunes = new Mutex();
   /** The images whose copy job is queued or running. */
   readonly #queued = new Set<WantedImage>();
-  readonly #confirmed = new Set<Digest>();
-  readonly #announced = new Set<Digest>();
+  readonly #existingUpstream = new Set<Digest>();
+  readonly #deletedUpstream = new Set<Digest>();
   #idle = Promise.withResolvers<undefined>();
   #toPrune: (PruneScope & { readonly absent: Absent }) | undefined;
   #listing: Listing | undefined;
   #listProblem: Problem | undefined;
   #pruneProblem: Problem | undefined;
   #tagProblems: ReadonlyMap<string, Problem> = new Map();
-  #checksLeft = 0;
+  #rechecksLeft = 0;
   /** Whether a gate has just blocked one of the `newest` tags, so that an older one must take its place. */
   #needsSubstitute = false;
   #isInvalidated = false;
-  #isComparing = false;
+  #isReconciling = false;
   /** The time since which a comparison, or the prune after its jobs, has been outstanding. */
   #unfinishedSinceMs: number | undefined;
 
@@ -84,7 +84,7 @@ export class RepositoryFollower {
   }
 
   /** Whether its last comparison has succeeded. */
-  get isCompared(): boolean {
+  get isReconciled(): boolean {
     return this.images !== undefined && this.#listProblem === undefined;
   }
 
@@ -93,7 +93,7 @@ export class RepositoryFollower {
   }
 
   get expectsChange(): boolean {
-    return this.#checksLeft > 0;
+    return this.#rechecksLeft > 0;
   }
 
   get unfinishedSinceMs(): number | undefined {
@@ -108,14 +108,14 @@ export class RepositoryFollower {
 
   /** `removed` is a manifest that the upstream has deleted. */
   noteChange(removed?: Digest): void {
-    if (removed !== undefined) this.#confirmed.delete(removed);
-    if (removed !== undefined && this.#announced.size < ANNOUNCED_MAX) this.#announced.add(removed);
-    this.#checksLeft = 2;
+    if (removed !== undefined) this.#existingUpstream.delete(removed);
+    if (removed !== undefined && this.#deletedUpstream.size < ANNOUNCED_MAX) this.#deletedUpstream.add(removed);
+    this.#rechecksLeft = 2;
     this.compareIn(DEBOUNCE_MS);
   }
 
   noteGap(): void {
-    this.#confirmed.clear();
+    this.#existingUpstream.clear();
   }
 
   /** Handles a local delete of the manifest, or of one of its tags. */
@@ -140,19 +140,19 @@ export class RepositoryFollower {
   async compare(occasion: Assignment["occasion"]): Promise<void> {
     await this.#comparisons.run(async () => {
       let depth = occasion === "change" && this.#isInvalidated ? "round" : occasion;
-      if (depth === "change" && this.#needsSubstitute && this.#checksLeft === 0) depth = "substitute";
+      if (depth === "change" && this.#needsSubstitute && this.#rechecksLeft === 0) depth = "substitute";
       this.#needsSubstitute = false;
       this.dueMs = Number.POSITIVE_INFINITY;
-      this.#checksLeft = Math.max(0, this.#checksLeft - 1);
+      this.#rechecksLeft = Math.max(0, this.#rechecksLeft - 1);
       this.#isInvalidated = false;
-      this.#isComparing = true;
+      this.#isReconciling = true;
       this.#listProblem = await this.#attempt(
         async () => await this.#compare(depth, occasion !== "change"),
         this.#listProblem,
       );
-      this.#isComparing = false;
+      this.#isReconciling = false;
       this.#isInvalidated ||= this.#listProblem !== undefined;
-      if (this.#checksLeft > 0) this.compareIn(RECHECK_MS);
+      if (this.#rechecksLeft > 0) this.compareIn(RECHECK_MS);
       else this.#retry(this.problems());
     });
     this.#beginPrune();
@@ -177,7 +177,7 @@ export class RepositoryFollower {
     const { deps, rule, signal, problems, isListening } = this.#context;
     const { from } = this;
     this.#toPrune = undefined;
-    if (occasion === "forced" || !isListening()) this.#confirmed.clear();
+    if (occasion === "forced" || !isListening()) this.#existingUpstream.clear();
     const scope = { from, rule, signal, listing: await listTags(deps, from, signal) };
     this.#listing = scope.listing;
     const comparison = new Comparison(deps, scope);
@@ -194,12 +194,12 @@ export class RepositoryFollower {
       );
     });
     this.#tagProblems = tagProblems;
-    const { exists, held, versions } = scope.listing;
-    if (versions !== undefined) this.#announced.clear();
+    const { exists, localTags, versions } = scope.listing;
+    if (versions !== undefined) this.#deletedUpstream.clear();
     // Do not prune by a lagging node's listing: without versions, the signatures that it is missing look deleted.
     const isBehind = versions === undefined && tagProblems.values().some(({ kind }) => kind === "outdated");
     if (absent !== undefined && !isBehind) this.#toPrune = { ...scope, absent };
-    if (!exists && held.length === 0 && namesIn(rule.match.pattern) !== undefined) {
+    if (!exists && localTags.length === 0 && namesIn(rule.match.pattern) !== undefined) {
       throw new UpstreamError("missing", `it has no repository ${from.remote}`);
     }
   }
@@ -210,7 +210,7 @@ export class RepositoryFollower {
   ): Promise<void> {
     const { timers, clock } = this.#context.deps;
     const [newest] = wanted.keys();
-    const demandFor = (digest: Digest): Assignment => ({
+    const assignmentFor = (digest: Digest): Assignment => ({
       ...common,
       tags: wanted.get(digest) ?? [],
       isUrgent: digest === newest || wanted.get(digest)?.some((tag) => common.comparison.isPulled(tag)) === true,
@@ -218,8 +218,8 @@ export class RepositoryFollower {
     for (const image of this.#queued) if (!wanted.has(image.digest)) this.#cancel(image);
     const images = new Map<Digest, WantedImage>();
     await visitAll(timers, wanted.keys(), (digest) => {
-      const image = this.images?.get(digest) ?? new WantedImage(this.#context, digest, demandFor(digest));
-      image.assign(demandFor(digest));
+      const image = this.images?.get(digest) ?? new WantedImage(this.#context, digest, assignmentFor(digest));
+      image.assign(assignmentFor(digest));
       images.set(digest, image);
     });
     this.images = images;
@@ -260,7 +260,7 @@ export class RepositoryFollower {
   #beginPrune(): void {
     const { deps, signal, onChanged } = this.#context;
     onChanged();
-    if (signal.aborted || this.#awaitsTags()) return;
+    if (signal.aborted || this.#mustDelayPrune()) return;
     deps.workers.begin(async () => {
       await this.#prunes.run(async () => await this.#pruneIfDue());
       onChanged();
@@ -271,7 +271,7 @@ export class RepositoryFollower {
    * Whether pruning must wait. A failed job may need the space that pruning frees, so it is awaited only if its image
    * is the newest release and the upstream has failed to send it.
    */
-  #awaitsTags(): boolean {
+  #mustDelayPrune(): boolean {
     const [newest] = this.images?.values() ?? [];
     const isUnavailable = ["unreachable", "limited", "missing"].includes(newest?.problem?.kind ?? "");
     if (isUnavailable && newest?.hasArrived === false && newest.tags.length > 0) return true;
@@ -280,7 +280,7 @@ export class RepositoryFollower {
 
   async #pruneIfDue(): Promise<void> {
     const { deps, counts, mayPrune } = this.#context;
-    if (this.#awaitsTags()) return;
+    if (this.#mustDelayPrune()) return;
     const scope = this.#toPrune;
     // A retry that succeeds may free the image that its tag served until then.
     if (this.#queued.values().every(({ tags }) => tags.length === 0)) this.#toPrune = undefined;
@@ -293,15 +293,15 @@ export class RepositoryFollower {
       const pruning = {
         ...scope,
         followed,
-        confirmed: this.#confirmed,
-        announced: this.#announced,
+        confirmed: this.#existingUpstream,
+        announced: this.#deletedUpstream,
         onPruned,
         latestListing: () => this.#listing ?? scope.listing,
       };
       this.#pruneProblem = await this.#attempt(async () => await prune(deps, pruning), this.#pruneProblem);
       if (this.#pruneProblem !== undefined) this.#retry([this.#pruneProblem]);
     }
-    const isOutstanding = this.#isInvalidated || this.#needsSubstitute || this.#awaitsTags() || this.#isComparing;
+    const isOutstanding = this.#isInvalidated || this.#needsSubstitute || this.#mustDelayPrune() || this.#isReconciling;
     if (!isOutstanding) this.#unfinishedSinceMs = undefined;
   }
 

@@ -4,7 +4,7 @@ import { hasSeen, type ListedVersion } from "../../../shared/crdt/listed-version
 import type { Want } from "../../../shared/crdt/wanted-images.ts";
 import { type Digest, isDigest } from "../../../shared/oci/digest.ts";
 import type { Tag } from "../../../shared/oci/reference.ts";
-import { wantOf } from "../upstreams/followed-tags.ts";
+import { desiredStateOf } from "../upstreams/followed-tags.ts";
 import { type FollowedRepository, historyAtUpstream, type ListingDeps, withUpstreamTimeout } from "./listing.ts";
 
 type ListedChange = {
@@ -35,13 +35,16 @@ async function isOutdatedByHistory(
   signal: AbortSignal,
 ): Promise<boolean> {
   if (isDigest(name) || !deps.upstreamAccess.isMeridian(from.rule)) return false;
-  const shown = await deps.metadata.reader.tag(from.repo, name);
-  if (shown === undefined || shown.digest === listed.digest) return false;
+  const local = await deps.metadata.reader.tag(from.repo, name);
+  if (local === undefined || local.digest === listed.digest) return false;
   const moves = await historyAtUpstream(deps, from, name, signal);
-  const [held, offered] = [moves.find(({ to }) => to === shown.digest), moves.find(({ to }) => to === listed.digest)];
+  const [localMove, listedMove] = [
+    moves.find(({ to }) => to === local.digest),
+    moves.find(({ to }) => to === listed.digest),
+  ];
   // Behind a load balancer, the history may come from a more current node than the digest. A node that is missing the
   // local image can still have accepted a later push. Only that case compares two clocks.
-  return held?.isCurrent ?? (offered !== undefined && offered.atMs < wallMsOf(shown.version.hlc));
+  return localMove?.isCurrent ?? (listedMove !== undefined && listedMove.atMs < wallMsOf(local.version.hlc));
 }
 
 /** Returns the version of the upstream's delete of an unlisted name, if it supersedes the locally known version. */
@@ -51,7 +54,7 @@ export async function recordedDelete(
   name: Tag | Digest,
   signal: AbortSignal,
 ): Promise<ListedVersion | undefined> {
-  const { digest, version } = (await wantOf(deps.metadata.reader, from.repo, name)) ?? {};
+  const { digest, version } = (await desiredStateOf(deps.metadata.reader, from.repo, name)) ?? {};
   if (digest === undefined && version !== undefined) return version;
   const deleted = await withUpstreamTimeout(
     deps,

@@ -188,13 +188,13 @@ export class WantedImage implements Job {
       }
       return manifests ?? [];
     };
-    const own = await inspect({ digest: this.digest, platforms: rule.platforms }, tags);
+    const imageManifests = await inspect({ digest: this.digest, platforms: rule.platforms }, tags);
     await walkAttachments(
       comparison,
-      own,
+      imageManifests,
       async ({ digest, tag }) => await inspect({ digest, platforms: undefined }, tag === undefined ? [] : [tag]),
     );
-    if (complete.size !== this.#completeManifests.size) await this.#noteAbsences(comparison, own);
+    if (complete.size !== this.#completeManifests.size) await this.#cacheAbsences(comparison, imageManifests);
     this.#completeManifests = complete;
     return missing.length === 0;
   }
@@ -217,11 +217,14 @@ export class WantedImage implements Job {
     const wasHeld = (await deps.metadata.reader.manifest(copy.from.repo, digest)) !== undefined;
     const wasComplete = this.hasArrived;
     if (this.tags.length === 0 && !wasComplete) await this.#expectSpaceForUntagged();
-    const own = await this.#copyAndCheck(copy, { digest, platforms: this.#assignment.comparison.scope.rule.platforms });
+    const imageManifests = await this.#copyAndCheck(copy, {
+      digest,
+      platforms: this.#assignment.comparison.scope.rule.platforms,
+    });
 
     // CI pipelines sign after they push, so attachments come from the latest listing.
     const { comparison, tags } = this.#assignment;
-    await walkAttachments(comparison, own, async (attachment) => {
+    await walkAttachments(comparison, imageManifests, async (attachment) => {
       try {
         return await this.#copyAttachment(copy, attachment);
       } catch (cause) {
@@ -230,7 +233,7 @@ export class WantedImage implements Job {
         return [];
       }
     });
-    await this.#noteAbsences(comparison, own);
+    await this.#cacheAbsences(comparison, imageManifests);
     if (wasComplete) await this.#expectNotBlocked(copy);
     for (const tag of new Set(await writableTags()).intersection(new Set(tags))) {
       if (await copier.moveTag(copy, tag, digest, wasHeld)) counts.copied += 1;
@@ -264,7 +267,7 @@ export class WantedImage implements Job {
     return !permanent.includes(kindOf(cause));
   }
 
-  async #noteAbsences(comparison: Comparison, manifests: readonly Digest[]): Promise<void> {
+  async #cacheAbsences(comparison: Comparison, manifests: readonly Digest[]): Promise<void> {
     for (const subject of manifests) {
       const attachments = await comparison.attachmentsOf(subject);
       const tags = new Set(attachments.flatMap(({ tag }) => tag ?? []));
@@ -275,8 +278,8 @@ export class WantedImage implements Job {
 
   async #expectWritable({ from: { repo } }: Copy, tag: Tag): Promise<void> {
     const { metadata, policy } = this.#context.deps;
-    const shown = await metadata.reader.tag(repo, tag);
-    if (shown !== undefined && !isFromUpstream(shown.version) && shown.digest !== this.digest) {
+    const localTag = await metadata.reader.tag(repo, tag);
+    if (localTag !== undefined && !isFromUpstream(localTag.version) && localTag.digest !== this.digest) {
       const message = `an image that was pushed here has the tag ${tag}, and hides the upstream's; delete it here`;
       throw new RegistryError("DENIED", undefined, { message });
     }

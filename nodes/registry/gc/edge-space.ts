@@ -36,14 +36,14 @@ type EdgeSpaceDeps = UnwantedImagesDeps &
 
 export class EdgeSpace {
   readonly #deps: EdgeSpaceDeps;
-  readonly #demanded = new Notifier();
+  readonly #spaceRequested = new Notifier();
   /** The free space that the blocked downloads need. */
   #demand: { readonly freeBytes: number; readonly atMs: number } | undefined;
   #stepEnded = new AbortController();
-  #failedPassMs = Number.NEGATIVE_INFINITY;
+  #failedPassAtMs = Number.NEGATIVE_INFINITY;
   #hasChanged = false;
   #purges = 0;
-  #wasShort = false;
+  #wasLowOnSpace = false;
 
   constructor(deps: EdgeSpaceDeps) {
     this.#deps = deps;
@@ -65,7 +65,7 @@ export class EdgeSpace {
           this.#stepEnded = new AbortController();
         }
       },
-      waitForWork: async (signal) => await this.#demanded.nextWithin(deps.timers, DISK_WATCH_MS, signal),
+      waitForWork: async (signal) => await this.#spaceRequested.nextWithin(deps.timers, DISK_WATCH_MS, signal),
     });
   }
 
@@ -79,7 +79,7 @@ export class EdgeSpace {
     if (freeBytes >= this.#neededBytes()) this.#demand = { freeBytes, atMs: clock.monotonicMs() };
     if (!this.#isPassDue()) return false;
 
-    this.#demanded.notify();
+    this.#spaceRequested.notify();
     await pause(timers, DOWNLOAD_WAIT_MS, AbortSignal.any([this.#stepEnded.signal, workers.signal]));
     return this.#purges > purges;
   }
@@ -87,11 +87,11 @@ export class EdgeSpace {
   async #step(signal: AbortSignal): Promise<void> {
     const { watchDisk, follow, clock } = this.#deps;
     if (this.#demand === undefined && watchDisk.shortage === undefined) {
-      if (this.#wasShort) follow.retryNow();
-      this.#wasShort = false;
+      if (this.#wasLowOnSpace) follow.retryNow();
+      this.#wasLowOnSpace = false;
       return;
     }
-    this.#wasShort = true;
+    this.#wasLowOnSpace = true;
     if ((await this.#shortfallBytes()) > 0 && this.#isPassDue()) {
       this.#hasChanged = false;
       let isEnough = false;
@@ -99,7 +99,7 @@ export class EdgeSpace {
         await this.#free(signal);
         isEnough = (await this.#shortfallBytes()) <= 0;
       } finally {
-        this.#failedPassMs = isEnough ? Number.NEGATIVE_INFINITY : clock.monotonicMs();
+        this.#failedPassAtMs = isEnough ? Number.NEGATIVE_INFINITY : clock.monotonicMs();
       }
     }
     if ((await this.#shortfallBytes()) <= 0) this.#demand = undefined;
@@ -107,7 +107,7 @@ export class EdgeSpace {
 
   #isPassDue(): boolean {
     const pauseMs = this.#hasChanged ? RESCAN_MS.changed : RESCAN_MS.unchanged;
-    return this.#deps.clock.monotonicMs() >= this.#failedPassMs + pauseMs && this.#deps.gc.state().state !== "off";
+    return this.#deps.clock.monotonicMs() >= this.#failedPassAtMs + pauseMs && this.#deps.gc.state().state !== "off";
   }
 
   #neededBytes(): number {

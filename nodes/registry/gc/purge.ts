@@ -172,12 +172,12 @@ class PurgeRun {
   async #remove(what: "blobs" | "manifests", digests: readonly Digest[]): Promise<boolean> {
     await this.#runOnAllMembers({ kind: `remove-${what}`, digests });
     // Check in a separate step: until the last node has removed its copy, another can fetch it again.
-    const left = (await this.#runOnAllMembers({ kind: `check-${what}`, digests })).flatMap(
+    const remaining = (await this.#runOnAllMembers({ kind: `check-${what}`, digests })).flatMap(
       ({ node, items: [first] }) =>
         first === undefined ? [] : [`${node} still stores ${first.digest}, which was used during the purge`],
     );
-    if (left.length > 0) this.#countRetry(left);
-    return left.length === 0;
+    if (remaining.length > 0) this.#countRetry(remaining);
+    return remaining.length === 0;
   }
 
   async #audit(detail: string): Promise<void> {

@@ -22,11 +22,11 @@ export class ListConflicts {
   /** Lists the deletes that a concurrent tag write has overridden. */
   async listOverridden(page: Page, caller?: Caller): Promise<ListPage<OverriddenDelete>> {
     return await pageOf(page, async ({ after, limit }) => {
-      const shown: OverriddenDelete[] = [];
+      const visible: OverriddenDelete[] = [];
       for await (const entry of readOverriddenDeletes(this.#reader, { after })) {
-        if ((caller?.mayList(entry.repo) ?? true) && shown.push(entry) === limit) break;
+        if ((caller?.mayList(entry.repo) ?? true) && visible.push(entry) === limit) break;
       }
-      return shown;
+      return visible;
     });
   }
 }

@@ -39,7 +39,7 @@ type ListDigestsDeps = {
 /** Lists a repository's digests for following registries. Hundreds poll it, so it uses caches and calls no peer. */
 export class ListDigests {
   readonly #deps: ListDigestsDeps;
-  readonly #checking = new Set<RepositoryName>();
+  readonly #revalidating = new Set<RepositoryName>();
 
   constructor(deps: ListDigestsDeps) {
     this.#deps = deps;
@@ -57,15 +57,15 @@ export class ListDigests {
     const { lists, datedTags, manifestVersions, timers } = this.#deps;
     const all = await manifestVersions.of(repo);
     const [tags, referrers] = [await datedTags.of(repo), await lists.allReferrers(repo)];
-    const reached = new Set<string>();
-    await visitAll(timers, tags, ({ digest }) => reached.add(digest));
-    await visitAll(timers, referrers, ({ digest }) => reached.add(digest));
+    const referenced = new Set<string>();
+    await visitAll(timers, tags, ({ digest }) => referenced.add(digest));
+    await visitAll(timers, referrers, ({ digest }) => referenced.add(digest));
     await visitAll(timers, all, ({ entries = [] }) => {
-      for (const entry of entries) reached.add(entry);
+      for (const entry of entries) referenced.add(entry);
     });
     const manifests: ListedManifest[] = [];
     await visitAll(timers, all, ({ digest, version }) =>
-      manifests.push(reached.has(digest) ? { digest, version } : { digest, version, untagged: true }),
+      manifests.push(referenced.has(digest) ? { digest, version } : { digest, version, untagged: true }),
     );
     return { tags, referrers, manifests };
   }
@@ -87,9 +87,9 @@ export class ListDigests {
     const { datedTags, policy, upstreamCache, workers, timers } = this.#deps;
     const from = upstreamOf(policy.current().upstreams, repo);
     expectFollowed(from);
-    if (from === undefined || this.#checking.has(repo)) return;
+    if (from === undefined || this.#revalidating.has(repo)) return;
     const ended = new Notifier();
-    this.#checking.add(repo);
+    this.#revalidating.add(repo);
     workers.begin(async () => {
       try {
         for (const { tag } of await datedTags.of(repo)) {
@@ -100,7 +100,7 @@ export class ListDigests {
         // The tags stay as they are, and `upstream status` has the upstream's errors.
         if (cause instanceof InvariantError) throw cause;
       } finally {
-        this.#checking.delete(repo);
+        this.#revalidating.delete(repo);
         ended.notify();
       }
     });

@@ -28,12 +28,12 @@ export async function filteredPageOf<Entry>(
   { isShown, cursorOf }: Filter<Entry>,
 ): Promise<ListPage<Entry>> {
   return await pageOf(page, async (wanted) => {
-    const shown: Entry[] = [];
+    const visible: Entry[] = [];
     for (let next = wanted; ; ) {
       const batch = await read(next);
-      for (const entry of batch) if (isShown(entry)) shown.push(entry);
+      for (const entry of batch) if (isShown(entry)) visible.push(entry);
       const last = batch[next.limit - 1];
-      if (last === undefined || shown.length >= wanted.limit) return shown;
+      if (last === undefined || visible.length >= wanted.limit) return visible;
       next = { after: cursorOf(last), limit: FILTER_BATCH };
     }
   });

@@ -63,15 +63,15 @@ export async function listReferrers(deps: ListReferrersDeps, request: ListReferr
   expectFollowed(from);
   if (from === undefined) return await pageOfReferrers(lists.referrers(repo, subject, after), request);
 
-  const own = (await Array.fromAsync(lists.referrers(repo, subject))).flat();
-  const isOwnEnough = (await hasWantedType(deps, own, request)) || (await isFollowedImage(deps, from, subject));
+  const local = (await Array.fromAsync(lists.referrers(repo, subject))).flat();
+  const isLocalEnough = (await hasWantedType(deps, local, request)) || (await isFollowedImage(deps, from, subject));
   const call = upstreamCache.lists.referrers(from, subject);
   const early = await call.timely;
   const isOutage = early.failure?.cause instanceof UpstreamError;
-  const mayBeStale = isOwnEnough || (isOutage && (await wasAbsent(reader, repo, locationOfReferrers(subject))));
-  const { value: theirs = [], failure } = mayBeStale ? early : await call.ended;
+  const mayBeStale = isLocalEnough || (isOutage && (await wasAbsent(reader, repo, locationOfReferrers(subject))));
+  const { value: remote = [], failure } = mayBeStale ? early : await call.ended;
   if (failure !== undefined && !mayBeStale) throw failure;
-  const all = inDigestOrder([...theirs, ...own]).filter(({ digest }) => digest > (after ?? ""));
+  const all = inDigestOrder([...remote, ...local]).filter(({ digest }) => digest > (after ?? ""));
   const page = await pageOfReferrers([all], request);
   return failure === undefined ? page : { ...page, warning: staleWarning(failure.message) };
 }
@@ -90,12 +90,12 @@ async function isFollowedImage(deps: ListReferrersDeps, from: UpstreamRepository
 /** Whether cached referrers suffice in an outage. Verifiers ignore warnings, so the wanted type must be cached. */
 async function hasWantedType(
   deps: ListReferrersDeps,
-  own: readonly Referrer[],
+  local: readonly Referrer[],
   { repo, subject, artifactTypes }: ListReferrersRequest,
 ): Promise<boolean> {
   const isWanted = (type: string): boolean =>
     artifactTypes.length === 0 ? isSignatureArtifact(type) : artifactTypes.includes(type);
-  if (own.some(({ artifactType }) => isWanted(artifactType))) return true;
+  if (local.some(({ artifactType }) => isWanted(artifactType))) return true;
   // Docker lists the referrers of an image's attestation during a pull, and aborts the pull if that fails.
   return (await new ScanReader(deps.reader, repo).readLabelled(subject))?.kind === "attachment";
 }

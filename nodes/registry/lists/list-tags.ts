@@ -31,16 +31,16 @@ export async function listTags(
   // An edge lists only its local tags, so that an unresponsive hub does not delay clients.
   const from = exists && upstream !== undefined && isHub(upstream.rule) ? undefined : upstream;
   const call = from && upstreamCache.lists.tags(from);
-  const { value: theirs, failure } = (await (exists ? call?.timely : call?.ended)) ?? {};
-  if (!exists && theirs === undefined) throw failure ?? new RegistryError("NAME_UNKNOWN", { name: repo });
+  const { value: remote, failure } = (await (exists ? call?.timely : call?.ended)) ?? {};
+  if (!exists && remote === undefined) throw failure ?? new RegistryError("NAME_UNKNOWN", { name: repo });
 
   const listed = await pageOf(page, async (more) => {
-    const own = await lists.tags(repo, more);
-    if (theirs === undefined) return own;
-    const next = theirs.filter((tag) => tag > (more.after ?? "")).slice(0, more.limit);
-    return [...new Set([...own, ...next])].toSorted();
+    const local = await lists.tags(repo, more);
+    if (remote === undefined) return local;
+    const next = remote.filter((tag) => tag > (more.after ?? "")).slice(0, more.limit);
+    return [...new Set([...local, ...next])].toSorted();
   });
-  if (from === undefined || theirs !== undefined) return listed;
+  if (from === undefined || remote !== undefined) return listed;
   const why = failure?.message ?? `the upstream ${upstreamName(from.rule)} no longer has this repository`;
   return { ...listed, warning: staleWarning(why) };
 }

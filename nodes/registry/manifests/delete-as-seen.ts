@@ -15,8 +15,12 @@ type DeleteAsSeenDeps = SyncBarrierDeps & {
 };
 
 /** What the user saw: one tag that pointed to the digest, or the image with all its tags. */
-type Seen = { readonly tag: Tag } | { readonly tags: ReadonlySet<Tag> };
-type DeleteAsSeenRequest = Seen & { readonly repo: RepositoryName; readonly digest: Digest; readonly actor: string };
+type ExpectedTags = { readonly tag: Tag } | { readonly tags: ReadonlySet<Tag> };
+type DeleteAsSeenRequest = ExpectedTags & {
+  readonly repo: RepositoryName;
+  readonly digest: Digest;
+  readonly actor: string;
+};
 type DeleteSeveralRequest = Pick<DeleteAsSeenRequest, "repo" | "actor"> & {
   /** An entry without `tag` is an untagged image. */
   readonly images: readonly { readonly tag: Tag | undefined; readonly digest: Digest }[];
@@ -65,12 +69,12 @@ export class DeleteAsSeen {
     }
   }
 
-  async #delete({ repo, digest, actor, ...seen }: DeleteAsSeenRequest): Promise<void> {
+  async #delete({ repo, digest, actor, ...expected }: DeleteAsSeenRequest): Promise<void> {
     const precondition = { oneOf: [digest], noneOf: undefined };
     await this.#deps.deleteManifest(
-      "tag" in seen
-        ? { repo, actor, reference: { kind: "tag", tag: seen.tag }, precondition }
-        : { repo, actor, reference: { kind: "digest", digest }, expectedTags: seen.tags },
+      "tag" in expected
+        ? { repo, actor, reference: { kind: "tag", tag: expected.tag }, precondition }
+        : { repo, actor, reference: { kind: "digest", digest }, expectedTags: expected.tags },
     );
   }
 }

@@ -27,7 +27,7 @@ type DeleteRepositoryDeps = MemberSources &
   };
 type DeleteRepositoryRequest = { readonly repo: RepositoryName; readonly actor: string; readonly isDryRun?: boolean };
 type Counts = { manifests: number; tags: number; kept: number };
-type Found = ReadonlyMap<Digest, { readonly dot: Dot; readonly tags: number; readonly subjects: readonly Digest[] }>;
+type Snapshot = ReadonlyMap<Digest, { readonly dot: Dot; readonly tags: number; readonly subjects: readonly Digest[] }>;
 
 const MANIFESTS_PER_TRANSACTION = 16;
 
@@ -55,11 +55,11 @@ export async function deleteRepository(
   const ordered = inDeleteOrder(found);
   for (let at = 0; at < ordered.length; at += MANIFESTS_PER_TRANSACTION) {
     signal.throwIfAborted();
-    const some = ordered.slice(at, at + MANIFESTS_PER_TRANSACTION);
+    const batch = ordered.slice(at, at + MANIFESTS_PER_TRANSACTION);
     const { result } = await metadata.transact(
       actor,
-      async (transaction) => await removeManifests(deps, transaction, { repo, found }, some),
-      some.map((digest) => ({ kind: "manifest", repo, digest })),
+      async (transaction) => await removeManifests(deps, transaction, { repo, found }, batch),
+      batch.map((digest) => ({ kind: "manifest", repo, digest })),
     );
     for (const key of ["manifests", "tags", "kept"] as const) total[key] += result[key];
   }
@@ -69,7 +69,7 @@ export async function deleteRepository(
   return total;
 }
 
-async function findManifests(deps: DeleteRepositoryDeps, repo: RepositoryName, signal: AbortSignal): Promise<Found> {
+async function findManifests(deps: DeleteRepositoryDeps, repo: RepositoryName, signal: AbortSignal): Promise<Snapshot> {
   const { reader } = deps.metadata;
   expectKnown(deps.policy.current());
   const graph = new RepositoryGraph(reader.view, repo);
@@ -87,7 +87,7 @@ async function findManifests(deps: DeleteRepositoryDeps, repo: RepositoryName, s
 async function removeManifests(
   deps: DeleteRepositoryDeps,
   transaction: Transaction,
-  { repo, found }: { readonly repo: RepositoryName; readonly found: Found },
+  { repo, found }: { readonly repo: RepositoryName; readonly found: Snapshot },
   digests: readonly Digest[],
 ): Promise<Counts> {
   const counts = { manifests: 0, tags: 0, kept: 0 };
@@ -116,11 +116,11 @@ async function countDeletableTags(
 }
 
 /** Deletes tagged images before their children, and attachments last, or undelete would treat them as revoked. */
-function inDeleteOrder(found: Found): readonly Digest[] {
+function inDeleteOrder(found: Snapshot): readonly Digest[] {
   const ranked = Array.from(found, ([digest, { tags }]) => {
-    const above = new Set([digest]);
-    for (const next of above) for (const subject of found.get(next)?.subjects ?? []) above.add(subject);
-    return { digest, rank: 2 * above.size + (tags > 0 ? 0 : 1) };
+    const ancestors = new Set([digest]);
+    for (const next of ancestors) for (const subject of found.get(next)?.subjects ?? []) ancestors.add(subject);
+    return { digest, rank: 2 * ancestors.size + (tags > 0 ? 0 : 1) };
   });
   return ranked.toSorted((left, right) => left.rank - right.rank).map(({ digest }) => digest);
 }
@@ -130,17 +130,17 @@ async function isInNewImage(
   reader: MetadataReader,
   repo: RepositoryName,
   digest: Digest,
-  found: Found,
+  found: Snapshot,
 ): Promise<boolean> {
   const graph = new RepositoryGraph(reader.view, repo);
-  const above = new Set([digest]);
-  for (const next of above) {
+  const ancestors = new Set([digest]);
+  for (const next of ancestors) {
     const link = await reader.manifestLink(repo, next);
     if (link === undefined) continue;
     const known = found.get(next);
     if (known === undefined || !sameDot(known.dot, link.version.dot)) return true;
-    for (const subject of known.subjects) above.add(subject);
-    for await (const parent of graph.parentsOf(next)) above.add(parent);
+    for (const subject of known.subjects) ancestors.add(subject);
+    for await (const parent of graph.parentsOf(next)) ancestors.add(parent);
   }
   return false;
 }

@@ -25,41 +25,41 @@ export type Pushed = { readonly repo: RepositoryName; readonly digest: Digest; r
 export async function expectParts(
   transaction: Transaction,
   pushed: Pushed,
-  elsewhere: RemoteBlobs,
+  atPeers: RemoteBlobs,
   allowSparse: boolean,
 ): Promise<readonly Digest[]> {
   const { repo, digest, manifest } = pushed;
   const absent: Digest[] = [];
   const refusals: SubError[] = [];
-  for await (const part of missingParts(transaction, pushed, elsewhere)) {
+  for await (const part of missingParts(transaction, pushed, atPeers)) {
     // A purged part is not omitted on purpose: the client may have skipped its upload after a HEAD found it.
     const mayBeLeftOut = allowSparse && (await purgeNoticedAt(transaction.view, part.digest)) === undefined;
     const isAllowed = mayBeLeftOut || (await transaction.absentParts(repo, digest)).includes(part.digest);
     // A linked blob is merely unreachable. Recording it as absent would keep it from being replicated.
-    const isOutOfReach = !manifest.children.includes(part) && (await transaction.linksBlob(repo, part.digest));
-    if (isAllowed && !isOutOfReach) absent.push(part.digest);
+    const isUnreachable = !manifest.children.includes(part) && (await transaction.linksBlob(repo, part.digest));
+    if (isAllowed && !isUnreachable) absent.push(part.digest);
     else if (refusals.push(refusalFor(part)) === ERRORS_LISTED_MAX) break;
   }
 
   const [first, ...others] = refusals;
   if (first !== undefined) throw new RegistryError(first.code, first.detail, { others });
-  await expectLocalChildren(transaction, pushed, elsewhere);
+  await expectLocalChildren(transaction, pushed, atPeers);
   return absent;
 }
 
 async function* missingParts(
   transaction: Transaction,
   { repo, digest, manifest }: Pushed,
-  elsewhere: RemoteBlobs,
+  atPeers: RemoteBlobs,
 ): AsyncGenerator<SupportedDescriptor, void> {
   const hasManifest = async (one: Digest): Promise<boolean> =>
     (await transaction.manifestLink(repo, one)) !== undefined;
   // An existing manifest is pushed again to tag it. It was validated before, so its blobs need not be reachable.
-  const reach = { isKnown: await hasManifest(digest), elsewhere };
-  for (const part of manifest.blobs) if (!(await hasBlob(transaction, repo, part.digest, reach))) yield part;
+  const lookup = { isKnown: await hasManifest(digest), atPeers };
+  for (const part of manifest.blobs) if (!(await hasBlob(transaction, repo, part.digest, lookup))) yield part;
   for (const part of manifest.children) if (!(await hasManifest(part.digest))) yield part;
   for (const part of manifest.others) {
-    if (!(await hasManifest(part.digest)) && !(await hasBlob(transaction, repo, part.digest, reach))) yield part;
+    if (!(await hasManifest(part.digest)) && !(await hasBlob(transaction, repo, part.digest, lookup))) yield part;
   }
 }
 
@@ -87,12 +87,12 @@ export async function sparseChildren(
 async function expectLocalChildren(
   transaction: Transaction,
   { repo, manifest }: Pick<Pushed, "repo" | "manifest">,
-  elsewhere: RemoteBlobs,
+  atPeers: RemoteBlobs,
 ): Promise<void> {
   for (const { digest } of manifest.children) {
     if ((await transaction.manifest(repo, digest)) !== undefined) continue;
     // A peer confirms only the child's own bytes. If those are local, the child is an index with a missing child.
-    if (elsewhere.has(digest) && (await transaction.content(digest)) === undefined) continue;
+    if (atPeers.has(digest) && (await transaction.content(digest)) === undefined) continue;
     const link = await transaction.manifestLink(repo, digest);
     if (link !== undefined) throw manifestUnavailable({ digest }, link.version);
   }
@@ -110,10 +110,10 @@ export async function hasBlob(
   transaction: Transaction,
   repo: RepositoryName,
   digest: Digest,
-  { isKnown, elsewhere }: { readonly isKnown: boolean; readonly elsewhere: RemoteBlobs },
+  { isKnown, atPeers }: { readonly isKnown: boolean; readonly atPeers: RemoteBlobs },
 ): Promise<boolean> {
   const linkState = await linkStateOf(transaction, repo, digest);
-  const reported = elsewhere.get(digest);
+  const reported = atPeers.get(digest);
   const pinned = reported?.isPinned(await purgeNoticedAt(transaction.view, digest)) === true ? reported : undefined;
   switch (linkState) {
     case "removed":

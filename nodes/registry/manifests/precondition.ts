@@ -13,7 +13,7 @@ type DigestSet = "any" | readonly string[];
 
 export type Precondition = { readonly oneOf: DigestSet | undefined; readonly noneOf: DigestSet | undefined };
 
-type Named = { readonly repo: RepositoryName; readonly reference: Reference };
+type ImageName = { readonly repo: RepositoryName; readonly reference: Reference };
 
 /**
  * `pushed` is the digest that the reference would name after the write.
@@ -21,12 +21,12 @@ type Named = { readonly repo: RepositoryName; readonly reference: Reference };
  */
 export async function expectPrecondition(
   transaction: Transaction,
-  named: Named,
+  image: ImageName,
   { oneOf, noneOf }: Precondition,
   pushed?: Digest,
 ): Promise<void> {
   if (oneOf === undefined && noneOf === undefined) return;
-  const current = await currentDigest(transaction, named);
+  const current = await currentDigest(transaction, image);
   if ((oneOf === undefined || matches(oneOf, current)) && (noneOf === undefined || !matches(noneOf, current))) return;
   throw new RegistryError(
     "DENIED",
@@ -39,7 +39,10 @@ export async function expectPrecondition(
  * Returns the digest that the next write to the reference replaces. A tag may not show it yet, because its manifest is
  * still being fetched.
  */
-export async function currentDigest(reader: MetadataReader, { repo, reference }: Named): Promise<Digest | undefined> {
+export async function currentDigest(
+  reader: MetadataReader,
+  { repo, reference }: ImageName,
+): Promise<Digest | undefined> {
   if (reference.kind === "tag") return (await reader.lastWrittenTo(repo, reference.tag))?.digest;
   return (await reader.manifestLink(repo, reference.digest)) === undefined ? undefined : reference.digest;
 }

@@ -86,25 +86,26 @@ type PullOptions = Puller & {
 export class PullManifest {
   readonly #deps: PullManifestDeps;
 
-  readonly #pulled: QueryCache<PulledManifest>;
+  readonly #cache: QueryCache<PulledManifest>;
   /** Upstream manifests whose signatures and scans were awaited. Others may pass the gate only for lack of a scan. */
-  readonly #awaited = new WeakSet<PulledManifest>();
+  readonly #gateReady = new WeakSet<PulledManifest>();
 
   constructor(deps: PullManifestDeps) {
     this.#deps = deps;
     const options = { bytesMax: MANIFEST_MEMORY_BYTES_MAX, bytesOf: ({ bytes }: PulledManifest) => bytes.length };
-    this.#pulled = new QueryCache(deps.rows, options);
+    this.#cache = new QueryCache(deps.rows, options);
   }
 
   /** Answers synchronously from memory, if possible. Returns the same object until the manifest's state changes. */
   getCached(repo: RepositoryName, reference: Reference, puller: PullOptions = {}): PulledManifest | undefined {
-    const pulled = this.#pulled.peek(cacheKey(repo, reference));
+    const pulled = this.#cache.peek(cacheKey(repo, reference));
     if (pulled === undefined || !this.#deps.gate.isKnownToPass("manifest", repo, pulled.digest)) return undefined;
     const known = this.#deps.warnings.knownWarning(repo, pulled.digest);
     if (known === undefined) return undefined;
     const from = this.#upstreamFor(repo, puller);
     if (from !== undefined) {
-      if (puller.askUpstream === "now" || !this.#awaited.has(pulled) || !this.#isFresh(from, pulled)) return undefined;
+      if (puller.askUpstream === "now" || !this.#gateReady.has(pulled) || !this.#isFresh(from, pulled))
+        return undefined;
       this.#deps.upstreamAccess.noteManifest(from.rule, "hit");
     }
     this.#recordPull(repo, pulled, puller);
@@ -179,7 +180,7 @@ export class PullManifest {
 
     const isNoted = await upstreamCache.manifests.noteRead(from, found.digest, isHead);
     const signatureError = await upstreamCache.evidence.gather(from, found.digest, result === "miss");
-    if (isNoted) this.#awaited.add(found);
+    if (isNoted) this.#gateReady.add(found);
     try {
       // No gate exemption during an upstream outage, or the first layer would be refused as "unsigned", misleadingly.
       await gate.expectManifest(repo, found.digest, signatureError?.cause instanceof UpstreamError ? {} : puller);
@@ -238,8 +239,8 @@ export class PullManifest {
   }
 
   async #find(repo: RepositoryName, reference: Reference): Promise<PulledManifest | undefined> {
-    const here = await this.#read(repo, reference);
-    if (here !== undefined) return here;
+    const local = await this.#read(repo, reference);
+    if (local !== undefined) return local;
     await this.#deps.probeMiss.manifest(repo, reference);
     const found = await this.#read(repo, reference);
     // A policy that cannot be read may name an upstream that has it.
@@ -248,7 +249,7 @@ export class PullManifest {
   }
 
   async #read(repo: RepositoryName, reference: Reference): Promise<PulledManifest | undefined> {
-    return await this.#pulled.get(cacheKey(repo, reference), async (reader) => await readFrom(reader, repo, reference));
+    return await this.#cache.get(cacheKey(repo, reference), async (reader) => await readFrom(reader, repo, reference));
   }
 
   /** Returns the write of a tag or manifest whose metadata has replicated here, but not its bytes. */

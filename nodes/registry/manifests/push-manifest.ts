@@ -124,25 +124,25 @@ export class PushManifest {
     const manifest = parseManifest(bytes, request.contentType);
     const digest = digestFor(reference, bytes);
 
-    const elsewhere = await this.#locateMissingParts(repo, manifest, signal);
+    const atPeers = await this.#locateMissingParts(repo, manifest, signal);
     const tags = reference.kind === "tag" ? [reference.tag, ...request.tags] : request.tags;
-    await this.askForImmutable(repo, tags);
+    await this.fetchImmutableTags(repo, tags);
     const moves = tags.map((tag) => ({ kind: "tag", tag, to: manifest }) as const);
     const expectSignaturesKept = await this.#deps.signatures.prepare(repo, moves);
-    using _ = await this.#deps.quotas.reserve({ repo, digest, size: bytes.length, manifest }, elsewhere);
+    using _ = await this.#deps.quotas.reserve({ repo, digest, size: bytes.length, manifest }, atPeers);
     await this.#deps.blobs.expectSpaceForManifest(digest, bytes.length);
     const push = async (transaction: Transaction): Promise<readonly Digest[]> => {
       await expectPrecondition(transaction, request, request.precondition, digest);
       await expectSignaturesKept(transaction);
       expectPushable(this.#deps.policy.current(), repo);
-      return await this.write(transaction, { repo, digest, manifest, bytes, tags }, elsewhere, this.#deps.allowSparse);
+      return await this.write(transaction, { repo, digest, manifest, bytes, tags }, atPeers, this.#deps.allowSparse);
     };
     const written = [
       { kind: "manifest", repo, digest } as const,
       ...tags.map((tag) => ({ kind: "tag", repo, tag }) as const),
     ];
     const { token, result: absent } = await this.#deps.metadata.transact(actor, push, written);
-    const wrongSize = await findWrongSize(this.#deps.metadata.reader, repo, manifest, elsewhere);
+    const wrongSize = await findWrongSize(this.#deps.metadata.reader, repo, manifest, atPeers);
     const warnings = wrongSize === undefined ? [] : [wrongSize];
     if (absent.length > 0) {
       warnings.push(`sparse manifest: the repository lacks ${absent.length} of its parts, such as ${absent[0]}`);
@@ -154,19 +154,19 @@ export class PushManifest {
   async write(
     transaction: Transaction,
     { repo, digest, manifest, bytes, tags }: Pushed & Pick<PushManifestRequest, "bytes" | "tags">,
-    elsewhere: RemoteBlobs,
+    atPeers: RemoteBlobs,
     allowSparse: boolean,
   ): Promise<readonly Digest[]> {
     const policy = this.#deps.policy.current();
     for (const tag of tags) await expectTagWritable(transaction, policy, { repo, tag }, digest);
-    const absent = await expectParts(transaction, { repo, digest, manifest }, elsewhere, allowSparse);
+    const absent = await expectParts(transaction, { repo, digest, manifest }, atPeers, allowSparse);
     if (this.#deps.allowSparse && absent.length > 0) {
       expectNoOutdatedMembers(this.#deps.members, "accept a sparse manifest");
     }
-    await linkExternal(transaction, { repo, digest, manifest }, elsewhere);
+    await linkExternal(transaction, { repo, digest, manifest }, atPeers);
 
-    const unawaited = [...absent, ...(await sparseChildren(transaction, repo, manifest))];
-    const value = linkValue({ mediaType: manifest.mediaType, size: bytes.length }, unawaited, ABSENT_PARTS_MAX);
+    const optionalParts = [...absent, ...(await sparseChildren(transaction, repo, manifest))];
+    const value = linkValue({ mediaType: manifest.mediaType, size: bytes.length }, optionalParts, ABSENT_PARTS_MAX);
     // Written even if nothing changes: otherwise a delete that has not arrived here yet would remove it.
     await transaction.set({ kind: "manifest", repo, digest }, value, bytes, true);
     if (securityRulesFor(policy, repo).length > 0) await inheritResult(transaction, { repo, digest });
@@ -184,7 +184,7 @@ export class PushManifest {
   }
 
   /** Looks up locally unknown immutable tags at peers, because another region may just have created them. */
-  async askForImmutable(repo: RepositoryName, tags: readonly Tag[]): Promise<void> {
+  async fetchImmutableTags(repo: RepositoryName, tags: readonly Tag[]): Promise<void> {
     const { metadata, policy, probeMiss } = this.#deps;
     for (const tag of tags) {
       if (firstMatch(policy.current().immutable, repo, tag) === undefined) continue;
@@ -218,17 +218,17 @@ export class PushManifest {
     if (missing.length + external.length === 0) return new Map();
 
     const near = await askPeers.near(repo, [...missing, ...external], signal);
-    const lacking = missing.filter((digest) => near.get(digest)?.isLinked !== true);
-    const elsewhere = new Map([...near, ...(await askPeers.everybody(repo, lacking, signal))]);
+    const stillMissing = missing.filter((digest) => near.get(digest)?.isLinked !== true);
+    const atPeers = new Map([...near, ...(await askPeers.everybody(repo, stillMissing, signal))]);
 
     const manifests = new Set<Digest>([...manifest.children, ...manifest.others].map(({ digest }) => digest));
-    const wanted = [...elsewhere.keys()].filter((digest) => manifests.has(digest));
+    const wanted = [...atPeers.keys()].filter((digest) => manifests.has(digest));
     for (let at = 0; at < wanted.length; at += PROBES_AT_ONCE) {
       const probes = wanted.slice(at, at + PROBES_AT_ONCE);
       await Promise.all(probes.map(async (digest) => await probeMiss.manifest(repo, { kind: "digest", digest })));
     }
     if (wanted.length > 0) await expectChildrenWithinLimit(metadata.reader, { repo, manifest });
-    return elsewhere;
+    return atPeers;
   }
 }
 
@@ -302,13 +302,9 @@ async function hasInaccessibleBlob(
  * Links foreign (non-distributable) layers that were uploaded anyway, as Docker can be configured to do. The manifest
  * alone does not link them in other regions, and must not: that would expose blobs of other repositories.
  */
-async function linkExternal(
-  transaction: Transaction,
-  { repo, manifest }: Pushed,
-  elsewhere: RemoteBlobs,
-): Promise<void> {
+async function linkExternal(transaction: Transaction, { repo, manifest }: Pushed, atPeers: RemoteBlobs): Promise<void> {
   for (const { digest, urls } of manifest.external.filter(isSupported)) {
-    if (await hasBlob(transaction, repo, digest, { isKnown: false, elsewhere })) {
+    if (await hasBlob(transaction, repo, digest, { isKnown: false, atPeers })) {
       await transaction.set({ kind: "blob", repo, digest }, { kind: "linked" }, undefined, true);
     } else if (urls.length === 0 && (await purgeNoticedAt(transaction.view, digest)) !== undefined) {
       // The client may have skipped the upload of this purged layer, and it has no URL for pulls to use.

@@ -49,15 +49,15 @@ export async function rollbackTag(
   await catchUpBriefly(deps, signal);
   const from = (await reader.lastWrittenTo(repo, tag))?.digest;
   const moves = await reader.checkedHistory(repo, tag);
-  if (moves.length === 0) throw unknown(`there is no tag ${repo}:${tag}`, "meridian tags lists the tags");
+  if (moves.length === 0) throw notFound(`there is no tag ${repo}:${tag}`, "meridian tags lists the tags");
   const target = to ?? previousTarget(moves, from);
   const hint = "name a manifest with --to; meridian history lists the moves";
-  if (target === undefined) throw unknown(`${repo}:${tag} has no earlier manifest on record`, hint);
+  if (target === undefined) throw notFound(`${repo}:${tag} has no earlier manifest on record`, hint);
   if (target === "gap") {
-    throw unknown(`this node may lack moves of ${repo}:${tag}, so it cannot tell the previous manifest`, hint);
+    throw notFound(`this node may lack moves of ${repo}:${tag}, so it cannot tell the previous manifest`, hint);
   }
   const manifest = await reader.manifest(repo, target);
-  if (manifest === undefined) throw unknown(`${repo} does not have ${target}; it may have been deleted`, hint);
+  if (manifest === undefined) throw notFound(`${repo} does not have ${target}; it may have been deleted`, hint);
 
   const precondition: Precondition =
     from === undefined ? { oneOf: undefined, noneOf: "any" } : { oneOf: [from], noneOf: undefined };
@@ -115,6 +115,6 @@ function previousTarget(moves: readonly CheckedMove[], current: Digest | undefin
   return undefined;
 }
 
-function unknown(message: string, hint: string): RegistryError {
+function notFound(message: string, hint: string): RegistryError {
   return new RegistryError("MANIFEST_UNKNOWN", { hint }, { message });
 }

@@ -87,14 +87,14 @@ export class ApplyPolicy {
   async validate(text: string): Promise<YamlDocument<Policy>> {
     const current = this.#deps.policy.current();
     const past = { formerRegions: this.formerRegions(), inForce: current.isUnknown ? undefined : current };
-    let read = readPolicy(text, this.regions(), past);
-    if (read.kind === "invalid" && (await this.#isStored(decodeText(text)))) {
-      read = readPolicy(text, this.regions(), { ...past, isStored: true });
+    let parsed = readPolicy(text, this.regions(), past);
+    if (parsed.kind === "invalid" && (await this.#isStored(decodeText(text)))) {
+      parsed = readPolicy(text, this.regions(), { ...past, isStored: true });
     }
-    if (read.kind === "invalid") throw invalidPolicy({ mistakes: read.mistakes });
-    const problems = await newRootProblems(read.value, current);
-    if (problems.length > 0) throw invalidPolicy({ mistakes: problems.map(read.locate) });
-    return read;
+    if (parsed.kind === "invalid") throw invalidPolicy({ mistakes: parsed.mistakes });
+    const problems = await newRootProblems(parsed.value, current);
+    if (problems.length > 0) throw invalidPolicy({ mistakes: problems.map(parsed.locate) });
+    return parsed;
   }
 
   /** Returns the policy that `text` describes, or without it the one in force. @throws as `validate` does. */
@@ -124,11 +124,11 @@ export class ApplyPolicy {
     const { retention } = policy;
     const warnings = [...shadowedRules(policy), ...upstreamWarnings(policy), ...regionWarnings(policy, this.regions())];
     warnings.push(...exportWarnings(policy), ...securityWarnings(policy));
-    const old = outdatedMembers(this.#deps, "formerTags").map(({ name }) => name);
+    const outdatedNodes = outdatedMembers(this.#deps, "formerTags").map(({ name }) => name);
     const dependsOnTags =
       retention.some(({ tags }) => tags !== undefined) && retention.some(({ untaggedMs }) => untaggedMs !== undefined);
-    if (dependsOnTags && old.length > 0) {
-      const message = `retention at ${old.join(", ")} applies the first \`untagged\` of a repository to all its images, whatever tags they had; upgrade first`;
+    if (dependsOnTags && outdatedNodes.length > 0) {
+      const message = `retention at ${outdatedNodes.join(", ")} applies the first \`untagged\` of a repository to all its images, whatever tags they had; upgrade first`;
       warnings.push({ section: "retention", message });
     }
     return warnings;
@@ -181,11 +181,11 @@ export class ApplyPolicy {
   }
 
   async #validateForApply(text: string): Promise<YamlDocument<Policy>> {
-    const read = await this.validate(text);
-    const problems = await this.#deps.pushedImages.problemsOf(read.value);
+    const parsed = await this.validate(text);
+    const problems = await this.#deps.pushedImages.problemsOf(parsed.value);
     const hint = "meridian repos lists them; meridian copy and meridian rm --all move one";
-    if (problems.length > 0) throw invalidPolicy({ mistakes: problems.map(read.locate), hint });
-    return read;
+    if (problems.length > 0) throw invalidPolicy({ mistakes: problems.map(parsed.locate), hint });
+    return parsed;
   }
 
   async #isStored(text: string): Promise<boolean> {

@@ -28,11 +28,11 @@ export async function listQuotas(
 ): Promise<QuotaUsageJson[]> {
   const policy = deps.policy.current();
   expectKnown(policy);
-  const shown =
+  const visible =
     repo === undefined ? await findVisibleRules(deps, caller, policy.quotas) : rulesOf(caller, policy.quotas, [repo]);
-  if (shown.size === 0) return [];
+  if (visible.size === 0) return [];
   const usage = await deps.quotas.usage(policy, signal);
-  return policy.quotas.flatMap((rule, index) => (shown.has(rule) ? (usage[index] ?? []) : []));
+  return policy.quotas.flatMap((rule, index) => (visible.has(rule) ? (usage[index] ?? []) : []));
 }
 
 async function findVisibleRules(

@@ -22,7 +22,7 @@ type PolicyAlertsDeps = {
 export class PolicyAlerts {
   readonly #deps: PolicyAlertsDeps;
   /** Cached alerts, keyed by the array of grants, which is replaced on every change. */
-  readonly #ofGrants = new WeakMap<object, readonly string[]>();
+  readonly #alertsByGrants = new WeakMap<object, readonly string[]>();
   /** Cached, because finding unsatisfiable rules costs the square of the number of rules. */
   #unsatisfiable: { readonly version: string; readonly rules: readonly UnsatisfiableRule[] } | undefined;
 
@@ -62,16 +62,18 @@ export class PolicyAlerts {
     return [
       ...new Set([
         ...policy.refusedGlobs().map((line) => `the policy's ${line}`),
-        ...this.#ofGrants.getOrInsertComputed(grants, () =>
-          grants.flatMap(({ who, match }) => linesFor(`the glob of a grant to ${who}`, match)),
+        ...this.#alertsByGrants.getOrInsertComputed(grants, () =>
+          grants.flatMap(({ who, match }) => globAlerts(`the glob of a grant to ${who}`, match)),
         ),
-        ...config.webhooks.flatMap(({ match = "**" }, index) => linesFor(`this node's webhooks.${index}.match`, match)),
+        ...config.webhooks.flatMap(({ match = "**" }, index) =>
+          globAlerts(`this node's webhooks.${index}.match`, match),
+        ),
       ]),
     ];
   }
 }
 
-function linesFor(subject: string, match: string): readonly string[] {
+function globAlerts(subject: string, match: string): readonly string[] {
   const problem = globProblem(match, "repository");
   return problem === undefined ? [] : [`${subject} ${problem}`];
 }

@@ -48,7 +48,7 @@ export class QuotaTotals {
   readonly #subscription: Subscription;
   readonly #inlineSweep = new Mutex();
   #inlinePages = 0;
-  #known:
+  #cached:
     | { readonly rules: readonly QuotaRule[]; readonly epoch: string; readonly quotas: readonly Quota[] }
     | undefined;
 
@@ -138,10 +138,10 @@ export class QuotaTotals {
 
   async #handle({ source, names, changes }: FeedPage): Promise<void> {
     const quotas = this.#quotas();
-    for (const [ledger, own] of Map.groupBy(names, ({ repo }) => firstMatch(quotas, repo)?.ledger)) {
+    for (const [ledger, manifests] of Map.groupBy(names, ({ repo }) => firstMatch(quotas, repo)?.ledger)) {
       if (ledger === undefined) continue;
       if (source === "sweep" ? ledger.isBuilt : ledger.position >= this.position + changes.length) continue;
-      for (const batch of batchesOf(own)) await ledger.mutex.run(async () => await ledger.count(batch));
+      for (const batch of batchesOf(manifests)) await ledger.mutex.run(async () => await ledger.count(batch));
     }
     // A manifest that is sparse or from another node arrives before its blobs, and may have misstated their sizes.
     const arrived = linkedBlobs(quotas, changes);
@@ -164,8 +164,8 @@ export class QuotaTotals {
     const { ledgers } = this.#store;
     // Ledgers are saved together with the cursor, so the sweep that each has asked for cannot have been forgotten.
     if (sweep === undefined) for (const ledger of ledgers) ledger.isBuilt = true;
-    if (this.#known?.rules === rules && this.#known.epoch === epoch && !ledgers.some(({ isDamaged }) => isDamaged)) {
-      return this.#known.quotas;
+    if (this.#cached?.rules === rules && this.#cached.epoch === epoch && !ledgers.some(({ isDamaged }) => isDamaged)) {
+      return this.#cached.quotas;
     }
     const usable = new Map(ledgers.filter(({ isDamaged }) => !isDamaged).map((ledger) => [ledger.scope, ledger]));
     const quotas = rules.map((rule) => {
@@ -174,7 +174,7 @@ export class QuotaTotals {
     });
     this.#store.keepOnly(quotas.map(({ ledger }) => ledger));
     if (ledgers.length > 0) this.#subscription.requestCheckpoint();
-    this.#known = { rules, epoch, quotas };
+    this.#cached = { rules, epoch, quotas };
     return quotas;
   }
 

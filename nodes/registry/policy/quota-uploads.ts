@@ -33,7 +33,7 @@ export type ActiveUpload = {
   allowedBytes: number;
   /** Whether the upload fits only if it turns out to duplicate a blob that is already counted. */
   isInDoubt: boolean;
-  isWhole: boolean;
+  isComplete: boolean;
 };
 
 /** `stated`: the size is only declared, so nothing is reserved. `whole`: the upload is complete. */
@@ -86,7 +86,7 @@ export class QuotaUploads {
     if (check.stage === "stated") return undefined;
     upload.size = check.size;
     upload.allowedBytes = isFarFromLimit ? check.size + STEP_BYTES : 0;
-    upload.isWhole = check.stage === "whole";
+    upload.isComplete = check.stage === "whole";
     this.#active.add(upload);
     return undefined;
   }
@@ -98,8 +98,8 @@ export class QuotaUploads {
 
   async usage(view: QuotaView): Promise<UploadUsage> {
     const { pending, counted } = await this.#read(view, undefined);
-    const { storedBytes, namedBytes, unnamedBytes } = totalsOf(counted, pending);
-    const usedBytes = storedBytes + namedBytes + unnamedBytes;
+    const { storedBytes, withDigestBytes, noDigestBytes } = totalsOf(counted, pending);
+    const usedBytes = storedBytes + withDigestBytes + noDigestBytes;
     return { usedBytes, uploadBytes: usedBytes - counted.usedBytes };
   }
 
@@ -139,8 +139,8 @@ export class QuotaUploads {
     const { unnamed, unfinished, uploads } = this.#deps;
     const { pending: all, counted } = await this.#read(view, upload);
     // Incomplete uploads count only against a growing one: the first to finish wins, and a declared size ignores them.
-    const pending = stage === "growing" ? all : { ...all, open: all.open.filter(({ isWhole }) => isWhole) };
-    const own = { ...upload, size, isWhole: false };
+    const pending = stage === "growing" ? all : { ...all, open: all.open.filter(({ isComplete }) => isComplete) };
+    const own = { ...upload, size, isComplete: false };
     const refusalWith = (others: Pending): QuotaRefusal | undefined => refusalOf(view.limitBytes, counted, others, own);
 
     let kept = pending;
@@ -174,7 +174,7 @@ export class QuotaUploads {
       blobs: unnamed.list().filter(({ repos, isBeingRemoved }) => !isBeingRemoved && repos.values().some(covers)),
       open: [
         ...active.filter((upload) => upload !== except),
-        ...sessions.map((session) => ({ ...session, digest: undefined, isWhole: false, session })),
+        ...sessions.map((session) => ({ ...session, digest: undefined, isComplete: false, session })),
       ],
     };
   }
@@ -184,15 +184,15 @@ function refusalOf(limitBytes: number, counted: Counted, others: Pending, own: O
   const before = totalsOf(counted, others);
   // The first bytes of a session from before a restart or the rule are unknown, so any upload may be its duplicate.
   const open = [...others.open.filter(({ session }) => session?.beginning !== ""), own];
-  const { storedBytes, namedBytes, unnamedBytes } = totalsOf(counted, { ...others, open });
-  const usedBytes = before.storedBytes + before.namedBytes + before.unnamedBytes;
+  const { storedBytes, withDigestBytes, noDigestBytes } = totalsOf(counted, { ...others, open });
+  const usedBytes = before.storedBytes + before.withDigestBytes + before.noDigestBytes;
   const usage = { usedBytes, uploadBytes: usedBytes - counted.usedBytes };
 
   const countedMax = own.digest === undefined ? storedBytes : (before.sizes.get(own.digest) ?? 0);
   const fitsAlone =
     own.size <= countedMax || storedBytes + own.size - (own.digest === undefined ? 0 : countedMax) <= limitBytes;
   // Uploads without a digest may duplicate stored blobs, so only their excess over the stored total counts.
-  const addedBytes = namedBytes + Math.max(0, unnamedBytes - storedBytes);
+  const addedBytes = withDigestBytes + Math.max(0, noDigestBytes - storedBytes);
   const isCounted = own.digest !== undefined && own.size <= countedMax;
   if (!isCounted && (!fitsAlone || (addedBytes > 0 && storedBytes + addedBytes > limitBytes))) {
     return { ...usage, reason: "exceeded" };
@@ -205,20 +205,20 @@ function refusalOf(limitBytes: number, counted: Counted, others: Pending, own: O
 function totalsOf(counted: Counted, { blobs, open }: Pending) {
   const sizes = new Map(counted.sizes);
   let storedBytes = counted.usedBytes;
-  for (const { digest, size } of [...blobs, ...open.filter(({ isWhole }) => isWhole)]) {
+  for (const { digest, size } of [...blobs, ...open.filter(({ isComplete }) => isComplete)]) {
     if (digest === undefined) continue;
     storedBytes += Math.max(0, size - (sizes.get(digest) ?? 0));
     sizes.set(digest, Math.max(size, sizes.get(digest) ?? 0));
   }
 
-  let [namedBytes, unnamedBytes] = [0, 0];
-  const growing = open.filter(({ isWhole }) => !isWhole);
+  let [withDigestBytes, noDigestBytes] = [0, 0];
+  const growing = open.filter(({ isComplete }) => !isComplete);
   for (const duplicates of Map.groupBy(growing, (one) => (one.beginning === "" ? one : one.beginning)).values()) {
     const added = duplicates.map(({ digest, size }) => size - (digest === undefined ? 0 : (sizes.get(digest) ?? 0)));
-    if (duplicates.some(({ digest }) => digest === undefined)) unnamedBytes += Math.max(0, ...added);
-    else namedBytes += Math.max(0, ...added);
+    if (duplicates.some(({ digest }) => digest === undefined)) noDigestBytes += Math.max(0, ...added);
+    else withDigestBytes += Math.max(0, ...added);
   }
-  return { storedBytes, namedBytes, unnamedBytes, sizes };
+  return { storedBytes, withDigestBytes, noDigestBytes, sizes };
 }
 
 function stagedBytesOf(open: readonly OpenUpload[]): number {

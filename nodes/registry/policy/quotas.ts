@@ -118,7 +118,7 @@ export class Quotas {
     | (UploadMeter & Disposable)
     | undefined {
     if (!this.appliesTo(repo)) return undefined;
-    const upload = { repo, id, digest, beginning: "", size: 0, allowedBytes: 0, isInDoubt: false, isWhole: false };
+    const upload = { repo, id, digest, beginning: "", size: 0, allowedBytes: 0, isInDoubt: false, isComplete: false };
     return {
       expectStated: async (size) => await this.#admit(upload, { size, stage: "stated" }),
       expectGrown: async (size, beginning) => {
@@ -151,7 +151,7 @@ export class Quotas {
   async usage({ quotas }: Policy, signal: AbortSignal): Promise<QuotaUsageJson[]> {
     const usage: QuotaUsageJson[] = [];
     for (const rule of quotas) {
-      const kept = await this.#totals.withQuota(
+      const ledgerUsage = await this.#totals.withQuota(
         () => this.#totals.quotaLike(quotas, rule),
         async (quota, isBehind) => {
           const { usedBytes, uploadBytes } = await this.#uploads.usage(this.#viewOf(quota));
@@ -160,7 +160,7 @@ export class Quotas {
         },
       );
       const isCovered = (repo: RepositoryName): boolean => firstMatch(quotas, repo) === rule;
-      const used = kept ?? { usedBytes: await countBytes(this.#deps.metadata.bulkReads, isCovered, signal) };
+      const used = ledgerUsage ?? { usedBytes: await countBytes(this.#deps.metadata.bulkReads, isCovered, signal) };
       usage.push({ rule: ruleJson(rule), ...used, limitBytes: rule.limitBytes });
     }
     return usage;

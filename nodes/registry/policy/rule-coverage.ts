@@ -82,8 +82,8 @@ async function countRepositories(
     names.push(...page);
     await forEachConcurrently(page, READS_AT_ONCE, async (repo) => {
       const isCache = expiringUpstreamOf(policy.upstreams, repo) !== undefined;
-      const byTag = [...sections].flatMap(([section, own]) =>
-        section === "retention" && isCache ? [] : countRepository(own, repo),
+      const byTag = [...sections].flatMap(([section, rules]) =>
+        section === "retention" && isCache ? [] : countRepository(rules, repo),
       );
       if (byTag.length > 0) await countTags(deps, repo, byTag, scan);
     });

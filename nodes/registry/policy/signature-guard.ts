@@ -129,21 +129,21 @@ async function checkTag(check: Check, tag: Tag, to: Manifest | undefined): Promi
     await relativesOf(check, subject),
     `it needs the signature in ${tag}, which cannot be removed`,
   );
-  if (refusal === undefined || !(await anySigns(check, dropped, subject))) return;
+  if (refusal === undefined || !(await anyLayerSigns(check, dropped, subject))) return;
   // Unlike two deletes, two replacements cannot leave the image without a signature: one of them wins.
-  if (!(await anySigns(check, signatureLayersIn(to), subject))) throw refusal;
+  if (!(await anyLayerSigns(check, signatureLayersIn(to), subject))) throw refusal;
 }
 
 async function checkDelete(check: Check, digest: Digest): Promise<void> {
   const { graph, images } = check;
   const consequence = `its signature needs ${digest}, which cannot be deleted`;
-  const broken = [digest, ...(await Array.fromAsync(graph.ancestorsOf(digest)))];
-  for (const manifest of broken) {
+  const affected = [digest, ...(await Array.fromAsync(graph.ancestorsOf(digest)))];
+  for (const manifest of affected) {
     const layers = signatureLayersIn(await images.manifest(manifest));
     for (const subject of layers.length === 0 ? [] : await graph.subjectsOf(manifest)) {
       if (!(await images.signatureCandidatesOf(subject)).includes(manifest)) continue;
       const refusal = await refusalFor(check, await relativesOf(check, subject), consequence);
-      if (refusal !== undefined && (await anySigns(check, layers, subject))) throw refusal;
+      if (refusal !== undefined && (await anyLayerSigns(check, layers, subject))) throw refusal;
     }
   }
 
@@ -151,7 +151,7 @@ async function checkDelete(check: Check, digest: Digest): Promise<void> {
   for (const child of await manifestsFrom(graph, digest)) {
     const refusal = child === digest ? undefined : await refusalFor(check, [child], consequence);
     if (refusal === undefined || (await isSigned(check, child))) continue;
-    for (const index of broken) if (await isSigned(check, index)) throw refusal;
+    for (const index of affected) if (await isSigned(check, index)) throw refusal;
   }
 }
 
@@ -181,12 +181,12 @@ async function refusalFor(
 
 async function isSigned(check: Check, subject: Digest): Promise<boolean> {
   for (const candidate of await check.images.signatureCandidatesOf(subject)) {
-    if (await anySigns(check, signatureLayersIn(await check.images.manifest(candidate)), subject)) return true;
+    if (await anyLayerSigns(check, signatureLayersIn(await check.images.manifest(candidate)), subject)) return true;
   }
   return false;
 }
 
-async function anySigns(check: Check, layers: readonly SupportedDescriptor[], subject: Digest): Promise<boolean> {
+async function anyLayerSigns(check: Check, layers: readonly SupportedDescriptor[], subject: Digest): Promise<boolean> {
   for await (const layer of iterateYielding(layers, check.timers)) if (await check.verify(layer, subject)) return true;
   return false;
 }

@@ -132,17 +132,17 @@ function statusWithoutVerdict(deps: Deps, repo: RepositoryName, { manifest }: Le
 async function findingsOf(
   { content, policy, clock }: Deps,
   repo: RepositoryName,
-  { repo: holder, result }: SharedResult,
+  { repo: reportRepo, result }: SharedResult,
   signal: AbortSignal,
 ): Promise<Pick<PlatformScanJson, "findings" | "reason">> {
   const rules = securityRulesFor(policy.current(), repo);
   try {
-    const report = await content.bytes(holder, parseDigest(result.report.blob), SCAN_OUTPUT_BYTES_MAX, signal);
+    const report = await content.bytes(reportRepo, parseDigest(result.report.blob), SCAN_OUTPUT_BYTES_MAX, signal);
     return { findings: markIgnored(findingsIn(parseReport(report)), rules, dayOf(clock.wallMs())) };
   } catch (cause) {
     if (!(cause instanceof RegistryError)) throw cause;
     // The error may name the other repository.
-    return { reason: `the report cannot be read: ${holder === repo ? cause.message : "it is not attached yet"}` };
+    return { reason: `the report cannot be read: ${reportRepo === repo ? cause.message : "it is not attached yet"}` };
   }
 }
 
@@ -156,14 +156,14 @@ function statusOf({ result, failure }: Verdict): Status | undefined {
   return result.gaps.length === 0 ? { status: "scanned" } : { status: "scanned", reason: formatGaps(result.gaps) };
 }
 
-function resultJson(repo: RepositoryName, { repo: holder, result }: SharedResult): Partial<PlatformScanJson> {
+function resultJson(repo: RepositoryName, { repo: reportRepo, result }: SharedResult): Partial<PlatformScanJson> {
   const { atMs, node, counts, gaps, report, sbom, isInherited = false } = result;
   return {
     scannedAt: new Date(atMs).toISOString(),
     scannedBy: node,
     counts,
     ...(gaps === undefined ? {} : { gaps }),
-    ...(holder === repo && !isInherited ? { report: report.manifest, sbom: sbom.manifest } : {}),
+    ...(reportRepo === repo && !isInherited ? { report: report.manifest, sbom: sbom.manifest } : {}),
   };
 }
 

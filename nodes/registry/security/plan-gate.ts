@@ -19,7 +19,7 @@ import { checkWithPlatforms } from "./gate/check-rules.ts";
 import { SIGNATURE_FETCH_MS_MAX } from "./gate/gate.ts";
 import type { SignatureVerifier } from "./gate/signature-verifier.ts";
 import { type Violation, violation } from "./gate/violation.ts";
-import { shownTags } from "./search/image-names.ts";
+import { winningTags } from "./search/image-names.ts";
 
 const LISTED_MAX = 1_000;
 const CHECKS_AT_ONCE = 8;
@@ -39,7 +39,10 @@ type PlanGateDeps = Pick<Ports, "clock" | "timers"> & {
 };
 
 type Check = (rules: readonly SecurityRule[]) => Promise<Violation | undefined>;
-type Judged = { readonly outcome: GatePlanJson["images"][number]["outcome"] | "stillBlocked"; readonly reason: string };
+type Outcome = {
+  readonly outcome: GatePlanJson["images"][number]["outcome"] | "stillBlocked";
+  readonly reason: string;
+};
 
 /**
  * Checks the repositories whose rule the draft changes; for the policy in force, those where it only warns. Returns
@@ -57,7 +60,7 @@ export async function planGate(
   const reader = new MetadataReader(store);
   const plan: GatePlanJson = { examined: 0, blocked: 0, warned: 0, undecided: 0, stillBlocked: 0, images: [] };
   let limitMs = SIGNATURE_FETCH_MS_MAX;
-  const judgeImage = async ({ repo, digest }: ManifestName, limit: AbortSignal): Promise<Judged | undefined> => {
+  const judgeImage = async ({ repo, digest }: ManifestName, limit: AbortSignal): Promise<Outcome | undefined> => {
     const context = { ...deps, images: new ScanReader(reader, repo), day: dayOf(clock.wallMs()) };
     const inForce = securityRulesFor(current, repo);
     const check: Check = async (rules) => {
@@ -73,7 +76,7 @@ export async function planGate(
   };
 
   for await (const page of images.all({ isWanted: (repo) => isAffected(draft, current, repo) })) {
-    const outcomes = new Map<ManifestName, Judged | undefined>(inKeyOrder(page).map((image) => [image, undefined]));
+    const outcomes = new Map<ManifestName, Outcome | undefined>(inKeyOrder(page).map((image) => [image, undefined]));
     await forEachConcurrently(page, CHECKS_AT_ONCE, async (image) => {
       signal.throwIfAborted();
       outcomes.set(image, await within(timers, limitMs, async (limit) => await judgeImage(image, limit), signal));
@@ -83,7 +86,7 @@ export async function planGate(
       const { outcome, reason } = judged;
       plan[outcome] += 1;
       if (outcome === "stillBlocked" || plan[outcome] > LISTED_MAX) continue;
-      plan.images.push({ name: repo, digest, tags: await shownTags(reader, repo, digest), outcome, reason });
+      plan.images.push({ name: repo, digest, tags: await winningTags(reader, repo, digest), outcome, reason });
     }
     plan.examined += page.length;
     onRead?.("images", page.length);
@@ -101,14 +104,14 @@ async function judge(
   check: Check,
   rules: readonly SecurityRule[],
   inForce: readonly SecurityRule[],
-): Promise<Judged | undefined> {
+): Promise<Outcome | undefined> {
   const refusal = await check(rules.filter(({ isEnforced }) => isEnforced));
   const found = refusal ?? (await check(rules.filter(({ isEnforced }) => !isEnforced)));
   if (found === undefined) {
     // The image may pass only because it has not been scanned yet.
     const byScan = rules.filter((rule) => rule.blockSeverity !== undefined || rule.blocksUnsupported);
-    const open = await check(byScan.map(requiringScan));
-    return open && { outcome: "undecided", reason: open.why };
+    const missingScan = await check(byScan.map(requiringScan));
+    return missingScan && { outcome: "undecided", reason: missingScan.why };
   }
   if (found.reason === "unverified") return { outcome: "undecided", reason: found.why };
   if (refusal === undefined) return { outcome: "warned", reason: found.why };

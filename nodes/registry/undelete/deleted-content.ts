@@ -66,10 +66,10 @@ export class DeletedContent {
     const removals = new Map<string, TagRemoval>();
     for await (const one of tagRemovalsIn(this.reader, this.repo)) removals.set(`${one.tag} ${one.hlc}`, one);
     // Peers are not asked about this node's own removals: a node has seen what it removed.
-    const doubtful = removals
+    const unconfirmed = removals
       .values()
       .filter(({ from, author }) => from === undefined || author.node !== this.#deps.metadata.self.node);
-    const tags = [...new Set(doubtful.map(({ tag }) => tag))];
+    const tags = [...new Set(unconfirmed.map(({ tag }) => tag))];
     const starts = Array.from(
       { length: Math.ceil(tags.length / NAMES_PER_REQUEST) },
       (_, page) => page * NAMES_PER_REQUEST,
@@ -90,8 +90,8 @@ export class DeletedContent {
   async filterUncollected(digests: readonly Digest[]): Promise<readonly Digest[]> {
     const missing = new Set<Digest>();
     for (const digest of digests) if ((await this.reader.content(digest)) === undefined) missing.add(digest);
-    const elsewhere = await this.heldByPeers([...missing], "look");
-    const found = digests.filter((digest) => !missing.has(digest) || elsewhere.has(digest));
+    const atPeers = await this.heldByPeers([...missing], "look");
+    const found = digests.filter((digest) => !missing.has(digest) || atPeers.has(digest));
 
     const unknown: Digest[] = [];
     for (const digest of found) {
@@ -130,9 +130,9 @@ export class DeletedContent {
     const { askPeers } = this.#deps;
     const held = new Map<Digest, RemoteBlob>();
     for (let at = 0; at < digests.length; at += NAMES_PER_REQUEST) {
-      const some = digests.slice(at, at + NAMES_PER_REQUEST);
-      const found = await askPeers[mode === "pin" ? "everybody" : "withoutPins"](this.repo, some, this.signal);
-      for (const [digest, there] of found) held.set(digest, there);
+      const batch = digests.slice(at, at + NAMES_PER_REQUEST);
+      const found = await askPeers[mode === "pin" ? "everybody" : "withoutPins"](this.repo, batch, this.signal);
+      for (const [digest, remoteBlob] of found) held.set(digest, remoteBlob);
     }
     return held;
   }

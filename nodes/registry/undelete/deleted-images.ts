@@ -66,15 +66,15 @@ export class DeletedImages {
   roots(after: string | undefined, since?: Hlc): readonly DeletedImage[] {
     const isInRange = ({ hlc }: Deletion): boolean => since === undefined || hlc >= since;
     const manifests = [...this.#manifests.values()].filter(isInRange);
-    const below = new Set<Digest>();
+    const dependents = new Set<Digest>();
     for (const { digest, children, hlc } of manifests) {
-      for (const child of children) below.add(child);
-      for (const attachment of this.attachmentsOf(digest, hlc)) below.add(attachment.digest);
+      for (const child of children) dependents.add(child);
+      for (const attachment of this.attachmentsOf(digest, hlc)) dependents.add(attachment.digest);
     }
     const hadOwnTag = (digest: Digest): boolean =>
       this.tagsOf(digest).some(({ tag }) => subjectOfTag(tag) === undefined);
     return [...manifests, ...this.#untagged.values().filter(isInRange)]
-      .filter(({ digest }) => !below.has(digest) || hadOwnTag(digest))
+      .filter(({ digest }) => !dependents.has(digest) || hadOwnTag(digest))
       .filter((image) => after === undefined || after === "" || cursorOf(image) < after)
       .toSorted((left, right) => (cursorOf(left) < cursorOf(right) ? 1 : -1));
   }
@@ -134,10 +134,10 @@ export class DeletedImages {
         const { hlc, author } = deletion;
         const parts = await graph.directPartsOf({ manifest, absent: [] });
         const children = parts.flatMap((part) => (part.kind === "manifest" ? part.digest : []));
-        const named = manifest.subject?.digest;
-        if (named !== undefined) this.#attachments.getOrInsert(named, []).push({ digest, hlc });
+        const subjectField = manifest.subject?.digest;
+        if (subjectField !== undefined) this.#attachments.getOrInsert(subjectField, []).push({ digest, hlc });
         const [tagged] = this.#removedWith(digest, deletion).flatMap(({ tag }) => subjectOfTag(tag) ?? []);
-        this.#manifests.set(digest, { digest, hlc, author, children, subject: named ?? tagged });
+        this.#manifests.set(digest, { digest, hlc, author, children, subject: subjectField ?? tagged });
       },
     );
   }

@@ -45,8 +45,8 @@ export async function planRestore(
     if (found === undefined) return { kind: "gone", digest };
     for (const part of await graph.directPartsOf({ ...found, absent: await absentFrom(content, found) })) {
       if (part.kind === "manifest") {
-        const obstacle = await visit(part.digest);
-        if (obstacle !== undefined) return obstacle;
+        const missingPart = await visit(part.digest);
+        if (missingPart !== undefined) return missingPart;
         continue;
       }
       blobs.add(part.digest);
@@ -55,18 +55,18 @@ export async function planRestore(
     manifests.set(digest, { ...found, tombstone: winner.value.kind === "removed" ? winner : undefined });
     return undefined;
   };
-  const obstacle = await visit(root);
-  if (obstacle !== undefined) return obstacle;
+  const missingPart = await visit(root);
+  if (missingPart !== undefined) return missingPart;
 
   const holders = new Map<Digest, RemoteBlob | "here">();
   for (const digest of await content.heldHere([...verified])) holders.set(digest, "here");
   const missing = [...blobs.difference(holders)];
-  const elsewhere = await content.heldByPeers(missing, mode);
+  const atPeers = await content.heldByPeers(missing, mode);
   for (const digest of missing) {
-    const there = elsewhere.get(digest);
-    if (!verified.has(digest) && there?.isLinked !== true) return { kind: "unverified", digest };
-    if (there === undefined) return { kind: "gone", digest };
-    holders.set(digest, there);
+    const remoteBlob = atPeers.get(digest);
+    if (!verified.has(digest) && remoteBlob?.isLinked !== true) return { kind: "unverified", digest };
+    if (remoteBlob === undefined) return { kind: "gone", digest };
+    holders.set(digest, remoteBlob);
   }
   return { kind: "plan", manifests: [...manifests.values()], blobs: holders };
 }

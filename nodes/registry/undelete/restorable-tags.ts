@@ -12,7 +12,7 @@ import { upstreamPrefixOf } from "../policy/upstream-prefixes.ts";
 import type { FormerTag } from "./deleted-images.ts";
 
 export type SkippedTag = { readonly tag: Tag; readonly reason: string };
-export type RestorableTags = { readonly free: readonly FormerTag[]; readonly skippedTags: readonly SkippedTag[] };
+export type RestorableTags = { readonly restorable: readonly FormerTag[]; readonly skippedTags: readonly SkippedTag[] };
 
 type Deps = MemberSources & { readonly policy: Pick<PolicyView, "current"> };
 type Scope = { readonly repo: RepositoryName; readonly isOneOfMany?: boolean };
@@ -24,16 +24,16 @@ export async function selectRestorableTags(
   scope: Scope,
   tags: readonly FormerTag[],
 ): Promise<RestorableTags> {
-  const free: FormerTag[] = [];
+  const restorable: FormerTag[] = [];
   const skippedTags: SkippedTag[] = [];
   for (const former of tags.toSorted((left, right) => (left.tag < right.tag ? -1 : 1))) {
     const current = (await reader.lastWrittenTo(scope.repo, former.tag))?.digest;
     if (current === former.digest) continue;
     const reason = current === undefined ? reasonToSkip(deps, scope, former) : `it now points to ${current}`;
-    if (reason === undefined) free.push(former);
+    if (reason === undefined) restorable.push(former);
     else skippedTags.push({ tag: former.tag, reason });
   }
-  return { free, skippedTags };
+  return { restorable, skippedTags };
 }
 
 function reasonToSkip(deps: Deps, { repo, isOneOfMany }: Scope, { tag, isLast }: FormerTag): string | undefined {

@@ -28,7 +28,7 @@ export type RestoreDeps = MemberSources & {
   readonly metadata: Metadata;
   readonly policy: Pick<PolicyView, "current">;
   readonly quotas: Pick<Quotas, "reserve">;
-  readonly pushManifest: Pick<PushManifest, "write" | "askForImmutable">;
+  readonly pushManifest: Pick<PushManifest, "write" | "fetchImmutableTags">;
   readonly placement: Pick<Placement, "awaitWriteConcern">;
 };
 
@@ -69,7 +69,7 @@ export async function restoreImage(
   const { repo, reader, signal } = deleted.content;
   const { digest } = wanted;
   const restore = await planWithAttachments(deleted, wanted);
-  await deps.pushManifest.askForImmutable(repo, [...restore.tags.keys()]);
+  await deps.pushManifest.fetchImmutableTags(repo, [...restore.tags.keys()]);
   using reservations = new DisposableStack();
   for (const one of restore.manifests.values()) {
     reservations.use(await deps.quotas.reserve({ ...one, repo, size: one.bytes.length }));
@@ -136,20 +136,22 @@ async function write(
   const { repo } = restore;
   const manifests = await stillDeleted(transaction, restore);
   const { blobs, held } = await relinkBlobs(deps, transaction, restore);
-  const { free, skippedTags } = await selectRestorableTags(deps, transaction, restore, [...restore.tags.values()]);
-  const result = { manifests, blobs, skippedTags, tags: free.map(({ tag, digest }) => ({ tag, digest })) };
-  if (manifests.length + blobs.length + free.length === 0) return result;
+  const { restorable, skippedTags } = await selectRestorableTags(deps, transaction, restore, [
+    ...restore.tags.values(),
+  ]);
+  const result = { manifests, blobs, skippedTags, tags: restorable.map(({ tag, digest }) => ({ tag, digest })) };
+  if (manifests.length + blobs.length + restorable.length === 0) return result;
 
   const canMark = outdatedMembers(deps).every(({ reason }) => reason !== "too-old");
   for (const one of restore.manifests.values()) {
-    const tags = canMark ? [] : free.filter(({ digest }) => digest === one.digest).map(({ tag }) => tag);
+    const tags = canMark ? [] : restorable.filter(({ digest }) => digest === one.digest).map(({ tag }) => tag);
     await deps.pushManifest.write(transaction, { ...one, repo, tags }, held, (one.link?.absent.length ?? 0) > 0);
   }
   if (!canMark) return result;
   const root = restore.manifests.get(restore.digest);
   const pushed = root?.link?.pushed ?? root?.tombstone?.hlc;
   if (pushed !== undefined) await markRestored(transaction, { repo, digest: restore.digest }, pushed);
-  for (const one of free) await restoreTag(transaction, { repo, tag: one.tag }, one.digest, one.pushed);
+  for (const one of restorable) await restoreTag(transaction, { repo, tag: one.tag }, one.digest, one.pushed);
   return result;
 }
 

@@ -37,7 +37,7 @@ export async function undelete(
   await catchUpBriefly(deps, signal);
   if (reference.kind === "digest") {
     const { versions } = await metadata.reader.register({ kind: "manifest", repo, digest: reference.digest });
-    if (versions.length === 0) throw unknown(`${repo} never had ${reference.digest}`);
+    if (versions.length === 0) throw notFound(`${repo} never had ${reference.digest}`);
   }
   const deleted = await DeletedImages.read(new DeletedContent(deps, repo, signal));
   const image = reference.kind === "tag" ? await imageOf(deleted, reference.tag) : { digest: reference.digest };
@@ -57,11 +57,11 @@ async function imageOf(deleted: DeletedImages, tag: Tag): Promise<{ digest: Dige
       return { digest: current };
     }
   }
-  if (former === undefined) throw unknown(`no deleted image of ${repo} is known to have had the tag ${tag}`);
+  if (former === undefined) throw notFound(`no deleted image of ${repo} is known to have had the tag ${tag}`);
   return { digest: former.digest, tag: former };
 }
 
-function unknown(message: string): RegistryError {
+function notFound(message: string): RegistryError {
   return new RegistryError(
     "MANIFEST_UNKNOWN",
     { hint: "meridian undelete --list shows what can come back" },

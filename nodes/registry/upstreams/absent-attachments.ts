@@ -61,8 +61,8 @@ export async function recordLookups(
   { repo, rule }: UpstreamRepository,
   lookups: readonly Lookup[],
 ): Promise<void> {
-  const due = await changesFor(metadata.reader, repo, lookups);
-  if (due.length === 0) return;
+  const pendingWrites = await changesFor(metadata.reader, repo, lookups);
+  if (pendingWrites.length === 0) return;
   try {
     await metadata.transact(UPSTREAM_ACTOR_PREFIX + upstreamName(rule), async (transaction) => {
       for (const { digest, record } of await changesFor(transaction, repo, lookups)) {
@@ -70,20 +70,20 @@ export async function recordLookups(
       }
     });
   } catch (cause) {
-    if (!(cause instanceof RegistryError) || due.some(({ hasEnded }) => hasEnded)) throw cause;
+    if (!(cause instanceof RegistryError) || pendingWrites.some(({ hasAppeared }) => hasAppeared)) throw cause;
   }
 }
 
 async function changesFor(reader: MetadataReader, repo: RepositoryName, lookups: readonly Lookup[]) {
   const changes = [];
-  for (const [digest, own] of Map.groupBy(lookups, ({ subject }) => subject)) {
+  for (const [digest, subjectLookups] of Map.groupBy(lookups, ({ subject }) => subject)) {
     const { absent: before, appeared } = await readRecord(reader, repo, digest);
     const after = new Set(before);
-    for (const { where, isAbsent } of own) after[isAbsent ? "add" : "delete"](where);
-    const hasEnded = !before.isSubsetOf(after);
-    const isDue = hasEnded || (after.size > before.size && (await reader.manifestLink(repo, digest)) !== undefined);
+    for (const { where, isAbsent } of subjectLookups) after[isAbsent ? "add" : "delete"](where);
+    const hasAppeared = !before.isSubsetOf(after);
+    const isDue = hasAppeared || (after.size > before.size && (await reader.manifestLink(repo, digest)) !== undefined);
     const record = { absent: [...after], appeared: [...appeared.union(before).difference(after)] };
-    if (isDue) changes.push({ digest, record, hasEnded });
+    if (isDue) changes.push({ digest, record, hasAppeared });
   }
   return changes;
 }

@@ -69,8 +69,8 @@ type EnsureOptions = {
   readonly isHead?: boolean;
 };
 
-/** Only for a cached tag: `shown` is its local target, and `onMoved` is called if the upstream's differs. */
-type TagCheck = { readonly shown?: Digest; readonly onMoved?: (next: Digest) => void; readonly isHead?: boolean };
+/** Only for a cached tag: `localDigest` is its local target, and `onMoved` is called if the upstream's differs. */
+type TagCheck = { readonly localDigest?: Digest; readonly onMoved?: (next: Digest) => void; readonly isHead?: boolean };
 
 export type CachedManifestsDeps = StoreDeps &
   TagMovesDeps &
@@ -86,7 +86,7 @@ export class CachedManifests {
   readonly #deps: CachedManifestsDeps;
   readonly #moves: TagMoves;
   readonly #calls: SharedCalls<FetchResult>;
-  readonly #checks = new LRUCache<string, CachedOutcome>({ maxSize: CHECKS_MAX, sizeCalculation: () => 1 });
+  readonly #revalidations = new LRUCache<string, CachedOutcome>({ maxSize: CHECKS_MAX, sizeCalculation: () => 1 });
   /** A separate cache, so that requests for nonexistent names cannot evict revalidations. */
   readonly #misses = new LRUCache<string, CachedOutcome>({ maxSize: MISSES_MAX, sizeCalculation: () => 1 });
   /** For each tag, the last new image that pulls have waited for. */
@@ -102,13 +102,13 @@ export class CachedManifests {
   freshnessOf(from: UpstreamRepository, tag: Tag, version: Version): Freshness | undefined {
     // A followed tag is checked in the background, so that no pull waits for an unreachable upstream.
     if (!isFromUpstream(version) || followRuleOf(from, tag) !== undefined) return HIT;
-    const moving = this.#moving(from, tag, version);
+    const moving = this.#pendingMove(from, tag, version);
     if (moving !== undefined) return moving;
     const { tagTtlMs } = from.rule;
     // The tag's write counts as a revalidation. The writing node's clock may be ahead.
     const writtenAgoMs = Math.abs(this.#deps.clock.wallMs() - wallMsOf(version.hlc));
     if (writtenAgoMs < tagTtlMs) return HIT;
-    const check = this.#checks.get(keyOf(from, tag));
+    const check = this.#revalidations.get(keyOf(from, tag));
     if (check === undefined) return undefined;
     const isValid = check.failure === undefined ? this.#ageOf(check) < tagTtlMs : this.#isRecent(from, check);
     return isValid ? (stalenessOf(from, check) ?? HIT) : undefined;
@@ -130,19 +130,19 @@ export class CachedManifests {
     const { tag } = reference;
     // A revalidation in flight may have queried the upstream before the tag moved.
     if (isForced) await this.#calls.running(from, tag)?.ended;
-    const shown = await this.#deps.metadata.reader.tag(from.repo, tag);
-    if (shown === undefined || !isFromUpstream(shown.version)) return HIT;
-    const known = isForced ? undefined : this.freshnessOf(from, tag, shown.version);
+    const localTag = await this.#deps.metadata.reader.tag(from.repo, tag);
+    if (localTag === undefined || !isFromUpstream(localTag.version)) return HIT;
+    const known = isForced ? undefined : this.freshnessOf(from, tag, localTag.version);
     // The image that was downloading may have been deleted.
     const isGone =
       known?.arriving !== undefined && !(await this.#isHeld(from, { kind: "digest", digest: known.arriving }));
     if (isGone) this.#moves.cancel(keyOf(from, tag));
     else if (known !== undefined) return known;
-    const check = this.#check(from, tag, shown.digest);
+    const check = this.#revalidate(from, tag, localTag.digest);
     const outcome = await (isForced ? check.ended : check.timely);
     return (
       stalenessOf(from, outcome) ??
-      this.#moving(from, tag, shown.version) ??
+      this.#pendingMove(from, tag, localTag.version) ??
       (outcome.value === "held" ? HIT : missOf(outcome.value))
     );
   }
@@ -155,16 +155,16 @@ export class CachedManifests {
     return await endDeferral(metadata, { repo: from.repo, digest });
   }
 
-  #moving(from: UpstreamRepository, tag: Tag, { value }: Version): Freshness | undefined {
+  #pendingMove(from: UpstreamRepository, tag: Tag, { value }: Version): Freshness | undefined {
     const arriving = value.kind === "tag" ? this.#moves.arriving(keyOf(from, tag), value.digest) : undefined;
     return arriving === undefined ? undefined : { ...MISS, arriving };
   }
 
-  #check(from: UpstreamRepository, tag: Tag, shown: Digest): SharedCall<FetchResult> {
+  #revalidate(from: UpstreamRepository, tag: Tag, localDigest: Digest): SharedCall<FetchResult> {
     const key = keyOf(from, tag);
     const check = async (signal: AbortSignal, keepWaiting: () => void): Promise<FetchResult> =>
       await this.#fetchTag(from, tag, signal, {
-        shown,
+        localDigest,
         onMoved: (next) => {
           // Pulls wait for a move as for a miss, but only once: an upstream that stalls would hold up every later one.
           if (this.#awaited.get(key) !== next) keepWaiting();
@@ -175,7 +175,7 @@ export class CachedManifests {
   }
 
   #noteCheck(from: UpstreamRepository, tag: Tag, outcome: Outcome<FetchResult>): void {
-    this.#checks.set(keyOf(from, tag), this.#withTimestamp(outcome));
+    this.#revalidations.set(keyOf(from, tag), this.#withTimestamp(outcome));
     if (!(outcome.failure instanceof QuotaExceededError)) return;
     // Report it in the upstream's status: pulls keep getting the old image, and few clients show the warning.
     const message = `the tag ${tag} cannot follow the upstream: ${outcome.failure.message}`;
@@ -234,7 +234,7 @@ export class CachedManifests {
     from: UpstreamRepository,
     tag: Tag,
     signal: AbortSignal,
-    { shown, onMoved, isHead = false }: TagCheck,
+    { localDigest, onMoved, isHead = false }: TagCheck,
   ): Promise<FetchResult> {
     const { upstreamAccess, metadata, policy } = this.#deps;
     this.#expectMayFetch(from);
@@ -246,7 +246,7 @@ export class CachedManifests {
     }
     if (digest === undefined) return "absent";
     const key = keyOf(from, tag);
-    if (digest === shown) {
+    if (digest === localDigest) {
       this.#moves.cancel(key);
       this.#awaited.delete(key);
       return "held";
@@ -264,19 +264,19 @@ export class CachedManifests {
     }
     const needsBlobs = location !== undefined && isInFollowedRepository(from);
     // The tag of a deferred image can move at once, because it has no cached layers to fall back on.
-    const isUnused = shown === undefined ? isHead : await isDeferred(metadata.reader, from.repo, shown);
+    const isUnused = localDigest === undefined ? isHead : await isDeferred(metadata.reader, from.repo, localDigest);
     const defersBlobs = isUnused && !needsBlobs;
     const write = async (limit: AbortSignal): Promise<void> => {
       const fetched = await fetchManifest(this.#deps, from, digest, limit);
       if (fetched === undefined) throw missingManifest(digest);
       if (needsBlobs) await this.#storeWithBlobs(from, fetched, limit);
-      await storeManifest(this.#deps, from, { ...fetched, defersBlobs }, { tag, shown, wasHeld });
+      await storeManifest(this.#deps, from, { ...fetched, defersBlobs }, { tag, localDigest, wasHeld });
     };
-    if (shown === undefined || defersBlobs) {
+    if (localDigest === undefined || defersBlobs) {
       await write(signal);
       return "fetched";
     }
-    const successor = { old: shown, next: digest };
+    const successor = { old: localDigest, next: digest };
     await this.#moves.run(key, {
       ...successor,
       repo: from.repo,

@@ -28,15 +28,15 @@ export async function fetchManifest(
   signal: AbortSignal,
 ): Promise<FetchedManifest | undefined> {
   const { metadata, upstreamAccess } = deps;
-  const held = await metadata.reader.manifest(from.repo, digest);
-  if (held !== undefined) {
+  const cached = await metadata.reader.manifest(from.repo, digest);
+  if (cached !== undefined) {
     const absent = await metadata.reader.absentParts(from.repo, digest);
-    return { ...held, manifest: parseManifest(held.bytes, held.mediaType), absent };
+    return { ...cached, manifest: parseManifest(cached.bytes, cached.mediaType), absent };
   }
 
-  const sent = await upstreamAccess.manifest(from, { kind: "digest", digest }, signal);
-  if (sent === undefined) return undefined;
-  const { bytes, mediaType } = sent;
+  const response = await upstreamAccess.manifest(from, { kind: "digest", digest }, signal);
+  if (response === undefined) return undefined;
+  const { bytes, mediaType } = response;
   const unusable = (why: string): UpstreamError => {
     const error = new UpstreamError("invalid", `its manifest ${digest} cannot be used: ${why}`);
     upstreamAccess.noteError(from, error);

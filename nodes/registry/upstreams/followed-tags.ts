@@ -9,7 +9,7 @@ import { subjectOfTag } from "../../storage/images/repository-graph.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 
-export async function wantOf(
+export async function desiredStateOf(
   reader: MetadataReader,
   repo: RepositoryName,
   name: Tag | Digest,
@@ -28,10 +28,10 @@ export async function digestToServe(
   tag: Tag,
   resolved: Digest,
 ): Promise<Digest | undefined> {
-  const isCompared =
+  const isFollowed =
     subjectOfTag(tag) === undefined ? followRuleOf(from, tag) !== undefined : isInFollowedRepository(from);
-  const want = isCompared ? await wantOf(reader, from.repo, tag) : undefined;
-  return want?.version === undefined ? resolved : want.digest;
+  const desired = isFollowed ? await desiredStateOf(reader, from.repo, tag) : undefined;
+  return desired?.version === undefined ? resolved : desired.digest;
 }
 
 /** Records a want for a pulled tag. The following node recognizes the actor, and compares the repository at once. */
@@ -42,8 +42,8 @@ export async function notePulledTag(
   digest: Digest,
 ): Promise<void> {
   await metadata.transact(UPSTREAM_ACTOR_PREFIX + upstreamName(rule), async (transaction) => {
-    const want = await wantOf(transaction, repo, tag);
-    if (want?.version !== undefined && want.digest !== digest) return;
-    await transaction.putDocument(WANTED_IMAGES, wantName(repo, tag), { ...want, digest, isPulled: true });
+    const desired = await desiredStateOf(transaction, repo, tag);
+    if (desired?.version !== undefined && desired.digest !== digest) return;
+    await transaction.putDocument(WANTED_IMAGES, wantName(repo, tag), { ...desired, digest, isPulled: true });
   });
 }

@@ -14,7 +14,7 @@ import { RepositoryGraph } from "../../storage/images/repository-graph.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 
 /** Repeated reads of a layer within this time are ignored. */
-const FRESH_MS = 10_000;
+const DEDUPLICATE_MS = 10_000;
 const READS_MAX = 5_000;
 /** Limits the work for a widely shared base layer. Its images get marked through their other layers. */
 const PARENTS_MAX = 8;
@@ -27,7 +27,7 @@ type LayerReadsDeps = Pick<Ports, "clock" | "telemetry"> & {
 
 export class LayerReads {
   readonly #deps: LayerReadsDeps;
-  readonly #notedMs = new LRUCache<string, number>({ maxSize: READS_MAX, sizeCalculation: () => 1 });
+  readonly #lastReadAtMs = new LRUCache<string, number>({ maxSize: READS_MAX, sizeCalculation: () => 1 });
 
   constructor(deps: LayerReadsDeps) {
     this.#deps = deps;
@@ -38,9 +38,9 @@ export class LayerReads {
     const { policy, workers, clock, telemetry } = this.#deps;
     if (upstreamOf(policy.current().upstreams, repo) === undefined) return;
     const [key, nowMs] = [`${repo} ${blob}`, clock.monotonicMs()];
-    const isFresh = nowMs - (this.#notedMs.get(key) ?? Number.NEGATIVE_INFINITY) < FRESH_MS;
+    const isFresh = nowMs - (this.#lastReadAtMs.get(key) ?? Number.NEGATIVE_INFINITY) < DEDUPLICATE_MS;
     if (isFresh || !workers.isStarted || workers.signal.aborted) return;
-    this.#notedMs.set(key, nowMs);
+    this.#lastReadAtMs.set(key, nowMs);
     workers.begin(async () => {
       try {
         await this.#markParents(repo, blob);
@@ -73,11 +73,11 @@ async function distinctiveLayers(graph: RepositoryGraph, platform: Digest): Prom
     return new Set(manifest?.kind === "image" ? manifest.layers.map((layer) => layer.digest) : []);
   };
   const all = await layersOf(platform);
-  let own = all;
+  let unique = all;
   for await (const index of graph.unindexedParentsOf(platform)) {
     for (const { digest } of await graph.childrenOf(index)) {
-      if (digest !== platform) own = own.difference(await layersOf(digest));
+      if (digest !== platform) unique = unique.difference(await layersOf(digest));
     }
   }
-  return own.size === 0 ? all : own;
+  return unique.size === 0 ? all : unique;
 }

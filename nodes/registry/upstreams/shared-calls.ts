@@ -67,7 +67,7 @@ export class SharedCalls<Value> {
       const overdue = Promise.withResolvers<Outcome<Value>>();
       const abort = (): void => limit.abort(timeoutError(CALL_MS_MAX));
       let deadline = timers.after(CALL_MS_MAX, abort);
-      let lastDeadline: typeof deadline | undefined;
+      let totalDeadline: typeof deadline | undefined;
       const softTimeout = timers.after(this.#softTimeoutMs, () =>
         overdue.resolve(this.toFailure(from, timeoutError(this.#softTimeoutMs))),
       );
@@ -78,7 +78,7 @@ export class SharedCalls<Value> {
         keepWaiting();
         deadline.cancel();
         deadline = timers.after(CALL_MS_MAX, abort);
-        lastDeadline ??= timers.after(TOTAL_MS_MAX, () => limit.abort(totalTimeoutError()));
+        totalDeadline ??= timers.after(TOTAL_MS_MAX, () => limit.abort(totalTimeoutError()));
       };
       const run = async (): Promise<Outcome<Value>> => {
         const outcome = await unlessAborted(work(signal, keepWaiting, onProgress), signal).then(
@@ -86,7 +86,7 @@ export class SharedCalls<Value> {
           (cause: unknown) => this.toFailure(from, cause),
         );
         hasEnded = true;
-        for (const timer of [deadline, lastDeadline, softTimeout]) timer?.cancel();
+        for (const timer of [deadline, totalDeadline, softTimeout]) timer?.cancel();
         this.#running.delete(key);
         onEnded?.(outcome);
         return outcome;
@@ -96,7 +96,7 @@ export class SharedCalls<Value> {
       return {
         ended,
         get timely() {
-          return lastDeadline === undefined ? timely : ended;
+          return totalDeadline === undefined ? timely : ended;
         },
       };
     });

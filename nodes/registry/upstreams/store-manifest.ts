@@ -29,7 +29,7 @@ import type { Transaction } from "../../storage/writer/transaction.ts";
 import { expectTagWritable } from "../policy/immutable-tags.ts";
 import type { Quotas } from "../policy/quotas.ts";
 import type { SignatureGuard } from "../policy/signature-guard.ts";
-import { wantOf } from "./followed-tags.ts";
+import { desiredStateOf } from "./followed-tags.ts";
 
 export type FetchedManifest = {
   readonly digest: Digest;
@@ -43,7 +43,7 @@ export type FetchedManifest = {
 type TagMove = {
   readonly tag: Tag;
   /** The tag's local target before the upstream was queried. */
-  readonly shown: Digest | undefined;
+  readonly localDigest: Digest | undefined;
   /** Whether the repository had the manifest then. */
   readonly wasHeld: boolean;
   /** The tag moves only if its follow rule still wants this manifest. */
@@ -108,10 +108,10 @@ export async function storeManifest(
   await metadata.transact(UPSTREAM_ACTOR_PREFIX + upstreamName(rule), async (transaction) => {
     if (upstreamOf(policy.current().upstreams, repo) === undefined) return;
     if (move === undefined) return await link(transaction);
-    const { tag, shown } = move;
+    const { tag, localDigest } = move;
     // A delete, a push or another node's refresh has come in between.
-    if ((await transaction.tag(repo, tag))?.digest !== shown) return;
-    if (move.isFollowed === true && (await wantOf(transaction, repo, tag))?.digest !== digest) return;
+    if ((await transaction.tag(repo, tag))?.digest !== localDigest) return;
+    if (move.isFollowed === true && (await desiredStateOf(transaction, repo, tag))?.digest !== digest) return;
     const last = await transaction.lastWrittenTo(repo, tag);
     if (last !== undefined && !isFromUpstream(last.version)) return;
 

@@ -22,7 +22,7 @@ export type TagMovesDeps = {
   readonly workers: Pick<Workers, "signal" | "begin">;
 };
 
-type Plan = {
+type MovePlan = {
   readonly repo: RepositoryName;
   readonly old: Digest;
   readonly next: Digest;
@@ -31,7 +31,10 @@ type Plan = {
   readonly onFailed: (cause: unknown) => void;
 };
 
-type Move = Pick<Plan, "old" | "next"> & { readonly ended: Promise<void>; state: "waiting" | "arriving" | "failed" };
+type Move = Pick<MovePlan, "old" | "next"> & {
+  readonly ended: Promise<void>;
+  state: "blocks-pulls" | "serves-next" | "failed";
+};
 
 export class TagMoves {
   readonly #deps: TagMovesDeps;
@@ -42,9 +45,9 @@ export class TagMoves {
   }
 
   /** Returns the image that is downloading, to be served instead of the tag's stored target. */
-  arriving(key: string, shown: Digest): Digest | undefined {
+  arriving(key: string, localDigest: Digest): Digest | undefined {
     const move = this.#moves.get(key);
-    return move?.state === "arriving" && move.old === shown ? move.next : undefined;
+    return move?.state === "serves-next" && move.old === localDigest ? move.next : undefined;
   }
 
   cancel(key: string): void {
@@ -52,21 +55,21 @@ export class TagMoves {
   }
 
   /** Resolves when the new image may be served. After a failed attempt, that is only once it is complete. */
-  async run(key: string, plan: Plan): Promise<void> {
+  async run(key: string, plan: MovePlan): Promise<void> {
     const last = this.#moves.get(key);
     const isRepeated = last?.old === plan.old && last.next === plan.next;
-    if (isRepeated && last.state === "arriving") return;
-    const move = isRepeated && last.state === "waiting" ? last : this.#begin(key, plan);
+    if (isRepeated && last.state === "serves-next") return;
+    const move = isRepeated && last.state === "blocks-pulls" ? last : this.#begin(key, plan);
     const [largest] = plan.blobs.toSorted((left, right) => right.size - left.size);
     if (isRepeated || largest === undefined || largest.size < LARGE_BYTES_MIN) return await move.ended;
 
-    const sending = await this.#deps.fetchBlob.open(plan.repo, largest.digest, this.#deps.workers.signal);
-    await sending.close();
+    const largestDownload = await this.#deps.fetchBlob.open(plan.repo, largest.digest, this.#deps.workers.signal);
+    await largestDownload.close();
     if (move.state === "failed") return await move.ended;
-    move.state = "arriving";
+    move.state = "serves-next";
   }
 
-  #begin(key: string, { repo, old, next, blobs, write, onFailed }: Plan): Move {
+  #begin(key: string, { repo, old, next, blobs, write, onFailed }: MovePlan): Move {
     const { signal } = this.#deps.workers;
     const isCurrent = (): boolean => this.#moves.peek(key) === move;
     const complete = async (): Promise<void> => {
@@ -76,7 +79,7 @@ export class TagMoves {
       if (isCurrent()) await write(signal);
       if (isCurrent()) this.#moves.delete(key);
     };
-    const move: Move = { old, next, state: "waiting", ended: complete() };
+    const move: Move = { old, next, state: "blocks-pulls", ended: complete() };
     this.#moves.set(key, move);
     this.#deps.workers.begin(async () => {
       try {

@@ -37,8 +37,8 @@ export async function usedPlatforms(
     (isIndex ? indexes : byUse[await platformUse(reader, repo, platform.old)]).push(platform);
   }
   // A release that nobody has pulled says nothing about who uses the tag.
-  const canTell = byUse.read.length > 0 && directory.peers().every(isReachable);
-  return [...indexes, ...byUse.read, ...(canTell ? [] : byUse.expected)];
+  const isUsageKnown = byUse.read.length > 0 && directory.peers().every(isReachable);
+  return [...indexes, ...byUse.read, ...(isUsageKnown ? [] : byUse.expected)];
 }
 
 async function cachedPlatforms(images: ScanReader, { old, next }: Successor): Promise<readonly Successor[]> {

@@ -40,8 +40,8 @@ export const ACCESS_ROUTES: readonly Route[] = [
       const rights = currentPermissions(deps);
       const grants = grantsJson(visibleTo(actor, rights.grants, rights));
       if (groupsOf === undefined) return { grants: grants.map((grant) => truncateWhoForOldClient(grant, headers)) };
-      const shown = new Set(grants.map(({ who }) => who));
-      return { grants, groups: rights.groupsOf(groupsOf).filter((group) => shown.has(granteeOf(group))) };
+      const grantees = new Set(grants.map(({ who }) => who));
+      return { grants, groups: rights.groupsOf(groupsOf).filter((group) => grantees.has(granteeOf(group))) };
     },
   }),
   changeRoute("grant", "Grants rights on a glob; needs admin on all of it"),

@@ -78,8 +78,8 @@ export const SSO_ROUTES: readonly Route[] = [
     summary: "The caller's logins by single sign-on, the latest first",
     handle: ({ caller }, { authenticator, operations: { accounts } }) => {
       const { keys, nowMs } = authenticator.tokenContext();
-      const person = accounts.directory.current.people.get(caller.name);
-      const logins = (person === undefined ? [] : usableLogins(person, keys, nowMs))
+      const ssoUser = accounts.directory.current.people.get(caller.name);
+      const logins = (ssoUser === undefined ? [] : usableLogins(ssoUser, keys, nowMs))
         .toSorted((left, right) => right.startedMs - left.startedMs)
         .map(({ id, label, startedMs, expiresMs }) => ({
           id,
@@ -95,8 +95,8 @@ export const SSO_ROUTES: readonly Route[] = [
     access: "account",
     summary: "Ends one of the caller's logins by single sign-on, in all regions",
     handle: async (call, { operations: { accounts } }) => {
-      const isPerson = accounts.directory.current.people.has(call.actor);
-      return { revoked: isPerson && (await accounts.personLogins.revoke(call.actor, pathParam(call, "id"))) };
+      const isSsoUser = accounts.directory.current.people.has(call.actor);
+      return { revoked: isSsoUser && (await accounts.personLogins.revoke(call.actor, pathParam(call, "id"))) };
     },
   }),
 ];

@@ -24,7 +24,7 @@ export const USER_ROUTES: readonly Route[] = [
     summary: "Users, including those of htpasswd files and OIDC rules, and people of single sign-on",
     handle: (_call, deps) => {
       const users = listAccounts(deps).filter(({ kind }) => kind !== "robot");
-      const people = listPeople(deps);
+      const people = listSsoUsers(deps);
       return people.length === 0 ? { users } : { users, people };
     },
   }),
@@ -125,7 +125,7 @@ function listAccounts({ operations: { accounts } }: HandlerDeps): readonly Accou
   return [...distinct.values()].toSorted((left, right) => left.name.localeCompare(right.name));
 }
 
-function listPeople({ operations: { accounts }, authenticator }: HandlerDeps): PersonJson[] {
+function listSsoUsers({ operations: { accounts }, authenticator }: HandlerDeps): PersonJson[] {
   const { keys, nowMs } = authenticator.tokenContext();
   return [...accounts.directory.current.people].map(([name, person]) => {
     const { issuer, subject, lastLoginMs } = person;

@@ -34,14 +34,14 @@ const UNSIGNED_CACHE: Violation = {
 /** An index is blocked if any of its images is. Content is read only where an exemption would change the answer. */
 export async function checkManifest(context: CheckContext, digest: Digest): Promise<Violation | undefined> {
   const leaves = await context.images.leavesOf(digest);
-  return await checkLeaves(context, digest, leaves).catch(toUnverifiedViolation);
+  return await checkLeaves(context, digest, leaves).catch(unreadableViolation);
 }
 
 /** Like `checkManifest`, but also rejects an upstream's index of which only some cached platforms are blocked. */
 export async function checkWithPlatforms(context: CheckContext, digest: Digest): Promise<Violation | undefined> {
   if (!(await context.images.isCached(digest))) return await checkManifest(context, digest);
   const platforms = (await context.images.leavesOf(digest)).filter(({ kind }) => kind === "image");
-  return (await checkScans(context, platforms).catch(toUnverifiedViolation)) ?? (await checkManifest(context, digest));
+  return (await checkScans(context, platforms).catch(unreadableViolation)) ?? (await checkManifest(context, digest));
 }
 
 async function checkLeaves(
@@ -130,7 +130,7 @@ async function checkByParents(context: CheckContext, check: Check, blob: Digest)
   if (violations.length === 0 && others.length > 0) violations.push(...(await checkAsForeignLayer(context, blob)));
   const deciding =
     violations.length === 0
-      ? await selectDecidingParents(context, blob, others).catch(toUnverifiedViolation)
+      ? await selectDecidingParents(context, blob, others).catch(unreadableViolation)
       : NO_PARENTS;
   if ("reason" in deciding) return { found: deciding, caches: [] };
   const { parents, caches } = deciding;
@@ -177,11 +177,11 @@ async function strictestOf(
     if (parent.kind === "attachment") return 3;
     return (await context.images.attachedTo(parent.digest)) === undefined ? 1 : 2;
   });
-  const first = Math.min(...new Set(ranks));
-  return parents.filter((_, at) => ranks[at] === first);
+  const strictestRank = Math.min(...new Set(ranks));
+  return parents.filter((_, at) => ranks[at] === strictestRank);
 }
 
-function toUnverifiedViolation(cause: unknown): Violation {
+function unreadableViolation(cause: unknown): Violation {
   if (cause instanceof UnclassifiedError) return violation("unverified", cause.message);
   throw cause;
 }

@@ -39,7 +39,7 @@ export async function checkSignatures(
   signers: Signers,
 ): Promise<Violation | undefined> {
   const { images, signal } = source;
-  const search = new Search(source);
+  const search = new SignatureSearch(source);
   const withMoreSignatures: Requirement[] = [];
   const subjects = new Set([digest]);
   for (const subject of subjects) {
@@ -54,7 +54,7 @@ export async function checkSignatures(
 
   for (const required of withMoreSignatures) {
     for await (const { layer, isLikely } of signaturesOf(source, required.subject)) {
-      if (signal.aborted && search.checked >= SIGNATURES_ALWAYS_CHECKED) return tooMany(search.checked);
+      if (signal.aborted && search.checked >= SIGNATURES_ALWAYS_CHECKED) return tooManySignatures(search.checked);
       if (!isLikely && (await search.isValid(required, layer))) return undefined;
     }
   }
@@ -79,7 +79,7 @@ export async function* iterateYielding(
 }
 
 /** Verifies signatures one by one, and collects the failures for the error message. */
-class Search {
+class SignatureSearch {
   checked = 0;
   provenances = 0;
   unverified: Violation | undefined;
@@ -112,7 +112,7 @@ class Search {
 /** Tries the likely signatures, and the one that passed last: a pusher can change their order. */
 async function tryLikely(
   source: SignatureSource,
-  search: Search,
+  search: SignatureSearch,
   required: Requirement,
 ): Promise<"valid" | "more" | "none"> {
   const wasAccepted = source.verifier.lastAccepted(required);
@@ -124,11 +124,11 @@ async function tryLikely(
   return hasMore ? "more" : "none";
 }
 
-/** With `isBrief`, each manifest ends after its first unlikely signature, and the list after its first such manifest. */
+/** With `stopsEarly`, each manifest ends after its first unlikely signature, and the list after its first such manifest. */
 async function* signaturesOf(
   { images, timers }: SignatureSource,
   subject: Digest,
-  isBrief = false,
+  stopsEarly = false,
 ): AsyncIterable<Signature> {
   let manifests = 0;
   for (const candidate of await images.signatureCandidatesOf(subject, "oldest-first")) {
@@ -138,14 +138,14 @@ async function* signaturesOf(
     for await (const layer of iterateYielding(layers, timers)) {
       const isLikely = manifests <= LIKELY_MAX && at < LIKELY_MAX;
       yield { layer, isLikely };
-      if (isBrief && !isLikely) break;
+      if (stopsEarly && !isLikely) break;
       at += 1;
     }
-    if (isBrief && manifests > LIKELY_MAX) return;
+    if (stopsEarly && manifests > LIKELY_MAX) return;
   }
 }
 
-function tooMany(checked: number): Violation {
+function tooManySignatures(checked: number): Violation {
   return violation(
     "unverified",
     `the image has too many signatures to check at once, and none of the first ${checked} is trusted; try again to continue, or delete those that are not needed`,
@@ -155,7 +155,7 @@ function tooMany(checked: number): Violation {
 async function whyUnsigned(
   images: ScanReader,
   digest: Digest,
-  { checked, provenances, faults }: Search,
+  { checked, provenances, faults }: SignatureSearch,
   { identities }: Signers,
 ): Promise<string> {
   if (checked === provenances) {

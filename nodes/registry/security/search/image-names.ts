@@ -18,19 +18,19 @@ export async function imageNames(reader: MetadataReader, images: ScanReader, dig
     const manifest = next === digest ? undefined : await images.manifest(next);
     if (manifest?.kind !== "index") continue;
     platform ??= manifest.entries.find((entry) => entry.digest === digest)?.platform;
-    indexes.push({ digest: next, tags: await shownTags(reader, repo, next) });
+    indexes.push({ digest: next, tags: await winningTags(reader, repo, next) });
   }
   return {
     name: repo,
     digest,
-    tags: await shownTags(reader, repo, digest),
+    tags: await winningTags(reader, repo, digest),
     ...(platform === undefined ? {} : { platform: formatPlatform(platform) }),
     indexes,
   };
 }
 
 /** Leaves out the tags for which the manifest has lost a conflict. */
-export async function shownTags(reader: MetadataReader, repo: RepositoryName, digest: Digest): Promise<Tag[]> {
+export async function winningTags(reader: MetadataReader, repo: RepositoryName, digest: Digest): Promise<Tag[]> {
   const tags: Tag[] = [];
   for (const tag of await reader.tagsAt(repo, digest)) {
     if ((await reader.tag(repo, tag))?.digest === digest) tags.push(tag);

@@ -61,7 +61,7 @@ export class SearchVulnerabilities {
   async run(search: VulnerabilitySearch, signal: AbortSignal): Promise<VulnerabilitiesJson> {
     const { metadata, clusterView } = this.#deps;
     const isStale = clusterView.stalenessMs() > STALE_MS;
-    const { candidates, ...basis } = await this.#findCandidates(search, signal);
+    const { candidates, ...searchInfo } = await this.#findCandidates(search, signal);
     const images: AffectedImageJson[] = [];
     const readers = new Map<string, ScanReader>();
     let last: string | undefined;
@@ -70,12 +70,12 @@ export class SearchVulnerabilities {
       const reader = readers.getOrInsertComputed(image.repo, () => new ScanReader(metadata.reader, image.repo));
       const found = await this.#describe(reader, image, search);
       if (at === search.limit + FALSE_POSITIVES_MAX || (found !== undefined && images.length === search.limit)) {
-        return { images, ...basis, isStale, ...(last === undefined ? {} : { next: last }) };
+        return { images, ...searchInfo, isStale, ...(last === undefined ? {} : { next: last }) };
       }
       if (found !== undefined) images.push(found);
       last = formatManifestName(image);
     }
-    return { images, ...basis, isStale };
+    return { images, ...searchInfo, isStale };
   }
 
   /** A runtime that has the image asks only for its index, so a pull of that counts for every platform. */

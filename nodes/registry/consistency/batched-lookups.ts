@@ -14,7 +14,7 @@ import type { Timers } from "../../ports/timers.ts";
 /** `held` resolves to `undefined` for a batch of one, which is not sent. */
 type Batch = { readonly digests: Set<Digest>; readonly held: Promise<ReadonlySet<Digest> | undefined> };
 
-export class SharedMisses {
+export class BatchedLookups {
   readonly #timers: Timers;
   readonly #batches = new Map<NodeId, Batch>();
 
@@ -38,8 +38,8 @@ export class SharedMisses {
     if (digests.size === 1) return undefined;
     // The call is shared, so one client's disconnect must not abort it.
     const { signal } = new AbortController();
-    const question = { digests: [...digests], timeoutMs: MISS_PROBE_TIMEOUT_MS };
-    const { found } = await askHave(this.#timers, peer, question, signal);
+    const query = { digests: [...digests], timeoutMs: MISS_PROBE_TIMEOUT_MS };
+    const { found } = await askHave(this.#timers, peer, query, signal);
     return new Set(found.map(({ digest }) => digest));
   }
 }

@@ -5,7 +5,7 @@ import { type Digest, isDigest } from "../../../shared/oci/digest.ts";
 import { isTag, type RepositoryName, type Tag } from "../../../shared/oci/reference.ts";
 import type { Timers } from "../../ports/timers.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
-import { wantOf } from "../upstreams/followed-tags.ts";
+import { desiredStateOf } from "../upstreams/followed-tags.ts";
 
 const WRITES_AT_ONCE = 100;
 /** Pause between batches, to leave most of `limits.changesPerSecond` to clients. */
@@ -13,10 +13,10 @@ const WRITE_PAUSE_MS = 100;
 
 type Deps = { readonly metadata: Metadata; readonly timers: Timers };
 
-export class StoredWants {
+export class DesiredStates {
   readonly #deps: Deps;
   readonly #repo: RepositoryName;
-  readonly #wants = new Map<Tag | Digest, Want>();
+  readonly #states = new Map<Tag | Digest, Want>();
   /** The stored value of each want that has unsaved changes. */
   readonly #unsaved = new Map<Tag | Digest, Want | undefined>();
   readonly #saves = new Mutex();
@@ -27,21 +27,21 @@ export class StoredWants {
   }
 
   get all(): ReadonlyMap<Tag | Digest, Want> {
-    return this.#wants;
+    return this.#states;
   }
 
   async load(): Promise<void> {
     const prefix = wantName(this.#repo, "");
     for await (const { name, value } of this.#deps.metadata.reader.documents(WANTED_IMAGES, { prefix })) {
       const reference = name.slice(prefix.length);
-      if (value !== undefined && (isTag(reference) || isDigest(reference))) this.#wants.set(reference, value);
+      if (value !== undefined && (isTag(reference) || isDigest(reference))) this.#states.set(reference, value);
     }
   }
 
-  set(name: Tag | Digest, want: Want | undefined): void {
-    this.#unsaved.getOrInsert(name, this.#wants.get(name));
-    if (want === undefined) this.#wants.delete(name);
-    else this.#wants.set(name, want);
+  set(name: Tag | Digest, state: Want | undefined): void {
+    this.#unsaved.getOrInsert(name, this.#states.get(name));
+    if (state === undefined) this.#states.delete(name);
+    else this.#states.set(name, state);
   }
 
   async save(signal: AbortSignal): Promise<void> {
@@ -62,11 +62,11 @@ export class StoredWants {
       await transaction.useReserve();
       for (const [name, before] of batch) {
         // Another comparison has stored a version that this one was not checked against.
-        if ((await wantOf(transaction, this.#repo, name))?.version !== before?.version) continue;
-        const [key, want] = [wantName(this.#repo, name), this.#wants.get(name)];
-        await (want === undefined
+        if ((await desiredStateOf(transaction, this.#repo, name))?.version !== before?.version) continue;
+        const [key, state] = [wantName(this.#repo, name), this.#states.get(name)];
+        await (state === undefined
           ? transaction.deleteDocument(WANTED_IMAGES, key)
-          : transaction.putDocument(WANTED_IMAGES, key, want));
+          : transaction.putDocument(WANTED_IMAGES, key, state));
       }
     });
   }
