@@ -1,4 +1,4 @@
-/** Builds the operations from the parts of a node, whose groups the README explains. */
+/** Builds the operations that HTTP handlers call, by binding each to the node's components (`Parts`). */
 
 import { bind } from "../../shared/bind.ts";
 import type { RepositoryName } from "../../shared/oci/reference.ts";
@@ -126,7 +126,7 @@ export function createOperations(parts: Parts) {
     pushBlob: bind(pushBlob, { uploads }),
     mountBlob: bind(mountBlob, { ...storage, policy, residency, gate, pushes, quotas, askPeers, ...parts.earlyCopy }),
     uploads,
-    /** For requests that this node only forwards. Operations check the policy themselves. */
+    /** Enforces `never` rules on requests that this node only forwards. Operations check the policy themselves. */
     residency,
     /** Lets handlers resolve upstream prefixes. */
     policy,
@@ -158,7 +158,6 @@ export function createOperations(parts: Parts) {
   };
 }
 
-/** The operations of a hub on its edges. */
 function edgeOperations({ core, accounts, pulls, clusterView, edgeTable, edgeExchange }: Parts) {
   const edges = { ...core, accounts, edgeTable, edgeExchange };
   return {
@@ -170,7 +169,6 @@ function edgeOperations({ core, accounts, pulls, clusterView, edgeTable, edgeExc
   };
 }
 
-/** The operations for node status and maintenance. */
 function clusterOperations(parts: Parts) {
   const { config, runtime, storage, members, core, accounts, gc, clusterView, startCatchUp, departures } = parts;
   const unapplied = { listUnapplied: bind(listUnapplied, storage) };
@@ -243,7 +241,6 @@ function policyForReads({ isRescue, policy }: Parts) {
   return isRescue ? { current: () => DEFAULT_POLICY } : policy;
 }
 
-/** The operations that change which images a repository has. */
 function imageWrites(parts: Parts) {
   const { members, policy, core, signatures, quotas, placement, askPeers, probeMiss, fetchContent } = parts;
   const { refuseDeletes, allowSparse } = parts.config;

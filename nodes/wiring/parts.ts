@@ -1,4 +1,4 @@
-/** Builds the parts of a node. One function builds each tier, and returns its parts together with those below it. */
+/** Builds a node's components ("parts") in tiers. Each function returns its own parts and those of the lower tiers. */
 
 import { MEMBER_KEYS } from "../../shared/auth/enrollment.ts";
 import { bind } from "../../shared/bind.ts";
@@ -98,8 +98,8 @@ export type RunConfig = NodeConfig & { readonly isRescue?: boolean };
 export type Advertised = { readonly registry: string; readonly peer: string };
 
 /**
- * Sizes that production takes from `shared/limits.ts` and a simulation draws at random, so that rare paths become
- * common; and `protocol` and `read`, which decodes changes: with them a simulation runs nodes of other versions.
+ * Overrides for simulations, which randomize these limits so that rare code paths become common. With `protocol` and
+ * `read` (the decoder of replicated changes), a simulation runs nodes of other releases.
  */
 export type Tunables = Pick<MetadataDeps, "opLogOpsMax" | "read"> & {
   readonly protocol?: NodeInfo["protocol"];

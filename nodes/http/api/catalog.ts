@@ -6,7 +6,7 @@ import { apiRoute } from "./api-route.ts";
 import { pullCoverageJson } from "./last-pulls.ts";
 
 const PAGE_ENTRIES_DEFAULT = 25;
-/** Each entry costs a store scan for the repository's first tags. */
+/** Pages are small, because each entry costs a store scan for a preview of the repository's tags. */
 const PAGE_ENTRIES_MAX = 100;
 
 export const CATALOG_ROUTE: Route = apiRoute(CATALOG_API.list, {

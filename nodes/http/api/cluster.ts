@@ -177,6 +177,7 @@ function workersJson({ workers }: Operations, isAdmin: boolean): WorkerJson[] {
 
 function scrubJson({ startedMs, isUnderWay, blobs, bytes, corrupt, lost }: ScrubStatus): ScrubJson {
   const since = startedMs === undefined ? {} : { since: new Date(startedMs).toISOString() };
+  // `rotten` is the released name for the number of corrupt blobs.
   return { ...since, underWay: isUnderWay, blobs, bytes, rotten: corrupt, lost };
 }
 
@@ -185,6 +186,7 @@ function quarantinedJson({ origin, reason, sinceMs, at, upto, untilMs, proof }: 
   const until = reason === "clock" ? new Date(untilMs).toISOString() : undefined;
   const divergence =
     proof === undefined ? undefined : `up to change ${proof.seq}: ${hex(proof.held)} here, ${hex(proof.told)} there`;
+  // `from` is the first quarantined op and `kept` their count. `proof` shows the two histories' differing hashes.
   const row = { origin, reason, since: new Date(sinceMs).toISOString(), from: at, kept: upto - at + 1 };
   return { ...row, ...defined({ until, proof: divergence }) };
 }

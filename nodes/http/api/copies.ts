@@ -40,7 +40,7 @@ export const COPIES_ROUTES: readonly Route[] = [
   }),
 ];
 
-/** Returns the replica counts. With `waitMs` it waits that long for a current count; otherwise an older one will do. */
+/** Returns the census. With `waitMs` it waits that long for a current one; otherwise an older one is enough. */
 export async function copiesJson(
   { copies: { census }, placement: { map, upgradeState } }: Operations,
   { caller, signal }: { readonly caller: Caller; readonly signal: AbortSignal },

@@ -6,7 +6,7 @@ import { parsePage } from "../request/page.ts";
 import { authorJson, defined } from "../response/json-fields.ts";
 import { apiRoute, changeApiRoute } from "./api-route.ts";
 
-/** Each listed image may cost a call to the peers. */
+/** Pages are small, because each listed image may cost a call to the peers. */
 const PAGE_IMAGES_DEFAULT = 50;
 
 export const DELETED_ROUTES: readonly Route[] = [

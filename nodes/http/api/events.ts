@@ -12,7 +12,7 @@ import type { Route } from "../request/call.ts";
 import { streamReply } from "../response/reply.ts";
 import { rawApiRoute } from "./api-route.ts";
 
-/** Longer than the retention of events. */
+/** A duration that selects all events, because it exceeds their retention. */
 const SINCE_ALL_EVENTS = "365d";
 const CONTENT_TYPE = "text/event-stream";
 /** `X-Accel-Buffering` keeps nginx from buffering the stream. */
@@ -28,7 +28,7 @@ export const EVENTS_ROUTE: Route = rawApiRoute(EVENTS_API.stream, {
       refuse("after and Last-Event-ID must be the id of a message");
     }
     const isRejectedOnly = query.rejected === "true";
-    // Rejected events name webhook endpoints, which only authenticated callers may see.
+    // Events that a webhook has rejected reveal its endpoint, which only authenticated callers may see.
     if (isRejectedOnly && !caller.isAuthenticated()) throw new UnauthorizedError("rejected events need an account");
     const { since = isRejectedOnly ? SINCE_ALL_EVENTS : undefined } = query;
     const agoMs =

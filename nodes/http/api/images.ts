@@ -102,7 +102,7 @@ async function loadRow(
   return { ...summary, ...authorJson(version.hlc, version.author), sizeBytes, regions, hasSignature };
 }
 
-/** Adds last pulls and verdicts. A row is `undefined` if its image was deleted meanwhile. */
+/** Adds last pull times and scan summaries. A row is `undefined` if its image was deleted meanwhile. */
 async function listJson<Row extends TaggedDigest>(
   call: Call,
   operations: Operations,

@@ -48,6 +48,7 @@ export function replicationJson(
     ...defined({ digest }),
     regions: regions.map(({ why, isTarget, ...region }) => ({ ...region, target: isTarget, ...defined({ why }) })),
     ...(copies === undefined ? {} : { copies: { ...copies, regions: [...copies.regions] } }),
+    // `unheard` lists the configured peer addresses that have never responded.
     unheard: [...unheard],
   };
 }

@@ -2,7 +2,7 @@ import { SYNC_API } from "../../../shared/api/sync.ts";
 import type { Route } from "../request/call.ts";
 import { apiRoute, longApiRoute } from "./api-route.ts";
 
-/** For administrators, as the policy is: the rules and their problems name private repositories. */
+/** These routes are for administrators only, because follow and export rules name private repositories. */
 export const SYNC_ROUTES: readonly Route[] = [
   apiRoute(SYNC_API.status, {
     access: "manage",

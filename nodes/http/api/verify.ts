@@ -27,6 +27,7 @@ export const VERIFY_ROUTES: readonly Route[] = [
         differences: differences.map(differenceJson),
         more: hasMore,
       }));
+      // `unheard` lists the configured peer addresses that have never responded.
       const unheard = [...operations.clusterView.unidentifiedAddresses()];
       const stores = [...(await operations.copies.checkStores.all(CHECK_WAIT_MS, signal))];
       operations.copies.census.invalidate();

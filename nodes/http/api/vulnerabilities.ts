@@ -9,7 +9,7 @@ import { parseImage } from "../request/parse-image.ts";
 import { apiRoute } from "./api-route.ts";
 import { pullCoverageJson } from "./last-pulls.ts";
 
-/** Each repository on a page costs a call to every node. */
+/** Pages are small, because each repository on a page costs a call to every node. */
 const PAGE_IMAGES = 50;
 
 export const VULNERABILITY_ROUTES: readonly Route[] = [

@@ -76,7 +76,7 @@ export class Authenticator {
   /** @throws {RegistryError} `UNAUTHORIZED`; `TOOMANYREQUESTS`; `UNAVAILABLE` when it cannot be checked now. */
   async logIn({ name, password }: NameAndPassword, client: string): Promise<Principal> {
     await this.#deps.accounts.awaitReady();
-    // Some clients send this when they have no credentials.
+    // Some clients send an empty name and password when they have no credentials.
     if (name === "" && password === "") return new Principal(this.#deps, ANONYMOUS_LOGIN);
     const key = hashSecret(JSON.stringify([client, name, password]));
     if (this.#throttle.isSuspect(client, name)) this.#verified.delete(key);
@@ -102,7 +102,7 @@ export class Authenticator {
       async () => await verifyToken(token, this.tokenContext()),
     );
     if (principal instanceof Principal) return principal;
-    // Usually the client's mistake, but the node could be at fault. Its self-test decides which.
+    // A bad token is usually the client's fault. A self-test checks that this node still accepts valid ones.
     this.#deps.outcomes.requestSelfTest("accept-token");
     throw new UnauthorizedError("the token is invalid, expired or revoked", "invalid_token");
   }

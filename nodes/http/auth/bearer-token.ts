@@ -1,4 +1,7 @@
-/** The registry's own tokens: JWTs signed with the cluster's replicated key, so that every node accepts them. */
+/**
+ * The registry's own tokens: JWTs signed with the cluster's replicated key, so that every node accepts them. The claim
+ * `crane` marks a go-containerregistry client, and `write` identifies the replicated write that stored an SSO login.
+ */
 
 import { Type } from "typebox";
 import { Check } from "typebox/schema";
@@ -21,7 +24,6 @@ export async function signToken(login: Login, context: TokenContext): Promise<st
   return signJwt({ sub, cred, access, crane, write }, login.expiresMs, context);
 }
 
-/** Returns `undefined` for any token that is not valid. */
 export async function verifyToken(token: string, context: TokenContext): Promise<Login | undefined> {
   const verified = verifyJwt(token, context);
   if (verified === undefined) return undefined;

@@ -25,9 +25,9 @@ const FETCH_TIMEOUT_MS = 5_000;
 /** How long a failed discovery is remembered, and the least time between two fetches for an unknown key. */
 const COOLDOWN_MS = 5_000;
 const DISCOVERY_TTL_MS = 3_600_000;
-/** For `nbf` only: a login ends exactly at `exp`. */
+/** The tolerance applies only to the `nbf` claim: a login ends exactly at `exp`. */
 const CLOCK_TOLERANCE_SECONDS = 60;
-/** The last year that RFC 3339 can write. */
+/** Expiry times are capped at the last year that RFC 3339 can represent. */
 const EXPIRES_MS_MAX = Date.UTC(9999, 0);
 
 const DISCOVERY = Type.Object({ issuer: Type.String(), jwks_uri: Type.String() });

@@ -1,4 +1,4 @@
-/** What a bearer token may be used for. Source: distribution, "Token Scope Documentation". */
+/** Scopes limit a token to certain `actions` (permissions). Source: distribution, "Token Scope Documentation". */
 
 import { type Static, Type } from "typebox";
 import type { AccessKind } from "../../../shared/api/access.ts";
@@ -40,8 +40,7 @@ export function scopeFor(
   extraActions: readonly Permission[] = [],
 ): Scope | undefined {
   if (access === "catalog") return CATALOG;
-  if (repo === undefined || !isRepositoryName(repo) || !PERMISSIONS.some((action) => action === access))
-    return undefined;
+  if (repo === undefined || !isRepositoryName(repo) || !PERMISSIONS.some((name) => name === access)) return undefined;
   const actions = access === "push" ? ["pull", "push"] : [access];
   return { type: "repository", name: repo, actions: [...actions, ...extraActions] };
 }

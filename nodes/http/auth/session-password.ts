@@ -13,7 +13,6 @@ export async function signSession(login: Login, context: TokenContext): Promise<
   return PREFIX + (await signToken(login, forSessions(context)));
 }
 
-/** Returns `undefined` for any password that is not a valid session. */
 export async function verifySession(password: string, context: TokenContext): Promise<Login | undefined> {
   return password.startsWith(PREFIX)
     ? await verifyToken(password.slice(PREFIX.length), forSessions(context))

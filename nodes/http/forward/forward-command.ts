@@ -34,7 +34,7 @@ const ERROR_BODY_BYTES_MAX = 256 * 1024;
 const IDLE_TIMEOUT_MS = 60 * 60_000;
 
 /**
- * @returns the answer of the node that the client has named; `undefined` if that is this node, or none.
+ * @returns the response of the node named in `Meridian-Node`; `undefined` if the header is absent or names this node.
  * @throws {RegistryError} `UNAVAILABLE` (421) when that node cannot be reached.
  */
 export async function forwardToNamedNode(call: Call, route: Route, deps: HandlerDeps): Promise<Reply | undefined> {

@@ -39,10 +39,7 @@ const REPLY_HEADERS: readonly string[] = [
 ];
 const SERVICE_UNAVAILABLE = 503;
 
-/**
- * Waits until this node can answer the read.
- * @returns another node's answer when this node can't answer in time, else `undefined`.
- */
+/** Waits until this node can serve the read, and returns `undefined`; on a timeout, another node's response. */
 export async function forwardIfBehind(
   call: Call,
   { path }: Pick<Route, "path">,
@@ -105,15 +102,12 @@ async function forwardTo(
   forwarder: Forwarder,
   budget: MemoryBudget,
 ): Promise<Reply> {
-  const response = await forwarder.send(call, destination, {
-    headerNames: REQUEST_HEADERS,
-    idleMs: READ_FORWARD_MS_MAX,
-  });
-  const headers = { ...pickHeaders(response, REPLY_HEADERS), "Meridian-Source": `peer:${destination.region}` };
+  const remote = await forwarder.send(call, destination, { headerNames: REQUEST_HEADERS, idleMs: READ_FORWARD_MS_MAX });
+  const headers = { ...pickHeaders(remote, REPLY_HEADERS), "Meridian-Source": `peer:${destination.region}` };
   if (call.method === "HEAD") {
-    await response.body.dump();
-    const length = Number(response.headers["content-length"] ?? 0);
-    return { status: response.statusCode, headers, body: { kind: "described", length } };
+    await remote.body.dump();
+    const length = Number(remote.headers["content-length"] ?? 0);
+    return { status: remote.statusCode, headers, body: { kind: "described", length } };
   }
-  return bytesReply(response.statusCode, headers, await readBody(response, FORWARDED_READ_BYTES_MAX, budget));
+  return bytesReply(remote.statusCode, headers, await readBody(remote, FORWARDED_READ_BYTES_MAX, budget));
 }

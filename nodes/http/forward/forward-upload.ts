@@ -20,15 +20,12 @@ const REPLY_HEADERS: readonly string[] = [
   "WWW-Authenticate",
   "Meridian-Version",
 ];
-/** An answer about an upload is empty or an error document. */
+/** The limit is small, because the response to an upload request is empty or an error document. */
 const REPLY_BYTES_MAX = 64 * 1024;
 /** Exceeds both the client's idle timeout and the time needed to commit a blob. */
 const IDLE_TIMEOUT_MS = 2 * BODY_IDLE_MS_MAX;
 
-/**
- * Forwards a request to the node that holds the upload session, and returns its answer.
- * @throws {RegistryError} `UNAVAILABLE` when it cannot be reached.
- */
+/** Forwards a request to the node with the upload session. @throws {RegistryError} `UNAVAILABLE` if unreachable. */
 export async function forwardUpload(call: Call, holder: Destination, deps: HandlerDeps): Promise<Reply> {
   const body = call.body.isUnread ? Readable.from(call.body.chunks(), { objectMode: false }) : null;
   const headerNames = REQUEST_HEADERS.filter((name) => body !== null || name !== "content-length");

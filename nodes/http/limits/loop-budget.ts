@@ -1,7 +1,6 @@
 /**
- * Keeps one iteration of the event loop short. Node reads all connections that are ready before it runs a timer, so
- * eight thousand requests of five milliseconds each would stop probes, timeouts and other requests until the watchdog
- * fires.
+ * Keeps event loop iterations short. Node reads all ready connections before it runs a timer, so 8,000 requests of 5 ms
+ * each would stall health probes, timeouts and other requests until the event loop watchdog fires.
  */
 import { setImmediate as nextTurn } from "node:timers/promises";
 
@@ -9,7 +8,7 @@ import type { Clock } from "../../ports/clock.ts";
 
 /** After this long, an event-loop iteration defers the parsing of further bodies to the next. */
 export const ITERATION_MS_MAX = 50;
-/** Tiny body chunks allowed per iteration, across all clients. A client that sends lines of text stays below it. */
+/** The limit on HTTP body chunks of a few bytes per iteration, for all clients. Line-by-line senders stay below it. */
 export const ITERATION_CHUNKS_MAX = 65_536;
 
 type Iteration = { readonly beganMs: number; tinyChunks: number };

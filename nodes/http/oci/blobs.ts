@@ -126,7 +126,7 @@ function rangeOf(call: Call, digest: Digest): string | undefined {
   return allowsRange(headerOf(call, "if-range"), digest) ? headerOf(call, "range") : undefined;
 }
 
-/** What `replyWith` will read first. */
+/** Returns the first byte range that the response will contain, or `undefined` if it has no content. */
 function firstSpanOf(call: Call, digest: Digest, size: number): ByteSpan | undefined {
   const requested = parseRange(rangeOf(call, digest), size);
   if (requested.kind === "unsatisfiable" || evaluateConditions(call.headers, digest) !== "proceed") return undefined;

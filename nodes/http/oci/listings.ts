@@ -80,7 +80,7 @@ async function listReferrers(repo: RepositoryName, call: Call, { operations }: H
   return { reply: bytesReply(200, { ...headers, "Content-Type": OCI_IMAGE_INDEX }, encodeIndex(entries)), warning };
 }
 
-/** The descriptors are JSON already. */
+/** Builds an OCI index by concatenation, because the descriptors are already encoded as JSON. */
 function encodeIndex(referrers: readonly Referrer[]): Uint8Array {
   const comma = Buffer.from(",");
   const parts: Uint8Array[] = [Buffer.from(`{"schemaVersion":2,"mediaType":"${OCI_IMAGE_INDEX}","manifests":[`)];

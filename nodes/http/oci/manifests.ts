@@ -88,7 +88,7 @@ export function cachedManifestHead(read: CacheableRead, deps: Pick<HandlerDeps, 
   return cachedManifest(read, deps, read);
 }
 
-/** `head` is given for a HEAD, which may come before a push. */
+/** Serves a manifest from memory. `head` is set for a HEAD, which takes the slow path if it may precede a push. */
 export function cachedManifest(
   read: Omit<CacheableRead, "caller">,
   { operations }: Pick<HandlerDeps, "operations">,

@@ -6,7 +6,7 @@
 import { type Call, type HandlerDeps, hostOf } from "../request/call.ts";
 import { type Reply, withHeaders } from "../response/reply.ts";
 
-/** Gives ollama `path`, by default the reply's own location, as an absolute `Location`. */
+/** For an ollama client, sets `Location` to the absolute URL of `path`, by default the reply's own location. */
 export function withOllamaLocation(
   reply: Reply,
   call: Call,

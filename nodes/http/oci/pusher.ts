@@ -37,7 +37,7 @@ const CONTAINERD_AGENT = /containerd|buildkit|buildx|nerdctl|^docker\//;
 /** `digest` is that of the manifest that the HEAD has found, or `undefined` before it is looked up. */
 type HeadTarget = { readonly repo: RepositoryName; readonly reference: Reference; readonly digest: Digest | undefined };
 
-/** Returns `undefined` for a client that only reads. */
+/** Returns how sure it is that a push follows (`comparing`: the client says so), or `undefined` for a reader. */
 export function pusherOf(
   call: Pick<Call, "headers" | "caller">,
   target: HeadTarget,

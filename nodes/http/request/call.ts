@@ -48,7 +48,6 @@ export type Call = {
   readonly signal: AbortSignal;
 };
 
-/** What the handlers may use. */
 export type HandlerDeps = {
   readonly self: Pick<NodeIdentity, "node" | "region" | "cluster">;
   readonly operations: Operations;
@@ -61,13 +60,13 @@ export type HandlerDeps = {
   readonly regionChecks: RegionChecks;
   readonly rangedDownloads: RunningReads;
   readonly registryAddress: () => HostPort;
-  /** `advertise.shared`, if it is set. */
+  /** The URL of the cluster's load balancer (`advertise.shared`), if it is configured. */
   readonly sharedUrl?: string | undefined;
   readonly renderMetrics: () => Promise<RenderedMetrics>;
   /** Set only for a node of `meridian lab`. */
   readonly labControlPort?: number | undefined;
   readonly openApi: () => object;
-  /** Costly work is queued by repository: scans, and pushes of large manifests. */
+  /** Costly work is queued by repository: store scans for listings, and pushes of large manifests. */
   readonly scans: FairQueue;
   readonly largePushes: FairQueue;
 };

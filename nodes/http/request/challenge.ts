@@ -24,7 +24,7 @@ export function isCrane(headers: Call["headers"]): boolean {
   return headers["user-agent"]?.includes("go-containerregistry") === true;
 }
 
-/** Stricter than RFC 6750, for clients that split a challenge at each comma. */
+/** Characters removed from `error_description`: more than RFC 6750 requires, as some clients split at commas. */
 const NOT_IN_DESCRIPTION = /[^ -~]|["\\,=]/g;
 const DESCRIPTION_LENGTH_MAX = 400;
 

@@ -8,7 +8,7 @@ import type { Socket } from "node:net";
 
 import { ByteWriter } from "../../../shared/encoding/bytes.ts";
 
-/** Fewer bytes than this wake a reader only when the event loop has read all that has arrived. */
+/** Shorter chunks are passed to the stream's reader only at the end of the event loop iteration. */
 const CHUNK_BYTES_MIN = 128;
 /** While the reader is behind, chunks are joined up to this size. */
 const JOINED_BYTES_MAX = 4 * 1024;

@@ -4,11 +4,11 @@ import type { Headers } from "../response/reply.ts";
 /** A tag read gets a `Warning` header when this node may be missing writes older than this. */
 export const STALENESS_WARNING_MS = 30_000;
 
-/** Request headers, in lower case as Node gives them: a version that the answer must include, and its maximum age. */
+/** Request headers, in Node's lower case: a write that the response must reflect, and its maximum staleness. */
 export const MIN_VERSION = "meridian-min-version";
 export const MAX_STALENESS = "meridian-max-staleness-ms";
 
-/** Names the version that a write made or that the read tag shows, in the format of `Meridian-Min-Version`. */
+/** Returns the header that identifies a write. Clients send its value as `Meridian-Min-Version` to read that write. */
 export function versionHeader(token: CausalToken | undefined): Headers {
   return token === undefined ? {} : { "Meridian-Version": token };
 }

@@ -1,7 +1,4 @@
-/**
- * Pages of a list: the parameters of a request, and the link to the next page.
- * Source: distribution-spec, "Listing Tags"; RFC 8288.
- */
+/** Parses paging parameters and builds next-page links. Source: distribution-spec, "Listing Tags"; RFC 8288. */
 
 import { PAGE_ENTRIES_MAX } from "../../../shared/limits.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";

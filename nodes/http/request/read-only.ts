@@ -35,7 +35,7 @@ const MAINTENANCE_PREFIXES = [
   "/lab",
 ].map((path) => `${API_PREFIX}${path}/`);
 
-/** A backup stops collection and reads blobs outside `follow.match`; a release applies quarantined changes. */
+/** Routes for local operators only: backups pause GC and read any blob, and `/release` applies quarantined changes. */
 const LOCAL_PREFIXES = [`${API_PREFIX}/backups`, `${API_PREFIX}/release`];
 const PROXY_HEADERS = ["forwarded", "x-forwarded-for", "x-real-ip"];
 

@@ -64,7 +64,6 @@ export class RequestBody {
     return this.#receivedBytes;
   }
 
-  /** Whether the client has sent all of it. */
   get isComplete(): boolean {
     return this.#deps.request.complete;
   }

@@ -18,7 +18,7 @@ export type RequestSource = {
   readonly forwardedHost?: string | undefined;
   /** The node that forwarded the request. Without mutual TLS this is only a claim, and must grant nothing. */
   readonly forwardedBy: string | undefined;
-  /** Whether it came to the port or a host name at which only upstreams are served. */
+  /** Whether the request came to the mirror port or host name, which serves only pulls from upstreams. */
   readonly isMirror?: boolean;
 };
 
@@ -32,7 +32,7 @@ export class RequestSources {
   readonly #mirror: MirrorAddress | undefined;
   readonly #peerSockets = new WeakMap<Socket, NodeId>();
 
-  /** `peers` is given under mutual TLS. */
+  /** `peers` is set only if the nodes use mutual TLS. */
   constructor(trustedProxies: readonly string[], peers?: Peers, mirror?: MirrorAddress) {
     this.#mirror = mirror;
     this.#peers = peers;

@@ -114,7 +114,6 @@ export class Query {
     }
   }
 
-  /** In the order they came. */
   all(name: string): readonly string[] {
     return this.#values.get(name) ?? [];
   }

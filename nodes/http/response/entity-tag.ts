@@ -8,7 +8,6 @@ import type { IncomingHttpHeaders } from "node:http";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 
-/** The tags of an `If-Match` or `If-None-Match`. */
 export type EntityTags = { readonly kind: "any" } | { readonly kind: "list"; readonly tags: readonly EntityTag[] };
 
 type EntityTag = { readonly value: string; readonly isWeak: boolean };
@@ -54,12 +53,12 @@ export function preconditionFailed(digest: Digest): RegistryError {
   return new RegistryError("DENIED", { digest }, { status: 412, message: "precondition failed" });
 }
 
-/** What `If-Match` accepts: a weak tag never matches. */
+/** Returns the digests for the strong comparison of `If-Match`, in which a weak ETag never matches. */
 export function strongDigestsOf(tags: EntityTags): "any" | readonly string[] {
   return tags.kind === "any" ? "any" : tags.tags.filter(({ isWeak }) => !isWeak).map(({ value }) => value);
 }
 
-/** What `If-None-Match` excludes. */
+/** Returns the digests for the weak comparison of `If-None-Match`. */
 export function weakDigestsOf(tags: EntityTags): "any" | readonly string[] {
   return tags.kind === "any" ? "any" : tags.tags.map(({ value }) => value);
 }

@@ -7,7 +7,6 @@ export function authorJson(at: Hlc, { node, region, actor }: Author): Author & {
 
 type Defined<Fields> = { readonly [Name in keyof Fields]?: Exclude<Fields[Name], undefined> };
 
-/** Leaves out the fields that are `undefined`. */
 export function defined<Fields extends object>(fields: Fields): Defined<Fields>;
 export function defined(fields: object): object {
   return Object.fromEntries(Object.entries(fields).filter(([, value]) => value !== undefined));

@@ -36,7 +36,7 @@ export class HttpError extends RegistryError {
 }
 
 export function replyToError(error: unknown): Reply {
-  // This node knows the content but can't read it; another node can.
+  // A corrupt row in this node's store is retryable, because another node can serve the content.
   if (error instanceof DamagedRowError) return replyToError(damagedCopyError(error));
   if (error instanceof TooManyFilesError) return replyToError(tooManyFiles(error));
   if (!(error instanceof RegistryError)) {

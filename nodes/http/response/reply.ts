@@ -39,7 +39,7 @@ export type Reply = {
   readonly cause?: string;
 };
 
-/** In bytes, whether or not they are sent; infinite if unknown. */
+/** Returns the body's length in bytes, even for a HEAD; infinite if it is unknown. */
 export function lengthOf(body: Body): number {
   switch (body.kind) {
     case "none":
@@ -75,7 +75,7 @@ export function streamReply(
   return { status: 200, headers, body: { kind: "chunked", chunks, isEndless } };
 }
 
-/** Without a `charset`: clients compare the type byte by byte. */
+/** The content type has no `charset`, because clients compare it byte by byte. */
 export function jsonReply(status: number, value: unknown, headers: Headers = {}): Reply {
   const bytes = ENCODER.encode(JSON.stringify(value));
   return bytesReply(status, { ...headers, "Content-Type": "application/json" }, bytes);

@@ -6,7 +6,6 @@ import { type Listener, METHODS } from "../request/call.ts";
 import { PROBE_PATHS } from "../site/health.ts";
 import type { Exchange } from "./exchange.ts";
 
-/** How a request ended. */
 export type RequestOutcome = {
   /** The status that was sent, or `CLIENT_GONE`. */
   readonly status: number;

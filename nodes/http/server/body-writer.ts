@@ -14,7 +14,6 @@ export type BodyWriterDeps = {
   readonly signal: AbortSignal;
 };
 
-/** Sends a body at the client's pace. */
 export class BodyWriter {
   readonly #deps: BodyWriterDeps;
   readonly #length: number;
@@ -24,7 +23,6 @@ export class BodyWriter {
   #hasSendfileFailed = false;
   readonly #onAbort = (): void => this.#rejectWrite(new ClientGoneError(CLIENT_GONE_MESSAGE));
 
-  /** `length` is that of the body, in bytes. */
   constructor(deps: BodyWriterDeps, length: number) {
     this.#deps = deps;
     this.#length = length;

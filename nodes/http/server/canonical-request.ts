@@ -1,6 +1,7 @@
 /**
- * Resolves a request's repository to its canonical name before authorization, using `ns`, the mirror address and Docker
- * Hub's `library/`. Handlers, challenges and the nodes to which it is forwarded see only that name.
+ * Resolves a request's repository to its canonical name before authorization, using containerd's `ns` query parameter
+ * (the registry that it wants), the mirror address (a port or host for upstream pulls only) and Docker Hub's
+ * `library/`. Handlers, challenges and the nodes to which it is forwarded see only that name.
  *
  * At the mirror address every name belongs to an upstream, and elsewhere none does unless its prefix or `ns` says so.
  * There is no fallback between the two, so nobody can shadow a private image with a public one, or the reverse.
@@ -49,7 +50,7 @@ export function canonicalRequest(
   const path = route.path.replaceAll(/<(\w+)>/g, (_, word: string) =>
     word === "name" ? name : encodeURIComponent(params.get(word) ?? "").replace("%3A", ":"),
   );
-  // Without `ns`, or the next node would add the prefix again.
+  // Drop `ns`, or a node to which the request is forwarded would add the upstream's prefix again.
   const pairs = target.raw.slice(target.path.length + 1).split("&");
   const query = pairs.filter((pair) => new Query(pair).first("ns") === undefined).join("&");
   const canonical = { ...parseTarget(query === "" ? path : `${path}?${query}`), query: target.query };
@@ -82,7 +83,7 @@ function selectUpstream(policy: Policy, namespace: string | undefined, isMirror:
   throw new RegistryError("NAME_UNKNOWN", undefined, { message });
 }
 
-/** Without the hub's list, any host but a public registry counts as a name of the hub, which may have many. */
+/** At an edge, resolves `ns` among the hub's upstreams. If those are unknown, a non-public host means the hub. */
 function selectHubUpstream(
   upstreams: readonly HubUpstream[] | undefined,
   namespace: string | undefined,

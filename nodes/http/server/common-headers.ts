@@ -4,7 +4,7 @@ import { type Headers, type Reply, withHeaders } from "../response/reply.ts";
 
 const IS_BELOW_V2 = /^\/v2(?:[/?]|$)/;
 
-/** A host, perhaps with a port. Nothing else is sent back in a header. */
+/** A valid `ns` parameter is a host with an optional port. No other value is echoed in a header. */
 const NAMESPACE = /^[A-Za-z0-9._:[\]-]{1,255}$/;
 
 /** Headers that every response has, unless its handler sets them. */

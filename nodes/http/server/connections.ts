@@ -28,7 +28,7 @@ export function limitConnections(
   const updateGauge = (): void => telemetry.set("meridian_http_connections", { listener }, connections.open);
   // Runs before Node's own listener, so that nothing is read from a refused connection.
   server.prependListener("connection", (socket: Socket) => {
-    // The peer listener has counted these.
+    // Connections from peers are already limited by the peer listener.
     if (sources.isPeer(socket)) return;
     const admission = connections.admit(socket, sources.isProxy(socket.remoteAddress));
     if (admission === "serve") {

@@ -6,7 +6,7 @@ import type { RequestSource } from "../request/request-source.ts";
 import type { Renaming } from "./canonical-request.ts";
 import type { ResponseContext } from "./send-reply.ts";
 
-/** One request and its response. The pipeline fills in what it learns. */
+/** The state of one HTTP request and its response. The request pipeline sets the optional fields as it proceeds. */
 export class Exchange {
   readonly request: IncomingMessage;
   readonly response: ServerResponse;
@@ -17,7 +17,7 @@ export class Exchange {
   params: ReadonlyMap<string, string> | undefined;
   renaming: Renaming | undefined;
   caller: Caller | undefined;
-  /** These two are set only if the fast path does not handle the request. */
+  /** `responseContext` and `call` are set only if the response is not served synchronously from a cache. */
   responseContext: ResponseContext | undefined;
   call: Call | undefined;
   readonly source: RequestSource;

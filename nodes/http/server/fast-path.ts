@@ -29,7 +29,7 @@ const SLOW_PATH_HEADERS = [
   MAX_STALENESS,
 ] as const;
 
-/** containerd sends this with every request to a mirror. */
+/** Matches a query with only `ns`, which containerd sends with every request to a mirror. */
 const ONLY_NAMESPACE = /^[^?]*\?ns=[^&]*$/;
 
 export class FastPath {

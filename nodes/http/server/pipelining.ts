@@ -7,15 +7,12 @@ import type { ServerResponse } from "node:http";
 import type { Socket } from "node:net";
 import { invariant } from "../../../shared/invariant.ts";
 
-/**
- * Requests that may wait on one connection for the answers of those before them. Clients that pipeline at all send a
- * few.
- */
+/** The limit on queued requests per connection. Clients that pipeline at all send only a few. */
 export const PIPELINED_REQUESTS_MAX = 100;
-/** The same for all connections together. Each takes some kibibytes, and up to 128 with a body. */
+/** The limit across all connections. A queued request takes a few KiB, and up to 128 KiB with a body. */
 export const PIPELINED_TOTAL_MAX = 512;
 
-/** Always allowed: even without pipelining, a request may arrive while the node cleans up after the previous one. */
+/** This queue length is always allowed, because a request may arrive during the cleanup of the previous one. */
 const QUEUE_LENGTH_MIN = 2;
 
 type Connection = {

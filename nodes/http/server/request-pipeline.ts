@@ -109,7 +109,7 @@ export class RequestPipeline {
     if (!this.#deps.pipelining.enter(raw.socket, reply.raw, start)) this.responder.disconnect(raw.socket, "pipeline");
   }
 
-  /** At an edge, `ns` may name an upstream that the hub has added since the last round. */
+  /** At an edge, the `ns` query parameter may name an upstream that the hub has added since it was last polled. */
   #revalidateNamespace(rawTarget: string): Promise<void> | undefined {
     const { restrictions, hubUpstreams } = this.#deps.handlerDeps.operations;
     if (restrictions.hubUrl === undefined || !rawTarget.includes("ns=")) return undefined;
@@ -244,7 +244,7 @@ function needsCatchUp({ access, path }: Route): boolean {
   return ["pull", "push", "delete", "catalog"].includes(access) || path.startsWith(pathOf(POLICIES_API.apply));
 }
 
-/** Other bodies are left to the handler, which reads them as a stream. */
+/** Parses the body of a route with a JSON schema. Other handlers read their body as a stream. */
 async function parseBody(request: FastifyRequest): Promise<unknown> {
   const { route, call } = admittedOf(request);
   if (route.schema?.body === undefined) return undefined;

@@ -73,7 +73,6 @@ export class Responder {
     }
   }
 
-  /** Resolves when no request is in flight. */
   async waitUntilIdle(): Promise<void> {
     if (this.#inFlight.size === 0) return;
     this.#idle ??= Promise.withResolvers();

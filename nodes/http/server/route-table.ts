@@ -29,7 +29,7 @@ type Pattern = {
   /** Index of the name's first segment; -1 when there is no name. */
   readonly nameAt: number;
   readonly literals: readonly Part[];
-  /** Without the name. */
+  /** The placeholders other than the repository name. */
   readonly params: readonly Part[];
   readonly mayEndInSlash: boolean;
   readonly routes: readonly Route[];

@@ -62,7 +62,7 @@ export type HttpDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
   readonly health: () => Health;
   readonly renderMetrics: () => Promise<RenderedMetrics>;
   readonly labControlPort?: number | undefined;
-  /** `advertise.shared`, if it is set. */
+  /** The URL of the cluster's load balancer (`advertise.shared`), if it is configured. */
   readonly sharedUrl?: string | undefined;
   readonly httpGet: HttpGet;
   readonly sso?: SsoSettings | undefined;
@@ -78,7 +78,7 @@ export type HttpDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
   readonly opsConnections?: number;
   /** Milliseconds after which a stalled upload or download times out; `BODY_IDLE_MS_MAX` unless a test shortens it. */
   readonly idleMs?: number;
-  /** Bytes; `BUFFERED_BYTES_MAX` unless a test lowers it. */
+  /** The memory limit for buffers of slow clients; `BUFFERED_BYTES_MAX` unless a test lowers it. */
   readonly heldBytesMax?: number;
   /** Milliseconds in which a request's head must arrive; `HEADERS_TIMEOUT_MS` unless a test shortens it. */
   readonly headersTimeoutMs?: number;
@@ -223,7 +223,7 @@ async function open(
   app.server.on("connect", (_request: IncomingMessage, socket: Socket) =>
     rejectConnectMethod(socket, { pipelining, timers }),
   );
-  // For example when file handles run out: the connection is lost, but the listener goes on.
+  // An accept error, as when file descriptors run out, loses one connection but does not stop the listener.
   app.server.on("error", (cause: Error) => telemetry.log("error", "a listener failed", { listener, cause }));
   const disconnectAll = trackConnections(app.server);
   limitConnections(app.server, { listener, limits: limitsOf(listener, deps), sources, timers, telemetry });

@@ -20,7 +20,7 @@ export class WriteBatch {
     this.#onWritten = onWritten;
   }
 
-  /** Ends a response whose head is set. */
+  /** Queues the body of a response whose headers are already set. */
   add(exchange: Exchange, body: Uint8Array | undefined): void {
     this.#watch(exchange.request.socket);
     this.#queued.push({ exchange, body });
@@ -35,7 +35,7 @@ export class WriteBatch {
     });
   }
 
-  /** Writes and reports everything now. Those responses may look unsent. */
+  /** Writes all queued responses and calls `onWritten` now, even if a TLS socket still counts them as buffered. */
   flush(): void {
     this.#write();
     this.#report();

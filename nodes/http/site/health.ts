@@ -53,7 +53,7 @@ function readyz(call: Call, deps: HandlerDeps): Reply {
   return checksReply(call, evaluateChecks(checksOf(deps.health()), allowsReadiness));
 }
 
-/** Without accounts, anybody may read the same reasons in the status. */
+/** Hides the failure reasons, unless accounts are off: then anybody can read them in the cluster status anyway. */
 function publicReadyz(call: Call, deps: HandlerDeps): Reply {
   const reply = readyz(call, deps);
   return deps.operations.accounts.phase === "off" ? reply : withoutReasons(reply);

@@ -7,13 +7,12 @@ export const WELCOME_ROUTES = ["/", SSO_RETURN_PATH].flatMap((path) =>
   getAndHead({ path, access: "none", handle: welcome }),
 );
 
-/** A browser gets the console, if it was built. */
+/** Serves the web console to a browser, if it was built, and plain text to other clients. */
 async function welcome(call: Call, deps: HandlerDeps): Promise<Reply> {
   const page = call.headers.accept?.includes("text/html") === true ? await consoleFile("index.html", call) : undefined;
   return page ?? withHeaders(welcomeText(call, deps), { Vary: "Accept" });
 }
 
-/** Says which node this is, and what to type next. */
 function welcomeText(call: Call, { self, registryAddress }: HandlerDeps): Reply {
   const host = hostOf(call, { registryAddress });
   return textReply(

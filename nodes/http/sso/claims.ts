@@ -1,4 +1,4 @@
-/** Reads a person's label and groups from verified claims, and checks `auth.sso.require`. */
+/** Reads an SSO user's display name (label) and groups from verified OIDC claims, and checks `auth.sso.require`. */
 
 import { matchesClaim } from "../../../shared/auth/claim-pattern.ts";
 import { isGroupName } from "../../../shared/auth/group.ts";

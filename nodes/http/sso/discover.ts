@@ -26,7 +26,7 @@ export async function discover(settings: SsoSettings): Promise<openid.Configurat
       ],
     },
   );
-  // The library lets Entra's `common` stand for all tenants, whose owners could claim any group.
+  // Require the exact issuer: the library accepts Entra ID's `common`, where any tenant could claim any group.
   const reportedIssuer = configuration.serverMetadata().issuer;
   if (URL.parse(reportedIssuer)?.href === issuer.href) return configuration;
   throw providerUnavailableError(settings, `it calls itself ${reportedIssuer}; check auth.sso.issuer`);

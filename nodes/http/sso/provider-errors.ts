@@ -6,7 +6,7 @@ import { messageOf, RegistryError } from "../../../shared/oci/errors.ts";
 
 const REASON_LENGTH_MAX = 500;
 
-/** An answer of 429 or 5xx, with its body. */
+/** A 429 or 5xx response from the identity provider, with its body. */
 export class ProviderFault extends Error {
   override readonly name = "ProviderFault";
   readonly body: unknown;
@@ -17,7 +17,7 @@ export class ProviderFault extends Error {
   }
 }
 
-/** The library wraps what the HTTP client throws. */
+/** Searches the chain of causes, because openid-client wraps the errors of the HTTP client. */
 export function findRegistryError(error: unknown): RegistryError | undefined {
   if (error instanceof RegistryError) return error;
   return error instanceof Error ? findRegistryError(error.cause) : undefined;
@@ -27,7 +27,7 @@ export function errorCodeOf(error: unknown): string | undefined {
   return fieldOf(error, "error");
 }
 
-/** Whether the provider, or a firewall before it, has refused the request without deciding about the person. */
+/** Whether the provider, or a firewall in front of it, refused the request itself rather than the user. */
 export function isFlowBlocked(error: unknown): boolean {
   const code = errorCodeOf(error);
   if (code !== undefined) return code !== "access_denied";
@@ -50,9 +50,8 @@ export function reasonOf(error: unknown, secrets: readonly (string | null | unde
   let reason = fieldOf(error, "error_description");
   for (const secret of secrets) {
     if (typeof secret !== "string" || secret === "") continue;
-    const formEncoded = new URLSearchParams({ "": secret }).toString().slice(1);
-    for (const spelling of [secret, formEncoded, encodeURIComponent(secret)])
-      reason = reason?.replaceAll(spelling, "…");
+    const encoded = new URLSearchParams({ "": secret }).toString().slice(1);
+    for (const spelling of [secret, encoded, encodeURIComponent(secret)]) reason = reason?.replaceAll(spelling, "…");
   }
   return reason?.slice(0, REASON_LENGTH_MAX);
 }

@@ -29,7 +29,7 @@ type Tokens = openid.TokenEndpointResponse & openid.TokenEndpointResponseHelpers
 
 export type ProviderIdentity = {
   readonly person: VerifiedClaims;
-  /** The keys of `auth.sso.require` that the person does not meet. */
+  /** The keys of `auth.sso.require` that the user does not meet. */
   readonly unmet: readonly string[];
   /** Why some claims could not be read. Groups from those claims are then missing. */
   readonly problem: string | undefined;
@@ -153,7 +153,7 @@ export class Provider {
     return { person, unmet, problem: problem ?? (unmet.length > 0 && scopeChoice > 0 ? fewerScopes : undefined) };
   }
 
-  /** The ID token has said who the person is, so a failure here stops no login. */
+  /** Fetches additional claims. The ID token has already identified the user, so a failure does not stop the login. */
   async #userInfo(
     tokens: Tokens,
     subject: string,

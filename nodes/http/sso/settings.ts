@@ -1,6 +1,6 @@
 import type { HttpFetch } from "../../ports/http-fetch.ts";
 
-/** `auth.sso`, with its defaults and its secret. */
+/** The `auth.sso` configuration section, with defaults applied and the client secret loaded. */
 export type SsoSettings = {
   readonly issuer: string;
   readonly clientId: string;

@@ -94,7 +94,7 @@ export class SingleSignOn {
     };
   }
 
-  /** Returns when the code expires. @throws {RegistryError} `DENIED` */
+  /** Validates the user's code, and returns its expiry time. @throws {RegistryError} `DENIED` */
   checkCode({ request, code }: CodeJson): number {
     const expiresMs = checkCode(request, code, this.#context());
     this.#deps.accounts.personLogins.expectUnconfirmed(request);
@@ -146,7 +146,7 @@ export class SingleSignOn {
     });
   }
 
-  /** Waits for the key to replicate: it may be new, and another node may finish the login. */
+  /** Encrypts the login's state, and waits for the key to replicate, because another node may finish the login. */
   async #encrypt(flow: object, lifetimeMs: number): Promise<string> {
     const encrypted = await encryptFlow(flow, lifetimeMs, this.#context());
     await this.#deps.accounts.loginReplication.wait();

@@ -1,7 +1,7 @@
 /**
- * What a terminal shows while it waits for a login through the console: a link with a request, and a code to type
- * there. The code is a MAC of the request, so any node can check it and none stores anything for an anonymous client.
- * It is not in the link, and no route reveals it, so a phishing link alone cannot confirm a login.
+ * For a login through the web console, the CLI prints a link with a request ID, and a code for the user to type there.
+ * The code is a MAC of the request, so any node can check it and none stores anything for an anonymous client. It is
+ * not in the link, and no route reveals it, so a phishing link alone cannot confirm a login.
  */
 
 import { createHmac, randomBytes, timingSafeEqual } from "node:crypto";
@@ -21,7 +21,7 @@ export function newRequest({ keys: [key], nowMs }: TokenContext): { readonly req
   return { request, code: `${code.slice(0, CODE_LENGTH / 2)}-${code.slice(CODE_LENGTH / 2)}` };
 }
 
-/** Returns when the request expires. @throws {RegistryError} `DENIED` */
+/** Validates the typed code, and returns the request's expiry time. @throws {RegistryError} `DENIED` */
 export function checkCode(request: string, typed: string, { keys, nowMs }: TokenContext): number {
   const code = Buffer.from(typed.toUpperCase().replaceAll(/[\s-]/g, ""));
   const isCorrect =

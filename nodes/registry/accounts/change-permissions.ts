@@ -14,8 +14,8 @@ type Deps = { readonly metadata: Metadata; readonly accounts: Accounts };
 export type PermissionChange = GrantJson & { readonly action: "grant" | "revoke"; readonly actor: string };
 
 /**
- * Grants or revokes permissions on a glob, for an actor who has `admin` on all of it.
- * Durable when it resolves. Returns the permissions that this changed here. @throws {RegistryError}
+ * Grants or revokes permissions (`rights`) of a grantee (`who`) on a glob (`match`), all of which the actor must
+ * administer. Durable when it resolves. Returns the permissions that changed on this node. @throws {RegistryError}
  */
 export async function changePermissions(deps: Deps, change: PermissionChange): Promise<Permission[]> {
   const { metadata, accounts } = deps;

@@ -21,7 +21,10 @@ import { revokeAll } from "./revoke-all.ts";
 
 type Deps = { readonly metadata: Metadata; readonly accounts: Accounts; readonly clock: Clock };
 
-/** Changes users and robots. Each change is durable, with its audit entry, when it resolves. */
+/**
+ * Changes users and robots. Each change is durable, with its audit entry, when it resolves. The stored field `after`
+ * lists the removals of the name that a write has seen, and `hidden` the htpasswd entries that a removal disables.
+ */
 export class ManageAccounts {
   readonly #deps: Deps;
 
@@ -115,7 +118,7 @@ function expectKind(name: string, kind: AccountKind | undefined, expected: Accou
   if (kind !== expected) throw conflict(`${name} is a ${kind}, not a ${expected}`);
 }
 
-/** Removes an SSO user's sessions, grants and local groups. Only the identity provider can prevent a new login. */
+/** Removes an SSO user ("person") with sessions, grants and groups. Only the provider can prevent a new login. */
 async function removeSsoUser({ metadata, accounts }: Deps, actor: string, userName: string): Promise<void> {
   accounts.expectReady();
   const { people } = accounts.directory.current;

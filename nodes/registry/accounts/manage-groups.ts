@@ -12,7 +12,10 @@ import { revokeAll } from "./revoke-all.ts";
 
 type Deps = { readonly metadata: Metadata; readonly accounts: Accounts };
 
-/** Changes local groups. Each change is atomic and durable, with its audit entry, when it resolves. */
+/**
+ * Changes local groups. Each change is atomic and durable, with its audit entry, when it resolves. The stored field
+ * `after` lists the removals of the group that a write has seen; any other removal invalidates the write.
+ */
 export class ManageGroups {
   readonly #deps: Deps;
 

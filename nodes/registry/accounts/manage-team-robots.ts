@@ -13,7 +13,10 @@ import { revokeAll } from "./revoke-all.ts";
 
 type Deps = { readonly metadata: Metadata; readonly accounts: Accounts; readonly clock: Clock };
 
-/** Changes the robots of teams, for an actor who has `admin` on all of a robot's glob. See `team-robot.ts`. */
+/**
+ * Changes team robots: robot accounts confined to a repository glob (`within`), all of which the actor must administer.
+ * The stored field `after` lists the removals of the name that the robot's creation had seen.
+ */
 export class ManageTeamRobots {
   readonly #deps: Deps;
 

@@ -13,7 +13,7 @@ export type Renewal = { readonly hash: string; readonly expiresMs: number; reado
 /** `overlapEndsMs` is the time at which the last old token expires, if any is still valid. */
 type Renewed = { readonly robot: StoredAccount; readonly overlapEndsMs: number | undefined };
 
-/** Returns a robot with its new token. @throws {RegistryError} 409 if the overlap cannot be kept. */
+/** Gives a robot a new token; old ones stay valid for `overlapMs`. @throws {RegistryError} 409 if they cannot. */
 export function renewRobot(
   { accounts, clock }: { readonly accounts: Accounts; readonly clock: Clock },
   name: string,

@@ -59,8 +59,8 @@ export type AddWinsRepairDeps = DeletedContentDeps &
   MemberSources &
   Pick<Ports, "telemetry"> & { readonly policy: Pick<PolicyView, "current">; readonly workers: Workers };
 
-/** `needsRestore`: a repair is outstanding. `isNeeded`: some tag needs the part, whether or not it overrides the delete. */
-type JudgedDelete = { readonly key: PartKey; readonly needsRestore: boolean; readonly isNeeded: boolean };
+/** `isDue`: a repair is outstanding. `isNeeded`: some tag needs the part, whether or not it overrides the delete. */
+type Verdict = { readonly key: PartKey; readonly isDue: boolean; readonly isNeeded: boolean };
 
 export class AddWinsRepair {
   readonly #deps: AddWinsRepairDeps;
@@ -107,7 +107,7 @@ export class AddWinsRepair {
     try {
       this.#isSettled = (await this.#sharedRun()) === undefined;
     } catch (cause) {
-      // The fence or the write gate has already reported why this node refuses writes.
+      // Ignore a refused write: the storage layer has already reported why this node is read-only.
       if (!(cause instanceof RegistryError)) throw cause;
     }
     return "idle";
@@ -219,7 +219,7 @@ export class AddWinsRepair {
     plan: RelinkPlan | undefined,
   ): Promise<void> {
     const { key } = pending;
-    // Even on a full disk, because collection on every node waits for this repair.
+    // Use the reserved disk space if necessary, because garbage collection on every node waits for this repair.
     await transaction.useReserve();
     const decision = await judgeDelete(transaction, pending, cluster);
     if (decision.kind === "repeat") await transaction.set(key, { kind: "removed" }, undefined, true);
@@ -241,11 +241,11 @@ export class AddWinsRepair {
     for await (const page of pendingDeletes(metadata.reader.view)) {
       this.#deps.workers.signal.throwIfAborted();
       // Deletes are judged outside the transaction, so that pushes do not wait.
-      const judged: JudgedDelete[] = [];
+      const judged: Verdict[] = [];
       for (const pending of page) {
         const isNeeded = (await tagsNeeding(metadata.reader, pending.key).next()).done !== true;
         const { kind } = await judgeDelete(metadata.reader, pending, next);
-        if (kind !== "repeat") judged.push({ key: pending.key, needsRestore: kind === "restore", isNeeded });
+        if (kind !== "repeat") judged.push({ key: pending.key, isDue: kind === "restore", isNeeded });
         if (kind === "restore" || kind === "repeat") isDone = false;
       }
       await metadata.transact(metadata.self.node, async (transaction) => {
@@ -255,22 +255,18 @@ export class AddWinsRepair {
     return isDone;
   }
 
-  async #close(
-    transaction: Transaction,
-    { key, needsRestore, isNeeded }: JudgedDelete,
-    settled: VersionVector,
-  ): Promise<void> {
+  async #close(transaction: Transaction, { key, isDue, isNeeded }: Verdict, settled: VersionVector): Promise<void> {
     const register = await transaction.register(key);
     const pending = await pendingDelete(transaction.view, key);
     if (pending === undefined) return;
     // The register was written during the barrier. A push does not wake the worker, so ask for another run here.
     if (!register.versions.every(({ dot }) => settled.includes(dot))) return this.#wake.notify();
-    if (needsRestore && pending.misses + 1 < LOOKUP_ATTEMPTS_MAX) return countMiss(transaction, pending);
-    if (needsRestore) {
+    if (isDue && pending.misses + 1 < LOOKUP_ATTEMPTS_MAX) return countMiss(transaction, pending);
+    if (isDue) {
       this.#deps.telemetry.log("error", "a tag needs a deleted image whose bytes no node has", logFieldsOf(key));
     }
     dropPending(transaction, key);
-    // A deliberate delete of a needed part keeps its `OwnDelete` row: another delete's repair may yet undo it.
+    // Keep the record that this node deleted a needed part on purpose: another delete's repair may yet undo it.
     if (!isNeeded || winnerOf(register)?.value.kind !== "removed") dropOwnDelete(transaction, key);
   }
 }

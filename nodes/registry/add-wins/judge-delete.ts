@@ -77,7 +77,8 @@ type Facts = ClusterState &
   PendingDelete & {
     readonly reader: MetadataReader;
     readonly register: Register;
-    readonly localDelete: OwnDelete | undefined;
+    /** This node's own delete of the part, if it made one. */
+    readonly own: OwnDelete | undefined;
     readonly isSettled: boolean;
   };
 
@@ -88,14 +89,7 @@ export async function judgeDelete(
 ): Promise<DeleteDecision> {
   const register = await reader.register(pending.key);
   const isSettled = register.versions.every(({ dot }) => cluster.settled.includes(dot));
-  const facts = {
-    ...cluster,
-    ...pending,
-    reader,
-    register,
-    isSettled,
-    localDelete: await ownDelete(reader.view, pending.key),
-  };
+  const facts = { ...cluster, ...pending, reader, register, isSettled, own: await ownDelete(reader.view, pending.key) };
   const isInForce = winnerOf(register)?.value.kind === "removed";
 
   for (const tombstone of latestFirst(register).filter(isDelete)) {
@@ -118,8 +112,7 @@ async function findOverridingTags(
   const needs = new Map<string, TagDependency>();
   for await (const need of tagsNeeding(facts.reader, facts.key)) {
     // This node has deleted the part too, knowing the tag. A repair of the other delete would undo this node's.
-    if (facts.localDelete !== undefined && facts.localDelete.hlc !== tombstone.hlc && hasSeen(facts.localDelete, need))
-      continue;
+    if (facts.own !== undefined && facts.own.hlc !== tombstone.hlc && hasSeen(facts.own, need)) continue;
     const isOverriding = isProvenConcurrent(facts, tombstone, need)
       ? await isProtectedByTag(facts, need)
       : isInForce && facts.isSettled && (await isPresumedConcurrent(facts, tombstone, need));
@@ -129,11 +122,7 @@ async function findOverridingTags(
   return [...needs.values()];
 }
 
-function isProvenConcurrent(
-  { self, register, localDelete, arrived }: Facts,
-  tombstone: Version,
-  need: TagDependency,
-): boolean {
+function isProvenConcurrent({ self, register, own, arrived }: Facts, tombstone: Version, need: TagDependency): boolean {
   const { dot, hlc } = need.version;
   // A push writes its manifests just before its tag, so a deleter that missed the manifest has missed the tag.
   const hasMissedPush = register.versions.some(
@@ -141,19 +130,19 @@ function isProvenConcurrent(
   );
   if (hasMissedPush && need.role === "root") return true;
   if (tombstone.hlc < hlc) return dot.origin === self.origin && hlc <= arrived;
-  return localDelete?.hlc === tombstone.hlc ? !hasSeen(localDelete, need) : hasMissedPush;
+  return own?.hlc === tombstone.hlc ? !hasSeen(own, need) : hasMissedPush;
 }
 
 async function isPresumedConcurrent(facts: Facts, tombstone: Version, need: TagDependency): Promise<boolean> {
-  const { reader, localDelete, judging, self } = facts;
+  const { reader, own, judging, self } = facts;
   if (await wouldHavePrevented(facts, tombstone, need)) return true;
   if (tombstone.hlc < need.version.hlc) {
     // Only the deleter knows that the delete is recent. To a new node, every delete has just arrived.
     const { author, dot } = need.version;
-    if (localDelete?.hlc !== tombstone.hlc || author.node === self.node || judging.has(dot.origin)) return false;
+    if (own?.hlc !== tombstone.hlc || author.node === self.node || judging.has(dot.origin)) return false;
     return need.role !== "attachment" || (await deletesOverriddenBy(reader, need)).length > 0;
   }
-  if (localDelete?.hlc === tombstone.hlc || judging.has(tombstone.dot.origin)) return false;
+  if (own?.hlc === tombstone.hlc || judging.has(tombstone.dot.origin)) return false;
   // A clean-up deletes an image part by part, so a deleter that missed the tag for one part missed it for the rest.
   return (await deletesOverriddenBy(reader, need)).some(
     ({ deleted, recorded }) => deleted.node === tombstone.author.node && tombstone.hlc < recorded,
@@ -168,7 +157,7 @@ async function wouldHavePrevented(facts: Facts, { hlc }: Pick<Version, "hlc">, n
   return (await facts.reader.document(ANY_POLICY, POLICY_NAME)).versions.every((edit) => edit.hlc < hlc);
 }
 
-/** To delete a signature without its image revokes the signature, which only an immutable tag forbids. */
+/** Whether the tag protects the part. Deleting only a signature revokes it, which just an immutable tag forbids. */
 async function isProtectedByTag(facts: Facts, need: TagDependency): Promise<boolean> {
   return (
     need.role !== "attachment" || isImmutable(facts, need) || (await deletesOverriddenBy(facts.reader, need)).length > 0
@@ -179,7 +168,7 @@ function isImmutable({ policy }: Facts, { repo, tag }: TagDependency): boolean {
   return firstMatch(policy.immutable, repo, tag) !== undefined;
 }
 
-/** If no served manifest named a deleted part, the deleter saw no tag above the part, even one that had arrived. */
+/** Whether this node's delete saw the tag. It saw no tag above a part that no served manifest referenced. */
 function hasSeen({ seen, hadParent }: OwnDelete, { version, role }: TagDependency): boolean {
   return seen.includes(version.dot) && (hadParent || role !== "part");
 }
@@ -189,11 +178,11 @@ function hasSeen({ seen, hadParent }: OwnDelete, { version, role }: TagDependenc
  * loop: the new delete has seen the tags and repairs that are here, so none of them can override it.
  */
 async function isWronglyUndone(facts: Facts): Promise<boolean> {
-  const { reader, key, register, localDelete } = facts;
+  const { reader, key, register, own } = facts;
   const hasTombstone = register.versions.some((one) => isDelete(one) && !isRetentionDelete(one));
-  if ((localDelete === undefined && !hasTombstone) || !(await isLinkedByRepairOnly(facts))) return false;
+  if ((own === undefined && !hasTombstone) || !(await isLinkedByRepairOnly(facts))) return false;
   for await (const need of tagsNeeding(reader, key)) {
-    if (localDelete === undefined || !hasSeen(localDelete, need)) return false;
+    if (own === undefined || !hasSeen(own, need)) return false;
     if (need.isWinner && (need.role === "root" || (need.role === "part" && isImmutable(facts, need)))) return false;
   }
   return true;

@@ -20,7 +20,7 @@ export type OverriddenDelete = TagName & {
   readonly recorded: Hlc;
 };
 
-/** An entry for any current write of the tag counts, or concurrent taggers would keep replacing each other's entry. */
+/** Whether the override is listed, for any current write of the tag: concurrent taggers must share one entry. */
 export async function isRecorded(reader: MetadataReader, name: TagName, key: PartKey): Promise<boolean> {
   return (
     (await Array.fromAsync(readOverriddenDeletes(reader, { prefix: prefixOf(name) + nameInScope(key) }))).length > 0
@@ -45,7 +45,7 @@ export async function deletesOverriddenBy(reader: MetadataReader, name: TagName)
   return await Array.fromAsync(readOverriddenDeletes(reader, { prefix: prefixOf(name) }));
 }
 
-/** Yields the entries that are not cleared. */
+/** Yields the entries whose tag has not been written again since. */
 export async function* readOverriddenDeletes(
   reader: MetadataReader,
   range: { readonly prefix?: string; readonly after?: string | undefined },

@@ -1,5 +1,5 @@
 /**
- * The node's side of a backup. The client begins one, reads a snapshot of the metadata, and then the blobs that it
+ * The node's side of a backup. The client begins a backup, reads a snapshot of the metadata, and then the blobs that it
  * lacks. That is consistent because blobs never change, are durable before the metadata names them, and are not removed
  * while a backup runs. A backup is a lease, so a client that dies does not stop garbage collection forever.
  */
@@ -127,7 +127,7 @@ export class Backups {
 /** Awaits an upstream download, so that its failure skips one image. A broken response would abort the backup. */
 async function awaitVerification(blob: FetchedBlob, signal: AbortSignal): Promise<FetchedBlob> {
   try {
-    // Wait until the blob is stored, because the client then rereads the metadata for its verification mark.
+    // Wait until the blob is stored, because the client then rereads the metadata to see it marked verified.
     if (blob.isUnverified === true && blob.stored !== undefined) await unlessAborted(blob.stored, signal);
     return blob;
   } catch (cause) {

@@ -17,7 +17,7 @@ type Deps = {
 
 /**
  * Wraps upload sessions to enforce `names` (which repositories accept uploads) and quotas, even on sessions older than
- * the rule. Records which push each request and blob belongs to.
+ * the rule. Assigns each request and blob to a client's push, for tracking blobs that no manifest references yet.
  */
 export function allowedUploads(uploads: UploadSessions, { names, unnamed, quotas }: Deps): UploadSessions {
   const runInPush = async <Result>(
@@ -29,7 +29,7 @@ export function allowedUploads(uploads: UploadSessions, { names, unnamed, quotas
     try {
       return await unnamed.pushes.runRequest(push, async () => await request(push), isOutOfSpaceOrQuota);
     } catch (cause) {
-      // Clients do not cancel, and the earlier chunks would stay until the session expires.
+      // Cancel the session for the client, or its earlier chunks would stay until the session expires.
       if (cause instanceof QuotaExceededError && id !== undefined) await uploads.cancel(repo, id);
       throw cause;
     }

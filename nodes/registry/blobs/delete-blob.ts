@@ -46,7 +46,7 @@ export async function deleteBlob(
     if (!isLinked) throw new RegistryError("BLOB_UNKNOWN", { digest });
     await expectDeletable(transaction, deps.policy.current(), repo, digest);
     await expectSignaturesKept(transaction);
-    // Written even if the blob was deleted before: a later push may have brought it back without an op of its own.
+    // Write the tombstone even if one exists: a later manifest push may have linked the blob again implicitly.
     await transaction.set({ kind: "blob", repo, digest }, { kind: "removed" }, undefined, true);
     if (!(await transaction.linksBlob(repo, digest))) return;
     const message = "a manifest that names this blob was pushed at a node whose clock is ahead; try again shortly";

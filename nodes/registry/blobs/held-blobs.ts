@@ -20,7 +20,6 @@ export class HeldBlobs {
     this.#sizes = new QueryCache(rows, { bytesMax: CACHE_BYTES_MAX, bytesOf: () => 0 });
   }
 
-  /** Returns the size in bytes, if it is cached. */
   peek(repo: RepositoryName, digest: Digest): number | undefined {
     return this.#lost.has(digest) ? undefined : this.#sizes.peek(cacheKey(repo, digest));
   }

@@ -1,7 +1,7 @@
 /**
  * Serves a peer's copy of a blob whose local copy this node cannot read, because the disk or the bucket fails or hangs.
  *
- * The source changes only before the first byte. Bytes of the local copy may be unverified, and a response that was
+ * The source changes only before the first byte. The local bytes may not be hashed yet, and a response that was
  * assembled from two copies could end cleanly despite corrupt bytes. A later failure breaks the response, and the
  * client's retry gets the peer's copy.
  */
@@ -24,7 +24,7 @@ type Copies = {
   readonly signal: AbortSignal;
 };
 
-/** If no peer has a copy, waits for the local one without a timeout. */
+/** Opens the local copy, or a peer's if that fails. If no peer has one, waits for the local copy without a timeout. */
 export async function openWithPeerFallback(copies: Copies): Promise<FetchedBlob> {
   if (copies.isFailing) return (await copies.peers(copies.signal)) ?? (await copies.openLocal());
   const opening = copies.openLocal();

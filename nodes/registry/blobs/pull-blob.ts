@@ -79,7 +79,7 @@ export class PullBlob {
   }
 
   /**
-   * With `isPartial`, only what is read is fetched.
+   * With `isPartial` (a range request), only the bytes that the caller reads are fetched.
    * @throws {RegistryError} `BLOB_UNKNOWN`; `DENIED` by the policy; `UNAVAILABLE` when no holder can be reached.
    */
   async run(
@@ -114,8 +114,7 @@ export class PullBlob {
     if (!isHeld && !isLost) return await this.#openMissing(repo, digest, options, signal);
 
     const failing = outcomes.failing("read-layer");
-    // Try the caches during a bucket outage, but not on a failing disk: they are on it, and a hung read blocks a
-    // thread.
+    // Try the caches in a bucket outage, but not on a failing disk: they are on it, and a hung read blocks a thread.
     const cached = isHeld && failing?.isShared === true ? await this.#openLocal(digest, CACHED_ONLY) : undefined;
     if (cached !== undefined) return cached;
 

@@ -1,4 +1,4 @@
-/** Lists repositories with their sizes, last pushes and last pulls, in any of these orders, singly or in groups. */
+/** Lists repositories sorted by name, size, last push or last pull, optionally grouped by their first path segment. */
 import type { CatalogEntryJson, CatalogJson, CatalogOrder } from "../../../shared/api/catalog.ts";
 import type { Caller } from "../../../shared/auth/caller.ts";
 import type { PullsByRepository, RepositoryPulls } from "../../cluster/pulls/repository-pulls.ts";

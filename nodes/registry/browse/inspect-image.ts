@@ -32,7 +32,7 @@ const ATTACHMENT_KINDS: readonly (readonly [RegExp, AttachmentJson["kind"]])[] =
 
 type InspectImageDeps = ImageConfigDeps & { readonly reader: MetadataReader };
 
-/** `version` is the write of the tag, or of the manifest if it was named by digest. */
+/** `version` identifies the replicated write of the tag, or of the manifest if that was requested by digest. */
 type Details = Omit<ImageDetailsJson, keyof Author | "at" | "mayPush" | "mayDelete"> & { readonly version: Version };
 type Summary = Pick<Resolved, "digest"> & Pick<Details, "mediaType" | "artifactType" | "platforms" | "version">;
 type Resolved = { readonly digest: Digest; readonly version: Version; readonly manifest: Manifest };
@@ -172,7 +172,7 @@ function layersOf(manifest: Manifest, { commands }: ImageConfig): Details["layer
 }
 
 function attachmentOf(digest: Digest, manifest: Manifest): AttachmentJson {
-  // What cosign attaches by tag has an image's config, and shows its type in its layers only.
+  // Attachments that cosign stores under a tag have an ordinary image config, so only their layers reveal the type.
   const layerType = manifest.kind === "image" ? manifest.layers[0]?.mediaType : undefined;
   const mediaType = artifactTypeOf(manifest) ?? layerType ?? manifest.mediaType;
   const kind = ATTACHMENT_KINDS.find(([pattern]) => pattern.test(mediaType))?.[1] ?? "other";

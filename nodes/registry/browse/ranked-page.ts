@@ -5,13 +5,10 @@ import type { Page } from "../../storage/reader/lists.ts";
 /** Pull times are corrected for clock skew, so they vary by up to this much between requests. */
 const PULL_JITTER_MS = 2_000;
 
-/** Entries of one rank are in byte order of their names. */
+/** The sort key of an entry: `rank` is the value of the sorted column, and `name` breaks ties in byte order. */
 type Position = { readonly rank: bigint; readonly name: string };
 
-/**
- * `order` is a column, with a minus for descending.
- * @throws {RegistryError} `UNSUPPORTED` (400) when `after` is not a cursor.
- */
+/** `order` is a column, with a minus for descending. @throws {RegistryError} 400 when `after` is not a cursor. */
 export function rankedPage<Entry extends Position>(
   ranked: readonly Entry[],
   order: string,

@@ -11,7 +11,7 @@ const PREVIEW_TAGS = 4;
 type SearchDeps = { readonly reader: MetadataReader; readonly lists: Lists };
 type FoundRepository = FoundRepositoriesJson["repositories"][number];
 
-/** Finds the names that contain every word of a text, in byte order. It scans keys, and needs no index. */
+/** Searches for repository or tag names that contain every word of a query. It scans the store's keys in order. */
 export class Search {
   readonly #deps: SearchDeps;
 

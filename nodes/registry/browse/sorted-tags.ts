@@ -55,10 +55,7 @@ export class SortedTags {
     return await this.#deps.datedTags.of(repo);
   }
 
-  /**
-   * Returns one page of the result of `all`.
-   * @throws {RegistryError} `UNSUPPORTED` (400) when `after` is not a cursor.
-   */
+  /** Returns one page of `tags`. @throws {RegistryError} `UNSUPPORTED` (400) when `after` is not a cursor. */
   async page(tags: readonly DatedTag[], { repo, order, text, ...page }: SortRequest): Promise<SortedPage> {
     const pulls = order.endsWith("pulled") ? await this.#recentPulls(repo, tags) : undefined;
     const rankOf = ({ tag, digest, hlc }: DatedTag): bigint => {

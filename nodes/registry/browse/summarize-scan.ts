@@ -12,10 +12,7 @@ const WAIT_MS_MAX = 2_000;
 
 type SummarizeScanDeps = { readonly describeScan: Bound<typeof describeScan>; readonly timers: Timers };
 
-/**
- * Summarizes an image's scan result and gate decision, for a row of a list.
- * Returns `undefined` on a timeout or failure.
- */
+/** Summarizes an image's scan result and gate decision for a list. Returns `undefined` on a timeout or failure. */
 export async function summarizeScan(
   { describeScan, timers }: SummarizeScanDeps,
   image: ManifestName,

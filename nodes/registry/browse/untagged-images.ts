@@ -10,7 +10,7 @@ type Deps = { readonly metadata: Pick<Metadata, "bulkReads" | "reader"> };
 type UntaggedPage = { readonly entries: readonly Digest[]; readonly next: string | undefined };
 
 /**
- * Lists the manifests that have no tag and belong to no other, newest first. Reads the whole repository for each page.
+ * Lists the manifests without a tag, parent or subject, newest first. Reads the whole repository for each page.
  * @throws {RegistryError} `NAME_UNKNOWN`; `UNSUPPORTED` (400) when `after` is not a cursor.
  */
 export async function listUntaggedImages(deps: Deps, repo: RepositoryName, page: Page): Promise<UntaggedPage> {

@@ -14,7 +14,7 @@ export type ChangeMemberDeps = {
   readonly departures: Pick<Departures, "run">;
 };
 
-/** Carries out an operator's decision about a member: evicts it, admits it, or lets it leave. */
+/** Runs an operator's command on a member: evict it, admit it to the cluster, or have it leave gracefully. */
 export class ChangeMember {
   readonly #deps: ChangeMemberDeps;
 

@@ -8,7 +8,7 @@ export type MemberDescription = ObservedMember & {
 
 type Deps = { readonly view: Pick<ClusterView, "members" | "reports"> };
 
-/** Lists all nodes, this one first, with how it reaches them and what they report about themselves. */
+/** Lists all nodes, this one first, each with its reachability from here and its own status report. */
 export async function describeCluster({ view }: Deps, signal: AbortSignal): Promise<readonly MemberDescription[]> {
   const reports = await view.reports(signal);
   const byNode = new Map(reports.map(({ node, report }) => [node, report]));

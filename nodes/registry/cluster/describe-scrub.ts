@@ -2,10 +2,10 @@ import type { ScrubBlobs } from "../../cluster/health/scrub-blobs.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
 
 export type ScrubStatus = {
-  /** Wall-clock time in ms at which the current round began, or else the last one; `undefined` before the first. */
+  /** Wall-clock start of the current scrub pass, or else of the last one; `undefined` before the first. */
   readonly startedMs: number | undefined;
   readonly isUnderWay: boolean;
-  /** Blobs hashed in that round. */
+  /** The number of blobs hashed in that pass. */
   readonly blobs: number;
   readonly bytes: number;
   readonly corrupt: number;

@@ -19,10 +19,7 @@ type Deps = {
 
 type MayPull = (repo: string) => boolean;
 
-/**
- * Aggregates the members' counters for each upstream registry.
- * @throws {RegistryError} `UNAVAILABLE` without a readable policy.
- */
+/** Aggregates the members' counters per upstream. @throws {RegistryError} `UNAVAILABLE` without a readable policy. */
 export async function describeUpstreams(deps: Deps, mayPull: MayPull, signal: AbortSignal): Promise<UpstreamsJson> {
   const { clusterView, policy, clock } = deps;
   expectKnown(policy.current());
@@ -72,11 +69,11 @@ function lastErrorOf(reports: readonly UpstreamReport[], mayPull: MayPull): Pick
   const [last] = latestFirst(reports.flatMap(({ lastError }) => lastError ?? []));
   if (last === undefined) return {};
   const { node, at, kind, repository } = last;
-  // The message may name the repository too.
+  // Omit the message as well if the caller may not pull the repository, because it may contain the name.
   return { lastError: repository !== undefined && mayPull(repository) ? last : { node, at, kind } };
 }
 
-/** The last use of each credentials entry. Filtered by permission, because its path may name a private namespace. */
+/** Returns the last use of each upstream credential. Filters by permission, as its path may be a private namespace. */
 function loginsOf(reports: readonly UpstreamReport[], mayPull: MayPull): Pick<UpstreamReport, "logins"> {
   const uses = latestFirst(
     reports.flatMap(({ logins = [] }) => logins.filter(({ repository }) => mayPull(repository))),

@@ -24,7 +24,7 @@ export class LocateMember {
     return this.#deps.membership.members().some(({ node }) => node === name);
   }
 
-  /** Whether this node advertises `host`, and no other that it knows does. */
+  /** Whether this node is the only known member that advertises `host` as its registry address. */
   isOwnHost(host: string): boolean {
     const isAt = (registry: string | undefined): boolean => URL.parse(registry ?? "")?.host === host;
     const advertisers = this.#deps.clusterView.members().filter(({ registry }) => isAt(registry));

@@ -17,10 +17,7 @@ export class ReleaseOrigin {
     return this.#metadata.quarantined();
   }
 
-  /**
-   * Durable when it resolves; local to this node.
-   * @throws {RegistryError} `NAME_UNKNOWN` if not quarantined.
-   */
+  /** Durably lifts the quarantine, on this node only. @throws {RegistryError} `NAME_UNKNOWN` if there is none. */
   async run(name: string): Promise<Origin> {
     if (isOrigin(name) && (await this.#metadata.release(name, true))) return name;
     const message = `no changes of this origin are held back at ${this.#metadata.self.node}`;

@@ -50,7 +50,7 @@ export class AskPeers {
     this.#misses = new BatchedLookups(deps.timers);
   }
 
-  /** Returns which of `digests` the nearest peers hold; one that none reports in time is absent. Never rejects. */
+  /** Returns the blobs among `digests` that the nearest peers report before the timeout. Never rejects. */
   async near(
     repo: RepositoryName,
     digests: readonly Digest[],
@@ -59,7 +59,7 @@ export class AskPeers {
     return await this.#queryAndPin(await this.#selectPeers(repo, digests), repo, digests, signal);
   }
 
-  /** Like `near`, for a blob that no manifest names here. Cheaper if no peer has it, and else up to a round trip slower. */
+  /** Like `near`, for an unreferenced blob. Batching makes a miss cheaper, and a hit up to one round trip slower. */
   async nearBatched(repo: RepositoryName, digest: Digest, signal: AbortSignal): Promise<RemoteBlob | undefined> {
     const peers = nearPeers(this.#reachable(), this.#deps.self.region);
     const lookups = peers.map(async (peer) =>
@@ -120,7 +120,7 @@ export class AskPeers {
     const { timers } = this.#deps;
     const askAll = async (limit: AbortSignal) =>
       await Promise.all(peers.map(async (peer) => (await askHave(timers, peer, query, limit)).found));
-    // One deadline for all batches, because a client waits.
+    // All peer calls share one deadline, because a client is waiting.
     return await within(timers, MISS_PROBE_TIMEOUT_MS, askAll, signal);
   }
 

@@ -16,10 +16,9 @@ export type AwaitVersionDeps = {
 export type VersionRequest = ReadTarget & { readonly token: string };
 
 /**
- * Monotonic reads: delays a read until the writes in the client's causal token are visible on this node. Having
- * received them is not enough: see `read-behind.ts`.
- * @throws {RegistryError} `UNAVAILABLE` when the version comes too late; `UNSUPPORTED` (400) for an invalid
- *   `token`.
+ * Monotonic reads: delays a read until the writes in the client's causal token (a list of dots) are visible on this
+ * node. A write that is received but not yet applied, or whose manifest is missing, is not visible.
+ * @throws {RegistryError} `UNAVAILABLE` on a timeout; `UNSUPPORTED` (400) for an invalid `token`.
  */
 export async function awaitVersion(
   { metadata, timers }: AwaitVersionDeps,

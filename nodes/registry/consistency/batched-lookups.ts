@@ -11,7 +11,7 @@ import { askHave } from "../../cluster/membership/ask-have.ts";
 import type { ReachablePeer } from "../../cluster/membership/peer-directory.ts";
 import type { Timers } from "../../ports/timers.ts";
 
-/** `held` resolves to `undefined` for a batch of one, which is not sent. */
+/** `held` resolves to the digests that the peer stores, or to `undefined` for a batch of one, which is not sent. */
 type Batch = { readonly digests: Set<Digest>; readonly held: Promise<ReadonlySet<Digest> | undefined> };
 
 export class BatchedLookups {

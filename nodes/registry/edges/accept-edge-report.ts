@@ -23,7 +23,7 @@ import type { Ports } from "../../ports/ports.ts";
 
 export const EDGES_MAX = 5_000;
 const EDGES_PER_ROBOT_MAX = 2_000;
-/** Keeps the heartbeats of all edges together below 40 a second, up to the longest period. */
+/** Each edge adds this much to the report interval (up to its maximum), to keep all reports below 40 a second. */
 const PERIOD_MS_PER_EDGE = 30;
 
 type Deps = Pick<Ports, "telemetry"> & {
@@ -34,8 +34,9 @@ type Deps = Pick<Ports, "telemetry"> & {
 };
 
 /**
- * Handles an edge's status report at the hub. The edge's ID includes its robot account, which prevents spoofing.
- * @throws {RegistryError} `DENIED` unless from a robot, and for one edge too many; `TOOMANYREQUESTS`; 400 for a bad glob.
+ * Handles an edge's status report at the hub. The edge's ID includes its robot account, which prevents spoofing. The
+ * receipt's `questions` ask whether the edge has certain images, and its next report carries the `answers`.
+ * @throws {RegistryError} `DENIED` for a non-robot or too many edges; `TOOMANYREQUESTS`; 400 for a bad glob.
  */
 export async function acceptEdgeReport(
   deps: Deps,

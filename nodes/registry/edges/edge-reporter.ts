@@ -1,6 +1,7 @@
 /**
- * Sends this edge's status to its hub: at the hub's interval, and at once when its state or an awaited image changes.
- * It calls the port directly, so that a refused report neither pauses downloads nor counts as an upstream failure.
+ * Sends this edge's status to its hub: at the hub's interval, and at once when its state or an answer changes. The
+ * hub's `questions` ask whether this edge has certain images. Reports use the HTTP client directly, so that a refused
+ * one neither pauses downloads nor counts as an upstream failure.
  */
 import {
   EDGE_PERIOD_MS_MAX,

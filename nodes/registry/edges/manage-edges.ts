@@ -23,7 +23,7 @@ export class ManageEdges {
     return { edges: describeEdges(edgeTable.all(), clock.wallMs()), unanswered };
   }
 
-  /** A running edge reappears with its next report. @throws {RegistryError} 404; 409 for an ambiguous name. */
+  /** Removes an edge from the hub's list until it reports again. @throws {RegistryError} 404; 409 if ambiguous. */
   async remove(nameOrId: string, signal: AbortSignal): Promise<EdgeJson> {
     const { edges } = await this.list(signal);
     const named = edges.filter((one) => [one.id, shortNameOf(one), `${shortNameOf(one)}.${one.id}`].includes(nameOrId));

@@ -44,7 +44,7 @@ export class UnreportedPulls {
         for (const [key, sent] of batch) {
           const latest = this.#pulls.get(key);
           this.#pulls.delete(key);
-          // What was pulled again goes to the end of the queue, so that it cannot starve the rest.
+          // An image that was pulled again moves to the end of the queue, so that it cannot starve the rest.
           if (latest !== undefined && latest !== sent) this.#add(latest);
         }
       },

@@ -34,7 +34,7 @@ type EdgeWaitRequest = WaitRequest & { readonly edges: string };
 type EdgeWaitOutcome = WaitOutcome & { readonly edges: AwaitedEdgeJson[] };
 
 /**
- * Waits for the edges, and for the regions, which resolve the digest.
+ * Waits until the selected edges and regions have the image. The regions determine the expected digest.
  * @throws {RegistryError} 400 for a bad glob; `TOOMANYREQUESTS`.
  */
 export async function waitForEdges(

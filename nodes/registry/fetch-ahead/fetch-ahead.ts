@@ -27,7 +27,7 @@ import { RecentImages } from "./recent-images.ts";
 const EXAMINE_RATE = { perSecond: 20, burst: 100 };
 /** A manifest that is read again within this time is not examined again. */
 const REEXAMINE_MS = 30_000;
-/** Enough for some 400 layers. */
+/** Larger manifests are not parsed for prefetching. This size fits about 400 layers. */
 const EXAMINED_BYTES_MAX = 64 * 1024;
 const CONFIG_BYTES_MAX = 256 * 1024;
 const REPOSITORIES_MAX = 16;
@@ -91,7 +91,7 @@ export class FetchAhead {
     const config = sized.find(({ digest }) => digest === manifest.config.digest);
     const layers = sized.filter((blob) => blob !== config);
     const blobs = layers.concat(config ?? []).map(({ digest }) => digest);
-    // Added before anything is read, because the client's next request may come sooner.
+    // Register the image before reading the store, because the client's next request may arrive meanwhile.
     const missing = new Set(layers);
     this.#recent.add(served.digest, { repo, blobs, missing, readMs: clock.monotonicMs() });
 
@@ -127,7 +127,7 @@ export class FetchAhead {
     });
   }
 
-  /** Fetches only what any client that may pull from the repository would be given now. */
+  /** Prefetches a blob, unless the policy would currently deny it to an ordinary client of the repository. */
   async #fetch(repo: RepositoryName, { digest, size }: SizedBlob, kind: "config" | "layer"): Promise<void> {
     const { metadata, residency, gate, disk, fetchBlob, telemetry } = this.#deps;
     if (!residency.allows(repo) || (await metadata.reader.blobSize(digest)) !== undefined) return;
@@ -162,7 +162,7 @@ export class FetchAhead {
   }
 }
 
-/** An artifact may keep its payload in the config. `size` is the holder's, because a manifest can claim any. */
+/** Whether the blob is a small image config, not an artifact's payload. `size` is measured, as manifests can lie. */
 function isPlainConfig({ config, layers }: ImageManifest, { digest, size }: SizedBlob): boolean {
   if (digest !== config.digest || size > CONFIG_BYTES_MAX) return false;
   return isImageConfigMediaType(config.mediaType) && layers.every((layer) => layer.digest !== digest);

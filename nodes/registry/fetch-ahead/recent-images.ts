@@ -11,7 +11,7 @@ import type { Clock } from "../../ports/clock.ts";
 import type { SizedBlob } from "../../storage/images/repository-graph.ts";
 
 export const IMAGE_KEPT_MS = 5 * 60_000;
-/** Blobs remembered, for all images together. */
+/** The maximum number of blobs tracked across all images. */
 const BLOBS_MAX = 10_000;
 
 export type RecentImage = {

@@ -1,6 +1,6 @@
 /**
- * Compares one upstream listing with a repository's "wants": the stored desired state of each followed tag or digest.
- * Only newer versions and recorded deletes change a want, so a stale listing undoes nothing. Downloads nothing.
+ * Reconciles the stored desired state (`Want`) of a repository's followed tags and digests with an upstream listing.
+ * Only newer writes and recorded deletes change that state, so a stale listing undoes nothing. Downloads nothing.
  */
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
 import { wallMsOf } from "../../../shared/crdt/hlc.ts";
@@ -32,12 +32,12 @@ export type Attachment = { readonly digest: Digest; readonly tag: Tag | undefine
 
 export class Comparison {
   readonly scope: PruneScope;
-  /** The error for each name that could not be reconciled with the listing. Its previous want is kept. */
+  /** The error for each name that could not be reconciled with the listing. Its desired state is unchanged. */
   readonly failures = new Map<Tag | Digest, unknown>();
   readonly #deps: Deps;
   readonly #desired: DesiredStates;
   readonly #reconciling = new Map<Tag | Digest, Promise<void>>();
-  /** By subject, the tags and referrers that the list or the stored wants attach to it. */
+  /** The tags and digests of each subject's attachments, from the listing and the desired state. */
   readonly #attached = new Map<Digest, Set<Tag | Digest>>();
   readonly #attachments = new Map<Digest, Promise<readonly Attachment[]>>();
 
@@ -47,7 +47,7 @@ export class Comparison {
     this.#desired = new DesiredStates(deps, scope.from.repo);
   }
 
-  /** Stores the wants, and returns the images with their tags: newest first, the untagged ones last. */
+  /** Saves the desired state, and returns the images to copy with their tags: newest first, untagged ones last. */
   async wantedImages(
     known: ReadonlyMap<Digest, KnownImage>,
     isRound: boolean,
@@ -79,7 +79,7 @@ export class Comparison {
       if (!listing.tags.has(name) && followRuleOf(from, name) === rule) unlisted.push(name);
       else if (version !== undefined && listing.tags.has(name) && !this.#reconciling.has(name)) unselected.push(name);
     });
-    // Also update the tags beyond `newest`, because pulls resolve them through their wants.
+    // Also update the tags beyond the rule's `newest` limit, because pulls resolve them through the desired state.
     await this.#forEach(
       unselected.filter((tag) => this.#belongsToRule(tag)),
       async (tag) => await this.#reconcile(tag),
@@ -94,7 +94,7 @@ export class Comparison {
         images.getOrInsert(digest, []).push(tag);
       }
     });
-    // With a platform filter, new untagged manifests wait for a full round: their index may be about to be pushed.
+    // With a platform filter, new untagged manifests wait for the periodic round: their index may be pushed soon.
     const isDue = (digest: Digest): boolean =>
       rule.platforms === undefined || isRound || known.has(digest) || desired.has(digest);
     if (this.#followsUntagged()) await this.#addUntagged(images, listing.untagged.filter(isDue), withdrawn);
@@ -106,7 +106,7 @@ export class Comparison {
     return this.#desired.all.get(tag)?.isPulled === true;
   }
 
-  /** Lists a manifest's attachments and stores their wants. Jobs call it as they discover an index's platforms. */
+  /** Lists a manifest's attachments and saves their desired state. Copy jobs call it for each platform they find. */
   async attachmentsOf(subject: Digest): Promise<readonly Attachment[]> {
     return await this.#attachments.getOrInsertComputed(subject, async () => {
       const names = new Set(this.#attached.get(subject));
@@ -126,7 +126,7 @@ export class Comparison {
     });
   }
 
-  /** Updates the want for a name from the listing, unless the listing is stale. */
+  /** Updates the desired state of a tag or digest from the listing, unless the listing is stale. */
   async #reconcile(name: Tag | Digest, subject?: Digest): Promise<void> {
     const { from, listing, signal } = this.scope;
     await this.#reconciling.getOrInsertComputed(name, async () => {
@@ -142,8 +142,9 @@ export class Comparison {
         ...(subject === undefined ? {} : { subject }),
         ...(stored?.isPulled === true ? { isPulled: true } : {}),
       };
-      if (!(await isOutdated(this.#deps, { from, name, stored, listed }, signal)))
+      if (!(await isOutdated(this.#deps, { from, name, stored, listed }, signal))) {
         return this.#desired.set(name, listed);
+      }
       if (digest === stored?.digest || isDigest(name)) return;
       const message = `the node that answers at ${from.rule.url} lacks the last change of this tag, which is kept here`;
       this.failures.set(
@@ -174,7 +175,7 @@ export class Comparison {
     });
   }
 
-  /** Whether an unlisted want can be dropped: it was deleted locally since, or its download is long overdue. */
+  /** Whether an unlisted name's desired state can go: it was deleted locally, or its download is long overdue. */
   async #isAbandoned(name: Tag | Digest): Promise<boolean> {
     const {
       metadata: { reader },

@@ -1,4 +1,4 @@
-/** Buffers a repository's wants (the desired state of its followed tags and digests) and writes them in batches. */
+/** Buffers the desired state (`Want`) of a repository's followed tags and digests, and writes it in batches. */
 import { Mutex } from "../../../shared/collections/mutex.ts";
 import { WANTED_IMAGES, type Want, wantName } from "../../../shared/crdt/wanted-images.ts";
 import { type Digest, isDigest } from "../../../shared/oci/digest.ts";
@@ -17,7 +17,7 @@ export class DesiredStates {
   readonly #deps: Deps;
   readonly #repo: RepositoryName;
   readonly #states = new Map<Tag | Digest, Want>();
-  /** The stored value of each want that has unsaved changes. */
+  /** The previously stored value of each entry that has unsaved changes. */
   readonly #unsaved = new Map<Tag | Digest, Want | undefined>();
   readonly #saves = new Mutex();
 
@@ -61,7 +61,7 @@ export class DesiredStates {
       // Use the disk reserve: on a full disk, the deletes that free space depend on these writes.
       await transaction.useReserve();
       for (const [name, before] of batch) {
-        // Another comparison has stored a version that this one was not checked against.
+        // Skip an entry that another writer has changed since it was loaded: its value may be newer than this one.
         if ((await desiredStateOf(transaction, this.#repo, name))?.version !== before?.version) continue;
         const [key, state] = [wantName(this.#repo, name), this.#states.get(name)];
         await (state === undefined

@@ -1,6 +1,7 @@
 /**
  * Elects the node that runs the follow rules: the first live member by name that can store blobs. A repository that is
- * barred from its region goes to the next. While views differ, two nodes may follow, and write the same data.
+ * barred from its region goes to the next member. While membership views differ, two nodes may both follow, and write
+ * the same data.
  */
 import type { NodeId } from "../../../shared/cluster/identity.ts";
 import type { ClusterMember } from "../../../shared/cluster/member.ts";

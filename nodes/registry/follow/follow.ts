@@ -42,7 +42,6 @@ type Running = { readonly followers: readonly Follower[]; readonly stop: AbortCo
 export class Follow implements SyncWork {
   readonly #deps: FollowDeps;
   readonly #owner: FollowOwner;
-  /** Keyed by `keyOf(upstream)`. */
   readonly #running = new Map<string, Running>();
   readonly #listeners: (() => void)[] = [];
 
@@ -59,7 +58,7 @@ export class Follow implements SyncWork {
       work: async (signal) => {
         const hasRules = this.rules().length > 0;
         pauseMs = CATCH_UP_POLL_MS;
-        // A node that is behind would fetch again what the cluster has.
+        // Wait for this node's startup catch-up, or it would download images that the cluster already has.
         if (hasRules && !deps.startCatchUp.check().isPassing) return "idle";
         pauseMs = hasRules ? OWNER_POLL_MS : undefined;
         if (hasRules) await this.#owner.checkDisks(signal);
@@ -113,7 +112,7 @@ export class Follow implements SyncWork {
     return new Set(followed.flatMap(({ images }) => [...(images?.keys() ?? [])]));
   }
 
-  /** Calls `listener` whenever the held images or the status may have changed. */
+  /** Calls `listener` whenever the stored images or the status may have changed. */
   onChanged(listener: () => void): void {
     this.#listeners.push(listener);
   }

@@ -56,7 +56,6 @@ export class Follower {
   #syncedAtMs: number | undefined;
   #emptySinceMs: number | undefined;
 
-  /** The follower runs until `signal` aborts. */
   constructor(deps: FollowerDeps, followed: Followed, { owns, signal, onChanged }: FollowerOptions) {
     this.#deps = deps;
     this.#followed = followed;
@@ -173,8 +172,9 @@ export class Follower {
     const { signal, rule } = this.#context;
     const listed = await this.#listRepositories();
     // If the catalog fails, local repositories are still compared, but once per period and not on every retry.
-    if (listed === undefined && occasion === "round" && clock.monotonicMs() - this.#lastRoundAtMs < rule.everyMs)
+    if (listed === undefined && occasion === "round" && clock.monotonicMs() - this.#lastRoundAtMs < rule.everyMs) {
       return;
+    }
     this.#lastRoundAtMs = clock.monotonicMs();
     const all = listed ?? (await repositoriesOf(this.#deps, this.#followed, []).catch(() => []));
     const owned = all
@@ -186,7 +186,7 @@ export class Follower {
       await repository.compare(occasion);
       signal.throwIfAborted();
     });
-    // After the comparisons, because without a catalog request only they detect that the hub is a Meridian.
+    // Refresh the hub's list of upstreams last: only the requests above may reveal that the hub is a Meridian.
     await hubUpstreams.refresh(this.#followed.upstream, signal);
     if (listed === undefined) return;
     this.#unchecked = new Set(owned.filter(({ isReconciled }) => !isReconciled));

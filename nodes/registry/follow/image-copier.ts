@@ -65,7 +65,7 @@ export class ImageCopier {
       );
       return manifest;
     });
-    // Mark the platforms only after all are copied: an index counts as replicated once its marked platforms are.
+    // Mark the platforms as in use only after all are copied: an index counts as replicated once those in use are.
     await forEachConcurrently(
       children,
       BLOBS_AT_ONCE,
@@ -74,7 +74,7 @@ export class ImageCopier {
     await endDeferral(metadata, { repo, digest: image.digest });
   }
 
-  /** Tags a completely copied image, and returns whether the tag moved. `wasHeld`: the manifest predates the copy. */
+  /** Tags a fully copied image, and returns whether the tag moved. `wasHeld`: its manifest was stored beforehand. */
   async moveTag(copy: Copy, tag: Tag, digest: Digest, wasHeld: boolean): Promise<boolean> {
     const read = async () => (await this.#deps.metadata.reader.tag(copy.from.repo, tag))?.digest;
     const localDigest = await read();

@@ -20,10 +20,10 @@ export type ImagePartsDeps = {
   readonly blobs: Pick<Blobs, "readableSize" | "confirm">;
 };
 
-/** `platforms` is `undefined` for all. */
+/** An image and the platforms of it to copy; `undefined` selects all platforms. */
 export type Selection = { readonly digest: Digest; readonly platforms: readonly Platform[] | undefined };
 
-/** Visits each manifest once, because nested indexes that share their children have millions of paths. Returns them all. */
+/** Visits and returns each manifest once, because nested indexes that share children have millions of paths. */
 export async function walkManifests(
   { digest: top, platforms }: Selection,
   visit: (digest: Digest) => Promise<Manifest | undefined>,

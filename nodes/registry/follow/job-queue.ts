@@ -37,7 +37,7 @@ export class JobQueue {
     });
   }
 
-  /** Also moves a waiting job to its new priority. */
+  /** Queues a job, or moves an already queued job to its new priority. */
   add(job: Job): void {
     for (const [priority, jobs] of this.#waiting) {
       if (priority === job.priority) jobs.add(job);

@@ -22,7 +22,6 @@ const DETECT_BACKOFF = { firstMs: 100, maxMs: 2_000 };
 
 export type ListenDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & { readonly upstreamAccess: UpstreamAccess };
 
-/** Ends when `signal` aborts. */
 export async function listen(
   deps: ListenDeps,
   upstream: UpstreamRule,

@@ -40,7 +40,7 @@ export type Listing = {
   readonly tags: ReadonlyMap<Tag, Digest | undefined>;
   /** Keyed by subject; `undefined` if the upstream must be queried for each subject. */
   readonly referrers: ReadonlyMap<Digest, readonly { readonly digest: Digest }[]> | undefined;
-  /** The version of every tag and manifest; `undefined` unless the upstream is a Meridian newer than 0.3.0. */
+  /** The ID of the last write of each tag and manifest; `undefined` unless the upstream is Meridian after 0.3.0. */
   readonly versions: ReadonlyMap<Tag | Digest, ListedVersion | undefined> | undefined;
   readonly untagged: readonly Digest[];
   /** Local tags, read before the upstream's list, so that a tag added meanwhile is not pruned. */
@@ -52,7 +52,7 @@ export function followedIn({ upstreams }: Policy): readonly Followed[] {
 }
 
 export function describeRule({ upstream, rule }: Followed): SyncRule {
-  // An edge has its rule from the configuration.
+  // An edge's rule comes from its configuration file, so it has no position in the policy.
   const name = isHub(upstream) ? "follow" : `upstreams[${upstream.number - 1}].follow[${rule.number - 1}]`;
   return { kind: "follow", rule: name, match: rule.match.pattern, remote: upstream.url };
 }
@@ -74,7 +74,7 @@ export function repositoryFor(
   return isOurs ? { ...from, isFollowing: true } : undefined;
 }
 
-/** Asks for the catalog only if `match` has a wildcard. */
+/** Returns the repository names in the rule's glob, or the upstream's catalog if the glob has a wildcard. */
 export async function listedNames(
   deps: ListingDeps,
   { upstream, rule }: Followed,
@@ -158,7 +158,7 @@ async function versionsIn(
   return { versions, untagged };
 }
 
-/** Uses HEAD, which does not count against pull rate limits. */
+/** Resolves a reference at the upstream with a HEAD request, which does not count against pull rate limits. */
 export async function digestAtUpstream(
   deps: ListingDeps,
   from: FollowedRepository,

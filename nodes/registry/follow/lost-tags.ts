@@ -1,7 +1,7 @@
 /**
  * Distinguishes the tags that an upstream has deleted from those that it may have lost with its storage, of which the
  * follower may hold the last copy. Both are absent from its list, and the first push after a loss makes that list look
- * healthy. So a loss is recorded in replicated marks, which survive a restart and a change of the following node.
+ * healthy. So a loss is recorded as a replicated mark per tag, which survives a restart or failover of the follower.
  */
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
 import { LOST_TAGS } from "../../../shared/crdt/lost-tags.ts";
@@ -25,13 +25,13 @@ type LossQuery = {
   readonly listing: Listing;
   /** Local tags that the upstream does not list. */
   readonly unlisted: readonly Tag[];
-  /** Whether this node has made no comparison since it began to follow. */
+  /** Whether this node is comparing the repository with its upstream for the first time since it began to follow. */
   readonly isFirstSync: boolean;
   readonly isDryRun?: boolean;
   readonly signal: AbortSignal;
 };
 
-/** Call it before the listed tags are copied, which would make them all look unchanged. */
+/** Returns the unlisted tags that may be lost. Call it before copying, which makes all listed tags look unchanged. */
 export async function findLostTags(deps: ListingDeps, query: LossQuery): Promise<ReadonlySet<Tag>> {
   const { from, unlisted } = query;
   if (hasHistory(deps, query)) return await withoutRecordedDelete(deps, query);
@@ -40,8 +40,8 @@ export async function findLostTags(deps: ListingDeps, query: LossQuery): Promise
 }
 
 /**
- * Stores the result of `findLostTags`; call it before copying. A mark is removed when the upstream lists its tag again, or
- * the tag is deleted locally. A Meridian upstream needs no marks, because it records its deletes.
+ * Stores the result of `findLostTags`; call it before copying. A mark is removed when the upstream lists its tag again,
+ * or the tag is deleted locally. A Meridian upstream needs no marks, because it records its deletes.
  */
 export async function recordLost(
   deps: ListingDeps & { readonly metadata: Pick<Metadata, "self" | "transact"> },
@@ -102,7 +102,7 @@ async function looksLikeLoss(deps: ListingDeps, query: LossQuery, vanishedCount:
   if (listing.tags.size === 0) return true;
   // One vanished tag is normal: some repositories keep only their latest tag.
   if (vanishedCount < 2) return false;
-  // A follower of 0.3.0, which keeps no marks, may have seen the loss, and have copied what was pushed after it.
+  // A follower of release 0.3.0 stores no marks, so it may have seen the loss and then copied later pushes.
   if (isFirstSync && vanishedCount > listing.localTags.length / 2) return true;
   for (const tag of listing.localTags.filter((one) => listing.tags.has(one))) {
     const localTag = await deps.metadata.reader.tag(from.repo, tag);

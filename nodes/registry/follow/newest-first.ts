@@ -1,4 +1,4 @@
-/** The order in which images are copied, and the tags that `newest` keeps. */
+/** Sorts an upstream's images newest first for copying, and applies a follow rule's `newest` limit on tags. */
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { Tag } from "../../../shared/oci/reference.ts";
 import { followRuleOf } from "../../../shared/policy/sections/upstreams.ts";
@@ -8,7 +8,7 @@ import { subjectOfTag } from "../../storage/images/repository-graph.ts";
 import type { Listing, ListingDeps } from "./listing.ts";
 import type { PruneScope } from "./prune.ts";
 
-/** `newest` does not count a tag that a gate at the upstream blocks, or a site could be left without any release. */
+/** Tags that the upstream's gate blocks do not count towards `newest`, or the follower could get no usable image. */
 type Exceptions = { readonly isPulled: (tag: Tag) => boolean; readonly isBlocked: (digest: Digest) => boolean };
 
 /** Returns the followed tags, newest first. Tags that are local or were pulled are included beyond `newest`. */
@@ -23,17 +23,16 @@ export async function followedTags(
   const { newest } = rule;
   if (newest === undefined) return sorted;
   const localTags = new Set(listing.localTags);
-  let slotsLeft = newest;
+  let slots = newest;
   return sorted.filter((tag) => {
-    if (slotsLeft === 0 || subjectOfTag(tag) !== undefined)
-      return localTags.has(tag) || exceptions?.isPulled(tag) === true;
+    if (slots === 0 || subjectOfTag(tag) !== undefined) return localTags.has(tag) || exceptions?.isPulled(tag) === true;
     const digest = listing.tags.get(tag);
-    if (digest === undefined || exceptions?.isBlocked(digest) !== true) slotsLeft -= 1;
+    if (digest === undefined || exceptions?.isBlocked(digest) !== true) slots -= 1;
     return true;
   });
 }
 
-/** The tags of signatures come last. */
+/** Sorts by the upstream's write order if known, or else by version number. Signature tags come last. */
 export async function newestFirst<Name extends Tag | Digest>(
   { timers }: Pick<ListingDeps, "timers">,
   { versions }: Pick<Listing, "versions">,

@@ -21,7 +21,7 @@ import { followedTags } from "./newest-first.ts";
 import { absentTags, expectDeleted, expectNoneLost, type PruneScope } from "./prune.ts";
 
 const DEADLINE_MS = 10_000;
-const CONCURRENCY = 4;
+const AT_ONCE = 4;
 const NAMES_MAX = 5;
 
 type Deps = ListingDeps & { readonly store: Store };
@@ -52,17 +52,14 @@ async function planRule(deps: Deps, followed: Followed, signal: AbortSignal): Pr
   };
   const planOne = async (from: FollowedRepository): Promise<void> => {
     const listing = await listTags(deps, from, signal);
-    if (!listing.exists && listing.localTags.length === 0)
+    if (!listing.exists && listing.localTags.length === 0) {
       plan.problem ??= `${remote} has no repository ${from.remote}`;
+    }
     await planRepository(deps, { from, rule: followed.rule, listing, isDryRun: true, signal }, plan);
   };
   await attempt(`${remote} could not be asked`, async () => {
     const all = await repositoriesOf(deps, followed, await listedNames(deps, followed, signal));
-    await forEachConcurrently(
-      all,
-      CONCURRENCY,
-      async (from) => await attempt(from.repo, async () => await planOne(from)),
-    );
+    await forEachConcurrently(all, AT_ONCE, async (from) => await attempt(from.repo, async () => await planOne(from)));
   });
   return plan;
 }
@@ -72,7 +69,7 @@ async function planRepository(deps: Deps, scope: PruneScope, plan: FollowPlanJso
   const followedNames = await followedTags(deps, scope);
   plan.repositories += 1;
   plan.tags += followedNames.length;
-  await forEachConcurrently(followedNames, CONCURRENCY, async (tag) => {
+  await forEachConcurrently(followedNames, AT_ONCE, async (tag) => {
     const listed = listing.tags.get(tag);
     const local = await deps.metadata.reader.tag(from.repo, tag);
     if (local !== undefined) {

@@ -1,4 +1,4 @@
-/** Turns the failures of following into the problems of `sync status`. */
+/** Logs a follower's errors, and converts them to the problems that `meridian sync status` shows. */
 import type { SyncRule } from "../../../shared/api/sync.ts";
 import { isBlockedAtUpstream, UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
@@ -11,7 +11,7 @@ import { describeRule, type Followed, followsUntagged } from "./listing.ts";
 const MESSAGE_LENGTH_MAX = 500;
 const UNTAGGED_ADVICE = '; this edge keeps the untagged images of its hub: delete them there, or set follow.tags: "*"';
 
-/** A safety check has stopped `prune`. */
+/** A safety check has stopped the follower from deleting images that the upstream no longer lists. */
 export class UnprunedError extends Error {}
 
 /** The responding upstream node is stale: it is missing a tag move that this node has seen. */

@@ -45,7 +45,7 @@ type Pruning = PruneScope & {
   readonly absent: Absent;
   /** The manifests of the wanted images. */
   readonly followed: ReadonlySet<Digest>;
-  /** Other manifests that an upstream without versions is known to have. `prune` adds those that it confirms. */
+  /** Unwanted manifests known to exist at an upstream that lists no manifests. `prune` adds those that it checks. */
   readonly confirmed: Set<Digest>;
   /** Manifests that an older Meridian has reported as deleted or untagged. `prune` removes those that it deletes. */
   readonly announced: Set<Digest>;
@@ -59,7 +59,7 @@ type StaleTag = { readonly tag: Tag; readonly digest: Digest };
 /** The local tags of the rule that the upstream no longer lists. */
 export type Absent = { readonly deleted: readonly StaleTag[]; readonly lost: ReadonlySet<Tag> };
 
-/** Call it before copying from the listing. `isFirstSync`: this node has not compared the repository before. */
+/** Splits unlisted tags into deleted and lost. Call it before copying. `isFirstSync`: no earlier listing was seen. */
 export async function absentTags(deps: StaleDeps, scope: PruneScope, isFirstSync = true): Promise<Absent> {
   const stale = await unlistedTags(deps, scope);
   const lost = await findLostTags(deps, { ...scope, unlisted: stale.map(({ tag }) => tag), isFirstSync });
@@ -81,7 +81,6 @@ export async function expectDeleted(
   });
 }
 
-/** @throws {UnprunedError} */
 export function expectNoneLost({ from }: PruneScope, { lost }: Absent): void {
   const [first] = lost;
   if (first === undefined) return;
@@ -175,7 +174,7 @@ async function staleManifests(
   const { manifests } = facts;
   const kept = new Set(manifests.keys().filter((one) => !gone.has(one) || manifests.get(one)?.tags.length !== 0));
   for (const digest of kept) for (const child of manifests.get(digest)?.children ?? []) kept.add(child);
-  // A deleted image that a tag serves until its successor arrives must stay verifiable.
+  // Keep the signatures of a deleted image that a tag still serves until its successor arrives.
   const deleted = [...gone.difference(kept).difference(withDescendants(facts, gone.intersection(kept)))];
   // Local scan reports do not come from the upstream, and are deleted with their image.
   const attached = deleted.flatMap((digest) => manifests.get(digest)?.attachments ?? []);

@@ -1,6 +1,7 @@
 /**
- * Follows one repository for one rule. A comparison selects the images and queues copy jobs without awaiting them, so
- * the next can cancel them. Pruning waits for tagged images: a release must stay until its successor has arrived.
+ * Follows one repository for one rule. A comparison with the upstream's listing selects images and queues copy jobs
+ * without awaiting them, so that the next comparison can cancel them. Pruning waits for tagged images: a release must
+ * stay until its successor has arrived.
  */
 import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
@@ -27,7 +28,6 @@ const RETRY_MS_FIRST = 2_000;
 const OUTAGE_RETRY_MS_MAX = 30_000;
 const ANNOUNCED_MAX = 10_000;
 
-/** What the repositories of one rule share. */
 export type RuleContext = Omit<ImageContext, "onJobEnded"> & {
   readonly deps: PruneDeps;
   readonly rule: FollowRule;
@@ -53,7 +53,7 @@ export class RepositoryFollower {
   readonly from: FollowedRepository;
   /** Monotonic time of the next comparison outside the periodic rounds. */
   dueMs = Number.POSITIVE_INFINITY;
-  /** Newest first; `undefined` until a comparison has succeeded. */
+  /** The images that the rule selects, newest first; `undefined` until a comparison has succeeded. */
   images: ReadonlyMap<Digest, WantedImage> | undefined;
   readonly #context: RuleContext & ImageContext;
   readonly #comparisons = new Mutex();
@@ -83,7 +83,7 @@ export class RepositoryFollower {
     this.invalidate();
   }
 
-  /** Whether its last comparison has succeeded. */
+  /** Whether the last comparison of the repository with its upstream succeeded. */
   get isReconciled(): boolean {
     return this.images !== undefined && this.#listProblem === undefined;
   }
@@ -282,7 +282,7 @@ export class RepositoryFollower {
     const { deps, counts, mayPrune } = this.#context;
     if (this.#mustDelayPrune()) return;
     const scope = this.#toPrune;
-    // A retry that succeeds may free the image that its tag served until then.
+    // Prune again after a queued retry: if that moves a tag, the tag's previous image may become prunable.
     if (this.#queued.values().every(({ tags }) => tags.length === 0)) this.#toPrune = undefined;
     if (scope !== undefined && mayPrune()) {
       const followed = new Set<Digest>();

@@ -1,4 +1,7 @@
-/** Detects stale listings, so that a follower does not regress when a lagging upstream node responds. */
+/**
+ * Detects stale listings, so that a follower does not regress when a lagging upstream node responds. A `version`
+ * identifies a write at the upstream, and a `Want` is the follower's desired state for a tag or digest.
+ */
 import { wallMsOf } from "../../../shared/crdt/hlc.ts";
 import { hasSeen, type ListedVersion } from "../../../shared/crdt/listed-version.ts";
 import type { Want } from "../../../shared/crdt/wanted-images.ts";

@@ -23,14 +23,13 @@ import { withUpstreamTimeout } from "./listing.ts";
 import { kindOf, type Problem, type ProblemLog } from "./problems.ts";
 
 const ATTACHMENTS_AT_ONCE = 4;
-/** Untagged images leave this much free for releases, or half of a smaller disk. */
+/** Untagged images are copied only while this much space, or half of a smaller disk, stays free for tagged ones. */
 const RELEASE_SPACE_BYTES = 10 * 1024 ** 3;
 
 export type WantedImageDeps = ImageCopierDeps &
   ImagePartsDeps &
   Pick<Ports, "disk"> & { readonly watchDisk: Pick<WatchDisk, "space"> };
 
-/** What the images of one repository share. */
 export type ImageContext = {
   readonly deps: WantedImageDeps;
   readonly copier: ImageCopier;
@@ -46,8 +45,9 @@ export type Assignment = {
   /** The image is the newest of its repository, or a client has requested it. */
   readonly isUrgent: boolean;
   /**
-   * What triggered the comparison. `change` trusts earlier completeness checks, `round` repeats them, and `forced` also
-   * skips backoff. `substitute` is like `change`, but does not retry blocked images.
+   * What triggered the comparison with the upstream. An event (`change`) trusts earlier completeness checks, a periodic
+   * `round` repeats them, and `forced` also skips backoff. `substitute` looks for a replacement for a blocked image: it
+   * is like `change`, but does not retry blocked images.
    */
   readonly occasion: "substitute" | "change" | "round" | "forced";
 };
@@ -188,13 +188,13 @@ export class WantedImage implements Job {
       }
       return manifests ?? [];
     };
-    const imageManifests = await inspect({ digest: this.digest, platforms: rule.platforms }, tags);
+    const parts = await inspect({ digest: this.digest, platforms: rule.platforms }, tags);
     await walkAttachments(
       comparison,
-      imageManifests,
+      parts,
       async ({ digest, tag }) => await inspect({ digest, platforms: undefined }, tag === undefined ? [] : [tag]),
     );
-    if (complete.size !== this.#completeManifests.size) await this.#cacheAbsences(comparison, imageManifests);
+    if (complete.size !== this.#completeManifests.size) await this.#cacheAbsences(comparison, parts);
     this.#completeManifests = complete;
     return missing.length === 0;
   }
@@ -217,14 +217,14 @@ export class WantedImage implements Job {
     const wasHeld = (await deps.metadata.reader.manifest(copy.from.repo, digest)) !== undefined;
     const wasComplete = this.hasArrived;
     if (this.tags.length === 0 && !wasComplete) await this.#expectSpaceForUntagged();
-    const imageManifests = await this.#copyAndCheck(copy, {
+    const parts = await this.#copyAndCheck(copy, {
       digest,
       platforms: this.#assignment.comparison.scope.rule.platforms,
     });
 
     // CI pipelines sign after they push, so attachments come from the latest listing.
     const { comparison, tags } = this.#assignment;
-    await walkAttachments(comparison, imageManifests, async (attachment) => {
+    await walkAttachments(comparison, parts, async (attachment) => {
       try {
         return await this.#copyAttachment(copy, attachment);
       } catch (cause) {
@@ -233,7 +233,7 @@ export class WantedImage implements Job {
         return [];
       }
     });
-    await this.#cacheAbsences(comparison, imageManifests);
+    await this.#cacheAbsences(comparison, parts);
     if (wasComplete) await this.#expectNotBlocked(copy);
     for (const tag of new Set(await writableTags()).intersection(new Set(tags))) {
       if (await copier.moveTag(copy, tag, digest, wasHeld)) counts.copied += 1;

@@ -26,7 +26,7 @@ export class CollectEverywhere {
     return { nodes: [own, ...answers.values()], unreachable: [...unanswered.keys()] };
   }
 
-  /** Runs retention everywhere before any cycle, so that all cycles see its deletes. */
+  /** Applies retention rules on all nodes before any collects garbage, so that every node sees those deletes. */
   async run(signal: AbortSignal, onRead?: OnRead): Promise<GcCluster> {
     const retained = await this.perform("retain", signal, onRead);
     const { nodes, unreachable } = await this.perform("run", signal, onRead);

@@ -1,6 +1,5 @@
 /**
- * Frees the disk of an edge when space is short: first deleted content (the trash), then as many unwanted images as it
- * takes.
+ * Frees the disk of an edge when space is short: first deleted content (the trash), then images that no rule selects.
  *
  * A download that lacks space waits for that. If it were refused first, it would discard its partial file, the disk
  * would seem to have space again, and the next attempt would fail at the same offset.
@@ -20,7 +19,7 @@ import type { Follow } from "../follow/follow.ts";
 import { deleteUnwanted, findUnwanted, type UnwantedImage, type UnwantedImagesDeps } from "./unwanted-images.ts";
 
 const DOWNLOAD_WAIT_MS = 10_000;
-/** A pass scans all tables. After one that has freed too little, the next waits this long. */
+/** Delay after a cleanup pass (a full scan) that freed too little, by whether the followed images have changed. */
 const RESCAN_MS = { changed: 2_000, unchanged: 30_000 };
 /** A download's request for space expires after this time, unless it is repeated. */
 const DEMAND_TTL_MS = 15 * 60_000;

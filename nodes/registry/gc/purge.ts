@@ -103,7 +103,7 @@ class PurgeRun {
     };
   }
 
-  /** Ends abandoned sessions. A member that does not answer, or is too old for this step, keeps its own. */
+  /** Removes abandoned upload sessions on all members, except those that are unreachable or too old for this step. */
   async #removeUploads(): Promise<void> {
     for (const { node, items } of await this.#broadcast({ kind: "remove-uploads" })) {
       if (items.length > 0) this.#countFreed(node, items);
@@ -153,7 +153,7 @@ class PurgeRun {
     }
     if (served.length === 0) return false;
 
-    // After `notice`, an index push rewrites these children. The barrier in `list` replicates the earlier pushes here.
+    // Announce the purge, so that later index pushes rewrite these children. `list` then replicates earlier pushes.
     await this.#runOnAllMembers({ kind: "notice", digests: served });
     const { target, actor } = this.#request;
     const { items, problem } = await this.#deps.gc.purgeStep({ kind: "list", target }, this.#signal);

@@ -98,7 +98,7 @@ async function neededAmong(
   return [...needed, ...manifests.intersection(follow.wantedIn(repo) ?? manifests)];
 }
 
-/** `contentsOf` would leave out a platform whose download has not ended. */
+/** Lists the blobs of the manifests, including those of platforms that are still downloading. */
 async function blobsOf(graph: RepositoryGraph, manifests: readonly Digest[]): Promise<readonly Digest[]> {
   const blobs = new Set<Digest>();
   for (const digest of manifests) {

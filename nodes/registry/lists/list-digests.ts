@@ -36,7 +36,7 @@ type ListDigestsDeps = {
   readonly timers: Timers;
 };
 
-/** Lists a repository's digests for following registries. Hundreds poll it, so it uses caches and calls no peer. */
+/** Lists a repository's digests for followers. Hundreds may poll it, so it uses caches and calls no peer. */
 export class ListDigests {
   readonly #deps: ListDigestsDeps;
   readonly #revalidating = new Set<RepositoryName>();
@@ -80,7 +80,7 @@ export class ListDigests {
   }
 
   /**
-   * Revalidates cached tags with the upstream; call it before `run`. Pulls do that too, but a follower serves its own.
+   * Revalidates cached tags with the upstream; call it before `run`. Pulls at a follower never trigger that here.
    * @throws {RegistryError} `DENIED` at an edge that does not follow the repository.
    */
   async checkCachedTags(repo: RepositoryName): Promise<void> {

@@ -23,10 +23,10 @@ import { inDigestOrder } from "../upstreams/upstream-lists.ts";
 export type ListReferrersRequest = {
   readonly repo: RepositoryName;
   readonly subject: Digest;
-  /** Descriptors of any of these types; all when empty. */
+  /** Only referrers of these artifact types are listed; an empty array selects all. */
   readonly artifactTypes: readonly string[];
   readonly after: string | undefined;
-  /** At most this many; `undefined` lets the size of the page alone decide. */
+  /** The maximum number of entries; with `undefined`, only the size in bytes limits the page. */
   readonly limit: number | undefined;
   /** Skips the upstream registry. */
   readonly isCacheOnly?: boolean;
@@ -66,6 +66,7 @@ export async function listReferrers(deps: ListReferrersDeps, request: ListReferr
   const local = (await Array.fromAsync(lists.referrers(repo, subject))).flat();
   const isLocalEnough = (await hasWantedType(deps, local, request)) || (await isFollowedImage(deps, from, subject));
   const call = upstreamCache.lists.referrers(from, subject);
+  // `timely` settles at a short soft timeout, and `ended` when the upstream call has finished.
   const early = await call.timely;
   const isOutage = early.failure?.cause instanceof UpstreamError;
   const mayBeStale = isLocalEnough || (isOutage && (await wasAbsent(reader, repo, locationOfReferrers(subject))));
@@ -76,7 +77,7 @@ export async function listReferrers(deps: ListReferrersDeps, request: ListReferr
   return failure === undefined ? page : { ...page, warning: staleWarning(failure.message) };
 }
 
-/** The referrers of a followed image are copied with it. An edge without `follow.tags` follows every image. */
+/** Whether a follow rule copies the image, and so its referrers. An edge without `follow.tags` follows all. */
 async function isFollowedImage(deps: ListReferrersDeps, from: UpstreamRepository, subject: Digest): Promise<boolean> {
   if (from.rule.follow.length === 0) return false;
   const followsAll = isHub(from.rule) && from.rule.follow.every(({ tags }) => tags === undefined);

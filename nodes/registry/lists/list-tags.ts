@@ -31,6 +31,7 @@ export async function listTags(
   // An edge lists only its local tags, so that an unresponsive hub does not delay clients.
   const from = exists && upstream !== undefined && isHub(upstream.rule) ? undefined : upstream;
   const call = from && upstreamCache.lists.tags(from);
+  // With local tags, wait only until the soft timeout (`timely`); otherwise until the upstream call has ended.
   const { value: remote, failure } = (await (exists ? call?.timely : call?.ended)) ?? {};
   if (!exists && remote === undefined) throw failure ?? new RegistryError("NAME_UNKNOWN", { name: repo });
 

@@ -62,7 +62,7 @@ export class DeleteAsSeen {
     return result;
   }
 
-  /** The platforms of an index look like untagged images while it is being pushed. */
+  /** Refuses to delete a child of an index: the user may have seen it as untagged while the index was being pushed. */
   async #expectNoIndex(repo: RepositoryName, digest: Digest): Promise<void> {
     for await (const index of new RepositoryGraph(this.#deps.reader.view, repo).ancestorsOf(digest)) {
       throw new RegistryError("DENIED", undefined, { message: `it is a part of the index ${index}` });

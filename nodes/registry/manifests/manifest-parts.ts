@@ -17,10 +17,9 @@ export type RemoteBlobs = ReadonlyMap<Digest, RemoteBlob>;
 export type Pushed = { readonly repo: RepositoryName; readonly digest: Digest; readonly manifest: Manifest };
 
 /**
- * Returns the absent parts. Without `allowSparse` a part may be absent only if it was absent at an earlier push, so that every
- * node can tag a sparse manifest.
- * @throws {RegistryError} `MANIFEST_BLOB_UNKNOWN`, once for each part that is missing, up to a bound; `UNAVAILABLE`
- *   when only the bytes of a child are missing.
+ * Returns the absent parts. Without `allowSparse` a part may be absent only if it was absent at an earlier push, so
+ * that every node can tag a sparse manifest.
+ * @throws {RegistryError} `MANIFEST_BLOB_UNKNOWN` per missing part; `UNAVAILABLE` if a child's bytes are missing.
  */
 export async function expectParts(
   transaction: Transaction,
@@ -64,8 +63,8 @@ async function* missingParts(
 }
 
 /**
- * Lists the children that are sparse indexes. Their parent must not wait for them: once such a child is deleted, nothing
- * tells a new node which of its own children will never come.
+ * Lists the children that are sparse indexes. The parent must be served without waiting for them to be complete: once
+ * such a child is deleted, a new node cannot learn which of its children were omitted on purpose.
  */
 export async function sparseChildren(
   transaction: Transaction,
@@ -81,8 +80,8 @@ export async function sparseChildren(
 }
 
 /**
- * Refuses an index while the bytes of a child are unreachable. It would not be shown until they are here, and its tag
- * would keep showing the old manifest.
+ * Refuses an index while the bytes of a child are unreachable. The index would not be served until they arrive, and its
+ * tag would keep resolving to the old manifest.
  */
 async function expectLocalChildren(
   transaction: Transaction,

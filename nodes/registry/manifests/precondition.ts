@@ -13,15 +13,12 @@ type DigestSet = "any" | readonly string[];
 
 export type Precondition = { readonly oneOf: DigestSet | undefined; readonly noneOf: DigestSet | undefined };
 
-type ImageName = { readonly repo: RepositoryName; readonly reference: Reference };
+type Target = { readonly repo: RepositoryName; readonly reference: Reference };
 
-/**
- * `pushed` is the digest that the reference would name after the write.
- * @throws {RegistryError} `DENIED` (412) when the precondition fails.
- */
+/** `pushed` is the reference's digest after the write. @throws {RegistryError} `DENIED` (412) on a mismatch. */
 export async function expectPrecondition(
   transaction: Transaction,
-  image: ImageName,
+  image: Target,
   { oneOf, noneOf }: Precondition,
   pushed?: Digest,
 ): Promise<void> {
@@ -39,10 +36,7 @@ export async function expectPrecondition(
  * Returns the digest that the next write to the reference replaces. A tag may not show it yet, because its manifest is
  * still being fetched.
  */
-export async function currentDigest(
-  reader: MetadataReader,
-  { repo, reference }: ImageName,
-): Promise<Digest | undefined> {
+export async function currentDigest(reader: MetadataReader, { repo, reference }: Target): Promise<Digest | undefined> {
   if (reference.kind === "tag") return (await reader.lastWrittenTo(repo, reference.tag))?.digest;
   return (await reader.manifestLink(repo, reference.digest)) === undefined ? undefined : reference.digest;
 }

@@ -88,7 +88,7 @@ export class PullManifest {
 
   readonly #cache: QueryCache<PulledManifest>;
   /** Upstream manifests whose signatures and scans were awaited. Others may pass the gate only for lack of a scan. */
-  readonly #gateReady = new WeakSet<PulledManifest>();
+  readonly #evidenceAwaited = new WeakSet<PulledManifest>();
 
   constructor(deps: PullManifestDeps) {
     this.#deps = deps;
@@ -104,8 +104,9 @@ export class PullManifest {
     if (known === undefined) return undefined;
     const from = this.#upstreamFor(repo, puller);
     if (from !== undefined) {
-      if (puller.askUpstream === "now" || !this.#gateReady.has(pulled) || !this.#isFresh(from, pulled))
+      if (puller.askUpstream === "now" || !this.#evidenceAwaited.has(pulled) || !this.#isFresh(from, pulled)) {
         return undefined;
+      }
       this.#deps.upstreamAccess.noteManifest(from.rule, "hit");
     }
     this.#recordPull(repo, pulled, puller);
@@ -125,7 +126,7 @@ export class PullManifest {
     return await this.#addGateWarning(repo, found);
   }
 
-  /** Like `run`, but gives no content, so the gate does not apply. No upstream is asked. */
+  /** Resolves a reference to a digest. It returns no content, so it skips the gate, and it contacts no upstream. */
   async resolve(repo: RepositoryName, reference: Reference): Promise<Digest> {
     return (await this.#findOrThrow(repo, reference)).digest;
   }
@@ -180,7 +181,7 @@ export class PullManifest {
 
     const isNoted = await upstreamCache.manifests.noteRead(from, found.digest, isHead);
     const signatureError = await upstreamCache.evidence.gather(from, found.digest, result === "miss");
-    if (isNoted) this.#gateReady.add(found);
+    if (isNoted) this.#evidenceAwaited.add(found);
     try {
       // No gate exemption during an upstream outage, or the first layer would be refused as "unsigned", misleadingly.
       await gate.expectManifest(repo, found.digest, signatureError?.cause instanceof UpstreamError ? {} : puller);
@@ -243,7 +244,7 @@ export class PullManifest {
     if (local !== undefined) return local;
     await this.#deps.probeMiss.manifest(repo, reference);
     const found = await this.#read(repo, reference);
-    // A policy that cannot be read may name an upstream that has it.
+    // Fail instead of reporting a miss if the policy is unreadable: it may name an upstream that has the manifest.
     if (found === undefined) expectKnown(this.#deps.policy.current());
     return found;
   }
@@ -278,7 +279,7 @@ async function readFrom(
     const link = record && (await reader.manifestLink(repo, reference.digest));
     return record && link && { ...record, version: link.version, token: undefined, tag: undefined };
   }
-  // Read before the tag, so that a write in between makes the answer newer than it says, and not older.
+  // Check staleness before reading the tag, so that a concurrent write can only make the result fresher.
   const isBehind = await reader.isBehind(repo, reference.tag);
   const tag = await reader.tag(repo, reference.tag);
   const record = tag === undefined ? undefined : await reader.manifest(repo, tag.digest);

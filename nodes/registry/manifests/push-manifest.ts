@@ -167,7 +167,7 @@ export class PushManifest {
 
     const optionalParts = [...absent, ...(await sparseChildren(transaction, repo, manifest))];
     const value = linkValue({ mediaType: manifest.mediaType, size: bytes.length }, optionalParts, ABSENT_PARTS_MAX);
-    // Written even if nothing changes: otherwise a delete that has not arrived here yet would remove it.
+    // Write the manifest even if it is unchanged, or a delete that is still replicating would remove it.
     await transaction.set({ kind: "manifest", repo, digest }, value, bytes, true);
     if (securityRulesFor(policy, repo).length > 0) await inheritResult(transaction, { repo, digest });
     await renewChildren(transaction, { repo, digest, manifest }, policy);
@@ -196,7 +196,7 @@ export class PushManifest {
 
   /**
    * Asks the nearby peers once for everything that is not here, and the others only before the push would be refused.
-   * Manifests that a peer has are fetched, because an index is shown only with its children.
+   * Manifests that a peer has are fetched, because an index is served only with its children.
    */
   async #locateMissingParts(repo: RepositoryName, manifest: Manifest, signal: AbortSignal): Promise<RemoteBlobs> {
     const { metadata, askPeers, probeMiss } = this.#deps;

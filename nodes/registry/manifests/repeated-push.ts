@@ -25,7 +25,7 @@ import type { PullRecorder } from "../../cluster/pulls/pull-recorder.ts";
 import type { Images } from "../../storage/images/images.ts";
 import type { PulledManifest } from "./pull-manifest.ts";
 
-/** Whether a HEAD precedes a push. `possible`: readers send the same. `comparing`: the client has this digest. */
+/** How likely a HEAD is to precede a push. With `comparing`, the client says that it is about to push this digest. */
 export type Pusher = "certain" | "possible" | "comparing";
 
 type ManifestHead = { readonly repo: RepositoryName; readonly found: PulledManifest; readonly pusher: Pusher };
@@ -64,7 +64,7 @@ export async function checkRepeatedPush(
   if (mayExpire(deps, repo, found)) pulls.record(repo, found.tag?.tag ?? found.digest, "push");
 }
 
-/** Whether blobs need a new upload. A `comparing` client has this image, so deleted and unreachable ones count. */
+/** Whether blobs need a new upload. A `comparing` client can supply them, so deleted and unreachable ones count. */
 async function needsRepair(
   deps: RepeatedPushDeps,
   { repo, found, pusher }: ManifestHead,

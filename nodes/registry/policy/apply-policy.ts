@@ -1,5 +1,3 @@
-/** Replaces the cluster's policy. */
-
 import type { PolicyWarningJson, RemovedProtectionJson } from "../../../shared/api/policies.ts";
 import type { NodeId, Region } from "../../../shared/cluster/identity.ts";
 import type { CausalToken } from "../../../shared/crdt/causal-token.ts";
@@ -102,7 +100,7 @@ export class ApplyPolicy {
     return text === undefined ? this.current() : (await this.validate(text)).value;
   }
 
-  /** Like `draftOrCurrent`, but a prefix that covers pushed repositories is a mistake too. */
+  /** Like `draftOrCurrent`, but also rejects a new upstream prefix that covers repositories with pushed images. */
   async applicableOrCurrent(text: string | undefined): Promise<Policy> {
     return text === undefined ? this.current() : (await this.#validateForApply(text)).value;
   }
@@ -119,7 +117,7 @@ export class ApplyPolicy {
     return draft === current ? [] : removedProtections(current, draft, this.regions());
   }
 
-  /** Lists the rules that will not do what they say. */
+  /** Returns warnings about rules that are valid but ineffective, such as those shadowed by an earlier rule. */
   warningsOf(policy: Policy): PolicyWarningJson[] {
     const { retention } = policy;
     const warnings = [...shadowedRules(policy), ...upstreamWarnings(policy), ...regionWarnings(policy, this.regions())];

@@ -11,10 +11,7 @@ import { RepositoryGraph } from "../../storage/images/repository-graph.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import { pendingDelete } from "../../storage/registers/pending-deletes.ts";
 
-/**
- * `target` is what the tag would point to; `undefined` for a delete.
- * @throws {RegistryError} `DENIED`
- */
+/** `target` is the tag's new digest, or `undefined` for a delete. @throws {RegistryError} `DENIED` */
 export async function expectTagWritable(
   reader: MetadataReader,
   policy: Policy,
@@ -36,10 +33,7 @@ async function targetToKeep(reader: MetadataReader, { repo, tag }: TagName): Pro
   return (await pendingDelete(reader.view, { kind: "manifest", repo, digest })) && digest;
 }
 
-/**
- * `digest` is that of a manifest or a blob.
- * @throws {RegistryError} `DENIED` when it is the image of an immutable tag, or a part of it.
- */
+/** @throws {RegistryError} `DENIED` if the manifest or blob is the image of an immutable tag, or a part of it. */
 export async function expectDeletable(
   reader: MetadataReader,
   policy: Policy,

@@ -1,4 +1,4 @@
-/** What `status` says about a policy that cannot be read or satisfied, and about globs that would now be refused. */
+/** Builds the alerts of `meridian status` on an unreadable or unsatisfiable policy, and on invalid stored globs. */
 
 import type { ClusterJson } from "../../../shared/api/cluster.ts";
 import type { NodeConfig } from "../../../shared/config/config.ts";
@@ -23,7 +23,7 @@ export class PolicyAlerts {
   readonly #deps: PolicyAlertsDeps;
   /** Cached alerts, keyed by the array of grants, which is replaced on every change. */
   readonly #alertsByGrants = new WeakMap<object, readonly string[]>();
-  /** Cached, because finding unsatisfiable rules costs the square of the number of rules. */
+  /** Cached per version of the placement map, because the check is quadratic in the number of rules. */
   #unsatisfiable: { readonly version: string; readonly rules: readonly UnsatisfiableRule[] } | undefined;
 
   constructor(deps: PolicyAlertsDeps) {

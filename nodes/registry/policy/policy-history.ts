@@ -1,5 +1,3 @@
-/** Reads the versions of the policy. */
-
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { PolicyVersion } from "../../../shared/policy/stored-policy.ts";
 import {
@@ -43,7 +41,7 @@ export class PolicyHistory {
     };
   }
 
-  /** Newest first. A version that is not an ancestor of the current one has lost a conflict. */
+  /** Lists the policy's versions, newest first. One that is not an ancestor of the current one has lost a conflict. */
   async list(): Promise<readonly ListedVersion[]> {
     const { current } = await this.state();
     if (current === undefined) return [];

@@ -23,9 +23,9 @@ import type { LedgerStore } from "../../storage/quotas/ledger-store.ts";
 import type { QuotaLedger } from "../../storage/quotas/quota-ledger.ts";
 import { batchesOf } from "../../storage/quotas/quota-parts.ts";
 
-/** Sweep pages that requests process inline, in total, so that a small registry never sees a partial total. */
+/** The total number of sweep pages that requests run themselves, so that small registries see no partial total. */
 const INLINE_PAGES_MAX = 4;
-/** A request leaves a longer backlog of changes to the worker. */
+/** A request applies at most this many pending changes itself, and leaves a longer backlog to the worker. */
 const CATCH_UP_CHANGES_MAX = 4_096;
 /** With more unsaved rows than this, sweeps wait for the next checkpoint. */
 const UNSAVED_ROWS_MAX = 50_000;
@@ -162,7 +162,7 @@ export class QuotaTotals {
     const { quotas: rules } = this.#deps.policy.current();
     const { epoch, sweep } = this.#subscription.cursor;
     const { ledgers } = this.#store;
-    // Ledgers are saved together with the cursor, so the sweep that each has asked for cannot have been forgotten.
+    // No sweep is pending, so all ledgers are complete: they are saved atomically with the feed's sweep requests.
     if (sweep === undefined) for (const ledger of ledgers) ledger.isBuilt = true;
     if (this.#cached?.rules === rules && this.#cached.epoch === epoch && !ledgers.some(({ isDamaged }) => isDamaged)) {
       return this.#cached.quotas;

@@ -50,7 +50,7 @@ export type QuotaView = {
 };
 
 type Counted = { readonly usedBytes: number; readonly sizes: ReadonlyMap<Digest, number> };
-type OpenUpload = Pick<ActiveUpload, "digest" | "beginning" | "size" | "isWhole"> & {
+type OpenUpload = Pick<ActiveUpload, "digest" | "beginning" | "size" | "isComplete"> & {
   readonly session?: UnfinishedSession;
 };
 type Pending = { readonly blobs: readonly UnnamedBlob[]; readonly open: readonly OpenUpload[] };

@@ -41,7 +41,6 @@ type Reservation = {
 /** `usedBytes` includes reservations. `sizes` has the requested digests that are already counted. */
 type Usage = { readonly usedBytes: number; readonly isBuilt: boolean; readonly sizes: Map<Digest, number> };
 
-/** What peers have reported about the blobs that are not stored locally. */
 type RemoteBlobs = ReadonlyMap<Digest, { readonly size: number; readonly isLinked: boolean }>;
 
 export class QuotaExceededError extends RegistryError {}
@@ -107,8 +106,8 @@ export class Quotas {
   }
 
   /**
-   * Returns the meter for a request of an upload or for a copy, if a quota applies. It throws `QuotaExceededError`. Its
-   * bytes count until it is disposed of.
+   * Returns a meter that counts the bytes of an upload request or peer copy against the quota, if one applies, until it
+   * is disposed of. The meter throws `QuotaExceededError`.
    */
   meter({
     repo,

@@ -1,6 +1,6 @@
 /**
- * Counts what each rule of a policy covers today, and warns of protections that cover nothing. It reads the names of the
- * repositories, and the tags of those that a rule with `tags` reaches, but no image.
+ * Counts what each rule of a policy covers today, and warns of protective rules that match nothing. It reads the names
+ * of the repositories, and the tags of those that a rule with `tags` reaches, but no image.
  */
 import type { PolicyWarningJson, RuleCoverageJson } from "../../../shared/api/policies.ts";
 import type { OnRead } from "../../../shared/api/progress.ts";

@@ -97,7 +97,7 @@ export class SignatureGuard {
     return async (transaction) => await run(transaction, false);
   }
 
-  /** False for a blob that the repository lacks, or that is too large to be a signature. */
+  /** Verifies a signature layer. Returns false if the repository lacks the blob, or it is too large. */
   async #isValid(required: Requirement, layer: SupportedDescriptor): Promise<boolean> {
     const { reader, verifier, timers } = this.#deps;
     try {
@@ -130,7 +130,7 @@ async function checkTag(check: Check, tag: Tag, to: Manifest | undefined): Promi
     `it needs the signature in ${tag}, which cannot be removed`,
   );
   if (refusal === undefined || !(await anyLayerSigns(check, dropped, subject))) return;
-  // Unlike two deletes, two replacements cannot leave the image without a signature: one of them wins.
+  // Allow replacing it with another valid signature: of two concurrent replacements, one always survives.
   if (!(await anyLayerSigns(check, signatureLayersIn(to), subject))) throw refusal;
 }
 

@@ -6,7 +6,7 @@ export function upstreamPrefixOf({ upstreamPrefixes }: Policy, repo: RepositoryN
   return upstreamPrefixes.find((one) => one === "" || repo.startsWith(`${one}/`));
 }
 
-/** @throws {RegistryError} `DENIED` below an upstream's prefix, where readers expect only what the upstream has. */
+/** @throws {RegistryError} `DENIED` if the repository's name marks it as a pull-through cache of an upstream. */
 export function expectPushable(policy: Policy, repo: RepositoryName): void {
   const prefix = upstreamPrefixOf(policy, repo);
   if (prefix === undefined) return;

@@ -51,7 +51,7 @@ export async function describeScan(
   const results: ScanResult[] = [];
   const leaves = await images.leavesOf(digest);
   for (const leaf of leaves) {
-    // Requests are read before results, so that a finished request never shows with the result from before it.
+    // Read rescan requests before results, so that a rescan is never reported as finished with the old result.
     const requests = await scanRequests(metadata.reader, { repo, digest: leaf.digest });
     const best = await bestResult(metadata.reader, { repo, digest: leaf.digest });
     if (best !== undefined) results.push(best.result);
@@ -141,7 +141,7 @@ async function findingsOf(
     return { findings: markIgnored(findingsIn(parseReport(report)), rules, dayOf(clock.wallMs())) };
   } catch (cause) {
     if (!(cause instanceof RegistryError)) throw cause;
-    // The error may name the other repository.
+    // Hide the error if the report is shared from another repository, whose name it may reveal.
     return { reason: `the report cannot be read: ${reportRepo === repo ? cause.message : "it is not attached yet"}` };
   }
 }

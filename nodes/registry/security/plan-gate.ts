@@ -39,10 +39,7 @@ type PlanGateDeps = Pick<Ports, "clock" | "timers"> & {
 };
 
 type Check = (rules: readonly SecurityRule[]) => Promise<Violation | undefined>;
-type Outcome = {
-  readonly outcome: GatePlanJson["images"][number]["outcome"] | "stillBlocked";
-  readonly reason: string;
-};
+type Impact = { readonly outcome: GatePlanJson["images"][number]["outcome"] | "stillBlocked"; readonly reason: string };
 
 /**
  * Checks the repositories whose rule the draft changes; for the policy in force, those where it only warns. Returns
@@ -60,7 +57,7 @@ export async function planGate(
   const reader = new MetadataReader(store);
   const plan: GatePlanJson = { examined: 0, blocked: 0, warned: 0, undecided: 0, stillBlocked: 0, images: [] };
   let limitMs = SIGNATURE_FETCH_MS_MAX;
-  const judgeImage = async ({ repo, digest }: ManifestName, limit: AbortSignal): Promise<Outcome | undefined> => {
+  const judgeImage = async ({ repo, digest }: ManifestName, limit: AbortSignal): Promise<Impact | undefined> => {
     const context = { ...deps, images: new ScanReader(reader, repo), day: dayOf(clock.wallMs()) };
     const inForce = securityRulesFor(current, repo);
     const check: Check = async (rules) => {
@@ -76,7 +73,7 @@ export async function planGate(
   };
 
   for await (const page of images.all({ isWanted: (repo) => isAffected(draft, current, repo) })) {
-    const outcomes = new Map<ManifestName, Outcome | undefined>(inKeyOrder(page).map((image) => [image, undefined]));
+    const outcomes = new Map<ManifestName, Impact | undefined>(inKeyOrder(page).map((image) => [image, undefined]));
     await forEachConcurrently(page, CHECKS_AT_ONCE, async (image) => {
       signal.throwIfAborted();
       outcomes.set(image, await within(timers, limitMs, async (limit) => await judgeImage(image, limit), signal));
@@ -104,7 +101,7 @@ async function judge(
   check: Check,
   rules: readonly SecurityRule[],
   inForce: readonly SecurityRule[],
-): Promise<Outcome | undefined> {
+): Promise<Impact | undefined> {
   const refusal = await check(rules.filter(({ isEnforced }) => isEnforced));
   const found = refusal ?? (await check(rules.filter(({ isEnforced }) => !isEnforced)));
   if (found === undefined) {

@@ -17,7 +17,7 @@ type Deps = MemberSources & {
 };
 
 /**
- * Requests a rescan of an image. The request is stored with its verdict, so it survives partitions and restarts.
+ * Requests a rescan of an image. The request is stored with the scan result, so it survives partitions and restarts.
  * @throws {RegistryError} `UNSUPPORTED` (409) without a scanner, or while a member runs an older release.
  */
 export async function requestScan(deps: Deps, { repo, digest }: ManifestName): Promise<CausalToken | undefined> {

@@ -1,6 +1,4 @@
-/**
- * Wires the gate, which every node has, and the scanning of those that have a scanner. See docs/reference/scanning.md.
- */
+/** Wires the gate, and image scanning if this node has a scanner. See docs/reference/scanning.md. */
 
 import { type Bound, bind } from "../../../shared/bind.ts";
 import type { NodeConfig } from "../../../shared/config/config.ts";

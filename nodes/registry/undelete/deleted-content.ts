@@ -116,7 +116,7 @@ export class DeletedContent {
     return manifest && { digest, bytes, manifest, link };
   }
 
-  /** Returns the blobs that this node stores. A blob store that is down confirms none, but has lost none either. */
+  /** Returns the blobs that this node stores. During a blob store outage, it relies on the metadata alone. */
   async heldHere(blobs: readonly Digest[]): Promise<Iterable<Digest>> {
     const held = new Set(await this.#deps.blobs.confirm(blobs));
     for (const digest of blobs) {

@@ -1,7 +1,7 @@
 /**
  * Groups the tombstones of a repository into deleted images, each with the tags and attachments deleted with it.
  * Clients delete one manifest at a time, so only the order of the deletes tells what was deleted with an image, and
- * what was removed on purpose before: a retired tag, a revoked signature. Undelete restores the former and leaves the
+ * what was removed on purpose before: an old tag, a revoked signature. Undelete restores the former and leaves the
  * latter.
  */
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";

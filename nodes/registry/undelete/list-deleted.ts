@@ -24,6 +24,7 @@ export async function listDeleted(
   const content = new DeletedContent(deps, repo, signal);
   const deleted = await DeletedImages.read(content);
   const check = async (image: DeletedImage): Promise<readonly Restorable[]> => {
+    // The mode "look" finds the parts without pinning them.
     if ((await planRestore(content, image.digest, "look")).kind !== "plan") return [];
     return [
       { ...image, ...(await selectRestorableTags(deps, content.reader, { repo }, deleted.tagsOf(image.digest))) },

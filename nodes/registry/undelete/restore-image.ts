@@ -88,7 +88,7 @@ export async function restoreImage(
     const warning = await deps.placement.awaitWriteConcern({ repo, digest: one, tags, token }, signal);
     if (warning === undefined) continue;
     warnings.add(warning);
-    // One warning is enough: each further manifest would wait as long.
+    // Stop at the first unmet write concern: each further manifest would wait for the same timeout.
     break;
   }
   return { ...result, digest, token, warnings: [...warnings] };

@@ -44,7 +44,7 @@ export async function undelete(
   return await restoreImage(deps, deleted, { ...image, actor });
 }
 
-/** Resolves an existing tag to its current image, unless that is intact and an earlier one was deleted with it. */
+/** Picks the image to restore: the tag's current one, unless that is intact and the tag has a deleted former image. */
 async function imageOf(deleted: DeletedImages, tag: Tag): Promise<{ digest: Digest; tag?: FormerTag }> {
   const { reader, repo } = deleted.content;
   const former = deleted.lastRemovalOf(tag);

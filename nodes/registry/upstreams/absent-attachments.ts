@@ -24,7 +24,7 @@ export type AbsenceDeps = { readonly metadata: Pick<Metadata, "reader" | "transa
 type AttachmentLocation = { readonly subject: Digest; readonly where: string };
 type Lookup = AttachmentLocation & { readonly isAbsent: boolean };
 
-/** Returns `undefined` for a tag that attaches nothing. */
+/** Returns `undefined` unless the tag is an attachment tag, such as `sha256-<hex>.sig`. */
 export function locationOfTag(tag: Tag): AttachmentLocation | undefined {
   const subject = subjectOfTag(tag);
   const where = tag.slice(subject?.length);

@@ -69,7 +69,7 @@ type EnsureOptions = {
   readonly isHead?: boolean;
 };
 
-/** Only for a cached tag: `localDigest` is its local target, and `onMoved` is called if the upstream's differs. */
+/** For a cached tag, `localDigest` is its current target, and `onMoved` is called if the upstream's differs. */
 type TagCheck = { readonly localDigest?: Digest; readonly onMoved?: (next: Digest) => void; readonly isHead?: boolean };
 
 export type CachedManifestsDeps = StoreDeps &
@@ -139,6 +139,7 @@ export class CachedManifests {
     if (isGone) this.#moves.cancel(keyOf(from, tag));
     else if (known !== undefined) return known;
     const check = this.#revalidate(from, tag, localTag.digest);
+    // `timely` settles at a short soft timeout, and `ended` when the upstream call has finished.
     const outcome = await (isForced ? check.ended : check.timely);
     return (
       stalenessOf(from, outcome) ??
@@ -150,7 +151,7 @@ export class CachedManifests {
   /** On a GET, starts the deferred download of the image's layers. Returns true if later reads can skip this call. */
   async noteRead(from: UpstreamRepository, digest: Digest, isHead: boolean): Promise<boolean> {
     const { metadata } = this.#deps;
-    // A followed image stays deferred until a layer is read, because a rollback cannot cancel placement's download.
+    // Defer a followed image's download until a layer is read: a tag rollback could not cancel it in placement.
     if (isHead || isInFollowedRepository(from)) return !(await isDeferred(metadata.reader, from.repo, digest));
     return await endDeferral(metadata, { repo: from.repo, digest });
   }
@@ -166,7 +167,7 @@ export class CachedManifests {
       await this.#fetchTag(from, tag, signal, {
         localDigest,
         onMoved: (next) => {
-          // Pulls wait for a move as for a miss, but only once: an upstream that stalls would hold up every later one.
+          // Pulls wait for a tag's new image only once, or a stalled upstream would delay every later pull.
           if (this.#awaited.get(key) !== next) keepWaiting();
           this.#awaited.set(key, next);
         },
@@ -255,7 +256,7 @@ export class CachedManifests {
     await expectTagWritable(metadata.reader, policy.current(), { repo: from.repo, tag }, digest);
 
     const wasHeld = await this.#isHeld(from, { kind: "digest", digest });
-    // The gate finds a signature by its tag, so that is written here, once its blobs have arrived.
+    // Leave followed tags to the follower, except signature tags: the gate needs those once their blobs are here.
     const isFollowed = followRuleOf(from, tag) !== undefined;
     if (isFollowed && location === undefined) {
       if (!wasHeld && (await this.#fetchDigest(from, digest, signal, true)) === "absent") throw missingManifest(digest);
@@ -263,7 +264,7 @@ export class CachedManifests {
       return digest;
     }
     const needsBlobs = location !== undefined && isInFollowedRepository(from);
-    // The tag of a deferred image can move at once, because it has no cached layers to fall back on.
+    // If the old image's layers were never downloaded, the tag can move at once: there is nothing to fall back on.
     const isUnused = localDigest === undefined ? isHead : await isDeferred(metadata.reader, from.repo, localDigest);
     const defersBlobs = isUnused && !needsBlobs;
     const write = async (limit: AbortSignal): Promise<void> => {
@@ -298,7 +299,7 @@ export class CachedManifests {
     });
   }
 
-  /** Fetches the manifests of the platforms in use, and returns their blobs that are neither readable here nor in the old image. */
+  /** Fetches the new image's manifests for the platforms in use, and returns the new blobs to download. */
   async #fetchSuccessor(
     from: UpstreamRepository,
     successor: Successor,
@@ -351,7 +352,7 @@ export class CachedManifests {
     return this.#deps.clock.monotonicMs() - atMs;
   }
 
-  /** A new policy may have lifted what caused a refusal. */
+  /** Whether a cached outcome is still valid. A policy change invalidates it, because it may lift a refusal. */
   #isRecent({ rule }: UpstreamRepository, last: CachedOutcome): boolean {
     return last.policy === this.#deps.policy.current() && this.#ageOf(last) < Math.min(RETRY_MS, rule.tagTtlMs);
   }
@@ -366,7 +367,7 @@ function stalenessOf({ rule }: UpstreamRepository, { value, failure }: Outcome<F
   return why === undefined ? undefined : { result: "stale", warning: staleWarning(why) };
 }
 
-/** Whether to cache the failure, because each retry would cost a rate-limited GET. `UpstreamAccess` paces others. */
+/** Whether to cache the failure, because each retry would cost a rate-limited GET. Other failures have a backoff. */
 function isPermanent(failure: RegistryError | undefined): boolean {
   return (
     failure instanceof QuotaExceededError ||

@@ -1,4 +1,4 @@
-/** A pull never writes a followed tag. It gets the image by digest, and records a want (desired state) to copy. */
+/** A pull never writes a followed tag: it records a desired state (`Want`), which the follower then copies. */
 
 import { UPSTREAM_ACTOR_PREFIX } from "../../../shared/crdt/register.ts";
 import { WANTED_IMAGES, type Want, wantName } from "../../../shared/crdt/wanted-images.ts";
@@ -21,7 +21,7 @@ export function isInFollowedRepository({ rule, remote }: UpstreamRepository): bo
   return rule.follow.some(({ match }) => match.matches(remote));
 }
 
-/** Prefers the version or delete that the follower has accepted, because a lagging upstream node may respond. */
+/** Prefers the follower's desired state to the upstream's `resolved` digest, which may come from a lagging node. */
 export async function digestToServe(
   reader: MetadataReader,
   from: UpstreamRepository,
@@ -34,7 +34,7 @@ export async function digestToServe(
   return desired?.version === undefined ? resolved : desired.digest;
 }
 
-/** Records a want for a pulled tag. The following node recognizes the actor, and compares the repository at once. */
+/** Records a pulled tag as desired. The follower watches for this actor's writes, and syncs the repository at once. */
 export async function notePulledTag(
   metadata: Metadata,
   { repo, rule }: UpstreamRepository,

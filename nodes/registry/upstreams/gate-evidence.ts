@@ -23,10 +23,10 @@ import type { Gate } from "../security/gate/gate.ts";
 import type { CachedManifests } from "./cached-manifests.ts";
 import type { UpstreamLists } from "./upstream-lists.ts";
 
-/** Measured from when the image was cached. containerd waits 30 s for response headers. */
+/** How long after an image was cached a pull waits for its first scan. containerd waits 30 s for response headers. */
 const SCAN_WAIT_MS_MAX = 20_000;
 const SCAN_POLL_MS = 100;
-/** Together with the tag's revalidation, this stays within the 2 s target for serving a cached image. */
+/** How long a pull waits for signatures that only affect a warning, to serve a cached image within 2 s. */
 const WARNING_WAIT_MS_MAX = 300;
 /** Limit per subject, because each signature costs a rate-limited GET. */
 const SIGNATURES_MAX = 32;
@@ -83,7 +83,7 @@ export class GateEvidence {
     const failures: RegistryError[] = [];
     const subjects = new Set([digest]);
     for (const subject of subjects) {
-      // A scan that is still missing hides a missing signature.
+      // The gate reports "unscanned" before it checks signatures, so that reason may hide a missing signature.
       if (!["unsigned", "unscanned"].includes((await reason()) ?? "")) return undefined;
       failures.push(...(await this.fetchSignaturesOf(from, subject)));
       for await (const index of images.indexesOf(subject)) subjects.add(index);

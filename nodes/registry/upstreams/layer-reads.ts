@@ -1,4 +1,4 @@
-/** Marks a cached platform as read when a client reads a layer that is unique to it within its index. */
+/** Tracks which platforms of a cached multi-platform image are in use, from reads of the layers unique to each. */
 import { LRUCache } from "lru-cache";
 import { InvariantError } from "../../../shared/invariant.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";

@@ -28,6 +28,7 @@ export async function verifyForOlderMembers(
   blobs: readonly SizedBlob[],
   signal: AbortSignal,
 ): Promise<void> {
+  // "sentMarks" is the peer protocol feature that records which blobs are verified.
   if (!outdatedMembers(deps, "sentMarks").some(({ reason }) => reason === "too-old")) return;
   await forEachConcurrently(blobs, BLOBS_AT_ONCE, async (blob) => {
     if (await isFromElsewhere(deps, from, blob.digest)) await deps.fetchBlob.verifyAtUpstream(from, blob, signal);

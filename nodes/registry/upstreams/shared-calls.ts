@@ -11,7 +11,7 @@ import type { Workers } from "../../cluster/runtime/worker.ts";
 import type { UpstreamAccess } from "../../cluster/upstreams/upstream-access.ts";
 import type { Timers } from "../../ports/timers.ts";
 
-/** containerd waits 30 s for response headers. */
+/** The hard timeout of a call without progress. It is below the 30 s that containerd waits for response headers. */
 const CALL_MS_MAX = 25_000;
 /** Overall timeout for a call that keeps making progress, measured from its first progress. */
 const TOTAL_MS_MAX = 5 * 60_000;

@@ -1,8 +1,7 @@
 /**
- * Writes what an upstream has sent, as a push would, under the actor `upstream: PREFIX`. The blobs of an image are
- * linked before their bytes are here, but not readable until verified: see `upstream-verification.ts`. The children of an
- * index are all permanently marked as optional (`absent`), so that each can be cached and evicted without breaking the
- * index.
+ * Stores a manifest from an upstream as a push would, under the actor `upstream: PREFIX`. Its blobs are linked at once,
+ * but the marker `GRANTS_NO_BLOB` keeps them unreadable until they are verified. The children of an index are all
+ * permanently marked as optional (`absent`), so that each can be cached and evicted without breaking the index.
  */
 import { DEFERRED_IMAGES } from "../../../shared/crdt/deferred-images.ts";
 import { isFromUpstream, UPSTREAM_ACTOR_PREFIX } from "../../../shared/crdt/register.ts";
@@ -83,7 +82,7 @@ export async function storeManifest(
     const linked = await transaction.manifestLink(repo, digest);
     const register = await transaction.register({ kind: "manifest", repo, digest });
     const { versions } = register;
-    // A write would also replace a concurrent push that has lost by the clock, and so let its image expire.
+    // Do not overwrite a client's push, even one that lost a conflict, or its image would expire like a cached one.
     if (linked !== undefined && versions.some((one) => one.value.kind === "manifest" && !isFromUpstream(one))) return;
     // Rewriting a manifest must not revoke the blob access that an earlier release granted when caching it.
     const needsNoVerification =

@@ -1,7 +1,7 @@
 /**
- * Moves a cached tag only when the layers of its new image are here, so that it keeps an image that can be pulled if the
- * upstream fails in between. While they arrive, this node's clients are given the new image already: otherwise a tag that
- * is pulled once a week would always be a week old.
+ * Moves a cached tag only after the layers of its new image are downloaded, so that the tag stays pullable if the
+ * upstream fails meanwhile. During the download this node already serves the new image (`next`) to its clients:
+ * otherwise a tag that is pulled once a week would always be a week old.
  */
 import { LRUCache } from "lru-cache";
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
@@ -12,7 +12,7 @@ import type { Workers } from "../../cluster/runtime/worker.ts";
 import type { FetchBlob } from "../../cluster/transfer/fetch-blob.ts";
 import type { SizedBlob } from "../../storage/images/repository-graph.ts";
 
-/** Smaller blobs are waited for. That includes signatures, which the gate finds by their tag. */
+/** If all blobs are smaller, pulls wait until the tag has moved. The gate needs that to find signatures by tag. */
 const LARGE_BYTES_MIN = 1024 * 1024;
 const BLOBS_AT_ONCE = 8;
 const MOVES_MAX = 5_000;

@@ -13,7 +13,7 @@ import type { Referrer } from "../../storage/reader/lists.ts";
 import { type AbsenceDeps, locationOfReferrers, recordLookups } from "./absent-attachments.ts";
 import { endedWith, keyOf, type SharedCall, SharedCalls, type SharedCallsDeps } from "./shared-calls.ts";
 
-/** Applies unless `tagTtl` is shorter. */
+/** How long a list is cached, unless the upstream's `tagTtl` is shorter. */
 const CACHE_TTL_MS = 30_000;
 const CACHE_BYTES_MAX = 16 * 1024 * 1024;
 const LIST_BYTES = 1_024;
@@ -34,7 +34,7 @@ export class UpstreamLists {
     this.#referrers = new ListCache(deps, (referrers) => bytesOf(referrers.map(({ descriptor }) => descriptor)));
   }
 
-  /** In byte order; `undefined` if the upstream has no such repository. */
+  /** Lists the upstream's tags in byte order; `undefined` if it has no such repository. */
   tags(from: UpstreamRepository): SharedCall<readonly Tag[] | undefined> {
     return this.#tags.get(from, "", async (signal, onProgress) => {
       const tags = await this.#deps.upstreamAccess.tags(from, signal, onProgress);
@@ -42,7 +42,6 @@ export class UpstreamLists {
     });
   }
 
-  /** In byte order of digests. */
   referrers(from: UpstreamRepository, subject: Digest): SharedCall<readonly Referrer[]> {
     return this.#referrers.get(from, subject, async (signal) => {
       const referrers: Referrer[] = [];

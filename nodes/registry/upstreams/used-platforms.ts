@@ -1,4 +1,4 @@
-/** Finds the children of a new index that replace those of an old one which clients use. */
+/** When a cached tag moves to a new index, finds the new manifests of the platforms that clients have been pulling. */
 
 import { type Descriptor, formatPlatform, isRunnable, isSupported } from "../../../shared/oci/descriptor.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
@@ -10,7 +10,7 @@ import { ScanReader } from "../../cluster/scanning/scan-reader.ts";
 import { type PlatformUse, platformUse } from "../../storage/images/platform-use.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 
-/** BuildKit's link from an attestation to its image. Docker pulls the two together. */
+/** The annotation by which BuildKit links an attestation to its image. Docker pulls the two together. */
 export const ATTESTED = "vnd.docker.reference.digest";
 
 export type UsedPlatformsDeps = {
@@ -21,8 +21,8 @@ export type UsedPlatformsDeps = {
 export type Successor = { readonly old: Digest; readonly next: Digest };
 
 /**
- * Returns the cached platforms whose layers a client of any member has read. The others were at most prefetched, and
- * would otherwise be prefetched forever. If the usage marks are inconclusive, returns all but the idle ones.
+ * Returns the cached platforms whose layers a client of any member has `read`, so that unused ones are not prefetched
+ * forever. If usage is unknown, also returns those that were prefetched because a read was `expected`.
  */
 export async function usedPlatforms(
   { metadata: { reader }, directory }: UsedPlatformsDeps,
@@ -36,7 +36,7 @@ export async function usedPlatforms(
     const isIndex = isIndexMediaType((await reader.manifestLink(repo, platform.old))?.mediaType ?? "");
     (isIndex ? indexes : byUse[await platformUse(reader, repo, platform.old)]).push(platform);
   }
-  // A release that nobody has pulled says nothing about who uses the tag.
+  // Usage is unknown if nobody has pulled the old image, or an unreachable peer may have served pulls.
   const isUsageKnown = byUse.read.length > 0 && directory.peers().every(isReachable);
   return [...indexes, ...byUse.read, ...(isUsageKnown ? [] : byUse.expected)];
 }
@@ -45,7 +45,7 @@ async function cachedPlatforms(images: ScanReader, { old, next }: Successor): Pr
   const [before, after] = [await images.manifest(old), await images.manifest(next)];
   if (before?.kind !== "index" || after?.kind !== "index") return [];
   const successors = childrenByRole(after);
-  // `children` has only those that the repository holds.
+  // Unlike `entries`, `children` lists only the manifests that the repository stores.
   const held = new Set(before.children.map(({ digest }) => digest));
   return [...childrenByRole(before)].flatMap(([role, digest]) => {
     const successor = successors.get(role);

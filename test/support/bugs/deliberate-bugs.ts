@@ -330,8 +330,9 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
   {
     name: "say that a tag is unknown without waiting for the token",
     file: AWAIT_VERSION,
-    correct: "if (await isHere()) return;",
-    wrong: "if ((await isHere()) || (read.tag && !(await metadata.reader.tag(read.tag.repo, read.tag.tag)))) return;",
+    correct: "if (await isVisible()) return;",
+    wrong:
+      "if ((await isVisible()) || (read.tag && !(await metadata.reader.tag(read.tag.repo, read.tag.tag)))) return;",
     also: [
       {
         file: "nodes/registry/manifests/pull-manifest.ts",
@@ -535,8 +536,8 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
     name: "answer a read without waiting for what its client has seen",
     breaks: "I7 no resurrection",
     file: AWAIT_VERSION,
-    correct: "if (await isHere()) return;",
-    wrong: "if (dots.length > 0 || (await isHere())) return;",
+    correct: "if (await isVisible()) return;",
+    wrong: "if (dots.length > 0 || (await isVisible())) return;",
     scenario: "story-60",
   },
   {
@@ -559,8 +560,8 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
     name: "call a read fresh when the ops are, whatever it shows",
     breaks: "I8 causality",
     file: "nodes/registry/consistency/await-freshness.ts",
-    correct: "? Number.POSITIVE_INFINITY : heldMs;",
-    wrong: "? heldMs : heldMs;",
+    correct: "? Number.POSITIVE_INFINITY : receivedAgeMs;",
+    wrong: "? receivedAgeMs : receivedAgeMs;",
     scenario: "story-61",
   },
   {

@@ -171,7 +171,7 @@ function truncateWhoForOldClient<Json extends { readonly who: string }>(json: Js
   return { ...json, who: `${json.who.slice(0, whoLengthMax - 1).toWellFormed()}…` };
 }
 
-/** One entry for each account and glob. */
+/** Groups the grants into one entry per grantee (`who`) and glob (`match`), with its permissions (`rights`). */
 function grantsJson(grants: readonly Grant[]): GrantJson[] {
   const entries = new Map<string, GrantJson>();
   for (const { who, right, match } of grants) {

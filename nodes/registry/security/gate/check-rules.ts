@@ -1,4 +1,7 @@
-/** Evaluates the policy's security rules for a manifest or a blob. */
+/**
+ * Evaluates the policy's security rules for a manifest or a blob. A manifest's `kind` is only what it claims to be; the
+ * classifier reads its content to confirm that. "Leaves" are the non-index manifests at or below a manifest.
+ */
 import { isSupported } from "../../../../shared/oci/descriptor.ts";
 import type { Digest } from "../../../../shared/oci/digest.ts";
 import type { SecurityRule } from "../../../../shared/policy/sections/security.ts";
@@ -20,7 +23,7 @@ export type CheckContext = SignatureSource & {
 };
 
 type Check = (manifest: Digest) => Promise<Violation | undefined>;
-/** `caches` lists the blob's parents if they are all build caches, and is empty otherwise. */
+/** `caches` lists the manifests that reference the blob if all are BuildKit caches, and is empty otherwise. */
 type BlobCheck = { readonly found: Violation | undefined; readonly caches: readonly BuildCache[] };
 type DecidingParents = Pick<BlobCheck, "caches"> & { readonly parents: readonly LabelledManifest[] };
 
@@ -31,7 +34,7 @@ const UNSIGNED_CACHE: Violation = {
   isBuildCache: true,
 };
 
-/** An index is blocked if any of its images is. Content is read only where an exemption would change the answer. */
+/** An index is blocked if any of its images is. Non-images are exempt, which is checked only after a violation. */
 export async function checkManifest(context: CheckContext, digest: Digest): Promise<Violation | undefined> {
   const leaves = await context.images.leavesOf(digest);
   return await checkLeaves(context, digest, leaves).catch(unreadableViolation);
@@ -55,8 +58,8 @@ async function checkLeaves(
 }
 
 /**
- * The platforms of an upstream's index arrive when somebody asks for them, and each is gated by itself. One that comes
- * later must not stop those who pull another, so the index is blocked only if scans have rejected all that are here.
+ * Checks an upstream's index, whose platforms are cached on demand and gated individually. A newly cached platform must
+ * not block pulls of the others, so the index is blocked only if scans have rejected all cached platforms.
  */
 async function checkFetchedPlatforms(
   context: CheckContext,
@@ -155,7 +158,10 @@ async function selectDecidingParents(
   return isCacheOnly ? { parents, caches } : { parents: await strictestOf(context, parents), caches: [] };
 }
 
-/** Empty if an image with this foreign layer passes. That grants no access: its scan may have skipped the layer. */
+/**
+ * Returns the violations of the images that list the blob as a foreign layer, or none if one of them passes. Passing
+ * does not grant access by itself, because that image's scan may have skipped the layer.
+ */
 async function checkAsForeignLayer(context: CheckContext, blob: Digest): Promise<readonly Violation[]> {
   const violations: Violation[] = [];
   for await (const image of context.images.withForeignLayer(blob)) {
@@ -166,7 +172,10 @@ async function checkAsForeignLayer(context: CheckContext, blob: Digest): Promise
   return violations;
 }
 
-/** Returns the parents of the strictest kind present: images in disguise, artifacts, attached files, attachments. */
+/**
+ * Returns the most strictly gated parents. In order: runnable images that claim another type, standalone artifacts,
+ * other artifacts with a subject, and recognized attachments such as signatures.
+ */
 async function strictestOf(
   context: CheckContext,
   parents: readonly LabelledManifest[],

@@ -18,7 +18,7 @@ import { type Violation, violation } from "./violation.ts";
 
 /** The "likely" signatures, tried first, are the first this many layers of the first this many manifests. */
 const LIKELY_MAX = 8;
-/** Minimum number checked even after the deadline, which one unreachable signature can use up. */
+/** This many signatures are checked even after the deadline, which one unreachable signature can use up. */
 export const SIGNATURES_ALWAYS_CHECKED = 100;
 const LAYERS_PER_TURN = 250;
 const NAMED_FAULTS_MAX = 3;
@@ -124,7 +124,7 @@ async function tryLikely(
   return hasMore ? "more" : "none";
 }
 
-/** With `stopsEarly`, each manifest ends after its first unlikely signature, and the list after its first such manifest. */
+/** Yields the subject's signatures. `stopsEarly` skips the rest once a layer or manifest is past `LIKELY_MAX`. */
 async function* signaturesOf(
   { images, timers }: SignatureSource,
   subject: Digest,

@@ -1,7 +1,7 @@
 /**
  * Enforces the policy's `security` section on the reads of clients. Each node decides by itself, from replicated
- * metadata. A decision is cached until a row that it was made from changes, or the day (exceptions expire), or that
- * section, or a `never` rule, which can make a signature unreachable.
+ * metadata. A cached decision is invalidated by a change of the store rows that it read, of the date (vulnerability
+ * exceptions expire), of that section, or of a `never` rule, which can make a signature unreachable.
  */
 
 import { singleFlight } from "../../../../shared/collections/single-flight.ts";
@@ -21,12 +21,12 @@ import { checkBlob, checkManifest } from "./check-rules.ts";
 import type { SignatureVerifier } from "./signature-verifier.ts";
 import { refusalOf, type Violation, warningOf } from "./violation.ts";
 
-/** `warning` tries the rules with `enforce: false` on a manifest. They are kept apart, so they cannot weaken others. */
+/** `warning` evaluates the rules with `enforce: false` separately, so that they cannot weaken the enforced ones. */
 const CHECKS = { manifest: checkManifest, blob: checkBlob, warning: checkManifest };
 /** The cache also holds the keys of the rows that were read, which for a blocked base layer are those of many images. */
 const CACHE = { bytesMax: 32 * 1024 * 1024, bytesOf: ({ manifestsRead }: Decision) => 512 * (1 + manifestsRead) };
 export const SIGNATURE_FETCH_MS_MAX = 10_000;
-/** A mere warning must not hold a pull up for long. */
+/** The timeout for checking unenforced rules, which must not delay a pull for long. */
 const WARNING_MS_MAX = 2_000;
 
 type CheckKind = keyof typeof CHECKS;

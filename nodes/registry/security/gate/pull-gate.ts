@@ -1,11 +1,10 @@
 /**
- * Applies the gate's decisions to a pull, with the exemptions that depend on the caller. Clients read a manifest to
- * sign, tag or delete it, and its config to put it into an index. Builders read their cache. Nobody is given a layer of
- * a blocked image, except for an administrator in rescue mode, where the policy cannot be changed and nothing can be
- * scanned or signed.
+ * Applies the gate's decisions to a pull, with the exemptions that depend on the caller. Callers with write permission
+ * may read a blocked manifest (to sign, tag or delete it), its config (to build an index) and build caches. Nobody gets
+ * a layer of a blocked image, except an administrator in rescue mode, where the policy cannot be changed and nothing
+ * can be scanned or signed.
  *
- * Without accounts runtimes have every permission too, so there the exemptions leave a part of each blocked image
- * refused.
+ * With accounts off, every client has write permission, so some part of each blocked image must stay refused.
  */
 import type { Caller, Permission } from "../../../../shared/auth/caller.ts";
 import { type Descriptor, isExternal, isSupported } from "../../../../shared/oci/descriptor.ts";
@@ -108,7 +107,7 @@ export class PullGate {
   }
 }
 
-/** No signature would help such an image or an index of it, and a runtime may have its layers from before the scan. */
+/** Such an image gets fewer exemptions: signing cannot unblock it, and a runtime may already have its layers. */
 function isRejectedByScan({ reason }: Violation): boolean {
   return reason === "vulnerable" || reason === "unsupported";
 }

@@ -1,6 +1,6 @@
 /**
- * Verifies signatures for the gate, the plan and the signature guard. A pusher decides how many there are, so each gets
- * a turn of the event loop to itself, and its result is cached: that depends only on the content and the signers.
+ * Verifies cosign signatures. A pusher can attach any number of them, so each verification first yields to the event
+ * loop, and its result is cached: the result depends only on the content and the trusted signers.
  */
 import { LRUCache } from "lru-cache";
 import { sha256 } from "../../../../shared/encoding/sha256.ts";
@@ -13,7 +13,7 @@ import type { Signers } from "../../../../shared/security/signers.ts";
 import type { BlobContent } from "../../../cluster/scanning/blob-content.ts";
 import type { Timers } from "../../../ports/timers.ts";
 
-/** Larger bundles are attestations. */
+/** Larger Sigstore bundles are assumed to be attestations rather than signatures. */
 export const SIGNATURE_BYTES_MAX = 256 * 1024;
 const ENTRY_BYTES = 160;
 const REJECTED_BYTES_MAX = 16 * 1024 * 1024;
@@ -30,7 +30,7 @@ export class SignatureVerifier {
     maxSize: REJECTED_BYTES_MAX,
     sizeCalculation: ({ fault = "" }) => ENTRY_BYTES + fault.length,
   });
-  /** For each subject, the signature that passed last. Kept apart, so that junk cannot evict it. */
+  /** The last valid signature of each subject. The cache is separate, so that invalid signatures cannot evict it. */
   readonly #accepted = new LRUCache<string, string>({ maxSize: ACCEPTED_MAX, sizeCalculation: () => 1 });
 
   constructor(content: BlobContent, timers: Timers) {
@@ -69,7 +69,7 @@ export class SignatureVerifier {
   }
 }
 
-/** In cosign's older format, the signature itself is an annotation. */
+/** Returns a signature's cache key. It includes annotations, where cosign's older format stores the signature. */
 export function identityOf({ mediaType, digest, annotations }: SupportedDescriptor): string {
   return JSON.stringify([mediaType, digest, annotations]);
 }

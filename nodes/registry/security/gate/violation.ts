@@ -10,7 +10,7 @@ export type Violation = {
   readonly reason: "vulnerable" | "unscanned" | "unsupported" | "unsigned" | "unverified";
   readonly why: string;
   readonly message: string;
-  /** The blob is a part of build caches and of nothing else, and those lack only a signature. */
+  /** Set if only BuildKit cache manifests reference the blob, and their only violation is a missing signature. */
   readonly isBuildCache?: true;
 };
 

@@ -7,7 +7,7 @@ import type { MetadataReader } from "../../../storage/reader/metadata-reader.ts"
 
 type ImageNames = Pick<AffectedImageJson, "name" | "digest" | "tags" | "platform" | "indexes">;
 
-/** Results belong to the manifest of one platform, while users know the tags on it and on the indexes above it. */
+/** Returns the names by which users know a scanned platform manifest: its tags, and its parent indexes with theirs. */
 export async function imageNames(reader: MetadataReader, images: ScanReader, digest: Digest): Promise<ImageNames> {
   const { repo } = images;
   const indexes: ImageNames["indexes"] = [];
@@ -29,7 +29,7 @@ export async function imageNames(reader: MetadataReader, images: ScanReader, dig
   };
 }
 
-/** Leaves out the tags for which the manifest has lost a conflict. */
+/** Returns the tags that resolve to the manifest, omitting those where a concurrent write of the tag has won. */
 export async function winningTags(reader: MetadataReader, repo: RepositoryName, digest: Digest): Promise<Tag[]> {
   const tags: Tag[] = [];
   for (const tag of await reader.tagsAt(repo, digest)) {

@@ -1,4 +1,4 @@
-/** Finds the images with a vulnerability. The index yields candidates, which are checked against scan results. */
+/** Finds the images with a vulnerability. A search index yields candidates, which are checked against scan results. */
 
 import type {
   AffectedImageJson,
@@ -78,7 +78,7 @@ export class SearchVulnerabilities {
     return { images, ...searchInfo, isStale };
   }
 
-  /** A runtime that has the image asks only for its index, so a pull of that counts for every platform. */
+  /** Adds last pull times. A pull of an OCI index counts for all platforms: runtimes that cache them fetch only it. */
   async withLastPulls(images: readonly AffectedImageJson[], signal: AbortSignal): Promise<PulledImages> {
     const digestsOf = (image: AffectedImageJson) => [image, ...image.indexes].map(({ digest }) => parseDigest(digest));
     const ask = async ([repo, own]: [string, AffectedImageJson[]]): Promise<PulledImages> => {
