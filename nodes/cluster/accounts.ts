@@ -1,4 +1,4 @@
-/** Brings a node from `pending` to `ready`, then keeps its htpasswd users and OIDC rules published. Idle while accounts are off. */
+/** Catches up on the cluster's accounts (phase `pending` to `ready`), then publishes local htpasswd and OIDC users. */
 
 import type { ExpiringRobotJson } from "../../shared/api/cluster.ts";
 import {
@@ -179,14 +179,14 @@ export class Accounts {
   #addWorker(): void {
     const { workers, timers, directory, untrustedNodes, ownInfo } = this.#deps;
     const pollMs = (): number => (this.phase === "ready" ? READY_POLL_MS : PENDING_POLL_MS);
-    let isIntroduced = false;
+    let isHandshakeUpdated = false;
     workers.add({
       name: "accounts",
       work: async (signal) => {
         // Yield, so this does not run inside the peer directory's or writer's callback that turned accounts on.
         await Promise.resolve();
-        if (!isIntroduced) directory.updateHandshake(ownInfo());
-        isIntroduced = true;
+        if (!isHandshakeUpdated) directory.updateHandshake(ownInfo());
+        isHandshakeUpdated = true;
         await this.#step(signal).catch((cause: unknown) => {
           this.#problem = messageOf(cause);
           throw cause;
@@ -218,7 +218,7 @@ export class Accounts {
     const domain = this.phase === "pending" ? await this.#caughtUpDomain(signal) : undefined;
     if (domain !== undefined) await this.#becomeReady(domain);
     if (this.phase !== "ready") return;
-    await this.#publish();
+    await this.#publishProviders();
     await this.failedLogins.writeIfDue();
     const { overflow } = this.directory;
     if (overflow !== undefined) throw new Error(`${overflow}, so additions hold only at this node`);
@@ -260,7 +260,7 @@ export class Accounts {
     await this.auditLog.record(node, { action: "member.join", subject: node });
   }
 
-  async #publish(): Promise<void> {
+  async #publishProviders(): Promise<void> {
     const { metadata } = this.#deps;
     const { node } = metadata.self;
     await this.auditLog.retry();

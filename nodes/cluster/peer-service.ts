@@ -19,7 +19,7 @@ import type { ActivePushes } from "./leaving/active-pushes.ts";
 import type { Departures } from "./leaving/departures.ts";
 import type { Membership } from "./membership/membership.ts";
 import type { PeerDirectory } from "./membership/peer-directory.ts";
-import { isStaying } from "./placement/keep-promises.ts";
+import { canKeepData } from "./placement/keep-promises.ts";
 import type { Placement } from "./placement/placement.ts";
 import type { PullRecorder } from "./pulls/pull-recorder.ts";
 import { historyCoverage } from "./replication/copy-histories.ts";
@@ -48,7 +48,7 @@ export type PeerServiceDeps = EarlyCopy & {
   readonly clusterView: Pick<ClusterView, "report" | "briefReport" | "describeImage">;
 };
 
-/** Answers calls from other nodes. Changes, and blobs that are not offered inline, arrive only by calls that this node makes itself. */
+/** Answers other nodes' calls. Apart from small blobs inside offers, data arrives only by this node's own calls. */
 export function createPeerService(deps: PeerServiceDeps): PeerService {
   return (caller: NodeInfo): PeerCalls => {
     expectUniqueName(deps, caller);
@@ -58,7 +58,7 @@ export function createPeerService(deps: PeerServiceDeps): PeerService {
 
 /** @throws {RegistryError} `DENIED` when another node has the caller's name. */
 function expectUniqueName({ directory }: PeerServiceDeps, caller: NodeInfo): void {
-  const holder = directory.holderOfName(caller);
+  const holder = directory.ownerOfName(caller);
   if (holder === undefined) return;
   const { node, advertise } = caller;
   const address = holder.advertise.peer;
@@ -99,7 +99,7 @@ function callsFor(deps: PeerServiceDeps, caller: NodeInfo): PeerCalls {
     have: async (repo, digests, _, pinMs) => {
       // Check the files for a push or fetch, which relies on the answer. A census does not, and lists too many.
       if (pinMs !== undefined || digests.length === 1) await deps.blobs.confirm(digests.slice(0, DIGESTS_PER_CALL_MAX));
-      const found = await serveBlobs.have(caller.region, isStaying(metadata) ? repo : undefined, digests);
+      const found = await serveBlobs.have(caller.region, canKeepData(metadata) ? repo : undefined, digests);
       if (repo !== undefined && pinMs !== undefined) {
         for (const { digest, isLinked } of found) if (isLinked) deps.pushes.noteFound(repo, digest);
       }

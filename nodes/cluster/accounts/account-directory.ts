@@ -57,13 +57,13 @@ import {
 export type Credential = {
   readonly name: string;
   readonly kind: AccountKind;
-  /** The same on all nodes, and changes with the secret. A token names this ID, so a new secret revokes it. */
+  /** Derived from the secret, and equal on all nodes. Tokens name this ID, so a new secret revokes them. */
   readonly id: string;
   readonly hash?: string | undefined;
   readonly expiresMs?: number | undefined;
   /** A robot's token from before a renewal. It expires when the overlap ends. */
   readonly isReplaced?: true;
-  /** The glob to which a team's robot is confined. */
+  /** The glob of the repositories to which a team's robot is confined. */
   readonly within?: string | undefined;
   readonly oidc?: OidcRule;
   /** The groups that a provider reports. An account is in the groups of all its credentials, expired or not. */
@@ -77,7 +77,7 @@ export type AccountSnapshot = {
   readonly groups: ReadonlyMap<string, Group>;
   /** By name. A team's robot is left out if another account has its name. */
   readonly teamRobots: ReadonlyMap<string, TeamRobot>;
-  /** The people who have logged in by single sign-on, sorted by name. */
+  /** The single sign-on (SSO) users who have logged in, sorted by name. */
   readonly people: ReadonlyMap<string, Person>;
   /** The keys that verify tokens. The first one signs new tokens. */
   readonly keys: readonly SigningKey[];
@@ -196,17 +196,17 @@ export class AccountDirectory {
     document: ClusterDocument<StoredAccount> | undefined,
     removals: ClusterDocument<AccountRemoval> | undefined,
   ): readonly StoredAccount[] {
-    return valuesInForce(this.#ownVersions(document), removals);
+    return valuesInForce(this.#domainVersions(document), removals);
   }
 
   personIn(
     document: ClusterDocument<Person>,
     removals: ClusterDocument<AccountRemoval> | undefined,
   ): Person | undefined {
-    return mergePerson(valuesInForce(this.#ownVersions(document), removals));
+    return mergePerson(valuesInForce(this.#domainVersions(document), removals));
   }
 
-  /** Returns the removals of the person's account, under every name that the person has had. */
+  /** Returns the removals of an SSO user's account, under every name that the user has had. */
   removalsOfPerson(id: string): readonly ClusterDocument<AccountRemoval>[] {
     return this.#views.removals.all().filter(({ name }) => name.endsWith(`~${id}`));
   }
@@ -258,7 +258,7 @@ export class AccountDirectory {
   }
 
   /** Ignores versions written by an admitted node before it joined, if this cluster has its own version. */
-  #ownVersions<Value>(document: ClusterDocument<Value> | undefined): readonly DocumentVersion<Value>[] {
+  #domainVersions<Value>(document: ClusterDocument<Value> | undefined): readonly DocumentVersion<Value>[] {
     const versions = document?.versions ?? [];
     if (versions.length < 2) return versions;
     const admitted = admittedOps(this.admissions());
@@ -354,7 +354,7 @@ export class AccountDirectory {
       },
       teamRobots,
       people,
-      keys: this.#ownVersions(keys.get(SIGNING_KEY_NAME)).flatMap(({ value }) => value ?? []),
+      keys: this.#domainVersions(keys.get(SIGNING_KEY_NAME)).flatMap(({ value }) => value ?? []),
     };
   }
 
@@ -367,8 +367,9 @@ export class AccountDirectory {
       if (kind === undefined) continue;
       for (const secret of secretsOf(versions)) yield { ...secret, name, kind, id: hashSecret(secret.hash) };
     }
-    for (const providers of this.#providers())
+    for (const providers of this.#providers()) {
       yield* this.#providerCredentials(providers).filter((one) => !this.#isHidden(one));
+    }
     if (accounts.get(ADMIN) !== undefined) return;
     // A node without the password file cannot check the password, but accepts the tokens of a node that did.
     const { adminPassword } = this.#files;
@@ -384,13 +385,13 @@ export class AccountDirectory {
   /** Returns the providers of all members, in the same order on every node. Those of an evicted node do not count. */
   #providers(): readonly Providers[] {
     const { membership, metadata } = this.#deps;
-    const gone = formerMembers(membership);
+    const departed = formerMembers(membership);
     const nodes = new Set([
       metadata.self.node,
       ...membership
         .members()
         .map(({ node }) => node)
-        .filter((node) => !gone.has(node)),
+        .filter((node) => !departed.has(node)),
     ]);
     return [...nodes]
       .toSorted()

@@ -15,7 +15,7 @@ import type { Transaction } from "../../storage/writer/transaction.ts";
 import type { Enforcement } from "./enforcement.ts";
 
 const ACCOUNTS_SHOWN_MAX = 10;
-/** An entry's ID begins with its node's wall clock, but its time is a hybrid timestamp, which another node may have advanced. */
+/** How far an entry's hybrid timestamp, which other nodes can advance, may be from the wall clock time in its ID. */
 const ID_SKEW_MS = 24 * 60 * 60 * 1000;
 
 export type AuditRecord = AuditEntry & Pick<Version, "hlc" | "author"> & { readonly id: string };
@@ -25,7 +25,7 @@ type AuditFilter = {
   readonly actor?: string | undefined;
   /** Such as `user.add`, or `user` for all that begin with `user.`. */
   readonly action?: string | undefined;
-  /** Unix times: the first is included, the second is not. */
+  /** Unix times. `sinceMs` is inclusive, `untilMs` exclusive. */
   readonly sinceMs?: number | undefined;
   readonly untilMs?: number | undefined;
 };
@@ -47,8 +47,8 @@ export class AuditLog {
   /** Whether an entry can be written without blocking, using reserved disk space, or starting a new origin. */
   get isWritable(): boolean {
     const { metadata, enforcement } = this.#deps;
-    const { isOpen: isFree, isDeferring } = metadata.writeGate;
-    return enforcement.phase === "ready" && isFree && !isDeferring && metadata.fenceReason() === undefined;
+    const { isOpen: isUnblocked, isDeferring } = metadata.writeGate;
+    return enforcement.phase === "ready" && isUnblocked && !isDeferring && metadata.fenceReason() === undefined;
   }
 
   /** Records a change in the transaction that makes it. */
@@ -98,10 +98,10 @@ export class AuditLog {
       }
       if (records.length >= limit || name < oldest) break;
     }
-    const sums = (await this.#failedLogins()).filter(
+    const loginTotals = (await this.#failedLogins()).filter(
       (sum) => (after === undefined || sum.id < after) && matchesFilter(sum, filter),
     );
-    return [...records, ...sums].toSorted((left, right) => (left.id < right.id ? 1 : -1)).slice(0, limit);
+    return [...records, ...loginTotals].toSorted((left, right) => (left.id < right.id ? 1 : -1)).slice(0, limit);
   }
 
   async #failedLogins(): Promise<readonly AuditRecord[]> {
@@ -145,9 +145,9 @@ function matchesFilter({ author, action, hlc }: AuditRecord, filter: AuditFilter
 }
 
 function describeFailedLogins({ count, accounts }: FailedLoginSum): string {
-  const shown = accounts.slice(0, ACCOUNTS_SHOWN_MAX);
-  const rest = shown.reduce((left, account) => left - account.count, count);
-  const parts = [...shown, ...(rest > 0 ? [{ name: "other names", count: rest }] : [])];
+  const listed = accounts.slice(0, ACCOUNTS_SHOWN_MAX);
+  const rest = listed.reduce((left, account) => left - account.count, count);
+  const parts = [...listed, ...(rest > 0 ? [{ name: "other names", count: rest }] : [])];
   return `${count} on this day (UTC): ${parts.map((part) => `${part.count} as ${part.name}`).join(", ")}`;
 }
 

@@ -48,10 +48,10 @@ export class Enforcement {
   static async open({ auth }: Pick<NodeConfig, "auth">, metadata: Metadata): Promise<Enforcement> {
     const keys = await DocumentView.open(metadata, SIGNING_KEYS);
     const stored = PHASES[await metadata.reader.nodeState.accountsPhase()] ?? "pending";
-    const row = (stored === "off" ? undefined : await metadata.reader.nodeState.trustDomain()) ?? NO_DOMAIN;
-    const domain = stored === "ready" && !isDomainId(row) ? await domainOfData(metadata) : row;
+    const storedDomain = (stored === "off" ? undefined : await metadata.reader.nodeState.trustDomain()) ?? NO_DOMAIN;
+    const domain = stored === "ready" && !isDomainId(storedDomain) ? await domainOfData(metadata) : storedDomain;
     const enforcement = new Enforcement(metadata, keys, { phase: stored, domain });
-    enforcement.#stored = { phase: stored, domain: row };
+    enforcement.#stored = { phase: stored, domain: storedDomain };
     if (auth !== undefined || stored !== "off" || keys.all().length > 0) enforcement.turnOn();
     keys.onChange(() => enforcement.turnOn());
     return enforcement;
@@ -110,12 +110,12 @@ export class Enforcement {
   }
 
   #setState(state: State): void {
-    const hasMoved = state.domain !== this.domain;
+    const isNewDomain = state.domain !== this.domain;
     this.#state = state;
-    if (!hasMoved) return;
-    const left = this.#domainLeft;
+    if (!isNewDomain) return;
+    const old = this.#domainLeft;
     this.#domainLeft = new AbortController();
-    left.abort(new RegistryError("UNAVAILABLE", undefined, { message: "this node has changed its trust domain" }));
+    old.abort(new RegistryError("UNAVAILABLE", undefined, { message: "this node has changed its trust domain" }));
     for (const listener of this.#listeners) listener();
   }
 

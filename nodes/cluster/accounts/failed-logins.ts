@@ -12,7 +12,7 @@ const DAY_MS = 86_400_000;
 const WRITE_PAUSE_MS = 60_000;
 const ACCOUNTS_STORED_MAX = 50;
 
-/** By account. The key `undefined` counts all names that no account has. */
+/** Failed logins by account name. The key `undefined` counts all names that no account has. */
 type Counts = Map<string | undefined, number>;
 
 type Deps = { readonly clock: Clock; readonly metadata: Metadata; readonly auditLog: Pick<AuditLog, "isWritable"> };

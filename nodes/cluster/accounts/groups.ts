@@ -55,13 +55,13 @@ export function allGroups(
   local: ReadonlyMap<string, Group>,
   { credentials, grants }: Omit<Sources, "accountOf">,
 ): ReadonlyMap<string, Group> {
-  const provided = new Map<string, Set<string>>();
+  const providerGroups = new Map<string, Set<string>>();
   for (const { name, groups: claimed = [] } of credentials) {
-    for (const claim of claimed) provided.getOrInsertComputed(claim, () => new Set()).add(name);
+    for (const claim of claimed) providerGroups.getOrInsertComputed(claim, () => new Set()).add(name);
   }
-  for (const name of grants.flatMap(({ who }) => groupIn(who) ?? [])) provided.getOrInsert(name, new Set());
+  for (const name of grants.flatMap(({ who }) => groupIn(who) ?? [])) providerGroups.getOrInsert(name, new Set());
   const groups = new Map(local);
-  for (const [name, members] of provided) groups.getOrInsert(name, { kind: "provider", members });
+  for (const [name, members] of providerGroups) groups.getOrInsert(name, { kind: "provider", members });
   return groups;
 }
 
@@ -80,7 +80,7 @@ export function groupsByMember(
   };
 }
 
-/** A membership counts only if one of its versions has seen all removals of both the group and the member. */
+/** A membership counts only if it was written after all removals of its group (`after`) and member (`memberAfter`). */
 function memberIn(
   { value, versions }: ClusterDocument<GroupMember>,
   views: GroupViews,
@@ -89,11 +89,11 @@ function memberIn(
   if (value === undefined) return undefined;
   const { removals } = views;
   const { after = {} } = localGroup(views, value.group) ?? {};
-  const ofGroup = valuesInForce(versions, removals.get(granteeOf(value.group))).filter((one) => hasSeenAll(one, after));
-  const restamped = versions.flatMap(({ value: one, ...version }) =>
-    one !== undefined && ofGroup.includes(one) ? { ...version, value: { ...one, after: one.memberAfter } } : [],
+  const inForce = valuesInForce(versions, removals.get(granteeOf(value.group))).filter((one) => hasSeenAll(one, after));
+  const withMemberRemovals = versions.flatMap(({ value: one, ...version }) =>
+    one !== undefined && inForce.includes(one) ? { ...version, value: { ...one, after: one.memberAfter } } : [],
   );
   const account = accountOf(value.member);
   const identity = account === undefined ? undefined : identityOf(account);
-  return valuesInForce(restamped, removals.get(value.member)).find((one) => one.identity === identity);
+  return valuesInForce(withMemberRemovals, removals.get(value.member)).find((one) => one.identity === identity);
 }

@@ -1,7 +1,7 @@
 /**
- * Records, ends and erases the logins of people who use single sign-on. A login is an entry in the person's replicated
- * document, so any node can check or end it without asking the identity provider. A client may reach a node ahead of
- * that entry; the node then waits for the entry, and does not refuse the login.
+ * Records, ends and erases the logins of single sign-on users (each a `Person`). A login is an entry in the person's
+ * replicated document, so any node can check or end it without asking the identity provider. A client may reach a node
+ * ahead of that entry; the node then waits for the entry, and does not refuse the login.
  */
 import {
   confirmationId,
@@ -40,7 +40,7 @@ export type RecordedLogin = {
   readonly write: LoginWrite;
 };
 
-/** `begunMs` is when the person was sent to the provider. `id` is random unless it is given. */
+/** `begunMs` is the time of the redirect to the identity provider. `id` is random unless it is given. */
 type LoginOptions = Pick<PersonLogin, "expiresMs" | "keyId" | "label"> & {
   readonly begunMs: number;
   readonly id?: string;
@@ -61,12 +61,12 @@ export class PersonLogins {
   }
 
   /** Records a login durably. A person keeps the name from their first login. @throws {RegistryError} `DENIED` */
-  async start({ label, ...vouched }: VerifiedClaims, { begunMs, ...terms }: LoginOptions): Promise<RecordedLogin> {
+  async start({ label, ...claims }: VerifiedClaims, { begunMs, ...options }: LoginOptions): Promise<RecordedLogin> {
     const { metadata, directory, auditLog, clock, random } = this.#deps;
-    const personId = personIdOf(vouched);
+    const personId = personIdOf(claims);
     const name =
       directory.current.people.keys().find((known) => known.endsWith(personId)) ?? personName(label, personId);
-    const id = terms.id ?? Buffer.from(random.bytes(12)).toString("base64url");
+    const id = options.id ?? Buffer.from(random.bytes(12)).toString("base64url");
     const nowMs = clock.wallMs();
 
     const { token } = await metadata.transact(name, async (transaction) => {
@@ -79,19 +79,19 @@ export class PersonLogins {
       if (logins.some((login) => login.id === id)) throw codeUsedError();
       const startedMs = Math.max(nowMs, lastLoginMs + 1);
       const next = {
-        ...vouched,
+        ...claims,
         after,
         droppedUpToMs,
         lastLoginMs: startedMs,
-        logins: [...logins, { id, startedMs, ...terms }],
+        logins: [...logins, { id, startedMs, ...options }],
       };
-      await transaction.putDocument(PEOPLE, name, prunePerson(next, this.#expiryTest()));
+      await transaction.putDocument(PEOPLE, name, prunePerson(next, this.#expiryPredicate()));
       if (person !== undefined) return;
-      const detail = `subject ${vouched.subject} of ${vouched.issuer}`;
+      const detail = `subject ${claims.subject} of ${claims.issuer}`;
       await auditLog.append(transaction, { action: "user.add", subject: name, detail });
     });
     invariant(token !== undefined, "a login writes a register");
-    return { name, credentialId: id, expiresMs: terms.expiresMs, write: { version: token, atMs: nowMs } };
+    return { name, credentialId: id, expiresMs: options.expiresMs, write: { version: token, atMs: nowMs } };
   }
 
   /** @throws {RegistryError} `DENIED` if this command-line login request was already confirmed in a browser. */
@@ -105,7 +105,7 @@ export class PersonLogins {
    */
   async collect(
     request: string,
-    { sessionMs, ...terms }: Pick<PersonLogin, "keyId" | "label"> & { readonly sessionMs: number },
+    { sessionMs, ...options }: Pick<PersonLogin, "keyId" | "label"> & { readonly sessionMs: number },
   ): Promise<RecordedLogin | undefined> {
     const { metadata, clock } = this.#deps;
     const confirmations = this.#confirmations(request);
@@ -114,7 +114,7 @@ export class PersonLogins {
     if (confirmations.some(({ isEnded }) => isEnded === true)) throw codeUsedError();
     const { name, id, startedMs } = first;
     // The ID is not random, so that two nodes that collect concurrently record the same login.
-    const login = { id: request, startedMs, expiresMs: startedMs + sessionMs, ...terms };
+    const login = { id: request, startedMs, expiresMs: startedMs + sessionMs, ...options };
     const { token } = await metadata.transact(name, async (transaction) => {
       const { person, after } = await this.#read(transaction, name);
       if (person?.logins.some((one) => one.id === id && one.isEnded !== true) !== true) throw codeUsedError();
@@ -145,8 +145,8 @@ export class PersonLogins {
   }
 
   /** Ends the logins of somebody who may no longer log in. Writes nothing for a person who has none. */
-  async endAllOf(vouched: VerifiedClaims): Promise<void> {
-    const personId = personIdOf(vouched);
+  async endAllOf(claims: VerifiedClaims): Promise<void> {
+    const personId = personIdOf(claims);
     for (const [name, { logins }] of this.#deps.directory.current.people) {
       if (!name.endsWith(personId) || logins.every(({ isEnded }) => isEnded === true)) continue;
       await this.#endWhere(name, () => true);
@@ -169,7 +169,7 @@ export class PersonLogins {
   /** Erases some expired logins, and reports whether there are more. Concurrent erasures by several nodes merge. */
   async eraseExpired(): Promise<boolean> {
     const { metadata, directory } = this.#deps;
-    const isExpired = this.#expiryTest();
+    const isExpired = this.#expiryPredicate();
     const due = [...directory.current.people].filter(([, { logins }]) => logins.some(isExpired));
     if (due.length === 0) return false;
     await metadata.transact(metadata.self.node, async (transaction) => {
@@ -180,13 +180,13 @@ export class PersonLogins {
     return due.length > EXPIRED_PER_STEP;
   }
 
-  /** Uses the age clock: a wrong wall clock may refuse a login until it is corrected, but must not erase the login. */
-  #expiryTest(): (login: Person["logins"][number]) => boolean {
+  /** Uses `ageClock`, which resists clock jumps: a wrong wall clock may refuse a login, but must not erase it. */
+  #expiryPredicate(): (login: Person["logins"][number]) => boolean {
     const ages = this.#deps.ageClock.now();
     return ({ startedMs, expiresMs }) => ages.hasAge(startedMs, expiresMs - startedMs);
   }
 
-  /** There may be several: two people can confirm one code at different nodes. */
+  /** Returns the browser confirmations of a CLI login. Two users can confirm one code at different nodes. */
   #confirmations(request: string): readonly (PersonLogin & { readonly name: string })[] {
     const id = confirmationId(request);
     return this.#deps.directory.current.people

@@ -10,7 +10,7 @@ const NOTICE_MS = 14 * 86_400_000;
 
 export type RobotExpiry = { readonly name: string; readonly expiresMs: number };
 
-/** Sorted by expiry. A robot that was renewed concurrently has one entry per renewal. */
+/** Returns expiry times, the earliest first. A robot that was renewed concurrently has one entry per renewal. */
 function robotExpiries({ credentials }: AccountSnapshot): readonly RobotExpiry[] {
   return credentials
     .flatMap(({ name, kind, expiresMs, isReplaced }) =>

@@ -25,7 +25,7 @@ import { VERDICTS } from "../../../shared/security/verdict.ts";
 import type { PullFrame } from "../../ports/peers.ts";
 
 /** Collections to ignore: those that nodes write automatically, and admissions, which apply to one domain only. */
-const BOOKKEEPING = new Set(
+const IGNORED_COLLECTIONS = new Set(
   [
     SIGNING_KEYS,
     PROVIDERS,
@@ -43,8 +43,8 @@ const BOOKKEEPING = new Set(
     ABSENT_ATTACHMENTS,
   ].map(({ name }) => name),
 );
-const BOOKKEEPING_ACTIONS = new Set(["member.join", "member.admit", "providers.change", "backup.start"]);
-const AUDITED = new Set(
+const IGNORED_ACTIONS = new Set(["member.join", "member.admit", "providers.change", "backup.start"]);
+const AUDITED_ACTIONS = new Set(
   [ACCOUNTS, TEAM_ROBOTS, GROUPS, GROUP_MEMBERS, GRANTS, REMOVALS].flatMap(({ name }) => [
     `${name}.set`,
     `${name}.delete`,
@@ -74,7 +74,7 @@ export function evictionsNotIn(evictions: Evictions, known: readonly Evictions[]
 
 /** Whether the change is also described, more readably, by an audit entry (unless that has expired). */
 export function isAudited({ action }: AcceptedChange): boolean {
-  return AUDITED.has(action);
+  return AUDITED_ACTIONS.has(action);
 }
 
 export function isExpiredAuditEntry({ action }: AcceptedChange): boolean {
@@ -90,9 +90,9 @@ function changesOf(bytes: Uint8Array, known: VersionVector): readonly AcceptedCh
     throw cause;
   }
   return change.register.versions.flatMap((version) => {
-    const what = known.includes(version.dot) ? undefined : describe(change.key, version);
+    const described = known.includes(version.dot) ? undefined : describe(change.key, version);
     const time = new Date(wallMsOf(version.hlc)).toISOString();
-    return what === undefined ? [] : { ...what, actor: version.author.actor, time };
+    return described === undefined ? [] : { ...described, actor: version.author.actor, time };
   });
 }
 
@@ -106,10 +106,10 @@ function describe(key: RegisterKey, version: Version): AcceptedChange | undefine
       ...(value.kind === "tag" ? { detail: value.digest } : {}),
     };
   }
-  if (BOOKKEEPING.has(key.collection)) return undefined;
+  if (IGNORED_COLLECTIONS.has(key.collection)) return undefined;
   if (key.collection !== AUDIT_LOG.name || isDelete) {
     return { action: `${key.collection}.${isDelete ? "delete" : "set"}`, subject: key.name };
   }
   const entry = documentOf(AUDIT_LOG, key.name, registerOf(version)).value ?? UNREADABLE;
-  return BOOKKEEPING_ACTIONS.has(entry.action) ? undefined : entry;
+  return IGNORED_ACTIONS.has(entry.action) ? undefined : entry;
 }

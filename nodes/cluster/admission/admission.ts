@@ -22,7 +22,7 @@ export const UNKNOWN_NODE_HINT =
 
 const ASK_TIMEOUT_MS = 1_000;
 const INSPECTION_TIMEOUT_MS = 60_000;
-/** The limit applies per action, so that many pushes cannot hide one grant. */
+/** The most changes that a review lists for each action, so that many pushes cannot hide one grant. */
 const LISTED_MAX = 1_000;
 
 type Deps = JoinDomainDeps & { readonly joinDomain: JoinDomain; readonly auditLog: AuditLog };
@@ -68,12 +68,12 @@ export class Admission {
     const found = untrustedNodes.all().flatMap((untrusted) => joinDomain.inspectionOf(untrusted)?.found ?? []);
     const refusing = found.filter(({ meeting }) => meeting.other.isReady && !meeting.own.isAdmitted);
     if (refusing.length === 0) return undefined;
-    const where =
+    const memberName =
       refusing.find(({ theirs }) => theirs.nodeInfo.domain !== undefined)?.theirs.nodeInfo.node ?? "an upgraded member";
-    return `it accepted changes before it met the cluster; run \`meridian members admit ${metadata.self.node}\` at ${where}, or empty its data directory to discard them`;
+    return `it accepted changes before it met the cluster; run \`meridian members admit ${metadata.self.node}\` at ${memberName}, or empty its data directory to discard them`;
   }
 
-  /** Logs each reason once. */
+  /** Logs why this node or another is not admitted, once for each reason. */
   log(): void {
     const { enforcement, telemetry } = this.#deps;
     const isReady = enforcement.phase === "ready";

@@ -27,7 +27,7 @@ export type InspectorDeps = Pick<Ports, "peers" | "timers"> & {
 
 export type Side = Pick<NodeReport, "nodeInfo" | "held" | "parked" | "domainReport"> & {
   readonly pull: (have: VersionVector) => AsyncIterable<PullFrame>;
-  /** Present only for an untrusted node of an older release. */
+  /** The node's member list. It is fetched only from an untrusted node of an older release. */
   readonly members?: readonly MemberUpdate[] | undefined;
 };
 export type Sides = { readonly own: Side; readonly theirs: Side };

@@ -9,7 +9,7 @@ import type { Enforcement } from "../accounts/enforcement.ts";
 import { isTooOld } from "../membership/outdated-members.ts";
 import { Notifier } from "../runtime/notifier.ts";
 
-/** Longer than the interval between two handshakes, even in a large cluster. */
+/** How long a silent node stays listed. It exceeds the interval between handshakes, even in a large cluster. */
 const ENTRY_TTL_MS = 30_000;
 
 export type UntrustedNode = {
@@ -47,9 +47,13 @@ export class UntrustedNodes {
     const known = this.#byName.get(peer.node);
     if (peer.node === ownInfo().node) return peer.nonce === ownInfo().nonce;
     if (known === undefined && this.all().length >= PEERS_MAX) return false;
-    const same = known?.nodeInfo.nonce === peer.nonce ? known : undefined;
-    this.#byName.set(peer.node, { nodeInfo: peer, address: address ?? same?.address, lastSeenMs: clock.monotonicMs() });
-    if (same === undefined || same.nodeInfo.domain !== peer.domain) this.changed.notify();
+    const last = known?.nodeInfo.nonce === peer.nonce ? known : undefined;
+    this.#byName.set(peer.node, {
+      nodeInfo: peer,
+      address: address ?? last?.address,
+      lastSeenMs: clock.monotonicMs(),
+    });
+    if (last === undefined || last.nodeInfo.domain !== peer.domain) this.changed.notify();
     return false;
   }
 

@@ -43,12 +43,12 @@ export type AntiEntropyDeps = Pick<Ports, "clock" | "timers" | "random" | "telem
  */
 export class AntiEntropy {
   readonly #deps: AntiEntropyDeps;
-  readonly #state: StateSums;
-  readonly #audit: AntiEntropyMachine;
+  readonly #checksums: StateSums;
+  readonly #machine: AntiEntropyMachine;
   readonly #sumsRequested = new Notifier();
   #nextRoundAtMs: number;
   #computation: Promise<void> | undefined;
-  /** `atMs` is a Unix time, `dueAtMs` monotonic. Saved checksums miss data lost while the node was down. */
+  /** `atMs` is Unix time, `dueAtMs` monotonic. `isResumed`: loaded from disk, so blind to data lost while down. */
   #lastComputation: { readonly atMs: number; readonly dueAtMs: number; readonly isResumed: boolean } | undefined;
   #areSumsWanted = false;
   #isLaneBeingRead = false;
@@ -56,8 +56,8 @@ export class AntiEntropy {
   private constructor(deps: AntiEntropyDeps) {
     const { periodMs = ANTI_ENTROPY_PERIOD_MS } = deps;
     this.#deps = deps;
-    this.#state = new StateSums(deps.metadata, deps.laneRegistersMax);
-    this.#audit = new AntiEntropyMachine(periodMs);
+    this.#checksums = new StateSums(deps.metadata, deps.laneRegistersMax);
+    this.#machine = new AntiEntropyMachine(periodMs);
     // Jitter, so that the nodes do not all compare at the same time.
     this.#nextRoundAtMs = this.#nowMs() + periodMs * (0.5 + deps.random.fraction());
     deps.workers.add({
@@ -67,7 +67,7 @@ export class AntiEntropy {
       waitForWork: async (signal) =>
         await this.#sumsRequested.nextWithin(deps.timers, Math.max(1, this.#nextRoundAtMs - this.#nowMs()), signal),
       close: async () => {
-        if (this.#lastComputation !== undefined) await this.#state.save(this.#lastComputation.atMs);
+        if (this.#lastComputation !== undefined) await this.#checksums.save(this.#lastComputation.atMs);
       },
     });
   }
@@ -75,7 +75,7 @@ export class AntiEntropy {
   /** Must be called before any register is written, or the checksums saved by the last process are invalid. */
   static async open(deps: AntiEntropyDeps): Promise<AntiEntropy> {
     const antiEntropy = new AntiEntropy(deps);
-    const atMs = await antiEntropy.#state.resume();
+    const atMs = await antiEntropy.#checksums.resume();
     if (atMs !== undefined) {
       antiEntropy.#lastComputation = {
         atMs,
@@ -87,7 +87,7 @@ export class AntiEntropy {
   }
 
   get state(): StateSums {
-    return this.#state;
+    return this.#checksums;
   }
 
   /** Computes the checksums, unless this process did so recently. Concurrent callers share one computation. */
@@ -105,29 +105,26 @@ export class AntiEntropy {
   };
 
   /** Answers `PeerCalls.audit`. If the checksums are not ready, starts computing them and says so. */
-  answer(question: AuditQuery): AuditAnswer {
-    const sums = this.#state.sums();
-    const needsOwn = question.kind === "groups" && question.isRoutine !== true;
-    if (sums === undefined || (needsOwn && this.#lastComputation?.isResumed === true)) {
+  answer(request: AuditQuery): AuditAnswer {
+    const sums = this.#checksums.sums();
+    const needsFreshSums = request.kind === "groups" && request.isRoutine !== true;
+    if (sums === undefined || (needsFreshSums && this.#lastComputation?.isResumed === true)) {
       this.#areSumsWanted = true;
       this.#sumsRequested.notify();
       return { isReady: false, held: this.#deps.metadata.versionVector(), sums: [] };
     }
     const { lanes, held } = sums;
-    switch (question.kind) {
+    switch (request.kind) {
       case "groups":
-        return { isReady: true, held, sums: lanes.root() === question.root ? [] : lanes.groups() };
+        return { isReady: true, held, sums: lanes.root() === request.root ? [] : lanes.groups() };
       case "lanes":
-        return { isReady: true, held, sums: question.groups.flatMap((group) => lanes.lanesOf(group)) };
+        return { isReady: true, held, sums: request.groups.flatMap((group) => lanes.lanesOf(group)) };
       default:
-        return unreachable(question);
+        return unreachable(request);
     }
   }
 
-  /**
-   * Answers `PeerCalls.auditLane`: one at a time, since each reads the whole store.
-   * @throws {RegistryError} `TOOMANYREQUESTS`: the caller tries again.
-   */
+  /** Answers `PeerCalls.auditLane`, which scans the store. @throws {RegistryError} `TOOMANYREQUESTS` if one runs. */
   async *answerLane(
     lane: number,
     known: readonly bigint[],
@@ -138,7 +135,7 @@ export class AntiEntropy {
     const release = (): void => {
       this.#isLaneBeingRead = false;
     };
-    const frames = this.#state.diffLane(lane, known, this.pause);
+    const frames = this.#checksums.diffLane(lane, known, this.pause);
     yield* withReaderTimeout(this.#deps, frames, release, { signal, stopping: this.#deps.workers.signal });
   }
 
@@ -147,7 +144,7 @@ export class AntiEntropy {
   }
 
   async #computeSums(): Promise<void> {
-    await this.#state.sum(this.pause);
+    await this.#checksums.sum(this.pause);
     this.#lastComputation = {
       atMs: this.#deps.clock.wallMs(),
       dueAtMs: this.#nowMs() + RECOMPUTE_PERIOD_MS,
@@ -167,7 +164,7 @@ export class AntiEntropy {
   }
 
   async #dispatch(input: AntiEntropyInput): Promise<void> {
-    await Promise.all(this.#audit.step(input).map(async (effect) => await this.#perform(effect)));
+    await Promise.all(this.#machine.step(input).map(async (effect) => await this.#perform(effect)));
   }
 
   async #perform(effect: AntiEntropyEffect): Promise<void> {
@@ -191,8 +188,8 @@ export class AntiEntropy {
   async #compare(peer: string): Promise<void> {
     const { workers, telemetry } = this.#deps;
     const options = { timeoutMs: ANTI_ENTROPY_TIMEOUT_MS, signal: workers.signal };
-    const compare: PeerCall<Observation | undefined> = async (link, limit) =>
-      await compareState(this.#state, link, limit, { isRoutine: true });
+    const compare: PeerCall<Observation | undefined> = async (link, deadline) =>
+      await compareState(this.#checksums, link, deadline, { isRoutine: true });
     let observation: Observation | undefined;
     try {
       // A peer that does not answer is retried in a later round.
@@ -221,7 +218,7 @@ export class AntiEntropy {
   }
 
   async #repairLane(member: ReachablePeer, lane: number): Promise<void> {
-    const { keys: own } = await this.#state.registersIn(lane, this.pause);
+    const { keys: own } = await this.#checksums.registersIn(lane, this.pause);
     for await (const frame of member.link.auditLane(lane, [...own.keys()], this.#deps.workers.signal)) {
       if (frame.kind === "changes") await this.#merge(member, frame.changes);
     }
@@ -229,14 +226,14 @@ export class AntiEntropy {
 
   async #merge(member: ReachablePeer, changes: readonly Uint8Array[]): Promise<void> {
     const { metadata, telemetry } = this.#deps;
-    const sent = await this.#state.differing(changes.map((bytes) => ({ ...decodeChange(bytes), bytes })));
+    const sent = await this.#checksums.differing(changes.map((bytes) => ({ ...decodeChange(bytes), bytes })));
     if (sent.length === 0) return;
     const before: RegisterRow[] = [];
     for (const { key } of sent) before.push({ key, register: await metadata.reader.register(key) });
     if (!(await commitReceived(this.#deps, member, { kind: "repairs", changes: sent.map(({ bytes }) => bytes) }))) {
       return;
     }
-    for (const row of await this.#state.differing(before)) {
+    for (const row of await this.#checksums.differing(before)) {
       telemetry.count("meridian_audit_repairs_total", {});
       telemetry.log("error", "repaired diverged metadata from a peer", { peer: member.nodeInfo.node, ...row.key });
     }

@@ -20,28 +20,28 @@ export async function compareState(
 ): Promise<Observation | undefined> {
   const root = state.sums()?.lanes.root();
   if (root === undefined) return undefined;
-  const totals = await peer.audit({ kind: "groups", root, ...options }, signal);
+  const groupSums = await peer.audit({ kind: "groups", root, ...options }, signal);
   const own = state.sums();
-  if (!totals.isReady || own === undefined) return undefined;
-  const equal: Observation = { ownHeld: own.held, peerHeld: totals.held, lanes: new Map() };
-  if (totals.sums.length !== ANTI_ENTROPY_GROUPS) return equal;
+  if (!groupSums.isReady || own === undefined) return undefined;
+  const equal: Observation = { ownHeld: own.held, peerHeld: groupSums.held, lanes: new Map() };
+  if (groupSums.sums.length !== ANTI_ENTROPY_GROUPS) return equal;
 
-  const groups = own.lanes.groups().flatMap((sum, group) => (sum === totals.sums[group] ? [] : [group]));
+  const groups = own.lanes.groups().flatMap((sum, group) => (sum === groupSums.sums[group] ? [] : [group]));
   if (groups.length === 0) return equal;
   const laneSums = await peer.audit({ kind: "lanes", groups }, signal);
-  const now = state.sums();
-  if (!laneSums.isReady || now === undefined) return undefined;
+  const latestOwn = state.sums();
+  if (!laneSums.isReady || latestOwn === undefined) return undefined;
 
   const lanes = new Map<number, LaneSums>();
   for (const [at, group] of groups.entries()) {
-    for (const [index, sum] of now.lanes.lanesOf(group).entries()) {
+    for (const [index, sum] of latestOwn.lanes.lanesOf(group).entries()) {
       const peerSum = laneSums.sums[at * ANTI_ENTROPY_LANES_PER_GROUP + index];
       if (peerSum !== undefined && peerSum !== sum) {
         lanes.set(group * ANTI_ENTROPY_LANES_PER_GROUP + index, { own: sum, peer: peerSum });
       }
     }
   }
-  return { ownHeld: now.held, peerHeld: laneSums.held, lanes };
+  return { ownHeld: latestOwn.held, peerHeld: laneSums.held, lanes };
 }
 
 /** A register that differs between two nodes. A missing register is one without versions. */

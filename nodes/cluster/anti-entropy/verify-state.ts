@@ -62,9 +62,9 @@ export class VerifyState {
     await audit.prepare();
     const endMs = clock.monotonicMs() + timeoutMs;
     const members = otherMembers(directory, membership);
-    const old = directory.reachable().flatMap(({ nodeInfo }) => (isTooOld(nodeInfo) ? nodeInfo.node : []));
-    const { answers } = await askMembers(this.#deps, { signal }, async (link, limit, node) => {
-      return await this.#compareWith(link, old.includes(node), endMs, limit);
+    const outdatedNodes = directory.reachable().flatMap(({ nodeInfo }) => (isTooOld(nodeInfo) ? nodeInfo.node : []));
+    const { answers } = await askMembers(this.#deps, { signal }, async (link, deadline, node) => {
+      return await this.#compareWith(link, outdatedNodes.includes(node), endMs, deadline);
     });
     return members.map(({ node, region }) => ({ node, region, ...(answers.get(node) ?? outcomeOf("unreachable")) }));
   }
@@ -73,15 +73,15 @@ export class VerifyState {
     const { audit, clock, timers } = this.#deps;
     let first: Observation | undefined;
     while (true) {
-      const compare = async (limit: AbortSignal) => await compareState(audit.state, link, limit);
-      const now = await within(timers, ANTI_ENTROPY_TIMEOUT_MS, compare, signal);
-      if (now?.lanes.size === 0) return outcomeOf("equal");
-      if (now === undefined && isOld && (await this.#hasEqualHash(link, signal))) return outcomeOf("equal");
-      const lanes = first === undefined || now === undefined ? [] : unexplainedLanes(first, now);
+      const compare = async (deadline: AbortSignal) => await compareState(audit.state, link, deadline);
+      const latest = await within(timers, ANTI_ENTROPY_TIMEOUT_MS, compare, signal);
+      if (latest?.lanes.size === 0) return outcomeOf("equal");
+      if (latest === undefined && isOld && (await this.#hasEqualHash(link, signal))) return outcomeOf("equal");
+      const lanes = first === undefined || latest === undefined ? [] : unexplainedLanes(first, latest);
       if (lanes.length > 0) return await this.#listDifferences(link, lanes, endMs, signal);
-      if (clock.monotonicMs() >= endMs) return outcomeOf(now === undefined ? "unprepared" : "pending");
+      if (clock.monotonicMs() >= endMs) return outcomeOf(latest === undefined ? "unprepared" : "pending");
       // Keep the first observation until all ops that were in flight at that time have arrived.
-      first = first !== undefined && now !== undefined && !haveCaughtUp(first, now) ? first : now;
+      first = first !== undefined && latest !== undefined && !haveCaughtUp(first, latest) ? first : latest;
       await timers.sleep(POLL_PERIOD_MS, signal);
     }
   }
@@ -95,7 +95,7 @@ export class VerifyState {
     const { stateHash } = await within(
       timers,
       ANTI_ENTROPY_TIMEOUT_MS,
-      async (limit) => await link.report(limit),
+      async (deadline) => await link.report(deadline),
       signal,
     );
     return stateHash === metadata.stateHash({ withDocuments: false });

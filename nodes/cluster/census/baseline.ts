@@ -1,10 +1,10 @@
-/** The versions of the members' blob stores. While they are unchanged, the census need not recheck healthy images. */
+/** Remembers a version of each member's blob store, which changes on a loss. Until then, healthy images stay so. */
 import type { NodeId } from "../../../shared/cluster/identity.ts";
 import { type ClusterMember, isBelievedAlive } from "../../../shared/cluster/member.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { NodeReport } from "../../ports/peers.ts";
 import type { ImageFeed } from "../images/image-feed.ts";
-import { storeVersion } from "../placement/store-report.ts";
+import { blobStoreVersion } from "../placement/store-report.ts";
 
 /** A member that is absent for longer is dropped from the baseline. */
 export const ABSENCE_MS_MAX = 120_000;
@@ -30,8 +30,8 @@ export class CensusBaseline {
       ...members.filter(({ node, status }) => !isBelievedAlive(status) && reports.some((one) => one.node === node)),
     ];
     // Without a baseline, as just after a crash, the first count should wait for the members that are still connecting.
-    const isMissed = absent.some(({ node }) => this.#versions.size === 0 || this.#versions.has(node));
-    this.#absentSinceMs = isMissed ? (this.#absentSinceMs ?? nowMs) : undefined;
+    const isAnyAwaited = absent.some(({ node }) => this.#versions.size === 0 || this.#versions.has(node));
+    this.#absentSinceMs = isAnyAwaited ? (this.#absentSinceMs ?? nowMs) : undefined;
     return this.#absentSinceMs === undefined ? undefined : nowMs - this.#absentSinceMs;
   }
 
@@ -41,8 +41,9 @@ export class CensusBaseline {
     const stores = reports.flatMap(({ node, report }) => {
       if (report === undefined) return [];
       const { blobLosses = 0, resumedVersion } = report.placement ?? {};
-      const version = storeVersion(report.nodeInfo.nonce, blobLosses);
+      const version = blobStoreVersion(report.nodeInfo.nonce, blobLosses);
       const known = before.get(node);
+      // A restart changes the version, so a member also reports the one from its last clean stop.
       const isResumed = known !== undefined && known === resumedVersion && blobLosses === 0;
       return [{ node, version, isIntact: known === version || isResumed }];
     });

@@ -32,7 +32,7 @@ export type CensusDeps = CountDeps & {
 
 export type CensusAnswer = (CensusResult & { readonly isStale: boolean }) | undefined;
 
-type Count = {
+type CensusRun = {
   readonly number: number;
   readonly clusterFingerprint: string;
   readonly steps: ReturnType<CountImages["run"]>;
@@ -46,8 +46,8 @@ export class Census {
   readonly #changed = new Notifier();
   readonly #mutex = new Mutex();
   #countsStarted = 0;
-  #running: Count | undefined;
-  #last: (Count & { readonly result: CensusResult }) | undefined;
+  #running: CensusRun | undefined;
+  #last: (CensusRun & { readonly result: CensusResult }) | undefined;
 
   constructor(deps: CensusDeps) {
     this.#deps = deps;
@@ -68,12 +68,11 @@ export class Census {
     });
   }
 
-  /** Makes the next count read every image. */
   invalidate(): void {
     this.#images.invalidate();
   }
 
-  /** Like `current`, but never waits for a sweep. */
+  /** Like `current`, but never waits for a scan of all images. */
   async overview(signal: AbortSignal): Promise<CensusAnswer> {
     return await this.current(OVERVIEW_WAIT_MS, signal, OVERVIEW_PAGES_MAX);
   }
@@ -82,13 +81,13 @@ export class Census {
   async current(waitMs: number, signal: AbortSignal, pagesMax = Number.POSITIVE_INFINITY): Promise<CensusAnswer> {
     const before = this.#countsStarted;
     const isStale = (): boolean => (this.#last?.number ?? 0) <= before;
-    const count = async (limit: AbortSignal): Promise<void> => {
-      const isWanted = (): boolean => !limit.aborted && isStale() && (this.#resumable()?.pages ?? 0) < pagesMax;
+    const count = async (deadline: AbortSignal): Promise<void> => {
+      const isWanted = (): boolean => !deadline.aborted && isStale() && (this.#resumableCount()?.pages ?? 0) < pagesMax;
       const step = async (): Promise<void> => (isWanted() ? await this.#step(true) : undefined);
       while (isWanted()) {
-        await unlessAborted(this.#mutex.run(step), limit);
+        await unlessAborted(this.#mutex.run(step), deadline);
         const isPostponed = this.#countsStarted > before && this.#running === undefined && isStale();
-        if (isPostponed) await pause(this.#deps.timers, RETRY_MS, limit);
+        if (isPostponed) await pause(this.#deps.timers, RETRY_MS, deadline);
       }
     };
     await within(this.#deps.timers, waitMs, count, signal).catch((cause: unknown) => {
@@ -101,7 +100,7 @@ export class Census {
   async #step(isRequested: boolean): Promise<void> {
     const { clock } = this.#deps;
     const startedMs = clock.monotonicMs();
-    const count = this.#resumable() ?? this.#begin(isRequested);
+    const count = this.#resumableCount() ?? this.#begin(isRequested);
     this.#running = count;
     const step = await count.steps.next().catch((cause: unknown) => {
       this.#running = undefined;
@@ -116,7 +115,7 @@ export class Census {
     this.#publish(step.value.tally);
   }
 
-  #begin(isRequested: boolean): Count {
+  #begin(isRequested: boolean): CensusRun {
     this.#countsStarted += 1;
     return {
       number: this.#countsStarted,
@@ -128,7 +127,7 @@ export class Census {
   }
 
   /** Returns the running count, unless members or placement have changed. A restarted count resumes its sweep. */
-  #resumable(): Count | undefined {
+  #resumableCount(): CensusRun | undefined {
     return this.#running?.clusterFingerprint === this.#clusterFingerprint() ? this.#running : undefined;
   }
 

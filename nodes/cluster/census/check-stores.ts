@@ -22,12 +22,12 @@ export class CheckStores {
 
   /** Checks on every member that the blob files exist, without reading them. */
   async all(timeoutMs: number, signal: AbortSignal): Promise<readonly StoreCheckJson[]> {
-    const checkNode = async (node: string, limit: AbortSignal): Promise<StoreCheckJson> => {
+    const checkNode = async (node: string, deadline: AbortSignal): Promise<StoreCheckJson> => {
       let faults = 0;
       let after: Digest | undefined;
       try {
         do {
-          const page = await this.page(node, { after, isDeep: false }, limit);
+          const page = await this.page(node, { after, isDeep: false }, deadline);
           faults += page.faults;
           after = page.next;
         } while (after !== undefined);
@@ -37,8 +37,8 @@ export class CheckStores {
         return { node, state: cause.code === "UNSUPPORTED" ? "too-old" : "failed", faults, reason: cause.message };
       }
     };
-    const checkAll = async (limit: AbortSignal): Promise<readonly StoreCheckJson[]> =>
-      await Promise.all(this.#members().map(async (node) => await checkNode(node, limit)));
+    const checkAll = async (deadline: AbortSignal): Promise<readonly StoreCheckJson[]> =>
+      await Promise.all(this.#members().map(async (node) => await checkNode(node, deadline)));
     return await within(this.#deps.timers, timeoutMs, checkAll, signal);
   }
 
@@ -61,7 +61,7 @@ export class CheckStores {
     }
     if (peer === undefined) throw new RegistryError("UNAVAILABLE", { node }, { message: `${node} cannot be reached` });
 
-    const check: PeerCall<StoreCheckPage> = async (link, limit) => await link.checkStore(request, limit);
+    const check: PeerCall<StoreCheckPage> = async (link, deadline) => await link.checkStore(request, deadline);
     const { answer, failure } = await askPeer(this.#deps, peer, { needs: "checkStore", signal }, check);
     if (failure === undefined) return answer;
     if (failure.reason !== "too-old") throw checkError(failure.error);

@@ -1,9 +1,7 @@
 /**
- * One count of the census, a page per step. The pending set of the feed holds the images that have changed or were
- * unhealthy, and only those are counted. A sweep rebuilds the set when the placement or the baseline has changed.
- *
- * A brief absence changes neither the baseline nor the pending set, so that the member's return costs nothing. A count
- * in that time reads all images.
+ * Runs one count of the census, a page per step. Only the feed's *pending set* is counted: the images that changed or
+ * were unhealthy. A *sweep* of all images rebuilds it when the placement or the *baseline* (the members and their blob
+ * losses) changes. A member's brief absence alters neither, so its return is free; a count meanwhile reads all images.
  */
 import type { NodeId } from "../../../shared/cluster/identity.ts";
 import type { Fingerprint } from "../../../shared/policy/fingerprint.ts";
@@ -22,9 +20,9 @@ import { Survey } from "./survey.ts";
 import { CensusTally } from "./tally.ts";
 
 /** For this long a member's absence is counted only on request. Most restarts are shorter. */
-const RESTART_MS = 10_000;
+const RESTART_GRACE_MS = 10_000;
 /** For this long after a manifest is cached, a layer that no node holds is assumed to be downloading. */
-const FETCH_MS = 15 * 60_000;
+const DOWNLOAD_GRACE_MS = 15 * 60_000;
 
 export type CountDeps = InventoryDeps & {
   readonly metadata: Pick<Metadata, "changeLog" | "counts">;
@@ -52,7 +50,7 @@ export class CountImages {
   readonly subscription: Subscription;
   readonly #deps: CountDeps;
   readonly #baseline: CensusBaseline;
-  /** Fixed for a count, like the policy and the ring of its evaluators. */
+  /** A hash of the placement rules and the hash ring. It stays fixed during a count. */
   #fingerprint: Fingerprint | "off" = "off";
   #evaluators: { readonly sweep?: Evaluator; readonly pending?: Evaluator } = {};
   /** The last tally, keyed by all its inputs. */
@@ -72,7 +70,6 @@ export class CountImages {
     });
   }
 
-  /** Makes the next count read every image. */
   invalidate(): void {
     this.#isInvalidated = true;
   }
@@ -91,10 +88,11 @@ export class CountImages {
     const reports = await this.#deps.reports(workers.signal);
     workers.signal.throwIfAborted();
     const absenceMs = this.#baseline.absenceMs(reports, membership.members(), askedMs) ?? Number.POSITIVE_INFINITY;
-    if (absenceMs < RESTART_MS && !isRequested) return undefined;
+    if (absenceMs < RESTART_GRACE_MS && !isRequested) return undefined;
+    // A member that is still comparing its files with its metadata may report blobs that it has lost.
     if (reports.some(({ report }) => report?.placement?.isComparing === true)) return undefined;
-    const isTemporary = absenceMs < ABSENCE_MS_MAX;
-    if (!(isTemporary || this.#baseline.adopt(reports)) || this.#isInvalidated) {
+    const isBriefAbsence = absenceMs < ABSENCE_MS_MAX;
+    if (!(isBriefAbsence || this.#baseline.adopt(reports)) || this.#isInvalidated) {
       this.subscription.requestSweep("all");
       [this.#cached, this.#isInvalidated] = [undefined, false];
     }
@@ -106,11 +104,11 @@ export class CountImages {
     const inputs = JSON.stringify([
       metadata.changeLog.head,
       map.version,
-      isTemporary,
+      isBriefAbsence,
       this.subscription.isDailySweepDue,
       stores,
     ]);
-    const tally = this.#cached?.inputs === inputs ? this.#cached.tally : yield* this.#tally(inventory, isTemporary);
+    const tally = this.#cached?.inputs === inputs ? this.#cached.tally : yield* this.#tally(inventory, isBriefAbsence);
     // Do not cache a tally in which a failed call or an unfinished download made images look under-replicated.
     this.#cached =
       inventory.unreachable.length > unresponsive.length || tally.awaitingUpstream > 0 ? undefined : { inputs, tally };
@@ -121,11 +119,11 @@ export class CountImages {
     return { tally, unreachable: inventory.unreachable, paused, countedAtMs };
   }
 
-  async *#tally(inventory: Inventory, isTemporary: boolean): AsyncGenerator<void, CensusTally> {
+  async *#tally(inventory: Inventory, isBriefAbsence: boolean): AsyncGenerator<void, CensusTally> {
     const { images, map, workers } = this.#deps;
     const tally = new CensusTally();
     const count = this.#createEvaluator(inventory, tally);
-    if (isTemporary) {
+    if (isBriefAbsence) {
       for await (const page of images.all()) {
         await count(page);
         yield;
@@ -183,7 +181,7 @@ export class CountImages {
           isBeingFetched(finding.image, clock.wallMs());
         if (isArriving) tally.awaitingUpstream += 1;
         tally.add({ ...finding, missing, state: isArriving ? "under-replicated" : finding.state });
-        if (finding.state !== "replicated" || missing.length > 0 || finding.hasBarredHolder) {
+        if (finding.state !== "replicated" || missing.length > 0 || finding.isInNeverRegion) {
           unhealthy.push(finding.image);
         }
       }
@@ -194,6 +192,8 @@ export class CountImages {
 
 function isBeingFetched(image: Image, nowMs: number): boolean {
   return (
-    image.cachedAtMs !== undefined && Math.abs(nowMs - image.cachedAtMs) < FETCH_MS && defectOf(image) === undefined
+    image.cachedAtMs !== undefined &&
+    Math.abs(nowMs - image.cachedAtMs) < DOWNLOAD_GRACE_MS &&
+    defectOf(image) === undefined
   );
 }

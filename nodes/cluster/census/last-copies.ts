@@ -5,7 +5,7 @@ import { IMAGES_LISTED_MAX, nameOf } from "./tally.ts";
 
 export type LastCopies = {
   readonly count: number;
-  /** The first few, by name. */
+  /** The names of the first few such images, sorted. */
   readonly images: readonly string[];
   /** Members whose copies were not counted. */
   readonly unreachable: readonly NodeId[];

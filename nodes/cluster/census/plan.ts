@@ -34,7 +34,7 @@ export type RegionPlan = {
 };
 
 export type PlacementPlan = {
-  /** All images of the registry. */
+  /** The number of images in the registry. */
   readonly images: number;
   readonly regions: readonly RegionPlan[];
   /** Members that did not answer. Their transfers are not included. */
@@ -109,7 +109,7 @@ class RegionTotals {
     };
   }
 
-  /** Leaves out the sources without a rate. */
+  /** Returns the transfer time from each source region whose rate is known. */
   #durationsMs(bytesPerSecondFrom: (source: Region) => number | undefined): readonly number[] {
     return [...this.#bytesFrom].flatMap(([source, bytes]) => {
       const rate = bytesPerSecondFrom(source);

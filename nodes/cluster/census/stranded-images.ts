@@ -18,20 +18,20 @@ export async function findStranded(
   signal: AbortSignal,
 ): Promise<StrandedImages> {
   const { self, metadata } = deps;
-  const elsewhere = new VersionVector();
+  const opsAtPeers = new VersionVector();
   for (const { node, report } of await deps.reports(signal)) {
-    if (node !== self.node && report !== undefined) elsewhere.merge(report.held);
+    if (node !== self.node && report !== undefined) opsAtPeers.merge(report.held);
   }
-  const isUnshared = async (key: RegisterKey): Promise<boolean> =>
-    (await metadata.reader.register(key)).versions.some(({ dot }) => !elsewhere.includes(dot));
+  const isOnlyHere = async (key: RegisterKey): Promise<boolean> =>
+    (await metadata.reader.register(key)).versions.some(({ dot }) => !opsAtPeers.includes(dot));
   const strandedNames = async (image: Image, hasLastCopy: boolean): Promise<readonly string[]> => {
     const { repo, digest } = image;
     const names: string[] = [];
     for (const tag of image.tags) {
-      if (hasLastCopy || (await isUnshared({ kind: "tag", repo, tag }))) names.push(`${repo}:${tag}`);
+      if (hasLastCopy || (await isOnlyHere({ kind: "tag", repo, tag }))) names.push(`${repo}:${tag}`);
     }
     if (image.tags.length > 0) return names;
-    return hasLastCopy || (await isUnshared({ kind: "manifest", repo, digest })) ? [nameOf(image)] : [];
+    return hasLastCopy || (await isOnlyHere({ kind: "manifest", repo, digest })) ? [nameOf(image)] : [];
   };
 
   const inventory = new Inventory(deps);

@@ -24,7 +24,7 @@ export type ImageFinding = CopyCount & {
   /** Copies in regions that are `never` for every repository that has the blob. */
   readonly forbidden: readonly BlobCopy[];
   /** Whether a region that is `never` for this repository holds a blob, if only for another repository. */
-  readonly hasBarredHolder: boolean;
+  readonly isInNeverRegion: boolean;
 };
 
 export type SurveyScope = {
@@ -52,12 +52,12 @@ export class Survey {
       for (const image of page) {
         const targets = targetsOf(policy, ring, image);
         const held = image.blobs.map(({ digest }) => holders(digest));
-        // No node holds a part that is not served, or that its upstream has yet to send.
+        // A part that is deleted, not yet replicated or unverified at its upstream counts as having no holder.
         if (defectOf(image) !== undefined || (await images.unverifiedBlobs(image)).size > 0) held.push([]);
-        const hasBarredHolder = held.flat().some(({ region }) => isNever(policy, image.repo, region));
-        const forbidden = hasBarredHolder ? await this.#forbidden(image, holders) : [];
+        const isInNeverRegion = held.flat().some(({ region }) => isNever(policy, image.repo, region));
+        const forbidden = isInNeverRegion ? await this.#forbidden(image, holders) : [];
         const missing = this.#missing(image, targets, holders);
-        yield { ...countCopies(ring, targets, held), image, targets, holders, missing, forbidden, hasBarredHolder };
+        yield { ...countCopies(ring, targets, held), image, targets, holders, missing, forbidden, isInNeverRegion };
       }
     }
   }

@@ -1,3 +1,4 @@
+/** Sums up a census: the unhealthy images, the bytes still to copy, and the copies that `never` rules forbid. */
 import type { NodeId, Region } from "../../../shared/cluster/identity.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import { defectOf, formatManifestName, type Image } from "../../storage/images/images.ts";
@@ -23,10 +24,10 @@ export class CensusTally {
   /** Under-replicated images with a layer that only their upstream has. After a timeout they are unavailable. */
   awaitingUpstream = 0;
   readonly #listed: UnhealthyImage[] = [];
-  /** By target, then by source, which is `undefined` when no other node is known to have had the blob. */
+  /** Bytes to copy, by target node and then by source node (`undefined` if none is known to have had the blob). */
   readonly #pendingBytes = new Map<NodeId, Map<NodeId | undefined, number>>();
 
-  /** The first few of each state, the unavailable ones first. */
+  /** The first few unhealthy images of each state, the unavailable ones first. */
   get listed(): readonly UnhealthyImage[] {
     return this.#listed.toSorted((left, right) => (left.state + left.image < right.state + right.image ? -1 : 1));
   }

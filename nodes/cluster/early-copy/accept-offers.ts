@@ -14,7 +14,7 @@ import type { UploadMeter } from "../../storage/uploads/upload-observer.ts";
 import type { PeerDirectory, ReachablePeer } from "../membership/peer-directory.ts";
 import type { CopyQueue } from "../placement/copy-queue.ts";
 import type { DiskBudget } from "../placement/disk-budget.ts";
-import { isStaying } from "../placement/keep-promises.ts";
+import { canKeepData } from "../placement/keep-promises.ts";
 import type { PlacementMap } from "../placement/placement-map.ts";
 import { countWanBytes } from "../runtime/wan-bytes.ts";
 import type { Workers } from "../runtime/worker.ts";
@@ -24,9 +24,9 @@ import { type BlobSender, commitCopy } from "../transfer/verified-copy.ts";
 import type { UnnamedBlobs } from "../uploads/unnamed-blobs.ts";
 import { FOLLOW_FREE_BYTES_MIN, FOLLOWED_MAX, UploadFollower, type UploadFollowerDeps } from "./upload-follower.ts";
 
-/** Concurrent inline blobs. Senders do not wait for them to be stored, so this bounds a slow node's memory. */
+/** The most blobs sent inside offers that are stored at once. Senders do not wait, so this bounds the memory. */
 const INLINE_MAX = 256;
-/** Queued offers per source region. Below the queue length at which the reconciler pauses its sweeps. */
+/** The most queued offers per source region. It is below the queue length at which placement pauses its scans. */
 const WAITING_MAX = 500;
 
 export type AcceptOffersDeps = UploadFollowerDeps & {
@@ -45,7 +45,7 @@ export type AcceptOffersDeps = UploadFollowerDeps & {
   readonly workers: Workers;
 };
 
-/** Answers `PeerCalls.offer`: copies blobs ahead of their manifest, if this node's own policy wants them here. */
+/** Handles *offers*, a peer's notices of newly pushed blobs: copies those placed here, ahead of their manifest. */
 export class AcceptOffers {
   readonly #deps: AcceptOffersDeps;
   readonly #followed = new Map<string, { readonly follower: UploadFollower; readonly ended: Promise<void> }>();
@@ -87,18 +87,18 @@ export class AcceptOffers {
     const { digest, size, followed } = offer;
     const { region } = caller;
     if (this.#mayKeep(offer, region)) {
-      workers.begin(async () => await this.#tryOnce(async () => await this.#links.add(offer)));
+      workers.begin(async () => await this.#bestEffort(async () => await this.#links.add(offer)));
     }
     if (followed !== undefined) {
-      const here = this.#followed.get(keyOf(caller, followed.upload));
+      const localFollower = this.#followed.get(keyOf(caller, followed.upload));
       followers.set(digest, followed.by);
-      here?.follower.setBlob(offer);
-      if (here !== undefined) fetchBlob.partials.expect(digest, here.ended);
+      localFollower?.follower.setBlob(offer);
+      if (localFollower !== undefined) fetchBlob.partials.expect(digest, localFollower.ended);
     }
     if (bytes !== undefined) return this.#storeInline(offer, caller, bytes);
     if (!this.#isReplica(offer, region) || queue.has(digest) || queue.backlogOf(laneOf(region)) >= WAITING_MAX) return;
     const run = async (signal: AbortSignal): Promise<boolean> => {
-      await this.#tryOnce(async () => await this.#fetch(offer, region, signal));
+      await this.#bestEffort(async () => await this.#fetch(offer, region, signal));
       return true;
     };
     // Use the reconciler's key, so that its job replaces this one.
@@ -141,10 +141,10 @@ export class AcceptOffers {
   ): Promise<void> {
     const source = sender.region;
     const { blobs, fetchBlob } = this.#deps;
-    await this.#tryOnce(async () => {
+    await this.#bestEffort(async () => {
       const staging = await blobs.stage();
       await using cleanup = new AsyncDisposableStack();
-      cleanup.defer(async () => await this.#tryOnce(async () => await staging.discard()));
+      cleanup.defer(async () => await this.#bestEffort(async () => await staging.discard()));
       const offer = await fill(staging);
       if (offer === undefined || !(await this.#isNeeded(offer.digest)) || !this.#mayKeep(offer, source)) return;
       const { digest, size } = offer;
@@ -177,7 +177,7 @@ export class AcceptOffers {
 
   #mayKeep({ repo }: Offer, source: Region): boolean {
     const { map, metadata, workers } = this.#deps;
-    if (workers.signal.aborted || !isStaying(metadata)) return false;
+    if (workers.signal.aborted || !canKeepData(metadata)) return false;
     return map.earlyTargets(repo, source).regions.includes(metadata.self.region);
   }
 
@@ -186,7 +186,7 @@ export class AcceptOffers {
     return this.#mayKeep(offer, source) && map.isReplica(map.earlyTargets(offer.repo, source), offer.digest);
   }
 
-  async #tryOnce(work: () => Promise<unknown>): Promise<void> {
+  async #bestEffort(work: () => Promise<unknown>): Promise<void> {
     try {
       await work();
     } catch (cause) {
@@ -197,7 +197,7 @@ export class AcceptOffers {
   }
 }
 
-/** A queue separate from the reconciler's: images must not wait for uploads that may never get a manifest. */
+/** Names the queue for offered blobs. It is separate, as images must not wait for uploads without a manifest. */
 function laneOf(source: Region): string {
   return `offered by ${source}`;
 }

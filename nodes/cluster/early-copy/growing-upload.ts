@@ -31,7 +31,7 @@ export class GrowingUpload {
     for (const reader of this.#readers) reader.notify();
   }
 
-  /** Readers continue from the stored blob. */
+  /** Reports that the upload is stored. Readers continue from the stored blob. */
   commit(digest: Digest): void {
     this.#settle({ kind: "committed", digest });
   }

@@ -10,7 +10,7 @@ import type { Workers } from "../runtime/worker.ts";
 
 /** Concurrent calls to one peer. Further offers are queued for the next call. */
 const CALLS_MAX = 16;
-/** Half of a gRPC server's flow-control window, which offers share with acknowledgements and queries. */
+/** The most blob bytes in flight inside offers: half of the gRPC flow-control window, which other calls share. */
 const INLINE_BYTES_MAX = 32 * 1024;
 const CALL_TIMEOUT_MS = 5_000;
 
@@ -18,7 +18,7 @@ export type OfferOutboxDeps = Pick<Ports, "timers" | "telemetry"> & { readonly w
 
 type PeerQueue = { readonly waiting: Offer[]; calls: number; inlineBytes: number; isBatching: boolean };
 
-/** Sends blob offers immediately, so that they arrive before the manifest. Drops offers if a peer is too slow. */
+/** Sends *offers* (notices of pushed blobs) at once, to arrive before the manifest. Drops them if a peer is slow. */
 export class OfferOutbox {
   readonly #deps: OfferOutboxDeps;
   readonly #queues = new Map<NodeId, PeerQueue>();
@@ -58,7 +58,7 @@ export class OfferOutbox {
     while (queue.waiting.length > 0 && !workers.signal.aborted) {
       const offers = queue.waiting.splice(0);
       const inlineBytes = offers.reduce((sum, offer) => sum + inlineBytesOf(offer), 0);
-      const offer: PeerCall<void> = async (link, limit) => await link.offer(offers, limit);
+      const offer: PeerCall<void> = async (link, deadline) => await link.offer(offers, deadline);
       const error = (await askPeer(this.#deps, peer, options, offer)).failure?.error;
       if (error) telemetry.log("debug", "could not offer blobs to a peer", { node, problem: messageOf(error) });
       queue.inlineBytes -= inlineBytes;

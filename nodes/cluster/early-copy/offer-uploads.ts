@@ -50,7 +50,7 @@ type LargeUpload = {
   readonly number: UploadNumber;
   readonly repo: RepositoryName;
   readonly bytes: GrowingUpload;
-  /** Nodes that may still begin to read. */
+  /** The nodes that were offered the upload and have not begun to read it. */
   readonly invited: Set<NodeId>;
   readonly followers: Map<Region, NodeId>;
   /** When to offer the upload; `undefined` once it is offered or withdrawn. */
@@ -63,7 +63,7 @@ export class OfferUploads implements UploadObserver {
   readonly #deps: OfferUploadsDeps;
   readonly #outbox: OfferOutbox;
   /** By upload session ID. */
-  readonly #large = new Map<string, LargeUpload>();
+  readonly #largeUploads = new Map<string, LargeUpload>();
   #lastNumber = 0;
 
   constructor(deps: OfferUploadsDeps) {
@@ -75,7 +75,7 @@ export class OfferUploads implements UploadObserver {
     const { clock } = this.#deps;
     // Do not copy an upload that may exceed its quota. If it is accepted after all, it is offered at its commit.
     if (name.meter?.isInDoubt() === true) return this.onRolledBack(name.id);
-    const upload = this.#large.get(name.id) ?? this.#trackIfLarge(name, staged);
+    const upload = this.#largeUploads.get(name.id) ?? this.#trackIfLarge(name, staged);
     if (upload === undefined) return;
     upload.bytes.grow(staged);
     if (upload.offerAtMs === undefined || clock.monotonicMs() < upload.offerAtMs) return;
@@ -85,7 +85,7 @@ export class OfferUploads implements UploadObserver {
 
   /** The upload is not offered again: each failed request of a client would send all earlier chunks once more. */
   onRolledBack(id: string): void {
-    const upload = this.#large.get(id);
+    const upload = this.#largeUploads.get(id);
     if (upload === undefined) return;
     upload.offerAtMs = undefined;
     upload.invited.clear();
@@ -94,7 +94,7 @@ export class OfferUploads implements UploadObserver {
   }
 
   onCommitted({ id, repo }: UploadName, blob: CommittedBlob): void {
-    const upload = this.#large.get(id);
+    const upload = this.#largeUploads.get(id);
     upload?.bytes.commit(blob.digest);
     if (upload !== undefined) upload.commit = { atMs: this.#deps.clock.monotonicMs(), size: blob.size };
     this.#offer(repo, blob, upload);
@@ -122,14 +122,14 @@ export class OfferUploads implements UploadObserver {
   }
 
   onEnded(id: string): void {
-    this.#large.get(id)?.bytes.withdraw();
-    this.#large.delete(id);
+    this.#largeUploads.get(id)?.bytes.withdraw();
+    this.#largeUploads.delete(id);
   }
 
   /** Answers `PeerCalls.readUpload`. */
   async *read({ node, region }: NodeInfo, number: UploadNumber, callerSignal: AbortSignal): AsyncGenerator<Uint8Array> {
     const { pacer, policy, clock, workers } = this.#deps;
-    const upload = this.#large.values().find((one) => one.number === number);
+    const upload = this.#largeUploads.values().find((one) => one.number === number);
     if (upload?.invited.delete(node) !== true) throw new RegistryError("BLOB_UPLOAD_UNKNOWN");
     const signal = AbortSignal.any([callerSignal, workers.signal]);
     upload.followers.set(region, node);
@@ -164,7 +164,7 @@ export class OfferUploads implements UploadObserver {
     const { bytes, delayMs } = this.#thresholdOf(repo);
     if (staged.size() < bytes) return undefined;
     this.#lastNumber += 1;
-    return this.#large.getOrInsert(id, {
+    return this.#largeUploads.getOrInsert(id, {
       number: this.#lastNumber,
       repo,
       bytes: new GrowingUpload(this.#deps.blobs, staged),

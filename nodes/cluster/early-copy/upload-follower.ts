@@ -6,7 +6,7 @@ import type { Staging } from "../../ports/staging.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { ReachablePeer } from "../membership/peer-directory.ts";
 import type { DiskBudget } from "../placement/disk-budget.ts";
-import { isStaying } from "../placement/keep-promises.ts";
+import { canKeepData } from "../placement/keep-promises.ts";
 import { IdleTimeout } from "../runtime/idle-timeout.ts";
 import { Notifier } from "../runtime/notifier.ts";
 import { countWanBytes } from "../runtime/wan-bytes.ts";
@@ -60,7 +60,7 @@ export class UploadFollower {
     const { metadata, residency, budget, timers } = this.#deps;
     let checkedBytes = 0;
     for await (const chunk of this.#chunks(stopping)) {
-      if (!residency.allows(this.#offer.repo) || !isStaying(metadata)) return undefined;
+      if (!residency.allows(this.#offer.repo) || !canKeepData(metadata)) return undefined;
       if (staging.size() + chunk.length > checkedBytes) {
         if (!budget.fits(FOLLOW_FREE_BYTES_MIN)) return undefined;
         checkedBytes += SPACE_CHECK_BYTES;

@@ -1,6 +1,6 @@
 /**
- * An edge reports to any node of its hub, and a client may wait at another. So each node fetches the members' changed
- * records, and sends along the images that its clients wait for. A cluster without edges makes no such calls.
+ * Shares edges' reports within a hub, since an edge reports to one node and a client may wait at another. Each node
+ * polls the members, and sends its *questions*: the images its clients wait for. Without edges, no calls are made.
  */
 
 import type { EdgeCursor, EdgeRecordsPage, EdgeRecordsRequest } from "../../../shared/api/edge-records.ts";
@@ -31,12 +31,12 @@ export class EdgeExchange {
     NodeId,
     { readonly questions: readonly EdgeQuestion[]; readonly untilMs: number }
   >();
-  readonly #due = new Notifier();
+  readonly #refreshDue = new Notifier();
 
   constructor(deps: Deps) {
     this.#deps = deps;
     const { edgeTable, timers, workers } = deps;
-    edgeTable.onResized(() => this.#due.notify());
+    edgeTable.onResized(() => this.#refreshDue.notify());
     let isNeeded = edgeTable.size > 0;
     workers.add({
       name: "exchange-edges",
@@ -48,7 +48,9 @@ export class EdgeExchange {
         if (isNeeded) await pause(timers, PAUSE_MS_MIN, signal);
         isNeeded = true;
         if (this.#ownQuestions.size > 0) return;
-        await (edgeTable.size === 0 ? this.#due.next(signal) : this.#due.nextWithin(timers, PERIOD_MS, signal));
+        await (edgeTable.size === 0
+          ? this.#refreshDue.next(signal)
+          : this.#refreshDue.nextWithin(timers, PERIOD_MS, signal));
       },
     });
   }
@@ -57,11 +59,11 @@ export class EdgeExchange {
   async refresh(signal: AbortSignal): Promise<readonly NodeId[]> {
     const { edgeTable } = this.#deps;
     const options = { needs: "edgeRecords", timeoutMs: ASK_TIMEOUT_MS, signal } as const;
-    const { unanswered } = await askMembers(this.#deps, options, async (link, limit, node) => {
+    const { unanswered } = await askMembers(this.#deps, options, async (link, deadline, node) => {
       let page: EdgeRecordsPage;
       do {
         const after = this.#cursors.get(node) ?? { nonce: "", position: 0 };
-        page = await link.edgeRecords({ after, edges: edgeTable.size, questions: [...this.#ownQuestions] }, limit);
+        page = await link.edgeRecords({ after, edges: edgeTable.size, questions: [...this.#ownQuestions] }, deadline);
         for (const record of page.records) edgeTable.merge(record);
         this.#cursors.set(node, page.next);
       } while (page.hasMore);
@@ -74,7 +76,7 @@ export class EdgeExchange {
     const { edgeTable, clock } = this.#deps;
     if (questions.length === 0) this.#peerQuestions.delete(caller);
     else this.#peerQuestions.set(caller, { questions, untilMs: clock.monotonicMs() + QUESTION_TTL_MS });
-    if (edges !== edgeTable.size) this.#due.notify();
+    if (edges !== edgeTable.size) this.#refreshDue.notify();
     return edgeTable.changesAfter(after);
   }
 
@@ -86,7 +88,7 @@ export class EdgeExchange {
     }
     const question = { ...image, id: Buffer.from(this.#deps.random.bytes(8)).toString("hex") };
     this.#ownQuestions.add(question);
-    this.#due.notify();
+    this.#refreshDue.notify();
     return question;
   }
 

@@ -17,24 +17,24 @@ type Deps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
 export function addEdgeGauges({ edgeTable, clock, timers, telemetry, workers }: Deps): void {
   const resized = new Notifier();
   edgeTable.onResized(() => resized.notify());
-  let measured: ReadonlySet<string> = new Set();
+  let edgesWithSeries: ReadonlySet<string> = new Set();
   workers.add({
     name: "edge-gauges",
     work: async () => {
       const nowMs = clock.wallMs();
       const edges = describeEdges(edgeTable.all(), nowMs);
       const ages = new Map(edges.map(({ name, lastContact }) => [name, (nowMs - Date.parse(lastContact)) / 1000]));
-      for (const edge of measured.union(ages)) {
+      for (const edge of edgesWithSeries.union(ages)) {
         telemetry.set("meridian_edge_last_contact_seconds", { edge }, ages.get(edge));
       }
       for (const state of EDGE_STATES) {
         const { length } = edges.filter((edge) => edge.state === state);
         telemetry.set("meridian_edges", { state }, edges.length === 0 ? undefined : length);
       }
-      measured = new Set(ages.keys());
+      edgesWithSeries = new Set(ages.keys());
       return "idle";
     },
     waitForWork: async (signal) =>
-      await (measured.size === 0 ? resized.next(signal) : pause(timers, PERIOD_MS, signal)),
+      await (edgesWithSeries.size === 0 ? resized.next(signal) : pause(timers, PERIOD_MS, signal)),
   });
 }

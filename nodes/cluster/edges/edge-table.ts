@@ -11,7 +11,7 @@ import type { Metadata } from "../../storage/metadata/metadata.ts";
 import { Notifier } from "../runtime/notifier.ts";
 import type { Workers } from "../runtime/worker.ts";
 
-/** This many records of the maximum size fit in one message. */
+/** Records per page. This many of the maximum size fit in one message. */
 const PAGE_RECORDS = 250;
 const SAVE_PERIOD_MS = 60_000;
 const RELAY_PERIOD_MS = 60_000;
@@ -30,7 +30,7 @@ export type KnownEdge = EdgeRecord & { readonly status: EdgeStatus };
 
 export class EdgeTable {
   readonly #deps: Deps;
-  /** In the order of their positions. */
+  /** Entries by edge ID, ordered by `position`. */
   readonly #entries = new Map<string, Entry>();
   readonly #unsaved = new Set<string>();
   readonly #listeners: (() => void)[] = [];

@@ -12,7 +12,7 @@ export function cloudEventOf({ id, type, timeMs, data }: RegistryEvent, cluster:
 
 export type EventFilter = (event: Pick<EventJson, "type" | "data">) => boolean;
 
-/** `match` leaves out events about regions, unless `types` lists them. */
+/** Filters by event type and repository glob. With a glob, events about regions pass only if `types` lists them. */
 export function eventFilter(types: readonly string[] | undefined, match: string | undefined): EventFilter {
   const glob = match === undefined ? undefined : compileGlob(match);
   return ({ type, data: { repository } }) => {

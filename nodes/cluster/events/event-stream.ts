@@ -11,7 +11,7 @@ import type { EventStore } from "../../storage/events/event-store.ts";
 import { Notifier } from "../runtime/notifier.ts";
 import { cloudEventOf, type EventFilter } from "./cloud-event.ts";
 
-/** Below the idle timeouts of usual proxies. */
+/** The interval between keep-alive messages, which is below the idle timeouts of common proxies. */
 const KEEP_ALIVE_MS = 15_000;
 const RESUME_OVERLAP_MS = 60_000;
 export const CURSOR_PATTERN = /^([a-z0-9-]+)\.(\d{1,15})\.(\d{1,15})$/;
@@ -58,7 +58,7 @@ export async function* streamEvents(
     const page = await store.after(position);
     for (const row of page) {
       position = row.seq;
-      const event = shownEvent(row, request, self.cluster);
+      const event = eventForClient(row, request, self.cluster);
       if (event === undefined) continue;
       cursor = cursorAt(row.seq, row.recordedMs);
       yield { cursor, event };
@@ -86,7 +86,7 @@ async function startOf(
   return { position: isExact ? position : await store.positionAt(timeMs - RESUME_OVERLAP_MS), timeMs };
 }
 
-function shownEvent(row: EventRow, request: StreamRequest, cluster: string): EventJson | undefined {
+function eventForClient(row: EventRow, request: StreamRequest, cluster: string): EventJson | undefined {
   if (!request.isWanted(row)) return undefined;
   if (request.isRejectedOnly !== true) return cloudEventOf(row, cluster);
   const rejectedby = row.rejectedBy?.join("; ");

@@ -27,7 +27,7 @@ export class RegionWatch implements Worker {
   readonly #changed = new Notifier();
   /** When each region that is unreachable, and not yet reported, counts as down. */
   #downAtMs = new Map<Region, number>();
-  /** Stored with the events, so that an outage which ends while this node is down is still reported as over. */
+  /** The regions reported as down. They are stored, so that an outage's end is reported even after a restart. */
   #reported: Set<string> | undefined;
 
   constructor(deps: RegionWatchDeps) {

@@ -17,7 +17,7 @@ import { Notifier } from "../runtime/notifier.ts";
 import type { Progress, Workers } from "../runtime/worker.ts";
 import { cloudEventOf, type EventFilter, eventFilter } from "./cloud-event.ts";
 
-/** Standard Webhooks recommends 15 to 30 s. */
+/** The timeout of one delivery. The Standard Webhooks specification recommends 15 to 30 s. */
 const TIMEOUT_MS = 20_000;
 const RETRY = { firstMs: 500, maxMs: 30_000 };
 const RETRY_AFTER_MS_MAX = 60 * 60_000;
@@ -47,7 +47,7 @@ export class WebhookDelivery {
   readonly #url: string;
   readonly #endpoint: string;
   /** The key of the stored position: a hash of the URL, which may contain a secret. */
-  readonly #consumer: string;
+  readonly #consumerId: string;
   readonly #isWanted: EventFilter;
   readonly #rejectOn: readonly number[] | undefined;
   readonly #unread = new Notifier();
@@ -61,7 +61,7 @@ export class WebhookDelivery {
     this.#deps = deps;
     this.#url = url;
     this.#endpoint = `${index + 1} (${new URL(url).origin})`;
-    this.#consumer = digestOf(Buffer.from(url));
+    this.#consumerId = digestOf(Buffer.from(url));
     this.#isWanted = eventFilter(events, match);
     this.#rejectOn = rejectOn;
     // Prometheus sees no increase in a series that begins at 1.
@@ -91,8 +91,8 @@ export class WebhookDelivery {
   /** Loads the start position; a new endpoint gets no earlier events. Call it before the node accepts pushes. */
   async open(): Promise<number> {
     const { store } = this.#deps;
-    const [stored, head] = await Promise.all([store.positionOf(this.#consumer), store.head()]);
-    this.#rejections = await store.rejectionsOf(this.#consumer);
+    const [stored, head] = await Promise.all([store.positionOf(this.#consumerId), store.head()]);
+    this.#rejections = await store.rejectionsOf(this.#consumerId);
     const position = Math.min(stored ?? head, head);
     this.#position = position;
     if (position !== stored) await this.#save(position);
@@ -101,7 +101,7 @@ export class WebhookDelivery {
 
   /** Reports those of the `expired` events that the endpoint never got. */
   reportExpired(expired: readonly EventRow[]): void {
-    const events = expired.filter((event) => this.#isWaiting(event)).length;
+    const events = expired.filter((event) => this.#isUndelivered(event)).length;
     if (events === 0) return;
     this.#count("expired", events);
     this.#deps.telemetry.log("error", "events expired before a webhook took them", {
@@ -110,7 +110,7 @@ export class WebhookDelivery {
     });
   }
 
-  #isWaiting(event: EventRow): boolean {
+  #isUndelivered(event: EventRow): boolean {
     const { seq, isLocal } = event;
     return isLocal && seq > (this.#position ?? seq) && this.#isWanted(event);
   }
@@ -137,15 +137,15 @@ export class WebhookDelivery {
 
   /** @returns whether it got to the end of the page. */
   async #deliverPage(page: readonly EventRow[], signal: AbortSignal): Promise<boolean> {
-    let settled: number | undefined;
+    let lastHandledSeq: number | undefined;
     for (const event of page) {
-      const isWaiting = this.#isWaiting(event);
+      const isWaiting = this.#isUndelivered(event);
       this.#waitingSinceMs = isWaiting ? event.recordedMs : undefined;
       if (isWaiting && !(await this.#deliver(event, signal))) break;
-      if (isWaiting) settled = event.seq;
+      if (isWaiting) lastHandledSeq = event.seq;
       this.#position = event.seq;
     }
-    if (settled !== undefined) await this.#save(settled);
+    if (lastHandledSeq !== undefined) await this.#save(lastHandledSeq);
     return this.#position === page.at(-1)?.seq;
   }
 
@@ -183,8 +183,8 @@ export class WebhookDelivery {
     const rejections = { count: this.#recentRejections() + 1, lastMs: Math.floor(clock.wallMs()) };
     await metadata.transact(metadata.self.node, async ({ events }) => {
       await events.markRejected(seq, `webhook ${this.#endpoint}: ${reason}`);
-      events.setRejections(this.#consumer, rejections);
-      events.setPosition(this.#consumer, seq);
+      events.setRejections(this.#consumerId, rejections);
+      events.setPosition(this.#consumerId, seq);
     });
     this.#rejections = rejections;
     telemetry.log("warn", "a webhook rejected an event", { endpoint: this.#endpoint, id, type, reason });
@@ -214,11 +214,11 @@ export class WebhookDelivery {
 
   async #save(position: number): Promise<void> {
     const { metadata } = this.#deps;
-    await metadata.transact(metadata.self.node, async ({ events }) => events.setPosition(this.#consumer, position));
+    await metadata.transact(metadata.self.node, async ({ events }) => events.setPosition(this.#consumerId, position));
   }
 }
 
-/** Source, except for rejections: Standard Webhooks, "Delivery success and failure". */
+/** Classifies a response. All but rejections follow Standard Webhooks, "Delivery success and failure". */
 function outcomeOf({ status, retryAfterMs }: WebhookAnswer, rejectOn = REJECT_ON_DEFAULT): Outcome {
   const reason = `it answered ${status}`;
   if (status < 300) return { kind: "delivered", reason };

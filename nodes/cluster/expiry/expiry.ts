@@ -11,7 +11,7 @@ const PASSES_PER_AGE = 8;
 const PERIOD_MS_MAX = 24 * 60 * 60 * 1000;
 const BARRIER_TIMEOUT_MS = 10_000;
 const BARRIER_RETRY_MS = 30_000;
-/** Time to find the other members. */
+/** The delay before the first scan, in which this node connects to the other members. */
 const START_DELAY_MS = 10_000;
 
 export type ExpiryDeps = SyncBarrierDeps & {
@@ -58,7 +58,7 @@ export class Expiry {
   #dueInMs(): number {
     const periodMs = Math.min(PERIOD_MS_MAX, this.#table.ageMs / PASSES_PER_AGE);
     const ranMs = this.#deps.ageClock.runningMs() - this.#pass.runningMs;
-    // The running time starts over if its row is damaged.
+    // `ranMs` is negative if the node's stored total of running time was damaged and restarted from 0.
     return this.#isStored && ranMs >= 0 ? Math.max(0, periodMs - ranMs) : 0;
   }
 

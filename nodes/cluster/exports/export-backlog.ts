@@ -1,7 +1,7 @@
 /**
- * The images that one rule has yet to compare or export, and which of them is next. A failure delays its image, and its
- * repository or the whole rule if the failure affects them too. An image that has just changed goes first and is tried
- * in any case, so that no refusal or long backlog delays a release.
+ * The images that one export rule has yet to check at its target registry or send there. A failure delays its image,
+ * and its repository or the whole rule if the failure affects them too. An image that has just changed goes first and
+ * is tried in any case, so that no refusal or long backlog delays a release.
  */
 import { SYNC_PROBLEMS_MAX, type SyncProblem, type SyncReport } from "../../../shared/api/sync.ts";
 import { type Backoff, backoffMs } from "../../../shared/backoff.ts";
@@ -15,11 +15,11 @@ const IMAGE_CONCURRENCY = 4;
 const CHANGED_IMAGE_CONCURRENCY = 6;
 const OUTAGE_RETRY: Backoff = { firstMs: 1_000, maxMs: 30_000 };
 const REFUSAL_RETRY: Backoff = { firstMs: 5_000, maxMs: 5 * 60_000 };
-/** Long, because an image is usually unblocked by a change, which makes it due immediately. */
+/** The backoff for an image that the policy blocks. It is long: a change that unblocks the image retries at once. */
 const BLOCK_RETRY: Backoff = { firstMs: 60 * 60_000, maxMs: 60 * 60_000 };
 const WHOLE_RULE = "";
 
-/** `dueMs` is monotonic, `sinceMs` a Unix time. */
+/** The backoff after `count` failures. `dueMs` is a monotonic time, `sinceMs` a Unix time. */
 type Delay = { readonly failure: ExportFailure; readonly count: number; readonly sinceMs: number; dueMs: number };
 
 export type ExportReason = "changed" | "compared" | "forced";
@@ -43,7 +43,7 @@ export class ExportBacklog {
   readonly #images = new Map<string, QueuedImage>();
   readonly #changed = new Set<QueuedImage>();
   readonly #running = new Set<QueuedImage>();
-  /** By repository, or `WHOLE_RULE`. */
+  /** Backoffs shared by several images, keyed by repository or by `WHOLE_RULE`. */
   readonly #delays = new Map<string, Delay>();
   #cursor = this.#images.values();
 
@@ -72,15 +72,15 @@ export class ExportBacklog {
     return this.#images.has(formatManifestName(name));
   }
 
-  add({ repo, digest }: ManifestName, reference: string, why: ExportReason, reachedAllMembers: boolean): void {
+  add({ repo, digest }: ManifestName, reference: string, reason: ExportReason, reachedAllMembers: boolean): void {
     const known = { repo, digest, reference, sinceMs: this.#clock.wallMs(), isUntried: true, isForced: false };
     const fresh = { ...known, isRecent: false, deferredUntilMs: undefined, delay: undefined };
     const image = this.#images.getOrInsert(formatManifestName(known), fresh);
     image.reference = reference;
     image.isUntried = true;
-    image.isForced ||= why === "forced";
-    image.isRecent ||= why === "changed" || reachedAllMembers;
-    if (why === "changed") this.#changed.add(image);
+    image.isForced ||= reason === "forced";
+    image.isRecent ||= reason === "changed" || reachedAllMembers;
+    if (reason === "changed") this.#changed.add(image);
   }
 
   /** Gives the images of some repositories another attempt, if a rule has blocked them or is about to. */
@@ -157,7 +157,7 @@ export class ExportBacklog {
       });
     }
     // Blocked images may be many and stay for ever, and must not hide a failure.
-    const shown = [...problems.values()]
+    const listed = [...problems.values()]
       .toSorted(byAge)
       .toSorted((one, other) => Number(one.kind === "blocked") - Number(other.kind === "blocked"))
       .slice(0, SYNC_PROBLEMS_MAX)
@@ -165,13 +165,14 @@ export class ExportBacklog {
     return {
       behind,
       ...(behind === 0 ? {} : { behindSince: new Date(sinceMs).toISOString() }),
-      problems: shown.map(({ sinceMs: atMs, ...problem }) => ({ ...problem, since: new Date(atMs).toISOString() })),
+      problems: listed.map(({ sinceMs: atMs, ...problem }) => ({ ...problem, since: new Date(atMs).toISOString() })),
     };
   }
 
   #nextRoundRobin(): QueuedImage | undefined {
-    if (this.#running.size >= IMAGE_CONCURRENCY || this.#isInFuture(this.#delays.get(WHOLE_RULE)?.dueMs))
+    if (this.#running.size >= IMAGE_CONCURRENCY || this.#isInFuture(this.#delays.get(WHOLE_RULE)?.dueMs)) {
       return undefined;
+    }
     const isNext = (image: QueuedImage): boolean =>
       this.#isDue(image) && !this.#isInFuture(this.#delays.get(image.repo)?.dueMs);
     // `find` does not close a Map iterator, so the next call resumes after this image.
@@ -191,10 +192,10 @@ export class ExportBacklog {
   }
 
   #nextDelay(last: Delay | undefined, failure: ExportFailure, retry: Backoff): Delay {
-    const same = last?.failure.kind === failure.kind ? last : undefined;
-    const count = (same?.count ?? 0) + 1;
+    const previous = last?.failure.kind === failure.kind ? last : undefined;
+    const count = (previous?.count ?? 0) + 1;
     const dueMs = this.#clock.monotonicMs() + Math.max(backoffMs(retry, count), failure.retryAfterMs ?? 0);
-    return { failure, count, dueMs, sinceMs: same?.sinceMs ?? this.#clock.wallMs() };
+    return { failure, count, dueMs, sinceMs: previous?.sinceMs ?? this.#clock.wallMs() };
   }
 }
 

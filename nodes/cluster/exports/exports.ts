@@ -50,12 +50,13 @@ type ExportsDeps = Omit<ImageExportDeps, "images" | "targets"> &
   };
 
 /** The state of one export rule. It survives policy edits that only reorder the rules. */
-type Job = {
+type RuleJob = {
   rule: ExportRule;
   readonly backlog: ExportBacklog;
   readonly removed: AbortController;
   copied: number;
-  isComparing: boolean;
+  /** Whether all images are being compared with the target registry. */
+  isResyncing: boolean;
   checkedAtMs: number | undefined;
 };
 
@@ -64,9 +65,9 @@ export class Exports implements SyncWork {
   readonly #subscription: Subscription;
   readonly #ring: () => Ring;
   readonly #woken = new Notifier();
-  #jobs: readonly Job[] = [];
+  #jobs: readonly RuleJob[] = [];
   #reachedAllMs = Number.NEGATIVE_INFINITY;
-  /** Absent while nothing may be exported. */
+  /** Decides which repositories this node exports; `undefined` while nothing may be exported. */
   #owners: ExportOwners | undefined;
 
   constructor(deps: ExportsDeps) {
@@ -80,7 +81,7 @@ export class Exports implements SyncWork {
       handle: async (page) => await this.#handle(page),
     });
     this.#applyPolicy();
-    for (const job of this.#jobs) [job.isComparing, job.checkedAtMs] = [false, this.#subscription.cursor.sweptAtMs];
+    for (const job of this.#jobs) [job.isResyncing, job.checkedAtMs] = [false, this.#subscription.cursor.sweptAtMs];
     deps.policy.onChange(() => this.#applyPolicy());
     deps.workers.add(this.#subscription);
     deps.workers.add({
@@ -115,7 +116,7 @@ export class Exports implements SyncWork {
         signal.throwIfAborted();
         for (const image of images) this.#add(image, "forced");
       }
-      for (const job of jobs) job.isComparing = true;
+      for (const job of jobs) job.isResyncing = true;
       this.#step();
       while (jobs.some(({ backlog, removed }) => !backlog.isSettled && !removed.signal.aborted)) {
         await timers.sleep(RUN_POLL_MS, signal);
@@ -133,7 +134,7 @@ export class Exports implements SyncWork {
     this.#jobs = policy.current().exports.map((rule) => {
       const kept = unmatched.values().find((job) => fingerprintOf([job.rule]).hash === fingerprintOf([rule]).hash);
       const fresh = { backlog: new ExportBacklog(clock), removed: new AbortController(), checkedAtMs: undefined };
-      if (kept === undefined) return { ...fresh, rule, copied: 0, isComparing: true };
+      if (kept === undefined) return { ...fresh, rule, copied: 0, isResyncing: true };
       unmatched.delete(kept);
       kept.rule = rule;
       kept.backlog.retryAll();
@@ -162,8 +163,8 @@ export class Exports implements SyncWork {
     for (const image of own.size === 0 ? [] : await images()) {
       if (own.has(image.repo)) this.#add(image, source === "changes" ? "changed" : "compared");
     }
-    if (source === "pending") for (const name of names) this.#release(name);
-    if (source === "sweep") for (const job of this.#jobs) job.isComparing = true;
+    if (source === "pending") for (const name of names) this.#clearPending(name);
+    if (source === "sweep") for (const job of this.#jobs) job.isResyncing = true;
     this.#woken.notify();
   }
 
@@ -180,13 +181,13 @@ export class Exports implements SyncWork {
     }
   }
 
-  #release(name: ManifestName): void {
+  #clearPending(name: ManifestName): void {
     if (this.#jobs.some(({ backlog }) => backlog.has(name))) return;
     this.#subscription.pending.delete(name);
     this.#subscription.requestCheckpoint();
   }
 
-  #jobsFor(repo: RepositoryName): readonly Job[] {
+  #jobsFor(repo: RepositoryName): readonly RuleJob[] {
     const { upstreams } = this.#deps.policy.current();
     return this.#jobs.filter(({ rule }) => isExported(rule, upstreams, repo));
   }
@@ -203,12 +204,12 @@ export class Exports implements SyncWork {
     for (const job of this.#jobs) {
       const { backlog } = job;
       for (let next = backlog.take(); next !== undefined; next = backlog.take()) {
-        const waiting = next;
-        workers.begin(async () => await this.#attempt(job, waiting));
+        const queued = next;
+        workers.begin(async () => await this.#attempt(job, queued));
       }
-      const isSwept = job.isComparing && sweep === undefined && fingerprint !== undefined;
+      const isSwept = job.isResyncing && sweep === undefined && fingerprint !== undefined;
       if (isSwept && !backlog.isTargetFailing && backlog.isSettled) {
-        [job.isComparing, job.checkedAtMs] = [false, clock.wallMs()];
+        [job.isResyncing, job.checkedAtMs] = [false, clock.wallMs()];
       }
     }
     return "idle";
@@ -231,40 +232,40 @@ export class Exports implements SyncWork {
     this.#subscription.wake();
   }
 
-  async #attempt(job: Job, waiting: QueuedImage): Promise<void> {
+  async #attempt(job: RuleJob, queued: QueuedImage): Promise<void> {
     const { feed, exportTargets: targets, workers, random, telemetry, timers } = this.#deps;
     invariant(targets !== undefined, "a node whose policy has exports can reach other registries");
     const { rule, backlog } = job;
-    const { repo, digest } = waiting;
+    const { repo, digest } = queued;
     const signal = AbortSignal.any([workers.signal, job.removed.signal]);
     let attempt: ImageExport | undefined;
     try {
-      const isWanted = this.#jobsFor(repo).includes(job) && (waiting.isForced || this.#isOwn(repo));
+      const isWanted = this.#jobsFor(repo).includes(job) && (queued.isForced || this.#isOwn(repo));
       const [image] = isWanted ? await feed.images.graphOf(repo).asRoot(digest) : [];
       const request = image && {
         rule,
         image,
-        isRecent: waiting.isRecent,
-        mayDefer: waiting.deferredUntilMs === undefined,
+        isRecent: queued.isRecent,
+        mayDefer: queued.deferredUntilMs === undefined,
       };
       attempt = request && new ImageExport({ ...this.#deps, images: feed.images, targets }, request, signal);
       await attempt?.run();
-      if (attempt?.isDeferred !== true) backlog.succeed(waiting, attempt !== undefined);
+      if (attempt?.isDeferred !== true) backlog.succeed(queued, attempt !== undefined);
     } catch (cause) {
       const failure = failureOf(cause);
       if (signal.aborted) return;
       const fields = { rule: syncRuleOf(rule).rule, repo, digest, problem: failure.message };
-      const isNew = failure.message !== waiting.delay?.failure.message && failure.kind !== "blocked";
+      const isNew = failure.message !== queued.delay?.failure.message && failure.kind !== "blocked";
       telemetry.log(isNew ? "warn" : "debug", "an image was not exported", fields);
-      if (attempt?.isDeferred !== true) backlog.fail(waiting, failure);
+      if (attempt?.isDeferred !== true) backlog.fail(queued, failure);
     }
     if (attempt?.hasCopied === true) job.copied += 1;
     for (const successor of attempt?.successors ?? []) this.#subscription.addPending({ repo, digest: successor });
-    this.#release(waiting);
+    this.#clearPending(queued);
     this.#woken.notify();
     if (attempt?.isDeferred !== true) return;
     const delayMs = DEFERRAL.leastMs + random.fraction() * DEFERRAL.spreadMs;
-    backlog.defer(waiting, delayMs);
+    backlog.defer(queued, delayMs);
     await pause(timers, delayMs, signal);
     this.#woken.notify();
   }

@@ -97,9 +97,9 @@ export class ImageExport {
     const manifests = new Set([digest]);
     for (const next of manifests) {
       const tags = (await this.#graph.tagsOf(next)).filter((tag) => subjectOfTag(tag) !== undefined);
-      const named = tags.map((tag) => ({ kind: "tag", tag }) as const);
+      const tagReferences = tags.map((tag) => ({ kind: "tag", tag }) as const);
       if (await this.#isExcluded(next, next === digest ? references : [])) continue;
-      await this.#collectFailure(this.#attach(next, named));
+      await this.#collectFailure(this.#putAttachment(next, tagReferences));
       for (const child of await this.#graph.childrenOf(next)) manifests.add(child.digest);
       for (const attachment of await this.#graph.attachmentsOf(next)) manifests.add(attachment);
     }
@@ -119,10 +119,10 @@ export class ImageExport {
   }
 
   /** Exports an attachment. Does nothing for an ordinary child manifest, which was sent with its parent. */
-  async #attach(digest: Digest, tags: readonly Reference[]): Promise<void> {
+  async #putAttachment(digest: Digest, tags: readonly Reference[]): Promise<void> {
     const isReferrer = (await this.#graph.linked(digest))?.manifest?.subject !== undefined;
     if (tags.length > 0 || isReferrer) await this.#put(digest, tags.length > 0 ? tags : [{ kind: "digest", digest }]);
-    // Even if the target had the manifest: an earlier attempt may have ended between storing and listing it.
+    // List the referrer even if the target had it: an earlier attempt may have stored it without listing it.
     if (isReferrer) await this.#deps.targets.listAsReferrer(this.#target, await this.#manifest(digest), this.#signal);
   }
 
@@ -222,8 +222,8 @@ export class ImageExport {
   async #expectReplaceable(tag: Tag, replaced: Digest | "withheld", digest: Digest): Promise<void> {
     const { metadata, targets } = this.#deps;
     if (isCosignTag(tag) && replaced !== "withheld") {
-      const theirs = await targets.manifest(this.#target, replaced, this.#signal);
-      if (keepsEntries(theirs, await this.#manifest(digest))) return;
+      const atTarget = await targets.manifest(this.#target, replaced, this.#signal);
+      if (keepsEntries(atTarget, await this.#manifest(digest))) return;
     }
     const moves = await metadata.reader.history(this.#image.repo, tag);
     const isInLocalHistory = moves.some(({ from, to }) => from === replaced || to === replaced);
@@ -243,7 +243,7 @@ export class ImageExport {
   }
 
   async #putManifest(digest: Digest, reference: Reference): Promise<void> {
-    // A scan may have ended while the layers were sent.
+    // Check the gate again: a vulnerability scan may have finished while the layers were sent.
     await this.#expectAllowed(digest);
     await this.#deps.targets.putManifest(this.#target, reference, await this.#manifest(digest), this.#signal);
     this.#sent.add(digest);

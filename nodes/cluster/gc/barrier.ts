@@ -71,7 +71,7 @@ export async function passBarrier(deps: GcDeps, signal: AbortSignal): Promise<Gc
     deps,
     BARRIER_TIMEOUT_MS,
     signal,
-    async (link, limit) => await link.settle(members, limit),
+    async (link, deadline) => await link.settle(members, deadline),
   );
   if (behind.length > 0) return waitingState(`no confirmation from ${behind.join(", ")}`, behind);
   const incomplete = await findIncomplete(metadata.reader.view);
@@ -80,7 +80,7 @@ export async function passBarrier(deps: GcDeps, signal: AbortSignal): Promise<Gc
   return unsettled === undefined ? removalState(deps) : waitingState(unsettled);
 }
 
-/** Answers `PeerCalls.settle`. */
+/** Answers a peer's barrier: returns this node's version vector once in-flight writes and add-wins are done. */
 export async function settle(
   deps: Pick<GcDeps, "metadata" | "blobs" | "directory" | "membership" | "addWins">,
   members: readonly NodeId[],

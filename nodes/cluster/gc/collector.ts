@@ -36,7 +36,7 @@ export const CYCLE_TIMEOUT_MS = 3_600_000;
 const FIRST_CYCLE_MS_MAX = 5 * 60_000;
 /** Time to connect to the other members before a cycle that is overdue. */
 const FIRST_CYCLE_MS_MIN = 30_000;
-/** A user waits for a plan, so its scan yields less often than a cycle's. */
+/** How long a dry run scans before it yields to the event loop. A user waits, so it is longer than in a cycle. */
 const PLAN_SLICE_MS = 8;
 
 type Outcome = GcState & Pick<GcReport, "cycle" | "retention">;
@@ -164,11 +164,11 @@ export class Collector {
     if (cycle === undefined) return;
 
     // Drop the items: any account may read the status, but digests are private to their repositories.
-    const sums = { ...cycle, items: [] };
-    this.#publishCycle(sums);
+    const summary = { ...cycle, items: [] };
+    this.#publishCycle(summary);
     telemetry.count("meridian_gc_cycles_total", { result: state.state === "on" ? "complete" : "waiting" });
     if (cycle.removed.count > 0) telemetry.log("info", "removed garbage", cycle.removed);
-    if (state.state === "on") await saveState(metadata, "collection", { atMs: clock.wallMs(), cycle: sums });
+    if (state.state === "on") await saveState(metadata, "collection", { atMs: clock.wallMs(), cycle: summary });
   }
 
   #publishCycle(cycle: GcCycle): void {

@@ -1,4 +1,4 @@
-/** One cycle over this node's disk: the barrier, the sweep for garbage, and evictions. */
+/** One garbage collection cycle on this node: the barrier, the sweep for garbage, and eviction of surplus copies. */
 import { GC_LISTED_MAX, type GcCycle, type GcState } from "../../../shared/api/gc.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { Sweep, type SweepDeps } from "../../storage/gc/sweep.ts";

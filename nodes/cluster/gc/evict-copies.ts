@@ -10,7 +10,7 @@ import type { Digest } from "../../../shared/oci/digest.ts";
 import type { PeerLink } from "../../ports/peers.ts";
 import { purgeNoticedAt } from "../../storage/gc/purge-notice.ts";
 import type { View } from "../../storage/rows/view.ts";
-import { askHave } from "../membership/ask-have.ts";
+import { queryBlobs } from "../membership/ask-have.ts";
 import { askPeer } from "../membership/ask-members.ts";
 import type { ReachablePeer } from "../membership/peer-directory.ts";
 import { COPY_FREE_BYTES_MIN } from "../placement/disk-budget.ts";
@@ -79,23 +79,23 @@ async function confirmAtReplicas(
   const unconfirmed = new Map(
     [...replicas].filter(([, nodes]) => nodes.length > 0).map(([digest, nodes]) => [digest, new Set(nodes)]),
   );
-  const confirmAt = async (peer: ReachablePeer, link: PeerLink, limit: AbortSignal): Promise<void> => {
+  const confirmAt = async (peer: ReachablePeer, link: PeerLink, deadline: AbortSignal): Promise<void> => {
     const { node } = peer.nodeInfo;
     const isUnconfirmed = (digest: Digest): boolean => unconfirmed.get(digest)?.has(node) === true;
     const asked = [...unconfirmed.keys()].filter(isUnconfirmed);
     // Check with `have` first: `keep` would fetch missing blobs, which is the reconciler's job.
-    const { found: held } = await askHave(timers, peer, { digests: asked }, limit);
+    const { found: held } = await queryBlobs(timers, peer, { digests: asked }, deadline);
     for (let remaining = held.map(({ digest }) => digest); remaining.length > 0; ) {
-      const kept = pinMs === undefined ? held : await link.keep(remaining, limit, pinMs);
+      const kept = pinMs === undefined ? held : await link.keep(remaining, deadline, pinMs);
       for (const { digest } of kept) unconfirmed.get(digest)?.delete(node);
       remaining = remaining.filter(isUnconfirmed);
-      if (remaining.length > 0) await timers.sleep(CONFIRM_POLL_MS, limit);
+      if (remaining.length > 0) await timers.sleep(CONFIRM_POLL_MS, deadline);
     }
   };
   const options = { timeoutMs: CONFIRM_TIMEOUT_MS, signal };
   // Failures are ignored: the affected copies simply stay unconfirmed.
   const ask = async (peer: ReachablePeer) =>
-    await askPeer({ timers }, peer, options, async (link, limit) => await confirmAt(peer, link, limit));
+    await askPeer({ timers }, peer, options, async (link, deadline) => await confirmAt(peer, link, deadline));
   await Promise.all(directory.reachable().map(ask));
   signal.throwIfAborted();
   return new Set([...unconfirmed].filter(([, nodes]) => nodes.size === 0).map(([digest]) => digest));

@@ -1,4 +1,4 @@
-/** Evicts copies: those barred by a `never` rule immediately, lazy ones when the cache is full or disk space is low. */
+/** Evicts blobs: those under a `never` rule at once, *lazy* ones (cached by a pull) when the cache or disk fills. */
 
 import { totalSize } from "../../../shared/collections/total-size.ts";
 import { formatSize } from "../../../shared/format.ts";
@@ -7,7 +7,7 @@ import { readState, saveState } from "../../storage/metadata/saved-state.ts";
 import type { TableScan } from "../../storage/rows/table-scan.ts";
 import { COPY_FREE_BYTES_MIN } from "../placement/disk-budget.ts";
 import { pause } from "../runtime/deadline.ts";
-import { alignedMs } from "../runtime/schedule.ts";
+import { alignDelayMs } from "../runtime/schedule.ts";
 import { removalState } from "./barrier.ts";
 import { evictCopies } from "./evict-copies.ts";
 import { type PassDeps, tableScanOf } from "./gc-deps.ts";
@@ -38,7 +38,7 @@ export class Evictor {
       startDelayMs: CHECK_MS,
       work: async (signal) => await deps.passes.run(async () => await this.#runIfDue(signal)),
       waitForWork: async (signal) =>
-        await pause(deps.timers, Math.max(alignedMs(deps.clock, CHECK_MS), PAUSE_FACTOR * this.#lastPassMs), signal),
+        await pause(deps.timers, Math.max(alignDelayMs(deps.clock, CHECK_MS), PAUSE_FACTOR * this.#lastPassMs), signal),
       close: async () => await this.#save(),
     });
   }
@@ -73,7 +73,7 @@ export class Evictor {
     return `${config.storage.cacheBytes ?? ""} ${placement.map.version}`;
   }
 
-  /** Whether a pass may find something to do. Cheap. */
+  /** Checks cheaply whether an eviction pass may find something to do. */
   #isDue(): boolean {
     const { blobs } = this.#deps;
     if (this.#last?.version !== this.#version()) return true;
@@ -81,7 +81,7 @@ export class Evictor {
     return this.waitReason !== undefined || blobs.committedBytes > this.#last.fullAtBytes || this.#diskShortfall() > 0;
   }
 
-  /** The caller must hold the mutex `passes`. */
+  /** Runs one eviction pass. The caller must hold the mutex `passes`. */
   async run(isDryRun: boolean, tableScan: TableScan, onEvicted?: (copy: SurplusCopy) => void): Promise<void> {
     const { config, blobs, policy, workers, onFreed } = this.#deps;
     if (removalState(this.#deps).state !== "on") return;
@@ -98,24 +98,24 @@ export class Evictor {
       return totalSize(evicted);
     };
 
-    let [barredLeft, wanted, freed] = [0, 0, 0];
-    let overflow = -(config.storage.cacheBytes ?? Number.POSITIVE_INFINITY);
+    let [forbiddenBytesLeft, bytesToFree, freed] = [0, 0, 0];
+    let excessBytes = -(config.storage.cacheBytes ?? Number.POSITIVE_INFINITY);
     for await (const { copies, cacheBytes } of this.#findSurplus(tableScan)) {
       const { never = [], cache = [] } = Object.groupBy(copies, ({ reason }) => reason);
-      barredLeft += totalSize(never) - (await evictInBatches(never, Number.POSITIVE_INFINITY, evict));
+      forbiddenBytesLeft += totalSize(never) - (await evictInBatches(never, Number.POSITIVE_INFINITY, evict));
       if (cache.length === 0) continue;
       // Compute the target once, after the barred copies have freed their space.
-      if (wanted === 0) {
-        overflow += cacheBytes;
-        wanted = Math.min(cacheBytes, Math.max(overflow, this.#diskShortfall()));
+      if (bytesToFree === 0) {
+        excessBytes += cacheBytes;
+        bytesToFree = Math.min(cacheBytes, Math.max(excessBytes, this.#diskShortfall()));
       }
-      freed += await evictInBatches(cache, wanted - freed, evict);
-      if (freed >= wanted) break;
+      freed += await evictInBatches(cache, bytesToFree - freed, evict);
+      if (freed >= bytesToFree) break;
     }
     if (isDryRun) return;
 
     await this.#deps.disk.reserve.measure();
-    const left = barredLeft + Math.max(0, wanted - freed);
+    const left = forbiddenBytesLeft + Math.max(0, bytesToFree - freed);
     const why =
       policy.whyUnsettled() ?? "they are pinned for another node or a wait, or their keepers have not confirmed them";
     this.waitReason = left === 0 ? undefined : `${formatSize(left)} of unwanted copies stay: ${why}`;
@@ -124,7 +124,7 @@ export class Evictor {
     // A pushed blob becomes a lazy copy only with its manifest. The pass of the next cycle handles those.
     this.#last = {
       version,
-      fullAtBytes: committedBytes + freed - overflow,
+      fullAtBytes: committedBytes + freed - excessBytes,
       retryAtMs: blobs.pins.nowMs() + this.#backoffMs,
     };
   }
@@ -135,8 +135,9 @@ export class Evictor {
     const hasNeverRules = policy
       .current()
       .neverRules.some((rule) => modeInRule(rule, metadata.self.region) === "never");
-    if (directory.peers().length > 0 && (withCache || hasNeverRules))
+    if (directory.peers().length > 0 && (withCache || hasNeverRules)) {
       yield* findSurplus(this.#deps, withCache, tableScan);
+    }
   }
 
   #diskShortfall(): number {
@@ -145,7 +146,7 @@ export class Evictor {
   }
 }
 
-/** Offers `copies` in their order until `wantedBytes` are freed. Returns the bytes freed. */
+/** Evicts `copies` in order until `wantedBytes` are freed. Returns the bytes freed. */
 async function evictInBatches(
   copies: readonly SurplusCopy[],
   wantedBytes: number,

@@ -39,7 +39,7 @@ export type GcDeps = Pick<Ports, "kv" | "disk" | "clock" | "timers" | "telemetry
   readonly workers: Pick<Workers, "add" | "signal">;
 };
 
-/** What cycles, evictions and purges share. */
+/** The dependencies shared by all passes over the store: collection cycles, evictions and purges. */
 export type PassDeps = GcDeps & {
   /** Cycles, evictions and purges must not overlap. */
   readonly passes: Mutex;

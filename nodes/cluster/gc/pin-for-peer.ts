@@ -1,6 +1,6 @@
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { BlobFound } from "../../ports/peers.ts";
-import { isStaying } from "../placement/keep-promises.ts";
+import { canKeepData } from "../placement/keep-promises.ts";
 import type { GcDeps } from "./gc-deps.ts";
 
 type PinDeps = Pick<GcDeps, "metadata" | "blobs">;
@@ -27,7 +27,7 @@ export async function pinKept(
   const { pins } = deps.blobs;
   if (pinMs === undefined) return await pinFound(deps, kept, pins.remoteMs);
   const arePinned = await Promise.all(kept.map(async ({ digest }) => await pins.pin(digest, "peer", pinMs)));
-  if (!isStaying(deps.metadata)) {
+  if (!canKeepData(deps.metadata)) {
     throw new RegistryError("UNAVAILABLE", undefined, { message: "this node is fenced or leaving" });
   }
   return kept.filter((_, index) => arePinned[index] === true);

@@ -1,10 +1,10 @@
 /**
- * This node's part in a purge. It decides about its own disk by itself, so a caller that fails or is wrong breaks nothing.
+ * This node's part in a purge (immediate removal). It checks its own disk, so a faulty caller breaks nothing.
  *
- * A purge cannot wait for pins, so it revokes them. The node marks the digests, gives every member a *notice*, passes the
- * barrier, and removes what is still marked and unreferenced. A push that relies on a copy here has either committed
- * before its node's notice, and the barrier brings its manifest; or asked before the notice, and is refused; or asked
- * after it, and its pin has erased the mark.
+ * A purge cannot wait for pins, so it revokes them. The node marks the digests, gives every member a *notice*, passes
+ * the barrier, and removes what is still marked and unreferenced. A push that relies on a copy here has either
+ * committed before its node's notice, and the barrier brings its manifest; or asked before the notice, and is refused;
+ * or asked after it, and its pin has erased the mark.
  */
 import type { PurgeAnswer, PurgeItem, PurgeStep, PurgeTarget } from "../../../shared/cluster/purge-step.ts";
 import { InvariantError, unreachable } from "../../../shared/invariant.ts";
@@ -43,10 +43,7 @@ export class PurgeSteps {
     }
   }
 
-  /**
-   * Purges those of the blobs that are still abandoned, on this node only. This is automatic, not an administrator's
-   * purge, so the layers of deleted images stay for `undelete`.
-   */
+  /** Purges those blobs that are still abandoned, on this node only. Layers of deleted images stay for `undelete`. */
   async removeAbandoned(digests: readonly Digest[], signal: AbortSignal): Promise<void> {
     const { passes, unnamed, onFreed } = this.#deps;
     if (collectionState(this.#deps).state !== "on") return;
@@ -144,7 +141,7 @@ export class PurgeSteps {
     const { answers } = await askMembers(
       this.#deps,
       { timeoutMs: NOTICE_TIMEOUT_MS, signal },
-      async (link, limit) => await link.purge({ kind: "notice", digests }, limit),
+      async (link, deadline) => await link.purge({ kind: "notice", digests }, deadline),
     );
     const { state, reason = state } = await passBarrier(this.#deps, signal);
     if (state !== "on") return reason;

@@ -13,13 +13,13 @@ export type SurplusCopy = {
   readonly usedMs: number;
 };
 
-/** Copies that one scan selects. At most twice as many are in memory. */
+/** The size of a *window*: the copies that one scan selects. At most twice as many are in memory. */
 const WINDOW_COPIES = 20_000;
 
-/** `cacheBytes` counts all lazy copies, also those outside the window. */
+/** `cacheBytes` counts all copies that are only cached here, also those outside the window. */
 export type SurplusWindow = { readonly copies: readonly SurplusCopy[]; readonly cacheBytes: number };
 
-/** Yields surplus copies in the order of eviction, with one scan for each window; lazy copies only if `withCache`. */
+/** Yields surplus copies in eviction order, with one scan per window. Includes cached copies only if `withCache`. */
 export async function* findSurplus(
   deps: GcDeps,
   withCache: boolean,

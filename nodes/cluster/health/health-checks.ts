@@ -22,9 +22,9 @@ export type Health = {
   /** Whether startup recovery has finished. */
   readonly isStarted: boolean;
   readonly checks: readonly HealthCheck[];
-  /** Counts only for `/healthz/serving`. */
+  /** This check affects only `/healthz/serving`. */
   readonly catchUp: HealthCheck;
-  /** Count only for `/healthz/region`. */
+  /** These checks affect only `/healthz/region`. */
   readonly traffic: readonly HealthCheck[];
 };
 
@@ -45,8 +45,8 @@ type HealthSources = {
   readonly departures: Pick<Departures, "isLeaving">;
 };
 
-/** Write blocks caused by what peers report. Readiness ignores them, or one node could block another's rollout. */
-const PEER_HOLDS: ReadonlySet<HoldName> = new Set(["name", "clock", "membership", "peers"]);
+/** Write blocks ("holds") caused by peers' reports. Readiness ignores them, or a node could stall another's rollout. */
+const PEER_CAUSED_BLOCKS: ReadonlySet<HoldName> = new Set(["name", "clock", "membership", "peers"]);
 
 /** A node still passes if it only has no space for uploads (it can serve pulls), or if all members are evicted. */
 export function healthChecks({
@@ -58,20 +58,20 @@ export function healthChecks({
   departures,
 }: HealthSources): readonly HealthCheck[] {
   const fence = fenceMessage(metadata);
-  const remarks: Partial<Record<HoldName, string | undefined>> = {
+  const warnings: Partial<Record<HoldName, string | undefined>> = {
     disk: watchDisk.shortage,
     membership: membership.isolation,
   };
   const checks: HealthCheck[] = [{ name: "writes", isPassing: fence === undefined, reason: fence }];
   for (const name of HOLD_NAMES) {
     const isAboutToLeave = name === "leaving" && departures.isLeaving;
-    const hold =
+    const block =
       metadata.writeGate.reason(name) ?? (isAboutToLeave ? "it leaves when its pushes have ended" : undefined);
     checks.push({
       name,
-      isPassing: hold === undefined,
-      reason: hold ?? remarks[name],
-      isTrafficOnly: PEER_HOLDS.has(name),
+      isPassing: block === undefined,
+      reason: block ?? warnings[name],
+      isTrafficOnly: PEER_CAUSED_BLOCKS.has(name),
     });
   }
   const { node } = metadata.self;

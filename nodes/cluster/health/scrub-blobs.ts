@@ -40,9 +40,7 @@ const SCRUB_BLOB_COST_BYTES = 16 * 1024;
 const SCRUB_SAVE_BYTES = 256 * 1024 * 1024;
 
 const LATE_MS_MAX = BLOB_VERIFIED_MS_MAX - SCRUB_ROUND_MS;
-/**
- * Minimum time over which the rest of a late round is spread: a node that was off for weeks has other work to do, too.
- */
+/** The least time over which a late round's rest is spread: a node that was off for weeks has other work too. */
 const REMAINING_MS_MIN = 24 * 60 * 60 * 1000;
 
 /** Values of the label `result`, which dashboards rely on. */
@@ -135,7 +133,6 @@ export class ScrubBlobs {
     if (this.#unsavedBytes >= SCRUB_SAVE_BYTES) await this.#save();
   }
 
-  /** Sleeps as long as the rate limit requires. */
   async #throttle(bytes: number, signal: AbortSignal): Promise<void> {
     const { scrubBytesPerSecond, clock, timers } = this.#deps;
     this.#unthrottledBytes += bytes;

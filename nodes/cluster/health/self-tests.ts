@@ -11,7 +11,7 @@ import { KV_COMMIT, type StoragePorts, trackedPorts } from "../../storage/outcom
 import type { Accounts } from "../accounts.ts";
 import { describeOffset, type WatchClock } from "./watch-clock.ts";
 
-/** Each test rejects if its operation fails, and passes every call that it awaits to `track`. */
+/** Each test rejects if its operation fails. It passes every awaited call to `track`, which detects hangs. */
 export type SelfTests = Readonly<Record<CheckedOperation, (track: Track) => Promise<void>>>;
 
 type SelfTestDeps = {
@@ -36,7 +36,7 @@ export function createSelfTests(deps: SelfTestDeps): SelfTests {
     "read-metadata": async (track) => await testReads(trackedPorts(ports, track).kv),
     "store-layer": async (track) => await blobs.selfTests.store(trackedPorts(ports, track)),
     "read-layer": async (track) => await blobs.selfTests.read(trackedPorts(ports, track), track),
-    "accept-token": async () => exchangeTokens(deps),
+    "accept-token": async () => testTokenExchange(deps),
   };
 }
 
@@ -44,14 +44,14 @@ export function createSelfTests(deps: SelfTestDeps): SelfTests {
  * Checks the shortest-lived token that the other nodes would issue now, by their clocks. It checks the other direction
  * too: a node whose clock is behind hands out tokens that have expired everywhere else.
  */
-function exchangeTokens({ accounts, metadata, watchClock, clock }: SelfTestDeps): void {
+function testTokenExchange({ accounts, metadata, watchClock, clock }: SelfTestDeps): void {
   const { keys } = accounts.directory.current;
   if (keys.length === 0) return;
   const { aheadMs } = watchClock;
-  const here = { keys, cluster: metadata.self.cluster, nowMs: clock.wallMs() };
-  const there = { ...here, nowMs: here.nowMs - aheadMs };
+  const atThisNode = { keys, cluster: metadata.self.cluster, nowMs: clock.wallMs() };
+  const atPeers = { ...atThisNode, nowMs: atThisNode.nowMs - aheadMs };
   const isAccepted = (issuer: TokenContext, checker: TokenContext): boolean =>
     verifyJwt(signJwt({}, issuer.nowMs + TOKEN_LIFETIME_MS_MIN, issuer), checker) !== undefined;
-  if (!isAccepted(there, here)) throw new Error(describeOffset(aheadMs));
-  if (!isAccepted(here, there)) throw new Error(`${describeOffset(aheadMs)}, so they refuse its tokens`);
+  if (!isAccepted(atPeers, atThisNode)) throw new Error(describeOffset(aheadMs));
+  if (!isAccepted(atThisNode, atPeers)) throw new Error(`${describeOffset(aheadMs)}, so they refuse its tokens`);
 }

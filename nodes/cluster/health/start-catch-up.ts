@@ -69,11 +69,11 @@ export class StartCatchUp {
     return behind.isSubsetOf(this.#synced);
   }
 
-  readonly #vectorOf: VectorOf = async (link, limit, node) => {
+  readonly #vectorOf: VectorOf = async (link, deadline, node) => {
     const { metadata, membership } = this.#deps;
     if (this.#synced.has(node)) return metadata.versionVector();
     // An older release sends the full report, with `lag` instead of `reachesCaller`.
-    const { held, lag, reachesCaller } = await link.report(limit, "brief");
+    const { held, lag, reachesCaller } = await link.report(deadline, "brief");
     if (reachesCaller ?? lag.find(({ source }) => source === metadata.self.node)?.isReachable === true) return held;
     membership.driver.introduceTo(node);
     throw new PeerError("unreachable", "the member does not reach this node yet");

@@ -18,7 +18,7 @@ export type WatchClockDeps = Pick<Ports, "clock" | "telemetry"> & {
 
 /** Blocks writes while this node's clock is wrong, by performing the effects of the `ClockWatch` state machine. */
 export class WatchClock {
-  /** Gives `WatchOutcomes` its ticks, so that an idle node needs no further timer. */
+  /** Called on each periodic check. The health checks share this timer, so that an idle node needs no other. */
   onRound: () => void = () => undefined;
   readonly #deps: WatchClockDeps;
   readonly #watch = new ClockWatch();

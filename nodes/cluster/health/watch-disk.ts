@@ -36,7 +36,7 @@ export class WatchDisk {
   readonly #deps: WatchDiskDeps;
   readonly #spaceAvailable = new Notifier();
   #startedMs: number | undefined;
-  /** Size of the reserve at the last check. When it is smaller at the next, a batch needed it. */
+  /** The reserve's size at the last check. If it has shrunk since, a metadata commit ran out of space. */
   #reservedBytes: number;
   #space: DiskSpace | undefined;
   #shortage: string | undefined;
@@ -60,7 +60,7 @@ export class WatchDisk {
     return this.#shortage;
   }
 
-  /** As measured by the last check. */
+  /** The free and total space, as measured by the last check. */
   get space(): DiskSpace | undefined {
     return this.#space;
   }

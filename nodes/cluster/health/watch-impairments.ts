@@ -17,7 +17,7 @@ import { formerMembers } from "../membership/other-members.ts";
 import type { PeerDirectory } from "../membership/peer-directory.ts";
 import type { Replicate } from "../replication/replicate.ts";
 import { Notifier } from "../runtime/notifier.ts";
-import { alignedMs } from "../runtime/schedule.ts";
+import { alignDelayMs } from "../runtime/schedule.ts";
 import type { Workers } from "../runtime/worker.ts";
 import type { HealthCheck } from "./health-checks.ts";
 import type { StartCatchUp } from "./start-catch-up.ts";
@@ -65,7 +65,7 @@ export class WatchImpairments {
     deps.watchOutcomes.onFailing = () => this.#impairmentBegan.notify();
     deps.workers.add({
       name: "watch-impairments",
-      work: async (signal) => await this.#round(signal),
+      work: async (signal) => await this.#evaluate(signal),
       waitForWork: async (signal) => await this.#wait(signal),
     });
   }
@@ -85,7 +85,7 @@ export class WatchImpairments {
     this.#isStopping = true;
   }
 
-  /** Reads memory only. */
+  /** Returns the health check's current result, without any I/O. */
   check(): HealthCheck {
     const name = "impairment";
     if (this.#failure !== undefined) return { name, isPassing: false, reason: this.#failure.reason };
@@ -98,10 +98,10 @@ export class WatchImpairments {
     const { certificateProblem, clock, timers } = this.#deps;
     const isHealthy = this.#hasCaughtUp && this.#impairment === undefined && this.#failure === undefined;
     if (isHealthy && certificateProblem === undefined) await this.#impairmentBegan.next(signal);
-    else await timers.sleep(isHealthy ? alignedMs(clock, PERIOD_MS) : PERIOD_MS, signal);
+    else await timers.sleep(isHealthy ? alignDelayMs(clock, PERIOD_MS) : PERIOD_MS, signal);
   }
 
-  async #round(signal: AbortSignal): Promise<"idle"> {
+  async #evaluate(signal: AbortSignal): Promise<"idle"> {
     const { watchOutcomes, watchDisk, blobs, clock, telemetry } = this.#deps;
     const behind = this.#lagReason();
     this.#impairment = this.certificateProblem ?? watchDisk.shortage ?? watchOutcomes.impairment;
@@ -137,8 +137,8 @@ export class WatchImpairments {
   /** The search is complete when every member that could be healthy has answered. */
   async #findHealthyPeer(signal: AbortSignal): Promise<{ healthyPeer: NodeId | undefined; isComplete: boolean }> {
     const { directory, membership, drain } = this.#deps;
-    const gone = formerMembers(membership);
-    const peers = directory.reachable().filter(({ nodeInfo: { node } }) => !gone.has(node) && !drain.isDrained(node));
+    const former = formerMembers(membership);
+    const peers = directory.reachable().filter(({ nodeInfo: { node } }) => !former.has(node) && !drain.isDrained(node));
     const known = peers.filter(({ nodeInfo }) => nodeInfo.node === this.#healthyPeer);
     if (known.length === 0) {
       this.#offset = this.#offset + QUERIES_PER_ROUND < peers.length ? this.#offset + QUERIES_PER_ROUND : 0;

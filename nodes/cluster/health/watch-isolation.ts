@@ -25,9 +25,9 @@ const PERIOD_MS = 1_000;
 const ASK_TIMEOUT_MS = 2_000;
 /** Requests in one round. The next round continues with other addresses. */
 const QUERIES_PER_ROUND = 4;
-/** How long a witness must have reached a member: nodes notice a shared partition, or its end, at different times. */
+/** How long another node must report reaching a member: nodes notice a partition, or its end, at different times. */
 const CONFIRMED_MS = 3_000;
-/** How long a witness's answer is valid. After that it may be down, and stale tags are better than no service. */
+/** How long another node's answer is valid. After that it may be down, and stale tags beat no service. */
 export const ANSWER_TTL_MS = 15_000;
 
 type WatchIsolationDeps = Pick<Ports, "clock" | "timers" | "telemetry" | "askRegistry"> & {
@@ -75,14 +75,14 @@ export class WatchIsolation {
   }
 
   #reachesMember(): boolean {
-    const gone = formerMembers(this.#deps.membership);
-    return this.#deps.directory.reachable().some(({ nodeInfo }) => !gone.has(nodeInfo.node));
+    const departed = formerMembers(this.#deps.membership);
+    return this.#deps.directory.reachable().some(({ nodeInfo }) => !departed.has(nodeInfo.node));
   }
 
   #onChanged(): void {
     if (this.#witnesses.size > 0 && this.#reachesMember()) {
       this.#witnesses.clear();
-      this.#decide();
+      this.#updateIsolation();
     }
     this.#changed.notify();
   }
@@ -109,15 +109,15 @@ export class WatchIsolation {
       const answer = await within(
         this.#deps.timers,
         ASK_TIMEOUT_MS,
-        async (limit) => await askRegistry(url, limit),
+        async (deadline) => await askRegistry(url, deadline),
         signal,
       );
       if (answer !== undefined && !this.#reachesMember()) this.#recordAnswer(answer, url);
-      this.#decide();
+      this.#updateIsolation();
     };
     if (all.length === 0) this.#witnesses.clear();
     else await Promise.all(urls.map(ask));
-    this.#decide();
+    this.#updateIsolation();
     return "idle";
   }
 
@@ -130,7 +130,7 @@ export class WatchIsolation {
     else this.#witnesses.delete(node);
   }
 
-  #decide(): void {
+  #updateIsolation(): void {
     const { clock, telemetry } = this.#deps;
     const nowMs = clock.monotonicMs();
     for (const [node, { lastMs }] of this.#witnesses) if (nowMs - lastMs > ANSWER_TTL_MS) this.#witnesses.delete(node);

@@ -1,4 +1,4 @@
-/** Runs the self-tests that the `OperationOutcomes` state machine requests, and reports failures to health, log and metrics. */
+/** Runs the self-tests that `OperationOutcomes` requests, and reports failures to health checks, log and metrics. */
 import type { FailingOperationJson } from "../../../shared/api/cluster.ts";
 import {
   CHECKED_OPERATIONS,

@@ -53,9 +53,9 @@ export class WatchQuarantine {
 
   #logQuarantine({ origin, reason, at, untilMs, proof }: QuarantinedOrigin): void {
     const until = reason === "clock" ? new Date(untilMs).toISOString() : "an operator releases it";
-    const seen = proof === undefined ? {} : { seq: proof.seq, held: hex(proof.held), told: hex(proof.told) };
+    const forkFields = proof === undefined ? {} : { seq: proof.seq, held: hex(proof.held), told: hex(proof.told) };
     const event = "changes of an origin are held back and not merged";
-    this.#deps.telemetry.log("error", event, { origin, reason, at, until, ...seen });
+    this.#deps.telemetry.log("error", event, { origin, reason, at, until, ...forkFields });
   }
 
   #isDue({ reason, untilMs }: QuarantinedOrigin): boolean {

@@ -44,7 +44,7 @@ export class ImageFeed {
   readonly #subscriptions: Subscription[] = [];
   readonly #progressed = new Notifier();
   readonly #editLimitReached = new Notifier();
-  readonly #kept = new Map<string, () => KeptValues>();
+  readonly #valuesToPersist = new Map<string, () => KeptValues>();
   #saved: Checkpoint;
 
   private constructor(deps: ImageFeedDeps, saved: Checkpoint) {
@@ -93,7 +93,7 @@ export class ImageFeed {
    * @returns those of the last run; none after a crash, a restore or a run of an older release.
    */
   persistOnStop(name: string, values: () => KeptValues): KeptValues {
-    this.#kept.set(name, values);
+    this.#valuesToPersist.set(name, values);
     return (this.wasStoppedCleanly ? this.#saved.kept?.[name] : undefined) ?? {};
   }
 
@@ -101,20 +101,21 @@ export class ImageFeed {
   async #save(stoppedBoot: number | undefined): Promise<Progress> {
     const { kv, metadata, telemetry } = this.#deps;
     this.#loader.clear();
-    const kept = stoppedBoot === undefined ? [] : [...this.#kept].map(([name, values]) => [name, values()] as const);
+    const kept =
+      stoppedBoot === undefined ? [] : [...this.#valuesToPersist].map(([name, values]) => [name, values()] as const);
     // All subscribers' states are taken at one moment, because one may add to the pending set of another.
     const states = await Promise.all(
       this.#subscriptions.map(async (one) => ({ name: one.name, cursor: one.cursor, flush: await one.prepareFlush() })),
     );
     if (metadata.fenceReason() !== undefined) return "idle";
 
-    const seen = Math.min(metadata.changeLog.head, ...states.map(({ cursor }) => cursor.position));
-    metadata.changeLog.forgetBefore(seen);
-    const trimmed = await rowsToTrim(kv, this.#saved.tail, seen);
+    const readByAll = Math.min(metadata.changeLog.head, ...states.map(({ cursor }) => cursor.position));
+    metadata.changeLog.forgetBefore(readByAll);
+    const trimmed = await rowsToTrim(kv, this.#saved.tail, readByAll);
     const cursors = Object.fromEntries(
       states.map(({ name, cursor, flush }) => [name, { ...cursor, pending: flush.size }]),
     );
-    const checkpoint = { stoppedBoot, kept: Object.fromEntries(kept), tail: trimmed.at(-1) ?? seen, cursors };
+    const checkpoint = { stoppedBoot, kept: Object.fromEntries(kept), tail: trimmed.at(-1) ?? readByAll, cursors };
     await metadata.transact(metadata.self.node, async (transaction) => {
       for (const { flush } of states) flush.write(transaction);
       if (JSON.stringify(checkpoint) !== JSON.stringify(this.#saved)) writeCheckpoint(transaction, checkpoint, trimmed);
@@ -124,6 +125,6 @@ export class ImageFeed {
     for (const one of this.#subscriptions) {
       telemetry.set("meridian_worker_backlog", { worker: one.name }, one.backlog());
     }
-    return checkpoint.tail < seen || states.some(({ flush }) => flush.hasMore) ? "busy" : "idle";
+    return checkpoint.tail < readByAll || states.some(({ flush }) => flush.hasMore) ? "busy" : "idle";
   }
 }

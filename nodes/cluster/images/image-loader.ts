@@ -7,7 +7,7 @@ import type { ManifestName } from "../../storage/images/repository-graph.ts";
 
 const CACHED_MAX = 2_048;
 
-/** `position` is the head of the log when the load began. */
+/** A cached load. `position` is the end of the change log at the time when the load began. */
 type Load = { readonly position: number; readonly images: ReturnType<Images["load"]> };
 
 export class ImageLoader {

@@ -6,7 +6,7 @@ import type { ManifestName } from "../../storage/images/repository-graph.ts";
 
 export type FeedPage = {
   readonly source: "changes" | "sweep" | "pending";
-  /** Empty unless `source` is "changes". */
+  /** The change log's entries. Empty for a *sweep* (a scan of all manifests) and for `pending` (unfinished) ones. */
   readonly changes: readonly ImageChange[];
   /** The manifests to look at, each once. Except in a sweep, they may be deleted or unknown. */
   readonly names: readonly ManifestName[];
@@ -31,7 +31,7 @@ export type Subscriber = {
   readonly hasCapacity?: () => boolean;
   /** Limits sweeps to the manifests pushed since a time or to calls of `requestSweep`, or switches them off. */
   readonly sweeps?: "never" | "on-request" | { readonly sinceMs: () => number };
-  /** The pause between two passes over the pending set. Without it there is one at the start, and one at each `revisit`. */
+  /** The pause between passes over the pending set. By default, one runs at the start and at each `revisit`. */
   readonly revisitMs?: number;
   /** The pause after catching up, which batches a burst of changes into pages. */
   readonly batchMs: number;

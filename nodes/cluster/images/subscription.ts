@@ -1,4 +1,4 @@
-/** One subscriber's cursor in the image feed, and the worker that advances it. */
+/** A subscriber's cursor in the feed. It gets changes, *sweeps* (rescans) and its *pending* (unfinished) images. */
 import { Mutex } from "../../../shared/collections/mutex.ts";
 import { changedScope, matcherOf, mergeScopes, type RepositoryScope } from "../../../shared/policy/fingerprint.ts";
 import type { Ports } from "../../ports/ports.ts";
@@ -43,7 +43,7 @@ export class Subscription implements Worker {
   #isSweepPageOpen = false;
   #addedDuringPage: ManifestName[] | undefined;
   /** The pass over the pending set that is in progress. */
-  #pass: { readonly after: ManifestName | undefined } | undefined;
+  #pendingPass: { readonly after: ManifestName | undefined } | undefined;
   #nextPassAtMs = Number.NEGATIVE_INFINITY;
 
   constructor(deps: SubscriptionDeps, subscriber: Subscriber, stored: Cursor | undefined) {
@@ -143,7 +143,7 @@ export class Subscription implements Worker {
       if (this.#hasCapacity()) await this.#readPending(signal);
       if (this.#hasCapacity() && this.#cursor.sweep !== undefined) await this.#readSweep(this.#cursor.sweep, signal);
       const { position, fingerprint, sweep } = this.#cursor;
-      const hasMore = this.#hasCapacity() && (sweep !== undefined || this.#pass !== undefined);
+      const hasMore = this.#hasCapacity() && (sweep !== undefined || this.#pendingPass !== undefined);
       return position < head || fingerprint === undefined || hasMore ? "busy" : "idle";
     });
   }
@@ -152,16 +152,16 @@ export class Subscription implements Worker {
     const { clock, timers } = this.#deps;
     await pause(timers, this.#subscriber.batchMs, signal);
     const delayMs = this.#nextPassAtMs - clock.monotonicMs();
-    const canPass =
+    const hasWork =
       !this.pending.isKnownEmpty && this.#hasCapacity() && typeof this.#subscriber.fingerprint() !== "string";
-    await this.#woken.nextWithin(timers, canPass ? Math.min(IDLE_MS_MAX, Math.max(1, delayMs)) : IDLE_MS_MAX, signal);
+    await this.#woken.nextWithin(timers, hasWork ? Math.min(IDLE_MS_MAX, Math.max(1, delayMs)) : IDLE_MS_MAX, signal);
   }
 
   #hasCapacity(): boolean {
     return this.#subscriber.hasCapacity?.() ?? true;
   }
 
-  /** Requests sweeps for a changed fingerprint. Returns false if the subscriber is off or paused. */
+  /** Requests sweeps if the fingerprint (hash) of the subscriber's rules changed. False if it is off or paused. */
   #applyFingerprint(): boolean {
     const fingerprint = this.#subscriber.fingerprint();
     if (this.lag > (fingerprint === "off" ? 0 : LAG_MAX)) this.#update(this.#cursorAtHead());
@@ -193,15 +193,15 @@ export class Subscription implements Worker {
 
   async #readPending(signal: AbortSignal): Promise<void> {
     const { clock } = this.#deps;
-    if (this.#pass === undefined) {
+    if (this.#pendingPass === undefined) {
       if (clock.monotonicMs() < this.#nextPassAtMs) return;
       this.#nextPassAtMs = Number.POSITIVE_INFINITY;
-      this.#pass = { after: undefined };
+      this.#pendingPass = { after: undefined };
     }
-    const { names, next } = await this.pending.page(this.#pass.after, PAGE_MANIFESTS);
+    const { names, next } = await this.pending.page(this.#pendingPass.after, PAGE_MANIFESTS);
     // Another subscriber may have added these manifests for a change that this subscriber has yet to see.
     await this.#handle({ source: "pending", changes: [], names }, this.#deps.log.head, signal);
-    this.#pass = next === undefined ? undefined : { after: next };
+    this.#pendingPass = next === undefined ? undefined : { after: next };
     const { revisitMs = Number.POSITIVE_INFINITY } = this.#subscriber;
     if (next === undefined) this.#nextPassAtMs = Math.min(this.#nextPassAtMs, clock.monotonicMs() + revisitMs);
   }

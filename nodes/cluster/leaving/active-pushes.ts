@@ -44,7 +44,7 @@ export class ActivePushes {
   /** By session ID, least recently used first. */
   readonly #uploads = new Map<string, Upload>();
   /** Blobs that clients checked for and found. Kept apart: most have a manifest already and indicate no push. */
-  readonly #found = new Map<string, Upload>();
+  readonly #reusedBlobs = new Map<string, Upload>();
 
   constructor(deps: ActivePushesDeps) {
     this.#deps = deps;
@@ -76,7 +76,7 @@ export class ActivePushes {
   /** Records that a client found this blob, here or through a peer, and so will skip its upload. */
   noteFound(repo: RepositoryName, digest: Digest): void {
     this.#deps.unnamed.noteUsed(repo, digest);
-    putLru(this.#found, `${repo} ${digest}`, { repo, digest, usedMs: this.#deps.clock.monotonicMs() });
+    putLru(this.#reusedBlobs, `${repo} ${digest}`, { repo, digest, usedMs: this.#deps.clock.monotonicMs() });
   }
 
   /** Returns the repositories with current or recent uploads to this node. */
@@ -87,21 +87,21 @@ export class ActivePushes {
   /** Resolves when no push needs this node, when the grace period ends, or when `signal` aborts. */
   async waitUntilFinished(signal?: AbortSignal, graceMs = this.#deps.config.shutdownGrace.ms): Promise<void> {
     const { timers, telemetry } = this.#deps;
-    const wait = async (limit: AbortSignal): Promise<void> => {
-      while (await this.#isNeeded(limit)) {
+    const wait = async (deadline: AbortSignal): Promise<void> => {
+      while (await this.#isNeededByPush(deadline)) {
         telemetry.log("info", "waiting for pushes under way", { graceMs });
-        while (await this.#isNeeded(limit)) await pause(timers, POLL_MS, limit);
+        while (await this.#isNeededByPush(deadline)) await pause(timers, POLL_MS, deadline);
         // The last manifest may be only here, and its client will ask another node for it.
-        await syncBarrier(this.#deps, ASK_TIMEOUT_MS, limit);
+        await syncBarrier(this.#deps, ASK_TIMEOUT_MS, deadline);
       }
-      if (limit.aborted && signal?.aborted !== true) {
+      if (deadline.aborted && signal?.aborted !== true) {
         telemetry.log("warn", "a push outlasts shutdownGrace", { graceMs });
       }
     };
     await within(timers, graceMs, wait, signal);
   }
 
-  async #isNeeded(signal: AbortSignal): Promise<boolean> {
+  async #isNeededByPush(signal: AbortSignal): Promise<boolean> {
     if (signal.aborted || this.#deps.metadata.fenceReason() !== undefined) return false;
     // Check twice, because a session may have been opened meanwhile.
     return this.#isReceiving() || (await this.#awaitsManifest(signal)) || this.#isReceiving();
@@ -114,23 +114,23 @@ export class ActivePushes {
   async #awaitsManifest(signal: AbortSignal): Promise<boolean> {
     const { metadata, directory } = this.#deps;
     const awaited = new Set<string>();
-    await this.#adoptFound();
+    await this.#trackReusedBlobs();
     for (const upload of this.#usedWithin(PUSH_MS_MAX)) {
       if (!awaited.has(upload.repo) && (await this.#lacksManifest(upload))) awaited.add(upload.repo);
     }
     if (awaited.size === 0) return false;
     if (this.repositories().some((repo) => awaited.has(repo))) return true;
-    const siblings = directory.reachable().filter(({ nodeInfo }) => nodeInfo.region === metadata.self.region);
-    const elsewhere = await Promise.all(siblings.map(async (peer) => await this.repositoriesAt(peer, signal)));
-    return elsewhere.flat().some((repo) => awaited.has(repo));
+    const regionPeers = directory.reachable().filter(({ nodeInfo }) => nodeInfo.region === metadata.self.region);
+    const reposAtPeers = await Promise.all(regionPeers.map(async (peer) => await this.repositoriesAt(peer, signal)));
+    return reposAtPeers.flat().some((repo) => awaited.has(repo));
   }
 
   /** Counts the found blobs that no manifest names as finished uploads. */
-  async #adoptFound(): Promise<void> {
+  async #trackReusedBlobs(): Promise<void> {
     const sinceMs = this.#deps.clock.monotonicMs() - PUSH_MS_MAX;
-    for (const [key, found] of [...this.#found].filter(([, { usedMs }]) => usedMs > sinceMs)) {
+    for (const [key, found] of [...this.#reusedBlobs].filter(([, { usedMs }]) => usedMs > sinceMs)) {
       if (await this.#lacksManifest(found)) putLru(this.#uploads, `found ${key}`, found);
-      if (this.#found.get(key) === found) this.#found.delete(key);
+      if (this.#reusedBlobs.get(key) === found) this.#reusedBlobs.delete(key);
     }
   }
 

@@ -100,7 +100,7 @@ export class Departures {
       address: peer !== undefined && isReachable(peer) ? peer.address : (config.routes.get(node) ?? address),
     };
     const { answer, failure } = await askPeer(this.#deps, target, { signal }, async (link) => {
-      await within(timers, HANDSHAKE_TIMEOUT_MS, async (limit) => await link.handshake(ownInfo(), limit), signal);
+      await within(timers, HANDSHAKE_TIMEOUT_MS, async (deadline) => await link.handshake(ownInfo(), deadline), signal);
       return await link.depart({ node, action }, signal);
     });
     if (failure === undefined) return answer;

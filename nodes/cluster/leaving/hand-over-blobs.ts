@@ -20,7 +20,7 @@ import type { BlobFound } from "../../ports/peers.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
-import { askHave } from "../membership/ask-have.ts";
+import { queryBlobs } from "../membership/ask-have.ts";
 import { askPeer, type NoAnswer, type PeerCall } from "../membership/ask-members.ts";
 import type { Membership } from "../membership/membership.ts";
 import type { PeerDirectory, ReachablePeer } from "../membership/peer-directory.ts";
@@ -47,7 +47,7 @@ export class HandOverBlobs {
   /** The examined blobs and manifests that no remaining node has promised to keep. */
   readonly #pending = new Map<Digest, LocalBlob>();
   /** The monotonic time from which each node is skipped, unless it promises something before. */
-  readonly #deadlines = new Map<NodeId, number>();
+  readonly #skipFromMs = new Map<NodeId, number>();
   #isScanComplete = false;
 
   constructor(deps: HandOverBlobsDeps) {
@@ -67,7 +67,7 @@ export class HandOverBlobs {
   /** Offers the pending blobs to peers once, then those not yet examined. Resolves early when `signal` aborts. */
   async advance(signal: AbortSignal): Promise<void> {
     await this.#dropUnreadable();
-    await this.#deps.rules.trace(signal);
+    await this.#deps.rules.findFormerRepos(signal);
     const pending = [...this.#pending.values()];
     for (let at = 0; at < pending.length && !signal.aborted; at += DIGESTS_PER_CALL_MAX) {
       await this.#offerBatch(pending.slice(at, at + DIGESTS_PER_CALL_MAX), signal);
@@ -102,7 +102,6 @@ export class HandOverBlobs {
     this.#deps.rules.forget(digest);
   }
 
-  /** Closes the scan of the store. */
   async close(): Promise<void> {
     await this.#batches.return();
   }
@@ -120,9 +119,9 @@ export class HandOverBlobs {
     const members = this.#deps.directory.reachable();
     if (members.length === 0) return;
 
-    const question = { digests: digestsOf(batch), timeoutMs: ASK_TIMEOUT_MS };
+    const query = { digests: digestsOf(batch), timeoutMs: ASK_TIMEOUT_MS };
     const queries = members.map(async (member) => {
-      const { found, failure } = await askHave(this.#deps.timers, member, question, signal);
+      const { found, failure } = await queryBlobs(this.#deps.timers, member, query, signal);
       this.#noteFailure(member, failure);
       return [member, new Set(digestsOf(found))] as const;
     });
@@ -163,39 +162,37 @@ export class HandOverBlobs {
     if (holding.length > 0 || isManifest === true) return replicaAmong(holding, digest);
 
     const members = this.#deps.membership.members();
-    const home = members.find(({ isSelf }) => isSelf)?.region;
-    const near = members.filter(({ region }) => region === home).map(({ node }) => node);
+    const ownRegion = members.find(({ isSelf }) => isSelf)?.region;
+    const regionNodes = members.filter(({ region }) => region === ownRegion).map(({ node }) => node);
     return replicaAmong(
-      preferNodes(preferNodes(candidates, await this.#deps.rules.nextReplicas(digest)), near),
+      preferNodes(preferNodes(candidates, await this.#deps.rules.nextReplicas(digest)), regionNodes),
       digest,
     );
   }
 
   async #askToKeep(replica: ReachablePeer, digests: readonly Digest[], signal: AbortSignal): Promise<void> {
     const { node } = replica.nodeInfo;
-    const keep: PeerCall<readonly BlobFound[]> = async (link, limit) => await link.keep(digests, limit);
+    const keep: PeerCall<readonly BlobFound[]> = async (link, deadline) => await link.keep(digests, deadline);
     const { answer, failure } = await askPeer(this.#deps, replica, { timeoutMs: ASK_TIMEOUT_MS, signal }, keep);
     this.#noteFailure(replica, failure);
     const promised = digestsOf(answer ?? []);
     for (const digest of promised) this.drop(digest);
-    if (promised.length > 0) this.#deadlines.delete(node);
-    else this.#deadlines.getOrInsert(node, this.#deps.clock.monotonicMs() + REPLICA_TIMEOUT_MS);
+    if (promised.length > 0) this.#skipFromMs.delete(node);
+    else this.#skipFromMs.getOrInsert(node, this.#deps.clock.monotonicMs() + REPLICA_TIMEOUT_MS);
   }
 
   /** Returns the nodes that are not being skipped, sorted by name. If all are skipped, all are retried. */
   #candidatesAmong(members: readonly ReachablePeer[]): readonly ReachablePeer[] {
     const nowMs = this.#deps.clock.monotonicMs();
     const isCandidate = ({ nodeInfo }: ReachablePeer): boolean =>
-      nowMs < (this.#deadlines.get(nodeInfo.node) ?? Number.POSITIVE_INFINITY);
-    if (!members.some(isCandidate)) this.#deadlines.clear();
-    return members
-      .filter(isCandidate)
-      .toSorted((pending, right) => (pending.nodeInfo.node < right.nodeInfo.node ? -1 : 1));
+      nowMs < (this.#skipFromMs.get(nodeInfo.node) ?? Number.POSITIVE_INFINITY);
+    if (!members.some(isCandidate)) this.#skipFromMs.clear();
+    return members.filter(isCandidate).toSorted((left, right) => (left.nodeInfo.node < right.nodeInfo.node ? -1 : 1));
   }
 
   /** A node that refuses a call is skipped immediately. */
   #noteFailure({ nodeInfo }: ReachablePeer, failure: NoAnswer | undefined): void {
-    if (failure?.reason === "refused") this.#deadlines.set(nodeInfo.node, Number.NEGATIVE_INFINITY);
+    if (failure?.reason === "refused") this.#skipFromMs.set(nodeInfo.node, Number.NEGATIVE_INFINITY);
   }
 }
 

@@ -25,7 +25,7 @@ export type HandOverPolicyDeps = TableScanDeps & {
   readonly policy: Pick<PolicyView, "current">;
 };
 
-/** Lives for one attempt to leave, and caches its lookups for a blob until `forget`. */
+/** One instance serves one attempt to leave, and caches its lookups for a blob until `forget`. */
 export class HandOverPolicy {
   readonly #deps: HandOverPolicyDeps;
   readonly #images: Images;
@@ -40,7 +40,7 @@ export class HandOverPolicy {
     this.#ringWithoutSelf = new Ring(deps.membership.members().filter(({ isSelf }) => !isSelf));
   }
 
-  /** Returns those of `regions` that may hold the blob; `undefined` if that is not known before the next `trace`. */
+  /** Returns those of `regions` that may hold the blob; `undefined` until `findFormerRepos` has looked it up. */
   async allowedAmong(regions: readonly Region[], blob: Digest): Promise<readonly Region[] | undefined> {
     const policy = this.#deps.policy.current();
     if (policy.neverRules.length === 0) return regions;
@@ -59,7 +59,7 @@ export class HandOverPolicy {
   }
 
   /** Finds, in one scan, the former repositories of the blobs that `allowedAmong` could not decide. */
-  async trace(signal: AbortSignal): Promise<void> {
+  async findFormerRepos(signal: AbortSignal): Promise<void> {
     if (this.#untraced.size === 0) return;
     const { reader } = this.#deps.metadata;
     const found = await formerRepositories(new TableScan(this.#deps, signal), reader, [...this.#untraced]);

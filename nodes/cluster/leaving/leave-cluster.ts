@@ -118,11 +118,13 @@ export class LeaveCluster {
   /** Waits for in-flight commits: they will be acknowledged, but enter the version vector only once synced. */
   async #finishWrites(timeoutMs: number, signal: AbortSignal): Promise<void> {
     const { metadata, timers } = this.#deps;
-    const finish = async (limit: AbortSignal): Promise<void> => {
+    const finish = async (deadline: AbortSignal): Promise<void> => {
       try {
-        await unlessAborted(metadata.settled(), limit);
+        await unlessAborted(metadata.settled(), deadline);
       } catch (cause) {
-        throw limit.aborted && !signal.aborted ? retryLaterError("its disk has not finished the last writes") : cause;
+        throw deadline.aborted && !signal.aborted
+          ? retryLaterError("its disk has not finished the last writes")
+          : cause;
       }
     };
     await within(timers, timeoutMs, finish, signal);
@@ -160,24 +162,24 @@ export class LeaveCluster {
     handOver: HandOverBlobs,
     signal: AbortSignal,
   ): Promise<string | undefined> {
-    const asking = this.#remainingPeers().map(async (member) => ({
+    const requests = this.#remainingPeers().map(async (member) => ({
       ...member.nodeInfo,
       report: await askReport(this.#deps, member, { timeoutMs: ASK_TIMEOUT_MS, signal }, "brief"),
     }));
-    const reachable = await Promise.all(asking);
+    const reachable = await Promise.all(requests);
     if (reachable.length === 0) return NOBODY_REACHED;
     // Two nodes that leave concurrently must not rely on each other.
     const successors = reachable.filter(({ report }) => report?.isLeaving !== true);
     if (successors.length === 0) return "all nodes that can be reached are leaving too";
     // A node that does not answer may be leaving too.
-    const inDoubt = reachable.filter(({ report }) => report?.isLeaving !== false).map(({ node }) => node);
+    const possiblyLeaving = reachable.filter(({ report }) => report?.isLeaving !== false).map(({ node }) => node);
     this.#expectWriteConcernKept();
-    const unmet = this.#writeConcernLost(inDoubt);
+    const unmet = this.#writeConcernLost(possiblyLeaving);
     if (unmet !== undefined) return `other nodes may be leaving too: ${unmet}`;
-    const holding = new Set(
+    const upToDateRegions = new Set(
       successors.filter(({ report }) => report?.held.covers(requiredOps) === true).map(({ region }) => region),
     );
-    const laggingRegions = new Set(successors.map(({ region }) => region)).difference(holding);
+    const laggingRegions = new Set(successors.map(({ region }) => region)).difference(upToDateRegions);
     if (laggingRegions.size > 0) return `not all changes have reached ${[...laggingRegions].join(", ")} yet`;
     const upToDatePeers = this.#remainingPeers().filter(({ nodeInfo }) =>
       successors.some(({ node, report }) => node === nodeInfo.node && report?.held.covers(requiredOps) === true),
@@ -185,10 +187,10 @@ export class LeaveCluster {
     if (!(await areHistoriesHandedOver(this.#deps, upToDatePeers, signal))) {
       return "no other node has the histories of tags yet";
     }
-    const orphan = this.#findUnreplicatedQuarantine(successors);
-    if (orphan !== undefined) {
-      const gone = `if it is gone for good, meridian release ${orphan} merges them`;
-      return `changes of origin ${orphan} are held back here, and its node cannot be reached, or leaves; ${gone}`;
+    const strandedOrigin = this.#findUnreplicatedQuarantine(successors);
+    if (strandedOrigin !== undefined) {
+      const gone = `if it is gone for good, meridian release ${strandedOrigin} merges them`;
+      return `changes of origin ${strandedOrigin} are held back here, and its node cannot be reached, or leaves; ${gone}`;
     }
     await handOver.advance(signal);
     const unresponsive = await this.#skipBarredBlobs(handOver, signal);
@@ -197,8 +199,8 @@ export class LeaveCluster {
     }
     if (!handOver.isComplete) {
       const { blobs, bytes } = handOver.pending;
-      const away = this.#unreachableMembers();
-      const note = away.length === 0 ? "" : ` (${away.join(", ")} cannot be reached)`;
+      const unreachable = this.#unreachableMembers();
+      const note = unreachable.length === 0 ? "" : ` (${unreachable.join(", ")} cannot be reached)`;
       return `not yet verified on any other node: ${pluralize(blobs, "blob")}, ${formatSize(bytes)}${note}`;
     }
     // Peers do not know of a delete in a failed batch, and still need a large manifest that the delete may have hidden.

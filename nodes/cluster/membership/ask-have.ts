@@ -12,15 +12,15 @@ export type HaveQuery = {
   readonly digests: readonly Digest[];
   readonly repo?: RepositoryName | undefined;
   readonly pinMs?: number | undefined;
-  /** Applies to each batch. */
+  /** The timeout for each batch of digests. */
   readonly timeoutMs?: number;
 };
 
 /**
- * Asks a peer which of any number of digests it holds. The first batch that fails, times out or is aborted ends the
- * query: `failure` says why, and `found` has the earlier batches' results.
+ * Asks a peer which digests it holds, by `have` calls in batches. The first batch that fails, times out or is aborted
+ * ends the query: `failure` says why, and `found` has the earlier batches' results.
  */
-export async function askHave(
+export async function queryBlobs(
   timers: Timers,
   peer: AskedPeer,
   { digests, repo, pinMs, timeoutMs = BATCH_TIMEOUT_MS }: HaveQuery,
@@ -29,7 +29,7 @@ export async function askHave(
   const found: BlobFound[] = [];
   for (let at = 0; at < digests.length; at += DIGESTS_PER_CALL_MAX) {
     const batch = digests.slice(at, at + DIGESTS_PER_CALL_MAX);
-    const ask: PeerCall<readonly BlobFound[]> = async (link, limit) => await link.have(repo, batch, limit, pinMs);
+    const ask: PeerCall<readonly BlobFound[]> = async (link, deadline) => await link.have(repo, batch, deadline, pinMs);
     const { answer, failure } = await askPeer({ timers }, peer, { timeoutMs, signal }, ask);
     if (failure !== undefined) return { found, failure };
     found.push(...answer);

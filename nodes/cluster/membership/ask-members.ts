@@ -28,8 +28,8 @@ export type AskOptions = { readonly needs?: ProtocolFeature } & (
   | { readonly timeoutMs?: undefined; readonly signal: AbortSignal }
 );
 
-/** May call the peer several times, and wait in between. Every wait must use the abort signal `limit`. */
-export type PeerCall<Answer> = (link: PeerLink, limit: AbortSignal) => Promise<Answer>;
+/** A callback that may call the peer several times, and wait in between. Every wait must abort with `deadline`. */
+export type PeerCall<Answer> = (link: PeerLink, deadline: AbortSignal) => Promise<Answer>;
 
 export type NoAnswer = {
   /** `late` after the deadline, `cancelled` after an abort of the caller's signal. A `too-old` peer was not called. */
@@ -64,13 +64,13 @@ export async function askPeer<Answer>(
     if (!supports(peer.nodeInfo, needs)) return failWithoutCall("too-old", "its version is too old");
   }
 
-  const ask = async (limit: AbortSignal): Promise<AskResult<Answer>> => {
+  const ask = async (deadline: AbortSignal): Promise<AskResult<Answer>> => {
     const link = "link" in peer ? peer.link : peer.peers.dial(peer.address);
     try {
-      return { answer: await call(link, limit) };
+      return { answer: await call(link, deadline) };
     } catch (cause) {
       if (cause instanceof PeerError && cause.kind !== "cancelled") return noAnswer(cause.kind, cause);
-      if (cause instanceof InvariantError || !(cause instanceof PeerError || limit.aborted)) throw cause;
+      if (cause instanceof InvariantError || !(cause instanceof PeerError || deadline.aborted)) throw cause;
       const error = cause instanceof PeerError ? cause : new PeerError("cancelled", "the call was given up", { cause });
       return noAnswer(signal?.aborted === true ? "cancelled" : "late", error);
     } finally {
@@ -84,16 +84,21 @@ export async function askPeer<Answer>(
 export async function askMembers<Answer>(
   deps: AskMembersDeps,
   options: AskOptions,
-  call: (link: PeerLink, limit: AbortSignal, node: NodeId) => Promise<Answer>,
+  call: (link: PeerLink, deadline: AbortSignal, node: NodeId) => Promise<Answer>,
 ): Promise<{ readonly answers: ReadonlyMap<NodeId, Answer>; readonly unanswered: ReadonlyMap<NodeId, NoAnswer> }> {
   const reachable = new Map(deps.directory.reachable().map((peer) => [peer.nodeInfo.node, peer]));
-  const asking = otherMembers(deps.directory, deps.membership).map(async ({ node }) => ({
+  const calls = otherMembers(deps.directory, deps.membership).map(async ({ node }) => ({
     node,
-    asked: await askPeer(deps, reachable.get(node), options, async (link, limit) => await call(link, limit, node)),
+    asked: await askPeer(
+      deps,
+      reachable.get(node),
+      options,
+      async (link, deadline) => await call(link, deadline, node),
+    ),
   }));
   const answers = new Map<NodeId, Answer>();
   const unanswered = new Map<NodeId, NoAnswer>();
-  for (const { node, asked } of await Promise.all(asking)) {
+  for (const { node, asked } of await Promise.all(calls)) {
     if (asked.failure === undefined) answers.set(node, asked.answer);
     else unanswered.set(node, asked.failure);
   }

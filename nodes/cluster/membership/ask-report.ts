@@ -9,5 +9,5 @@ export async function askReport(
   options: AskOptions,
   detail?: "brief",
 ): Promise<NodeReport | undefined> {
-  return (await askPeer(deps, peer, options, async (link, limit) => await link.report(limit, detail))).answer;
+  return (await askPeer(deps, peer, options, async (link, deadline) => await link.report(deadline, detail))).answer;
 }

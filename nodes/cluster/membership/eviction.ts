@@ -13,15 +13,15 @@ export async function storeEviction(
   node: NodeId,
   shouldEvict: boolean,
 ): Promise<boolean> {
-  const news = swim.newsOf(node);
-  if (news === undefined) throw new RegistryError("NAME_UNKNOWN", { node }, { message: "no member has this name" });
+  const member = swim.newsOf(node);
+  if (member === undefined) throw new RegistryError("NAME_UNKNOWN", { node }, { message: "no member has this name" });
   if (node === metadata.self.node) {
     const message = "a node cannot evict or admit itself; ask another node";
     throw new RegistryError("UNSUPPORTED", { node }, { status: 409, message });
   }
-  if (isEvicted(news) === shouldEvict) return false;
+  if (isEvicted(member) === shouldEvict) return false;
   await metadata.transact(metadata.self.node, async (transaction) =>
-    transaction.putMember({ ...news, evictions: news.evictions + 1 }),
+    transaction.putMember({ ...member, evictions: member.evictions + 1 }),
   );
   return true;
 }

@@ -12,7 +12,7 @@ export async function handshakeOnce(
 ): Promise<NodeInfo | undefined> {
   const link = peers.dial(address);
   try {
-    return await within(timers, timeoutMs, async (limit) => await link.handshake(handshake, limit), signal);
+    return await within(timers, timeoutMs, async (deadline) => await link.handshake(handshake, deadline), signal);
   } catch (cause) {
     if (!(cause instanceof PeerError)) throw cause;
     return undefined;

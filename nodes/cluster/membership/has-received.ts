@@ -8,9 +8,9 @@ const POLL_MS = 50;
 
 /** Waits until a peer reports that it holds these ops. Returns false if it fails, or does not within a few seconds. */
 export async function hasReceived(timers: Timers, peer: AskedPeer, dots: readonly Dot[]): Promise<boolean> {
-  const { answer } = await askPeer({ timers }, peer, { timeoutMs: CONFIRM_WITHIN_MS }, async (link, limit) => {
+  const { answer } = await askPeer({ timers }, peer, { timeoutMs: CONFIRM_WITHIN_MS }, async (link, deadline) => {
     for (;;) {
-      const { held } = await link.report(limit, "brief");
+      const { held } = await link.report(deadline, "brief");
       if (dots.every((dot) => held.includes(dot))) return true;
       await timers.sleep(POLL_MS);
     }

@@ -1,5 +1,5 @@
 /**
- * Persists the latest gossip about each member, and the SWIM incarnation numbers that this node has reserved.
+ * Persists the latest gossip (`news`) about each member, and the SWIM incarnation numbers that this node has reserved.
  * Incarnations are stored before use. Member updates are batched; gossip repeats any that could not be written.
  */
 
@@ -29,7 +29,6 @@ export class MemberRows {
     this.#deps = deps;
   }
 
-  /** Schedules a write of the member's current state. */
   save(node: NodeId): void {
     this.#unsaved.add(node);
     if (this.#isSaving) return;
@@ -61,10 +60,7 @@ export class MemberRows {
 
 type ReserveDeps = Pick<MemberRowsDeps, "node" | "metadata" | "telemetry">;
 
-/**
- * Reserves incarnations up to `upto`, durably.
- * @returns false when this node may not write. It then refutes suspicions only with the numbers it already has.
- */
+/** Durably reserves incarnations up to `upto`. False if this node cannot write: it then uses those it already has. */
 export async function reserveIncarnations({ node, metadata, telemetry }: ReserveDeps, upto: number): Promise<boolean> {
   try {
     await metadata.transact(node, async (transaction) => transaction.reserveIncarnations(upto));

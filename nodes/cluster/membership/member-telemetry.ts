@@ -1,3 +1,4 @@
+/** Logs and metrics of SWIM membership. The gauge `meridian_membership_doubt` is this node's local health score. */
 import type { NodeId } from "../../../shared/cluster/identity.ts";
 import { MEMBER_STATUSES, type MemberStatus } from "../../../shared/cluster/member.ts";
 import type { Clock } from "../../ports/clock.ts";
@@ -43,10 +44,10 @@ export class MemberTelemetry {
     this.#deps.telemetry.log(status === "alive" ? "info" : "warn", message, { peer, from, status });
   }
 
-  trouble(trouble: SwimProblem, peer: NodeId): void {
+  logProblem(problem: SwimProblem, peer: NodeId): void {
     const nowMs = this.#deps.clock.monotonicMs();
-    if (nowMs - (this.#lastLoggedMs.get(trouble) ?? Number.NEGATIVE_INFINITY) < LOG_INTERVAL_MS) return;
-    this.#lastLoggedMs.set(trouble, nowMs);
-    this.#deps.telemetry.log("error", PROBLEM_MESSAGES[trouble], { peer });
+    if (nowMs - (this.#lastLoggedMs.get(problem) ?? Number.NEGATIVE_INFINITY) < LOG_INTERVAL_MS) return;
+    this.#lastLoggedMs.set(problem, nowMs);
+    this.#deps.telemetry.log("error", PROBLEM_MESSAGES[problem], { peer });
   }
 }

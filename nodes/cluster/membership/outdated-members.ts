@@ -20,17 +20,17 @@ export type OutdatedMember = {
   readonly reason: "too-old" | "unknown";
 };
 
-/** A number is the protocol version that a stored policy names. */
-type Needed = ProtocolFeature | number;
+/** A protocol feature, or the minimum protocol version that a stored policy requires. */
+type Requirement = ProtocolFeature | number;
 
 export function isTooOld(node: Pick<NodeInfo, "protocol">): boolean {
   return !supports(node, "documents");
 }
 
-/** Includes members that are down, judged by their last known version. */
+/** Returns the members that do not support `needs`. One that is down is judged by its last known version. */
 export function outdatedMembers(
   { directory, membership }: MemberSources,
-  needs: Needed = "documents",
+  needs: Requirement = "documents",
 ): readonly OutdatedMember[] {
   const protocolMin = typeof needs === "number" ? needs : FIRST_PROTOCOL_WITH[needs];
   const nodes = new Map<NodeId, Pick<NodeInfo, "protocol">>(membership.members().map((one) => [one.node, one]));
@@ -41,8 +41,8 @@ export function outdatedMembers(
     if (nodeInfo !== undefined) nodes.getOrInsert(nodeInfo.node, nodeInfo);
     else if (!byAddress.has(address)) unknown.push({ name: address, reason: "unknown" });
   }
-  const gone = formerMembers(membership);
-  const old = [...nodes].filter(([node, described]) => !gone.has(node) && described.protocol.max < protocolMin);
+  const departed = formerMembers(membership);
+  const old = [...nodes].filter(([node, described]) => !departed.has(node) && described.protocol.max < protocolMin);
   return [...old.map(([name]): OutdatedMember => ({ name, reason: "too-old" })), ...unknown];
 }
 
@@ -50,7 +50,7 @@ export function outdatedMembers(
  * `action` completes "cannot …".
  * @throws {RegistryError} `UNSUPPORTED` (409) while a member is outdated.
  */
-export function expectNoOutdatedMembers(sources: MemberSources, action: string, needs?: Needed): void {
+export function expectNoOutdatedMembers(sources: MemberSources, action: string, needs?: Requirement): void {
   const outdated = outdatedMembers(sources, needs);
   if (outdated.length === 0) return;
   const reasons = outdated.map(({ name, reason }) =>

@@ -29,7 +29,7 @@ export type Peer = {
   /** Replaced on reconnect; calls on the old link fail. */
   readonly link: PeerLink;
   readonly reachability: LinkState;
-  /** The minimum of recent samples, used as the peer's distance. */
+  /** The minimum of recent round-trip times, used as the peer's distance. */
   readonly roundTripMs: number | undefined;
   /** Monotonic time at which the reachability last changed. */
   readonly sinceMs: number;
@@ -84,7 +84,7 @@ export class PeerDirectory {
   /** When a peer last refused this node because its name is taken. */
   #deniedAtMs = Number.NEGATIVE_INFINITY;
   readonly #roundTrips: PeerGauge;
-  readonly #oneWay: OneWayCallers;
+  readonly #oneWayCallers: OneWayCallers;
   readonly #tooOld: TooOldPeers;
   /** The last refusal message from each address, cleared by a successful handshake. */
   readonly #refusals = new Map<PeerAddress, string>();
@@ -96,7 +96,7 @@ export class PeerDirectory {
     this.#driver = new Driver(this.#reachability, (effect) => this.#perform(effect));
     this.#alarm = new Alarm(deps, () => this.#wake());
     this.#roundTrips = new PeerGauge(deps.telemetry, "meridian_peer_round_trip_seconds");
-    this.#oneWay = new OneWayCallers(deps.clock);
+    this.#oneWayCallers = new OneWayCallers(deps.clock);
     this.#tooOld = new TooOldPeers(deps.clock);
     this.#links = new Map(deps.join.map((address) => [address, deps.peers.dial(address)]));
   }
@@ -143,7 +143,7 @@ export class PeerDirectory {
 
   /** Returns the nodes that keep calling this one, but do not answer at their own address. */
   undialable(): readonly NodeId[] {
-    return this.#oneWay.list();
+    return this.#oneWayCallers.list();
   }
 
   /** Returns the node that answers at `address`, if its protocol version is too old. */
@@ -152,7 +152,7 @@ export class PeerDirectory {
   }
 
   /** Returns the other node that already has the name claimed in `info`; `undefined` if there is no conflict. */
-  holderOfName(info: NodeInfo): NodeInfo | undefined {
+  ownerOfName(info: NodeInfo): NodeInfo | undefined {
     if (info.node !== this.#self.node) return this.#reachability.holderOfName(info, this.#nowMs());
     return isOneNode(info, this.#self) ? undefined : this.#self;
   }
@@ -207,7 +207,7 @@ export class PeerDirectory {
     const peer = this.peer(info.node);
     // A refusal proves that the peer can be dialled.
     const isDialled = peer?.reachability === "reachable" || this.#refusals.has(peer?.address ?? info.advertise.peer);
-    if (!isDialled && info.node !== this.#self.node) this.#oneWay.recordInbound(info.node);
+    if (!isDialled && info.node !== this.#self.node) this.#oneWayCallers.recordInbound(info.node);
     this.#dispatch({ kind: "heard", info, nowMs: this.#nowMs() });
   }
 
@@ -313,7 +313,7 @@ export class PeerDirectory {
     this.#updateNameConflict(info !== undefined, nowMs);
     if (info === undefined) return this.#dispatch({ kind: "failed", address, handshakeNumber, nowMs });
     this.#refusals.delete(address);
-    this.#oneWay.recordReachable(info.node);
+    this.#oneWayCallers.recordReachable(info.node);
     this.#tooOld.forget(address);
     // A node with this node's name skips `accepts`: the state machine must see it to detect duplicates.
     if (info.node !== this.#self.node && this.#deps.accepts?.(info, address) === false) {
@@ -402,6 +402,6 @@ export function isReachable(member: Peer): member is ReachablePeer {
 }
 
 function distanceOf({ nodeInfo, roundTripMs }: ReachablePeer, region: string): number {
-  const elsewhere = nodeInfo.region === region ? 0 : Number.MAX_SAFE_INTEGER / 2;
-  return elsewhere + Math.floor(roundTripMs / DISTANCE_STEP_MS);
+  const otherRegionPenalty = nodeInfo.region === region ? 0 : Number.MAX_SAFE_INTEGER / 2;
+  return otherRegionPenalty + Math.floor(roundTripMs / DISTANCE_STEP_MS);
 }

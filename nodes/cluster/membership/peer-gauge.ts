@@ -2,11 +2,11 @@ import type { GaugeName } from "../../../shared/api/metrics.ts";
 import type { NodeId } from "../../../shared/cluster/identity.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 
-/** A gauge with the label `peer`. Machines are replaced under new names, so series of peers that are gone are removed. */
+/** A gauge with the label `peer`. Series of former peers are removed, as replaced machines get new names. */
 export class PeerGauge {
   readonly #telemetry: Pick<Telemetry, "set">;
   readonly #metric: GaugeName;
-  readonly #measured = new Set<NodeId>();
+  readonly #peersWithSeries = new Set<NodeId>();
 
   constructor(telemetry: Pick<Telemetry, "set">, metric: GaugeName) {
     this.#telemetry = telemetry;
@@ -14,14 +14,13 @@ export class PeerGauge {
   }
 
   set(peer: NodeId, value: number): void {
-    this.#measured.add(peer);
+    this.#peersWithSeries.add(peer);
     this.#telemetry.set(this.#metric, { peer }, value);
   }
 
-  /** Removes the series of every peer that is not one of `peers`. */
   keepOnly(peers: ReadonlySet<NodeId>): void {
-    for (const peer of this.#measured.difference(peers)) {
-      this.#measured.delete(peer);
+    for (const peer of this.#peersWithSeries.difference(peers)) {
+      this.#peersWithSeries.delete(peer);
       this.#telemetry.set(this.#metric, { peer }, undefined);
     }
   }

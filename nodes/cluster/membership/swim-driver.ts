@@ -1,6 +1,6 @@
 /**
- * Performs the effects of the `Swim` state machine: makes and answers its calls, persists its state (`member-rows.ts`),
- * and gives the peer directory the addresses to dial.
+ * Performs the effects of the `Swim` state machine: exchanges probes and gossip (`news`), persists its state
+ * (`member-rows.ts`), and gives the peer directory the addresses to dial.
  */
 
 import type { NodeId } from "../../../shared/cluster/identity.ts";
@@ -67,10 +67,10 @@ export class SwimDriver {
   readonly #stopping = new AbortController();
   readonly #sampleListeners = new Set<(sample: ProbeSample) => void>();
   readonly #replies = new Map<number, (news: readonly MemberUpdate[]) => void>();
-  readonly #links = new Map<NodeId, Peer>();
+  readonly #lastSeenPeers = new Map<NodeId, Peer>();
   readonly #needMemberList = new Set<NodeId>();
   readonly #rows: MemberRows;
-  #calls = 0;
+  #callCount = 0;
   /** Whether any peer has listed this node as a member. Never reset, since peers never drop a live member. */
   #isListed = false;
   /** Whether `onChanged` still has to be called for a change. */
@@ -119,8 +119,8 @@ export class SwimDriver {
     if (target !== self.node) {
       throw new RegistryError("NAME_UNKNOWN", { node: target }, { message: `this is ${self.node}, not ${target}` });
     }
-    this.#calls += 1;
-    const callNumber = this.#calls;
+    this.#callCount += 1;
+    const callNumber = this.#callCount;
     const reply = Promise.withResolvers<readonly MemberUpdate[]>();
     this.#replies.set(callNumber, reply.resolve);
     this.dispatch({ kind: "probed", callNumber, by, news, nowMs: this.#nowMs() });
@@ -133,8 +133,8 @@ export class SwimDriver {
   async probeFor({ target, address, withinMs }: ProbeFor, signal: AbortSignal): Promise<boolean> {
     const link = this.#deps.directory.linkTo(target, this.#deps.routes.get(target) ?? address);
     const sentWallMs = this.#deps.clock.wallMs();
-    const answer = await this.#tryCall(link, withinMs, async (calls, limit) => {
-      return await calls.probe({ target, sentWallMs, news: [] }, AbortSignal.any([limit, signal]));
+    const answer = await this.#tryCall(link, withinMs, async (calls, deadline) => {
+      return await calls.probe({ target, sentWallMs, news: [] }, AbortSignal.any([deadline, signal]));
     });
     return answer !== undefined;
   }
@@ -180,7 +180,11 @@ export class SwimDriver {
       case "gossip":
         return this.#tasks.begin(async () => {
           const link = this.#linkTo(effect.target);
-          await this.#tryCall(link, GOSSIP_TIMEOUT_MS, async (calls, limit) => await calls.gossip(effect.news, limit));
+          await this.#tryCall(
+            link,
+            GOSSIP_TIMEOUT_MS,
+            async (calls, deadline) => await calls.gossip(effect.news, deadline),
+          );
         });
       case "compare":
         return this.#tasks.begin(async () => await this.#compare(effect));
@@ -193,7 +197,7 @@ export class SwimDriver {
       case "name-conflict":
         return this.#deps.directory.reportDuplicate();
       case "report":
-        return this.#telemetry.trouble(effect.trouble, effect.node);
+        return this.#telemetry.logProblem(effect.trouble, effect.node);
       default:
         unreachable(effect);
     }
@@ -202,8 +206,8 @@ export class SwimDriver {
   async #probe({ probeNumber, target, timeoutMs, news }: SwimEffect & { readonly kind: "probe" }): Promise<void> {
     const { clock } = this.#deps;
     const [sentMs, sentWallMs] = [this.#nowMs(), clock.wallMs()];
-    const answer = await this.#tryCall(this.#linkTo(target), timeoutMs, async (calls, limit) => {
-      return await calls.probe({ target, sentWallMs, news }, limit);
+    const answer = await this.#tryCall(this.#linkTo(target), timeoutMs, async (calls, deadline) => {
+      return await calls.probe({ target, sentWallMs, news }, deadline);
     });
     const nowMs = this.#nowMs();
     if (answer === undefined) return this.dispatch({ kind: "failed", probeNumber, nowMs });
@@ -218,8 +222,8 @@ export class SwimDriver {
   async #requestIndirectProbe(effect: SwimEffect & { readonly kind: "help" }): Promise<void> {
     const { probeNumber, helper, target, withinMs } = effect;
     const address = this.#swim.member(target)?.description.advertise.peer ?? "";
-    const isReached = await this.#tryCall(this.#linkTo(helper), 2 * withinMs, async (calls, limit) => {
-      return await calls.probeFor({ target, address, withinMs }, limit);
+    const isReached = await this.#tryCall(this.#linkTo(helper), 2 * withinMs, async (calls, deadline) => {
+      return await calls.probeFor({ target, address, withinMs }, deadline);
     });
     if (isReached !== undefined) this.dispatch({ kind: "helped", probeNumber, isReached, nowMs: this.#nowMs() });
   }
@@ -228,14 +232,14 @@ export class SwimDriver {
     const isUp = await this.#tryCall(
       this.#linkTo(node),
       TCP_PROBE_TIMEOUT_MS,
-      async (link, limit) => await link.tcpProbe(limit),
+      async (link, deadline) => await link.tcpProbe(deadline),
     );
     if (isUp === true) this.dispatch({ kind: "opened", node, nowMs: this.#nowMs() });
   }
 
   async #compare({ target, digest, news }: SwimEffect & { readonly kind: "compare" }): Promise<void> {
-    const answer = await this.#tryCall(this.#linkTo(target), COMPARE_TIMEOUT_MS, async (calls, limit) => {
-      return { news: await calls.compareMembers({ digest, news }, limit) };
+    const answer = await this.#tryCall(this.#linkTo(target), COMPARE_TIMEOUT_MS, async (calls, deadline) => {
+      return { news: await calls.compareMembers({ digest, news }, deadline) };
     });
     if (answer === undefined) return;
     this.#blockWritesWhileUnlisted(answer.news);
@@ -244,16 +248,16 @@ export class SwimDriver {
 
   /**
    * Blocks writes in a full cluster until a peer lists this node. A peer whose list is full ignores this node and does
-   * not replicate from it. One that lists it is enough, since the others get its ops from there. `theirs` is
+   * not replicate from it. One that lists it is enough, since the others get its ops from there. `peerList` is
    * `undefined` when the peer has the same list as this node.
    */
-  #blockWritesWhileUnlisted(theirs: readonly MemberUpdate[] | undefined): void {
+  #blockWritesWhileUnlisted(peerList: readonly MemberUpdate[] | undefined): void {
     const { writeGate } = this.#deps.metadata;
     const own = this.#deps.ownInfo().node;
-    this.#isListed ||= theirs === undefined || theirs.some(({ node }) => node === own);
+    this.#isListed ||= peerList === undefined || peerList.some(({ node }) => node === own);
     if (this.#isListed) return writeGate.lift("peers");
     // A peer that is shutting down ignores this node too, although its list is not full. Its list begins with itself.
-    const [, ...peers] = theirs ?? [];
+    const [, ...peers] = peerList ?? [];
     if (peers.filter((news) => isLiveMember(news)).length < PEERS_MAX) return;
     writeGate.hold("peers", `the cluster is full: no node can have more than ${PEERS_MAX} living peers`);
   }
@@ -268,11 +272,11 @@ export class SwimDriver {
   async #tryCall<Answer>(
     link: PeerLink | undefined,
     timeoutMs: number,
-    call: (calls: PeerLink, limit: AbortSignal) => Promise<Answer>,
+    call: (calls: PeerLink, deadline: AbortSignal) => Promise<Answer>,
   ): Promise<Answer | undefined> {
     if (link === undefined) return undefined;
     try {
-      const limited = async (limit: AbortSignal): Promise<Answer> => await call(link, limit);
+      const limited = async (deadline: AbortSignal): Promise<Answer> => await call(link, deadline);
       return await within(this.#deps.timers, timeoutMs, limited, this.#stopping.signal);
     } catch (cause) {
       if (!(cause instanceof PeerError)) throw cause;
@@ -288,7 +292,7 @@ export class SwimDriver {
   #onMemberChanged(node: NodeId, from: MemberStatus | undefined): void {
     const status = this.#swim.member(node)?.status;
     if (node !== this.#deps.ownInfo().node && status !== from) this.#telemetry.logStatusChange(node, from, status);
-    if (status === undefined) this.#links.delete(node);
+    if (status === undefined) this.#lastSeenPeers.delete(node);
     // A suspicion is refuted or confirmed within a minute, so it is not stored for the next start.
     if (status !== "suspect") this.#rows.save(node);
     // The first change of a step dials for all of them: the table already holds the others.
@@ -310,10 +314,10 @@ export class SwimDriver {
       const { nodeInfo, reachability } = member;
       if (nodeInfo === undefined) continue;
       const { node, origin, boot } = nodeInfo;
-      const before = this.#links.get(node);
+      const before = this.#lastSeenPeers.get(node);
       const isRelevant = reachability === "reachable" || before?.address === member.address;
       if (!isRelevant) continue;
-      this.#links.set(node, member);
+      this.#lastSeenPeers.set(node, member);
       const isNew = before?.nodeInfo?.origin !== origin || before.nodeInfo.boot !== boot;
       const wasReachable = before?.reachability === "reachable";
       const hasConnected = reachability === "reachable" && (isNew || !wasReachable);

@@ -22,7 +22,7 @@ import type { AskMembersDeps } from "../membership/ask-members.ts";
 import { type LocatedBlobs, locateBlobs } from "./locate-blobs.ts";
 
 export const ATTACHMENTS_MAX = 256;
-/** For all attachments of an image together. */
+/** The size limit for all attachments of an image together. */
 export const ATTACHMENT_BYTES_MAX = 32 * 1024 * 1024;
 /** Each blob counts as at least this large, which bounds their number too. */
 const BLOB_BYTES_MIN = 16 * 1024;
@@ -58,7 +58,7 @@ export async function coveredAttachments(
     blobs.reduce((sum, blob) => sum + Math.max(BLOB_BYTES_MIN, sizes.get(blob) ?? 0), 0);
   const isAvailable = ({ blobs }: Candidate): boolean => blobs.every((blob) => sizes.has(blob));
   const signatures = candidates.filter(({ isSignature }) => isSignature);
-  const awaited = isComplete || signatures.some(isAvailable) ? undefined : signatures[0];
+  const requiredSignature = isComplete || signatures.some(isAvailable) ? undefined : signatures[0];
 
   const covered: AttachmentHold[] = [];
   let bytes = 0;
@@ -67,7 +67,7 @@ export async function coveredAttachments(
     .toSorted((left, right) => Number(right.isSignature) - Number(left.isSignature));
   for (const one of sorted) {
     const { manifest, token, blobs } = one;
-    if (!isAvailable(one) && one !== awaited) omissions.push(`${manifest} is on no node that answers`);
+    if (!isAvailable(one) && one !== requiredSignature) omissions.push(`${manifest} is on no node that answers`);
     else if (bytes + bytesOf(one) > ATTACHMENT_BYTES_MAX) omissions.push(`${manifest} is too large`);
     else {
       covered.push({ repo, manifest, token, blobs });
@@ -86,16 +86,16 @@ async function readCandidates(
   const graph = deps.images.graphOf(repo);
   const candidates: Candidate[] = [];
   const visited = new Set(digestsOf("manifest", imageParts));
-  let read = 0;
+  let readCount = 0;
   for (const subject of visited) {
     // Reversed: cosign's tags are listed last, and many referrers must not push them past the limit.
     for (const manifest of (await graph.attachmentsOf(subject)).toReversed()) {
       if (visited.has(manifest)) continue;
-      if (read === ATTACHMENTS_MAX) {
+      if (readCount === ATTACHMENTS_MAX) {
         omissions.push(`the image has more than ${ATTACHMENTS_MAX} attachments`);
         return candidates;
       }
-      read += 1;
+      readCount += 1;
       visited.add(manifest);
       // Yields to the event loop: manifests that are in memory are parsed without any I/O in between.
       await deps.timers.sleep(0);
@@ -129,7 +129,7 @@ async function candidateOf(
     if (subjectOfTag(tag) !== subject) continue;
     writes.push(...(await metadata.reader.register({ kind: "tag", repo, tag })).versions);
   }
-  // A token stands for all earlier ops of its origins too. Beyond a gap, those may be lost with their node.
+  // A causal token implies all earlier ops of its origins, so omit dots after a gap: those ops may be lost.
   const held = metadata.versionVector();
   const dots = writes.map(({ dot }) => dot).filter(({ origin, seq }) => held.upto(origin) >= seq);
   return {
@@ -141,7 +141,7 @@ async function candidateOf(
   };
 }
 
-/** Uses the stored sizes, because a manifest may understate a size. */
+/** Returns the blobs' sizes as their holders store them, because a manifest may understate a size. */
 async function findSizes(
   deps: AttachmentsDeps,
   wanted: ReadonlySet<Digest>,

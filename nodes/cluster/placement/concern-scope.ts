@@ -21,7 +21,7 @@ import { type ManifestName, subjectOfTag } from "../../storage/images/repository
 import { type AttachmentsDeps, coveredAttachments, digestsOf } from "./attachments.ts";
 import type { Replica } from "./placement-map.ts";
 
-/** Names a platform as its subject, but belongs to the index pushed next, whose tag selects the rule. */
+/** This artifact names a platform as its subject, but belongs to the index pushed next, whose tag selects the rule. */
 const BUILDKIT_ATTESTATION = "application/vnd.docker.attestation.manifest.v1+json";
 
 export type ConcernScopeDeps = AttachmentsDeps & {
@@ -47,10 +47,10 @@ export async function scopeOf(deps: ConcernScopeDeps, { repo, digest, tags }: Ta
   const graph = deps.images.graphOf(repo);
   const hasOwnTag = tags.some((tag) => subjectOfTag(tag) === undefined);
   const manifest = (await graph.linked(digest))?.manifest;
-  const referred = manifest?.artifactType === BUILDKIT_ATTESTATION ? undefined : manifest?.subject?.digest;
+  const subjectDigest = manifest?.artifactType === BUILDKIT_ATTESTATION ? undefined : manifest?.subject?.digest;
   // Anybody can give a release one of cosign's tags, which must not make it depend on another image.
-  const named = [referred, ...(hasOwnTag ? [] : tags.map(subjectOfTag))];
-  const subjects = [...new Set(named.flatMap((text) => text ?? []))].filter(isDigest);
+  const candidates = [subjectDigest, ...(hasOwnTag ? [] : tags.map(subjectOfTag))];
+  const subjects = [...new Set(candidates.flatMap((text) => text ?? []))].filter(isDigest);
   if (subjects.length === 0) return unattached;
 
   const roots = (await Array.fromAsync(subjects, async (subject) => await graph.rootsOf(subject))).flat();
@@ -64,7 +64,7 @@ export async function scopeOf(deps: ConcernScopeDeps, { repo, digest, tags }: Ta
   return { repo, digest, rules: [...rules], subjects, authors };
 }
 
-/** Returns what a region must hold. `parts` are those of the manifest, and `token` stands for its push. */
+/** Returns what a region must hold. `parts` are the manifest's descendants; `token` encodes the dots of its push. */
 export async function holdRequestsFor(
   deps: ConcernScopeDeps,
   { repo, digest, subjects }: ConcernScope,
@@ -73,10 +73,10 @@ export async function holdRequestsFor(
 ): Promise<{ readonly requests: readonly HoldRequest[]; readonly omissions: readonly string[] }> {
   const wanted = [{ repo, manifest: digest, token, blobs: digestsOf("blob", parts) }];
   for (const manifest of subjects) {
-    const below = await Array.fromAsync(deps.images.graphOf(repo).partsOf(manifest));
+    const subjectParts = await Array.fromAsync(deps.images.graphOf(repo).partsOf(manifest));
     // An attachment may come before its subject, or belong to one that cannot be pulled anyway.
-    if (below.length === 0 || below.some(({ state }) => state === "deleted")) continue;
-    wanted.push({ repo, manifest, token: undefined, blobs: digestsOf("blob", below) });
+    if (subjectParts.length === 0 || subjectParts.some(({ state }) => state === "deleted")) continue;
+    wanted.push({ repo, manifest, token: undefined, blobs: digestsOf("blob", subjectParts) });
   }
   const { covered, omissions } = await coveredAttachments(deps, repo, parts, signal);
   return { requests: [...wanted, ...covered].map((request) => ({ ...request, isUrgent: true })), omissions };

@@ -1,5 +1,5 @@
 /**
- * The reconciler's work queue. Every blob that this node fetches without a client goes through it: for the policy, to
+ * Placement's work queue. Every blob that this node fetches without a client goes through it: for the policy, to
  * replace a lost copy, or for a node that leaves. It limits the bytes in flight, merges duplicates and retries with
  * backoff. Nothing in it is durable: after a restart the work is derived again from the pending images.
  *
@@ -20,7 +20,7 @@ import { pause } from "../runtime/deadline.ts";
 import { Notifier } from "../runtime/notifier.ts";
 import type { Progress, Workers } from "../runtime/worker.ts";
 
-/** Several flow-control windows, because a job also spends time on the holder search and the disk. */
+/** The byte budget spans several flow-control windows, as a job also spends time on finding holders and on disk. */
 const WINDOW_BYTES = 4 * RPC_WINDOW_BYTES;
 /** The minimum cost of a job, which bounds their number. An unbatched job uses a stream and a file. */
 const BATCHED_COST_BYTES_MIN = WINDOW_BYTES / 1024;
@@ -86,7 +86,6 @@ export class CopyQueue {
     return this.#entries.has(key);
   }
 
-  /** Returns the number of queued jobs in the lane. */
   backlogOf(lane: string): number {
     return (
       this.#lanes

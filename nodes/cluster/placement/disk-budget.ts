@@ -7,7 +7,7 @@ import type { Telemetry } from "../../ports/telemetry.ts";
 import type { SizedBlob } from "../../storage/images/repository-graph.ts";
 import { diskFull } from "../../storage/writer/disk-full.ts";
 
-/** Copies for the policy stop well before pushes and pulls are refused. */
+/** The free space that placement's copies must leave, so that they stop well before pushes and pulls are refused. */
 export const COPY_FREE_BYTES_MIN = 2 * UPLOAD_FREE_BYTES_MIN;
 
 export type DiskBudgetDeps = { readonly reserve: Pick<DiskReserve, "freeBytes">; readonly telemetry: Telemetry };

@@ -15,11 +15,11 @@ import type { Metadata } from "../../storage/metadata/metadata.ts";
 import { unlessAborted, within } from "../runtime/deadline.ts";
 import { Notifier } from "../runtime/notifier.ts";
 import type { FetchBlob } from "../transfer/fetch-blob.ts";
-import { isStaying } from "./keep-promises.ts";
+import { canKeepData } from "./keep-promises.ts";
 import { markPlatform } from "./mark-platform.ts";
 import type { ResidentEvents } from "./resident-events.ts";
 
-/** Calls are short, so that the caller soon notices a node that has gone. */
+/** The longest that a `hold` call waits. It is short, so that the caller soon notices a failed node. */
 export const HOLD_ANSWER_MS = 1_000;
 const FETCH_CONCURRENCY = 16;
 
@@ -35,7 +35,7 @@ export type HoldImageDeps = {
   readonly timers: Timers;
 };
 
-/** Answers `PeerCalls.hold`: stores this node's share of an image that a push or a `wait` is waiting for. */
+/** Answers `PeerCalls.hold`: stores the requested blobs of an image for which a push or `meridian wait` waits. */
 export class HoldImage {
   readonly #deps: HoldImageDeps;
   /** Transfers outlive the call that began them, and keep their priority until the next call joins them. */
@@ -47,18 +47,18 @@ export class HoldImage {
 
   /** @throws {RegistryError} `DENIED` where the policy says `never`; `UNAVAILABLE` when the blobs cannot be kept here. */
   async run(request: HoldRequest, signal: AbortSignal): Promise<boolean> {
-    const hold = async (limit: AbortSignal): Promise<boolean> => {
+    const hold = async (deadline: AbortSignal): Promise<boolean> => {
       try {
-        await this.#awaitManifest(request, limit);
+        await this.#awaitManifest(request, deadline);
         this.#expectReplica(request);
         // A client that waits for a platform by digest, as `upstream warm` does, is about to use it.
         await markPlatform(this.#deps.metadata, { repo: request.repo, digest: request.manifest }, "read");
-        await this.#fetchMissing(request, limit);
+        await this.#fetchMissing(request, deadline);
         this.#expectReplica(request);
         // A blob may have been found damaged while the others were fetched. The caller retries.
         return !request.blobs.some((digest) => this.#deps.blobs.lost.has(digest));
       } catch (cause) {
-        if (cause instanceof InvariantError || !limit.aborted) throw cause;
+        if (cause instanceof InvariantError || !deadline.aborted) throw cause;
         return false;
       }
     };
@@ -75,7 +75,7 @@ export class HoldImage {
     if (isNever(policy.current(), repo, region)) {
       throw new RegistryError("DENIED", { region }, { message: `the policy keeps ${repo} out of ${region}` });
     }
-    if (!isStaying(metadata)) {
+    if (!canKeepData(metadata)) {
       throw new RegistryError("UNAVAILABLE", undefined, { message: "this node is fenced or leaving" });
     }
   }
@@ -95,7 +95,7 @@ export class HoldImage {
     }
   }
 
-  /** The token of a push does not cover children that were pushed earlier, perhaps in a third region. */
+  /** Whether the manifest is here, for a push with all its parts: its token omits children pushed earlier. */
   async #serves({ repo, manifest, isUrgent }: HoldRequest): Promise<boolean> {
     const graph = new RepositoryGraph(this.#deps.metadata.reader.view, repo);
     if ((await graph.linked(manifest)) === undefined) return false;

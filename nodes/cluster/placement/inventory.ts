@@ -3,7 +3,7 @@ import type { Digest } from "../../../shared/oci/digest.ts";
 import type { Timers } from "../../ports/timers.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
 import type { Images } from "../../storage/images/images.ts";
-import { askHave } from "../membership/ask-have.ts";
+import { queryBlobs } from "../membership/ask-have.ts";
 import type { Membership } from "../membership/membership.ts";
 import { otherMembers } from "../membership/other-members.ts";
 import type { PeerDirectory, ReachablePeer } from "../membership/peer-directory.ts";
@@ -42,17 +42,17 @@ export class Inventory {
   async holdersOf(digests: readonly Digest[], signal: AbortSignal): Promise<Holders> {
     const { self, images, blobs } = this.#deps;
     const own = (await images.stored(digests)).difference(blobs.lost);
-    const asking = [...this.#peers.values()].map(async (peer) => ({
+    const calls = [...this.#peers.values()].map(async (peer) => ({
       replica: peer.nodeInfo,
       held: await this.#ask(peer, digests, signal),
     }));
-    const answers = [{ replica: self, held: own }, ...(await Promise.all(asking))];
+    const answers = [{ replica: self, held: own }, ...(await Promise.all(calls))];
     signal.throwIfAborted();
     return (blob) => answers.filter(({ held }) => held.has(blob)).map(({ replica }) => replica);
   }
 
   async #ask(peer: ReachablePeer, digests: readonly Digest[], signal: AbortSignal): Promise<ReadonlySet<Digest>> {
-    const { found, failure } = await askHave(this.#deps.timers, peer, { digests }, signal);
+    const { found, failure } = await queryBlobs(this.#deps.timers, peer, { digests }, signal);
     if (failure !== undefined) this.#peers.delete(peer.nodeInfo.node);
     return new Set(found.map(({ digest }) => digest));
   }

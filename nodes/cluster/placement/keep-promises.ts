@@ -61,7 +61,7 @@ export class KeepPromises {
       caller,
       digests.filter((digest) => !valid.has(digest)),
     );
-    if (!isStaying(this.#deps.metadata) || this.#deps.workers.signal.aborted) {
+    if (!canKeepData(this.#deps.metadata) || this.#deps.workers.signal.aborted) {
       throw new RegistryError("UNAVAILABLE", undefined, { message: "this node cannot promise to keep blobs" });
     }
 
@@ -101,7 +101,7 @@ export class KeepPromises {
   #enqueue(digest: Digest): void {
     const { queue, blobs, policy } = this.#deps;
     const key = `keep ${digest}`;
-    // A lost blob has a job of its own, which pauses between its attempts.
+    // A lost blob already has a repair job, with its own backoff.
     if (queue.backlogOf("keep") >= HANDOVER_QUEUE_MAX || queue.has(key) || blobs.lost.has(digest)) return;
     const initialPolicy = policy.current();
     // A new policy ends the job. The leaving node asks again if the blob may still come here.
@@ -139,6 +139,6 @@ export class KeepPromises {
 }
 
 /** Reports whether others may rely on this node to keep anything: it is neither fenced nor leaving. */
-export function isStaying(metadata: Pick<Metadata, "fenceReason" | "writeGate">): boolean {
+export function canKeepData(metadata: Pick<Metadata, "fenceReason" | "writeGate">): boolean {
   return metadata.fenceReason() === undefined && metadata.writeGate.reason("leaving") === undefined;
 }

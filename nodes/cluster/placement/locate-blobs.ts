@@ -1,5 +1,5 @@
 import type { Digest } from "../../../shared/oci/digest.ts";
-import { askHave } from "../membership/ask-have.ts";
+import { queryBlobs } from "../membership/ask-have.ts";
 import type { AskMembersDeps } from "../membership/ask-members.ts";
 import { otherMembers } from "../membership/other-members.ts";
 import { within } from "../runtime/deadline.ts";
@@ -7,7 +7,7 @@ import { within } from "../runtime/deadline.ts";
 export type LocatedBlobs = {
   /** The sizes of the blobs that some member holds. */
   readonly sizes: ReadonlyMap<Digest, number>;
-  /** Whether all are found, or every member has answered. */
+  /** Whether every blob was found, or every member has answered. */
   readonly isComplete: boolean;
 };
 
@@ -22,16 +22,16 @@ export async function locateBlobs(
   if (digests.size === 0) return { sizes, isComplete: true };
 
   const reachable = new Map(directory.reachable().map((peer) => [peer.nodeInfo.node, peer]));
-  const question = { digests: [...digests] };
+  const query = { digests: [...digests] };
   const allFound = new AbortController();
-  const askAll = async (limit: AbortSignal): Promise<readonly boolean[]> => {
-    const asking = otherMembers(directory, membership).map(async ({ node }) => {
-      const { found, failure } = await askHave(timers, reachable.get(node), question, limit);
+  const askAll = async (deadline: AbortSignal): Promise<readonly boolean[]> => {
+    const calls = otherMembers(directory, membership).map(async ({ node }) => {
+      const { found, failure } = await queryBlobs(timers, reachable.get(node), query, deadline);
       for (const { digest, size } of found) if (digests.has(digest)) sizes.set(digest, size);
       if (sizes.size === digests.size) allFound.abort();
       return failure === undefined;
     });
-    return await Promise.all(asking);
+    return await Promise.all(calls);
   };
   const answered = await within(timers, timeoutMs, askAll, AbortSignal.any([signal, allFound.signal]));
   return { sizes, isComplete: allFound.signal.aborted || !answered.includes(false) };

@@ -31,7 +31,7 @@ export async function markPlatform(
   }
 }
 
-/** Lets placement fetch an image that was cached for a HEAD request only. Returns false if it stays deferred. */
+/** Placement is *deferred* for an image cached by a HEAD only. Ends that; returns false if it stays deferred. */
 export async function endDeferral(
   metadata: Pick<Metadata, "reader" | "transact">,
   name: ManifestName,

@@ -13,7 +13,7 @@ import type { Dot } from "../../../shared/crdt/version-vector.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
 import type { HoldRequest } from "../../ports/peers.ts";
-import { askHave } from "../membership/ask-have.ts";
+import { queryBlobs } from "../membership/ask-have.ts";
 import type { Membership } from "../membership/membership.ts";
 import { within } from "../runtime/deadline.ts";
 import { type ConcernScopeDeps, holdRequestsFor, scopeOf } from "./concern-scope.ts";
@@ -30,8 +30,12 @@ export type MetConcernsDeps = RegionFillDeps &
   };
 
 /** `version` is the tag's write, or the manifest's if there is no tag. */
-type Stored = { readonly digest: Digest; readonly version: Version; readonly tag: { readonly tag: Tag } | undefined };
-type Written = Pick<HoldRequest, "repo" | "token"> & { readonly digest: Digest; readonly tags: readonly Tag[] };
+type StoredImage = {
+  readonly digest: Digest;
+  readonly version: Version;
+  readonly tag: { readonly tag: Tag } | undefined;
+};
+type PushedImage = Pick<HoldRequest, "repo" | "token"> & { readonly digest: Digest; readonly tags: readonly Tag[] };
 type Confirmed = { readonly digest: Digest; readonly dots: readonly Dot[]; readonly regions: number };
 
 /** `out-of-reach`: too few regions answer, so the image may meet the concern, but no push could. */
@@ -53,20 +57,20 @@ export class MetConcerns {
   }
 
   /** Caches that `regions` regions hold the image and the writes of its `token`. */
-  record({ repo, digest, tags, token }: Written, regions: number): void {
+  record({ repo, digest, tags, token }: PushedImage, regions: number): void {
     const dots = token === undefined ? [] : parseCausalToken(token);
     for (const name of [digest, ...tags]) this.#confirmed.set(`${repo} ${name}`, { digest, dots, regions });
   }
 
-  #isConfirmed(repo: RepositoryName, { digest, version: { dot }, tag }: Stored, regions: number): boolean {
+  #isConfirmed(repo: RepositoryName, { digest, version: { dot }, tag }: StoredImage, regions: number): boolean {
     if (regions <= 1) return true;
     const known = this.#confirmed.get(`${repo} ${tag?.tag ?? digest}`);
     if (known?.digest !== digest || known.regions < regions) return false;
     return known.dots.some(({ origin, seq }) => origin === dot.origin && seq >= dot.seq);
   }
 
-  /** Ignores rules with `degrade`, under which a push succeeds either way. */
-  async check(repo: RepositoryName, stored: Stored, signal: AbortSignal): Promise<ConcernState> {
+  /** Checks the write concern. Ignores rules with `onTimeout: degrade`, under which a push succeeds either way. */
+  async check(repo: RepositoryName, stored: StoredImage, signal: AbortSignal): Promise<ConcernState> {
     const { images, map, timers } = this.#deps;
     const { digest, version, tag } = stored;
     const tags = tag === undefined ? [] : [tag.tag];
@@ -83,22 +87,22 @@ export class MetConcerns {
     const { requests } = await holdRequestsFor(this.#deps, scope, { parts, token }, signal);
     const blobs = requests.flatMap((request) => request.blobs);
     const { allowed } = map.targetsByRules(scope, scope.rules);
-    const enough = new AbortController();
-    let held = 0;
-    let answered = 0;
-    const ask = async (limit: AbortSignal): Promise<void> => {
+    const concernMet = new AbortController();
+    let holdingCount = 0;
+    let answeredCount = 0;
+    const ask = async (deadline: AbortSignal): Promise<void> => {
       const confirming = allowed.map(async (region) => {
-        const hasBlobs = await this.#hasBlobs(region, blobs, limit);
-        if (hasBlobs !== undefined) answered += 1;
+        const hasBlobs = await this.#hasBlobs(region, blobs, deadline);
+        if (hasBlobs !== undefined) answeredCount += 1;
         if (hasBlobs !== true) return;
-        if (await fillRegion(this.#deps, region, requests, limit)) held += 1;
-        if (held >= regions) enough.abort();
+        if (await fillRegion(this.#deps, region, requests, deadline)) holdingCount += 1;
+        if (holdingCount >= regions) concernMet.abort();
       });
       await Promise.all(confirming);
     };
-    await within(timers, CHECK_TIMEOUT_MS, ask, AbortSignal.any([signal, enough.signal]));
-    if (held < regions) return answered < regions ? "out-of-reach" : "unmet";
-    this.record({ repo, digest, tags, token }, held);
+    await within(timers, CHECK_TIMEOUT_MS, ask, AbortSignal.any([signal, concernMet.signal]));
+    if (holdingCount < regions) return answeredCount < regions ? "out-of-reach" : "unmet";
+    this.record({ repo, digest, tags, token }, holdingCount);
     return "met";
   }
 
@@ -109,13 +113,13 @@ export class MetConcerns {
     const complete = new AbortController();
     const doneSignal = AbortSignal.any([signal, complete.signal]);
     const peers = directory.reachable().filter(({ nodeInfo }) => nodeInfo.region === region);
-    const asking = peers.map(async (peer) => {
-      const { found, failure } = await askHave(timers, peer, { digests: [...missing] }, doneSignal);
+    const calls = peers.map(async (peer) => {
+      const { found, failure } = await queryBlobs(timers, peer, { digests: [...missing] }, doneSignal);
       for (const { digest } of found) missing.delete(digest);
       if (missing.size === 0) complete.abort();
       return failure === undefined;
     });
-    const hasAnswered = (await Promise.all(asking)).includes(true) || region === self.region;
+    const hasAnswered = (await Promise.all(calls)).includes(true) || region === self.region;
     return hasAnswered ? missing.size === 0 : undefined;
   }
 

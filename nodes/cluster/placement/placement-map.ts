@@ -37,8 +37,8 @@ export type PlacementMapDeps = {
 /** Maps blobs to the regions and nodes that should hold them, by the current policy and member list. */
 export class PlacementMap {
   readonly #deps: PlacementMapDeps;
-  readonly #sections = new WeakMap<Policy, SectionFingerprint>();
-  /** Cached, because sender and receiver of an early copy need the targets several times per blob. */
+  readonly #fingerprints = new WeakMap<Policy, SectionFingerprint>();
+  /** Caches `earlyTargets()`, which the sender and the receiver of an upload call several times per blob. */
   readonly #earlyTargets = new LRUCache<string, EarlyTargets>({ max: EARLY_TARGETS_MAX });
   #ring: Ring;
 
@@ -46,10 +46,10 @@ export class PlacementMap {
     const { membership } = deps;
     this.#deps = deps;
     // Cache the ring between membership changes, because a sweep reads it for each blob.
-    const ringNow = currentRing(membership);
-    this.#ring = ringNow();
+    const getRing = currentRing(membership);
+    this.#ring = getRing();
     membership.onChanged(() => {
-      this.#ring = ringNow();
+      this.#ring = getRing();
     });
   }
 
@@ -64,16 +64,16 @@ export class PlacementMap {
 
   /** Changes whenever the targets of an unchanged image may change, or the policy has a conflict or is unreadable. */
   get version(): string {
-    return `${this.isEnforced} ${this.#deps.policy.whyUnsettled() ?? ""} ${this.#section().hash} ${this.#ring.fingerprint}`;
+    return `${this.isEnforced} ${this.#deps.policy.whyUnsettled() ?? ""} ${this.#rulesFingerprint().hash} ${this.#ring.fingerprint}`;
   }
 
   /** Like `version`, but per rule, so that the feed can find the repositories that a change affects. */
   get fingerprint(): Fingerprint {
-    return { global: `${this.isEnforced} ${this.#ring.fingerprint}`, rules: this.#section().rules };
+    return { global: `${this.isEnforced} ${this.#ring.fingerprint}`, rules: this.#rulesFingerprint().rules };
   }
 
-  #section(): SectionFingerprint {
-    return this.#sections.getOrInsertComputed(this.#deps.policy.current(), ({ replication, neverRules }) =>
+  #rulesFingerprint(): SectionFingerprint {
+    return this.#fingerprints.getOrInsertComputed(this.#deps.policy.current(), ({ replication, neverRules }) =>
       fingerprintOf(replication, neverRules),
     );
   }

@@ -26,10 +26,10 @@ import type { FetchBlob, PrefetchHints } from "../transfer/fetch-blob.ts";
 import { findHolders } from "../transfer/find-holders.ts";
 import { COPY_RETRY, type CopyQueue } from "./copy-queue.ts";
 import type { DiskBudget } from "./disk-budget.ts";
-import { isStaying } from "./keep-promises.ts";
+import { canKeepData } from "./keep-promises.ts";
 import type { PlacementMap } from "./placement-map.ts";
 
-/** Queue length at which sweeps pause. Late changes may double it and new pushes triple it; the rest stay pending. */
+/** The queue length at which rescans pause. Backfill may double it and new pushes triple it; the rest stay pending. */
 const BACKLOG_MAX = 1_000;
 /** A change that arrives later than this, as after a partition, counts as backfill. */
 const NEW_PUSH_MS = 10_000;
@@ -204,7 +204,7 @@ export class Reconciler {
       return true;
     }
     // A lost blob has its own repair job.
-    if (blobs.lost.has(digest) || !isStaying(metadata)) return false;
+    if (blobs.lost.has(digest) || !canKeepData(metadata)) return false;
     if (directory.reachable().length === 0 && upstreamOf(policy.current().upstreams, blob.repo) === undefined) {
       return false;
     }

@@ -13,7 +13,7 @@ import { HOLD_ANSWER_MS, type HoldImage } from "./hold-image.ts";
 import type { PlacementMap, Replica } from "./placement-map.ts";
 
 const CALL_TIMEOUT_MS = HOLD_ANSWER_MS + 2_000;
-/** Well below the stream limit of one connection, which other calls need too. */
+/** Concurrent `hold` calls stay well below the stream limit of one connection, which other calls need too. */
 const MANIFEST_CONCURRENCY = 16;
 
 type Holder = ReachablePeer | "self";
@@ -40,13 +40,14 @@ export async function fillRegion(
   const failed = new AbortController();
   const doneSignal = AbortSignal.any([signal, failed.signal]);
   await forEachConcurrently(requests, MANIFEST_CONCURRENCY, async (request) => {
-    if (!(await holdInRegion(deps, region, { request, isOptional: request !== requests[0] }, doneSignal)))
+    if (!(await holdInRegion(deps, region, { request, isOptional: request !== requests[0] }, doneSignal))) {
       failed.abort();
+    }
   });
   return !failed.signal.aborted;
 }
 
-/** Each blob goes to its first node on the ring that can be reached and does not refuse. */
+/** Makes a region store one manifest. Each blob goes to its first reachable, willing node on the hash ring. */
 async function holdInRegion(
   deps: RegionFillDeps,
   region: Region,
@@ -62,19 +63,19 @@ async function holdInRegion(
   while (remaining.size > 0) {
     const nodes = new Map(nodesIn(deps, region).filter(([node]) => !failed.has(node)));
     if (nodes.size === 0 || signal.aborted) return false;
-    const shares = Map.groupBy(remaining.values().take(DIGESTS_PER_CALL_MAX), (digest) => {
+    const digestsByNode = Map.groupBy(remaining.values().take(DIGESTS_PER_CALL_MAX), (digest) => {
       const preferred = [...(local.has(digest) ? [self.node] : []), ...map.ring.nodesFor(region, digest)];
       return [...preferred, ...nodes.keys()].find((node) => nodes.has(node));
     });
-    const asking = [...nodes].map(async ([node, peer]) => {
-      const share = shares.get(node);
-      if (share === undefined) return;
-      const nodeRequest = { ...request, blobs: share.filter((digest) => digest !== request.manifest) };
+    const calls = [...nodes].map(async ([node, peer]) => {
+      const assigned = digestsByNode.get(node);
+      if (assigned === undefined) return;
+      const nodeRequest = { ...request, blobs: assigned.filter((digest) => digest !== request.manifest) };
       const isHeld = await holdAtNode(deps, peer, nodeRequest, signal);
       if (isHeld === undefined) failed.add(node);
-      else if (isHeld) for (const digest of share) remaining.delete(digest);
+      else if (isHeld) for (const digest of assigned) remaining.delete(digest);
     });
-    await Promise.all(asking);
+    await Promise.all(calls);
     if (remaining.size > 0 && isOptional && (await images.graphOf(request.repo).isDeleted(request.manifest))) break;
   }
   return true;
@@ -95,13 +96,13 @@ async function holdAtNode(
 ): Promise<boolean | undefined> {
   if (holder !== "self") {
     const options = { timeoutMs: CALL_TIMEOUT_MS, signal };
-    return (await askPeer(deps, holder, options, async (link, limit) => await link.hold(request, limit))).answer;
+    return (await askPeer(deps, holder, options, async (link, deadline) => await link.hold(request, deadline))).answer;
   }
   try {
     return await within(
       deps.timers,
       CALL_TIMEOUT_MS,
-      async (limit) => await deps.holdImage.run(request, limit),
+      async (deadline) => await deps.holdImage.run(request, deadline),
       signal,
     );
   } catch (cause) {

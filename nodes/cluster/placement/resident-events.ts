@@ -114,9 +114,9 @@ export class ResidentEvents {
   async #newlyResident(page: readonly Image[]): Promise<readonly Image[]> {
     const { images, policy, self, directory, membership } = this.#deps;
     // A cached index is announced with its first platform.
-    const filled = page.filter(({ cachedAtMs, ownBlobs }) => cachedAtMs === undefined || ownBlobs.length > 0);
+    const nonEmpty = page.filter(({ cachedAtMs, ownBlobs }) => cachedAtMs === undefined || ownBlobs.length > 0);
     const candidates = await images.unannounced(
-      filled.filter(({ repo }) => !isNever(policy.current(), repo, self.region)),
+      nonEmpty.filter(({ repo }) => !isNever(policy.current(), repo, self.region)),
     );
     const remoteMembers = otherMembers(directory, membership).filter(({ region }) => region !== self.region);
     const inventory = new Inventory(
@@ -142,7 +142,7 @@ export class ResidentEvents {
   async #forwardToOwner(owner: ReachablePeer, { repo, digest: manifest }: Image): Promise<boolean> {
     const request = { repo, manifest, token: undefined, blobs: [], isUrgent: false };
     const options = { timeoutMs: NOTIFY_TIMEOUT_MS, signal: this.#deps.workers.signal };
-    const requestCheck: PeerCall<boolean> = async (link, limit) => await link.hold(request, limit);
+    const requestCheck: PeerCall<boolean> = async (link, deadline) => await link.hold(request, deadline);
     return (await askPeer(this.#deps, owner, options, requestCheck)).failure === undefined;
   }
 }

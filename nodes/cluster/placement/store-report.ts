@@ -10,23 +10,23 @@ type StoreReportDeps = {
   readonly feed: Pick<ImageFeed, "persistOnStop">;
 };
 
-/** Each process has its own version, so that a restored data directory is not mistaken for the latest. */
-export function storeVersion(nonce: string, blobLosses: number): string {
+/** Identifies a state of the blob store. The per-process `nonce` tells a restored data directory from the latest. */
+export function blobStoreVersion(nonce: string, blobLosses: number): string {
   return `${nonce}.${blobLosses}`;
 }
 
 export class StoreReport {
   readonly #blobs: StoreReportDeps["blobs"];
-  readonly #resumedVersion: string | undefined;
+  readonly #versionAtLastStop: string | undefined;
   #changes = 0;
   #losses = 0;
 
   constructor({ metadata, blobs, feed }: StoreReportDeps) {
     this.#blobs = blobs;
     const { version } = feed.persistOnStop("store", () => ({
-      version: storeVersion(metadata.self.nonce, this.#losses),
+      version: blobStoreVersion(metadata.self.nonce, this.#losses),
     }));
-    this.#resumedVersion = blobs.lost.size === 0 ? version : undefined;
+    this.#versionAtLastStop = blobs.lost.size === 0 ? version : undefined;
     metadata.changeLog.onAppended((changes) => {
       this.#changes += changes.filter(({ kind }) => kind.startsWith("blob-")).length;
     });
@@ -42,8 +42,10 @@ export class StoreReport {
     return {
       blobChanges: this.#changes + recovered,
       blobLosses: this.#losses,
+      // True until the blob files on disk have been compared with the metadata, after a start.
       isComparing: !this.#blobs.isCompared,
-      resumedVersion: this.#resumedVersion,
+      // The `blobStoreVersion` at the last clean stop, if no blob was missing at this start.
+      resumedVersion: this.#versionAtLastStop,
     };
   }
 }

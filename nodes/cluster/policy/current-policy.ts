@@ -94,11 +94,11 @@ function snapshotOf(document: Snapshot["document"], lastReadable: readonly strin
   if (problem !== undefined) policies.push(...readAll(lastReadable.filter((text) => !texts.includes(text))).policies);
 
   const [winner, ...losers] = policies;
-  const withoutRules = problem === undefined ? DEFAULT_POLICY : UNKNOWN_POLICY;
+  const fallbackPolicy = problem === undefined ? DEFAULT_POLICY : UNKNOWN_POLICY;
   return {
     document,
     texts,
-    policy: withHub(winner === undefined ? withoutRules : mergeConflicting(winner, losers), hub),
+    policy: withHub(winner === undefined ? fallbackPolicy : mergeConflicting(winner, losers), hub),
     revision: revisionOf(versions),
     protocolMin: Math.max(0, ...stored.flatMap(extensionsOf).map(({ protocol }) => protocol)),
     unreadable:

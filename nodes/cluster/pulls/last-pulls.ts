@@ -40,11 +40,11 @@ export async function askLastPulls(
     let behindMs = 0;
     for (let at = 0; at < names.length; at += DIGESTS_PER_CALL_MAX) {
       const page = names.slice(at, at + DIGESTS_PER_CALL_MAX);
-      const askedMs = clock.wallMs();
+      const requestedAtMs = clock.wallMs();
       const answer = await within(
         timers,
         ASK_TIMEOUT_MS,
-        async (limit) => await node.lastPulls(repo, page, limit),
+        async (deadline) => await node.lastPulls(repo, page, deadline),
         signal,
       );
       const withNames = (times: readonly number[]) => page.map((name, index) => [name, times[index] ?? 0] as const);
@@ -53,7 +53,7 @@ export async function askLastPulls(
         withNames(answer.pushedMs),
         withNames(answer.waitedMs),
       ];
-      behindMs = merged.add(askedMs, { ...answer, pulledMs, pushedMs, waitedMs });
+      behindMs = merged.add(requestedAtMs, { ...answer, pulledMs, pushedMs, waitedMs });
     }
     return { behindMs };
   };
@@ -75,7 +75,7 @@ export async function askLastPulls(
   };
 }
 
-/** Fetches only push and wait times, for a rule without `keepPulledFor`. Ignores members too old to record them. */
+/** Fetches only push and `meridian wait` times, for a rule without `keepPulledFor`. Ignores outdated members. */
 export async function askLastPushes(
   deps: LastPullsDeps,
   repo: RepositoryName,

@@ -2,7 +2,7 @@
 
 import type { PullTimes } from "../../ports/peers.ts";
 
-/** 0 stands for never. */
+/** Pairs of a name and a Unix time, where 0 means never. */
 type Times<Name> = Iterable<readonly [Name, number]>;
 
 type Answer<Name> = Pick<PullTimes, "completeSinceMs" | "wallMs"> & {
@@ -21,10 +21,10 @@ export class MergedPulls<Name> {
     return this.#completeSinceMs;
   }
 
-  /** `askedMs` is this node's wall clock before it asked. Returns how far the member's clock is behind, at least. */
-  add(askedMs: number, { wallMs, completeSinceMs, pulledMs, pushedMs = [], waitedMs = [] }: Answer<Name>): number {
+  /** Merges an answer to a request sent at `sentAtMs`. Returns a lower bound on how far the member's clock lags. */
+  add(sentAtMs: number, { wallMs, completeSinceMs, pulledMs, pushedMs = [], waitedMs = [] }: Answer<Name>): number {
     // A node whose clock is behind goes on serving pulls, which must not look older than they are.
-    const behindMs = Math.max(0, Math.floor(askedMs) - wallMs);
+    const behindMs = Math.max(0, Math.floor(sentAtMs) - wallMs);
     if (completeSinceMs > 0) this.#completeSinceMs = Math.max(this.#completeSinceMs, completeSinceMs + behindMs);
     keepLatest(this.pulledMs, pulledMs, behindMs);
     keepLatest(this.pushedMs, pushedMs, behindMs);

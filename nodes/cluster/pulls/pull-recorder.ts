@@ -37,7 +37,7 @@ const FLUSH_DELAY_MS = 60_000;
 const FLUSH_AT_PULLS = 10_000;
 export const PENDING_PULLS_MAX = 50_000;
 const PULLS_PER_TRANSACTION = 250;
-/** This many of the longest names fit in a message. */
+/** Records per page. This many of the longest repository names fit in one message. */
 const PAGE_PULLS = 5_000;
 
 type PullRecorderDeps = Pick<Ports, "timers"> & {
@@ -53,9 +53,9 @@ export class PullRecorder {
   readonly #deps: PullRecorderDeps;
   readonly #pending = new Map<string, Pull>();
   readonly #recorded = new Notifier();
-  readonly #filled = new Notifier();
+  readonly #bufferFilled = new Notifier();
   readonly #listeners: ((pull: Pull) => void)[] = [];
-  #starts: readonly MemberBoot[] = [];
+  #knownBoots: readonly MemberBoot[] = [];
   #completeSinceMs = 0;
 
   private constructor(deps: PullRecorderDeps) {
@@ -77,15 +77,15 @@ export class PullRecorder {
     const last = await readCheckpoint(deps.store);
     if (last?.boot === deps.metadata.self.boot - 1) {
       recorder.#completeSinceMs = last.completeSinceMs;
-      recorder.#starts = last.starts;
-    } else if (!deps.metadata.isNew) recorder.#noteLoss();
+      recorder.#knownBoots = last.starts;
+    } else if (!deps.metadata.isNew) recorder.#markIncomplete();
     recorder.#checkMembers();
     deps.membership.onChanged(() => recorder.#checkMembers());
-    deps.rollbackCheck.onContradicted(() => recorder.#noteLoss());
+    deps.rollbackCheck.onContradicted(() => recorder.#markIncomplete());
     return recorder;
   }
 
-  /** Never waits and never fails. */
+  /** Records a pull or push in memory. It never waits and never fails. */
   record(repo: RepositoryName, name: Pull["name"], kind: Pull["kind"] = "pull"): void {
     this.#add({ kind, repo, name, atMs: this.#nowMs() });
   }
@@ -119,13 +119,13 @@ export class PullRecorder {
     if (pull.kind === "pull") for (const listener of this.#listeners) listener(pull);
     const key = keyOf(pull);
     const { size } = this.#pending;
-    if (size === PENDING_PULLS_MAX && !this.#pending.has(key)) return this.#noteLoss();
+    if (size === PENDING_PULLS_MAX && !this.#pending.has(key)) return this.#markIncomplete();
     this.#pending.set(key, pull);
     if (size === 0) this.#recorded.notify();
-    else if (size < FLUSH_AT_PULLS && this.#pending.size === FLUSH_AT_PULLS) this.#filled.notify();
+    else if (size < FLUSH_AT_PULLS && this.#pending.size === FLUSH_AT_PULLS) this.#bufferFilled.notify();
   }
 
-  /** Records a `wait` lease, and stores it immediately. Renewals before the next flush only update the buffer. */
+  /** Records a `meridian wait` for an image, and stores it at once. Repeats before the next flush are buffered. */
   recordWait(repo: RepositoryName, name: Digest): void {
     const { metadata, workers } = this.#deps;
     const wait = { kind: "wait", repo, name, atMs: this.#nowMs() } as const;
@@ -149,10 +149,10 @@ export class PullRecorder {
     const pending = wanted.map((one) => this.#pending.get(keyOf(one))?.atMs ?? 0);
     const stored = await readPulls(this.#deps.store, wanted);
     const times = stored.map((atMs, index) => Math.max(atMs, pending[index] ?? 0));
-    const { ages, ...basis } = this.#answerBasis();
+    const { ages, ...common } = this.#responseFields();
     const timesOf = (kind: Pull["kind"]): readonly number[] =>
       times.filter((_, index) => wanted[index]?.kind === kind).map((atMs) => ages.forPeerMs(atMs));
-    return { pulledMs: timesOf("pull"), pushedMs: timesOf("push"), waitedMs: timesOf("wait"), ...basis };
+    return { pulledMs: timesOf("pull"), pushedMs: timesOf("push"), waitedMs: timesOf("wait"), ...common };
   }
 
   /** Answers `PeerCalls.repositoryPulls`. */
@@ -163,15 +163,15 @@ export class PullRecorder {
       const isOnPage = repo > (after ?? "") && (next === undefined || repo <= next);
       if (kind === "pull" && isOnPage) pulledMs.set(repo, Math.max(pulledMs.get(repo) ?? 0, atMs));
     }
-    const { ages, ...basis } = this.#answerBasis();
+    const { ages, ...common } = this.#responseFields();
     return {
       pulledMs: new Map(pulledMs.entries().map(([repo, atMs]) => [repo, ages.forPeerMs(atMs)])),
       next,
-      ...basis,
+      ...common,
     };
   }
 
-  #answerBasis() {
+  #responseFields() {
     this.#checkMembers();
     const ages = this.#deps.ageClock.now();
     // A loss dated in the future by a wrong clock would pause retention until that date.
@@ -189,17 +189,17 @@ export class PullRecorder {
     const others = membership.members().filter(({ status, isSelf }) => !isSelf && isInCluster(status));
     const starts = [metadata.self, ...others];
     const byOrigin = new Map(others.map((member) => [member.origin, member]));
-    const continues = (known: MemberBoot): boolean => {
+    const hasKeptStore = (known: MemberBoot): boolean => {
       const member = byOrigin.get(known.origin);
       if (member === undefined) return starts.some((start) => descendsFrom(start, known));
-      const traced = supports(member, "inheritedNonce") ? TRACED_STARTS : 0;
-      return member.boot > known.boot + traced || member.nonce === known.nonce || descendsFrom(member, known);
+      const traceableBoots = supports(member, "inheritedNonce") ? TRACED_STARTS : 0;
+      return member.boot > known.boot + traceableBoots || member.nonce === known.nonce || descendsFrom(member, known);
     };
-    if (!this.#starts.every(continues)) this.#noteLoss();
-    this.#starts = starts;
+    if (!this.#knownBoots.every(hasKeptStore)) this.#markIncomplete();
+    this.#knownBoots = starts;
   }
 
-  #noteLoss(): void {
+  #markIncomplete(): void {
     this.#completeSinceMs = Math.max(this.#completeSinceMs, this.#nowMs());
   }
 
@@ -210,7 +210,7 @@ export class PullRecorder {
   async #waitForPulls(signal: AbortSignal): Promise<void> {
     while (this.#pending.size === 0 && !signal.aborted) await this.#recorded.next(signal);
     if (this.#pending.size >= FLUSH_AT_PULLS && this.#mayWrite()) return;
-    await this.#filled.nextWithin(this.#deps.timers, FLUSH_DELAY_MS, signal);
+    await this.#bufferFilled.nextWithin(this.#deps.timers, FLUSH_DELAY_MS, signal);
   }
 
   async #flush(): Promise<Progress> {
@@ -232,7 +232,7 @@ export class PullRecorder {
     if (this.#pending.size > 0 || !this.#mayWrite()) return;
     const { node, boot } = metadata.self;
     await metadata.transact(node, async (transaction) =>
-      putCheckpoint(transaction, { boot, completeSinceMs: this.#completeSinceMs, starts: this.#starts }),
+      putCheckpoint(transaction, { boot, completeSinceMs: this.#completeSinceMs, starts: this.#knownBoots }),
     );
   }
 

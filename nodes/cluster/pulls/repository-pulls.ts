@@ -29,7 +29,7 @@ export type PullsByRepository = Pick<LastPulls, "completeSinceMs" | "unanswered"
 export class RepositoryPulls {
   readonly #deps: RepositoryPullsDeps;
   #latest: PullsByRepository | undefined;
-  #askedMs = Number.NEGATIVE_INFINITY;
+  #queriedAtMs = Number.NEGATIVE_INFINITY;
   #freshUntilMs = Number.NEGATIVE_INFINITY;
   #refreshing: Promise<void> | undefined;
 
@@ -37,27 +37,27 @@ export class RepositoryPulls {
     this.#deps = deps;
   }
 
-  /** `undefined` before the first `refresh` finishes, and once the result is too stale. */
+  /** The cached result; `undefined` before the first `refresh` finishes, and once it is too stale. */
   get latest(): PullsByRepository | undefined {
-    return this.#deps.clock.monotonicMs() - this.#askedMs <= STALE_MS_MAX ? this.#latest : undefined;
+    return this.#deps.clock.monotonicMs() - this.#queriedAtMs <= STALE_MS_MAX ? this.#latest : undefined;
   }
 
   /** Concurrent callers share one query, which continues if they stop waiting. */
   async refresh(): Promise<void> {
     if (this.#deps.clock.monotonicMs() < this.#freshUntilMs) return;
-    this.#refreshing ??= this.#ask().finally(() => (this.#refreshing = undefined));
+    this.#refreshing ??= this.#queryMembers().finally(() => (this.#refreshing = undefined));
     await this.#refreshing;
   }
 
-  async #ask(): Promise<void> {
+  async #queryMembers(): Promise<void> {
     const { clock, pulls, workers } = this.#deps;
     const beganMs = clock.monotonicMs();
     const merged = new MergedPulls<RepositoryName>();
-    const ask = async (node: Pick<PeerCalls, "repositoryPulls">, limit: AbortSignal): Promise<void> => {
+    const ask = async (node: Pick<PeerCalls, "repositoryPulls">, deadline: AbortSignal): Promise<void> => {
       let after: RepositoryName | undefined;
       do {
         const askedMs = clock.wallMs();
-        const page = await node.repositoryPulls(after, limit);
+        const page = await node.repositoryPulls(after, deadline);
         merged.add(askedMs, page);
         after = page.next;
       } while (after !== undefined);
@@ -67,7 +67,7 @@ export class RepositoryPulls {
     const [{ unanswered }] = await Promise.all([askMembers(this.#deps, options, ask), ask(pulls, workers.signal)]);
     const { pulledMs, completeSinceMs } = merged;
     this.#latest = { pulledMs, completeSinceMs, unanswered: [...unanswered.keys()].toSorted() };
-    this.#askedMs = beganMs;
+    this.#queriedAtMs = beganMs;
     const endedMs = clock.monotonicMs();
     this.#freshUntilMs = endedMs + Math.min(TTL_MS_MAX, TTL_FACTOR * (endedMs - beganMs));
   }

@@ -11,18 +11,18 @@ export type LiveSession = { bytes: number };
  * minutes, and must leave slots for sessions that fill a small gap.
  */
 export class BootstrapSlots {
-  readonly #holders = new Set<LiveSession>();
+  readonly #sessionsWithSlot = new Set<LiveSession>();
 
   /** Counts `bytes`, and takes a slot if necessary. @throws {RegistryError} `TOOMANYREQUESTS` if none is free. */
   recordRead(session: LiveSession, bytes: number): void {
     session.bytes += bytes;
-    if (session.bytes < OP_BATCH_BYTES_MAX || this.#holders.has(session)) return;
-    const isFull = this.#holders.size >= BOOTSTRAPS_MAX;
+    if (session.bytes < OP_BATCH_BYTES_MAX || this.#sessionsWithSlot.has(session)) return;
+    const isFull = this.#sessionsWithSlot.size >= BOOTSTRAPS_MAX;
     if (isFull) throw new RegistryError("TOOMANYREQUESTS", { bootstrapsMax: BOOTSTRAPS_MAX });
-    this.#holders.add(session);
+    this.#sessionsWithSlot.add(session);
   }
 
   release(session: LiveSession): void {
-    this.#holders.delete(session);
+    this.#sessionsWithSlot.delete(session);
   }
 }

@@ -33,7 +33,7 @@ export async function tryCommitReceived(
   }
 }
 
-/** In bytes. */
+/** Returns the total size of the received changes, in bytes. */
 export function sizeOfChanges(arrived: RemoteData): number {
   return changesIn(arrived).reduce((bytes, change) => bytes + change.length, 0);
 }

@@ -42,7 +42,7 @@ export class CompareChains {
     this.#deps = deps;
   }
 
-  /** Compares a peer's chains with this node's. `chains` are those at the heads of `held`. */
+  /** Compares a peer's chain hashes with this node's. Each is taken at its origin's last op in `held`. */
   receive(by: ChangeSender, held: VersionVector, chains: ReadonlyMap<Origin, Uint8Array>): void {
     const { metadata } = this.#deps;
     for (const [origin, chain] of chains) {

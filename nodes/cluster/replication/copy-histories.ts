@@ -24,7 +24,7 @@ import { tryCommitReceived } from "./commit-received.ts";
 
 const COVERAGE_TIMEOUT_MS = 2_000;
 const PAGE_TIMEOUT_MS = 15_000;
-/** Time for a catch-up to end, and for the peers to receive what this node holds. */
+/** The delay before copying, in which a catch-up can end and the peers can receive this node's ops. */
 const SETTLE_MS = 500;
 /** Gaps that no peer can fill may stay for ever, so peers are polled with backoff. */
 const RECHECK_MS = { first: 1_000, max: 60_000 };
@@ -35,7 +35,7 @@ type CopyHistoriesDeps = Pick<Ports, "timers" | "telemetry"> & {
   readonly workers: Pick<Workers, "add">;
 };
 
-type Copy = {
+type CopyJob = {
   readonly peer: ReachablePeer;
   /** The gaps that will remain once the last page is merged. */
   readonly left: HistoryGaps;
@@ -47,7 +47,7 @@ export class CopyHistories {
   readonly #notifier = new Notifier();
   /** The version vector at the start of a round. A target that moved with every write might never be reached. */
   #target: { readonly round: number; readonly held: VersionVector } | undefined;
-  #copy: Copy | undefined;
+  #copy: CopyJob | undefined;
   #recheckMs: number | undefined;
 
   constructor(deps: CopyHistoriesDeps) {
@@ -96,27 +96,27 @@ export class CopyHistories {
   }
 
   /** Picks the nearest peer that narrows the gaps; otherwise each other peer once, as it may know other tag moves. */
-  async #chooseSource(gaps: HistoryGaps, held: VersionVector, signal: AbortSignal): Promise<Copy | undefined> {
+  async #chooseSource(gaps: HistoryGaps, held: VersionVector, signal: AbortSignal): Promise<CopyJob | undefined> {
     const peers = this.#deps.directory.reachable();
-    const copyOf = (peer: ReachablePeer, left: HistoryGaps): Copy => {
+    const copyOf = (peer: ReachablePeer, left: HistoryGaps): CopyJob => {
       const copiedFrom = [...new Set<Origin>([...gaps.copiedFrom, peer.nodeInfo.origin])];
       return { peer, left: { ...left, copiedFrom }, from: NO_BYTES };
     };
-    let other: Copy | undefined;
+    let fallback: CopyJob | undefined;
     for (const peer of peers) {
-      const theirs = await coverageAt(this.#deps, peer, signal);
-      if (theirs === undefined) continue;
-      const left = theirs.applied.covers(held) ? gapsLeft(gaps, theirs.gaps) : gaps;
+      const coverage = await coverageAt(this.#deps, peer, signal);
+      if (coverage === undefined) continue;
+      const left = coverage.applied.covers(held) ? gapsLeft(gaps, coverage.gaps) : gaps;
       if (!left.skipped.equals(gaps.skipped)) return copyOf(peer, left);
-      if (!gaps.copiedFrom.includes(peer.nodeInfo.origin)) other ??= copyOf(peer, left);
+      if (!gaps.copiedFrom.includes(peer.nodeInfo.origin)) fallback ??= copyOf(peer, left);
     }
-    return other;
+    return fallback;
   }
 
   /** Copies one page. Returns the state for the next, or `undefined` after the last. */
-  async #copyPage(copy: Copy, { skipped }: HistoryGaps, signal: AbortSignal): Promise<Copy | undefined> {
+  async #copyPage(copy: CopyJob, { skipped }: HistoryGaps, signal: AbortSignal): Promise<CopyJob | undefined> {
     const { peer, left, from } = copy;
-    const read: PeerCall<HistoriesPage> = async (link, limit) => await link.histories({ skipped, from }, limit);
+    const read: PeerCall<HistoriesPage> = async (link, deadline) => await link.histories({ skipped, from }, deadline);
     const { answer: page, failure } = await askPeer(this.#deps, peer, { timeoutMs: PAGE_TIMEOUT_MS, signal }, read);
     if (failure !== undefined) throw failure.error;
     const refusal = await tryCommitReceived(this.#deps, peer, { kind: "histories", page, left });
@@ -157,5 +157,5 @@ async function coverageAt(
   signal: AbortSignal,
 ): Promise<HistoryCoverage | undefined> {
   const options = { needs: "histories", timeoutMs: COVERAGE_TIMEOUT_MS, signal } as const;
-  return (await askPeer(deps, peer, options, async (link, limit) => await link.historyCoverage(limit))).answer;
+  return (await askPeer(deps, peer, options, async (link, deadline) => await link.historyCoverage(deadline))).answer;
 }

@@ -5,7 +5,7 @@ import { type Digest, hasDigest } from "../../../shared/oci/digest.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { WantedContent } from "../../storage/metadata/replication-source.ts";
-import { askHave } from "../membership/ask-have.ts";
+import { queryBlobs } from "../membership/ask-have.ts";
 import type { PeerDirectory, ReachablePeer } from "../membership/peer-directory.ts";
 import { pause } from "../runtime/deadline.ts";
 import { IdleTimeout } from "../runtime/idle-timeout.ts";
@@ -21,10 +21,7 @@ export type FetchContentDeps = Pick<Ports, "clock" | "timers" | "random" | "tele
 
 const FETCHES_MAX = 4;
 const HAVE_TIMEOUT_MS = 2_000;
-/**
- * Maximum time in which a holder must send another `MANIFEST_PIECE_BYTES`. A partition shows in no other way, and
- * another holder may be near.
- */
+/** The time in which a holder must send the next `MANIFEST_PIECE_BYTES`. Only this timeout reveals a partition. */
 const READ_IDLE_TIMEOUT_MS = 3_000;
 const OTHERS_ASKED_MAX = 8;
 const RETRY = { firstMs: 250, maxMs: 15_000 };
@@ -141,7 +138,7 @@ export class FetchContent {
 
   async #holds(peer: ReachablePeer, digest: Digest): Promise<boolean> {
     const { timers, workers } = this.#deps;
-    const { found } = await askHave(timers, peer, { digests: [digest], timeoutMs: HAVE_TIMEOUT_MS }, workers.signal);
+    const { found } = await queryBlobs(timers, peer, { digests: [digest], timeoutMs: HAVE_TIMEOUT_MS }, workers.signal);
     return found.some((blob) => blob.digest === digest);
   }
 

@@ -22,7 +22,7 @@ export const INITIAL_FANOUT = 3;
 type Deps = MemberSources & AskMembersDeps & { readonly metadata: Metadata };
 
 /** Describes the state to catch up on: the accounts, or all metadata. */
-type Subject = {
+type CatchUpScope = {
   /** `undefined` while a peer's report does not count yet. */
   readonly phaseOf: (report: NodeReport) => "pending" | "ready" | undefined;
   /** Whether a peer can be ignored, because its version cannot hold this state. */
@@ -33,14 +33,14 @@ type Subject = {
 
 export class FirstCatchUp {
   readonly #deps: Deps;
-  readonly #subject: Subject;
-  /** The first report of each peer in each phase. A target that moved with every write might never be reached. */
-  readonly #targets = new Map<PeerAddress, NodeReport>();
+  readonly #scope: CatchUpScope;
+  /** Each peer's first report per phase, whose ops this node must get. A moving goal might never be reached. */
+  readonly #goals = new Map<PeerAddress, NodeReport>();
   readonly #askedInRound = new Map<PeerAddress, number>();
   #round = 0;
 
-  constructor(deps: Deps, subject: Subject) {
-    this.#subject = subject;
+  constructor(deps: Deps, subject: CatchUpScope) {
+    this.#scope = subject;
     this.#deps = deps;
   }
 
@@ -58,7 +58,7 @@ export class FirstCatchUp {
 
   /** Whether any peer has reported that it has caught up, even if it is unreachable now. */
   hasSeenReadyPeer(): boolean {
-    return this.#targets.values().some((report) => this.#subject.phaseOf(report) === "ready");
+    return this.#goals.values().some((report) => this.#scope.phaseOf(report) === "ready");
   }
 
   /** Whether there are peers, and all have reported that they are still catching up. */
@@ -68,38 +68,38 @@ export class FirstCatchUp {
   }
 
   /** `undefined` until the peer has reported its phase. */
-  phaseAt(address: PeerAddress): ReturnType<Subject["phaseOf"]> {
-    const report = this.#targets.get(address);
-    return report && this.#subject.phaseOf(report);
+  phaseAt(address: PeerAddress): ReturnType<CatchUpScope["phaseOf"]> {
+    const report = this.#goals.get(address);
+    return report && this.#scope.phaseOf(report);
   }
 
   /** Forgets what the peers of another trust domain held. */
   reset(): void {
-    this.#targets.clear();
+    this.#goals.clear();
   }
 
   /** Polls one round. Returns the peers that this node has caught up with, or `undefined` if they are too few. */
   async pollSources(signal: AbortSignal): Promise<readonly NodeInfo[] | undefined> {
     this.#round += 1;
-    await Promise.all(this.#peersToPoll().map(async (peer) => await this.#ask(peer, signal)));
+    await Promise.all(this.#peersToPoll().map(async (peer) => await this.#fetchReport(peer, signal)));
     const held = this.#deps.metadata.versionVector();
     const peers = this.#peers();
     const reached = peers
-      .flatMap(({ address }) => this.#targets.get(address) ?? [])
+      .flatMap(({ address }) => this.#goals.get(address) ?? [])
       .filter((report) => held.covers(report.held));
-    return reached.length === peers.length || reached.some((report) => this.#subject.phaseOf(report) === "ready")
+    return reached.length === peers.length || reached.some((report) => this.#scope.phaseOf(report) === "ready")
       ? reached.map(({ nodeInfo }) => nodeInfo)
       : undefined;
   }
 
-  /** Leaves out members that are gone, and those that are exempt. */
+  /** Returns the peers, except former members and those that are exempt. */
   #peers(): readonly Peer[] {
     const { directory, membership } = this.#deps;
-    const gone = formerMembers(membership);
+    const departed = formerMembers(membership);
     const byAddress = membership.membersByAddress();
     return directory.peers().filter(({ address, nodeInfo }) => {
       const known = nodeInfo ?? byAddress.get(address);
-      return known === undefined || !(gone.has(known.node) || this.#subject.isExempt(known));
+      return known === undefined || !(departed.has(known.node) || this.#scope.isExempt(known));
     });
   }
 
@@ -112,22 +112,22 @@ export class FirstCatchUp {
     const peers = this.#peers()
       .filter(isReachable)
       .filter(({ address }) => this.phaseAt(address) !== "ready");
-    if (peers.length <= INITIAL_FANOUT || this.#subject.asksAll?.() === true) return peers;
-    const count = this.#targets.size < INITIAL_FANOUT ? INITIAL_FANOUT : 1;
+    if (peers.length <= INITIAL_FANOUT || this.#scope.asksAll?.() === true) return peers;
+    const count = this.#goals.size < INITIAL_FANOUT ? INITIAL_FANOUT : 1;
     const isDue = ({ nodeInfo, address }: ReachablePeer): boolean =>
-      metadata.self.node < first ? !this.#targets.has(address) : nodeInfo.node === first;
+      metadata.self.node < first ? !this.#goals.has(address) : nodeInfo.node === first;
     return peers
       .toSorted((left, right) => rankOf(left) - rankOf(right))
       .toSorted((left, right) => roundOf(left) - roundOf(right))
       .filter((peer, index) => index < count || isDue(peer));
   }
 
-  async #ask(peer: Peer, signal: AbortSignal): Promise<void> {
+  async #fetchReport(peer: Peer, signal: AbortSignal): Promise<void> {
     const { address } = peer;
     this.#askedInRound.set(address, this.#round);
     const answer = await askReport(this.#deps, peer, { timeoutMs: REPORT_TIMEOUT_MS, signal }, "brief");
     if (answer === undefined) return;
-    const phase = this.#subject.phaseOf(answer);
-    if (phase === "ready" || (phase === "pending" && !this.#targets.has(address))) this.#targets.set(address, answer);
+    const phase = this.#scope.phaseOf(answer);
+    if (phase === "ready" || (phase === "pending" && !this.#goals.has(address))) this.#goals.set(address, answer);
   }
 }

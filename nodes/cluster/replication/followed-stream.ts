@@ -15,7 +15,7 @@ import type { ReplicationInput } from "../../protocol/replication/replication-io
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { PeerDirectory, ReachablePeer } from "../membership/peer-directory.ts";
 import { IdleTimeout } from "../runtime/idle-timeout.ts";
-import { Latest } from "../runtime/latest.ts";
+import { LatestMailbox } from "../runtime/latest.ts";
 import { Notifier } from "../runtime/notifier.ts";
 import { commitReceived } from "./commit-received.ts";
 import type { CompareChains } from "./compare-chains.ts";
@@ -48,7 +48,7 @@ export class FollowedStream {
   readonly #deps: FollowedStreamDeps;
   readonly #member: ReachablePeer;
   readonly #controller = new AbortController();
-  readonly #frames = new Latest<SubscriberFrame>();
+  readonly #frames = new LatestMailbox<SubscriberFrame>();
   readonly #credit = new Credit();
   readonly #applied = new Notifier();
   readonly #ages: FrameAges;
@@ -63,7 +63,7 @@ export class FollowedStream {
     this.#ages = new FrameAges(this.#nowMs());
   }
 
-  /** Sends a frame to the publisher. Of each kind only the newest matters. */
+  /** Sends a frame to the publisher. It replaces an unsent frame of the same kind. */
   send(frame: SubscriberFrame): void {
     this.#frames.put(frame);
   }

@@ -1,6 +1,6 @@
 import type { Clock } from "../../ports/clock.ts";
 import type { Timer, Timers } from "../../ports/timers.ts";
-import { alignedMs } from "../runtime/schedule.ts";
+import { alignDelayMs } from "../runtime/schedule.ts";
 
 /** How often a few followers are sent the hash of this node's state while it changes. */
 export const HASH_PERIOD_MS = 250;
@@ -70,7 +70,7 @@ export class HashRounds<Follower> {
 
   #schedule(): void {
     const activeMs = Math.ceil(this.#lastRoundMs + HASH_PERIOD_MS - this.#clock.monotonicMs());
-    const waitMs = this.#isActive() ? activeMs : alignedMs(this.#clock, HASH_IDLE_MS);
+    const waitMs = this.#isActive() ? activeMs : alignDelayMs(this.#clock, HASH_IDLE_MS);
     this.#timer = this.#timers.after(waitMs, () => this.#runRound());
   }
 
@@ -78,8 +78,8 @@ export class HashRounds<Follower> {
     this.#lastRoundMs = this.#clock.monotonicMs();
     const followers = [...this.#followers];
     const isActive = this.#isActive();
-    const share = isActive ? Math.ceil(followers.length / ACTIVE_ROUND_PERIODS) : 0;
-    const count = Math.min(Math.max(FANOUT_MIN, share), FANOUT_MAX, followers.length);
+    const activeFanout = isActive ? Math.ceil(followers.length / ACTIVE_ROUND_PERIODS) : 0;
+    const count = Math.min(Math.max(FANOUT_MIN, activeFanout), FANOUT_MAX, followers.length);
     for (let index = 0; index < count; index += 1) {
       const follower = followers[(this.#offset + index) % followers.length];
       if (follower !== undefined) this.#sendHash(follower, isActive ? "at-once" : "with-next-heartbeat");

@@ -29,11 +29,11 @@ export class LagMonitor {
   /** Regions of all peers since the start. */
   readonly #regions = new Set<string>();
   /** Since when each other member has been known in this process. */
-  #listedMs = new Map<NodeId, number>();
+  #listedAtMs = new Map<NodeId, number>();
   /** The cached staleness. Minus infinity in a cluster of one node. */
   #staleness = { atMs: Number.NEGATIVE_INFINITY, ageMs: Number.NEGATIVE_INFINITY };
 
-  /** `peers` is a live view, keyed as in the state machine. */
+  /** `peers` is a live map by address, which is also the state machine's key. */
   constructor(deps: LagMonitorDeps, machine: Replication, peers: ReadonlyMap<string, ReachablePeer>) {
     this.#deps = deps;
     this.#machine = machine;
@@ -46,13 +46,13 @@ export class LagMonitor {
     const nowMs = this.#deps.clock.monotonicMs();
     const lagByNode = new Map(this.#machine.lag(nowMs).map((lag) => [this.#peers.get(lag.peer)?.nodeInfo.node, lag]));
     const members = otherMembers(directory, membership);
-    this.#listedMs = new Map(members.map(({ node }) => [node, this.#listedMs.get(node) ?? nowMs]));
+    this.#listedAtMs = new Map(members.map(({ node }) => [node, this.#listedAtMs.get(node) ?? nowMs]));
     return members.map(({ node, region, origin }) => {
       const { isReachable, pendingOps, lagMs } = lagByNode.get(node) ?? {
         // The member has not answered since this process started.
         isReachable: false,
         pendingOps: 0,
-        lagMs: this.#machine.lagMs({ origin, pendingOps: 0, sinceMs: this.#listedMs.get(node) ?? nowMs }, nowMs),
+        lagMs: this.#machine.lagMs({ origin, pendingOps: 0, sinceMs: this.#listedAtMs.get(node) ?? nowMs }, nowMs),
       };
       return { source: node, region, isReachable, pendingOps, lagMs };
     });
@@ -85,17 +85,17 @@ export class LagMonitor {
 
   setGauges(): void {
     const { telemetry, metadata, directory, membership } = this.#deps;
-    const here = metadata.self.region;
+    const ownRegion = metadata.self.region;
     for (const { region } of otherMembers(directory, membership)) this.#regions.add(region);
     const byRegion = Map.groupBy(this.lag(), ({ region }): string => region);
     // Includes regions without a peer: otherwise the gauges would keep their last values.
     for (const region of this.#regions) {
       const nodes = byRegion.get(region) ?? [];
       const worstMs = Math.max(0, ...nodes.map(({ lagMs }) => lagMs));
-      telemetry.set("meridian_replication_lag_seconds", { source: region, target: here }, worstMs / 1000);
-      if (region === here) continue;
+      telemetry.set("meridian_replication_lag_seconds", { source: region, target: ownRegion }, worstMs / 1000);
+      if (region === ownRegion) continue;
       const reachable = nodes.length === 0 ? undefined : nodes.filter(({ isReachable }) => isReachable).length;
-      telemetry.set("meridian_region_reachable_nodes", { source: here, target: region }, reachable);
+      telemetry.set("meridian_region_reachable_nodes", { source: ownRegion, target: region }, reachable);
     }
   }
 

@@ -49,7 +49,7 @@ type NewNodeDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
   readonly workers: Workers;
 };
 
-type Marks = { readonly [name in "waiting" | "standalone" | "createdMs"]?: number | undefined };
+type StoredMarkers = { readonly [name in "waiting" | "standalone" | "createdMs"]?: number | undefined };
 
 type State = { readonly isNew: boolean; readonly standaloneSinceMs: number | undefined };
 
@@ -90,7 +90,7 @@ export class NewNode {
   static async open(deps: NewNodeDeps): Promise<NewNode> {
     const { metadata, membership, config, clock, isRescue } = deps;
     const [waiting, standalone] = [await readMark(metadata, "catching-up"), await readMark(metadata, "solo")];
-    // Not `metadata.isNew`: an earlier start may have failed before it came here.
+    // `metadata.isNew` would not do: an earlier start may have created the store and then failed.
     const isEmpty = membership.members().length <= 1 && holdsNothing(metadata);
     const storedMs = await readMark(metadata, "created");
     const createdMs = storedMs ?? (isEmpty ? timestampMark(clock) : undefined);
@@ -185,8 +185,8 @@ export class NewNode {
     if (this.isWaiting) return false;
     const peer = directory.peer(node);
     if (peer?.reachability === "reachable") return this.#catchUp?.phaseAt(peer.address) === "pending";
-    const [asked, nowMs] = [this.#unreachable.get(node), clock.monotonicMs()];
-    const firstMs = asked !== undefined && nowMs - asked.lastMs < CALL_BACK_MS ? asked.firstMs : nowMs;
+    const [requests, nowMs] = [this.#unreachable.get(node), clock.monotonicMs()];
+    const firstMs = requests !== undefined && nowMs - requests.lastMs < CALL_BACK_MS ? requests.firstMs : nowMs;
     this.#unreachable.set(node, { firstMs, lastMs: nowMs });
     return nowMs - firstMs >= CALL_BACK_MS;
   }
@@ -232,8 +232,8 @@ function holdsNothing(metadata: Metadata): boolean {
   return new VersionVector().covers(metadata.versionVector());
 }
 
-/** `createdMs` is never removed. */
-async function storeMarks(metadata: Metadata, { waiting, standalone, createdMs }: Marks): Promise<void> {
+/** Persists the node's catch-up state. An absent marker is deleted, except `createdMs`. */
+async function storeMarks(metadata: Metadata, { waiting, standalone, createdMs }: StoredMarkers): Promise<void> {
   await writeIfPossible(metadata, async (transaction) => {
     putMark(transaction, "catching-up", waiting);
     putMark(transaction, "solo", standalone);

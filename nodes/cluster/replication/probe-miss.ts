@@ -35,10 +35,7 @@ export class ProbeMiss {
     this.#deps = deps;
   }
 
-  /**
-   * Reports whether a peer had the tag or manifest. If so, it is durable here, and the caller retries its read.
-   * @throws {RegistryError} `UNAVAILABLE` when a peer has it and this node takes no writes.
-   */
+  /** Fetches and stores a peer's tag or manifest, if any. @throws {RegistryError} `UNAVAILABLE` if writes fail. */
   async manifest(repo: RepositoryName, reference: Reference): Promise<boolean> {
     const name = reference.kind === "tag" ? reference.tag : reference.digest;
     const key = `${reference.kind} ${repo} ${name}`;
@@ -61,7 +58,8 @@ export class ProbeMiss {
     const found = Promise.withResolvers<true>();
     const refusals: RegistryError[] = [];
     let result: Result = "unreachable";
-    const lookUp: PeerCall<readonly Uint8Array[]> = async (link, limit) => await link.lookup(repo, reference, limit);
+    const lookUp: PeerCall<readonly Uint8Array[]> = async (link, deadline) =>
+      await link.lookup(repo, reference, deadline);
     const askOne = async (peer: ReachablePeer): Promise<void> => {
       const { answer } = await askPeer(this.#deps, peer, options, lookUp);
       if (answer === undefined) return;
@@ -110,7 +108,7 @@ export class ProbeMiss {
   }
 }
 
-/** Reports whether neither the manifest, which comes first, nor the tag is deleted. A child of an index may be. */
+/** Whether neither the manifest (the first change) nor the tag is deleted. Children of an index are ignored. */
 function isLive(changes: readonly Uint8Array[]): boolean {
   return changes
     .map((bytes) => decodeChange(bytes))

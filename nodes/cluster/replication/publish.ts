@@ -21,9 +21,8 @@ const HEARTBEAT_MS_PER_FOLLOWER = 90;
 /** The maximum heartbeat period. A follower drops a stream that is silent for much longer. */
 export const HEARTBEAT_PERIOD_MS_MAX = 5_000;
 /**
- * Maximum number of ranges beyond a head that are announced while a catch-up session is running here. There are many
- * then, and they change with every commit, so only the last ones are sent, which others may be missing. All are sent
- * when the session is over or interrupted.
+ * The most ranges of ops beyond a gap that are announced during a local catch-up session. They are many and change with
+ * every commit, so only the last, which others may be missing, are sent. All follow when the session ends.
  */
 const RANGES_IN_SESSION_MAX = 1_000;
 /** Time without a commit after which a catch-up session counts as over or interrupted. */
@@ -59,7 +58,7 @@ type Stream = {
   readonly ending: AbortController;
   /** The next op to send, of each origin that the follower wants. */
   next: Map<Origin, number>;
-  /** By origin, the op that the follower was notified is no longer in the log. */
+  /** By origin, the sequence number that was reported to the follower as no longer being in the op log. */
   readonly lost: Map<Origin, number>;
   hasAcked: boolean;
   /** Whether a watermark for all wanted origins has been available at any time so far. */
@@ -235,8 +234,8 @@ export class Publish {
       yield keepAlive;
       // Only a heartbeat resets the timer: heads have no watermark for relayed ops, and could starve the heartbeats.
       if (keepAlive.kind !== "heartbeat") continue;
-      const shareMs = Math.min(HEARTBEAT_PERIOD_MS_MAX, this.#streams.size * HEARTBEAT_MS_PER_FOLLOWER);
-      heartbeatAtMs = clock.monotonicMs() + Math.max(HEARTBEAT_PERIOD_MS, shareMs);
+      const scaledPeriodMs = Math.min(HEARTBEAT_PERIOD_MS_MAX, this.#streams.size * HEARTBEAT_MS_PER_FOLLOWER);
+      heartbeatAtMs = clock.monotonicMs() + Math.max(HEARTBEAT_PERIOD_MS, scaledPeriodMs);
     }
   }
 

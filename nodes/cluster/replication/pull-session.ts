@@ -43,7 +43,7 @@ export class PullSession {
   readonly #member: ReachablePeer;
   readonly #controller: AbortController;
   readonly #commits: Promise<boolean>[] = [];
-  #live: Uint8Array[] = [];
+  #liveChanges: Uint8Array[] = [];
   #liveBytes = 0;
   /** Bytes received, and time spent waiting for the peer, since the last throughput check. */
   #received = { bytes: 0, waitedMs: 0 };
@@ -98,7 +98,7 @@ export class PullSession {
   async #handleFrame(frame: PullFrame, begunAt: number): Promise<boolean> {
     switch (frame.kind) {
       case "live":
-        this.#live.push(...frame.changes);
+        this.#liveChanges.push(...frame.changes);
         this.#liveBytes += sizeOfChanges(frame);
         return !this.#isBatchFull() || (await this.#commitLive());
       case "ops":
@@ -113,13 +113,13 @@ export class PullSession {
   }
 
   #isBatchFull(): boolean {
-    return this.#live.length >= PULL_COMMIT_CHANGES || this.#liveBytes >= PULL_COMMIT_BYTES_MAX;
+    return this.#liveChanges.length >= PULL_COMMIT_CHANGES || this.#liveBytes >= PULL_COMMIT_BYTES_MAX;
   }
 
   async #commitLive(): Promise<boolean> {
-    const changes = this.#live;
+    const changes = this.#liveChanges;
     if (changes.length === 0) return true;
-    this.#live = [];
+    this.#liveChanges = [];
     this.#liveBytes = 0;
     return await this.#commit({ kind: "live", changes });
   }

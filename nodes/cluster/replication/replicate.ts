@@ -17,7 +17,7 @@ import type { PeerDirectory, ReachablePeer } from "../membership/peer-directory.
 import { Alarm } from "../runtime/alarm.ts";
 import { Driver } from "../runtime/driver.ts";
 import { withReaderTimeout } from "../runtime/reader-timeout.ts";
-import { alignedMs } from "../runtime/schedule.ts";
+import { alignDelayMs } from "../runtime/schedule.ts";
 import { Tasks } from "../runtime/tasks.ts";
 import { BootstrapSlots } from "./bootstrap-slots.ts";
 import { sizeOfChanges } from "./commit-received.ts";
@@ -43,7 +43,7 @@ const GAUGES_PERIOD_MS = 1_000;
 const REFRESH_MS_MIN = 100;
 const REFRESH_MS_PER_PEER = 2;
 /** The fraction by which a round trip must change before the state machine is updated. */
-const DISTANCE_CHANGE_SHARE = 0.1;
+const RTT_CHANGE_FRACTION = 0.1;
 const PULL_RESULTS = { complete: "complete", broken: "failed", refused: "failed" } as const;
 
 /**
@@ -121,15 +121,11 @@ export class Replicate {
     this.#publish.endStreams();
   }
 
-  /** Answers `PeerCalls.replicate`. */
   publish(caller: NodeInfo, acks: AsyncIterable<SubscriberFrame>, signal: AbortSignal): AsyncIterable<PublisherFrame> {
     return this.#publish.frames(caller, acks, signal);
   }
 
-  /**
-   * Answers `PeerCalls.pull`.
-   * @throws {RegistryError} `TOOMANYREQUESTS`: the caller tries another peer, or again.
-   */
+  /** Serves a catch-up session. @throws {RegistryError} `TOOMANYREQUESTS`: the caller retries, here or elsewhere. */
   async *servePull(have: VersionVector, signal: AbortSignal): AsyncGenerator<PullFrame, void, void> {
     if (this.#pullsServed >= PULLS_SERVED_MAX) {
       throw new RegistryError("TOOMANYREQUESTS", { sessionsMax: PULLS_SERVED_MAX });
@@ -211,11 +207,11 @@ export class Replicate {
       const { origin, boot } = member.nodeInfo;
       this.#dispatch({ kind: "appeared", peer, origin, boot, roundTripMs: member.roundTripMs, nowMs });
     }
-    this.#forgetFormer(reachable, nowMs);
+    this.#forgetOldAddresses(reachable, nowMs);
   }
 
   /** Forgets nodes' former addresses. Each one slows every change, and a container gets a new one at each start. */
-  #forgetFormer(reachable: ReadonlyMap<string, ReachablePeer>, nowMs: number): void {
+  #forgetOldAddresses(reachable: ReadonlyMap<string, ReachablePeer>, nowMs: number): void {
     if (this.#peers.size === reachable.size) return;
     const members = this.#deps.membership.members().filter(({ status }) => isInCluster(status));
     const awaited = new Set(members.map(({ node }) => node));
@@ -328,10 +324,10 @@ export class Replicate {
     const end = await stream.read();
 
     // If the stream was taken out of the map, the state machine has ended it and has decided what follows.
-    const isOwnEnd = this.#streams.get(peer) === stream;
-    if (isOwnEnd) this.#streams.delete(peer);
+    const hasEndedByItself = this.#streams.get(peer) === stream;
+    if (hasEndedByItself) this.#streams.delete(peer);
     this.#countStreams();
-    if (!isOwnEnd) return;
+    if (!hasEndedByItself) return;
     const nowMs = this.#nowMs();
     if (end === "refused") this.#dispatch({ kind: "refused", peer, origin: member.nodeInfo.origin, nowMs });
     else this.#dispatch({ kind: "ended", peer, nowMs });
@@ -400,7 +396,7 @@ export class Replicate {
     this.#publish.expectFollowers(members.filter(({ node }) => !reachable.has(node)));
     this.#publish.setGauges(formerMembers(membership), reachable);
     this.#refreshPeers();
-    this.#gaugesTimer = timers.after(alignedMs(clock, GAUGES_PERIOD_MS), () => this.#setGauges());
+    this.#gaugesTimer = timers.after(alignDelayMs(clock, GAUGES_PERIOD_MS), () => this.#setGauges());
   }
 }
 
@@ -409,6 +405,6 @@ function isUnchanged(reported: ReachablePeer, now: ReachablePeer): boolean {
   const isSameProcess =
     reported.nodeInfo.origin === now.nodeInfo.origin && reported.nodeInfo.boot === now.nodeInfo.boot;
   return (
-    isSameProcess && Math.abs(now.roundTripMs - reported.roundTripMs) <= DISTANCE_CHANGE_SHARE * reported.roundTripMs
+    isSameProcess && Math.abs(now.roundTripMs - reported.roundTripMs) <= RTT_CHANGE_FRACTION * reported.roundTripMs
   );
 }

@@ -21,7 +21,7 @@ type WatchDeps = Deps &
   Pick<Ports, "timers"> & { readonly policy: Pick<PolicyView, "onChange">; readonly workers: Workers };
 
 /** Given a tag's versions with the current winner first, returns the one that should win. */
-type Choice = (versions: readonly Version[]) => Version | undefined;
+type PickWinner = (versions: readonly Version[]) => Version | undefined;
 
 /**
  * Writes back the cluster's image wherever a write that this node accepted since `sinceMs` has won an immutable tag.
@@ -43,14 +43,14 @@ export function watchForOlderTags(deps: WatchDeps, createdMs: number): void {
   policy.onChange(notify);
   metadata.onCommitted(notify);
   metadata.onReplaced(notify);
-  const older: Choice = ([winner, ...losers]) =>
+  const pickOlder: PickWinner = ([winner, ...losers]) =>
     winner !== undefined && isOwn(deps, winner, createdMs)
       ? losers.find((loser) => !isOwn(deps, loser, createdMs) && wallMsOf(loser.hlc) < createdMs)
       : undefined;
   workers.add({
     name: "restore-immutable-tags",
     work: async () => {
-      if (hasRules()) await restoreAll(deps, older);
+      if (hasRules()) await restoreAll(deps, pickOlder);
       return "idle";
     },
     waitForWork: async (signal) => {
@@ -65,7 +65,7 @@ function isOwn({ metadata: { self } }: Deps, { dot, author, hlc }: Version, sinc
   return dot.origin === self.origin || (author.node === self.node && wallMsOf(hlc) >= sinceMs);
 }
 
-async function restoreAll(deps: Deps, choose: Choice): Promise<void> {
+async function restoreAll(deps: Deps, choose: PickWinner): Promise<void> {
   const { metadata, policy } = deps;
   let after: string | undefined;
   for (;;) {
@@ -81,7 +81,7 @@ async function restoreAll(deps: Deps, choose: Choice): Promise<void> {
   }
 }
 
-async function restore({ metadata, telemetry }: Deps, { repo, tag }: TagName, choose: Choice): Promise<void> {
+async function restore({ metadata, telemetry }: Deps, { repo, tag }: TagName, choose: PickWinner): Promise<void> {
   const key = { kind: "tag", repo, tag } as const;
   const { result } = await metadata.transact(ACTOR, async (transaction) => {
     const versions = latestFirst(await transaction.register(key));

@@ -102,11 +102,11 @@ export class RollbackCheck {
     this.#onContradicted = listener;
   }
 
-  #retire(origin: Origin, doubt: RetireReason): void {
-    if (doubt.kind === "contradicted") this.#onContradicted();
+  #retire(origin: Origin, trigger: RetireReason): void {
+    if (trigger.kind === "contradicted") this.#onContradicted();
     if (origin !== this.#deps.metadata.self.origin || this.#retired.has(origin)) return;
     this.#retired.add(origin);
-    this.#tasks.begin(async () => await this.#rotateOrigin(origin, doubt));
+    this.#tasks.begin(async () => await this.#rotateOrigin(origin, trigger));
   }
 
   #dispatch(input: RollbackInput): void {
@@ -119,14 +119,14 @@ export class RollbackCheck {
 
   #reportMembers(): void {
     const { directory, membership } = this.#deps;
-    const gone = formerMembers(membership);
+    const departed = formerMembers(membership);
     const others = membership.members().filter(({ isSelf }) => !isSelf);
     // An address that matches no member may be any member's, so it counts as gone only if all members are gone.
-    const areAllGone = others.length > 0 && others.every(({ node }) => gone.has(node));
+    const areAllGone = others.length > 0 && others.every(({ node }) => departed.has(node));
     const byAddress = membership.membersByAddress();
     const members = directory.peers().map(({ address, reachability, nodeInfo }) => {
       const node = nodeInfo?.node ?? byAddress.get(address)?.node;
-      return { peer: address, reachability, isGone: node === undefined ? areAllGone : gone.has(node) };
+      return { peer: address, reachability, isGone: node === undefined ? areAllGone : departed.has(node) };
     });
     // Former members count too: one may have rejoined or outlived its eviction, which only the lost state recorded.
     const witnesses = others.map(({ node }) => node);
@@ -136,7 +136,7 @@ export class RollbackCheck {
   #perform(effect: RollbackEffect): void {
     switch (effect.kind) {
       case "ask":
-        this.#tasks.begin(async () => await this.#ask(effect.peer));
+        this.#tasks.begin(async () => await this.#queryPeer(effect.peer));
         return;
       case "wake":
         this.#alarm.setTo(effect.atMs);
@@ -149,10 +149,10 @@ export class RollbackCheck {
     }
   }
 
-  async #ask(peer: string): Promise<void> {
+  async #queryPeer(peer: string): Promise<void> {
     const { metadata, directory } = this.#deps;
-    const asked = directory.peers().find(({ address }) => address === peer);
-    const report = await askReport(this.#deps, asked, { timeoutMs: ASK_TIMEOUT_MS, signal: this.#stopping.signal });
+    const target = directory.peers().find(({ address }) => address === peer);
+    const report = await askReport(this.#deps, target, { timeoutMs: ASK_TIMEOUT_MS, signal: this.#stopping.signal });
     const nowMs = this.#nowMs();
     if (report === undefined) return this.#dispatch({ kind: "failed", peer, nowMs });
     const head = Math.max(report.held.highest(this.#origin), report.parked.upto(this.#origin));
@@ -160,7 +160,7 @@ export class RollbackCheck {
     this.#dispatch({ kind: "answered", peer, node: report.nodeInfo.node, head, witnesses, nowMs });
   }
 
-  async #rotateOrigin(retired: Origin, doubt: RetireReason): Promise<void> {
+  async #rotateOrigin(retired: Origin, trigger: RetireReason): Promise<void> {
     const { metadata, timers, telemetry, onNewOrigin } = this.#deps;
     const held = metadata.versionVector().upto(retired);
     if (metadata.fenceReason() !== undefined) return this.#refuseWrites(ROLLBACK_SUSPECTED);
@@ -176,7 +176,7 @@ export class RollbackCheck {
       telemetry.log("warn", "could not switch to a new origin yet", { problem: messageOf(cause) });
       if (this.#stopping.signal.aborted) return;
       this.#retry = timers.after(ROTATE_ORIGIN_RETRY_MS, () => {
-        this.#tasks.begin(async () => await this.#rotateOrigin(retired, doubt));
+        this.#tasks.begin(async () => await this.#rotateOrigin(retired, trigger));
       });
       return;
     }
@@ -185,7 +185,7 @@ export class RollbackCheck {
       metadata.fence(new Error(`${problem}: its data directory was restored or copied`));
       return this.#refuseWrites(ROLLBACK_SUSPECTED);
     }
-    const { kind: reason, ...evidence } = doubt;
+    const { kind: reason, ...evidence } = trigger;
     telemetry.count("meridian_origins_sealed_total", { reason });
     telemetry.log("warn", RETIREMENT_MESSAGES[reason], { sealed: retired, held, ...evidence, origin });
     onNewOrigin();

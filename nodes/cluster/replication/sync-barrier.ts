@@ -11,7 +11,7 @@ const POLL_MS = 100;
 export type SyncBarrierDeps = AskMembersDeps & { readonly metadata: Pick<Metadata, "versionVector"> };
 
 /** Fetches a member's version vector. */
-export type VectorOf = (link: PeerLink, limit: AbortSignal, node: NodeId) => Promise<VersionVector>;
+export type VectorOf = (link: PeerLink, deadline: AbortSignal, node: NodeId) => Promise<VersionVector>;
 
 /**
  * A member passes once it holds all that was here at the call, and this node holds all that the member had by then.
@@ -22,17 +22,17 @@ export async function syncBarrier(
   deps: SyncBarrierDeps,
   timeoutMs: number,
   signal: AbortSignal,
-  vectorOf: VectorOf = async (link, limit) => (await link.report(limit, "brief")).held,
+  vectorOf: VectorOf = async (link, deadline) => (await link.report(deadline, "brief")).held,
 ): Promise<readonly NodeId[]> {
   const { metadata, timers } = deps;
   const own = metadata.versionVector();
-  const { unanswered } = await askMembers(deps, { timeoutMs, signal }, async (link, limit, node) => {
-    let held = await vectorOf(link, limit, node);
+  const { unanswered } = await askMembers(deps, { timeoutMs, signal }, async (link, deadline, node) => {
+    let held = await vectorOf(link, deadline, node);
     while (!held.covers(own)) {
-      await timers.sleep(POLL_MS, limit);
-      held = await vectorOf(link, limit, node);
+      await timers.sleep(POLL_MS, deadline);
+      held = await vectorOf(link, deadline, node);
     }
-    while (!metadata.versionVector().covers(held)) await timers.sleep(POLL_MS, limit);
+    while (!metadata.versionVector().covers(held)) await timers.sleep(POLL_MS, deadline);
   });
   return [...unanswered.keys()].toSorted();
 }

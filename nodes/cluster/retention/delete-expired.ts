@@ -10,16 +10,16 @@ import { putFormerTag } from "../../storage/images/retention-facts.ts";
 import type { Transaction } from "../../storage/writer/transaction.ts";
 
 /**
- * A manifest is deleted only if `settled` covers its last push: a later push's tag may not have arrived yet.
- * @returns whether it was deleted.
+ * Deletes a tag or manifest, and returns whether it did. A manifest is deleted only if `syncedOps`, the ops from before
+ * the last barrier, include its last push: a later push's tag may not have arrived yet.
  */
 export async function deleteExpired(
   transaction: Transaction,
   repo: RepositoryName,
   expired: Expired,
-  settled: VersionVector,
+  syncedOps: VersionVector,
 ): Promise<boolean> {
-  if (expired.kind === "manifest") return await deleteManifest(transaction, repo, expired, settled);
+  if (expired.kind === "manifest") return await deleteManifest(transaction, repo, expired, syncedOps);
   const key = { kind: "tag", repo, tag: expired.tag } as const;
   const register = await transaction.register(key);
   const winner = winnerOf(register);
@@ -32,10 +32,10 @@ async function deleteManifest(
   transaction: Transaction,
   repo: RepositoryName,
   { digest, hlc, formerTags }: Expired & { readonly kind: "manifest" },
-  settled: VersionVector,
+  syncedOps: VersionVector,
 ): Promise<boolean> {
   const link = await transaction.register({ kind: "manifest", repo, digest });
-  if (winnerOf(link)?.hlc !== hlc || !link.versions.every(({ dot }) => settled.includes(dot))) return false;
+  if (winnerOf(link)?.hlc !== hlc || !link.versions.every(({ dot }) => syncedOps.includes(dot))) return false;
   const graph = new RepositoryGraph(transaction.view, repo);
   for await (const _ of graph.parentsOf(digest)) return false;
 
@@ -51,8 +51,8 @@ async function deleteManifest(
 
   // Children and attachments are deleted in a later round. They inherit the former tags, which select their rule.
   const children = (await graph.childrenOf(digest)).map((child) => child.digest);
-  for (const below of [...children, ...(await graph.attachmentsOf(digest))]) {
-    for (const tag of formerTags) putFormerTag(transaction, repo, below, tag);
+  for (const dependent of [...children, ...(await graph.attachmentsOf(digest))]) {
+    for (const tag of formerTags) putFormerTag(transaction, repo, dependent, tag);
   }
   for (const tag of tags) await transaction.set({ kind: "tag", repo, tag }, { kind: "removed" });
   await deleteCacheMarks(transaction, { repo, digest });

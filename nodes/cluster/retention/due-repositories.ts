@@ -29,7 +29,7 @@ export type DueRepositoriesDeps = Pick<Ports, "kv" | "clock"> & {
 
 export class DueRepositories {
   readonly #deps: DueRepositoriesDeps;
-  readonly #sections = new WeakMap<Policy, SectionFingerprint>();
+  readonly #rulesHashes = new WeakMap<Policy, SectionFingerprint>();
   /** The repositories from the last `list` that have neither changed nor been postponed since. */
   #listed = new Map<RepositoryName, readonly QueueEntry[]>();
 
@@ -64,7 +64,7 @@ export class DueRepositories {
     if (!this.#listed.has(repo)) return;
     await writeIfPossible(metadata, async (transaction) => {
       const entries = this.#listed.get(repo);
-      if (entries === undefined || this.#sectionOf(policy).hash !== this.#sectionOf(this.#deps.policy.current()).hash) {
+      if (entries === undefined || this.#rulesHash(policy).hash !== this.#rulesHash(this.#deps.policy.current()).hash) {
         return;
       }
       this.#listed.delete(repo);
@@ -96,21 +96,21 @@ export class DueRepositories {
     const ring = new Ring(
       members.map(({ node, region, labels, protocol }) => ({ node, region, labels, protocol, status: "alive" })),
     );
-    return { global: ring.fingerprint, rules: this.#sectionOf(policy).rules };
+    return { global: ring.fingerprint, rules: this.#rulesHash(policy).rules };
   }
 
-  #sectionOf(policy: Policy): SectionFingerprint {
-    return this.#sections.getOrInsertComputed(policy, ({ retention, immutable, security, upstreams }) => {
-      // A required signature keeps the index above an immutable image.
-      const signing = immutable.length === 0 ? [] : security.flat();
-      const signed = signing.map(({ number, match, tags, signers }) => ({
+  #rulesHash(policy: Policy): SectionFingerprint {
+    return this.#rulesHashes.getOrInsertComputed(policy, ({ retention, immutable, security, upstreams }) => {
+      // Signature rules matter too: a required signature keeps the index that lists an immutable image.
+      const securityRules = immutable.length === 0 ? [] : security.flat();
+      const signerRules = securityRules.map(({ number, match, tags, signers }) => ({
         number,
         match,
         tags,
         hasKeys: signers !== undefined,
       }));
-      const keeping = upstreams.filter((rule) => isExpiring(rule) || rule.follow.length > 0);
-      return fingerprintOf(retention, immutable, signed, keeping);
+      const relevantUpstreams = upstreams.filter((rule) => isExpiring(rule) || rule.follow.length > 0);
+      return fingerprintOf(retention, immutable, signerRules, relevantUpstreams);
     });
   }
 }

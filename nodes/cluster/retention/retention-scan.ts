@@ -1,4 +1,4 @@
-/** Applies the retention rules and `unusedFor` to what this node knows, without deleting anything. */
+/** Finds what has expired under the retention rules and the upstreams' `unusedFor` setting. It deletes nothing. */
 
 import type { RetentionPlanJson } from "../../../shared/api/policies.ts";
 import type { OnRead } from "../../../shared/api/progress.ts";
@@ -46,7 +46,7 @@ export type ScannedRepository = RetentionDecision &
     readonly atMs: number;
     /** When more may expire without a change; `undefined` for an empty repository. */
     readonly nextMs: number | undefined;
-    /** Fetched only if they affect the decision. Nothing may be deleted while a member has not answered. */
+    /** The last pull times, fetched only if they matter. Nothing may be deleted while a member has not answered. */
     readonly pulls?: LastPulls;
   };
 
@@ -121,7 +121,7 @@ async function scanCache(
   const facts = stored && withFollowedPinned(stored, upstreamOf(policy.upstreams, repo));
   const ages = deps.ageClock.now();
   const atMs = ages.nowMs;
-  const nothing: ScannedRepository = {
+  const emptyScan: ScannedRepository = {
     repo,
     atMs,
     nextMs: undefined,
@@ -129,17 +129,17 @@ async function scanCache(
     unreachable: new Map(),
     marks: new Map(),
   };
-  if (facts === undefined) return { ...nothing, nextMs: Number.POSITIVE_INFINITY };
-  if (facts.manifests.size === 0) return nothing;
-  const unpulled = decideUnused(upstream, facts, NO_PULLS, ages);
-  if (isMarkingOnly || unpulled.expired.length === 0) return { ...nothing, ...unpulled };
+  if (facts === undefined) return { ...emptyScan, nextMs: Number.POSITIVE_INFINITY };
+  if (facts.manifests.size === 0) return emptyScan;
+  const ignoringPulls = decideUnused(upstream, facts, NO_PULLS, ages);
+  if (isMarkingOnly || ignoringPulls.expired.length === 0) return { ...emptyScan, ...ignoringPulls };
 
   // A pull by tag is recorded for the digest too.
   const pulls = await askLastPulls(deps, repo, facts.manifests.keys(), signal);
-  return { ...nothing, ...decideUnused(upstream, facts, pulls, ages), pulls };
+  return { ...emptyScan, ...decideUnused(upstream, facts, pulls, ages), pulls };
 }
 
-/** Stores a *mark* for each unreachable manifest, with the time since when. Drops those of all other manifests. */
+/** Stores a *mark* for each manifest that no tag reaches, saying since when. Drops the marks of all others. */
 export async function storeMarks(
   metadata: Metadata,
   { repo, atMs, marks, unreachable }: ScannedRepository,

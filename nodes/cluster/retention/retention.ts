@@ -51,7 +51,7 @@ const PAUSE_FACTOR = 100;
 const THROTTLE_MS_MAX = 250;
 const BARRIER_TIMEOUT_MS = 5_000;
 const BARRIER_VALID_MS = 10_000;
-/** Levels that one run deletes. The next run goes on with deeper ones. */
+/** One round deletes one level (tags, indexes, their children). The next run continues with deeper levels. */
 const ROUNDS_MAX = 8;
 /** At most 500 deletes a second: they count against `limits.changesPerSecond`, which clients need too. */
 const BATCH_DELETES = 50;
@@ -69,7 +69,7 @@ export type RetentionRun = {
   readonly waitingFor: string | undefined;
 };
 
-type Progress = {
+type RunState = {
   readonly policy: Policy;
   readonly signal: AbortSignal;
   readonly onRead: OnRead | undefined;
@@ -108,8 +108,8 @@ export class Retention {
   /** Lists what `policy` would delete now, and what retention would have to wait for. */
   async plan(policy: Policy, signal: AbortSignal, onRead?: OnRead): Promise<RetentionPlanJson> {
     const plan = await planRetention(this.#deps, policy, signal, onRead);
-    const { onProbation: doubted } = this.#deps.ageClock.now();
-    if (doubted !== undefined) plan.clockJump = { byMs: doubted.byMs, until: new Date(doubted.untilMs).toISOString() };
+    const { onProbation: jump } = this.#deps.ageClock.now();
+    if (jump !== undefined) plan.clockJump = { byMs: jump.byMs, until: new Date(jump.untilMs).toISOString() };
     const waitingFor = plan.deletes.length === 0 ? undefined : await this.#findBlocker(signal);
     return waitingFor === undefined ? plan : { ...plan, waitingFor };
   }
@@ -129,7 +129,7 @@ export class Retention {
   /** Without `due`, this is a manual run: it scans all repositories, without pauses. */
   async #run(due: readonly RepositoryName[] | undefined, signal: AbortSignal, onRead?: OnRead): Promise<RetentionRun> {
     const { policy, telemetry } = this.#deps;
-    const progress: Progress = {
+    const progress: RunState = {
       policy: policy.current(),
       signal,
       onRead,
@@ -156,7 +156,7 @@ export class Retention {
   }
 
   /** Returns the repositories from which this node has something to delete. */
-  async #scan(due: readonly RepositoryName[] | undefined, progress: Progress): Promise<readonly RepositoryName[]> {
+  async #scan(due: readonly RepositoryName[] | undefined, progress: RunState): Promise<readonly RepositoryName[]> {
     const { metadata, clock, timers } = this.#deps;
     if (expiryRules(progress.policy).length === 0) return [];
     // A node that is behind would mark manifests as untagged whose tags have yet to arrive.
@@ -180,7 +180,7 @@ export class Retention {
   }
 
   /** Returns the top level of what has expired, if this node is to delete it. */
-  async #expiredIn(repo: RepositoryName, { policy, signal }: Progress): Promise<readonly Expired[]> {
+  async #expiredIn(repo: RepositoryName, { policy, signal }: RunState): Promise<readonly Expired[]> {
     if (!hasRetention(policy, repo)) {
       await this.#due.postpone(repo, policy, undefined);
       return [];
@@ -189,12 +189,12 @@ export class Retention {
     const scanned = await scanRepository(this.#deps, policy, repo, { signal, isMarkingOnly });
     await storeMarks(this.#deps.metadata, scanned);
     expectComplete(scanned.pulls);
-    const top = isMarkingOnly ? [] : scanned.expired.filter(isTopLevel);
-    if (top.length === 0) await this.#due.postpone(repo, policy, scanned.nextMs);
-    return top;
+    const topLevel = isMarkingOnly ? [] : scanned.expired.filter(isTopLevel);
+    if (topLevel.length === 0) await this.#due.postpone(repo, policy, scanned.nextMs);
+    return topLevel;
   }
 
-  async #deleteInRounds(repositories: readonly RepositoryName[], progress: Progress): Promise<void> {
+  async #deleteInRounds(repositories: readonly RepositoryName[], progress: RunState): Promise<void> {
     const due = new Set(repositories);
     for (let round = 0; round < ROUNDS_MAX && due.size > 0; round += 1) {
       await this.#passBarrier(progress);
@@ -209,7 +209,7 @@ export class Retention {
     }
   }
 
-  async #deleteBatch(repo: RepositoryName, batch: readonly Expired[], progress: Progress): Promise<void> {
+  async #deleteBatch(repo: RepositoryName, batch: readonly Expired[], progress: RunState): Promise<void> {
     const { metadata, policy, clock, timers, telemetry } = this.#deps;
     if (clock.monotonicMs() - progress.barrierAtMs > BARRIER_VALID_MS) await this.#passBarrier(progress);
     const unused = await this.#stillUnused(repo, batch, progress);
@@ -234,7 +234,7 @@ export class Retention {
   async #stillUnused(
     repo: RepositoryName,
     batch: readonly Expired[],
-    { signal, scannedAtMs }: Progress,
+    { signal, scannedAtMs }: RunState,
   ): Promise<readonly Expired[]> {
     const ask = batch.every(({ pulledForMs }) => pulledForMs === 0) ? askLastPushes : askLastPulls;
     const pulls = await ask(this.#deps, repo, batch.flatMap(namesOf), signal);
@@ -248,7 +248,7 @@ export class Retention {
     });
   }
 
-  async #passBarrier(progress: Progress): Promise<void> {
+  async #passBarrier(progress: RunState): Promise<void> {
     progress.settled = this.#deps.metadata.versionVector();
     const blocker = await this.#findBlocker(progress.signal);
     if (blocker !== undefined) throw blockedError(blocker);

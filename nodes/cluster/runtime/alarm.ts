@@ -14,7 +14,7 @@ export class Alarm {
     this.#notify = notify;
   }
 
-  /** `atMs` is monotonic. Replaces an earlier setting. */
+  /** Sets the alarm to the monotonic time `atMs`, replacing an earlier setting. */
   setTo(atMs: number): void {
     this.#timer?.cancel();
     this.#timer = this.#timers.after(atMs - this.#clock.monotonicMs(), this.#notify);

@@ -2,8 +2,8 @@ import type { Timers } from "../../ports/timers.ts";
 import { Notifier } from "./notifier.ts";
 
 /**
- * Makes a call with a signal that aborts after `limitMs`, or when `signal` does, until the call has ended. It does
- * without `AbortSignal.any`, whose weak references outlive each call until the next full garbage collection.
+ * Runs `call` with a signal that aborts after `limitMs`, or with `signal`. It avoids `AbortSignal.any`, whose weak
+ * references outlive each call until the next full garbage collection.
  */
 export async function within<Answer>(
   timers: Timers,
@@ -13,14 +13,14 @@ export async function within<Answer>(
 ): Promise<Answer> {
   const deadline = new AbortController();
   const timer = timers.after(limitMs, () => deadline.abort(new Error(`no answer within ${limitMs} ms`)));
-  const giveUp = (): void => deadline.abort(signal?.reason);
-  if (signal?.aborted === true) giveUp();
-  signal?.addEventListener("abort", giveUp);
+  const forwardAbort = (): void => deadline.abort(signal?.reason);
+  if (signal?.aborted === true) forwardAbort();
+  signal?.addEventListener("abort", forwardAbort);
   try {
     return await call(deadline.signal);
   } finally {
     timer.cancel();
-    signal?.removeEventListener("abort", giveUp);
+    signal?.removeEventListener("abort", forwardAbort);
   }
 }
 

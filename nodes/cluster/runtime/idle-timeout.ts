@@ -1,10 +1,7 @@
 import type { Clock } from "../../ports/clock.ts";
 import type { Timer, Timers } from "../../ports/timers.ts";
 
-/**
- * Calls `onIdle` once, after `limitMs` without a `reset`. Uses one timer, however often it is reset. Paused time, in
- * which the reader itself is busy, does not count.
- */
+/** Calls `onIdle` once, after `limitMs` without a `reset`. Paused time does not count. A reset costs no new timer. */
 export class IdleTimeout {
   readonly #deps: { readonly clock: Clock; readonly timers: Timers };
   readonly #limitMs: number;

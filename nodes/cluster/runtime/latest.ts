@@ -1,11 +1,10 @@
 import { Notifier } from "./notifier.ts";
 
 /**
- * A single-reader mailbox that keeps only the newest value of each kind, for messages that supersede earlier ones, such
- * as acknowledgements. Memory is bounded however slow the reader is. Kinds are delivered in the order in which they
- * became unread.
+ * A single-reader mailbox that keeps only the newest value of each kind, such as the last acknowledgement, so memory is
+ * bounded however slow the reader is. Kinds are delivered in the order in which they became unread.
  */
-export class Latest<Value extends { readonly kind: string }> implements AsyncIterable<Value> {
+export class LatestMailbox<Value extends { readonly kind: string }> implements AsyncIterable<Value> {
   readonly #notifier = new Notifier();
   readonly #closing = new AbortController();
   readonly #unread = new Map<string, Value>();
@@ -15,7 +14,6 @@ export class Latest<Value extends { readonly kind: string }> implements AsyncIte
     this.#notifier.notify();
   }
 
-  /** Ends the iteration, and drops unread values. */
   close(): void {
     this.#closing.abort(new Error("the mailbox is closed"));
   }

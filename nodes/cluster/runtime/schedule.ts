@@ -1,8 +1,8 @@
 import type { Clock } from "../../ports/clock.ts";
 
 /**
- * Returns the ms until a periodic pass is due that last ran at the Unix time `lastMs`. A time in the future means that
- * the clock is wrong, or was. The pass is due then, or each restart would postpone it again.
+ * Returns the ms until a periodic pass is due that last ran at the Unix time `lastMs`. If that is in the future, the
+ * clock is or was wrong, and the pass is due now: otherwise each restart would postpone it again.
  */
 export function untilDueMs(clock: Clock, lastMs: number, periodMs: number): number {
   const ageMs = clock.wallMs() - lastMs;
@@ -13,6 +13,6 @@ export function untilDueMs(clock: Clock, lastMs: number, periodMs: number): numb
  * Returns `periodMs`, shortened so that it ends on a whole second of the monotonic clock, or on a whole period if that
  * is shorter. Periodic work then shares one wake-up of the process, which costs more than most of that work does.
  */
-export function alignedMs(clock: Clock, periodMs: number): number {
+export function alignDelayMs(clock: Clock, periodMs: number): number {
   return Math.ceil(periodMs - (clock.monotonicMs() % Math.min(periodMs, 1_000)));
 }

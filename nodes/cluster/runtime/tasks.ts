@@ -1,7 +1,4 @@
-/**
- * Tracks background tasks, so that a shutdown can wait for them. A task must handle disk and peer failures itself. A
- * rejection is a bug: it is not caught, and ends the process.
- */
+/** Tracks background tasks for a shutdown to await. A task must handle its failures: a rejection ends the process. */
 export class Tasks {
   readonly #running = new Set<Promise<void>>();
 

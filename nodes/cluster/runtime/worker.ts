@@ -1,5 +1,5 @@
 /**
- * Runs all background work but the drivers of protocols. A worker says what to do and what to wait for; the runner owns
+ * Runs all background work except state machines. A worker says what to do and what to wait for; the runner owns
  * stopping, failures, pacing and status.
  */
 import { type Backoff, backoffMs } from "../../../shared/backoff.ts";
@@ -7,7 +7,7 @@ import { InvariantError } from "../../../shared/invariant.ts";
 import { messageOf } from "../../../shared/oci/errors.ts";
 import type { Ports } from "../../ports/ports.ts";
 import { pause } from "./deadline.ts";
-import { alignedMs } from "./schedule.ts";
+import { alignDelayMs } from "./schedule.ts";
 import { Tasks } from "./tasks.ts";
 
 const RETRY: Backoff = { firstMs: 1_000, maxMs: 30_000 };
@@ -87,7 +87,7 @@ export class Workers {
     if (this.#isStarted) this.#tasks.begin(async () => await this.#run(entry));
   }
 
-  /** Adds a worker that pauses for `periodMs` after each step, or up to a second less: see `alignedMs`. */
+  /** Adds a worker that pauses for `periodMs` after each step, or up to a second less: see `alignDelayMs`. */
   every(periodMs: number, worker: PeriodicWorker): void {
     this.add({
       ...worker,
@@ -95,7 +95,7 @@ export class Workers {
         await worker.work(signal);
         return "idle";
       },
-      waitForWork: async (signal) => await pause(this.#deps.timers, alignedMs(this.#deps.clock, periodMs), signal),
+      waitForWork: async (signal) => await pause(this.#deps.timers, alignDelayMs(this.#deps.clock, periodMs), signal),
     });
   }
 

@@ -1,7 +1,7 @@
 /**
  * Decides which manifests are exempt from gates and scans. Media types, tags, subjects and annotations are the pusher's
  * choice, so they can make a manifest an image but never exempt it: that takes the bytes of its config or layers. The
- * config alone is not enough, because cosign and BuildKit give their documents the config of an image.
+ * config alone is not enough, because cosign and BuildKit give signatures and SBOMs an image config.
  */
 import { LRUCache } from "lru-cache";
 import { InvariantError } from "../../../shared/invariant.ts";
@@ -23,7 +23,7 @@ import {
   mayBeImage,
 } from "../../../shared/security/content-kind.ts";
 import type { BlobContent } from "./blob-content.ts";
-import type { LabelledManifest, ScanReader } from "./scan-reader.ts";
+import type { ManifestWithKind, ScanReader } from "./scan-reader.ts";
 
 const CONFIG_BYTES_MAX = 4 * 1024 * 1024;
 const CACHE = { maxSize: 50_000, sizeCalculation: () => 1 };
@@ -43,7 +43,7 @@ export class Classifier {
   }
 
   /** Reports whether a runtime may be able to run the manifest. @throws {UnclassifiedError} */
-  async isImage(source: Source, { digest, kind, manifest }: LabelledManifest): Promise<boolean> {
+  async isImage(source: Source, { digest, kind, manifest }: ManifestWithKind): Promise<boolean> {
     if (kind === "image") return true;
     if (manifest?.kind !== "image" || !mayBeImage(manifest)) return false;
     const { result, isNoImage } = (await source.images.ownVerdict(digest)) ?? {};
@@ -51,15 +51,15 @@ export class Classifier {
     if (isNoImage !== true && (await this.#isModel(source, manifest))) return false;
     if (result !== undefined || isNoImage === true) return result !== undefined;
 
-    const isClaimed = claimsImageConfig(manifest);
-    if (!isClaimed && !(await this.#configMayMatch(source, manifest.config, hasRootFilesystem))) return false;
-    if (await this.#hasUnpackableLayer(source, manifest.layers, isClaimed)) return true;
-    if (!isClaimed && kind !== "attachment" && !hasUntypedConfig(manifest)) return false;
+    const claimsImage = claimsImageConfig(manifest);
+    if (!claimsImage && !(await this.#configMayMatch(source, manifest.config, hasRootFilesystem))) return false;
+    if (await this.#hasUnpackableLayer(source, manifest.layers, claimsImage)) return true;
+    if (!claimsImage && kind !== "attachment" && !hasUntypedConfig(manifest)) return false;
     return await this.#configMayMatch(source, manifest.config, (bytes) => listsOtherLayers(bytes, manifest.layers));
   }
 
-  /** Whether it claims to be a signature, SBOM or similar, and has only documents. @throws {UnclassifiedError} */
-  async isAttachment(source: Source, leaf: LabelledManifest): Promise<boolean> {
+  /** Whether it claims to be an attachment, and all its blobs are text or COSE. @throws {UnclassifiedError} */
+  async isAttachment(source: Source, leaf: ManifestWithKind): Promise<boolean> {
     const { kind, manifest } = leaf;
     if (kind !== "attachment" || manifest?.kind !== "image" || (await this.isImage(source, leaf))) return false;
     for (const part of [manifest.config, ...manifest.layers]) {
@@ -69,7 +69,7 @@ export class Classifier {
   }
 
   /** Whether it claims to be a BuildKit cache, and has no runnable config. @throws {UnclassifiedError} */
-  async isBuildCache(source: Source, { manifest }: LabelledManifest): Promise<boolean> {
+  async isBuildCache(source: Source, { manifest }: ManifestWithKind): Promise<boolean> {
     const cache = buildCacheOf(manifest);
     if (cache === undefined) return false;
     // Cached, because the pull of each layer checks all earlier build caches that share it.
@@ -89,11 +89,11 @@ export class Classifier {
     return false;
   }
 
-  async #hasUnpackableLayer(source: Source, layers: readonly Descriptor[], isClaimed: boolean): Promise<boolean> {
+  async #hasUnpackableLayer(source: Source, layers: readonly Descriptor[], claimsImage: boolean): Promise<boolean> {
     for (const layer of layers) {
       const format = isFilesystemLayer(layer) ? "archive" : await this.#formatOf(source, layer);
       // Some artifacts, such as models, have a `rootfs` of plain binary files.
-      if (isClaimed ? format !== "text" : format === "archive") return true;
+      if (claimsImage ? format !== "text" : format === "archive") return true;
     }
     return false;
   }

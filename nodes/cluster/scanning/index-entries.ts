@@ -21,16 +21,16 @@ const READ_CONCURRENCY = 8;
 
 export const ENTRY_FLAGS = { unscanned: 1, withGaps: 2, truncated: 4, withoutPackages: 8 } as const;
 
-/** Also covers the same manifests in other repositories, which share their results. */
+/** Returns the index edits for these manifests, and for their copies in other repositories, which share results. */
 export async function editsFor(store: Store, names: readonly ManifestName[]): Promise<IndexEdits> {
   const reader = new MetadataReader((await unlessDamaged(PrefetchedView.around(store, inKeyOrder(names)))) ?? store);
   const edits: IndexEdits = new Map();
   await forEachConcurrently(Map.groupBy(names, ({ digest }) => digest).values(), READ_CONCURRENCY, async (worklist) => {
     for (const image of worklist) {
       if (edits.has(entryName(image))) continue;
-      const further = await unlessDamaged(addEdits(reader, image, edits));
-      if (further === undefined) edits.set(entryName(image), entryOf(image, undefined));
-      else worklist.push(...further);
+      const affectedCopies = await unlessDamaged(addEdits(reader, image, edits));
+      if (affectedCopies === undefined) edits.set(entryName(image), entryOf(image, undefined));
+      else worklist.push(...affectedCopies);
     }
   });
   return edits;
@@ -46,7 +46,7 @@ async function addEdits(
     edits.set(entryName(image), undefined);
     return await possibleCopies(reader, image.digest);
   }
-  // As `bestResult` for each copy, but every verdict is read once.
+  // Picks the best scan result for each copy, reading every stored verdict (scan outcome) only once.
   const copies = inKeyOrder([image, ...(await Array.fromAsync(copiesOf(reader, image)))]);
   const verdicts = await Array.fromAsync(copies, async (copy) => await storedVerdict(reader, copy));
   const results = verdicts.flatMap((verdict) => verdict?.result ?? []);
@@ -70,9 +70,9 @@ async function possibleCopies(reader: MetadataReader, digest: Digest): Promise<r
 /** Trusts the manifest's media types until a scanner has read the content. */
 async function needsScan(reader: MetadataReader, image: ManifestName, verdict: Verdict = {}): Promise<boolean> {
   if (verdict.isNoImage === true) return false;
-  const labelled = await new ScanReader(reader, image.repo).readLabelled(image.digest);
-  if (labelled === undefined || labelled.kind === "image" || verdict.failure !== undefined) return true;
-  return labelled.kind !== "attachment" && mayBeImage(labelled.manifest);
+  const declared = await new ScanReader(reader, image.repo).readWithKind(image.digest);
+  if (declared === undefined || declared.kind === "image" || verdict.failure !== undefined) return true;
+  return declared.kind !== "attachment" && mayBeImage(declared.manifest);
 }
 
 function entryOf(image: ManifestName, result: ScanResult | undefined): IndexEntry {

@@ -90,8 +90,8 @@ async function scan(context: Context, name: ScanTarget): Promise<ObtainedResult>
     gaps: [...gaps],
     sbomSuffices,
   };
-  const unread = gapHiding(summary, last);
-  if (unread !== undefined) throw new Error(unread.message);
+  const hidingGap = gapHiding(summary, last);
+  if (hidingGap !== undefined) throw new Error(hidingGap.message);
 
   // Trivy timestamps its output, so keep the old bytes while the findings are unchanged.
   const isSame = last?.fingerprint === fingerprint && JSON.stringify(last.gaps) === JSON.stringify(gaps);

@@ -1,6 +1,6 @@
 /**
- * Packs the packages and fixes in a verdict, so that a node can search them without the report. They are compressed,
- * because every new database writes and replicates every verdict again.
+ * Packs the findings into a verdict (scan record), so that a node can search them without the report. They are
+ * compressed, because every new database writes and replicates every verdict again.
  */
 import { deflateRawSync, inflateRawSync } from "node:zlib";
 import { type Finding, SEVERITIES } from "../../../shared/api/scans.ts";

@@ -1,4 +1,4 @@
-/** One attempt at a scan, which ends in a verdict. */
+/** Makes one attempt at a vulnerability scan, and stores its *verdict*: a result, a failure, or "not an image". */
 
 import { formatDuration } from "../../../shared/format.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
@@ -25,7 +25,7 @@ export type ScanImageDeps = ObtainResultDeps &
 /** When the scanner's database was built, or why it has none. */
 export type Database = { readonly builtMs: number; readonly problem?: string };
 
-/** Records a result or a failure. @throws when neither can be written, the scanner needs a refresh, or `signal` aborts. */
+/** Records a result or failure. @throws if neither can be written, the scanner needs a refresh, or on abort. */
 export async function scanImage(
   deps: ScanImageDeps,
   name: ScanTarget,
@@ -33,12 +33,12 @@ export async function scanImage(
   signal: AbortSignal,
 ): Promise<void> {
   const { metadata, verdicts, clock, timers, telemetry, timeoutMs } = deps;
-  const attempt = async (limit: AbortSignal): Promise<void> => {
+  const attempt = async (deadline: AbortSignal): Promise<void> => {
     try {
-      await scan(deps, name, database, limit);
+      await scan(deps, name, database, deadline);
     } catch (error) {
       if (error instanceof InvariantError || signal.aborted || deps.scanner.needsRefresh()) throw error;
-      const cause = limit.aborted
+      const cause = deadline.aborted
         ? `timed out after ${formatDuration(timeoutMs)}`
         : messageOf(error).slice(0, CAUSE_LENGTH_MAX);
       telemetry.count("meridian_scans_total", { result: "failed" });
@@ -57,17 +57,17 @@ export async function scanImage(
 async function scan(deps: ScanImageDeps, name: ScanTarget, database: Database, signal: AbortSignal): Promise<void> {
   const { metadata, classifier, verdicts, telemetry } = deps;
   const images = new ScanReader(metadata.reader, name.repo);
-  const labelled = await images.readLabelled(name.digest);
-  if (labelled === undefined) throw new RegistryError("MANIFEST_UNKNOWN");
-  if (!(await classifier.isImage({ images, signal }, labelled))) {
+  const declared = await images.readWithKind(name.digest);
+  if (declared === undefined) throw new RegistryError("MANIFEST_UNKNOWN");
+  if (!(await classifier.isImage({ images, signal }, declared))) {
     return await verdicts.recordNoImage(name);
   }
   if (database.problem !== undefined) throw new Error(database.problem);
 
   const obtained = await obtainResult({ ...deps, databaseMs: database.builtMs, signal }, name);
-  const unread = obtained.summary.gaps?.find(({ kind }) => kind === "partial");
+  const partialGap = obtained.summary.gaps?.find(({ kind }) => kind === "partial");
   // An older node would treat a partial result as complete, and serve what `unscanned: block` has refused so far.
-  if (unread !== undefined && outdatedMembers(deps, "scanGaps").length > 0) throw new Error(unread.message);
+  if (partialGap !== undefined && outdatedMembers(deps, "scanGaps").length > 0) throw new Error(partialGap.message);
   await verdicts.recordResult(name, obtained, signal);
   telemetry.count("meridian_scans_total", { result: obtained.how });
 }

@@ -1,4 +1,4 @@
-/** Derives the outstanding work from the metadata, so that no node has to hand a queue over. */
+/** Derives an image's scan job from its stored *verdict* (last scan outcome), so no node has to hand a queue over. */
 
 import { type Backoff, backoffMs } from "../../../shared/backoff.ts";
 import { wallMsOf } from "../../../shared/crdt/hlc.ts";
@@ -7,7 +7,7 @@ import { mayBeImage } from "../../../shared/security/content-kind.ts";
 import type { ManifestName } from "../../storage/images/repository-graph.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import { ScanReader } from "./scan-reader.ts";
-import { bestResult, isSettled, scanRequests } from "./shared-results.ts";
+import { bestResult, isScanCurrent, scanRequests } from "./shared-results.ts";
 
 const RETRY: Backoff = { firstMs: 10_000, maxMs: 6 * 60 * 60_000 };
 
@@ -26,7 +26,7 @@ export type ScanJob = ManifestName & {
   readonly preferred?: string | undefined;
 };
 
-/** `databaseMs` is when this node's database was built. An older database never replaces the result of a newer one. */
+/** Returns the image's job, if any. `databaseMs` dates the vulnerability database; an older one replaces no result. */
 export async function jobFor(
   reader: MetadataReader,
   { repo, digest }: ManifestName,
@@ -56,9 +56,9 @@ export async function jobFor(
   }
 
   const { result, failure } = verdict ?? {};
-  if (await isSettled(reader, job, databaseMs)) return undefined;
-  const labelled = await images.readLabelled(digest);
-  if (labelled?.kind !== "image" && !mayBeImage(labelled?.manifest)) return undefined;
+  if (await isScanCurrent(reader, job, databaseMs)) return undefined;
+  const declared = await images.readWithKind(digest);
+  if (declared?.kind !== "image" && !mayBeImage(declared?.manifest)) return undefined;
   const isFirst = result === undefined || result.isInherited === true;
   if (failure === undefined) return { ...job, lastTriedMs: isFirst ? undefined : result.atMs };
   return {

@@ -12,7 +12,7 @@ import { formatManifestName } from "../../storage/images/images.ts";
 import type { ManifestName } from "../../storage/images/repository-graph.ts";
 import type { Subscription } from "../images/subscription.ts";
 import { outdatedMembers } from "../membership/outdated-members.ts";
-import { isStaying } from "../placement/keep-promises.ts";
+import { canKeepData } from "../placement/keep-promises.ts";
 import { Notifier } from "../runtime/notifier.ts";
 import { Tasks } from "../runtime/tasks.ts";
 import type { Progress, Worker } from "../runtime/worker.ts";
@@ -21,7 +21,7 @@ import { jobFor, type ScanJob } from "./scan-job.ts";
 import { hasScanner, scannersFor, scanOrder } from "./scan-owner.ts";
 import { Shortlist } from "./shortlist.ts";
 
-/** An owner may be alive and yet not scan, as with a full disk. The next in order waits for this many timeouts. */
+/** The responsible node may be alive but not scan, as with a full disk. The next takes over after so many timeouts. */
 const TAKEOVER_TIMEOUTS = 3;
 const RETRY_MS = 30_000;
 export const POLL_PERIOD_MS = 1_000;
@@ -52,7 +52,7 @@ export class ScanQueue implements Worker {
   readonly #neverHashes = new WeakMap<Policy, string>();
   #database: Database = { builtMs: 0 };
   #isPaused = true;
-  #plannedFor = "";
+  #planInputs = "";
 
   constructor(deps: ScanQueueDeps, source: Subscription) {
     this.#deps = deps;
@@ -78,7 +78,7 @@ export class ScanQueue implements Worker {
     this.#changed.notify();
   }
 
-  /** No scan runs meanwhile, because a download replaces the files that scans read. */
+  /** Updates the vulnerability database. Scans pause meanwhile, because the download replaces their files. */
   async replaceDatabase(download: () => Promise<Database>): Promise<Database> {
     this.#isPaused = true;
     await this.#tasks.ended();
@@ -88,7 +88,7 @@ export class ScanQueue implements Worker {
     return this.#database;
   }
 
-  /** Beyond the window this includes scans that other nodes are first in line for. */
+  /** Returns the number of due scans. If the window has overflowed, it includes scans assigned to other nodes. */
   backlog(): number {
     const due = this.#due.size - [...this.#running.values()].filter((key) => this.#due.get(key) !== undefined).length;
     const stored = this.#source.pending.storedSize - this.#waiting.size - this.#running.size;
@@ -99,7 +99,7 @@ export class ScanQueue implements Worker {
     const { metadata, clock, telemetry, concurrency } = this.#deps;
     this.#refreshScanners();
     for (const planned of this.#waiting.upTo(clock.wallMs())) this.#enqueue(planned);
-    while (this.#running.size < concurrency && !this.#isPaused && isStaying(metadata)) {
+    while (this.#running.size < concurrency && !this.#isPaused && canKeepData(metadata)) {
       const next = this.#due.first(({ job }) => !this.#running.has(job.digest));
       if (next === undefined) break;
       this.#tasks.begin(async () => await this.#run(next.item, signal));
@@ -123,20 +123,20 @@ export class ScanQueue implements Worker {
     const key = formatManifestName(taken.job);
     this.#due.delete(key);
     this.#running.set(taken.job.digest, key);
-    let later: PlannedScan | undefined;
+    let postponed: PlannedScan | undefined;
     try {
       // Another node may have run the scan while it was queued.
       const job = await jobFor(metadata.reader, taken.job, this.#database.builtMs);
       const planned = job && this.#plan(job, taken.sinceMs);
-      if (planned === undefined || planned.dueMs > clock.wallMs()) later = planned;
+      if (planned === undefined || planned.dueMs > clock.wallMs()) postponed = planned;
       else if (planned.job.kind === "forget") await verdicts.forget(planned.job);
       else await scanImage(this.#deps, planned.job, this.#database, signal);
     } catch (error) {
       if (error instanceof InvariantError) throw error;
       if (!signal.aborted) telemetry.log("warn", "a scan is put off", { image: key, error });
-      later = { ...taken, dueMs: clock.wallMs() + RETRY_MS };
+      postponed = { ...taken, dueMs: clock.wallMs() + RETRY_MS };
     }
-    if (later !== undefined && this.#find(key) === undefined) this.#enqueue(later);
+    if (postponed !== undefined && this.#find(key) === undefined) this.#enqueue(postponed);
     this.#running.delete(taken.job.digest);
     this.wake();
   }
@@ -149,17 +149,20 @@ export class ScanQueue implements Worker {
     return rank < 0 ? undefined : { job, rank, sinceMs, dueMs: rank === 0 ? job.notBeforeMs : takeoverMs };
   }
 
-  /** Returns the eligible scanners. Replans all scans if they, the database or the `never` rules have changed. */
+  /** Returns the eligible scanners. Replans all scans if they, the database or the `neverHash` rules have changed. */
   #refreshScanners(): readonly ClusterMember[] {
     const { membership, policy } = this.#deps;
     const members = outdatedMembers(this.#deps).length > 0 ? [] : membership.members();
     // Skip scanners of an older release: their results would have to be redone.
     const older = new Set(outdatedMembers(this.#deps, "scanGaps").map(({ name }) => name));
     const scanners = members.filter((one) => hasScanner(one) && one.status === "alive" && !older.has(one.node));
-    const never = this.#neverHashes.getOrInsertComputed(policy.current(), (one) => fingerprintOf(one.neverRules).hash);
-    const inputs = [this.#database.builtMs, never, ...scanners.map(({ node }) => node)].join();
-    if (inputs !== this.#plannedFor) this.#refill();
-    this.#plannedFor = inputs;
+    const neverHash = this.#neverHashes.getOrInsertComputed(
+      policy.current(),
+      (one) => fingerprintOf(one.neverRules).hash,
+    );
+    const inputs = [this.#database.builtMs, neverHash, ...scanners.map(({ node }) => node)].join();
+    if (inputs !== this.#planInputs) this.#refill();
+    this.#planInputs = inputs;
     return scanners;
   }
 

@@ -12,13 +12,13 @@ import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import { REPAIR_ACTOR } from "../../storage/registers/pending-deletes.ts";
 import { bestResult, storedVerdict } from "./shared-results.ts";
 
-/** `kind` is what the manifest claims to be. The `Classifier` checks that. */
-export type LabelledManifest = {
+/** A manifest with the `kind` of content that it declares. The `Classifier` checks that against its blobs. */
+export type ManifestWithKind = {
   readonly digest: Digest;
   readonly kind: ContentKind;
   readonly manifest: Manifest | undefined;
 };
-export type LeafManifest = LabelledManifest & { readonly platform: Platform | undefined };
+export type LeafManifest = ManifestWithKind & { readonly platform: Platform | undefined };
 
 /**
  * Reports whether an index lists the leaf as BuildKit lists attestations. No runtime selects such an entry, and it is
@@ -47,7 +47,7 @@ export class ScanReader {
     return record === undefined ? undefined : await this.#reader.presentParts(this.repo, record);
   }
 
-  async readLabelled(digest: Digest): Promise<LabelledManifest | undefined> {
+  async readWithKind(digest: Digest): Promise<ManifestWithKind | undefined> {
     this.manifestsRead += 1;
     const record = await this.#reader.manifest(this.repo, digest);
     if (record === undefined) return undefined;
@@ -65,7 +65,7 @@ export class ScanReader {
     return await storedVerdict(this.#reader, { repo: this.repo, digest });
   }
 
-  /** Returns this repository's verdict, with the best result from any repository that has the image. */
+  /** Returns this repository's verdict (scan record), with the best result of any repository that has the image. */
   async verdict(digest: Digest): Promise<Verdict | undefined> {
     const own = await this.ownVerdict(digest);
     const best = await bestResult(this.#reader, { repo: this.repo, digest });
@@ -77,10 +77,10 @@ export class ScanReader {
    * select, not the graph's parts: those omit entries that are hosted elsewhere, and descend into unknown types.
    */
   async leavesOf(root: Digest): Promise<readonly LeafManifest[]> {
-    const leaves: LabelledManifest[] = [];
+    const leaves: ManifestWithKind[] = [];
     const visited = new Map<Digest, Platform | undefined>([[root, undefined]]);
     for (const digest of visited.keys()) {
-      const found = (await this.readLabelled(digest)) ?? { digest, kind: "artifact", manifest: undefined };
+      const found = (await this.readWithKind(digest)) ?? { digest, kind: "artifact", manifest: undefined };
       if (found.manifest?.kind !== "index") {
         leaves.push(found);
         continue;
@@ -99,7 +99,7 @@ export class ScanReader {
   }
 
   /** Yields the manifests that name a blob or a manifest as one of their parts. */
-  async *parentsOf(part: Digest): AsyncIterable<LabelledManifest> {
+  async *parentsOf(part: Digest): AsyncIterable<ManifestWithKind> {
     for await (const digest of this.#graph.parentsOf(part)) yield* await this.#asParent(digest);
     for await (const digest of this.#graph.parentsUnlessRequired(part)) yield* await this.#asParent(digest);
   }
@@ -154,8 +154,8 @@ export class ScanReader {
     return [...(await this.#taggedFor(digest, "att")), ...(await this.#graph.referrersOf(digest)), ...entries];
   }
 
-  /** Reports whether a manifest other than these has the blob as an optional part, such as a foreign layer. */
-  async isOptionalElsewhere(blob: Digest, known: readonly LabelledManifest[]): Promise<boolean> {
+  /** Whether a manifest outside `known` lists the blob as an optional part, such as a foreign layer. */
+  async hasOtherOptionalParent(blob: Digest, known: readonly ManifestWithKind[]): Promise<boolean> {
     for await (const parent of this.#graph.optionalParentsOf(blob)) {
       if (known.every(({ digest }) => digest !== parent)) return true;
     }
@@ -178,7 +178,7 @@ export class ScanReader {
   }
 
   /** A manifest of an unknown type is not inspected, so it must not grant access to the blobs that it lists. */
-  async #asParent(digest: Digest): Promise<readonly LabelledManifest[]> {
+  async #asParent(digest: Digest): Promise<readonly ManifestWithKind[]> {
     const manifest = await this.manifest(digest);
     return manifest === undefined || manifest.kind === "opaque"
       ? []

@@ -1,6 +1,6 @@
 /**
- * Follows the image feed on a node that has a scanner, and keeps its database fresh. A manifest is pending until its
- * verdict is settled, whichever node is to scan it. So only a new database or a changed `never` calls for a sweep.
+ * Queues scans from the image feed, and updates the vulnerability database. A manifest stays pending until any node
+ * stores a current *verdict* (scan outcome), so only a new database or `never` rule needs a *sweep* of all images.
  */
 import { NO_LABELS } from "../../../shared/api/metrics.ts";
 import { isSupported } from "../../../shared/oci/descriptor.ts";
@@ -121,7 +121,7 @@ export class ScanWatcher {
   async #download(signal: AbortSignal): Promise<Database> {
     const { scanner, timers, telemetry } = this.#deps;
     try {
-      const refresh = async (limit: AbortSignal): Promise<number> => await scanner.refreshDatabase(limit);
+      const refresh = async (deadline: AbortSignal): Promise<number> => await scanner.refreshDatabase(deadline);
       const builtMs = await within(timers, DOWNLOAD_MS_MAX, refresh, signal);
       telemetry.set("meridian_scanner_database_timestamp_seconds", NO_LABELS, builtMs / 1000);
       return { builtMs };

@@ -35,7 +35,7 @@ export async function scanRequests(reader: MetadataReader, image: ManifestName):
   return versions.flatMap(({ value }) => value?.request ?? []);
 }
 
-/** Writes a verdict, and keeps a request open unless it is among those `served`. */
+/** Writes a verdict (an image's scan record). A rescan request stays open unless its ID is in `served`. */
 export async function putVerdict(
   transaction: Transaction,
   image: ManifestName,
@@ -52,7 +52,7 @@ export async function putVerdict(
 }
 
 /** Reports whether a scanner with this database has nothing to do for the image, unless it is requested. */
-export async function isSettled(reader: MetadataReader, image: ManifestName, databaseMs: number): Promise<boolean> {
+export async function isScanCurrent(reader: MetadataReader, image: ManifestName, databaseMs: number): Promise<boolean> {
   const { result, isNoImage = false } = (await storedVerdict(reader, image)) ?? {};
   if (result === undefined) return isNoImage;
   const wasCompleted = result.isSparse === true && (await reader.absentParts(image.repo, image.digest)).length === 0;

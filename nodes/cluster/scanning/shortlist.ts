@@ -1,6 +1,6 @@
 type Entry<Item> = { readonly item: Item; readonly order: number };
 
-/** A bounded priority list: keeps the `length` to `2 * length` lowest-order items, and the lowest order dropped. */
+/** A bounded priority list. It keeps the items of lowest `order`, and remembers the lowest `order` that it dropped. */
 export class Shortlist<Item> {
   readonly #length: number;
   readonly #entries = new Map<string, Entry<Item>>();

@@ -1,4 +1,4 @@
-/** Writes a verdict together with its referrers, the report and the SBOM, and removes those that it replaces. */
+/** Writes a *verdict* (an image's scan outcome) with its referrers, the report and SBOM, and removes the old ones. */
 
 import { Readable } from "node:stream";
 import type { CausalToken } from "../../../shared/crdt/causal-token.ts";
@@ -20,7 +20,7 @@ import type { ManifestName } from "../../storage/images/repository-graph.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { Transaction } from "../../storage/writer/transaction.ts";
 import type { ObtainedResult, ScanTarget } from "./obtain-result.ts";
-import { copiesOf, isSettled, putVerdict, scanRequests, storedVerdict } from "./shared-results.ts";
+import { copiesOf, isScanCurrent, putVerdict, scanRequests, storedVerdict } from "./shared-results.ts";
 
 type Failure = Omit<NonNullable<Verdict["failure"]>, "attempts">;
 type Upload = ManifestName & { readonly body: Readable; readonly actor: string };
@@ -44,7 +44,7 @@ export class VerdictStore {
     const sbom = await this.#stage(image, CYCLONEDX, obtained.sbom, signal);
     const report = await this.#stage(image, TRIVY_REPORT, obtained.report, signal);
     await this.#record(image, obtained.summary.databaseMs, async (transaction, last) => {
-      // A request stays open, because the newer result may be from the SBOM.
+      // Leave the rescan request open: the newer stored result may be from the SBOM, not from the layers.
       if ((last?.result?.databaseMs ?? 0) > obtained.summary.databaseMs && image.requests.length > 0) return undefined;
       for (const { manifest: bytes } of [sbom, report]) {
         const key = { kind: "manifest", repo: image.repo, digest: digestOf(bytes) } as const;
@@ -134,8 +134,8 @@ export class VerdictStore {
   ): Promise<void> {
     await this.#deps.metadata.transact(SCANNER_ACTOR, async (transaction) => {
       if ((await transaction.manifestLink(image.repo, image.digest)) === undefined) return;
-      const isAwaited = image.requests.length > 0 && (await scanRequests(transaction, image)).length > 0;
-      if (!isAwaited && (await isSettled(transaction, image, databaseMs))) return;
+      const hasOpenRequest = image.requests.length > 0 && (await scanRequests(transaction, image)).length > 0;
+      if (!hasOpenRequest && (await isScanCurrent(transaction, image, databaseMs))) return;
       const verdict = await next(transaction, await storedVerdict(transaction, image));
       if (verdict !== undefined) await replace(transaction, image, verdict, image.requests);
     });
@@ -153,9 +153,9 @@ async function replace(
   if (verdict === undefined) await transaction.deleteDocument(VERDICTS, name);
   else await putVerdict(transaction, image, verdict, served);
   const fresh = served.length > 0 && verdict?.failure === undefined ? verdict?.result : undefined;
-  const ofCopies = fresh === undefined ? [] : await passToCopies(transaction, image, fresh);
+  const copyReferrers = fresh === undefined ? [] : await passToCopies(transaction, image, fresh);
 
-  const replaced = new Set([...versions.flatMap(({ value }) => referrersOf(value)), ...ofCopies]).difference(
+  const replaced = new Set([...versions.flatMap(({ value }) => referrersOf(value)), ...copyReferrers]).difference(
     new Set(referrersOf(verdict)),
   );
   if (replaced.size === 0) return;

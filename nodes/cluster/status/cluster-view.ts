@@ -108,7 +108,7 @@ export type LagEntry = {
   readonly pendingOps: number | undefined;
   /** Age of the oldest op that the target knows to be missing; `undefined` when it did not answer. */
   readonly lagMs: number | undefined;
-  /** As the target measures it. */
+  /** The round-trip time, as the target measures it. */
   readonly roundTripMs: number | undefined;
   /** Blob throughput from the source to the target; `undefined` unless the target has measured it. */
   readonly throughputBytesPerSecond: number | undefined;
@@ -243,11 +243,11 @@ export class ClusterView {
         forMs: nowMs - sinceMs,
       };
     });
-    const seen = new Set([own.node, ...others.map(({ node }) => node)]);
-    const unseen = [...known.values()]
-      .filter(({ node }) => !seen.has(node))
+    const listedNodes = new Set([own.node, ...others.map(({ node }) => node)]);
+    const undialled = [...known.values()]
+      .filter(({ node }) => !listedNodes.has(node))
       .map((member) => undialledMember(member, nowMs));
-    return [own, ...others, ...unseen];
+    return [own, ...others, ...undialled];
   }
 
   /** Returns each node's report, this node's first; `undefined` for nodes that do not answer. */
@@ -305,8 +305,11 @@ export class ClusterView {
 
   /** Resolves when all `regions` have reached `level`, or after `timeoutMs` with their progress so far. */
   async wait(request: WaitRequest, signal: AbortSignal): Promise<WaitOutcome> {
-    const poll = async (reference: Reference, limit: AbortSignal): Promise<PlacedReplication> =>
-      await this.#replication({ repo: request.repo, reference, leaseIn: (region) => leaseIn(region, request) }, limit);
+    const poll = async (reference: Reference, deadline: AbortSignal): Promise<PlacedReplication> =>
+      await this.#replication(
+        { repo: request.repo, reference, leaseIn: (region) => leaseIn(region, request) },
+        deadline,
+      );
     return await waitForImage({ ...this.#deps, poll }, request, signal);
   }
 
@@ -338,8 +341,8 @@ export class ClusterView {
             this.#deps,
             member,
             options,
-            async (link, limit) =>
-              await link.describeImage(image.repo, image.reference, limit, image.leaseIn?.(region)),
+            async (link, deadline) =>
+              await link.describeImage(image.repo, image.reference, deadline, image.leaseIn?.(region)),
           ),
       ]);
       return { node, region, origin, isDead: dead.has(node), report, image: state?.answer };

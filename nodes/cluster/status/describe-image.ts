@@ -14,7 +14,7 @@ import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 
 /** Maximum number of missing parts that are listed; the counts include the others. */
 const MISSING_LISTED_MAX = 1_000;
-/** Enough for the largest index and its children. Nested indexes could name an unbounded number. */
+/** This limit fits the largest index and its children. Nested indexes could name an unbounded number. */
 const MANIFESTS_READ_MAX = 1 + MANIFEST_DESCRIPTORS_MAX;
 
 type Deps = {
@@ -23,7 +23,7 @@ type Deps = {
   readonly timers: Timers;
 };
 
-/** Returns how much of an image is on this node: its parts, and those of them that are durable and readable here. */
+/** Returns how many of the parts (manifests and blobs) of an image are durable and readable on this node. */
 export async function describeImage(deps: Deps, repo: RepositoryName, reference: Reference): Promise<ImageState> {
   if (reference.kind === "digest") return await describeDigest(deps, repo, reference.digest);
   const { context } = await deps.reader.register({ kind: "tag", repo, tag: reference.tag });

@@ -60,7 +60,7 @@ export async function withPlacement(
 
   const { ownBlobs, unserved } = await graph.contentsOf(digest);
   const holders = ownBlobs.map((blob) => holdersAmong(answers, digest, blob.digest));
-  // No node holds a part that is not served.
+  // A part that is deleted or has not replicated yet counts as having no holder.
   if (unserved.length > 0) holders.push([]);
   return { ...state, regions, copies: { ...countCopies(map.ring, targets, holders), minRegions: targets.minRegions } };
 }
@@ -73,8 +73,8 @@ function withAllPlatforms(
 ): readonly RegionReplication[] {
   return regions.map((one) => {
     if (one.level === "unknown") return one;
-    const here = answers.filter(({ region }) => region === one.region);
-    if (maxPartCount(here, digest) < maxPartCount(answers, digest)) {
+    const inRegion = answers.filter(({ region }) => region === one.region);
+    if (maxPartCount(inRegion, digest) < maxPartCount(answers, digest)) {
       return { ...one, level: "known", why: "one of its platforms has not arrived yet" };
     }
     return isEmptyIndex

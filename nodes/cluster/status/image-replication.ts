@@ -44,8 +44,8 @@ export type NodeAnswer = {
 type AnswerWithImage = NodeAnswer & { readonly image: ImageState };
 
 /**
- * Computes each region's level. A region knows the image only when all its live nodes do: a client that pulls there may
- * ask any of them.
+ * Computes each region's level: unknown, known, pullable or resident. A region knows the image only when all its live
+ * nodes do, because a client may pull from any of them.
  */
 export function replicationOf(answers: readonly NodeAnswer[]): Omit<ImageReplication, "unheard"> {
   const digest = resolveDigest(answers.flatMap(({ image }) => image ?? []));
@@ -56,10 +56,7 @@ export function replicationOf(answers: readonly NodeAnswer[]): Omit<ImageReplica
   return { digest, regions: regions.map((region) => evaluateRegion(region, digest, answers)), unconfirmed };
 }
 
-/**
- * Reports whether each of `regions` is at `level` or beyond. "All" cannot be reached while some address has never
- * answered.
- */
+/** Whether each of `regions` is at `level` or beyond. "all" is not reached while some address has never answered. */
 export function hasReached(
   { regions: states, unheard }: ImageReplication,
   regions: readonly Region[] | "all",
@@ -73,10 +70,7 @@ export function hasReached(
   });
 }
 
-/**
- * Resolves the reference at the first node that no other is ahead of. The node that serves this request may be behind:
- * a load balancer may have sent the push to another.
- */
+/** Resolves the reference at the first node that no other is ahead of: the push may have gone to another node. */
 function resolveDigest(images: readonly ImageState[]): Digest | undefined {
   // A tag counts as soon as it is written, even if no node has its manifest yet.
   const isSet = ({ digest, isKnown, seen }: ImageState): boolean =>
@@ -93,11 +87,11 @@ function withMostParts(nodes: readonly AnswerWithImage[]): readonly AnswerWithIm
 }
 
 function evaluateRegion(region: Region, digest: Digest | undefined, answers: readonly NodeAnswer[]): RegionReplication {
-  const here = answers.filter((answer) => answer.region === region);
-  const localWithImage = withMostParts(here.filter((answer) => knowsImage(answer, digest)));
+  const inRegion = answers.filter((answer) => answer.region === region);
+  const localWithImage = withMostParts(inRegion.filter((answer) => knowsImage(answer, digest)));
   const [first] = localWithImage;
-  if (first === undefined) return { ...unknownIn(region), why: whyUnknown(here, digest) };
-  const behind = here.find((answer) => !answer.isDead && !knowsImage(answer, digest));
+  if (first === undefined) return { ...unknownIn(region), why: whyUnknown(inRegion, digest) };
+  const behind = inRegion.find((answer) => !answer.isDead && !knowsImage(answer, digest));
   if (behind !== undefined) return { ...unknownIn(region), why: whyBehind(behind) };
 
   const missing = missingFromAll(localWithImage);
@@ -112,8 +106,8 @@ function evaluateRegion(region: Region, digest: Digest | undefined, answers: rea
 
   const allWithImage = withMostParts(answers.filter((answer) => knowsImage(answer, digest)));
   // Clients may pull at any node of the region.
-  const pulledAt = here.filter((answer) => knowsImage(answer, digest));
-  const [obstacle] = pulledAt.flatMap((answer) => whyNotPullable(answer, allWithImage) ?? []);
+  const servingNodes = inRegion.filter((answer) => knowsImage(answer, digest));
+  const [obstacle] = servingNodes.flatMap((answer) => whyNotPullable(answer, allWithImage) ?? []);
   if (obstacle !== undefined) return { ...counts, level: "known", why: obstacle };
   const why = `${missing.parts} of ${blobsTotal} parts come with the first pull in the region`;
   return { ...counts, level: "pullable", why };
@@ -142,11 +136,11 @@ function knowsImage(answer: NodeAnswer, digest: Digest | undefined): answer is A
   return answer.image?.isKnown === true && digest !== undefined && answer.image.digest === digest;
 }
 
-function whyUnknown(here: readonly NodeAnswer[], digest: Digest | undefined): string {
-  const asked = here.filter(({ image }) => image !== undefined);
-  if (asked.length === 0) return "no node of the region can be reached";
+function whyUnknown(inRegion: readonly NodeAnswer[], digest: Digest | undefined): string {
+  const answered = inRegion.filter(({ image }) => image !== undefined);
+  if (answered.length === 0) return "no node of the region can be reached";
   if (digest === undefined) return "no node that can be reached knows it";
-  const other = asked.find(({ image }) => image?.isKnown === true)?.image?.digest;
+  const other = answered.find(({ image }) => image?.isKnown === true)?.image?.digest;
   return other === undefined ? "it has not arrived yet" : `it still points to ${other}`;
 }
 
@@ -164,9 +158,11 @@ type Missing = {
 
 /** Returns the parts that none of `nodes` holds. An overestimate if their lists of missing parts are truncated. */
 function missingFromAll(nodes: readonly AnswerWithImage[]): Missing {
-  const [least, ...others] = nodes.toSorted((left, right) => partsMissingAt(left.image) - partsMissingAt(right.image));
-  if (least === undefined) return { parts: 0, bytes: 0, listed: [] };
-  const { image } = least;
+  const [mostComplete, ...others] = nodes.toSorted(
+    (left, right) => partsMissingAt(left.image) - partsMissingAt(right.image),
+  );
+  if (mostComplete === undefined) return { parts: 0, bytes: 0, listed: [] };
+  const { image } = mostComplete;
   const isElsewhere = ({ digest }: ImageState["missing"][number]): boolean =>
     others.some((other) => holds(other.image, digest));
   const held = image.missing.filter(isElsewhere);

@@ -63,8 +63,9 @@ export async function waitForImage(deps: WaitDeps, request: WaitRequest, signal:
         return { ...state, unconfirmed: state.unconfirmed.filter(({ region }) => awaited.has(region)), isReached };
       }
 
-      if (level === "pullable" && state.digest !== undefined)
+      if (level === "pullable" && state.digest !== undefined) {
         await placement.endDeferral({ repo, digest: state.digest });
+      }
       for (const { region, partsMissing } of level === "resident" ? awaitedRegions(state, request) : []) {
         if (state.digest === undefined || partsMissing === 0 || filling.has(region)) continue;
         filling.add(region);
@@ -98,8 +99,8 @@ async function withAttachments(
   const attachments = await placement.attachmentsOf({ repo: request.repo, digest: image.digest }, signal);
   const awaited = awaitedRegions(image, request).map(({ region }) => region);
   const missing = new Map<Region, Digest[]>();
-  const check = async (digest: Digest, limit: AbortSignal): Promise<void> => {
-    const regions = limit.aborted ? [] : (await poll({ kind: "digest", digest }, limit)).regions;
+  const check = async (digest: Digest, deadline: AbortSignal): Promise<void> => {
+    const regions = deadline.aborted ? [] : (await poll({ kind: "digest", digest }, deadline)).regions;
     // Count parts, not the level: a stored attachment may be blocked by a gate, or state a wrong size.
     const stored = regions.filter(({ level, partsMissing }) => level !== "unknown" && partsMissing === 0);
     const behind = awaited.filter((region) => !stored.some((one) => one.region === region));
@@ -107,8 +108,8 @@ async function withAttachments(
     if (behind.length === 0) confirmed.add(digest);
   };
   const unconfirmed = attachments.map(({ manifest }) => manifest).filter((digest) => !confirmed.has(digest));
-  const round = async (limit: AbortSignal): Promise<void> =>
-    await forEachConcurrently(unconfirmed, ATTACHMENT_CONCURRENCY, async (digest) => await check(digest, limit));
+  const round = async (deadline: AbortSignal): Promise<void> =>
+    await forEachConcurrently(unconfirmed, ATTACHMENT_CONCURRENCY, async (digest) => await check(digest, deadline));
   await within(timers, ATTACHMENTS_ROUND_MS, round, signal);
 
   const regions = image.regions.map((one): PlacedRegion => {

@@ -11,8 +11,8 @@ type Deps = Pick<Ports, "clock" | "telemetry"> & { readonly workers: Pick<Worker
 
 export class SyncRules implements SyncWork {
   readonly #deps: Deps;
-  readonly #works: SyncWork[] = [];
-  #measured: ReadonlySet<string> = new Set();
+  readonly #runners: SyncWork[] = [];
+  #rulesWithSeries: ReadonlySet<string> = new Set();
 
   constructor(deps: Deps) {
     this.#deps = deps;
@@ -20,21 +20,21 @@ export class SyncRules implements SyncWork {
   }
 
   add(work: SyncWork): void {
-    this.#works.push(work);
+    this.#runners.push(work);
   }
 
   rules(): readonly SyncRule[] {
-    return this.#works.flatMap((work) => work.rules());
+    return this.#runners.flatMap((work) => work.rules());
   }
 
   reports(): readonly SyncReport[] {
-    return this.#works.flatMap((work) => work.reports());
+    return this.#runners.flatMap((work) => work.reports());
   }
 
   /** Runs sequentially, so that an export sees the images that a follow rule has just fetched. */
   async runNow(signal: AbortSignal): Promise<readonly SyncReport[]> {
     const reports: SyncReport[] = [];
-    for (const work of this.#works) reports.push(...(await work.runNow(signal)));
+    for (const work of this.#runners) reports.push(...(await work.runNow(signal)));
     return reports;
   }
 
@@ -42,13 +42,13 @@ export class SyncRules implements SyncWork {
   #setGauges(): void {
     const { clock, telemetry } = this.#deps;
     const reports = new Map(this.reports().map((report) => [report.rule, report]));
-    for (const rule of this.#measured.union(reports)) {
+    for (const rule of this.#rulesWithSeries.union(reports)) {
       const report = reports.get(rule);
       const behindMs = report?.behindSince === undefined ? 0 : clock.wallMs() - Date.parse(report.behindSince);
       telemetry.set("meridian_sync_behind_images", { rule }, report?.behind);
       telemetry.set("meridian_sync_behind_seconds", { rule }, report && Math.max(0, behindMs) / 1000);
       telemetry.set("meridian_sync_problems", { rule }, report?.problems.length);
     }
-    this.#measured = new Set(reports.keys());
+    this.#rulesWithSeries = new Set(reports.keys());
   }
 }

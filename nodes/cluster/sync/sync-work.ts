@@ -1,14 +1,11 @@
 import type { SyncReport, SyncRule } from "../../../shared/api/sync.ts";
 
-/** What following and exporting each offer to `sync status`, `sync run` and the metrics. */
+/** The interface that `follow` and `exports` rules each implement for `sync status`, `sync run` and the metrics. */
 export type SyncWork = {
   /** Every rule in force, whichever node works on it. */
   readonly rules: () => readonly SyncRule[];
-  /** The rules that this node works on, wholly or in part. It answers from memory. */
+  /** Returns, from memory, the progress of the rules that this node works on, wholly or in part. */
   readonly reports: () => readonly SyncReport[];
-  /**
-   * Compares and copies all that each rule matches, on this node, whichever node would otherwise do it. A failure of the
-   * other registry is in the result.
-   */
+  /** Runs every rule on this node now, whichever node owns it. The reports include the other registry's failures. */
   readonly runNow: (signal: AbortSignal) => Promise<readonly SyncReport[]>;
 };

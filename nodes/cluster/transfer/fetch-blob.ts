@@ -47,17 +47,17 @@ export type FetchBlobDeps = UpstreamRoutesDeps &
   };
 
 export type PrefetchHints = {
-  /** In bytes. It may be a client's claim, so it only decides whether the blob is batched. */
+  /** The size in bytes. It may be a client's claim, so it only decides whether the blob is batched. */
   readonly size?: number | undefined;
   /** The repository for which the blob is wanted. It matters while no manifest names the blob. */
   readonly repo?: RepositoryName | undefined;
-  /** Copies of one lane may wait for each other, but not for those of another. */
+  /** Names a queue. Copies in one queue may wait for each other, but not for those in another. */
   readonly lane?: string;
   /** Whether this copies an existing image, so that copies of new pushes may overtake it. */
   readonly isBackfill?: boolean;
 };
 
-type Demand = {
+type FetchRequest = {
   readonly repo: RepositoryName | undefined;
   readonly digest: Digest;
   readonly priority: TransferPriority;
@@ -138,7 +138,7 @@ export class FetchBlob {
   }
 
   /** Opens a blob for a peer that uses this node as the blob's gateway, or to download it from the upstream. */
-  async relay(demand: Omit<Demand, "isRelay" | "isBackfill">, signal: AbortSignal): Promise<FetchedBlob> {
+  async relay(demand: Omit<FetchRequest, "isRelay" | "isBackfill">, signal: AbortSignal): Promise<FetchedBlob> {
     const { repo, digest } = demand;
     if (repo !== undefined && this.#deps.cachedBlobs.upstreamOf(repo) !== undefined) {
       await this.#deps.cachedBlobs.awaitManifest(repo, digest, AbortSignal.any([signal, this.#stopping.signal]));
@@ -284,7 +284,7 @@ export class FetchBlob {
     return await unlessAborted(this.#batches.fetch(demand), signal);
   }
 
-  async #fetchSingly(demand: Demand, signal: AbortSignal): Promise<void> {
+  async #fetchSingly(demand: FetchRequest, signal: AbortSignal): Promise<void> {
     const { metadata, residency } = this.#deps;
     await residency.expectNotBarred(demand.digest, metadata.self.region, demand.repo);
     const repo =
@@ -312,7 +312,7 @@ export class FetchBlob {
     repo,
     digest,
     needsGrant,
-  }: Omit<Demand, "priority">): Promise<UpstreamVerification | undefined> {
+  }: Omit<FetchRequest, "priority">): Promise<UpstreamVerification | undefined> {
     if (repo === undefined) return undefined;
     const { reader } = this.#deps.metadata;
     const access = await reader.accessTo(repo, digest);
@@ -327,7 +327,7 @@ export class FetchBlob {
     return isArriving && (await reader.blobSize(digest)) === undefined ? { rule } : undefined;
   }
 
-  async #open(demand: Demand, signal: AbortSignal): Promise<FetchedBlob> {
+  async #open(demand: FetchRequest, signal: AbortSignal): Promise<FetchedBlob> {
     const verification = await this.#verificationFor(demand);
     if (verification !== undefined) return await this.#join(demand, verification, signal);
     const { digest, priority, purpose = "pull", isRelay = false } = demand;
@@ -342,7 +342,7 @@ export class FetchBlob {
   }
 
   async #join(
-    demand: Demand,
+    demand: FetchRequest,
     verification: UpstreamVerification | undefined,
     signal: AbortSignal,
   ): Promise<FetchedBlob> {
@@ -355,7 +355,7 @@ export class FetchBlob {
     const transfer = running ?? this.#begin(repo, digest, verification);
     if (isBackfill && running === undefined) this.#scheduler.markAsBackfill(transfer);
     if (purpose === "fetcher") return await this.#joinAsFetcher(transfer, demand, signal);
-    transfer.want(repo, purpose);
+    transfer.addRequester(repo, purpose);
     if (isRelay) transfer.relay();
     const isForClient = purpose === "pull" && !isRelay;
     return await (isForClient
@@ -366,8 +366,8 @@ export class FetchBlob {
   /** A blob that was uploaded on another node, and that no manifest names yet, is known only there. */
   async #isLinkedAtPeer(repo: RepositoryName, digest: Digest, signal: AbortSignal): Promise<boolean> {
     const { directory, timers } = this.#deps;
-    const question = { repo, digests: [digest], peers: directory.reachable(), needsLink: true };
-    const { found } = await findHolders(question, timers, AbortSignal.any([signal, this.#stopping.signal]));
+    const query = { repo, digests: [digest], peers: directory.reachable(), needsLink: true };
+    const { found } = await findHolders(query, timers, AbortSignal.any([signal, this.#stopping.signal]));
     signal.throwIfAborted();
     this.#throwIfStopping();
     return found.has(digest);
@@ -401,7 +401,7 @@ export class FetchBlob {
 
   async #joinAsFetcher(
     transfer: StoringTransfer,
-    { repo, priority }: Demand,
+    { repo, priority }: FetchRequest,
     signal: AbortSignal,
   ): Promise<FetchedBlob> {
     const serving = transfer.serveAsFetcher(repo);

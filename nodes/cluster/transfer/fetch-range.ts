@@ -100,8 +100,8 @@ export class FetchRange {
     const { directory, timers } = this.#deps;
     const first = Promise.withResolvers<HolderFound>();
     const onFound: HolderQuery["onFound"] = (member, [blob]) => first.resolve({ member, blob });
-    const question = { repo, digests: [digest], peers: directory.reachable(), onFound };
-    return await Promise.race([first.promise, findHolders(question, timers, signal).then(() => undefined)]);
+    const query = { repo, digests: [digest], peers: directory.reachable(), onFound };
+    return await Promise.race([first.promise, findHolders(query, timers, signal).then(() => undefined)]);
   }
 
   async *#read(remote: RemoteBlob, span: ByteSpan, signal: AbortSignal): AsyncGenerator<Uint8Array> {
@@ -110,7 +110,7 @@ export class FetchRange {
     const range = new SharedRange(timers, blob.digest, span, (keepAliveSpan, waiting) =>
       this.#readKeepAliveBytes(remote, keepAliveSpan, waiting),
     );
-    if ((await this.#shouldShare(remote, span, signal)) && (yield* this.#readIfStored(remote, range, signal))) return;
+    if ((await this.#shouldJoin(remote, span, signal)) && (yield* this.#readIfStored(remote, range, signal))) return;
 
     if (!isLarge(span) || this.#largeReads < LARGE_READS_MAX) {
       yield* range.fromHolder(this.#readDirect(remote, span, signal));
@@ -128,7 +128,7 @@ export class FetchRange {
     }
   }
 
-  async #shouldShare({ member, blob }: RemoteBlob, span: ByteSpan, signal: AbortSignal): Promise<boolean> {
+  async #shouldJoin({ member, blob }: RemoteBlob, span: ByteSpan, signal: AbortSignal): Promise<boolean> {
     const { fetchBlob, metadata } = this.#deps;
     const { digest, size } = blob;
     const [receivedBytes, isFetching] = [fetchBlob.receivedBytes(digest), fetchBlob.isFetching(digest)];
@@ -160,13 +160,13 @@ export class FetchRange {
     signal: AbortSignal,
   ): AsyncGenerator<Uint8Array, boolean> {
     const whole = await this.#openWhole(remote, signal);
-    const full = new AbortController();
+    const diskFull = new AbortController();
     whole.stored?.catch((cause: unknown) => {
-      if (cause instanceof OutOfSpaceError && range.sentBytes === 0) full.abort(cause);
+      if (cause instanceof OutOfSpaceError && range.sentBytes === 0) diskFull.abort(cause);
     });
     try {
       if (whole.isStreamed === true) return false;
-      yield* range.fromTransfer(whole, AbortSignal.any([signal, full.signal]));
+      yield* range.fromTransfer(whole, AbortSignal.any([signal, diskFull.signal]));
       return true;
     } catch (cause) {
       if (cause instanceof OutOfSpaceError && range.sentBytes === 0) return false;

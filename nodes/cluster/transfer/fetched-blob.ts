@@ -7,7 +7,7 @@ export type FetchedFrom = "local" | `peer:${string}` | `upstream:${string}`;
 
 /** A blob that is, or was a moment ago, on another node. The caller closes it. */
 export type FetchedBlob = {
-  /** In bytes, as the holder reports it. If that is wrong, every read ends in an error. */
+  /** The size in bytes, as the holder reports it. If that is wrong, every read ends in an error. */
   readonly size: number;
   /** `local` when the bytes are here already, and other nodes were only asked whether the repository has the blob. */
   readonly source: FetchedFrom;

@@ -4,7 +4,7 @@ import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { BlobFound } from "../../ports/peers.ts";
 import type { Timers } from "../../ports/timers.ts";
-import { askHave } from "../membership/ask-have.ts";
+import { queryBlobs } from "../membership/ask-have.ts";
 import type { PeerDirectory, ReachablePeer } from "../membership/peer-directory.ts";
 import { within } from "../runtime/deadline.ts";
 import { Notifier } from "../runtime/notifier.ts";
@@ -19,7 +19,7 @@ type SearchDeps = {
 export type HolderQuery = {
   readonly repo?: RepositoryName | undefined;
   readonly digests: readonly Digest[];
-  /** In the order in which they are to be asked. */
+  /** The peers to ask, in order. */
   readonly peers: readonly ReachablePeer[];
   readonly fanout?: number;
   readonly timeoutMs?: number;
@@ -48,7 +48,7 @@ export async function findHolders(query: HolderQuery, timers: Timers, signal: Ab
   const ask = async (member: ReachablePeer): Promise<void> => {
     const asked = new Set(missing);
     const have = { repo, digests: [...asked], timeoutMs: query.timeoutMs ?? HOLDER_SEARCH_TIMEOUT_MS };
-    const answer = await askHave(timers, member, have, signal);
+    const answer = await queryBlobs(timers, member, have, signal);
     const held = answer.found.filter(({ digest, isLinked }) => asked.delete(digest) && (isLinked || !needsLink));
     const [first, ...others] = held;
     if (first === undefined || signal.aborted) return;
@@ -73,17 +73,17 @@ export async function findHoldersAmongNew(
 ): Promise<void> {
   const asked = new Set(query.peers.map(({ nodeInfo }) => nodeInfo.node));
   const changed = new Notifier();
-  const search = async (limit: AbortSignal): Promise<void> => {
-    while (!limit.aborted) {
+  const search = async (deadline: AbortSignal): Promise<void> => {
+    while (!deadline.aborted) {
       const peers = directory.reachable().filter(({ nodeInfo }) => !asked.has(nodeInfo.node));
       for (const { nodeInfo } of peers) asked.add(nodeInfo.node);
       if (peers.length > 0) {
-        const { found } = await findHolders({ ...query, peers, fanout: peers.length }, timers, limit);
+        const { found } = await findHolders({ ...query, peers, fanout: peers.length }, timers, deadline);
         if (found.size > 0) return;
         continue;
       }
       if (directory.peers().every(({ reachability }) => reachability !== "connecting")) return;
-      await changed.next(limit);
+      await changed.next(deadline);
     }
   };
   const stopListening = directory.onChanged(() => changed.notify());

@@ -18,7 +18,7 @@ type SearchDeps = Pick<Ports, "timers" | "telemetry"> & {
   readonly directory: Pick<PeerDirectory, "reachable">;
 };
 
-/** Returns the holder whose byte comes first. */
+/** Returns the first holder that sends a byte of the blob. */
 export async function findReadableCopy(
   deps: SearchDeps,
   repo: RepositoryName,
@@ -27,21 +27,21 @@ export async function findReadableCopy(
 ): Promise<HolderFound | undefined> {
   const { directory, timers } = deps;
   const first = Promise.withResolvers<HolderFound | undefined>();
-  const over = new AbortController();
-  const search = async (limit: AbortSignal): Promise<void> => {
+  const finished = new AbortController();
+  const search = async (deadline: AbortSignal): Promise<void> => {
     const tryHolder = async (holder: HolderFound): Promise<void> => {
-      if (await sendsByte(deps, repo, holder, limit)) first.resolve(holder);
+      if (await sendsByte(deps, repo, holder, deadline)) first.resolve(holder);
     };
     const tries: Promise<void>[] = [];
     const onFound: HolderQuery["onFound"] = (member, [blob]) => {
       tries.push(tryHolder({ member, blob }).catch(first.reject));
     };
-    await findHolders({ repo, digests: [digest], peers: directory.reachable(), onFound }, timers, limit);
+    await findHolders({ repo, digests: [digest], peers: directory.reachable(), onFound }, timers, deadline);
     await Promise.all(tries);
   };
-  const searching = within(timers, BLOB_FETCH_LAST_STALL_MS, search, AbortSignal.any([signal, over.signal]));
+  const searching = within(timers, BLOB_FETCH_LAST_STALL_MS, search, AbortSignal.any([signal, finished.signal]));
   searching.then(() => first.resolve(undefined), first.reject);
-  return await first.promise.finally(() => over.abort());
+  return await first.promise.finally(() => finished.abort());
 }
 
 async function sendsByte(

@@ -40,7 +40,7 @@ export type GrowingBlobDeps = {
   /** Opens the blob once it is durable. */
   readonly openStored: (span: ByteSpan) => Promise<StoredBlob | undefined>;
   /** Called when the staged bytes can't be read, and returns the error for the reader. */
-  readonly refusalOf: (cause: unknown) => unknown;
+  readonly toReaderError: (cause: unknown) => unknown;
 };
 
 export class GrowingBlob implements ArrivingBlob {
@@ -50,25 +50,24 @@ export class GrowingBlob implements ArrivingBlob {
   #state: State = { kind: "growing" };
   #size: number;
   /** The number of the current attempt, from 1. Bytes read from an earlier attempt are invalid. */
-  #copy = 1;
+  #attempt = 1;
   /** Readable bytes of the current copy. The staging file may hold more, of a copy that is being dropped. */
-  #readable: number;
+  #readableBytes: number;
 
   constructor(staging: Staging, size: number, deps: GrowingBlobDeps) {
     this.#staging = staging;
-    this.#readable = staging.size();
+    this.#readableBytes = staging.size();
     this.#size = size;
     this.#deps = deps;
   }
 
-  /** Expected size of the whole blob. */
   get size(): number {
     return this.#size;
   }
 
   async append(bytes: Uint8Array): Promise<void> {
     await this.#staging.append(bytes);
-    this.#readable += bytes.length;
+    this.#readableBytes += bytes.length;
     this.#wakeReaders();
   }
 
@@ -82,8 +81,8 @@ export class GrowingBlob implements ArrivingBlob {
   /** Drops all bytes. Readers that were given any of them fail. */
   async restart(): Promise<void> {
     // Increment before truncating, so that no reader mistakes the next attempt's bytes for this one's.
-    this.#copy += 1;
-    this.#readable = 0;
+    this.#attempt += 1;
+    this.#readableBytes = 0;
     this.#wakeReaders();
     await this.#staging.truncate(0);
   }
@@ -115,19 +114,19 @@ export class GrowingBlob implements ArrivingBlob {
   ): AsyncGenerator<Uint8Array, void, undefined> {
     invariant(0 <= span.start && span.start <= span.end && span.end <= announcedSize, "a span lies within its blob");
     let at = span.start;
-    let copy = this.#copy;
+    let attempt = this.#attempt;
     let zeroCopy = span.end - span.start >= SENDFILE_BYTES_MIN ? sendfile : undefined;
     while (true) {
       signal.throwIfAborted();
       if (this.#state.kind === "failed") throw this.#state.error;
       const hasBegun = at > span.start;
-      if (this.#size !== announcedSize || (this.#copy !== copy && hasBegun)) throw restartedError();
+      if (this.#size !== announcedSize || (this.#attempt !== attempt && hasBegun)) throw restartedError();
       if (this.#state.kind === "durable") break;
 
-      copy = this.#copy;
+      attempt = this.#attempt;
       const state = this.#state;
       const isVerified = state.kind === "verified";
-      const end = isVerified ? span.end : Math.min(this.#readable, span.end - HELD_BACK_BYTES);
+      const end = isVerified ? span.end : Math.min(this.#readableBytes, span.end - HELD_BACK_BYTES);
       if (!isVerified && end <= at) {
         await this.#waitForChange(signal);
         continue;
@@ -140,7 +139,7 @@ export class GrowingBlob implements ArrivingBlob {
       }
       // The response headers go out with the first chunk, so that one is not sent by `sendfile`.
       const buffered = { start: at, end: zeroCopy === undefined ? end : Math.min(end, at + BLOB_READ_CHUNK_BYTES) };
-      for await (const chunk of this.#readStaged(buffered, copy)) {
+      for await (const chunk of this.#readStaged(buffered, attempt)) {
         at += chunk.length;
         yield chunk;
         signal.throwIfAborted();
@@ -158,24 +157,21 @@ export class GrowingBlob implements ArrivingBlob {
       const file = await this.#staging.fileUpTo?.(span.end);
       return file !== undefined && (await sendfile(file, span));
     } catch (cause) {
-      throw this.#deps.refusalOf(cause);
+      throw this.#deps.toReaderError(cause);
     }
   }
 
-  /**
-   * Yields bytes of copy number `copy`. Ends early, without an error, when that copy is no longer the one being
-   * fetched.
-   */
-  async *#readStaged(span: ByteSpan, copy: number): AsyncGenerator<Uint8Array, void, undefined> {
+  /** Yields the staged bytes of `attempt`. Ends early, without an error, once a new attempt has begun. */
+  async *#readStaged(span: ByteSpan, attempt: number): AsyncGenerator<Uint8Array, void, undefined> {
     try {
       for await (const chunk of this.#staging.read(span)) {
-        if (this.#copy !== copy || this.#state.kind === "failed") return;
+        if (this.#attempt !== attempt || this.#state.kind === "failed") return;
         yield chunk;
       }
     } catch (cause) {
-      const refusal = this.#deps.refusalOf(cause);
+      const refusal = this.#deps.toReaderError(cause);
       // The staging file may have been truncated or closed during this read, which must then fail.
-      if (this.#copy === copy && this.#state.kind === "growing") throw refusal;
+      if (this.#attempt === attempt && this.#state.kind === "growing") throw refusal;
     }
   }
 
@@ -197,7 +193,6 @@ export class GrowingBlob implements ArrivingBlob {
     }
   }
 
-  /** Resolves when anything about the blob has changed. */
   async #waitForChange(signal: AbortSignal): Promise<void> {
     const { promise, resolve } = Promise.withResolvers<undefined>();
     const wake = (): void => resolve(undefined);

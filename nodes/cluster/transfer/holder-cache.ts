@@ -11,7 +11,7 @@ import { unlessAborted } from "../runtime/deadline.ts";
 import { findHolders, type HolderQuery } from "./find-holders.ts";
 import type { Fetchers } from "./upstream/fetchers.ts";
 
-/** Short, because reading from a holder that is now unreachable takes far longer to fail than a search. */
+/** The TTL is short, because reading from a holder that is now unreachable takes far longer to fail than a search. */
 export const HOLDERS_TTL_MS = 5_000;
 const ENTRIES_MAX = 4_000;
 const NEW_BLOBS_MAX = 128;
@@ -23,7 +23,7 @@ type HolderCacheDeps = Pick<Ports, "clock" | "timers"> & {
 
 type Entry = {
   readonly askedMs: number;
-  /** Grows until `answered` resolves. */
+  /** The holders found so far. The map grows until `answered` resolves. */
   readonly holders: Map<NodeId, BlobFound>;
   readonly answered: Promise<unknown>;
   /** The first positive answer, or `undefined` once it is clear that there is none. */
@@ -60,16 +60,13 @@ export class HolderCache {
   }
 
   get(repo: RepositoryName | undefined, digest: Digest): Readonly<Pick<Entry, "first" | "fetcher">> | undefined {
-    return this.#fresh(repo, digest);
+    return this.#freshEntry(repo, digest);
   }
 
-  /**
-   * Like `findHolders` for one blob, but from the cache if it can. Returns the number of peers that were not asked. A
-   * cached "no" may be outdated, so its peer counts among them.
-   */
+  /** Finds one blob's holders, cache first. Returns how many peers were not asked, counting each cached "no". */
   async find(query: HolderQuery & { readonly digests: readonly [Digest] }, signal: AbortSignal): Promise<number> {
     const { repo, digests, peers, onFound } = query;
-    const entry = this.#fresh(repo, digests[0]);
+    const entry = this.#freshEntry(repo, digests[0]);
     if (entry?.fetcher !== undefined && (await entry.first) === undefined) return peers.length;
 
     const isKnown = entry !== undefined && peers.some(({ nodeInfo }) => entry.holders.has(nodeInfo.node));
@@ -77,21 +74,21 @@ export class HolderCache {
       return (await findHolders(query, this.#deps.timers, signal)).peersLeft;
     }
 
-    const left = new Set(peers);
+    const remainingPeers = new Set(peers);
     entry.onHolder = () => {
-      for (const member of left) {
+      for (const member of remainingPeers) {
         const blob = entry.holders.get(member.nodeInfo.node);
-        if (blob !== undefined && left.delete(member)) onFound?.(member, [blob]);
+        if (blob !== undefined && remainingPeers.delete(member)) onFound?.(member, [blob]);
       }
     };
     entry.onHolder();
     await unlessAborted(entry.answered, signal).catch(ignore);
     // The entry must not keep the transfer in memory.
     entry.onHolder = ignore;
-    return left.size;
+    return remainingPeers.size;
   }
 
-  #fresh(repo: RepositoryName | undefined, digest: Digest): Entry | undefined {
+  #freshEntry(repo: RepositoryName | undefined, digest: Digest): Entry | undefined {
     const entry = repo === undefined ? undefined : this.#entries.get(`${repo} ${digest}`);
     return entry !== undefined && this.#deps.clock.monotonicMs() - entry.askedMs < HOLDERS_TTL_MS ? entry : undefined;
   }

@@ -8,7 +8,7 @@ export const BLOB_FETCHES_MAX = 16;
 export type TransferPriority = "client" | "background";
 
 export type ScheduledTransfer = {
-  /** Whether it has a reader, or is about to. */
+  /** Whether a client is reading from the transfer, or is about to. */
   readonly isWaitedFor: boolean;
   /** Whether an upstream may have sent the rest already, and would have to send it again. */
   readonly isNearlyDownloaded?: boolean;
@@ -43,8 +43,8 @@ export class TransferScheduler {
 
 /**
  * The slots of one source. Transfers with a waiting client go first. If transfers without one hold every slot, one is
- * preempted: over a slow link it could hold its slot for hours. Backfill that holds more than half of the slots is also
- * preempted by other background copies.
+ * preempted: over a slow link it could hold its slot for hours. Backfill (copies of old images) with over half of the
+ * slots also yields to other background copies.
  */
 class Slots {
   readonly #queue = new PQueue({ concurrency: BLOB_FETCHES_MAX });
@@ -57,7 +57,6 @@ class Slots {
     this.#backfill = backfill;
   }
 
-  /** Whether a slot is free and the queue is empty. */
   get hasFreeSlot(): boolean {
     return this.#queue.size === 0 && this.#queue.pending < BLOB_FETCHES_MAX;
   }
@@ -109,12 +108,12 @@ class Slots {
   }
 
   #preemptForClients(): void {
-    const kept = [...this.#slots].filter(({ isPreempted }) => !isPreempted);
-    const unattended = kept.filter(({ transfer }) => !transfer.isWaitedFor);
-    if (unattended.length === 0) return;
-    const wanted = [...this.#waiting].filter(({ transfer }) => transfer.isWaitedFor);
-    const shortfall = Math.max(0, wanted.length - (BLOB_FETCHES_MAX - kept.length));
-    const preemptible = unattended.filter(({ transfer }) => transfer.isNearlyDownloaded !== true);
+    const activeSlots = [...this.#slots].filter(({ isPreempted }) => !isPreempted);
+    const withoutClient = activeSlots.filter(({ transfer }) => !transfer.isWaitedFor);
+    if (withoutClient.length === 0) return;
+    const queuedForClients = [...this.#waiting].filter(({ transfer }) => transfer.isWaitedFor);
+    const shortfall = Math.max(0, queuedForClients.length - (BLOB_FETCHES_MAX - activeSlots.length));
+    const preemptible = withoutClient.filter(({ transfer }) => transfer.isNearlyDownloaded !== true);
     for (const slot of preemptible.slice(0, shortfall)) {
       slot.isPreempted = true;
       slot.transfer.preempt();

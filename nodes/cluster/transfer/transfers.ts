@@ -54,8 +54,8 @@ export type Transfers = {
 
 export function createTransfers(deps: TransfersDeps): Transfers {
   // In rescue mode nothing moves between nodes, and the configured region need not be the one that the data is from.
-  const unbarred = { current: () => DEFAULT_POLICY };
-  const residency = new Residency(deps.isRescue === true ? { ...deps, policy: unbarred } : deps);
+  const unrestricted = { current: () => DEFAULT_POLICY };
+  const residency = new Residency(deps.isRescue === true ? { ...deps, policy: unrestricted } : deps);
   const followers = createFollowers();
   const ring = currentRing(deps.membership);
   const cachedBlobs = new CachedBlobs(deps);

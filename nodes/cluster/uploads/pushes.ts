@@ -12,7 +12,7 @@ import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { Clock } from "../../ports/clock.ts";
 
 const CACHE_OPTIONS = { maxSize: UPLOAD_SESSIONS_MAX, sizeCalculation: () => 1 };
-/** For each repository. */
+/** The most earlier pushes that are remembered for each repository. */
 const EARLIER_PUSHES_MAX = 1_024;
 
 type Request = { readonly push: Push; startedMs: number };
@@ -27,7 +27,7 @@ export type Push = {
 
 export class Pushes {
   readonly #clock: Clock;
-  /** The latest first. */
+  /** Each repository's pushes, the latest first. */
   readonly #byRepo = new LRUCache<RepositoryName, readonly Push[]>(CACHE_OPTIONS);
   readonly #bySession = new LRUCache<string, Push>(CACHE_OPTIONS);
 

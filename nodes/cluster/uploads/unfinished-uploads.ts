@@ -1,6 +1,6 @@
 /**
  * Reports the bytes of unfinished pushes, and discards abandoned ones when disk space is needed: first open sessions,
- * then partial copies, then blobs without a manifest. Each node decides for its own disk.
+ * then partial copies, then *unnamed* blobs (in no manifest). Each node decides for its own disk.
  */
 import type { UnfinishedUploadsJson } from "../../../shared/api/gc.ts";
 import { totalSize } from "../../../shared/collections/total-size.ts";
@@ -43,7 +43,7 @@ export type UnfinishedUploadsDeps = Pick<Ports, "timers" | "telemetry"> & {
 export class UnfinishedUploads {
   readonly #deps: UnfinishedUploadsDeps;
   readonly #removalRequested = new Notifier();
-  #seen: ReadonlySet<UnnamedBlob> = new Set();
+  #listedAtLastCheck: ReadonlySet<UnnamedBlob> = new Set();
   /** Aborts when the next removal has ended. */
   #removed = new AbortController();
   #reclaiming: Promise<boolean> | undefined;
@@ -92,8 +92,8 @@ export class UnfinishedUploads {
     const { bytes, abandonedBytes } = await this.total();
     telemetry.set("meridian_unfinished_upload_bytes", { state: "active" }, bytes - abandonedBytes);
     telemetry.set("meridian_unfinished_upload_bytes", { state: "abandoned" }, abandonedBytes);
-    await unnamed.save((blob) => this.#seen.has(blob));
-    this.#seen = new Set(unnamed.list());
+    await unnamed.save((blob) => this.#listedAtLastCheck.has(blob));
+    this.#listedAtLastCheck = new Set(unnamed.list());
     await this.#pollPeerActivity(signal);
     const isLowOnSpace = watchDisk.shortage !== undefined || placement.budget.pauseReason !== undefined;
     if (isLowOnSpace && abandonedBytes > 0) await this.#reclaimOnce(Number.POSITIVE_INFINITY);

@@ -58,7 +58,6 @@ export class UnnamedBlobs {
     return unnamed;
   }
 
-  /** The size of all blobs of `list`. */
   get totalBytes(): number {
     return this.#totalBytes;
   }

@@ -78,7 +78,7 @@ export class HubUpstreams {
       // The follow round already reports an outage or revoked credentials.
       telemetry.log("debug", "cannot learn the hub's upstreams", { problem: messageOf(cause) });
     };
-    const request = async (limit: AbortSignal) => await upstreamAccess.upstreamsOf(rule, limit);
+    const request = async (deadline: AbortSignal) => await upstreamAccess.upstreamsOf(rule, deadline);
     const upstreams = await within(timers, timeoutMs, request, signal).catch(logFailure);
     if (upstreams === undefined && (this.#stored !== undefined || !upstreamAccess.isMeridian(rule))) return false;
     const list = upstreams === undefined ? { upstreams: [], isUnknown: true } : { upstreams: [...upstreams] };

@@ -19,7 +19,7 @@ import { askPeer, type PeerCall } from "../membership/ask-members.ts";
 import type { PeerDirectory, ReachablePeer } from "../membership/peer-directory.ts";
 import { pause } from "../runtime/deadline.ts";
 
-/** Longer than the first call to a distant upstream takes, with its handshakes and login. A second GET would be metered. */
+/** This exceeds a first call to a distant upstream, with TLS and login: a second GET would use up its rate limit. */
 const HEDGE_DELAY_MS = 3_000;
 
 export type PeerRoutesDeps = {
@@ -29,12 +29,12 @@ export type PeerRoutesDeps = {
   readonly timers: Timers;
 };
 
-type Call = { readonly from: UpstreamRepository; readonly question: UpstreamQuery };
+type Call = { readonly from: UpstreamRepository; readonly query: UpstreamQuery };
 type Relayed = { readonly node: NodeId; readonly answer: UpstreamResult };
 
 export class PeerRoutes {
   readonly #deps: PeerRoutesDeps;
-  /** By the upstream's address. */
+  /** By upstream URL, the peer that last relayed a request successfully. */
   readonly #relays = new Map<string, NodeId>();
 
   constructor(deps: PeerRoutesDeps) {
@@ -50,35 +50,37 @@ export class PeerRoutes {
   async ask(call: Call, direct: Promise<UpstreamResult>, signal: AbortSignal): Promise<UpstreamResult> {
     const { url } = call.from.rule;
     const isRelayed = this.#relays.has(url);
-    const [ownEnded, answered] = [new AbortController(), new AbortController()];
+    const [directEnded, answered] = [new AbortController(), new AbortController()];
     const limit = AbortSignal.any([signal, answered.signal]);
     let isReached = false;
-    const own = direct.then((answer) => {
+    const ownResult = direct.then((answer) => {
       isReached = hasReachedUpstream(answer);
       if (isReached) this.#relays.delete(url);
-      ownEnded.abort();
+      directEnded.abort();
       return answer;
     });
     const throughPeers = async (): Promise<UpstreamResult> => {
-      if (!isRelayed) await pause(this.#deps.timers, HEDGE_DELAY_MS, AbortSignal.any([limit, ownEnded.signal]));
+      if (!isRelayed) await pause(this.#deps.timers, HEDGE_DELAY_MS, AbortSignal.any([limit, directEnded.signal]));
       const relayed = isReached ? undefined : await this.#askPeers(call, limit);
-      if (relayed === undefined || isReached) return await own;
+      if (relayed === undefined || isReached) return await ownResult;
       this.#relays.set(url, relayed.node);
       // A peer's rate limit or credentials say nothing about this node's, whose call may only be slow.
-      if (relayed.answer.failure !== undefined && !isRelayed && hasReachedUpstream(await own)) return await own;
+      if (relayed.answer.failure !== undefined && !isRelayed && hasReachedUpstream(await ownResult)) {
+        return await ownResult;
+      }
       return relayed.answer;
     };
     const relaying = throughPeers();
     try {
-      return await Promise.race([relaying, own.then(async (answer) => (isReached ? answer : await relaying))]);
+      return await Promise.race([relaying, ownResult.then(async (answer) => (isReached ? answer : await relaying))]);
     } finally {
       answered.abort(new Error("another route has answered"));
     }
   }
 
   /** Returns the first answer that comes from the upstream. */
-  async #askPeers({ from, question }: Call, signal: AbortSignal): Promise<Relayed | undefined> {
-    const relayed = { ...question, repo: from.repo, url: from.rule.url };
+  async #askPeers({ from, query }: Call, signal: AbortSignal): Promise<Relayed | undefined> {
+    const relayed = { ...query, repo: from.repo, url: from.rule.url };
     const ask: PeerCall<UpstreamResult> = async (link, limit) => await link.askUpstream(relayed, limit);
     const first = Promise.withResolvers<Relayed>();
     const calls: Promise<undefined>[] = [];
@@ -88,15 +90,15 @@ export class PeerRoutes {
     };
     for (const peer of this.#peersFor(from)) {
       if (signal.aborted) break;
-      const asking = askOne(peer);
-      calls.push(asking);
-      const found = await Promise.race([first.promise, asking, pause(this.#deps.timers, HEDGE_DELAY_MS, signal)]);
+      const request = askOne(peer);
+      calls.push(request);
+      const found = await Promise.race([first.promise, request, pause(this.#deps.timers, HEDGE_DELAY_MS, signal)]);
       if (found !== undefined) return found;
     }
     return await Promise.race([first.promise, Promise.all(calls).then(() => undefined)]);
   }
 
-  /** The last relay, then the nearest peer of each region. This region is last: it probably has the same route. */
+  /** Returns the last relay, then each region's nearest peer. This region is last: it likely has the same route. */
   #peersFor({ rule, repo }: UpstreamRepository): readonly ReachablePeer[] {
     const { directory, policy, metadata } = this.#deps;
     const capable = directory

@@ -36,12 +36,12 @@ import type {
   UpstreamSource,
   Upstreams,
 } from "../../ports/upstreams.ts";
-import { ClientReserve } from "./client-reserve.ts";
 import { PeerRoutes, type PeerRoutesDeps } from "./peer-routes.ts";
+import { RateLimitReserve } from "./rate-limit-reserve.ts";
 import { UpstreamBackoff, type UpstreamCall } from "./upstream-backoff.ts";
 import { type ManifestResult, UpstreamCounters } from "./upstream-counters.ts";
 
-/** Attempts of a call that is answered with 429. */
+/** The most attempts of a call that is answered with 429. */
 const ATTEMPTS_MAX = 3;
 const RETRY = { firstMs: 200 };
 const RETRY_WAIT_MS_MAX = 5_000;
@@ -52,35 +52,35 @@ const CATALOG = parseRepositoryName("catalog");
 type Deps = Pick<Ports, "upstreams" | "clock" | "telemetry"> & PeerRoutesDeps & { readonly isRescue: boolean };
 
 type RequestedRepository = UpstreamRepository & Pick<UpstreamSource, "isFollowing">;
-type OwnQuestion = UpstreamQuery & { readonly onProgress?: (() => void) | undefined };
-type Request = Pick<UpstreamCall, "method" | "item">;
+type LocalQuery = UpstreamQuery & { readonly onProgress?: (() => void) | undefined };
+type CallKey = Pick<UpstreamCall, "method" | "item">;
 
 /**
  * The reading methods mirror the `Upstreams` port. Besides an `UpstreamError`, they throw a `RegistryError` when this
- * node may not make the call. If the upstream is unreachable, tags, manifests and lists come through a peer.
+ * node may not make the call. A *query* is a request for a tag, manifest or list, which a peer can relay.
  */
 export class UpstreamAccess {
   readonly counters: UpstreamCounters;
   readonly routes: PeerRoutes;
   readonly #deps: Deps;
   readonly #backoff: UpstreamBackoff;
-  readonly #reserve: ClientReserve;
+  readonly #rateLimitReserve: RateLimitReserve;
   #hubRoundTripsMs: readonly number[] = [];
 
   constructor(deps: Deps) {
     this.#deps = deps;
     this.#backoff = new UpstreamBackoff(deps.clock);
-    this.#reserve = new ClientReserve(deps);
+    this.#rateLimitReserve = new RateLimitReserve(deps);
     this.counters = new UpstreamCounters(deps);
     this.routes = new PeerRoutes(deps);
   }
 
-  /** The shortest of the latest calls to an edge's hub, because others include handshakes and logins. 0 before the first. */
+  /** The minimum recent round-trip time to the hub, or 0. Slower samples include TLS and authentication. */
   get hubRoundTripMs(): number {
     return this.#hubRoundTripsMs.length === 0 ? 0 : Math.min(...this.#hubRoundTripsMs);
   }
 
-  /** Returns an access that obeys a policy which is not in force, and counts nothing. */
+  /** Returns an instance that obeys a draft policy instead of the current one, and emits no metrics or logs. */
   forDraft(draft: Policy): UpstreamAccess {
     const ignore = (): void => undefined;
     const telemetry = { log: ignore, count: ignore, set: ignore, observe: ignore };
@@ -90,11 +90,11 @@ export class UpstreamAccess {
   /** Resets the upstream's backoff. */
   resume({ url }: UpstreamRule): void {
     this.#backoff.resume(url);
-    this.#reserve.expireReadings();
+    this.#rateLimitReserve.forceRateLimitCheck();
   }
 
   async resolve(from: RequestedRepository, reference: Reference, signal: AbortSignal): Promise<Digest | undefined> {
-    return (await this.#ask(from, { method: "resolve", reference, ...purposeOf(from) }, signal)).digest;
+    return (await this.#send(from, { method: "resolve", reference, ...followFlag(from) }, signal)).digest;
   }
 
   async manifest(
@@ -102,7 +102,7 @@ export class UpstreamAccess {
     reference: Reference,
     signal: AbortSignal,
   ): Promise<UpstreamManifest | undefined> {
-    return (await this.#ask(from, { method: "manifest", reference, ...purposeOf(from) }, signal)).manifest;
+    return (await this.#send(from, { method: "manifest", reference, ...followFlag(from) }, signal)).manifest;
   }
 
   async blobSize(from: UpstreamRepository, digest: Digest, signal: AbortSignal): Promise<number | undefined> {
@@ -116,17 +116,17 @@ export class UpstreamAccess {
     signal: AbortSignal,
     onProgress?: () => void,
   ): Promise<readonly Tag[] | undefined> {
-    return (await this.#ask(from, { method: "tags", onProgress }, signal)).tags;
+    return (await this.#send(from, { method: "tags", onProgress }, signal)).tags;
   }
 
   async referrers(from: RequestedRepository, subject: Digest, signal: AbortSignal): Promise<readonly JsonObject[]> {
-    return (await this.#ask(from, { method: "referrers", subject, ...purposeOf(from) }, signal)).referrers ?? [];
+    return (await this.#send(from, { method: "referrers", subject, ...followFlag(from) }, signal)).referrers ?? [];
   }
 
   async catalog(rule: UpstreamRule, signal: AbortSignal): Promise<readonly RepositoryName[] | undefined> {
     const from = cachedAs(rule, CATALOG);
     invariant(from !== undefined, "a prefix leaves room for a short name");
-    return (await this.#ask(from, { method: "catalog" }, signal)).catalog;
+    return (await this.#send(from, { method: "catalog" }, signal)).catalog;
   }
 
   /** Whether the upstream is a Meridian and directly reachable. Calls to its own API are not relayed by peers. */
@@ -163,10 +163,10 @@ export class UpstreamAccess {
     yield* this.#deps.upstreams?.changes(rootOf(rule), agoMs, signal) ?? [];
   }
 
-  /** Asks the upstream for a peer in `region`, by this node's own route, policy and credentials. */
-  async answerPeer(region: Region, question: RelayedQuery, signal: AbortSignal): Promise<UpstreamResult> {
-    const from = this.#expectAllowed(question, question, region);
-    if (from.rule.url === question.url) return await this.#askDirectly(from, question, signal);
+  /** Sends a request on behalf of a peer in `region`, with this node's own route, policy and credentials. */
+  async answerPeer(region: Region, query: RelayedQuery, signal: AbortSignal): Promise<UpstreamResult> {
+    const from = this.#expectAllowed(query, query, region);
+    if (from.rule.url === query.url) return await this.#sendDirect(from, query, signal);
     const message = `the policy of this node has another upstream for ${from.repo}`;
     throw new RegistryError("DENIED", { repository: from.repo }, { message });
   }
@@ -235,23 +235,23 @@ export class UpstreamAccess {
     );
   }
 
-  async #ask(asked: UpstreamRepository, own: OwnQuestion, signal: AbortSignal): Promise<UpstreamResult> {
-    const { onProgress: _notForPeers, ...question } = own;
-    const from = this.#expectAllowed(asked, question);
-    const answer = await this.routes.ask({ from, question }, this.#askDirectly(from, own, signal), signal);
+  async #send(requested: UpstreamRepository, own: LocalQuery, signal: AbortSignal): Promise<UpstreamResult> {
+    const { onProgress: _notForPeers, ...query } = own;
+    const from = this.#expectAllowed(requested, query);
+    const answer = await this.routes.ask({ from, query }, this.#sendDirect(from, own, signal), signal);
     if (answer.failure !== undefined) throw answer.failure;
     return answer;
   }
 
-  async #askDirectly(from: UpstreamRepository, question: OwnQuestion, signal: AbortSignal): Promise<UpstreamResult> {
-    const request = { method: question.method, item: itemOf(question) };
+  async #sendDirect(from: UpstreamRepository, query: LocalQuery, signal: AbortSignal): Promise<UpstreamResult> {
+    const request = { method: query.method, item: itemOf(query) };
     try {
-      const isMetered = question.method === "manifest" && question.isFollowing === true;
-      using _ = isMetered ? await this.#admitFollower(from, question.reference, signal) : undefined;
+      const isMetered = query.method === "manifest" && query.isFollowing === true;
+      using _ = isMetered ? await this.#admitFollowGet(from, query.reference, signal) : undefined;
       return await this.#call(
         from,
         request,
-        async (port, source) => await callPort(port, { ...source, ...rootOf(from.rule) }, question, signal),
+        async (port, source) => await callPort(port, { ...source, ...rootOf(from.rule) }, query, signal),
         signal,
       );
     } catch (cause) {
@@ -260,17 +260,17 @@ export class UpstreamAccess {
     }
   }
 
-  /** A refusal is not a failure of the upstream, so it is not counted and starts no backoff. */
-  async #admitFollower(from: UpstreamRepository, reference: Reference, signal: AbortSignal): Promise<Disposable> {
-    return await this.#reserve.admit(sourceOf(from.rule, from.remote), async () => {
-      const { failure } = await this.#askDirectly(from, { method: "resolve", reference, isFollowing: true }, signal);
+  /** Refuses a `follow` rule's GET if clients need the rest of the rate limit. That starts no backoff or count. */
+  async #admitFollowGet(from: UpstreamRepository, reference: Reference, signal: AbortSignal): Promise<Disposable> {
+    return await this.#rateLimitReserve.admit(sourceOf(from.rule, from.remote), async () => {
+      const { failure } = await this.#sendDirect(from, { method: "resolve", reference, isFollowing: true }, signal);
       if (failure !== undefined) throw failure;
     });
   }
 
   async #call<Answer>(
     from: UpstreamRepository,
-    request: Request,
+    request: CallKey,
     ask: (port: Upstreams, source: UpstreamSource) => Promise<Answer>,
     signal: AbortSignal,
   ): Promise<Answer> {
@@ -278,9 +278,9 @@ export class UpstreamAccess {
       const { port, source, call } = this.#begin(from, request);
       const noteRateLimit = (): void => this.counters.noteRateLimit(from.rule, port.rateLimit(source.url));
       try {
-        const askedMs = this.#deps.clock.monotonicMs();
+        const sentAtMs = this.#deps.clock.monotonicMs();
         const answer = await ask(port, source);
-        const tookMs = this.#deps.clock.monotonicMs() - askedMs;
+        const tookMs = this.#deps.clock.monotonicMs() - sentAtMs;
         if (isHub(from.rule)) this.#hubRoundTripsMs = [...this.#hubRoundTripsMs, tookMs].slice(-ROUND_TRIPS_KEPT);
         this.#backoff.succeeded(call);
         noteRateLimit();
@@ -306,7 +306,7 @@ export class UpstreamAccess {
     throw error;
   }
 
-  #begin(from: UpstreamRepository, request: Request) {
+  #begin(from: UpstreamRepository, request: CallKey) {
     const { rule, remote } = this.#expectAllowed(from, request);
     const port = this.#deps.upstreams;
     if (port === undefined) throw new UpstreamError("unreachable", "this node has no client for other registries");
@@ -320,7 +320,7 @@ export class UpstreamAccess {
   /** Looks the repository up again, because the caller's rule may be from an earlier policy. */
   #expectAllowed(
     { repo }: Pick<UpstreamRepository, "repo">,
-    { method }: Pick<Request, "method">,
+    { method }: Pick<CallKey, "method">,
     region = this.#deps.metadata.self.region,
   ): UpstreamRepository {
     const policy = this.#deps.policy.current();
@@ -351,40 +351,40 @@ function rootOf(rule: UpstreamRule): UpstreamRoot {
   return { url: url.origin, project: projectOf(url) };
 }
 
-function purposeOf({ isFollowing }: RequestedRepository): { readonly isFollowing?: true } {
+function followFlag({ isFollowing }: RequestedRepository): { readonly isFollowing?: true } {
   return isFollowing === true ? { isFollowing } : {};
 }
 
-function itemOf(question: UpstreamQuery): string {
-  if (question.method === "tags" || question.method === "catalog") return "";
-  if (question.method === "referrers") return question.subject;
-  return question.reference.kind === "tag" ? question.reference.tag : question.reference.digest;
+function itemOf(query: UpstreamQuery): string {
+  if (query.method === "tags" || query.method === "catalog") return "";
+  if (query.method === "referrers") return query.subject;
+  return query.reference.kind === "tag" ? query.reference.tag : query.reference.digest;
 }
 
 async function callPort(
   port: Upstreams,
   source: UpstreamSource & UpstreamRoot,
-  question: OwnQuestion,
+  query: LocalQuery,
   signal: AbortSignal,
 ): Promise<UpstreamResult> {
-  switch (question.method) {
+  switch (query.method) {
     case "resolve":
       return {
-        digest: await port.resolve({ ...source, isFollowing: question.isFollowing }, question.reference, signal),
+        digest: await port.resolve({ ...source, isFollowing: query.isFollowing }, query.reference, signal),
       };
     case "manifest":
       return {
-        manifest: await port.manifest({ ...source, isFollowing: question.isFollowing }, question.reference, signal),
+        manifest: await port.manifest({ ...source, isFollowing: query.isFollowing }, query.reference, signal),
       };
     case "tags":
-      return { tags: await port.tags(source, signal, question.onProgress) };
+      return { tags: await port.tags(source, signal, query.onProgress) };
     case "referrers":
       return {
-        referrers: await port.referrers({ ...source, isFollowing: question.isFollowing }, question.subject, signal),
+        referrers: await port.referrers({ ...source, isFollowing: query.isFollowing }, query.subject, signal),
       };
     case "catalog":
       return { catalog: await port.catalog(source, signal) };
     default:
-      return unreachable(question);
+      return unreachable(query);
   }
 }

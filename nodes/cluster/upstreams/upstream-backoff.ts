@@ -11,7 +11,7 @@ import type { Clock } from "../../ports/clock.ts";
 import type { UpstreamSource, Upstreams } from "../../ports/upstreams.ts";
 
 const BACKOFF = { firstMs: 1_000, maxMs: 30_000 };
-/** New credentials may end a rate limit long before its `Retry-After`. */
+/** `Retry-After` is capped, because new credentials may end a rate limit long before it. */
 const RETRY_AFTER_MS_MAX = 5 * 60_000;
 /** When this many repositories are unreachable without a success in between, the upstream counts as down. */
 const OUTAGE_REPOSITORIES = 3;

@@ -16,7 +16,7 @@ type Deps = Pick<Ports, "clock" | "telemetry"> & {
 };
 
 const COUNTER_OF = { hit: "hits", miss: "misses", stale: "stale" } as const;
-const ZERO = { hits: 0, misses: 0, stale: 0, requests: 0, errors: 0, fetchedBytes: 0, servedBytes: 0 };
+const ZERO_COUNTS = { hits: 0, misses: 0, stale: 0, requests: 0, errors: 0, fetchedBytes: 0, servedBytes: 0 };
 const LOGINS_MAX = 16;
 const MESSAGE_LENGTH_MAX = 500;
 
@@ -62,13 +62,13 @@ export class UpstreamCounters {
   /** Sets the last error without counting a failed call. */
   setLastError({ rule, repo }: UpstreamRepository, kind: UpstreamFailure | "quota", text: string): void {
     const message = text.slice(0, MESSAGE_LENGTH_MAX);
-    this.#reportOf(rule).lastError = { ...this.#stamp(), kind, repository: repo, message };
+    this.#reportOf(rule).lastError = { ...this.#nodeAndTime(), kind, repository: repo, message };
   }
 
   noteLogin({ rule, repo }: UpstreamRepository, entry: string | undefined): void {
     const report = this.#reportOf(rule);
     const others = (report.logins ?? []).filter((login) => login.entry !== entry);
-    const used = { ...this.#stamp(), repository: repo, ...(entry === undefined ? {} : { entry }) };
+    const used = { ...this.#nodeAndTime(), repository: repo, ...(entry === undefined ? {} : { entry }) };
     report.logins = [used, ...others].slice(0, LOGINS_MAX);
   }
 
@@ -81,16 +81,16 @@ export class UpstreamCounters {
     // JSON has no infinity, and peers would refuse this node's whole report.
     if (reported === undefined || !Number.isFinite(reported.remaining + (reported.limit ?? 0))) return;
     const { limit, remaining } = reported;
-    this.#reportOf(rule).rateLimit = { ...this.#stamp(), remaining, ...(limit === undefined ? {} : { limit }) };
+    this.#reportOf(rule).rateLimit = { ...this.#nodeAndTime(), remaining, ...(limit === undefined ? {} : { limit }) };
   }
 
-  #stamp(): { readonly node: string; readonly at: string } {
+  #nodeAndTime(): { readonly node: string; readonly at: string } {
     return { node: this.#deps.metadata.self.node, at: new Date(this.#deps.clock.wallMs()).toISOString() };
   }
 
   /** The counts survive a change of `url`; the last error, rate limit and credentials are reset. */
   #reportOf({ prefix, url }: UpstreamRule): UpstreamReport {
-    const known = this.#byPrefix.getOrInsertComputed(prefix, () => ({ prefix, url, ...ZERO }));
+    const known = this.#byPrefix.getOrInsertComputed(prefix, () => ({ prefix, url, ...ZERO_COUNTS }));
     if (known.url === url) return known;
     const { lastError: _error, rateLimit: _limit, logins: _logins, ...counts } = known;
     const moved = { ...counts, url };

@@ -4,7 +4,7 @@
  */
 import { performance } from "node:perf_hooks";
 
-import { alignedMs } from "../../cluster/runtime/schedule.ts";
+import { alignDelayMs } from "../../cluster/runtime/schedule.ts";
 import type { Ports } from "../../ports/ports.ts";
 import { cFunctions } from "../system/c-library.ts";
 
@@ -24,7 +24,7 @@ export function startTrimming({ clock, timers, telemetry, onIdle }: TrimDeps): (
   let last = performance.eventLoopUtilization();
   let idlePeriods = 0;
   const trim = (): void => {
-    timer = timers.after(alignedMs(clock, PERIOD_MS), trim);
+    timer = timers.after(alignDelayMs(clock, PERIOD_MS), trim);
     idlePeriods = performance.eventLoopUtilization(last).utilization < IDLE_UTILIZATION ? idlePeriods + 1 : 0;
     last = performance.eventLoopUtilization();
     if (idlePeriods > 0 && idlePeriods % IDLE_PERIODS === 0) onIdle();

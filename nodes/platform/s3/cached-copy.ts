@@ -140,7 +140,7 @@ export class CachedCopy {
     if (object === undefined) return undefined;
     const growing = new GrowingBlob(staging, this.size, {
       openStored: async () => await this.open(this.#filledStamp),
-      refusalOf: (cause) => cause,
+      toReaderError: (cause) => cause,
     });
     this.#download(object, staging, growing).catch(async (cause: unknown) => {
       // Evict before failing the readers, so that a retry does not find the failed copy.

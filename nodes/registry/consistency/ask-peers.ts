@@ -10,7 +10,7 @@ import type { Region } from "../../../shared/cluster/identity.ts";
 import { HOLDERS_QUERIED_MAX, MISS_PROBE_PEERS, MISS_PROBE_TIMEOUT_MS } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
-import { askHave, type HaveQuery } from "../../cluster/membership/ask-have.ts";
+import { type HaveQuery, queryBlobs } from "../../cluster/membership/ask-have.ts";
 import type { Membership } from "../../cluster/membership/membership.ts";
 import { nearPeers } from "../../cluster/membership/near-peers.ts";
 import { formerMembers } from "../../cluster/membership/other-members.ts";
@@ -119,7 +119,7 @@ export class AskPeers {
   ): Promise<readonly (readonly BlobFound[])[]> {
     const { timers } = this.#deps;
     const askAll = async (limit: AbortSignal) =>
-      await Promise.all(peers.map(async (peer) => (await askHave(timers, peer, query, limit)).found));
+      await Promise.all(peers.map(async (peer) => (await queryBlobs(timers, peer, query, limit)).found));
     // All peer calls share one deadline, because a client is waiting.
     return await within(timers, MISS_PROBE_TIMEOUT_MS, askAll, signal);
   }

@@ -7,7 +7,7 @@
 import type { NodeId } from "../../../shared/cluster/identity.ts";
 import { MISS_PROBE_TIMEOUT_MS } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
-import { askHave } from "../../cluster/membership/ask-have.ts";
+import { queryBlobs } from "../../cluster/membership/ask-have.ts";
 import type { ReachablePeer } from "../../cluster/membership/peer-directory.ts";
 import type { Timers } from "../../ports/timers.ts";
 
@@ -39,7 +39,7 @@ export class BatchedLookups {
     // The call is shared, so one client's disconnect must not abort it.
     const { signal } = new AbortController();
     const query = { digests: [...digests], timeoutMs: MISS_PROBE_TIMEOUT_MS };
-    const { found } = await askHave(this.#timers, peer, query, signal);
+    const { found } = await queryBlobs(this.#timers, peer, query, signal);
     return new Set(found.map(({ digest }) => digest));
   }
 }

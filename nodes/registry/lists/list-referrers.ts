@@ -98,7 +98,7 @@ async function hasWantedType(
     artifactTypes.length === 0 ? isSignatureArtifact(type) : artifactTypes.includes(type);
   if (local.some(({ artifactType }) => isWanted(artifactType))) return true;
   // Docker lists the referrers of an image's attestation during a pull, and aborts the pull if that fails.
-  return (await new ScanReader(deps.reader, repo).readLabelled(subject))?.kind === "attachment";
+  return (await new ScanReader(deps.reader, repo).readWithKind(subject))?.kind === "attachment";
 }
 
 export async function pageOfReferrers(

@@ -69,7 +69,7 @@ export class GateEvidence {
     const endMs = clock.monotonicMs() + SCAN_WAIT_MS_MAX - Math.abs(clock.wallMs() - wallMsOf(version.hlc));
     const isExpected = async (): Promise<boolean> =>
       scannersFor(membership.members(), policy.current(), repo).some(({ status }) => status === "alive") &&
-      (await images.readLabelled(digest))?.kind === "image" &&
+      (await images.readWithKind(digest))?.kind === "image" &&
       (await images.verdict(digest)) === undefined;
     while (clock.monotonicMs() < endMs && (await isExpected())) await timers.sleep(SCAN_POLL_MS);
   }

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { askHave } from "../../../nodes/cluster/membership/ask-have.ts";
+import { queryBlobs } from "../../../nodes/cluster/membership/ask-have.ts";
 import type { PeerCalls } from "../../../nodes/ports/peers.ts";
 import { invariant } from "../../../shared/invariant.ts";
 import { DIGESTS_PER_CALL_MAX } from "../../../shared/limits.ts";
@@ -25,7 +25,7 @@ test("a long question goes in batches, ends at the first that is late, and keeps
 
   const question = { digests: [...absent, held.digest, ...absent, ...absent], timeoutMs: 1_000 };
   const { found, failure } = await world.run(
-    askHave(timers, { ...peer, link: { ...peer.link, have } }, question, workers.signal),
+    queryBlobs(timers, { ...peer, link: { ...peer.link, have } }, question, workers.signal),
   );
 
   expect(sizes).toEqual([DIGESTS_PER_CALL_MAX, DIGESTS_PER_CALL_MAX, DIGESTS_PER_CALL_MAX]);

@@ -27,19 +27,19 @@ import { type BatchDemand, BatchedBlob, type BatchedBlobDeps } from "./batched-b
 import { type ReadBatchDeps, readBatch } from "./read-batch.ts";
 
 /**
- * After a partition the search shares a collapsed congestion window with the catch-up. Giving up would replace each batch
- * with hundreds of searches and reads.
+ * The timeout for finding holders in other regions. It is long because the link is congested after a partition, and
+ * giving up would replace each batch with hundreds of searches and reads.
  */
 const FAR_SEARCH_TIMEOUT_MS = 10_000;
 const GATHER_MS = 5;
-/** How long a promoted blob stays in its batch. Most batches arrive by then, sooner than single transfers would. */
+/** How long a backfill blob that a new push needs stays in its batch, which usually beats a single transfer. */
 const PROMOTION_DELAY_MS = 1_000;
 const SEARCH_LIMITS = { concurrency: 8, blobs: BATCH_BLOBS_MAX, bytes: Number.POSITIVE_INFINITY };
-/** For each peer. Together they ask for twice its flow-control window, and leave enough of its streams to clients. */
+/** Limits per peer. The batches request twice its flow-control window, and leave enough streams to clients. */
 const READ_LIMITS = { concurrency: 4, blobs: BATCH_BLOBS_MAX, bytes: 8 * 1024 * 1024 };
-/** For each gateway and region of origin, because a relayed batch waits for as long as that link takes. */
+/** Limits per gateway and source region, because a relayed batch is as slow as the link between those two. */
 const RELAY_LIMITS = { ...READ_LIMITS, concurrency: 2 };
-/** For each lane. Each single transfer asks all peers, and opens its file before it has a slot. */
+/** Limits per `lane` (the caller's queue). A single transfer asks all peers and opens its file before it has a slot. */
 const FALLBACK_LIMITS = { concurrency: 8, blobs: 1, bytes: Number.POSITIVE_INFINITY };
 const FILE_COMMITS_MAX = 32;
 
@@ -94,7 +94,8 @@ export class BatchFetch {
     const blob = this.#blobs.get(digest);
     if (blob === undefined) return;
     if (blob.read !== undefined && !blob.isReleased) {
-      const wait = async (limit: AbortSignal): Promise<unknown> => await unlessAborted(blob.outcome.promise, limit);
+      const wait = async (deadline: AbortSignal): Promise<unknown> =>
+        await unlessAborted(blob.outcome.promise, deadline);
       const dueInMs = Math.ceil(blob.read.dueAtMs - clock.monotonicMs());
       if (waitsForBatch) await wait(signal);
       // The single transfer will hit the same error, and report it.
@@ -142,8 +143,8 @@ export class BatchFetch {
   }
 
   #enqueue(step: string, blobs: readonly BatchedBlob[], create: () => BatchQueue): void {
-    for (const [key, some] of Map.groupBy(blobs, ({ isBackfill }) => `${step} ${isBackfill ? "backlog" : "new"}`)) {
-      this.#queues.getOrInsertComputed(key, create).add(some);
+    for (const [key, group] of Map.groupBy(blobs, ({ isBackfill }) => `${step} ${isBackfill ? "backlog" : "new"}`)) {
+      this.#queues.getOrInsertComputed(key, create).add(group);
     }
   }
 
@@ -159,20 +160,22 @@ export class BatchFetch {
       if (unlocated.size === 0) located.resolve(undefined);
     };
     const reachable = directory.reachable();
-    const near = reachable.filter(({ nodeInfo }) => nodeInfo.region === self.region);
-    const far = reachable.filter(({ nodeInfo }) => nodeInfo.region !== self.region && supports(nodeInfo, "readBatch"));
-    for (const asked of [{ peers: near }, { peers: far, timeoutMs: FAR_SEARCH_TIMEOUT_MS }]) {
-      const question = { ...asked, digests: [...unlocated.keys()], onFound };
-      await Promise.race([located.promise, findHolders(question, timers, stopping)]);
+    const sameRegion = reachable.filter(({ nodeInfo }) => nodeInfo.region === self.region);
+    const otherRegions = reachable.filter(
+      ({ nodeInfo }) => nodeInfo.region !== self.region && supports(nodeInfo, "readBatch"),
+    );
+    for (const scope of [{ peers: sameRegion }, { peers: otherRegions, timeoutMs: FAR_SEARCH_TIMEOUT_MS }]) {
+      const query = { ...scope, digests: [...unlocated.keys()], onFound };
+      await Promise.race([located.promise, findHolders(query, timers, stopping)]);
     }
     for (const blob of unlocated.values()) this.#fallBack(blob);
   }
 
   #route(holder: ReachablePeer, held: readonly BatchedBlob[]): void {
     const { self, gatewayFor } = this.#deps;
-    const isNear = holder.nodeInfo.region === self.region;
+    const isSameRegion = holder.nodeInfo.region === self.region;
     const sourceOf = ({ digest, isRelay }: BatchedBlob): NodeId =>
-      (isNear || isRelay ? holder : (gatewayFor(digest) ?? holder)).nodeInfo.node;
+      (isSameRegion || isRelay ? holder : (gatewayFor(digest) ?? holder)).nodeInfo.node;
     for (const [node, blobs] of Map.groupBy(held, sourceOf)) {
       const isFromGateway = node !== holder.nodeInfo.node;
       for (const blob of blobs) blob.isFromGateway = isFromGateway;

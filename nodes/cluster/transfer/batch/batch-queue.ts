@@ -2,7 +2,7 @@ import { TwoEndedQueue } from "../../../../shared/collections/two-ended-queue.ts
 import type { Tasks } from "../../runtime/tasks.ts";
 import type { BatchedBlob } from "./batched-blob.ts";
 
-/** A batch is full with `blobs` blobs, or with the one that reaches `bytes`. */
+/** A batch is full once it has `blobs` blobs, or at least `bytes` bytes. */
 export type BatchLimits = { readonly concurrency: number; readonly blobs: number; readonly bytes: number };
 
 /** `releaseSlot` lets the next batch start early. At most twice `concurrency` batches run in total. */

@@ -7,7 +7,7 @@ import { PeerError } from "../../../../shared/cluster/peer-error.ts";
 
 export const ABSENT = 0;
 export const PRESENT = 1;
-/** May precede any marker: a gateway is still fetching. */
+/** A keep-alive byte that may precede any marker, while a gateway is still fetching. */
 export const WAIT = 2;
 
 export type BatchPart<Blob> =

@@ -38,7 +38,7 @@ export class BatchedBlob {
   isFromGateway = false;
   /** Set once the bytes are requested. They are expected by `dueAtMs`, unless the batch is throttled or long. */
   read: { readonly dueAtMs: number; readonly onReleased: () => void } | undefined;
-  /** Set once all bytes have come. Never rejects. */
+  /** The running commit, set once all bytes have arrived. It never rejects. */
   storing: Promise<void> | undefined;
   readonly #deps: BatchedBlobDeps;
   readonly #diskMutex = new Mutex();
@@ -83,7 +83,7 @@ export class BatchedBlob {
     });
   }
 
-  /** Resolves when nothing of it touches the disk any more. With `isInterrupted`, a single transfer can resume it. */
+  /** Leaves the batch, and waits for disk I/O to end. With `isInterrupted`, the bytes are kept for resuming. */
   async release(isInterrupted: boolean): Promise<void> {
     const { partials, telemetry } = this.#deps;
     if (!this.#isReleased && this.storing === undefined) this.read?.onReleased();

@@ -34,15 +34,15 @@ export type BandwidthLimiterDeps = Pick<Ports, "clock" | "timers"> & {
 
 /** The key of the limit for upstream downloads. The space keeps it from colliding with a region's name. */
 const DOWNLOADS = " downloads";
-type Lane = Region | typeof DOWNLOADS;
+type LimitKey = Region | typeof DOWNLOADS;
 
 /** What is left of this node's last slot, and the streams that wait for it. */
 type Allowance = { readonly queue: Mutex; bytes: number };
 
 export class BandwidthLimiter {
   readonly #deps: BandwidthLimiterDeps;
-  readonly #allowances = new Map<Lane, Allowance>();
-  readonly #slots = new Map<Lane, TokenBucket>();
+  readonly #allowances = new Map<LimitKey, Allowance>();
+  readonly #slots = new Map<LimitKey, TokenBucket>();
 
   constructor(deps: BandwidthLimiterDeps) {
     this.#deps = deps;
@@ -71,7 +71,7 @@ export class BandwidthLimiter {
     }
   }
 
-  async #take(target: Lane, bytesPerSecond: number, wanted: number, signal: AbortSignal): Promise<number> {
+  async #take(target: LimitKey, bytesPerSecond: number, wanted: number, signal: AbortSignal): Promise<number> {
     const allowance = this.#allowances.getOrInsertComputed(target, () => ({ queue: new Mutex(), bytes: 0 }));
     return await allowance.queue.run(async () => {
       while (allowance.bytes < 1) {
@@ -87,7 +87,7 @@ export class BandwidthLimiter {
   }
 
   /** Hands out the next slot towards `target`. Returns the ms until it begins. */
-  reserve(target: Lane): number {
+  reserve(target: LimitKey): number {
     const nowMs = this.#deps.clock.monotonicMs();
     const slots = this.#slots.getOrInsertComputed(target, () => new TokenBucket(SLOT_RATE, nowMs));
     const waitMs = slots.readyInMs(1, nowMs);
@@ -98,7 +98,7 @@ export class BandwidthLimiter {
   async #reserveAtCoordinator(target: Region, signal: AbortSignal): Promise<number> {
     const { self, directory } = this.#deps;
     const coordinator = owningPeer({ kind: "singleton" }, self, regionPeers(directory, self.region));
-    const reserve: PeerCall<number> = async (link, limit) => await link.reserveBandwidth(target, limit);
+    const reserve: PeerCall<number> = async (link, deadline) => await link.reserveBandwidth(target, deadline);
     const { answer } = await askPeer(this.#deps, coordinator, { timeoutMs: RESERVE_TIMEOUT_MS, signal }, reserve);
     // Fall back to a local slot if the coordinator fails. The next node takes over once it counts as unreachable.
     return answer ?? this.reserve(target);

@@ -5,12 +5,12 @@ import type { Digest } from "../../../../shared/oci/digest.ts";
 import type { Ports } from "../../../ports/ports.ts";
 import type { BandwidthLimiter } from "./bandwidth-limiter.ts";
 
-/** A yielding copy still sends this much in each pause, or its reader would time out. */
+/** While clients use the link, a background copy still sends this much per pause, or its reader would time out. */
 const TRICKLE_BYTES = 8 * 1024;
 const TRICKLE_PAUSE_MS = 200;
 /** Client streams that have moved nothing for this long are not using the link. */
 const CLIENT_IDLE_MS = 2_000;
-/** A piece fits in the socket's buffer, so its stream ends while it is still using the link. */
+/** How long a *piece* (one range of a split download) counts as active after it was written to the socket buffer. */
 const PIECE_LINGER_MS = 500;
 
 export type PacerDeps = Pick<Ports, "clock" | "timers"> & {

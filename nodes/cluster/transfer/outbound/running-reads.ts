@@ -1,7 +1,7 @@
-/** How long to wait for the next piece's request. It is sent once earlier ones arrive, which can be slow. */
+/** How long to wait for the request for the next *piece* (range). It is sent only once earlier ones arrive. */
 export const NEXT_PIECE_MS = 2_000;
 
-type After = (delayMs: number, callback: () => void) => unknown;
+type SetTimer = (delayMs: number, callback: () => void) => unknown;
 type Running = { readonly reads: Set<symbol>; readonly ended: PromiseWithResolvers<undefined> };
 
 /**
@@ -9,11 +9,11 @@ type Running = { readonly reads: Set<symbol>; readonly ended: PromiseWithResolve
  * takes many requests, and would break if the stop waited only for the running ones.
  */
 export class RunningReads {
-  readonly #after: After;
+  readonly #setTimer: SetTimer;
   readonly #byDigest = new Map<string, Running>();
 
-  constructor(after: After) {
-    this.#after = after;
+  constructor(setTimer: SetTimer) {
+    this.#setTimer = setTimer;
   }
 
   /** Returns the function that ends the read. After a piece, the blob counts as being read for a little longer. */
@@ -29,7 +29,7 @@ export class RunningReads {
       this.#byDigest.delete(digest);
       ended.resolve(undefined);
     };
-    return isPiece ? () => void this.#after(NEXT_PIECE_MS, end) : end;
+    return isPiece ? () => void this.#setTimer(NEXT_PIECE_MS, end) : end;
   }
 
   /** Resolves when the blobs that are being read now are no longer read. */

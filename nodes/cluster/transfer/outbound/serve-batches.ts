@@ -1,4 +1,4 @@
-/** Answers `readBatch`. `batch/batch-stream.ts` has the format. */
+/** Answers `readBatch` with one stream: for each small blob, a marker byte and, if that is `PRESENT`, its bytes. */
 
 import type { Region } from "../../../../shared/cluster/identity.ts";
 import { mapAhead } from "../../../../shared/collections/map-ahead.ts";
@@ -16,7 +16,7 @@ import type { FetchBlob } from "../fetch-blob.ts";
 import type { Residency } from "../residency.ts";
 import type { Pacer } from "./pacer.ts";
 
-/** Blobs of at most one chunk that are read ahead. A larger one is the only open file of its batch. */
+/** How many blobs of at most one chunk are read ahead. A larger blob is the only open file of its batch. */
 const READ_AHEAD = 8;
 const WAIT_PERIOD_MS = 5_000;
 
@@ -40,8 +40,8 @@ export async function* serveBatch(
   signal: AbortSignal,
 ): AsyncGenerator<Uint8Array, void> {
   const { metadata, residency, policy, pacer } = deps;
-  const isNear = region === metadata.self.region;
-  if (isNear && request.isRelayed) yield* fetchMissing(deps, request, signal);
+  const isSameRegion = region === metadata.self.region;
+  if (isSameRegion && request.isRelayed) yield* fetchMissing(deps, request, signal);
 
   let checkedPolicy = policy.current();
   const prepare = async (item: BatchItem): Promise<Pieces> => {
@@ -50,7 +50,7 @@ export async function* serveBatch(
   };
   const bytesMax = request.blobs.reduce((bytes, { size }) => bytes + 1 + size, 0);
   const chunks = packChunks(mapAhead(request.blobs, READ_AHEAD, prepare), bytesMax);
-  for await (const chunk of isNear ? chunks : pacer.inBackground(chunks, region, signal)) {
+  for await (const chunk of isSameRegion ? chunks : pacer.inBackground(chunks, region, signal)) {
     if (signal.aborted) return;
     // Checked after the pacer: under a low limit, one chunk of many blobs takes minutes.
     if (checkedPolicy !== policy.current()) {
@@ -69,15 +69,15 @@ async function* fetchMissing(
 ): AsyncGenerator<Uint8Array, void> {
   const { fetchBlob, timers } = deps;
   const ended = new Notifier();
-  const left = new Set(blobs);
+  const unfinished = new Set(blobs);
   const fetching = Promise.allSettled(
     blobs.map(async (item) => {
       await fetchBlob.prefetchAsGateway({ ...item, isBackfill }, signal).finally(() => {
-        if (left.delete(item) && left.size === 0) ended.notify();
+        if (unfinished.delete(item) && unfinished.size === 0) ended.notify();
       });
     }),
   );
-  while (left.size > 0) {
+  while (unfinished.size > 0) {
     yield Uint8Array.of(WAIT);
     await ended.nextWithin(timers, WAIT_PERIOD_MS, signal);
     signal.throwIfAborted();

@@ -18,9 +18,8 @@ import type { Residency } from "../residency.ts";
 import type { Pacer } from "./pacer.ts";
 
 /**
- * Size of the first chunk of a blob that a peer is sent. A TCP connection that was idle sends ten segments and then
- * waits for an acknowledgement, so that a chunk of full size would come five round trips later. Source: RFC 6928; for
- * idle connections RFC 5681, 4.1.
+ * The size of the first chunk sent to a peer. An idle TCP connection sends ten segments and then awaits an
+ * acknowledgement, so a full chunk would arrive five round trips later. Source: RFC 6928, and RFC 5681, 4.1.
  */
 export const BLOB_FIRST_BYTES = 8 * 1024;
 
@@ -70,7 +69,7 @@ export class ServeBlobs {
     return found;
   }
 
-  /** A census asks about every blob of the registry. */
+  /** Looks sizes up in bulk, because a census asks about every blob of the registry. */
   async #inventory(digests: readonly Digest[]): Promise<readonly BlobFound[]> {
     const { metadata, blobs } = this.#deps;
     const sizes = await storedSizes(metadata.rowSource().view, digests);
@@ -97,18 +96,18 @@ export class ServeBlobs {
       isFromUpstream = false,
       isPiece = false,
     } = read;
-    const isNear = region === metadata.self.region;
+    const isSameRegion = region === metadata.self.region;
     if (isFromUpstream) await residency.expectNotBarred(digest, region, repo);
     const priority = isBackground ? "background" : "client";
     const purpose = isFromUpstream && !isRelayed ? "fetcher" : "pull";
     const blob =
-      isFromUpstream || (isRelayed && isNear)
+      isFromUpstream || (isRelayed && isSameRegion)
         ? await fetchBlob.relay({ repo, digest, priority, purpose, needsGrant: isFromUpstream }, signal)
         : await this.#openStored(read);
     if (blob === undefined) return yield* this.#manifestChunks(read);
     try {
       const chunks = this.#blobChunks(blob, read, signal);
-      if (isNear) yield* chunks;
+      if (isSameRegion) yield* chunks;
       else if (isBackground) yield* pacer.inBackground(chunks, region, signal, isPiece ? digest : undefined);
       else yield* pacer.forClient(chunks, region, isPiece && blob.size > (read.length ?? 0));
     } catch (cause) {

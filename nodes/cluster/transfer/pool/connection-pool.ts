@@ -14,7 +14,7 @@ import { MEASURED_BYTES_MIN, ThroughputMeter } from "./throughput-meter.ts";
 
 /** Below this round trip one connection is as fast as many. */
 const FAR_ROUND_TRIP_MS = 5;
-/** Covers the time that a source takes to begin its answer, which is long at a bucket. */
+/** A *period* is one request's latency. Its minimum covers a source that is slow to answer, such as a bucket. */
 const PERIOD_MS_MIN = 100;
 const SAMPLE_PERIODS = 2;
 /** On a slow link a sample lasts until it has this much, or a single retransmission would decide the pool's size. */
@@ -25,9 +25,9 @@ export const PENDING_BYTES_MIN = 512 * 1024;
 const OPEN_ENDED_BYTES = PENDING_BYTES_MIN;
 
 export type PoolOptions = {
-  /** 0 for a source that is to get one connection, whatever its distance. */
+  /** Returns the round-trip time, or 0 for a source that is to get one connection whatever its distance. */
   readonly roundTripMs: () => number;
-  /** Whether another connection may do better. */
+  /** Whether the error is specific to one connection, so that another may succeed. */
   readonly isConnectionError: (cause: unknown) => boolean;
   readonly maxConnections?: number | undefined;
 };
@@ -44,7 +44,7 @@ export type OpenStream = (via: PooledRead) => AsyncIterable<Uint8Array>;
 
 export type StreamOptions = {
   readonly isBackground: boolean;
-  /** Its length, as far as that is known. Absent if the source may have to wait for the bytes, or for a client. */
+  /** Returns the stream's length, if known. Absent if the source may have to wait for the bytes, or for a client. */
   readonly storedBytes?: (() => number) | undefined;
   /** Whether a bandwidth limit applies. */
   readonly isLimited?: boolean;
@@ -53,7 +53,7 @@ export type StreamOptions = {
 export class ConnectionPool {
   readonly meter = new ThroughputMeter();
   /** When the last byte arrived on any connection, or the pool ceased to be idle. */
-  lastReceivedMs = 0;
+  lastReceivedAtMs = 0;
   readonly #clock: Clock;
   readonly #options: PoolOptions;
   readonly #size: PoolSize;
@@ -78,7 +78,7 @@ export class ConnectionPool {
   }
 
   /** About the time from a request to its first byte. */
-  get periodMs(): number {
+  get latencyMs(): number {
     return Math.max(PERIOD_MS_MIN, this.#roundTripMs);
   }
 
@@ -99,7 +99,7 @@ export class ConnectionPool {
     // While the pool is busy, its own queues add to the round trip.
     const knownMs = this.#users.size === 0 ? Number.POSITIVE_INFINITY : this.#roundTripMs;
     this.#roundTripMs = Math.min(knownMs, this.#options.roundTripMs());
-    if (this.#users.size === 0) this.lastReceivedMs = this.#clock.monotonicMs();
+    if (this.#users.size === 0) this.lastReceivedAtMs = this.#clock.monotonicMs();
     this.#users.add(user);
     return { [Symbol.dispose]: () => this.#leave(user) };
   }
@@ -139,7 +139,7 @@ export class ConnectionPool {
     const onProgress = (bytes: number): void => {
       reportedBytes += bytes;
       load.pendingBytes = Math.max(0, load.pendingBytes - bytes);
-      connection.answeredRequestMs = Math.max(connection.answeredRequestMs, sentMs);
+      connection.answeredSentAtMs = Math.max(connection.answeredSentAtMs, sentMs);
       this.#onReceived(connection, bytes);
     };
     connection.add(load, sentMs);
@@ -170,8 +170,8 @@ export class ConnectionPool {
   #onReceived(connection: PooledConnection, bytes: number): void {
     if (this.#users.size === 0) return;
     const nowMs = this.#clock.monotonicMs();
-    this.lastReceivedMs = nowMs;
-    connection.onReceived(bytes, nowMs, this.periodMs);
+    this.lastReceivedAtMs = nowMs;
+    connection.onReceived(bytes, nowMs, this.latencyMs);
     if (this.#isMeasured()) this.meter.add(bytes, nowMs, this.#roundTripMs);
     if (this.#roundTripMs >= FAR_ROUND_TRIP_MS) this.#addToSample(connection, bytes, nowMs);
   }
@@ -182,7 +182,7 @@ export class ConnectionPool {
       sample.bytes[number] = (sample.bytes[number] ?? 0) + bytes;
       sample.totalBytes += bytes;
       const durationMs = nowMs - sample.sinceMs;
-      if (durationMs < SAMPLE_PERIODS * this.periodMs || sample.totalBytes < SAMPLE_BYTES_MIN) return;
+      if (durationMs < SAMPLE_PERIODS * this.latencyMs || sample.totalBytes < SAMPLE_BYTES_MIN) return;
       if (this.#users.values().some(({ wantsMoreThan }) => wantsMoreThan((1000 * sample.totalBytes) / durationMs))) {
         const bytesPerMs = sample.bytes.map((received) => received / durationMs);
         this.#size.onSample({ nowMs, roundTripMs: this.#roundTripMs, bytesPerMs });
@@ -200,7 +200,7 @@ export class ConnectionPool {
     this.#users.delete(user);
     // Cancelled pieces still cross the link. On a slow one, each retry of a large pool would stall behind those of the
     // last.
-    if (this.#clock.monotonicMs() - this.lastReceivedMs >= BLOB_FETCH_STALL_MS) this.#size.startOver();
+    if (this.#clock.monotonicMs() - this.lastReceivedAtMs >= BLOB_FETCH_STALL_MS) this.#size.startOver();
     if (!this.#isMeasured()) this.meter.pause(this.#clock.monotonicMs());
     if (this.#users.size > 0) return;
     this.#sample = undefined;

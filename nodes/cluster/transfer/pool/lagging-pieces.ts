@@ -1,26 +1,26 @@
-/** Finds the connections that delay a read, or would if they were given another piece. */
+/** Finds slow connections in a download that is split into *pieces* (ranges). A *period* is one `pool.latencyMs`. */
 import { RPC_BLOB_CHUNK_BYTES } from "../../../../shared/limits.ts";
 import type { ConnectionPool } from "./connection-pool.ts";
 import type { PooledConnection } from "./pooled-connection.ts";
 
-/** Longer than a handshake with a lost packet, and than the pauses of a holder that is hashing its copy. */
+/** The timeout, `ms` plus `periods`, outlasts a handshake with a lost packet and a holder's pauses for hashing. */
 const STALL_TIMEOUT = { ms: 1_200, periods: 5 };
-/** Assumed of a link that has not been measured. */
+/** The rate that is assumed for a link that has not been measured. */
 const SLOW_LINK_BYTES_PER_MS = 100;
 /** Another connection has to finish this many times sooner. Bytes arrive in bursts, so rates are rough. */
 const SPEEDUP_MIN = 3;
 
 /** Reports whether the connection has delivered nothing for so long that it is probably dead, and another is not. */
 export function isStalled(pool: ConnectionPool, connection: PooledConnection, nowMs: number): boolean {
-  const pauseMs = STALL_TIMEOUT.ms + STALL_TIMEOUT.periods * pool.periodMs;
-  if (connection.silentMs(nowMs) < pauseMs) return false;
-  const others = pool.usable().filter((other) => other.silentMs(nowMs) < pauseMs);
+  const timeoutMs = STALL_TIMEOUT.ms + STALL_TIMEOUT.periods * pool.latencyMs;
+  if (connection.silentMs(nowMs) < timeoutMs) return false;
+  const others = pool.usable().filter((other) => other.silentMs(nowMs) < timeoutMs);
   if (others.length === 0) return false;
   // Its bytes may be queued behind those of the others, unless a later request has overtaken them or the link is idle.
-  const silentSinceMs = nowMs - connection.silentMs(nowMs);
-  if (others.some(({ answeredRequestMs }) => answeredRequestMs > silentSinceMs + pool.periodMs)) return true;
-  const chunkMs = RPC_BLOB_CHUNK_BYTES / (pool.meter.typicalBytesPerMs ?? SLOW_LINK_BYTES_PER_MS);
-  return nowMs - pool.lastReceivedMs > 2 * pool.periodMs + chunkMs;
+  const lastByteAtMs = nowMs - connection.silentMs(nowMs);
+  if (others.some(({ answeredSentAtMs }) => answeredSentAtMs > lastByteAtMs + pool.latencyMs)) return true;
+  const chunkDurationMs = RPC_BLOB_CHUNK_BYTES / (pool.meter.typicalBytesPerMs ?? SLOW_LINK_BYTES_PER_MS);
+  return nowMs - pool.lastReceivedAtMs > 2 * pool.latencyMs + chunkDurationMs;
 }
 
 /** Reports whether the others would deliver all that is left before `connection` has delivered another piece. */
@@ -30,10 +30,10 @@ export function wouldFinishLast(
   next: { readonly pieceBytes: number; readonly unrequestedBytes: number; readonly isBackground: boolean },
   nowMs: number,
 ): boolean {
-  const rate = connection.recentBytes(nowMs, pool.periodMs);
-  const faster = pool.usable().filter((other) => other.recentBytes(nowMs, pool.periodMs) > rate);
+  const rate = connection.recentBytes(nowMs, pool.latencyMs);
+  const faster = pool.usable().filter((other) => other.recentBytes(nowMs, pool.latencyMs) > rate);
   if (rate === 0 || faster.length === 0) return false;
-  const fasterRate = faster.reduce((sum, other) => sum + other.recentBytes(nowMs, pool.periodMs), 0);
+  const fasterRate = faster.reduce((sum, other) => sum + other.recentBytes(nowMs, pool.latencyMs), 0);
   const bytesLeft = faster.reduce((sum, other) => sum + other.pendingBytes(next.isBackground), next.unrequestedBytes);
   return (connection.pendingBytes(next.isBackground) + next.pieceBytes) / rate > 1 + bytesLeft / fasterRate;
 }
@@ -45,7 +45,7 @@ export function findFasterConnection(
   bytes: number,
   nowMs: number,
 ): PooledConnection | undefined {
-  const rateOf = (one: PooledConnection): number => one.recentBytes(nowMs, pool.periodMs);
+  const rateOf = (one: PooledConnection): number => one.recentBytes(nowMs, pool.latencyMs);
   const [fastest] = pool
     .usable()
     .filter((other) => other.pendingBytes(false) === 0)

@@ -27,17 +27,17 @@ const MIB = 1024 * KIB;
 export const SPLIT_BYTES_MIN = MIB;
 export const FIRST_PIECE_BYTES_MIN = 128 * KIB;
 const PIECE_BYTES = { min: 256 * KIB, max: 4 * MIB };
-/** Enough for a connection in slow start, which doubles its rate in each round trip. */
+/** Bytes are requested this many *periods* (request latencies) ahead, enough for TCP slow start to double its rate. */
 const PENDING_PERIODS = 2.5;
 /** Buffer limits. One read, or all background reads together, get only `partial`, so a client always has some. */
 export const WINDOW_BYTES = { total: 80 * MIB, partial: 56 * MIB, clientPaced: 4 * MIB };
 /** Each read may have this much whatever the others hold, so that none stalls. */
 const GUARANTEED = { windowBytes: MIB, pieceBytes: 128 * KIB };
-const YIELDING = { pieceBytes: 40 * KIB, everyMs: 1_000 };
+const BACKGROUND_TRICKLE = { pieceBytes: 40 * KIB, everyMs: 1_000 };
 /** The fraction of all bytes that may be requested again for being slow, since those may cross the link twice. */
-const REPEATED_SHARE = 0.04;
-const LIMIT_REACHED_SHARE = 0.85;
-/** Until then a request may be waiting for a handshake and for slow start. */
+const REISSUE_FRACTION = 0.04;
+const AT_LIMIT_FRACTION = 0.85;
+/** A request counts as slow only after this long, since it may be waiting for a handshake and for slow start. */
 const SLOW_AFTER_PERIODS = 6;
 /** A paced piece that its sender has written already arrives within this time. */
 const PACED_DUE_PERIODS = 2 * PENDING_PERIODS;
@@ -58,7 +58,7 @@ export type PieceReadOptions = {
 };
 
 export type PieceRead = {
-  /** See `PieceWindow.chunks`. To be called once. A read that began without a span needs `end`. */
+  /** Yields the bytes in order; an empty chunk signals progress. Call it once, with `end` if there was no span. */
   readonly chunks: (end?: number) => AsyncGenerator<Uint8Array>;
   /** Gives a background read the priority of a client, and keeps what has arrived. */
   readonly promote: () => void;
@@ -95,9 +95,9 @@ export class PieceReader {
   readonly #tasks = new Tasks();
   readonly #alarm: Alarm;
   #isAlarmSet = false;
-  #repeatableBytes = 0;
+  #reissueBudget = 0;
   /** When a stalled connection was last suspended. */
-  #suspendedMs = Number.NEGATIVE_INFINITY;
+  #suspendedAtMs = Number.NEGATIVE_INFINITY;
 
   constructor(deps: Pick<Ports, "clock" | "timers">, pool: ConnectionPool) {
     this.pool = pool;
@@ -105,7 +105,7 @@ export class PieceReader {
     this.#alarm = new Alarm(deps, () => this.#onAlarm());
   }
 
-  /** Begins at once. It ends with the iteration of its chunks, or when `signal` aborts. */
+  /** Starts a read immediately. It ends with the iteration of its chunks, or when `signal` aborts. */
   read(
     { span, isBackground, isClientPaced = false, limitBytesPerSecond, open }: PieceReadOptions,
     signal: AbortSignal,
@@ -130,7 +130,7 @@ export class PieceReader {
       },
       wantsMoreThan: (bytesPerSecond) => {
         const limit = limitOf(read);
-        return window.unrequestedBytes > 0 && (limit === undefined || bytesPerSecond < LIMIT_REACHED_SHARE * limit);
+        return window.unrequestedBytes > 0 && (limit === undefined || bytesPerSecond < AT_LIMIT_FRACTION * limit);
       },
     });
     const close = (): void => {
@@ -163,7 +163,7 @@ export class PieceReader {
     const nowMs = this.#clock.monotonicMs();
     const spareBytes = this.pool
       .usable()
-      .reduce((sum, one) => sum + one.recentBytes(nowMs, this.pool.periodMs) - one.pendingBytes(false), 0);
+      .reduce((sum, one) => sum + one.recentBytes(nowMs, this.pool.latencyMs) - one.pendingBytes(false), 0);
     return Math.min(Math.max(Math.round(spareBytes), FIRST_PIECE_BYTES_MIN), SPLIT_BYTES_MIN);
   }
 
@@ -187,26 +187,26 @@ export class PieceReader {
     this.#fill(clients, nowMs);
     const isClientWaiting = clients.some(({ requests }) => requests.size > 0);
     if (isClientWaiting) {
-      const due = background.filter(({ requestedMs }) => nowMs - requestedMs >= YIELDING.everyMs);
-      this.#keepAlive(due, YIELDING.pieceBytes);
+      const due = background.filter(({ requestedMs }) => nowMs - requestedMs >= BACKGROUND_TRICKLE.everyMs);
+      this.#keepAlive(due, BACKGROUND_TRICKLE.pieceBytes);
     } else {
       this.#fill(background, nowMs);
     }
 
-    const isWatching = [...this.#reads].some((read) => read.requests.size > 0 && limitOf(read) === undefined);
-    if (!isWatching) this.#alarm.cancel();
-    else if (!this.#isAlarmSet) this.#alarm.setTo(nowMs + this.pool.periodMs / 2);
-    this.#isAlarmSet = isWatching;
-    if (this.#reads.size === 0) this.#repeatableBytes = 0;
+    const needsAlarm = [...this.#reads].some((read) => read.requests.size > 0 && limitOf(read) === undefined);
+    if (!needsAlarm) this.#alarm.cancel();
+    else if (!this.#isAlarmSet) this.#alarm.setTo(nowMs + this.pool.latencyMs / 2);
+    this.#isAlarmSet = needsAlarm;
+    if (this.#reads.size === 0) this.#reissueBudget = 0;
   }
 
-  /** `reads` have the same priority. */
+  /** Fills each connection with requests for `reads`, which must all have the same priority. */
   #fill(reads: readonly Read[], nowMs: number): void {
     const [first] = reads;
     if (first === undefined) return;
     const { isBackground } = first;
     for (const connection of this.pool.usable()) {
-      const recentBytes = Math.round(connection.recentBytes(nowMs, this.pool.periodMs));
+      const recentBytes = Math.round(connection.recentBytes(nowMs, this.pool.latencyMs));
       const pieceBytes = Math.min(Math.max(recentBytes, PIECE_BYTES.min), PIECE_BYTES.max);
       // The first connection is open already. Any other may turn out slow, and gets more only as it delivers.
       const pendingBytesMin = connection.number === 0 ? PENDING_BYTES_MIN : PIECE_BYTES.min;
@@ -228,7 +228,7 @@ export class PieceReader {
   #isAtLimit(read: Read): boolean {
     const limit = limitOf(read);
     if (limit === undefined) return false;
-    const limitBytes = (limit * this.pool.periodMs) / 1000;
+    const limitBytes = (limit * this.pool.latencyMs) / 1000;
     const connections = this.pool.usable();
     const pendingBytes = connections.reduce((sum, one) => sum + one.pendingBytes(true), 0);
     // A pool grows only if it is short of the limit, and its new connections need pieces too.
@@ -276,7 +276,7 @@ export class PieceReader {
       for await (const chunk of this.pool.request(connection, request, open)) {
         if (signal.aborted) return;
         read.window.append(piece, chunk);
-        this.#repeatableBytes += REPEATED_SHARE * chunk.length;
+        this.#reissueBudget += REISSUE_FRACTION * chunk.length;
         this.#dispatch();
       }
       if (signal.aborted) return;
@@ -313,20 +313,20 @@ export class PieceReader {
     if (piece.offset === piece.end) return undefined;
     if (request.isBackground && !read.isBackground) {
       const duePeriods = read.limitBytesPerSecond?.() === undefined ? PACED_DUE_PERIODS : 1;
-      return nowMs - read.promotedMs >= duePeriods * pool.periodMs ? pool.leastLoaded() : undefined;
+      return nowMs - read.promotedMs >= duePeriods * pool.latencyMs ? pool.leastLoaded() : undefined;
     }
-    if (nowMs - sentMs < SLOW_AFTER_PERIODS * pool.periodMs) return undefined;
+    if (nowMs - sentMs < SLOW_AFTER_PERIODS * pool.latencyMs) return undefined;
     // While nothing arrives at all, the link may be congested, and repeated requests add to that. So they back off.
-    const isDue = nowMs - pool.lastReceivedMs >= 2 * (this.#suspendedMs - pool.lastReceivedMs);
+    const isDue = nowMs - pool.lastReceivedAtMs >= 2 * (this.#suspendedAtMs - pool.lastReceivedAtMs);
     if (isDue && isStalled(pool, connection, nowMs)) {
-      this.#suspendedMs = nowMs;
+      this.#suspendedAtMs = nowMs;
       connection.suspend(nowMs);
       return pool.leastLoaded();
     }
     if (read.isBackground) return undefined;
     const bytes = piece.end - piece.offset;
-    const faster = bytes <= this.#repeatableBytes ? findFasterConnection(pool, connection, bytes, nowMs) : undefined;
-    if (faster !== undefined) this.#repeatableBytes -= bytes;
+    const faster = bytes <= this.#reissueBudget ? findFasterConnection(pool, connection, bytes, nowMs) : undefined;
+    if (faster !== undefined) this.#reissueBudget -= bytes;
     return faster;
   }
 

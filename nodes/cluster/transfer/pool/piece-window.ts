@@ -68,7 +68,7 @@ export class PieceWindow {
     this.#changed.notify();
   }
 
-  /** Each is valid until the next is asked for. An empty one means that bytes have arrived which cannot be yielded yet. */
+  /** Yields chunks, each valid until the next is requested. An empty one means that out-of-order bytes arrived. */
   async *chunks(signal: AbortSignal): AsyncGenerator<Uint8Array> {
     while (this.#yieldedTo < this.end) {
       signal.throwIfAborted();

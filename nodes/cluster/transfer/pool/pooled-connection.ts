@@ -1,23 +1,23 @@
 import { backoffMs } from "../../../../shared/backoff.ts";
 import { POOL_IDLE_MS } from "../../../../shared/limits.ts";
 
-/** Longer than an idle connection lives, so that the next request gets a new one. */
+/** A suspension outlasts the idle timeout of a connection, so that the next request opens a new one. */
 const SUSPENSION = { firstMs: POOL_IDLE_MS + 1_000, maxMs: 60_000 };
-/** TCP forgets its congestion window about this soon. Source: RFC 5681, 4.1. */
+/** How long an idle connection's rate stays valid. TCP forgets its congestion window as soon: RFC 5681, 4.1. */
 const RATE_TTL_MS = 1_000;
 
-/** A piece or a whole stream, while it is on a connection. */
+/** One request in flight on a connection, for a range or a whole stream. */
 export type Load = { pendingBytes: number; readonly isBackground: boolean };
 
 /** What a pool knows of one of its connections. The transport opens it at its first use, and closes it when idle. */
 export class PooledConnection {
   readonly number: number;
   /** The send time of the latest request that has received bytes. */
-  answeredRequestMs = Number.NEGATIVE_INFINITY;
+  answeredSentAtMs = Number.NEGATIVE_INFINITY;
   readonly #loads = new Set<Load>();
-  /** An exponentially decaying sum of received bytes, as of `#lastReceivedMs`. Decays only while in use. */
+  /** An exponentially decaying sum of received bytes, as of `#lastReceivedAtMs`. Decays only while in use. */
   #recentBytes = 0;
-  #lastReceivedMs = 0;
+  #lastReceivedAtMs = 0;
   #failures = 0;
   #suspendedUntilMs = Number.NEGATIVE_INFINITY;
 
@@ -36,14 +36,14 @@ export class PooledConnection {
     return bytes;
   }
 
-  /** About the bytes of the last `periodMs` in which it was in use. */
+  /** Estimates the bytes received during the last `periodMs` in which the connection was in use. */
   recentBytes(nowMs: number, periodMs: number): number {
-    if (this.isIdle) return nowMs - this.#lastReceivedMs < RATE_TTL_MS ? this.#recentBytes : 0;
+    if (this.isIdle) return nowMs - this.#lastReceivedAtMs < RATE_TTL_MS ? this.#recentBytes : 0;
     return this.#recentBytes * Math.exp(-this.silentMs(nowMs) / periodMs);
   }
 
   silentMs(nowMs: number): number {
-    return this.isIdle ? 0 : nowMs - this.#lastReceivedMs;
+    return this.isIdle ? 0 : nowMs - this.#lastReceivedAtMs;
   }
 
   isSuspended(nowMs: number): boolean {
@@ -52,8 +52,8 @@ export class PooledConnection {
 
   add(load: Load, nowMs: number): void {
     if (this.isIdle) {
-      if (nowMs - this.#lastReceivedMs >= RATE_TTL_MS) this.#recentBytes = 0;
-      this.#lastReceivedMs = nowMs;
+      if (nowMs - this.#lastReceivedAtMs >= RATE_TTL_MS) this.#recentBytes = 0;
+      this.#lastReceivedAtMs = nowMs;
     }
     this.#loads.add(load);
   }
@@ -64,7 +64,7 @@ export class PooledConnection {
 
   onReceived(bytes: number, nowMs: number, periodMs: number): void {
     this.#recentBytes = this.recentBytes(nowMs, periodMs) + bytes;
-    this.#lastReceivedMs = nowMs;
+    this.#lastReceivedAtMs = nowMs;
     this.#failures = 0;
   }
 

@@ -1,11 +1,11 @@
 /** Measures how fast one source sends, over all its connections, during reads that only the link limits. */
 import { upperMedianOf } from "../../../../shared/collections/median.ts";
 
-/** TCP's slow start says nothing about a link. */
+/** This many round trips at the start are not measured, because TCP's slow start says nothing about a link. */
 const SLOW_START_ROUND_TRIPS = 10;
 const INTERVAL_MS = 1_500;
 const INTERVALS_KEPT = 15;
-/** After this time a source that was slow gets another chance. */
+/** How long a measured rate is valid. After that, a source that was slow gets another chance. */
 const CURRENT_FOR_MS = 120_000;
 /** A shorter transfer measures the round trip, not the link. */
 export const MEASURED_BYTES_MIN = 1024 * 1024;

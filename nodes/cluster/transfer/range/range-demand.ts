@@ -13,13 +13,13 @@ import type { SizedBlob } from "../../../storage/images/repository-graph.ts";
 const MIB = 1024 * 1024;
 /** A closed range up to this size counts as a read by a lazy-loading runtime, however many there are. */
 const SMALL_BYTES_MAX = MIB;
-/** So does a range up to this size, if it is less than `PART_SHARE` of its blob. */
+/** A range up to this size also counts as such a read, if it is less than `PART_FRACTION` of its blob. */
 const MEDIUM_BYTES_MAX = 4 * MIB;
-const PART_SHARE = 1 / 16;
+const PART_FRACTION = 1 / 16;
 /** A range with this fraction of the missing bytes is a download by itself: other nodes may get the other parts. */
-const SINGLE_RANGE_SHARE = 1 / 8;
+const SINGLE_RANGE_FRACTION = 1 / 8;
 /** The fraction of the missing bytes at which several ranges count as a download. This much may be fetched twice. */
-const DOWNLOAD_SHARE = 1 / 32;
+const DOWNLOAD_FRACTION = 1 / 32;
 /** How long to wait for a client's parallel range requests. */
 const GATHER_MS = 25;
 const PARTS_TTL_MS = 10 * 60_000;
@@ -42,22 +42,22 @@ export class RangeDemand {
     const { digest, size, missingBytes, isFetching } = blob;
     const bytes = span.end - span.start;
     // containerd begins the transfer with `bytes=0-`. Then it asks for `bytes=N-`, and hangs up after each part.
-    if (span.end === size && isFetching) return isLarge(span) && bytes >= missingBytes * DOWNLOAD_SHARE;
-    if (bytes <= SMALL_BYTES_MAX || (bytes <= MEDIUM_BYTES_MAX && bytes < size * PART_SHARE)) return false;
+    if (span.end === size && isFetching) return isLarge(span) && bytes >= missingBytes * DOWNLOAD_FRACTION;
+    if (bytes <= SMALL_BYTES_MAX || (bytes <= MEDIUM_BYTES_MAX && bytes < size * PART_FRACTION)) return false;
 
     const demand = this.#demandFor(digest);
     const nowMs = this.#deps.clock.monotonicMs();
-    const isEnough = bytes >= missingBytes * SINGLE_RANGE_SHARE;
+    const isDownloadByItself = bytes >= missingBytes * SINGLE_RANGE_FRACTION;
     // A download that is resumed near its end again and again must not add up.
-    const countedBytes = span.end === size && !isEnough ? 0 : bytes;
+    const countedBytes = span.end === size && !isDownloadByItself ? 0 : bytes;
     demand.partBytes = countedBytes + (nowMs - demand.lastPartMs < PARTS_TTL_MS ? demand.partBytes : 0);
     demand.lastPartMs = nowMs;
-    if (isEnough) return true;
+    if (isDownloadByItself) return true;
     await this.#deps.timers.sleep(GATHER_MS, signal);
-    return demand.partBytes - countedBytes >= missingBytes * DOWNLOAD_SHARE;
+    return demand.partBytes - countedBytes >= missingBytes * DOWNLOAD_FRACTION;
   }
 
-  /** Notes a range that was read straight from a holder, and reports whether such reads have now cost as much as a copy. */
+  /** Records a range read straight from a holder. Returns whether such reads have added up to the blob's size. */
   noteDirectRead({ digest, size }: SizedBlob, { start, end }: ByteSpan): boolean {
     const demand = this.#demandFor(digest);
     const total = demand.directBytes + end - start;

@@ -15,7 +15,7 @@ import { pause } from "../../runtime/deadline.ts";
 import type { FetchedBlob } from "../fetched-blob.ts";
 
 const KEEP_ALIVE_MS = 10_000;
-/** A buffering proxy forwards the headers only with a full buffer (4 or 8 KiB in nginx). Later, one byte is enough. */
+/** The first keep-alive's size. A proxy forwards headers only with a full buffer (nginx: 4 or 8 KiB). */
 const FIRST_BYTES = 8 * 1024;
 
 /** Ends early, without an error, if the holder fails or `signal` aborts. */
@@ -56,21 +56,21 @@ export class SharedRange {
   }
 
   /** Yields the rest of the range. */
-  async *fromTransfer(whole: FetchedBlob, signal: AbortSignal): AsyncGenerator<Uint8Array> {
-    const leaving = new AbortController();
-    const chunks = whole.read(this.#span, AbortSignal.any([signal, leaving.signal]))[Symbol.asyncIterator]();
+  async *fromTransfer(wholeBlob: FetchedBlob, signal: AbortSignal): AsyncGenerator<Uint8Array> {
+    const cancellation = new AbortController();
+    const chunks = wholeBlob.read(this.#span, AbortSignal.any([signal, cancellation.signal]))[Symbol.asyncIterator]();
     try {
       for (;;) {
-        const arriving = chunks.next();
-        yield* this.#keepAlive(arriving);
-        const next = await arriving;
+        const nextChunk = chunks.next();
+        yield* this.#keepAlive(nextChunk);
+        const next = await nextChunk;
         if (next.done === true) return;
         const unsent = this.#unsentOf(next.value);
         if (unsent.length > 0) yield unsent;
       }
     } finally {
       // The client may leave while a chunk is awaited, and `return` would wait for that.
-      leaving.abort(new Error("the range has ended"));
+      cancellation.abort(new Error("the range has ended"));
       await chunks.return?.();
     }
   }

@@ -59,7 +59,6 @@ export type WantedBlob = {
 export type TransferListener = {
   /** Called when no reader may join any more. */
   readonly onEnded: () => void;
-  /** Called when the cleanup has finished. */
   readonly onCleanedUp: () => void;
 };
 
@@ -73,9 +72,9 @@ const COMPARE_EVERY_MS = 500;
 /** About what the buffers of a connection to an upstream hold. */
 const IN_FLIGHT_BYTES = 4 * 1024 * 1024;
 
-export class BlobTransfer<Into extends TransferTarget = TransferTarget> implements ScheduledTransfer {
+export class BlobTransfer<Target extends TransferTarget = TransferTarget> implements ScheduledTransfer {
   readonly wanted: WantedBlob;
-  readonly target: Into;
+  readonly target: Target;
   readonly #deps: BlobTransferDeps;
   readonly #listener: TransferListener;
   readonly #startedMs: number;
@@ -103,7 +102,7 @@ export class BlobTransfer<Into extends TransferTarget = TransferTarget> implemen
   #hasEnded = false;
   #cleanup = Promise.resolve();
 
-  constructor(deps: BlobTransferDeps, wanted: WantedBlob, target: Into, listener: TransferListener) {
+  constructor(deps: BlobTransferDeps, wanted: WantedBlob, target: Target, listener: TransferListener) {
     const { digest, verification } = wanted;
     const ending = this.#ending.signal;
     this.#deps = deps;
@@ -135,10 +134,7 @@ export class BlobTransfer<Into extends TransferTarget = TransferTarget> implemen
     this.#dispatch({ kind: "begun" });
   }
 
-  /**
-   * Resolves with the blob as soon as one holder is known, or an upstream sends.
-   * @throws {RegistryError} `UNAVAILABLE` when there is none.
-   */
+  /** Resolves once a holder is known or an upstream sends. @throws {RegistryError} `UNAVAILABLE` if neither does. */
   get opened(): Promise<ArrivingBlob> {
     return this.#opened.promise;
   }
@@ -184,14 +180,14 @@ export class BlobTransfer<Into extends TransferTarget = TransferTarget> implemen
     this.#tasks.begin(async () => await this.#runOrFail(async () => await this.#startSpeculativeRead()));
   }
 
-  /** See `UpstreamRoutes.want`. */
-  want(repo: RepositoryName | undefined, purpose: "pull" | "copy"): void {
-    this.#routes.want(repo, purpose);
+  /** Registers a repository that needs the blob, so that its upstream can serve as a fallback source. */
+  addRequester(repo: RepositoryName | undefined, purpose: "pull" | "copy"): void {
+    this.#routes.addRequester(repo, purpose);
     if (repo === undefined || this.#deps.cachedBlobs.upstreamOf(repo) === undefined) return;
     this.#tasks.begin(async () => await this.#runOrFail(async () => void (await this.#routes.prepare())));
   }
 
-  /** See `UpstreamRoutes.serve`. */
+  /** Makes this node the fetcher for a peer, whose read must end when the returned signal aborts. */
   serveAsFetcher(repo: RepositoryName | undefined): AbortSignal {
     const serving = this.#routes.serve(repo);
     if (!serving.aborted) this.relay();
@@ -206,10 +202,7 @@ export class BlobTransfer<Into extends TransferTarget = TransferTarget> implemen
     this.#dispatch({ kind: "broke", read: this.#current.read.read });
   }
 
-  /**
-   * Without readers the transfer continues until another needs its slot: a blob that was requested once is likely to be
-   * requested again.
-   */
+  /** Without readers the transfer continues until its slot is needed: the blob is likely to be requested again. */
   removeReader(priority: TransferPriority): void {
     if (priority === "background") return;
     this.#readers -= 1;
@@ -258,7 +251,7 @@ export class BlobTransfer<Into extends TransferTarget = TransferTarget> implemen
       case "restart":
         return this.#queueOnTarget(async () => await this.target.restart());
       case "blame":
-        return this.#blame(effect);
+        return this.#reportBadSenders(effect);
       case "finish":
         return this.#queueOnTarget(async () => await this.#finish());
       case "done":
@@ -351,20 +344,20 @@ export class BlobTransfer<Into extends TransferTarget = TransferTarget> implemen
     this.#paced = stream.isPaced ? stream : undefined;
     const holder = isHolder ? peer?.nodeInfo.node : undefined;
     const link = { source: peer?.nodeInfo.region ?? self.region, target: self.region, kind: "blob" } as const;
-    let comparedMs = clock.monotonicMs();
+    let comparedAtMs = clock.monotonicMs();
     try {
       this.#dispatch({ kind: "waiting", read, graceMs, isSplit });
       for await (const chunk of chunks) {
         // An empty chunk counts as progress only in a read that is split into pieces.
         if (chunk.length === 0 && !isSplit) continue;
         if (peer !== undefined) countWanBytes(telemetry, link, chunk.length);
-        const arrivedMs = clock.monotonicMs();
+        const arrivedAtMs = clock.monotonicMs();
         if (chunk.length > 0) await this.#receive(read, chunk);
         // Postpone the comparison while the target is the bottleneck: another holder would not help a slow disk or
         // client.
-        comparedMs += 2 * (clock.monotonicMs() - arrivedMs);
-        if (clock.monotonicMs() - comparedMs >= COMPARE_EVERY_MS) {
-          comparedMs = clock.monotonicMs();
+        comparedAtMs += 2 * (clock.monotonicMs() - arrivedAtMs);
+        if (clock.monotonicMs() - comparedAtMs >= COMPARE_EVERY_MS) {
+          comparedAtMs = clock.monotonicMs();
           this.#dispatch({ kind: "measured", read, bytesPerMs: this.#holders.speeds(this.#paced !== undefined) });
         }
         if (signal.aborted) return;
@@ -414,7 +407,6 @@ export class BlobTransfer<Into extends TransferTarget = TransferTarget> implemen
     });
   }
 
-  /** Queues work on the target. It is done in the order of the calls. */
   #queueOnTarget(work: () => Promise<void>): void {
     const run = async (): Promise<void> => {
       if (!this.#hasEnded) await this.#runOrFail(work);
@@ -431,7 +423,6 @@ export class BlobTransfer<Into extends TransferTarget = TransferTarget> implemen
     }
   }
 
-  /** Ends the transfer. After this, only the cleaning up is left. */
   #end(result: Result, error?: unknown): void {
     if (this.#hasEnded) return;
     this.#hasEnded = true;
@@ -474,7 +465,7 @@ export class BlobTransfer<Into extends TransferTarget = TransferTarget> implemen
     this.#listener.onCleanedUp();
   }
 
-  #blame({ nodes, fault, isSplit }: BlobFetchEffect & { readonly kind: "blame" }): void {
+  #reportBadSenders({ nodes, fault, isSplit }: BlobFetchEffect & { readonly kind: "blame" }): void {
     for (const name of nodes) this.#routes.sourceNamed(name)?.blame(fault);
     if (isSplit === true) this.#deps.mismatched.set(this.wanted.digest, true);
     else this.#deps.mismatched.delete(this.wanted.digest);

@@ -1,4 +1,4 @@
-/** Opens one read from another node: in pieces if that node is far and stores the blob, and otherwise as one stream. */
+/** Opens a read from a peer: in *pieces* (parallel ranges) if it is distant and stores the blob, else as one stream. */
 import { supports } from "../../../../shared/cluster/protocol-features.ts";
 import type { ByteSpan } from "../../../../shared/oci/byte-range.ts";
 import type { Digest } from "../../../../shared/oci/digest.ts";

@@ -76,7 +76,7 @@ export class HolderSources {
     return names.flatMap((name) => this.#members.get(name)?.nodeInfo ?? []);
   }
 
-  /** Returns the speeds of the holders that can be compared. A gateway, or a bandwidth limit, hides that of the link. */
+  /** Returns each holder's bytes per ms. Omits gateways and throttled peers, whose rate is not that of the link. */
   speeds(isBackground: boolean): ReadonlyMap<string, number | undefined> {
     const { pools, directory } = this.#deps;
     const comparable = directory
@@ -182,8 +182,9 @@ export class HolderSources {
     if (this.isGateway(member.nodeInfo.node)) this.#gateway = undefined;
     // The state machine sees the gateway as a near holder: it prefers it, and falls back to other regions.
     const isRemoteRegion = member.nodeInfo.region !== this.#deps.self.region;
-    if (isRemoteRegion && gateway !== undefined && !this.#members.has(gateway.nodeInfo.node))
+    if (isRemoteRegion && gateway !== undefined && !this.#members.has(gateway.nodeInfo.node)) {
       this.#add(gateway, blob.size);
+    }
     this.#add(member, blob.size);
   }
 

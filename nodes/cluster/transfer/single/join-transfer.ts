@@ -13,7 +13,7 @@ export async function joinTransfer(
   signal: AbortSignal,
 ): Promise<FetchedBlob> {
   // Once the blob is verified, an earlier client may have all of it, so report it as local to later ones.
-  const isHere = transfer.target.blob?.isVerified === true;
+  const isLocal = transfer.target.blob?.isVerified === true;
   let isClosed = false;
   const close = async (): Promise<void> => {
     if (!isClosed) transfer.removeReader(priority);
@@ -25,8 +25,8 @@ export async function joinTransfer(
     const { size } = blob;
     return {
       size,
-      source: isHere ? "local" : transfer.source,
-      isUnverified: !isHere && transfer.isUnverified,
+      source: isLocal ? "local" : transfer.source,
+      isUnverified: !isLocal && transfer.isUnverified,
       stored: transfer.finished,
       read: (span, reading, sendfile) => blob.read(span, size, reading, sendfile),
       close,

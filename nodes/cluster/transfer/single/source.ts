@@ -9,13 +9,13 @@ import type { RouteAttempt } from "../upstream/route-attempt.ts";
 export type SourceRead = BlobFetchEffect & { readonly kind: "read"; readonly needsOneStream: boolean };
 
 export type Stream = {
-  /** Each is valid until the next is asked for. */
+  /** Each chunk is valid until the next is requested. */
   readonly chunks: AsyncIterable<Uint8Array>;
   /** Extra time before the source counts as stalled. */
   readonly graceMs: number;
-  /** Whether it sends at the pace of a background copy. */
+  /** Whether the source throttles the stream as a background copy. */
   readonly isPaced: boolean;
-  /** Whether it comes in pieces. An empty chunk then means that a later piece has made progress. */
+  /** Whether the blob comes in parallel ranges. An empty chunk then means that a later range has made progress. */
   readonly isSplit?: boolean;
   /** Raises the stream to client priority. If absent, that takes a new read. */
   readonly promote?: () => void;

@@ -46,7 +46,7 @@ export class StagedCopy implements TransferTarget {
       : partials.stageFresh(this.#digest, size, isResumable));
     const blob = new GrowingBlob(staging, size, {
       openStored: async (span) => await blobs.open(this.#digest, { firstSpan: () => span }),
-      refusalOf: (cause) => blobs.handleDiskError(cause),
+      toReaderError: (cause) => blobs.handleDiskError(cause),
     });
     this.#opened = { staging, blob };
     await staging.expect(size);
@@ -80,7 +80,7 @@ export class StagedCopy implements TransferTarget {
       this.prefix = { size: staging.size(), digest };
       blob.markVerified();
     };
-    // No senders: `protocol/blob-fetch` assigns the blame, because several nodes may have sent a part.
+    // `senders` is empty because several nodes may have sent a part. The transfer reports them on a mismatch.
     const isValid = await commitCopy(this.#deps, { staging, digest, senders: [], onVerified });
     if (isValid) blob.complete();
     return isValid;

@@ -30,7 +30,7 @@ export class StreamThrough {
   readonly #deps: BlobTransferDeps;
   readonly #unfinished: Set<BlobTransfer>;
   readonly #stopping: AbortSignal;
-  /** These transfers go at their clients' pace, and each may hold a flow-control window in memory. */
+  /** Limits concurrent transfers: they go at their clients' pace, and each may buffer a flow-control window. */
   readonly #slots = new PQueue({ concurrency: BLOB_FETCHES_MAX });
 
   /** Transfers are in `unfinished` while they run, so that a purge or the node's stop can end them. */
@@ -126,7 +126,7 @@ export class StreamThrough {
       await ended;
     };
     this.#slots.add(hold).catch(taken.reject);
-    const wait = async (limit: AbortSignal): Promise<boolean> => await unlessAborted(taken.promise, limit);
+    const wait = async (deadline: AbortSignal): Promise<boolean> => await unlessAborted(taken.promise, deadline);
     return await within(this.#deps.timers, STREAM_WAIT_MS, wait, signal).catch(() => false);
   }
 
@@ -139,7 +139,7 @@ export class StreamThrough {
     const transfer: BlobTransfer = new BlobTransfer(deps, wanted, target, listener);
     this.#unfinished.add(transfer);
     transfer.begin();
-    transfer.want(wanted.repo, "pull");
+    transfer.addRequester(wanted.repo, "pull");
     transfer.addReader("client");
     try {
       yield* target.chunks(signal);

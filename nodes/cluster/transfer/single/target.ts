@@ -3,7 +3,7 @@ import type { Sendfile } from "../sendfile.ts";
 
 /** A blob in transit, as its readers see it. */
 export type ArrivingBlob = {
-  /** As the source announces it. */
+  /** The size in bytes, as the source announces it. */
   readonly size: number;
   /**
    * Yields the bytes of `span`, each chunk valid until the next is requested. The last comes only when the whole blob

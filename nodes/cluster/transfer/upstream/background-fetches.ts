@@ -1,4 +1,4 @@
-/** Decides whether a copy that no client waits for may go to an upstream. */
+/** Decides whether a background copy, for which no client waits, may download its blob from an upstream. */
 import { LRUCache } from "lru-cache";
 import { backoffMs } from "../../../../shared/backoff.ts";
 import { isBlockedAtUpstream, type UpstreamError } from "../../../../shared/cluster/upstream-error.ts";

@@ -14,7 +14,7 @@ import type { Metadata } from "../../../storage/metadata/metadata.ts";
 import { Notifier } from "../../runtime/notifier.ts";
 import type { UpstreamAccess } from "../../upstreams/upstream-access.ts";
 
-/** Very many manifests and repositories name a base layer. */
+/** These limits bound a lookup, because very many manifests and repositories may name one base layer. */
 const MANIFESTS_READ_MAX = 8;
 const REPOSITORIES_MAX = 8;
 /** Well below `BLOB_FETCH_STALL_MS`, after which the requesting peer may switch to another source. */

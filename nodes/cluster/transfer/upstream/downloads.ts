@@ -1,6 +1,6 @@
 /**
- * This node's own downloads from upstreams. An edge reads a large layer from a distant Meridian hub in pieces, as from
- * a peer. Other registries rate-limit requests, and get one for each layer.
+ * This node's own downloads from upstreams. An edge reads a large layer from a distant Meridian hub in *pieces*
+ * (parallel ranges). Other registries rate-limit requests, and get one for each layer.
  *
  * A request for one byte first shows whether the hub's node stores the layer, and whether ranges get through. A HEAD
  * would not show the second, and the hub would treat it as the start of a push. When pieces fail, for example because a
@@ -20,7 +20,7 @@ import { ConnectionPool } from "../pool/connection-pool.ts";
 import { PieceReader, type PieceReadOptions } from "../pool/piece-reader.ts";
 import type { CachedBlob } from "./cached-blobs.ts";
 
-/** Less would not make up for the round trip of the first request. */
+/** A smaller download is not split: that would not make up for the round trip of the one-byte request. */
 const SPLIT_BYTES_MIN = 4 * 1024 * 1024;
 /** Under a lower bandwidth limit, one connection is enough even on a poor link. */
 const LIMIT_BYTES_PER_SECOND_MIN = 1_000_000;
@@ -29,7 +29,7 @@ const LIMIT_BYTES_PER_SECOND_MIN = 1_000_000;
  * connections, and on a slow link a piece waits behind those of other layers.
  */
 const PIECES_IDLE_TIMEOUT_MS = 8_000;
-/** A proxy that ignores `Range` begins to send the whole layer each time that it is asked. */
+/** How long ranges stay off after a bad response: a proxy that ignores `Range` starts the whole layer each time. */
 const RANGES_PAUSE_MS = 10 * 60_000;
 
 invariant(

@@ -46,7 +46,7 @@ export class Fetchers {
     this.#deps = deps;
   }
 
-  /** Answers as the arbiter. */
+  /** Runs on the arbiter: returns the first fetcher that was proposed for the blob. */
   choose(digest: Digest, proposed: NodeId): NodeId {
     const nowMs = this.#deps.clock.monotonicMs();
     const known = this.#choices.get(digest);
@@ -78,13 +78,13 @@ export class Fetchers {
   async #propose(digest: Digest, proposed: NodeId, signal: AbortSignal): Promise<NodeId> {
     const arbiter = owningPeer({ kind: "singleton" }, this.#deps.metadata.self, this.#peers());
     if (arbiter === undefined) return this.choose(digest, proposed);
-    const ask: PeerCall<NodeId> = async (link, limit) => await link.chooseFetcher(digest, proposed, limit);
+    const ask: PeerCall<NodeId> = async (link, deadline) => await link.chooseFetcher(digest, proposed, deadline);
     return (
       (await askPeer(this.#deps, arbiter, { timeoutMs: HOLDER_SEARCH_TIMEOUT_MS, signal }, ask)).answer ?? proposed
     );
   }
 
-  /** Returns `first`, then one node of each region, then this one. All nodes move on to the same when one fails. */
+  /** Returns the fetchers to try: `first`, one node per region, then this one. All nodes fail over alike. */
   failoverOrder(blob: CachedBlob, first: NodeId): readonly (ReachablePeer | "self")[] {
     const { self } = this.#deps.metadata;
     const ring = this.#deps.ring();

@@ -17,8 +17,8 @@ export type SentMarksDeps = {
 };
 
 /**
- * Marks the blob for the prefix of `rule` alone: another with the same URL may have other readers. A node that takes no
- * writes leaves that to the next download.
+ * Marks the blob as verified for the prefix of `rule` only: another rule with the same URL may have other readers. If
+ * this node cannot write, the next download sets the mark.
  */
 export async function markAsSent(
   { metadata, telemetry }: SentMarksDeps,

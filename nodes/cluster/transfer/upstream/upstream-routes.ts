@@ -57,7 +57,7 @@ export class UpstreamRoutes {
   #isForAnyRepository = false;
   #isWantedHere = false;
   /** Present while peers use this node as their fetcher. Aborting it ends their reads. */
-  #serving: AbortController | undefined;
+  #peerReads: AbortController | undefined;
   #firstFetcher: Promise<NodeId> | undefined;
   #current: RouteAttempt | undefined;
   #hasReceived = false;
@@ -89,7 +89,7 @@ export class UpstreamRoutes {
   }
 
   /** A pull uses only the upstream of its own repository. A copy is made for all repositories that have the blob. */
-  want(repo: RepositoryName | undefined, purpose: "pull" | "copy"): void {
+  addRequester(repo: RepositoryName | undefined, purpose: "pull" | "copy"): void {
     if (repo !== undefined) this.#repos.add(repo);
     this.#isWantedHere = true;
     this.#isForAnyRepository ||= purpose === "copy";
@@ -104,8 +104,8 @@ export class UpstreamRoutes {
       return AbortSignal.abort(this.#refusal());
     }
     this.#repos.add(repo);
-    this.#serving ??= new AbortController();
-    return this.#serving.signal;
+    this.#peerReads ??= new AbortController();
+    return this.#peerReads.signal;
   }
 
   sourceNamed(name: string): RouteAttempt | undefined {
@@ -115,7 +115,7 @@ export class UpstreamRoutes {
   /** Drops a source that may be waiting for this node, and reports whether it did. Its route can be used again later. */
   dropIfCircular({ route: { kind } }: RouteAttempt): boolean {
     const isCircular =
-      kind === "gateway" ? this.#transfer.gateway() === undefined : kind === "fetcher" && this.#serving !== undefined;
+      kind === "gateway" ? this.#transfer.gateway() === undefined : kind === "fetcher" && this.#peerReads !== undefined;
     if (isCircular) {
       this.#hasReceived = this.mayHaveSentWrongBytes;
       this.#current = undefined;
@@ -177,13 +177,13 @@ export class UpstreamRoutes {
 
   #choose(firstFetcher: NodeId | undefined): UpstreamRoute | undefined {
     const blobs = [...this.#blobs.values()].flat();
-    if (this.#serving !== undefined) {
+    if (this.#peerReads !== undefined) {
       const direct = blobs
         .map((blob): UpstreamRoute => ({ kind: "direct", blob }))
         .find((route) => this.#isUsable(route));
       if (direct !== undefined) return direct;
-      this.#serving.abort(this.#refusal());
-      this.#serving = undefined;
+      this.#peerReads.abort(this.#refusal());
+      this.#peerReads = undefined;
     }
     if (!this.#isWantedHere || firstFetcher === undefined) return undefined;
     return blobs

@@ -10,8 +10,8 @@ import { EMPTY_JSON } from "../../../../shared/security/content-kind.ts";
 import { type Classifier, UnclassifiedError } from "../../../cluster/scanning/classifier.ts";
 import {
   isListedAttestation,
-  type LabelledManifest,
   type LeafManifest,
+  type ManifestWithKind,
 } from "../../../cluster/scanning/scan-reader.ts";
 import { checkSignatures, type SignatureSource } from "./check-signatures.ts";
 import { scanViolation, type Violation, violation } from "./violation.ts";
@@ -25,7 +25,7 @@ export type CheckContext = SignatureSource & {
 type Check = (manifest: Digest) => Promise<Violation | undefined>;
 /** `caches` lists the manifests that reference the blob if all are BuildKit caches, and is empty otherwise. */
 type BlobCheck = { readonly found: Violation | undefined; readonly caches: readonly BuildCache[] };
-type DecidingParents = Pick<BlobCheck, "caches"> & { readonly parents: readonly LabelledManifest[] };
+type DecidingParents = Pick<BlobCheck, "caches"> & { readonly parents: readonly ManifestWithKind[] };
 
 const PASSED: BlobCheck = { found: undefined, caches: [] };
 const NO_PARENTS: DecidingParents = { parents: [], caches: [] };
@@ -125,7 +125,7 @@ async function checkByParents(context: CheckContext, check: Check, blob: Digest)
     return found === undefined;
   };
 
-  const others: LabelledManifest[] = [];
+  const others: ManifestWithKind[] = [];
   for await (const parent of context.images.parentsOf(blob)) {
     if (parent.kind !== "image") others.push(parent);
     else if (await passes(parent.digest)) return PASSED;
@@ -149,12 +149,12 @@ async function checkByParents(context: CheckContext, check: Check, blob: Digest)
 async function selectDecidingParents(
   context: CheckContext,
   blob: Digest,
-  parents: readonly LabelledManifest[],
+  parents: readonly ManifestWithKind[],
 ): Promise<DecidingParents> {
   const caches = parents.flatMap(({ manifest }) => buildCacheOf(manifest) ?? []);
   let isCacheOnly = caches.length > 0 && caches.length === parents.length;
   for (const parent of parents) isCacheOnly &&= await context.classifier.isBuildCache(context, parent);
-  isCacheOnly &&= !(await context.images.isOptionalElsewhere(blob, parents));
+  isCacheOnly &&= !(await context.images.hasOtherOptionalParent(blob, parents));
   return isCacheOnly ? { parents, caches } : { parents: await strictestOf(context, parents), caches: [] };
 }
 
@@ -178,8 +178,8 @@ async function checkAsForeignLayer(context: CheckContext, blob: Digest): Promise
  */
 async function strictestOf(
   context: CheckContext,
-  parents: readonly LabelledManifest[],
-): Promise<readonly LabelledManifest[]> {
+  parents: readonly ManifestWithKind[],
+): Promise<readonly ManifestWithKind[]> {
   if (parents.length <= 1) return parents;
   const ranks = await Array.fromAsync(parents, async (parent): Promise<number> => {
     if (await context.classifier.isImage(context, parent)) return 0;

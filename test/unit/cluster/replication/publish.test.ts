@@ -4,7 +4,7 @@ import { SimKv } from "../../../../cluster-sim/ports/sim-kv.ts";
 import { SimTimers } from "../../../../cluster-sim/ports/sim-timers.ts";
 import { World } from "../../../../cluster-sim/world.ts";
 import { HEARTBEAT_PERIOD_MS_MAX, Publish } from "../../../../nodes/cluster/replication/publish.ts";
-import { Latest } from "../../../../nodes/cluster/runtime/latest.ts";
+import { LatestMailbox } from "../../../../nodes/cluster/runtime/latest.ts";
 import type { NodeInfo, PublisherFrame, SubscriberFrame } from "../../../../nodes/ports/peers.ts";
 import { REFUSED_RETRY_MS_MAX } from "../../../../nodes/protocol/replication/replication.ts";
 import type { Metadata } from "../../../../nodes/storage/metadata/metadata.ts";
@@ -41,7 +41,7 @@ class Stream {
   readonly world = new World();
   readonly telemetry = new Recorded();
   readonly told: Told[] = [];
-  readonly #acks = new Latest<SubscriberFrame>();
+  readonly #acks = new LatestMailbox<SubscriberFrame>();
   readonly #leaving = new AbortController();
   #metadata: Metadata | undefined;
   #publish: Publish | undefined;
@@ -116,7 +116,7 @@ class Stream {
   /** Adds other followers, who hold nothing. Resolves when their streams have ended. */
   async crowd(count: number): Promise<void> {
     const others = Array.from({ length: count }, async () => {
-      const acks = new Latest<SubscriberFrame>();
+      const acks = new LatestMailbox<SubscriberFrame>();
       acks.put({ kind: "ack", held: new VersionVector() });
       await Array.fromAsync(this.publish.frames(FOLLOWER, acks, new AbortController().signal));
     });

@@ -7,7 +7,7 @@ import { Alarm } from "../../../../nodes/cluster/runtime/alarm.ts";
 import { unlessAborted, within } from "../../../../nodes/cluster/runtime/deadline.ts";
 import { Driver } from "../../../../nodes/cluster/runtime/driver.ts";
 import { IdleTimeout } from "../../../../nodes/cluster/runtime/idle-timeout.ts";
-import { Latest } from "../../../../nodes/cluster/runtime/latest.ts";
+import { LatestMailbox } from "../../../../nodes/cluster/runtime/latest.ts";
 import { Notifier } from "../../../../nodes/cluster/runtime/notifier.ts";
 import { Tasks } from "../../../../nodes/cluster/runtime/tasks.ts";
 
@@ -113,7 +113,7 @@ describe("a notifier", () => {
 
 describe("a queue of the latest values", () => {
   test("gives a slow reader only the latest value of each kind", async () => {
-    const latest = new Latest<{ readonly kind: "even" | "odd"; readonly value: number }>();
+    const latest = new LatestMailbox<{ readonly kind: "even" | "odd"; readonly value: number }>();
     const put = (value: number): void => latest.put({ kind: value % 2 === 0 ? "even" : "odd", value });
     const read: number[] = [];
     for (const value of [1, 2, 3]) put(value);
@@ -129,7 +129,7 @@ describe("a queue of the latest values", () => {
 
   test("ends the loop of a waiting reader when it is closed", async () => {
     const { world, timers } = parts();
-    const latest = new Latest<{ readonly kind: "news" }>();
+    const latest = new LatestMailbox<{ readonly kind: "news" }>();
     timers.after(10, () => latest.close());
     const reading = (async () => {
       for await (const { kind } of latest) throw new Error(`nobody has put ${kind}`);

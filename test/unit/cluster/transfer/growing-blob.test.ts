@@ -15,7 +15,7 @@ async function landed() {
   const staging = await disk.stage("growing");
   const blob = new GrowingBlob(staging, BYTES.length, {
     openStored: async () => await disk.open(digestOf(BYTES)),
-    refusalOf: (cause) => cause,
+    toReaderError: (cause) => cause,
   });
   const got: number[] = [];
   await blob.append(BYTES);
@@ -72,7 +72,7 @@ describe("a reader to whose connection the system can send", () => {
     const staging = Object.assign(await disk.stage("growing"), { fileUpTo: async () => await Promise.resolve({}) });
     const blob = new GrowingBlob(staging, BYTES.length, {
       openStored: async () => await disk.open(digestOf(BYTES)),
-      refusalOf: (cause) => cause,
+      toReaderError: (cause) => cause,
     });
     const got: string[] = [];
     const sendfile: Sendfile = async (_file, { start, end }) =>

@@ -12,19 +12,19 @@ import type { UpstreamSource } from "../../ports/upstreams.ts";
 const RESERVED_PERCENT = 20;
 /** For an upstream that reports the remaining requests but not the limit. */
 const ASSUMED_LIMIT = 50;
-/** Thousands of tags may wait, and one HEAD answers for all of a repository. */
+/** How long a rate limit read by a HEAD is reused. Thousands of a repository's tags may wait for the same answer. */
 const RECHECK_MS = 30_000;
 const REPOSITORIES_MAX = 10_000;
 
-type ClientReserveDeps = Pick<Ports, "upstreams" | "clock">;
+type RateLimitReserveDeps = Pick<Ports, "upstreams" | "clock">;
 
-export class ClientReserve {
-  readonly #deps: ClientReserveDeps;
+export class RateLimitReserve {
+  readonly #deps: RateLimitReserveDeps;
   /** By the upstream's origin, the admitted requests that its rate limit headers do not reflect yet. */
   readonly #inFlight = new Map<string, number>();
-  readonly #checkedMs = new LRUCache<string, number>({ max: REPOSITORIES_MAX });
+  readonly #lastHeadAtMs = new LRUCache<string, number>({ max: REPOSITORIES_MAX });
 
-  constructor(deps: ClientReserveDeps) {
+  constructor(deps: RateLimitReserveDeps) {
     this.#deps = deps;
   }
 
@@ -35,24 +35,24 @@ export class ClientReserve {
   async admit(source: UpstreamSource, sendHead: () => Promise<unknown>): Promise<Disposable> {
     const { clock } = this.#deps;
     const key = `${source.url} ${source.remote}`;
-    const ageMs = clock.monotonicMs() - (this.#checkedMs.get(key) ?? Number.NEGATIVE_INFINITY);
-    if (ageMs >= RECHECK_MS && this.#refusal(source) !== undefined) {
+    const ageMs = clock.monotonicMs() - (this.#lastHeadAtMs.get(key) ?? Number.NEGATIVE_INFINITY);
+    if (ageMs >= RECHECK_MS && this.#refusalReason(source) !== undefined) {
       await sendHead();
-      this.#checkedMs.set(key, clock.monotonicMs());
+      this.#lastHeadAtMs.set(key, clock.monotonicMs());
     }
-    const refusal = this.#refusal(source);
+    const refusal = this.#refusalReason(source);
     if (refusal !== undefined) throw new UpstreamError("limited", refusal, RECHECK_MS);
 
-    this.#count(source, 1);
-    return { [Symbol.dispose]: () => this.#count(source, -1) };
+    this.#addInFlight(source, 1);
+    return { [Symbol.dispose]: () => this.#addInFlight(source, -1) };
   }
 
   /** Forces a new HEAD request, to read the rate limit, before the next refusal. */
-  expireReadings(): void {
-    this.#checkedMs.clear();
+  forceRateLimitCheck(): void {
+    this.#lastHeadAtMs.clear();
   }
 
-  #refusal({ url, remote }: UpstreamSource): string | undefined {
+  #refusalReason({ url, remote }: UpstreamSource): string | undefined {
     const rateLimit = this.#deps.upstreams?.rateLimit(url, remote);
     if (rateLimit === undefined) return undefined;
     const reserved = Math.floor(((rateLimit.limit ?? ASSUMED_LIMIT) * RESERVED_PERCENT) / 100);
@@ -60,7 +60,7 @@ export class ClientReserve {
     return `its rate limit is nearly used up, and the last ${reserved} pulls are left to clients; copying resumes when it allows more`;
   }
 
-  #count({ url }: UpstreamSource, change: number): void {
+  #addInFlight({ url }: UpstreamSource, change: number): void {
     this.#inFlight.set(url, (this.#inFlight.get(url) ?? 0) + change);
   }
 }
