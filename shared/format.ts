@@ -18,8 +18,8 @@ export function formatSize(bytes: number): string {
     value /= 1024;
     index += 1;
   }
-  const shown = index > 0 && value < 9.95 ? String(Number(value.toFixed(1))) : value.toFixed(0);
-  return `${shown}${BINARY_UNITS[index] ?? ""}`;
+  const digits = index > 0 && value < 9.95 ? String(Number(value.toFixed(1))) : value.toFixed(0);
+  return `${digits}${BINARY_UNITS[index] ?? ""}`;
 }
 
 /** Formats a duration in its two largest units: `0ms`, `850ms`, `1.5s`, `30s`, `5m30s`, `2h`, `12d4h`. */
@@ -41,7 +41,7 @@ function formatTwoUnits(count: number, perLarger: number, larger: string, smalle
   return rest === 0 ? whole : `${whole}${rest}${smaller}`;
 }
 
-/** `1.5 KiB` */
+/** Formats a size with a space before the unit: `1.5 KiB`. */
 export function spacedSize(bytes: number): string {
   return formatSize(bytes).replace(/[A-Z]/, " $&");
 }
@@ -77,7 +77,7 @@ export function describeIndexes(repo: string, indexes: readonly string[]): strin
   return `the ${indexes.length === 1 ? "index" : "indexes"} ${imageNames(repo, indexes)}`;
 }
 
-/** Says what follows from deleting a signature of these images. */
+/** Describes the consequence of deleting a signature of these images. */
 export function describeUnsigned(repo: string, images: readonly string[]): string {
   return `pulls of ${imageNames(repo, images)} get 403 unless another trusted signature remains`;
 }

@@ -23,7 +23,6 @@ export function parseHostPort(text: string): HostPort | undefined {
   return host === undefined || port === undefined ? undefined : { host, port };
 }
 
-/** Inverse of `parseHostPort`. */
 export function formatHostPort({ host, port }: HostPort): string {
   return host.includes(":") ? `[${host}]:${port}` : `${host}:${port}`;
 }

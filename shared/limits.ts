@@ -113,7 +113,7 @@ export const CHECKPOINT_HEADROOM_BYTES = 2 * COMMIT_SPACE_BYTES;
 export const FREE_FILES_MIN = 4;
 /** Bytes that a node writes before it reads the free space again. */
 export const UPLOAD_SPACE_CHECK_BYTES = 16 * MIB;
-/** Size of a slot, the buffer in which a writing thread is given the bytes of an upload. */
+/** Size of a slot, the buffer that passes an upload's bytes to a writer thread. */
 export const UPLOAD_SLOT_BYTES = MIB;
 /** Slots of one upload that may wait for its writing thread; when all do, the client has to wait. */
 export const UPLOAD_SLOTS_EACH_MAX = 6;
@@ -251,8 +251,7 @@ export const TABLES_WATCH_MS = 24 * 60 * 60 * 1000;
  */
 export const BLOB_VERIFIED_MS_MAX = 30 * 24 * 60 * 60 * 1000;
 /**
- * Time from the beginning of one round of the scrubber to that of the next. A round that takes longer has five more
- * days to finish within 30.
+ * Interval between the starts of two scrubber rounds. It leaves a slow round five days within `BLOB_VERIFIED_MS_MAX`.
  */
 export const SCRUB_ROUND_MS = 25 * 24 * 60 * 60 * 1000;
 /** A scrubber timer that fires this late means that the machine is busy. The scrubber then backs off. */
@@ -303,7 +302,7 @@ export const POOL_CONNECTIONS_MAX = 64;
 export const PEER_CONNECTIONS_MAX = 2 * 4 * PEERS_MAX + 64;
 /** Members that are remembered, including those that left or were evicted, because stale gossip may still name them. */
 export const MEMBERS_MAX = 1_024;
-/** Accusers that are named with a suspicion; two regions among them are enough. */
+/** Maximum number of accusers (nodes whose probes failed) in a suspicion. Accusers from two regions suffice. */
 export const MEMBER_ACCUSERS_MAX = 8;
 export const MEMBER_FEATURES_MAX = 32;
 export const MEMBER_LABEL_LENGTH_MAX = 63;
@@ -364,7 +363,7 @@ export const WAIT_LEASE_MS = 15 * 60 * 1000;
 /** Digests that one request between nodes may name. */
 export const DIGESTS_PER_CALL_MAX = 1_000;
 export const HOLDERS_LISTED_MAX = 16;
-/** Background copies up to this size travel in batches. Larger ones fill a long link with a few streams. */
+/** Background copies up to this size are batched. A few streams of larger blobs saturate a high-latency link. */
 export const BATCHED_BLOB_BYTES_MAX = 4 * MIB;
 export const BATCH_BLOBS_MAX = 256;
 export const UNAVAILABLE_RETRY_AFTER_SECONDS = 5;

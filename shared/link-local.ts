@@ -5,7 +5,7 @@ export const LINK_LOCAL_SUBNETS: readonly Subnet[] = [
   // A BlockList applies this to IPv4-mapped addresses too.
   { address: "169.254.0.0", prefix: 16, family: "ipv4" },
   { address: "fe80::", prefix: 10, family: "ipv6" },
-  // The first range within IPv6: compatible (RFC 4291), translated (RFC 2765), NAT64 (RFC 6052) and 6to4 (RFC 3056).
+  // 169.254.0.0/16 within IPv6: compatible (RFC 4291), translated (RFC 2765), NAT64 (RFC 6052) and 6to4 (RFC 3056).
   { address: "::a9fe:0", prefix: 112, family: "ipv6" },
   { address: "::ffff:0:a9fe:0", prefix: 112, family: "ipv6" },
   { address: "64:ff9b::a9fe:0", prefix: 112, family: "ipv6" },

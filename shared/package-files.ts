@@ -6,7 +6,7 @@ export function packageFile(path: string): URL {
   return new URL(`${IS_BUNDLED ? "../.." : ".."}/${path}`, import.meta.url);
 }
 
-/** What a process runs: it starts the bundle if that is up to date, or else the sources. */
+/** The process entry point. It starts the bundle if that is up to date, or else the sources. */
 export const START_FILE: URL = packageFile("nodes/bundle/start.mjs");
 
 /** Each worker thread is an entry point of the bundle. */

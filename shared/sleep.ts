@@ -4,7 +4,7 @@
  *
  * @throws the signal's reason, at once, when it aborts before `delayMs` have passed.
  */
-export async function sleepBy(
+export async function sleepWithTimer(
   after: (delayMs: number, callback: () => void) => { readonly cancel: () => void },
   delayMs: number,
   signal: AbortSignal | undefined,

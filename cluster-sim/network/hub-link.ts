@@ -3,7 +3,7 @@ import type { Node } from "../../nodes/node.ts";
 import type { Upstreams } from "../../nodes/ports/upstreams.ts";
 import { UpstreamError } from "../../shared/cluster/upstream-error.ts";
 import { RegistryError } from "../../shared/oci/errors.ts";
-import { sleepBy } from "../../shared/sleep.ts";
+import { sleepWithTimer } from "../../shared/sleep.ts";
 import type { World } from "../world.ts";
 
 /** How long it may take until a connection to a dead node breaks. */
@@ -51,7 +51,7 @@ export class HubLink {
   /** Yields the parts of the answer. @throws {UpstreamError} for a refusal too, as the HTTP client does. */
   async *send<Item>(request: HubRequest, handler: Handler<Item>, signal: AbortSignal): AsyncGenerator<Item> {
     const { after } = this.#world;
-    await sleepBy(after, this.roundTripMs / 2, signal);
+    await sleepWithTimer(after, this.roundTripMs / 2, signal);
     const server = this.#choose(request);
     const node = server?.listening;
     if (node === undefined) throw new UpstreamError("unreachable", "connection refused");
@@ -63,12 +63,12 @@ export class HubLink {
     try {
       const first = connection.receive(items.next());
       await Promise.allSettled([first]);
-      await sleepBy(after, this.roundTripMs / 2, connection.signal);
+      await sleepWithTimer(after, this.roundTripMs / 2, connection.signal);
       let next = await first;
       onAnswer?.();
       for (; next.done !== true; next = await connection.receive(items.next())) {
         const { value } = next;
-        if (value instanceof Uint8Array) await sleepBy(after, value.length / this.bytesPerMs, connection.signal);
+        if (value instanceof Uint8Array) await sleepWithTimer(after, value.length / this.bytesPerMs, connection.signal);
         yield value;
       }
     } finally {

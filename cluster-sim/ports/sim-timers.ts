@@ -1,5 +1,5 @@
 import type { Timer, Timers } from "../../nodes/ports/timers.ts";
-import { sleepBy } from "../../shared/sleep.ts";
+import { sleepWithTimer } from "../../shared/sleep.ts";
 import type { World } from "../world.ts";
 
 /** Timers of one process, in the time of the world. */
@@ -48,7 +48,7 @@ export class SimTimers implements Timers {
   };
 
   readonly sleep = async (delayMs: number, signal?: AbortSignal): Promise<void> => {
-    await sleepBy(this.after, delayMs, signal);
+    await sleepWithTimer(this.after, delayMs, signal);
   };
 
   /** Computing takes no simulated time. */

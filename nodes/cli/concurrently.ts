@@ -6,12 +6,12 @@ const CONCURRENCY = 4;
 export async function forEachAbortable<Item>(
   items: readonly Item[],
   signal: AbortSignal,
-  work: (item: Item, limit: AbortSignal) => Promise<void>,
+  work: (item: Item, taskSignal: AbortSignal) => Promise<void>,
 ): Promise<void> {
   const failed = new AbortController();
-  const limit = AbortSignal.any([signal, failed.signal]);
+  const taskSignal = AbortSignal.any([signal, failed.signal]);
   await forEachConcurrently(items, CONCURRENCY, async (item) => {
-    if (!limit.aborted) await work(item, limit).catch((cause: unknown) => failed.abort(cause));
+    if (!taskSignal.aborted) await work(item, taskSignal).catch((cause: unknown) => failed.abort(cause));
   });
-  limit.throwIfAborted();
+  taskSignal.throwIfAborted();
 }

@@ -42,7 +42,7 @@ export function serverCommand(parent: CliCommand, usage: string, idleMs?: number
   return withServerOption(httpCommand(parent, usage, idleMs));
 }
 
-export function withOutputOptions<Of extends Command>(command: Of): Of {
+export function withOutputOptions<Cmd extends Command>(command: Cmd): Cmd {
   return command
     .addOption(new Option("--format <format>", "output format").choices(FORMATS).default("table"))
     .option("-q, --quiet", "print no progress and no notes");
@@ -56,14 +56,14 @@ function caFileOption(): Option {
   return new Option("--ca-file <file>", "also trust the authorities in this PEM file; else MERIDIAN_CA_FILE");
 }
 
-export function withHttpOptions<Of extends Command>(command: Of, idleMs = IDLE_MS_DEFAULT): Of {
+export function withHttpOptions<Cmd extends Command>(command: Cmd, idleMs = IDLE_MS_DEFAULT): Cmd {
   return command
     .addOption(plainHttpOption())
     .addOption(caFileOption())
     .addOption(timeoutOption("give up after receiving nothing for this long", idleMs).argParser(idleMsOf));
 }
 
-export function withServerOption<Of extends Command>(command: Of): Of {
+export function withServerOption<Cmd extends Command>(command: Cmd): Cmd {
   return command.option(
     "--server <url>",
     "node to ask; else MERIDIAN_SERVER, the lab's first node, the node of init or join, or http://127.0.0.1:5000",
@@ -71,7 +71,7 @@ export function withServerOption<Of extends Command>(command: Of): Of {
 }
 
 /** Adds `--node` and `--server`, for a command whose result depends on the node that answers. */
-export function withNodeOptions<Of extends Command>(command: Of): Of {
+export function withNodeOptions<Cmd extends Command>(command: Cmd): Cmd {
   return withServerOption(command).option(
     "--node <name>",
     "the member that must answer; the server passes the request on to it",

@@ -9,9 +9,9 @@ import { EXIT, type ExitCode, exitCodeOf, isUserError, type UserError, usageErro
 import { getEnv, isColourful, type Session } from "./terminal/session.ts";
 import { safeText } from "./terminal/table.ts";
 
-/** Runs the command in `typed`, which does not include the program's own name. Never rejects. */
-export async function runCli(typed: readonly string[], session: Session): Promise<ExitCode> {
-  const words = withoutAliases(typed);
+/** Runs the command in `args`, which does not include the program's own name. Never rejects. */
+export async function runCli(args: readonly string[], session: Session): Promise<ExitCode> {
+  const words = withoutAliases(args);
   const entry = COMMANDS.find(({ name }) => name === words[0]);
   try {
     if (words[0] === COMPLETE_COMMAND) return await printCompletions(words.slice(1), session);
@@ -107,7 +107,7 @@ function reportError(cause: unknown, command: string | undefined, session: Sessi
   return EXIT.failed;
 }
 
-/** What happened, where, what to try. */
+/** Formats an error as three lines: what happened, where, and what to try. */
 function errorText(name: string, { message, where, hint }: UserError, session: Session): string {
   const lines = [`${highlight(`${name}:`, session)} ${safeLines(message)}`];
   if (where !== undefined) lines.push(`  where: ${safeText(where)}`);

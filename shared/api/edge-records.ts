@@ -1,4 +1,4 @@
-/** The records about edges that a hub's members exchange, and parsers for them and for the reply to a report. */
+/** The records about edges that a hub's members exchange, and parsers for them and for the response to a report. */
 import { type Static, Type } from "typebox";
 import { Compile } from "typebox/schema";
 import { unlessInvalid } from "../unless.ts";
@@ -26,7 +26,7 @@ export type EdgeRecord = Static<typeof RECORD>;
 const CURSOR = Type.Object({ nonce: Type.String(), position: Type.Number() });
 export type EdgeCursor = Static<typeof CURSOR>;
 
-/** `edges` is how many edges the caller knows. `questions` are the images that its clients are waiting for. */
+/** `edges` is how many edges the caller knows. `questions` lists the images that its clients wait for at edges. */
 const REQUEST = Type.Object({ after: CURSOR, edges: Type.Number(), questions: EdgeQuestionsSchema });
 export type EdgeRecordsRequest = Static<typeof REQUEST>;
 

@@ -8,7 +8,7 @@ export const EDGE_QUESTIONS_MAX = 100;
 export const EDGE_PROBLEM_LENGTH_MAX = 300;
 export const EDGE_PERIOD_MS_MIN = 5_000;
 export const EDGE_PERIOD_MS_MAX = 60_000;
-/** Minimum interval between two reports from one edge. The hub rejects an earlier one. */
+/** Minimum interval between two reports from one edge. The hub rejects a report that comes sooner. */
 export const EDGE_REPORT_GAP_MS = 250;
 export const EDGE_SILENT_MS = 3 * EDGE_PERIOD_MS_MAX;
 
@@ -92,7 +92,7 @@ export type AwaitedEdgeJson = Static<typeof AwaitedEdgeSchema>;
 
 export const EDGES_API = {
   list: { method: "GET", path: "/edges", response: EdgesSchema },
-  /** Takes a name or an ID. */
+  /** `<edge>` is the edge's name or ID. */
   remove: { method: "DELETE", path: "/edges/<edge>", response: Type.Object({ removed: EdgeSchema }) },
   report: { method: "POST", path: "/edge-reports", body: EdgeReportSchema, response: EdgeReceiptSchema },
 } as const;

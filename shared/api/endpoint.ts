@@ -28,27 +28,31 @@ export type Endpoint = {
 
 export type JsonEndpoint = Endpoint & { readonly response: TSchema };
 
-export type QueryOf<Of> = Of extends { readonly query: infer Schema extends TSchema } ? Static<Schema> : unknown;
-export type BodyOf<Of> = Of extends { readonly body: infer Schema extends TSchema } ? Static<Schema> : unknown;
-export type ResponseOf<Of extends JsonEndpoint> = Static<Of["response"]>;
+export type QueryOf<Api> = Api extends { readonly query: infer Schema extends TSchema } ? Static<Schema> : unknown;
+export type BodyOf<Api> = Api extends { readonly body: infer Schema extends TSchema } ? Static<Schema> : unknown;
+export type ResponseOf<Api extends JsonEndpoint> = Static<Api["response"]>;
 
-/** What a client sends to any endpoint. */
+/** The untyped request data of any endpoint. */
 export type Input = {
   readonly params?: Readonly<Record<string, string>>;
   readonly query?: Readonly<Record<string, string | undefined>>;
   readonly json?: unknown;
 };
 
-/** What a client sends to this endpoint. */
-export type InputOf<Of extends Endpoint> = Input &
-  (Of["path"] extends `${string}<${string}` ? { readonly params: Record<ParamOf<Of["path"]>, string> } : unknown) &
-  (Of extends { readonly query: TSchema } ? { readonly query: Sent<QueryOf<Of>> } : { readonly query?: never }) &
-  (Of extends { readonly body: TSchema } ? { readonly json: Sent<BodyOf<Of>> } : { readonly json?: never });
+/** The typed request data of one endpoint. */
+export type InputOf<Api extends Endpoint> = Input &
+  (Api["path"] extends `${string}<${string}` ? { readonly params: Record<ParamOf<Api["path"]>, string> } : unknown) &
+  (Api extends { readonly query: TSchema }
+    ? { readonly query: AllowUndefined<QueryOf<Api>> }
+    : { readonly query?: never }) &
+  (Api extends { readonly body: TSchema } ? { readonly json: AllowUndefined<BodyOf<Api>> } : { readonly json?: never });
 
 type ParamOf<Path> = Path extends `${string}<${infer Word}>${infer Rest}` ? Word | ParamOf<Rest> : never;
 
 /** An optional field may also be `undefined`, and is then left out. */
-type Sent<Fields> = { [Key in keyof Fields]: Fields[Key] | (undefined extends Fields[Key] ? undefined : never) };
+type AllowUndefined<Fields> = {
+  [Key in keyof Fields]: Fields[Key] | (undefined extends Fields[Key] ? undefined : never);
+};
 
 /** Returns the path of a request, with the prefix. A repository keeps its slashes, and a digest its colon. */
 export function pathOf({ path }: Endpoint, params: Input["params"] = {}): string {

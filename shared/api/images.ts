@@ -1,5 +1,3 @@
-/** Endpoints for browsing repositories and images. */
-
 import { type Static, Type } from "typebox";
 import {
   AUTHOR_FIELDS,

@@ -1,4 +1,3 @@
-/** `gc purge` in the management API. */
 import { type Static, Type } from "typebox";
 import { count, flag, listOf, optionalText } from "./fields.ts";
 

@@ -7,7 +7,7 @@ import { count, flag, listOf, oneOf, optionalList, optionalText, strictObject, t
 export const SEVERITIES = ["critical", "high", "medium", "low", "unknown"] as const;
 export type Severity = (typeof SEVERITIES)[number];
 
-/** An index has the first of these that any of its platforms has. */
+/** An OCI index gets the first status in this list that any of its platform images has. */
 export const SCAN_STATUSES = ["pending", "failed", "unscanned", "scanned", "not-applicable"] as const;
 
 const STATUS = oneOf(

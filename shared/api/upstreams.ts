@@ -22,22 +22,22 @@ const COUNTS = {
 };
 export type UpstreamCounter = keyof typeof COUNTS;
 
-const OBSERVED = { node: Type.String(), at: text("When that node saw it.") };
-const PRIVATE = optionalText("Only for a caller who may pull the repository.");
+const OBSERVER_FIELDS = { node: Type.String(), at: text("When that node saw it.") };
+const PULLERS_ONLY_TEXT = optionalText("Only for a caller who may pull the repository.");
 
 const ACTIVITY = {
   ...COUNTS,
   lastError: Type.Optional(
     Type.Object({
-      ...OBSERVED,
+      ...OBSERVER_FIELDS,
       kind: text("unreachable, limited, denied, missing, invalid or quota."),
-      repository: PRIVATE,
-      message: PRIVATE,
+      repository: PULLERS_ONLY_TEXT,
+      message: PULLERS_ONLY_TEXT,
     }),
   ),
   logins: optionalList(
     Type.Object({
-      ...OBSERVED,
+      ...OBSERVER_FIELDS,
       entry: optionalText("The key or helper in upstreamAuthFile. Absent: no login."),
       repository: Type.String(),
     }),
@@ -45,7 +45,7 @@ const ACTIVITY = {
   ),
   rateLimit: Type.Optional(
     Type.Object(
-      { ...OBSERVED, remaining: Type.Number(), limit: Type.Optional(Type.Number()) },
+      { ...OBSERVER_FIELDS, remaining: Type.Number(), limit: Type.Optional(Type.Number()) },
       { description: "The lowest that a node was told in the last hour, else the latest." },
     ),
   ),

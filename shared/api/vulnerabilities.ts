@@ -1,4 +1,3 @@
-/** The search for images by their vulnerabilities. */
 import { type Static, Type } from "typebox";
 import { count, flag, listOf, NEXT_PAGE, oneOf, optionalText, PageQuerySchema, text } from "./fields.ts";
 import { PullCoverageSchema } from "./repositories.ts";

@@ -14,7 +14,7 @@ export function isAccountName(name: string): boolean {
   return /^[A-Za-z0-9][\w.@+-]{0,63}$/.test(name) && name !== ANONYMOUS;
 }
 
-/** For each origin, the sequence number of its last removal of the name that the writer had seen (`removal.ts`). */
+/** The removals of an account name that a writer had seen: per origin, the last one's sequence number. */
 export const SEEN_REMOVALS = Type.Record(Type.String(), Type.Number());
 export type SeenRemovals = Static<typeof SEEN_REMOVALS>;
 
@@ -23,7 +23,7 @@ export const ACCOUNT = Type.Object({
   hash: Type.String(),
   expiresMs: Type.Optional(Type.Number()),
   after: Type.Optional(SEEN_REMOVALS),
-  /** Set once a user's password has changed: see `identityOf`. */
+  /** A stable ID that tells accounts of the same name apart. It is stored once a user's password has changed. */
   identity: Type.Optional(Type.String()),
   /** Set for a renewed robot: its original token's hash, and old tokens that are still valid (`robot-tokens.ts`). */
   firstHash: Type.Optional(Type.String()),
@@ -53,7 +53,7 @@ export function grantName({ who, right, match }: Grant): string {
 const PROVIDER = Type.Object({
   htpasswd: Type.Array(Type.Object({ name: Type.String(), hash: Type.String() })),
   ...STORED_OIDC.properties,
-  /** See `password-file.ts`. */
+  /** How often the node's `adminPasswordFile` has changed, and a fingerprint of its current content. */
   passwordFile: Type.Optional(Type.Object({ changes: Type.Integer(), fingerprint: Type.Optional(Type.String()) })),
 });
 export type Providers = Static<typeof PROVIDER>;
@@ -73,5 +73,5 @@ const AUDIT_ENTRY = Type.Object({
 });
 export type AuditEntry = Static<typeof AUDIT_ENTRY>;
 export const AUDIT_LOG = defineCollection("auth/audit", AUDIT_ENTRY);
-/** How many of the oldest audit entries nodes compare. Any current or former member has one of them. */
+/** Nodes compare this many of their oldest audit entries to recognize a current or former member. */
 export const AUDIT_ENTRIES_COMPARED = 100;

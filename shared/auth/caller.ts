@@ -12,12 +12,12 @@ export type Caller = {
   readonly isAuthenticated: () => boolean;
   /** Whether the caller has `admin` on `**`, and no token that is limited to scopes. */
   readonly isClusterAdmin: () => boolean;
-  /** Like `isClusterAdmin`, whatever the token is limited to. It must not decide access by itself. */
+  /** Like `isClusterAdmin`, but ignores the token's scopes, so it must not be used alone to grant access. */
   readonly hasAdminAccount: () => boolean;
   /** Whether the account has the permission, and the token's scope includes it. */
-  readonly may: (right: Permission, repo: string) => boolean;
+  readonly may: (permission: Permission, repo: string) => boolean;
   /** Whether lists show the repository: the account may pull it, and the token's scope includes the catalog. */
   readonly mayList: (repo: string) => boolean;
   /** @throws {RegistryError} `UNAUTHORIZED` if the account has the permission, but the token's scope omits it. */
-  readonly requireScope: (right: Permission, repo: string, message: string) => void;
+  readonly requireScope: (permission: Permission, repo: string, message: string) => void;
 };

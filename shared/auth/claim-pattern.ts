@@ -2,7 +2,7 @@
 
 import { isJsonObject } from "../encoding/json.ts";
 
-/** Names are never split, so `a.b` means only the claim of that name, and a mapping only a nested one. */
+/** Claim names are not split at dots: `a.b` is a top-level claim, and only a nested pattern matches a nested claim. */
 export function matchesClaim(pattern: unknown, claim: unknown): boolean {
   if (isJsonObject(pattern)) {
     return isJsonObject(claim) && Object.entries(pattern).every(([name, inner]) => matchesClaim(inner, claim[name]));

@@ -13,7 +13,7 @@ import type { SigningKey } from "./account.ts";
 const ALGORITHM = "HS256";
 const ISSUER = "meridian";
 
-/** docker and skopeo use a token for this long, whatever it says. */
+/** docker and skopeo reuse a token for this long, even if it expires sooner. */
 export const TOKEN_LIFETIME_MS_MIN = 60_000;
 
 /** `crit` lists extensions that a verifier must understand, and this one knows none. */

@@ -9,7 +9,7 @@ const FAILED_LOGIN_SUM = Type.Object({
   /** Days since 1970, in UTC. */
   day: Type.Integer(),
   count: Type.Integer(),
-  /** Only names of accounts, the most frequent first. */
+  /** Failures per existing account, the most frequent first. Unknown names are not listed. */
   accounts: Type.Array(Type.Object({ name: Type.String(), count: Type.Integer() })),
 });
 export type FailedLoginSum = Static<typeof FAILED_LOGIN_SUM>;

@@ -8,8 +8,8 @@ export type Htpasswd = { readonly users: Providers["htpasswd"]; readonly problem
 export function parseHtpasswd(text: string): Htpasswd {
   const users = new Map<string, string>();
   const problems: string[] = [];
-  for (const [index, written] of text.split(/\r\n?|\n/).entries()) {
-    const line = written.trim();
+  for (const [index, rawLine] of text.split(/\r\n?|\n/).entries()) {
+    const line = rawLine.trim();
     if (line === "" || line.startsWith("#")) continue;
     const [name = "", hash = ""] = line.split(":");
     if (!BCRYPT.test(hash)) problems.push(`line ${index + 1} is not NAME:HASH with a bcrypt hash (htpasswd -B)`);

@@ -20,9 +20,9 @@ type KeySet = { readonly keys: readonly IssuerKey[]; readonly problems: readonly
  * @throws {Error} if it is not a key set. Messages never quote the file: a wrong file may hold a secret.
  */
 export function parseJwks(bytes: Uint8Array): KeySet {
-  const read = parseKeyList(bytes).map((key, index) => publicKeyOf(key, index + 1));
-  const keys = read.filter((key) => typeof key === "object");
-  const problems = read.filter((key) => typeof key === "string").slice(0, KEYS_MAX);
+  const results = parseKeyList(bytes).map((key, index) => publicKeyOf(key, index + 1));
+  const keys = results.filter((key) => typeof key === "object");
+  const problems = results.filter((key) => typeof key === "string").slice(0, KEYS_MAX);
   if (keys.length === 0) problems.push("it holds no key for signatures");
   if (keys.length > KEYS_MAX) problems.push(`only the first ${KEYS_MAX} keys count`);
   return { keys: keys.slice(0, KEYS_MAX), problems };
@@ -38,12 +38,12 @@ function parseKeyList(bytes: Uint8Array): readonly unknown[] {
 
 /** Returns the key, why it is unusable, or `undefined` if it is for encryption. */
 function publicKeyOf(entry: unknown, position: number): IssuerKey | string | undefined {
-  const written = isJsonObject(entry) ? entry : {};
-  if (written["use"] === "enc") return undefined;
-  if ("d" in written || "k" in written) return `key ${position} is secret; list public keys only`;
+  const jwk = isJsonObject(entry) ? entry : {};
+  if (jwk["use"] === "enc") return undefined;
+  if ("d" in jwk || "k" in jwk) return `key ${position} is secret; list public keys only`;
   const key: IssuerKey = {};
   for (const field of PUBLIC_FIELDS) {
-    const value = written[field];
+    const value = jwk[field];
     if (typeof value === "string") key[field] = value;
   }
   const parsed = unlessInvalid(() => createPublicKey({ key, format: "jwk" }));

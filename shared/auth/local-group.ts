@@ -1,4 +1,4 @@
-/** The documents of local groups. A group's removal is final in the same way as an account's, under `group:NAME`. */
+/** The documents of local groups. A group's removal is recorded under `group:NAME`, and wins over concurrent writes. */
 
 import { type Static, Type } from "typebox";
 import { defineCollection } from "../crdt/document.ts";
@@ -16,7 +16,7 @@ const GROUP_MEMBER = Type.Object({
   /** The removals of the group and of the member's name that the writer had seen: see `removal.ts`. */
   after: SEEN_REMOVALS,
   memberAfter: SEEN_REMOVALS,
-  /** Set if the member is a local user or robot: see `identityOf`. */
+  /** The account's stable ID (`identityOf`). Set if the member is a local user or robot. */
   identity: Type.Optional(Type.String()),
 });
 export type GroupMember = Static<typeof GROUP_MEMBER>;

@@ -84,8 +84,8 @@ export function* rulesIn({ oidc, keySets, issuerKeys }: StoredOidc): Generator<{
       continue;
     }
     const keys = (keySets?.[keySet] ?? []).map((hash) => issuerKeys?.[hash]).filter((key) => key !== undefined);
-    for (const own of keys.length === 0 ? [[]] : keys.map((key) => [key])) {
-      yield { rule: { ...rule, keys: own }, identity: JSON.stringify([rule, own]) };
+    for (const ruleKeys of keys.length === 0 ? [[]] : keys.map((key) => [key])) {
+      yield { rule: { ...rule, keys: ruleKeys }, identity: JSON.stringify([rule, ruleKeys]) };
     }
   }
 }

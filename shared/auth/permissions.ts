@@ -5,7 +5,7 @@ import { ANONYMOUS, type Permission } from "./caller.ts";
 import { granteeOf } from "./group.ts";
 
 type CompiledGrant = { readonly grant: Grant; readonly glob: Glob };
-/** The grants that can match a repository, by its first path component; under `undefined`, those for any other. */
+/** Grants indexed by the first path component that they can match. `undefined` holds those for any other component. */
 type GrantsByRoot = ReadonlyMap<string | undefined, readonly CompiledGrant[]>;
 export type GroupsByMember = Pick<ReadonlyMap<string, readonly string[]>, "get">;
 
@@ -37,7 +37,7 @@ export class Permissions {
     return [...names].flatMap((name) => this.#byName.get(name) ?? []);
   }
 
-  /** Returns a grant that gives the permission on a repository. */
+  /** Returns a grant that gives `who` the permission on a repository. Stored grants call the permission `right`. */
   find(who: string, right: Permission, repo: string): Grant | undefined {
     const byRoot = this.#compiled.getOrInsertComputed(who, () => this.#compile(who));
     const slash = repo.indexOf("/");

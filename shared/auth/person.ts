@@ -8,10 +8,10 @@ import { hash } from "node:crypto";
 import { type Static, Type } from "typebox";
 import { defineCollection } from "../crdt/document.ts";
 import type { SigningKey } from "./account.ts";
-import { PERSON_ID_LENGTH } from "./person-name.ts";
+import { SSO_ID_LENGTH } from "./person-name.ts";
 import { hasSeenAll } from "./removal.ts";
 
-export const PERSON_LOGINS_MAX = 64;
+export const SSO_LOGINS_MAX = 64;
 
 const LOGIN = Type.Object({
   id: Type.String(),
@@ -24,7 +24,7 @@ const LOGIN = Type.Object({
   /** Where the login is used, to help the user choose one to revoke. Absent in logins of older releases. */
   label: Type.Optional(Type.String()),
 });
-export type PersonLogin = Static<typeof LOGIN>;
+export type SsoLogin = Static<typeof LOGIN>;
 
 const PERSON = Type.Object({
   issuer: Type.String(),
@@ -33,13 +33,13 @@ const PERSON = Type.Object({
   groups: Type.Array(Type.String()),
   lastLoginMs: Type.Number(),
   logins: Type.Array(LOGIN),
-  /** Logins that started at or before this time were evicted by `PERSON_LOGINS_MAX`, and are invalid. */
+  /** Logins that started at or before this time were evicted by `SSO_LOGINS_MAX`, and are invalid. */
   droppedUpToMs: Type.Number(),
-  /** See `removal.ts`. */
+  /** The removals of this name that the writer had seen: per origin, the last one's sequence number. */
   after: Type.Record(Type.String(), Type.Number()),
 });
 export type Person = Static<typeof PERSON>;
-/** By the person's name. */
+/** Single sign-on users ("people" in storage and the API), keyed by account name. */
 export const PEOPLE = defineCollection("auth/people", PERSON);
 
 export type VerifiedClaims = Pick<Person, "issuer" | "subject" | "groups"> & { readonly label: string };
@@ -53,7 +53,7 @@ export function confirmationId(request: string): string {
 }
 
 /** Returns the logins that a password or token can be used with. */
-export function usableLogins({ logins }: Person, keys: readonly SigningKey[], nowMs: number): readonly PersonLogin[] {
+export function usableLogins({ logins }: Person, keys: readonly SigningKey[], nowMs: number): readonly SsoLogin[] {
   return logins.filter(
     ({ id, isEnded, expiresMs, keyId }) =>
       isEnded !== true &&
@@ -64,19 +64,19 @@ export function usableLogins({ logins }: Person, keys: readonly SigningKey[], no
 }
 
 /** 80 bits, so that an attacker who can choose a subject cannot collide with another user's ID. */
-export function personIdOf({ issuer, subject }: Pick<Person, "issuer" | "subject">): string {
+export function ssoUserIdOf({ issuer, subject }: Pick<Person, "issuer" | "subject">): string {
   const bits = BigInt(`0x${hash("sha256", JSON.stringify([issuer, subject])).slice(0, 20)}`);
-  return bits.toString(32).padStart(PERSON_ID_LENGTH, "0");
+  return bits.toString(32).padStart(SSO_ID_LENGTH, "0");
 }
 
-export function mergePerson(all: readonly Person[]): Person | undefined {
+export function mergeSsoUser(all: readonly Person[]): Person | undefined {
   // A new login may replicate before the removal that preceded it, and must not revive the removed logins.
   const versions = all.filter((version) => all.every((other) => hasSeenAll(version, other.after)));
   // Use the latest login, not the latest write, which may be a logout at a node with stale groups.
   const [latest] = versions.toSorted((left, right) => right.lastLoginMs - left.lastLoginMs);
   if (latest === undefined || versions.length === 1) return latest;
   const droppedUpToMs = Math.max(...versions.map((version) => version.droppedUpToMs));
-  const logins = new Map<string, PersonLogin>();
+  const logins = new Map<string, SsoLogin>();
   for (const login of versions.flatMap((version) => version.logins)) {
     if (login.startedMs > droppedUpToMs && logins.get(login.id)?.isEnded !== true) logins.set(login.id, login);
   }
@@ -84,14 +84,14 @@ export function mergePerson(all: readonly Person[]): Person | undefined {
 }
 
 /** Drops expired logins, the oldest ones over the limit, and the groups once no login is left. */
-export function prunePerson(person: Person, isExpired: (login: PersonLogin) => boolean): Person {
+export function pruneSsoUser(person: Person, isExpired: (login: SsoLogin) => boolean): Person {
   const logins = person.logins
     .filter((login) => !isExpired(login))
     .toSorted((left, right) => right.startedMs - left.startedMs);
   return {
     ...person,
     groups: logins.length === 0 ? [] : person.groups,
-    logins: logins.slice(0, PERSON_LOGINS_MAX),
-    droppedUpToMs: logins[PERSON_LOGINS_MAX]?.startedMs ?? person.droppedUpToMs,
+    logins: logins.slice(0, SSO_LOGINS_MAX),
+    droppedUpToMs: logins[SSO_LOGINS_MAX]?.startedMs ?? person.droppedUpToMs,
   };
 }

@@ -14,17 +14,17 @@ const REMOVAL = Type.Object({
   hidden: Type.Array(Type.String()),
 });
 export type AccountRemoval = Static<typeof REMOVAL>;
-/** By the account's name. */
+/** Keyed by account name. `after` holds the removals that the writer had seen: per origin, a sequence number. */
 export const REMOVALS = defineCollection("auth/removals", REMOVAL);
 
 /** Removed htpasswd lines and OIDC rules, by credential ID. One that is added again gets a new ID. */
 export const RETIRED_CREDENTIALS = defineCollection("auth/retired", Type.Object({}));
 
-type Stamped = { readonly after?: SeenRemovals };
+type WithSeenRemovals = { readonly after?: SeenRemovals };
 type Removals = ClusterDocument<AccountRemoval> | undefined;
 
 /** Returns `after` for a new write. It includes the account's, which may name removals that are still in transit. */
-export function seenRemovals(removals: Removals, account: Stamped | undefined): SeenRemovals {
+export function seenRemovals(removals: Removals, account: WithSeenRemovals | undefined): SeenRemovals {
   const seen = { ...account?.after };
   for (const { dot, value } of removals?.versions ?? []) {
     for (const [origin, seq] of Object.entries({ ...value?.after, [dot.origin]: dot.seq })) {
@@ -35,7 +35,7 @@ export function seenRemovals(removals: Removals, account: Stamped | undefined): 
 }
 
 /** Returns the valid values, latest first. Empty if any version is a delete, regardless of timestamps. */
-export function valuesInForce<Value extends Stamped>(
+export function valuesInForce<Value extends WithSeenRemovals>(
   versions: readonly DocumentVersion<Value>[],
   removals: Removals,
 ): readonly Value[] {
@@ -46,11 +46,11 @@ export function valuesInForce<Value extends Stamped>(
 }
 
 /** Whether a write knew of all these removals, which may not have arrived here yet. */
-export function hasSeenAll({ after = {} }: Stamped, removals: SeenRemovals): boolean {
+export function hasSeenAll({ after = {} }: WithSeenRemovals, removals: SeenRemovals): boolean {
   return Object.entries(removals).every(([origin, seq]) => (after[origin] ?? 0) >= seq);
 }
 
-function hasSeen({ value, hlc }: DocumentVersion<Stamped>, removal: DocumentVersion<AccountRemoval>): boolean {
+function hasSeen({ value, hlc }: DocumentVersion<WithSeenRemovals>, removal: DocumentVersion<AccountRemoval>): boolean {
   // Older releases write no `after`, so fall back to timestamps.
   if (value?.after === undefined) return hlc > removal.hlc;
   return (value.after[removal.dot.origin] ?? 0) >= removal.dot.seq;

@@ -18,8 +18,8 @@ export function secretsOf(versions: readonly StoredAccount[]): readonly AccountS
   // Robots that were added concurrently under one name are different robots, and the latest wins.
   const renewals = versions.filter((version) => firstHashOf(version) === firstHashOf(latest));
   const replaced = (latest.replaced ?? []).flatMap(({ hash }): AccountSecret[] => {
-    const ends = renewals.flatMap((one) => one.replaced?.find((token) => token.hash === hash)?.expiresMs ?? []);
-    return ends.length === renewals.length ? [{ hash, expiresMs: Math.min(...ends), isReplaced: true }] : [];
+    const expiries = renewals.flatMap((one) => one.replaced?.find((token) => token.hash === hash)?.expiresMs ?? []);
+    return expiries.length === renewals.length ? [{ hash, expiresMs: Math.min(...expiries), isReplaced: true }] : [];
   });
   return [...renewals.map(({ hash, expiresMs }) => ({ hash, expiresMs })), ...replaced];
 }

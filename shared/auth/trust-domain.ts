@@ -20,7 +20,7 @@ export function isDomainId(domain: string): boolean {
   return domain !== NO_DOMAIN && domain !== WAITING;
 }
 
-/** One document with the ID, for nodes that get their data from a release whose handshake has none. */
+/** Stores the domain ID, for nodes that replicate from an older release whose handshake does not carry it. */
 export const DOMAINS = defineCollection("auth/domain", Type.Object({ id: Type.String() }));
 export const DOMAIN_NAME = "current";
 

@@ -10,7 +10,7 @@ const DESCRIPTIONS = {
 
 export type CheckedOperation = keyof typeof DESCRIPTIONS;
 
-/** A fenced node performs none of these operations, and pulls do not need them. */
+/** The operations that write. A fenced node performs none of them, and pulls do not need them. */
 export const WRITING_OPERATIONS: readonly CheckedOperation[] = ["commit-metadata", "store-layer", "apply-changes"];
 
 function isChecked(operation: string): operation is CheckedOperation {
@@ -20,6 +20,6 @@ function isChecked(operation: string): operation is CheckedOperation {
 export const CHECKED_OPERATIONS: readonly CheckedOperation[] = Object.keys(DESCRIPTIONS).filter(isChecked);
 
 /** Returns "cannot …". A later release may report operations that this one does not know. */
-export function cannotText(operation: string): string {
+export function describeInability(operation: string): string {
   return `cannot ${isChecked(operation) ? DESCRIPTIONS[operation] : operation}`;
 }

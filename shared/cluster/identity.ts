@@ -74,7 +74,7 @@ export type NodeIdentity = {
   readonly origin: Origin;
   /** Number of starts of this origin, from 1; durable before the first message of a start is sent. */
   readonly boot: number;
-  /** 16 lower-case hex digits: see `inheritedDigits`. Empty for a node whose version has no nonce. */
+  /** 16 lower-case hex digits: see `nextNoncePrefix`. Empty for a node whose version has no nonce. */
   readonly nonce: string;
 };
 
@@ -83,7 +83,7 @@ export const TRACED_STARTS = 2;
 const NONCE_TAIL_DIGITS = 4;
 
 /** Returns the prefix of the next start's nonce: the last digits of the previous nonces, latest first. */
-export function inheritedDigits(nonce: string): string {
+export function nextNoncePrefix(nonce: string): string {
   return nonce.slice(-NONCE_TAIL_DIGITS) + nonce.slice(0, (TRACED_STARTS - 1) * NONCE_TAIL_DIGITS);
 }
 

@@ -76,8 +76,8 @@ function readUpdate(reader: ByteReader): MemberUpdate {
   if (standing === undefined) throw new MalformedBytesError("a member has a standing that is not known here");
   const evictions = reader.readVarint();
   const accusers = readList(reader, MEMBER_ACCUSERS_MAX, "accusers", () => readNode(reader));
-  const described = reader.readBytes();
-  const description = described.length === 0 ? undefined : readDescription(new ByteReader(described));
+  const descriptionBytes = reader.readBytes();
+  const description = descriptionBytes.length === 0 ? undefined : readDescription(new ByteReader(descriptionBytes));
   return { node, incarnation, standing, accusers, evictions, description };
 }
 
@@ -90,21 +90,21 @@ function readDescription(reader: ByteReader): MemberDescription {
   const nonce = reader.readString();
   if (nonce !== "" && !isOrigin(nonce)) throw new MalformedBytesError("a member's nonce is none");
   const protocol = { min: reader.readVarint(), max: reader.readVarint() };
-  const advertise = { registry: readText(reader, ADDRESS), peer: readText(reader, ADDRESS) };
-  const version = readText(reader, LABEL);
-  const zone = readText(reader, LABEL);
+  const advertise = { registry: readText(reader, ADDRESS_MAX), peer: readText(reader, ADDRESS_MAX) };
+  const version = readText(reader, LABEL_MAX);
+  const zone = readText(reader, LABEL_MAX);
   const role = MEMBER_ROLES[reader.readVarint()];
   if (role === undefined) throw new MalformedBytesError("a member has a role that is not known here");
   const capacity = reader.readVarint();
-  const costClass = readText(reader, LABEL);
-  const features = readList(reader, MEMBER_FEATURES_MAX, "features", () => readText(reader, LABEL));
+  const costClass = readText(reader, LABEL_MAX);
+  const features = readList(reader, MEMBER_FEATURES_MAX, "features", () => readText(reader, LABEL_MAX));
   const capacityBytes = capacity === 0 ? undefined : capacity - 1;
   const labels = { zone, role, capacityBytes, costClass };
   return { region, origin, boot, nonce, protocol, advertise, version, labels, features };
 }
 
-const ADDRESS = MEMBER_ADDRESS_LENGTH_MAX;
-const LABEL = MEMBER_LABEL_LENGTH_MAX;
+const ADDRESS_MAX = MEMBER_ADDRESS_LENGTH_MAX;
+const LABEL_MAX = MEMBER_LABEL_LENGTH_MAX;
 
 function readText(reader: ByteReader, lengthMax: number): string {
   const text = reader.readString();

@@ -5,7 +5,7 @@
  */
 import type { NodeId, NodeIdentity, Origin, Region } from "./identity.ts";
 
-/** In order of precedence: of two claims about one incarnation, the one later in this list wins. */
+/** The statuses that spread by gossip. Of two claims about one incarnation, the later one in this list wins. */
 export const MEMBER_STANDINGS = ["alive", "suspect", "dead", "left"] as const;
 export type MemberStanding = (typeof MEMBER_STANDINGS)[number];
 
@@ -104,7 +104,7 @@ export function isEvicted({ evictions }: Pick<MemberUpdate, "evictions">): boole
   return evictions % 2 === 1;
 }
 
-/** Counters rise in small steps, so no correct one gets this high. Up to here, the clock is not consulted. */
+/** Incarnation and eviction counters up to this value are always accepted. No correct counter gets this high. */
 const COUNTER_TRUSTED_MAX = 2 ** 32;
 
 /**

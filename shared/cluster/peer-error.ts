@@ -17,7 +17,7 @@ export type PeerErrorKind =
 export type PeerErrorOptions = {
   /** Registry code of a `refused` call, if there is one. */
   readonly code?: RegistryErrorCode | undefined;
-  /** Set when the peer refused with an `OriginInUseError`. */
+  /** With an `OriginInUseError`: the address of the other node that uses the caller's name and origin. */
   readonly copyAddress?: string | undefined;
   readonly cause?: unknown;
 };

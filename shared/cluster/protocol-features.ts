@@ -36,7 +36,7 @@ export const FIRST_PROTOCOL_WITH = {
   scanRequests: 3,
   /** Accepts session passwords, and a renewed robot's old tokens during the overlap. */
   sessions: 3,
-  /** Spreads copies over zones, and makes up for missing regions. */
+  /** Spreads copies over zones, and keeps extra copies when there are too few regions. */
   spreading: 3,
   /** Fetches blobs from an upstream for other nodes, and answers `chooseFetcher`. */
   upstreams: 3,
@@ -48,7 +48,7 @@ export const FIRST_PROTOCOL_WITH = {
   follow: 4,
   /** Keeps the gaps in its tag histories, and answers `historyCoverage` and `histories`. */
   histories: 4,
-  /** Begins the nonce of each boot with `inheritedDigits`. */
+  /** Begins the nonce of each boot with `nextNoncePrefix`. */
   inheritedNonce: 4,
   /** Obeys `keepImages` in the policy's retention rules. */
   keepImages: 4,

@@ -1,4 +1,4 @@
-/** Peer requests and responses of a purge. `PurgeRequest` in blobs.proto describes the steps. */
+/** Peer requests and responses of a purge, which erases deleted content now. blobs.proto describes the steps. */
 import type { Digest } from "../oci/digest.ts";
 import type { RepositoryName } from "../oci/reference.ts";
 

@@ -4,9 +4,9 @@ export type Subnet = { readonly address: string; readonly prefix: number; readon
 
 /** Parses CIDR notation. An address without a prefix stands for itself. */
 export function parseSubnet(text: string): Subnet | undefined {
-  const [, address = "", written] = /^([^/]+)(?:\/([0-9]{1,3}))?$/.exec(text) ?? [];
+  const [, address = "", prefixText] = /^([^/]+)(?:\/([0-9]{1,3}))?$/.exec(text) ?? [];
   if (!IsIPv4(address) && !IsIPv6(address)) return undefined;
   const [family, bits] = IsIPv4(address) ? (["ipv4", 32] as const) : (["ipv6", 128] as const);
-  const prefix = Number(written ?? bits);
+  const prefix = Number(prefixText ?? bits);
   return prefix <= bits ? { address, prefix, family } : undefined;
 }

@@ -6,7 +6,7 @@
  */
 const FNV_OFFSET = 0x811c_9dc5;
 const FNV_PRIME = 0x0100_0193;
-/** 2^32 divided by the golden ratio. */
+/** The multiplier of Fibonacci hashing: 2^32 divided by the golden ratio. */
 const SCATTER = 0x9e37_79b9;
 
 export class BloomFilter {

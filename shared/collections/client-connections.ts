@@ -34,13 +34,13 @@ export class ClientConnections {
   /** Refused connections are counted separately, so that they cannot use up other clients' slots. */
   admit(socket: Socket, isProxy = false): ConnectionDecision {
     const client = clientOf(socket.remoteAddress);
-    const held = this.#byClient.get(client) ?? 0;
+    const clientCount = this.#byClient.get(client) ?? 0;
     const { connections, connectionsPerClient } = this.#limits;
     // A trusted proxy carries many clients, so it has no per-client limit.
-    if (this.#open >= connections || (held >= connectionsPerClient && !isProxy)) return this.#refuse(socket);
-    this.#byClient.set(client, held + 1);
+    if (this.#open >= connections || (clientCount >= connectionsPerClient && !isProxy)) return this.#refuse(socket);
+    this.#byClient.set(client, clientCount + 1);
     this.#open += 1;
-    socket.once("close", () => this.#closed(client));
+    socket.once("close", () => this.#onClosed(client));
     return "serve";
   }
 
@@ -51,10 +51,10 @@ export class ClientConnections {
     return "refuse";
   }
 
-  #closed(client: string): void {
+  #onClosed(client: string): void {
     this.#open -= 1;
-    const left = (this.#byClient.get(client) ?? 1) - 1;
-    if (left > 0) this.#byClient.set(client, left);
+    const rest = (this.#byClient.get(client) ?? 1) - 1;
+    if (rest > 0) this.#byClient.set(client, rest);
     else this.#byClient.delete(client);
   }
 }
@@ -65,8 +65,8 @@ export function clientOf(remoteAddress: string | undefined): string {
   const mapped = /^::ffff:([0-9.]+)$/i.exec(remoteAddress)?.[1];
   if (mapped !== undefined) return mapped;
   if (!remoteAddress.includes(":")) return remoteAddress;
-  const [left = "", right] = remoteAddress.split("%", 1)[0]?.split("::") ?? [];
-  const leading = left === "" ? [] : left.split(":");
+  const [rest = "", right] = remoteAddress.split("%", 1)[0]?.split("::") ?? [];
+  const leading = rest === "" ? [] : rest.split(":");
   const trailing = right === undefined || right === "" ? [] : right.split(":");
   const zeros = Array.from({ length: Math.max(0, 8 - leading.length - trailing.length) }, () => "0");
   return `${[...leading, ...zeros, ...trailing].slice(0, 4).join(":")}::/64`;

@@ -15,7 +15,7 @@ export type TimerEntry<Item> = {
   readonly order: number;
   readonly item: Item;
   /** Index in the heap. Only `TimerQueue` changes it. */
-  place: number;
+  heapIndex: number;
 };
 
 export class TimerQueue<Item> {
@@ -33,7 +33,7 @@ export class TimerQueue<Item> {
 
   add(dueMs: number, item: Item): TimerEntry<Item> {
     invariant(Number.isFinite(dueMs), "an entry is due at a moment");
-    const entry = { dueMs, order: this.#added, item, place: this.#heap.length };
+    const entry = { dueMs, order: this.#added, item, heapIndex: this.#heap.length };
     this.#added += 1;
     this.#heap.push(entry);
     this.#siftUp(entry);
@@ -42,40 +42,40 @@ export class TimerQueue<Item> {
 
   /** Removes the entry and returns whether it was still there. */
   remove(entry: TimerEntry<Item>): boolean {
-    if (this.#heap[entry.place] !== entry) return false;
+    if (this.#heap[entry.heapIndex] !== entry) return false;
     const last = this.#heap.pop();
     if (last === undefined || last === entry) return true;
-    this.#put(last, entry.place);
+    this.#put(last, entry.heapIndex);
     this.#siftUp(last);
     this.#siftDown(last);
     return true;
   }
 
   #siftUp(entry: TimerEntry<Item>): void {
-    while (entry.place > 0) {
-      const parent = this.#heap[(entry.place - 1) >>> 1];
+    while (entry.heapIndex > 0) {
+      const parent = this.#heap[(entry.heapIndex - 1) >>> 1];
       if (parent === undefined || !isBefore(entry, parent)) return;
-      const { place } = parent;
-      this.#put(parent, entry.place);
-      this.#put(entry, place);
+      const { heapIndex } = parent;
+      this.#put(parent, entry.heapIndex);
+      this.#put(entry, heapIndex);
     }
   }
 
   #siftDown(entry: TimerEntry<Item>): void {
     for (;;) {
-      const left = this.#heap[2 * entry.place + 1];
-      const right = this.#heap[2 * entry.place + 2];
+      const left = this.#heap[2 * entry.heapIndex + 1];
+      const right = this.#heap[2 * entry.heapIndex + 2];
       const child = left !== undefined && right !== undefined && isBefore(right, left) ? right : left;
       if (child === undefined || !isBefore(child, entry)) return;
-      const { place } = child;
-      this.#put(child, entry.place);
-      this.#put(entry, place);
+      const { heapIndex } = child;
+      this.#put(child, entry.heapIndex);
+      this.#put(entry, heapIndex);
     }
   }
 
-  #put(entry: TimerEntry<Item>, place: number): void {
-    this.#heap[place] = entry;
-    entry.place = place;
+  #put(entry: TimerEntry<Item>, heapIndex: number): void {
+    this.#heap[heapIndex] = entry;
+    entry.heapIndex = heapIndex;
   }
 }
 

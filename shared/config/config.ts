@@ -42,9 +42,9 @@ export function configJsonSchema(): JsonObject {
  */
 export function serializeConfig(config: NodeConfig): JsonObject {
   // The round trip drops keys whose value is `undefined`.
-  const written: unknown = JSON.parse(JSON.stringify({ ...config, ...SECTIONS.write?.(config) }));
-  invariant(isJsonObject(written), "an object survives JSON");
-  return written;
+  const serialized: unknown = JSON.parse(JSON.stringify({ ...config, ...SECTIONS.write?.(config) }));
+  invariant(isJsonObject(serialized), "an object survives JSON");
+  return serialized;
 }
 
 /** Returns the addresses by which others reach the node, once its listeners are `bound` and every port is known. */

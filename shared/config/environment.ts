@@ -74,8 +74,8 @@ function readVariable(text: string, schema: object): unknown {
 }
 
 /**
- * Returns a copy of `value` with `leaf` at the given path. If something on the way is not a table it stays as it is,
- * for the validator to report.
+ * Returns a copy of `value` with `leaf` at the given path. A non-object on that path is left unchanged, for the
+ * validator to report.
  */
 function withValueAt(value: unknown, [key, ...rest]: readonly string[], leaf: unknown): unknown {
   if (key === undefined) return leaf;

@@ -49,8 +49,8 @@ function exposureProblems(config: NodeConfig): readonly Problem[] {
 }
 
 /**
- * The ops listener has no protection of its own and follows the registry. Otherwise every node that is scraped would
- * need `insecure`, which also switches off the checks that matter.
+ * The ops listener (metrics and health) has no protection of its own, and counts as protected if the registry is.
+ * Otherwise every scraped node would need `insecure`, which also switches off the checks that matter.
  */
 function missingProtection(name: Listener, { tls, peers, trustedProxies, auth }: NodeConfig): readonly string[] {
   if (name === "peer") return peers?.tls === undefined ? ["peers.tls"] : [];
@@ -63,29 +63,29 @@ function collisionProblems(config: NodeConfig): readonly Problem[] {
   return listenersOf(config).flatMap((name, index, names) => {
     const earlier = names
       .slice(0, index)
-      .find((other) => listen[other].port !== 0 && isSame(listen[other], listen[name]));
+      .find((other) => listen[other].port !== 0 && isSameAddress(listen[other], listen[name]));
     return earlier === undefined ? [] : [problem(["listen", name], `is the same address as listen.${earlier}`)];
   });
 }
 
 /** Mirror requests are recognized only by their port or host name, so those must be unique. */
 function mirrorProblems({ listen, advertise, mirrorHosts = [] }: NodeConfig): readonly Problem[] {
-  const sharing = LISTENERS.filter((name) => listen[name].port !== 0 && listen[name].port === listen.mirror?.port);
-  const own = [
+  const samePort = LISTENERS.filter((name) => listen[name].port !== 0 && listen[name].port === listen.mirror?.port);
+  const advertisedHosts = [
     URL.parse(advertise.registry ?? "")?.hostname ?? listen.registry.host,
     URL.parse(advertise.shared ?? "")?.hostname,
     parseHostPort(advertise.peer ?? "")?.host,
   ];
-  const taken = mirrorHosts.filter((host) => own.includes(host));
+  const collidingHosts = mirrorHosts.filter((host) => advertisedHosts.includes(host));
   return [
-    ...sharing.map((name) => problem(["listen", "mirror"], `has the same port as listen.${name}`)),
-    ...taken.map((host) =>
+    ...samePort.map((name) => problem(["listen", "mirror"], `has the same port as listen.${name}`)),
+    ...collidingHosts.map((host) =>
       problem(["mirrorHosts"], `has ${host}, which this node advertises; the mirror needs a name of its own`),
     ),
   ];
 }
 
-function isSame(left: HostPort, right: HostPort): boolean {
+function isSameAddress(left: HostPort, right: HostPort): boolean {
   return left.host === right.host && left.port === right.port;
 }
 

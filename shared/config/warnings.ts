@@ -26,8 +26,8 @@ function* edgeWarnings({ follow, listen, auth, upstreamAuthFile }: NodeConfig): 
   if (hub.protocol === "http:" && !isLoopbackHost(hostnameOf(hub))) {
     yield `the hub ${hub.host} is read without TLS, so its tags can be forged on the way`;
   }
-  const open = [listen.registry, listen.mirror ?? []].flat().find(({ host }) => !isLoopbackHost(host));
-  if (open !== undefined && auth === undefined && upstreamAuthFile !== undefined) {
-    yield `this edge has no accounts: whoever reaches ${formatHostPort(open)} can pull the private images of ${hub.host} that it follows; set auth to prevent that`;
+  const exposed = [listen.registry, listen.mirror ?? []].flat().find(({ host }) => !isLoopbackHost(host));
+  if (exposed !== undefined && auth === undefined && upstreamAuthFile !== undefined) {
+    yield `this edge has no accounts: whoever reaches ${formatHostPort(exposed)} can pull the private images of ${hub.host} that it follows; set auth to prevent that`;
   }
 }

@@ -27,7 +27,7 @@ const CHECKSUM_BYTES = 4;
  * dot of each origin counts.
  */
 export function encodeCausalToken(dots: Iterable<Dot>): CausalToken {
-  const last = lastOfEach(dots);
+  const last = lastDotPerOrigin(dots);
   invariant(last.length > 0 && last.length <= CAUSAL_TOKEN_DOTS_MAX, "a token names some origins, and not too many");
   const writer = new ByteWriter().writeVarint(FORMAT).writeVarint(last.length);
   for (const { origin, seq } of last) writer.writeUint64(BigInt(`0x${origin}`)).writeVarint(seq);
@@ -56,7 +56,7 @@ export function isSeen(dots: readonly Dot[], held: VersionVector): boolean {
   return dots.every(({ origin, seq }) => held.upto(origin) >= seq);
 }
 
-function lastOfEach(dots: Iterable<Dot>): readonly Dot[] {
+function lastDotPerOrigin(dots: Iterable<Dot>): readonly Dot[] {
   const byOrigin = new Map<string, Dot>();
   for (const dot of dots) {
     if (dot.seq > (byOrigin.get(dot.origin)?.seq ?? 0)) byOrigin.set(dot.origin, dot);
@@ -82,7 +82,7 @@ function decode(text: string): readonly Dot[] | undefined {
 function readDots(reader: ByteReader): readonly Dot[] | undefined {
   if (reader.readVarint() !== FORMAT) return undefined;
   const dots: Dot[] = [];
-  for (let left = reader.readVarint(); left > 0; left -= 1) {
+  for (let remaining = reader.readVarint(); remaining > 0; remaining -= 1) {
     const origin = reader.readUint64().toString(16).padStart(16, "0");
     const seq = reader.readVarint();
     const last = dots.at(-1);

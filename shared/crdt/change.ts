@@ -71,18 +71,18 @@ const KEY_KINDS = new Map(Object.values(REGISTER_KINDS).map((entry) => [entry.co
 const VALUE_KINDS = ["removed", "tag", "manifest", "linked", "document", "sparse-manifest"] as const;
 
 /**
- * Returns a function that reads a name, or throws `refusal`. It caches the last name: most names repeat within one
+ * Returns a function that reads a name, or throws `errorMessage`. It caches the last name: most names repeat within one
  * writer's changes, and a comparison is much cheaper than allocating, validating and later hashing a new string.
  */
 function nameReader<Name extends string>(
   isName: (text: string) => text is Name,
-  refusal: string,
+  errorMessage: string,
 ): (reader: ByteReader) => Name {
   let last: Name | undefined;
   return (reader) => {
     if (last !== undefined && reader.skipStringIf(last)) return last;
     const text = reader.readString();
-    if (!isName(text)) throw new MalformedBytesError(refusal);
+    if (!isName(text)) throw new MalformedBytesError(errorMessage);
     last = text;
     return text;
   };

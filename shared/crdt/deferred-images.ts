@@ -1,5 +1,5 @@
 import { Type } from "typebox";
 import { defineCollection } from "./document.ts";
 
-/** Marks cached images that were requested only by HEAD, by `REPOSITORY@DIGEST`. The first GET deletes the mark. */
+/** Cached images that clients requested only by HEAD, keyed by `REPOSITORY@DIGEST`. The first GET deletes the entry. */
 export const DEFERRED_IMAGES = defineCollection("deferred-images", Type.Object({}));

@@ -16,7 +16,7 @@ import {
 } from "./version-vector.ts";
 
 export type HistoryGaps = {
-  /** Ops that count as held, and whose moves may be missing or inexact. */
+  /** Ops that the node's version vector includes, although their tag moves may be missing or inexact. */
   readonly skipped: VersionVector;
   /** No move after this Unix time is missing. */
   readonly untilMs: number;
@@ -46,7 +46,7 @@ export function withSkipped(gaps: HistoryGaps, more: VersionVector, untilMs: num
   return { ...gaps, skipped, untilMs: Math.max(gaps.untilMs, untilMs), round: gaps.round + 1, copiedFrom: [] };
 }
 
-/** Returns the gaps after a copy from a peer that has the gaps `theirs`, and holds every op that is held here. */
+/** Returns the gaps that remain after copying the histories of a peer that has every local op and the gaps `theirs`. */
 export function gapsLeft(own: HistoryGaps, theirs: HistoryGaps): HistoryGaps {
   const inBoth = (entry: VectorEntry): VectorEntry =>
     entryWithout(entry, rangesOf(entryWithout(entry, rangesOf(theirs.skipped.entry(entry.origin)))));

@@ -17,11 +17,11 @@ export function isListedVersion(value: unknown): value is ListedVersion {
 }
 
 /** Until the winner's manifest arrives, a node serves an earlier version, and lists only that one's own dot. */
-export function listedVersionOf(register: Register, shown: Version): ListedVersion | undefined {
+export function listedVersionOf(register: Register, served: Version): ListedVersion | undefined {
   const winner = winnerOf(register);
-  const { context } = winner !== undefined && sameDot(winner.dot, shown.dot) ? register : registerOf(shown);
+  const { context } = winner !== undefined && sameDot(winner.dot, served.dot) ? register : registerOf(served);
   const dots = Array.from(context, ([origin, seq]) => `${origin}:${seq}`).toSorted();
-  const text = [shown.hlc.toString(16).padStart(16, "0"), ...dots].join(" ");
+  const text = [served.hlc.toString(16).padStart(16, "0"), ...dots].join(" ");
   return isListedVersion(text) ? text : undefined;
 }
 

@@ -1,5 +1,5 @@
 import { Type } from "typebox";
 import { defineCollection } from "./document.ts";
 
-/** Followed tags that the upstream may have lost with its storage, by `REPOSITORY:TAG`. See `registry/follow/lost-tags.ts`. */
+/** Followed tags that vanished upstream, perhaps by data loss and not by a delete. Keyed by `REPOSITORY:TAG`. */
 export const LOST_TAGS = defineCollection("lost-tags", Type.Object({}));

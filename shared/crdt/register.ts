@@ -34,9 +34,9 @@ export type RegisterKey =
   | { readonly kind: "document"; readonly collection: string; readonly name: string };
 
 export type RegisterValue =
-  /** `repeats` marks a push that has not moved the tag, and does not count when values are compared: see `repeats.ts`. */
+  /** `repeats` is set by a push that left the tag unchanged: the last real move's timestamp. Comparisons ignore it. */
   | { readonly kind: "tag"; readonly digest: Digest; readonly repeats?: Hlc }
-  /** `absent` is never empty: see `sparse.ts`. */
+  /** `absent` lists the parts that a sparse manifest was pushed without. It is never empty. */
   | {
       readonly kind: "manifest";
       readonly mediaType: string;
@@ -229,7 +229,7 @@ export function isLater(left: Version, right: Version): boolean {
   return byDot(left, right) > 0;
 }
 
-/** A cached tag loses against what a client did meanwhile: had the cache seen a push, it would not have written. */
+/** A tag cached from an upstream loses to a concurrent client write, which the cache would not have overwritten. */
 function rankOf(version: Version): number {
   if (isRetentionDelete(version)) return 0;
   return version.value.kind === "tag" && isFromUpstream(version) ? 1 : 2;

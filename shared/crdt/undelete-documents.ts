@@ -4,7 +4,7 @@ import { defineCollection } from "./document.ts";
 
 const HLC = Type.String({ pattern: "^[0-9]{1,19}$" });
 
-/** Undelete markers, by `NAME:TAG` or `NAME@DIGEST`. Without `written`, one applies to its transaction's next write. */
+/** Undelete markers, by `NAME:TAG` or `NAME@DIGEST`. Without the timestamp `written`, one marks the next write. */
 export const RESTORES = defineCollection("restores", Type.Object({ written: Type.Optional(HLC), pushed: HLC }));
 
 /** Repository deletes, by name. `began`, the first write's timestamp, is set at the end. `earlier` is latest first. */

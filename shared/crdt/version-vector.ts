@@ -31,7 +31,7 @@ export function compareDots(left: Dot, right: Dot): number {
 }
 
 /** Below this ratio of list lengths, inserting ranges one by one is faster than merging the lists. */
-const MERGED_SHARE = 16;
+const MERGE_LENGTH_RATIO = 16;
 
 /** `beyond` is sorted; its ranges neither overlap nor touch one another, nor `upto`. */
 type Progress = { upto: number; beyond: SeqRange[] };
@@ -154,7 +154,7 @@ export class VersionVector {
     this.advance(origin, upto);
     if (beyond.length === 0) return;
     const progress = this.#progressOf(origin);
-    if (beyond.length < progress.beyond.length / MERGED_SHARE) {
+    if (beyond.length < progress.beyond.length / MERGE_LENGTH_RATIO) {
       for (const range of beyond) insert(progress.beyond, range);
     } else progress.beyond = mergeRanges(progress.beyond, beyond);
     advanceHead(progress);
@@ -246,16 +246,16 @@ export function entryWithout({ origin, upto, beyond }: VectorEntry, holes: reado
 
 /** Moves `upto` past every range that it touches, and removes those ranges. */
 function advanceHead(progress: Progress): void {
-  let settled = 0;
+  let absorbedCount = 0;
   for (
     let next = progress.beyond[0];
     next !== undefined && next.from <= progress.upto + 1;
-    next = progress.beyond[settled]
+    next = progress.beyond[absorbedCount]
   ) {
     progress.upto = Math.max(progress.upto, next.to);
-    settled += 1;
+    absorbedCount += 1;
   }
-  if (settled > 0) progress.beyond.splice(0, settled);
+  if (absorbedCount > 0) progress.beyond.splice(0, absorbedCount);
 }
 
 export function encodeVersionVector(vector: VersionVector): Uint8Array {

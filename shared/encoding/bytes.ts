@@ -9,8 +9,8 @@ import { invariant } from "../invariant.ts";
 // Keeps a byte order mark as a character like any other, so that a string is read as it was written.
 const UTF8_DECODER = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 /** Enough for a register of one version, and for a move of a tag. */
-const CAPACITY_START = 256;
-const NOTHING = Buffer.alloc(0);
+const INITIAL_CAPACITY = 256;
+const EMPTY_BUFFER = Buffer.alloc(0);
 /** Shared, because V8 takes longer to allocate an empty byte array than to create a view. */
 export const NO_BYTES: Uint8Array = new Uint8Array();
 /**
@@ -30,10 +30,9 @@ export function bufferOf(bytes: Uint8Array): Buffer {
 }
 
 export class ByteWriter {
-  #buffer = Buffer.allocUnsafe(CAPACITY_START);
+  #buffer = Buffer.allocUnsafe(INITIAL_CAPACITY);
   #length = 0;
 
-  /** Number of bytes that were written. */
   get length(): number {
     return this.#length;
   }
@@ -83,7 +82,7 @@ export class ByteWriter {
   finish(): Uint8Array {
     const { buffer, byteOffset } = this.#buffer;
     const bytes = new Uint8Array(buffer, byteOffset, this.#length);
-    this.#buffer = NOTHING;
+    this.#buffer = EMPTY_BUFFER;
     return bytes;
   }
 
@@ -110,7 +109,7 @@ export class ByteWriter {
   #reserve(count: number): void {
     const needed = this.#length + count;
     if (needed <= this.#buffer.length) return;
-    const grown = Buffer.allocUnsafe(Math.max(needed + CAPACITY_START, this.#buffer.length * 2));
+    const grown = Buffer.allocUnsafe(Math.max(needed + INITIAL_CAPACITY, this.#buffer.length * 2));
     this.#buffer.copy(grown, 0, 0, this.#length);
     this.#buffer = grown;
   }
@@ -120,7 +119,7 @@ export class ByteWriter {
 export class ByteReader {
   readonly #bytes: Uint8Array;
   readonly #buffer: Buffer;
-  #at = 0;
+  #offset = 0;
 
   constructor(bytes: Uint8Array) {
     this.#bytes = bytes;
@@ -128,26 +127,26 @@ export class ByteReader {
   }
 
   get isAtEnd(): boolean {
-    return this.#at === this.#bytes.length;
+    return this.#offset === this.#bytes.length;
   }
 
   /** Number of bytes that were read. */
   get at(): number {
-    return this.#at;
+    return this.#offset;
   }
 
   /** Returns what was read after the first `start` bytes: a view, not a copy. */
   since(start: number): Uint8Array {
-    return this.#bytes.subarray(start, this.#at);
+    return this.#bytes.subarray(start, this.#offset);
   }
 
   readVarint(): number {
     let value = 0;
     let scale = 1;
     while (true) {
-      const byte = this.#bytes[this.#at];
+      const byte = this.#bytes[this.#offset];
       if (byte === undefined) throw new MalformedBytesError("a number ends early");
-      this.#at += 1;
+      this.#offset += 1;
       value += (byte & 0x7f) * scale;
       if (!Number.isSafeInteger(value)) throw new MalformedBytesError("a number exceeds 2^53 - 1");
       // Equal values have equal bytes, so a number must be encoded in as few bytes as possible.
@@ -164,14 +163,14 @@ export class ByteReader {
   /** A view into the bytes being read, not a copy. */
   readBytes(): Uint8Array {
     const start = this.#take(this.readVarint());
-    return this.#bytes.subarray(start, this.#at);
+    return this.#bytes.subarray(start, this.#offset);
   }
 
   readString(): string {
     const start = this.#take(this.readVarint());
-    if (this.#isShortAscii(start, this.#at)) return this.#buffer.toString("latin1", start, this.#at);
+    if (this.#isShortAscii(start, this.#offset)) return this.#buffer.toString("latin1", start, this.#offset);
     try {
-      return UTF8_DECODER.decode(this.#bytes.subarray(start, this.#at));
+      return UTF8_DECODER.decode(this.#bytes.subarray(start, this.#offset));
     } catch (cause) {
       throw new MalformedBytesError("a string is not UTF-8", { cause });
     }
@@ -180,26 +179,26 @@ export class ByteReader {
   /** Skips the next string if it is `text`, but never one that is long or not ASCII. Reports whether it did. */
   skipStringIf(text: string): boolean {
     const bytes = this.#bytes;
-    const start = this.#at + 1;
-    if (text.length > SHORT_TEXT_MAX || bytes[this.#at] !== text.length) return false;
+    const start = this.#offset + 1;
+    if (text.length > SHORT_TEXT_MAX || bytes[this.#offset] !== text.length) return false;
     for (let at = 0; at < text.length; at += 1) {
       const code = text.charCodeAt(at);
       if (code > 0x7f || bytes[start + at] !== code) return false;
     }
-    this.#at = start + text.length;
+    this.#offset = start + text.length;
     return true;
   }
 
   /** Checks that nothing follows the value that was read. */
   expectEnd(): void {
-    if (!this.isAtEnd) throw new MalformedBytesError(`${this.#bytes.length - this.#at} bytes follow the value`);
+    if (!this.isAtEnd) throw new MalformedBytesError(`${this.#bytes.length - this.#offset} bytes follow the value`);
   }
 
   /** Skips `length` bytes and returns where they begin. */
   #take(length: number): number {
-    if (length > this.#bytes.length - this.#at) throw new MalformedBytesError("a value ends early");
-    const start = this.#at;
-    this.#at += length;
+    if (length > this.#bytes.length - this.#offset) throw new MalformedBytesError("a value ends early");
+    const start = this.#offset;
+    this.#offset += length;
     return start;
   }
 

@@ -22,9 +22,9 @@ export class JsonOutline {
   readonly #outline: Uint8Array[] = [];
   #depth = 0;
   #state: "outside" | "string" | "escape" = "outside";
-  /** The last string of the object itself, with its quotes. Before a nested value, that is the field's name. */
+  /** The last top-level string, with its quotes. Before a nested value, that is the field's name. */
   #name: number[] = [];
-  #list: { readonly read: (entry: unknown) => void; isCut: boolean } | undefined;
+  #list: { readonly read: (entry: unknown) => void; isSplit: boolean } | undefined;
   #piece: Uint8Array[] = [];
   #pieceBytes = 0;
 
@@ -63,7 +63,7 @@ export class JsonOutline {
     }
   }
 
-  /** Returns the object, with its lists and nested objects empty. @throws {SyntaxError} */
+  /** Returns the outline: the top-level object with its arrays and nested objects emptied. @throws {SyntaxError} */
   end(): JsonObject {
     const outline = parseJson(Buffer.concat(this.#outline), 2, VALUES_MAX);
     if (isJsonObject(outline)) return outline;
@@ -87,15 +87,15 @@ export class JsonOutline {
   #openList(): void {
     if (this.#readers.size === 0 || this.#name.length > NAME_BYTES_MAX) return;
     const read = this.#readers.get(String(parseJson(Uint8Array.from(this.#name), 0)));
-    this.#list = read && { read, isCut: false };
+    this.#list = read && { read, isSplit: false };
   }
 
   #endPiece(end: Uint8Array, how: "cut" | "last"): void {
     const list = this.#list;
     if (list === undefined) return;
     const entries = parseJson(Buffer.concat([BRACKETS[0], ...this.#piece, end, BRACKETS[1]]), DEPTH_MAX, VALUES_MAX);
-    list.isCut ||= how === "cut";
-    if (!isJsonArray(entries) || (list.isCut && entries.length === 0)) {
+    list.isSplit ||= how === "cut";
+    if (!isJsonArray(entries) || (list.isSplit && entries.length === 0)) {
       throw new SyntaxError("a comma without an entry");
     }
     [this.#piece, this.#pieceBytes] = [[], 0];

@@ -1,7 +1,7 @@
 import { createHash, hash } from "node:crypto";
 
 /** Scratch buffer for joining small inputs. Above this size, an incremental hash is cheaper. */
-const JOINED = new Uint8Array(4_096);
+const SCRATCH = new Uint8Array(4_096);
 
 /** Returns the 32 bytes of SHA-256 over `parts`, one after the other. */
 export function sha256(...parts: readonly Uint8Array[]): Buffer {
@@ -20,11 +20,11 @@ export function sha128(...parts: readonly Uint8Array[]): bigint {
 function hashOf(parts: readonly Uint8Array[], encoding: "hex" | "latin1"): string {
   let length = 0;
   for (const part of parts) {
-    if (length + part.length > JOINED.length) {
+    if (length + part.length > SCRATCH.length) {
       return parts.reduce((state, one) => state.update(one), createHash("sha256")).digest(encoding);
     }
-    JOINED.set(part, length);
+    SCRATCH.set(part, length);
     length += part.length;
   }
-  return hash("sha256", JOINED.subarray(0, length), encoding);
+  return hash("sha256", SCRATCH.subarray(0, length), encoding);
 }

@@ -5,7 +5,7 @@
  */
 import { invariant } from "../invariant.ts";
 
-/** Leads to all of `next` if `atom`, which is sticky, is absent or matches. */
+/** An automaton state. It moves to all states in `next` if `atom`, a sticky regex, is absent or matches. */
 type State = { readonly id: number; readonly atom: RegExp | undefined; readonly next: State[] };
 type Fragment = { readonly first: State; readonly last: State };
 
@@ -14,24 +14,24 @@ const TOKEN = /\\.|\[(?:\\.|[^\\\]])*\]|\((?:\?[:=!])?|[*?]\??|./g;
 export class BoundedRegex {
   readonly #tokens: readonly string[];
   readonly #atoms = new Map<string, RegExp>();
-  readonly #whole: Fragment;
-  #read = 0;
-  #states = 0;
+  readonly #automaton: Fragment;
+  #tokenIndex = 0;
+  #stateCount = 0;
 
-  /** `source` is valid, repeats only by `*` and `?`, and looks ahead by a few characters at most. */
+  /** `source` must be valid, use only the quantifiers `*` and `?`, and look ahead by a few characters at most. */
   constructor(source: string) {
     this.#tokens = source.match(TOKEN) ?? [];
-    this.#whole = this.#alternatives();
+    this.#automaton = this.#parseAlternatives();
   }
 
   /** Reports whether the expression matches at the start of `text`. */
   test(text: string): boolean {
-    const triedAt = Array<number>(this.#states).fill(-1);
-    let pending = [this.#whole.first];
+    const triedAt = Array<number>(this.#stateCount).fill(-1);
+    let pending = [this.#automaton.first];
     for (let at = 0; pending.length > 0; at += 1) {
       const advanced: State[] = [];
       for (let state = pending.pop(); state !== undefined; state = pending.pop()) {
-        if (state === this.#whole.last) return true;
+        if (state === this.#automaton.last) return true;
         if (triedAt[state.id] === at) continue;
         triedAt[state.id] = at;
         const end = endOf(state.atom, text, at);
@@ -42,12 +42,12 @@ export class BoundedRegex {
     return false;
   }
 
-  /** Reads to the end of the group. */
-  #alternatives(): Fragment {
-    const [first, last] = [this.#state(), this.#state()];
+  /** Parses up to the end of the current group. */
+  #parseAlternatives(): Fragment {
+    const [first, last] = [this.#newState(), this.#newState()];
     let tail = first;
-    for (let token = this.#take(); token !== undefined && token !== ")"; token = this.#take()) {
-      const term = token === "|" ? undefined : this.#repeated(this.#term(token));
+    for (let token = this.#nextToken(); token !== undefined && token !== ")"; token = this.#nextToken()) {
+      const term = token === "|" ? undefined : this.#applyQuantifier(this.#parseTerm(token));
       tail.next.push(term?.first ?? last);
       tail = term?.last ?? first;
     }
@@ -55,42 +55,42 @@ export class BoundedRegex {
     return { first, last };
   }
 
-  #term(token: string): Fragment {
-    if (token === "(" || token === "(?:") return this.#alternatives();
+  #parseTerm(token: string): Fragment {
+    if (token === "(" || token === "(?:") return this.#parseAlternatives();
     const source = token.startsWith("(") ? this.#groupSource(token) : token;
-    const state = this.#state(this.#atoms.getOrInsertComputed(source, () => new RegExp(source, "y")));
+    const state = this.#newState(this.#atoms.getOrInsertComputed(source, () => new RegExp(source, "y")));
     return { first: state, last: state };
   }
 
   #groupSource(opening: string): string {
     let source = opening;
-    for (let token = this.#take(); token !== ")"; token = this.#take()) {
+    for (let token = this.#nextToken(); token !== ")"; token = this.#nextToken()) {
       invariant(token !== undefined, "a group is closed");
       source += token.startsWith("(") ? this.#groupSource(token) : token;
     }
     return `${source})`;
   }
 
-  #repeated(term: Fragment): Fragment {
-    const quantifier = this.#tokens[this.#read]?.[0];
+  #applyQuantifier(term: Fragment): Fragment {
+    const quantifier = this.#tokens[this.#tokenIndex]?.[0];
     if (quantifier !== "*" && quantifier !== "?") return term;
-    this.#take();
-    const first = this.#state();
-    const last = quantifier === "*" ? first : this.#state();
+    this.#nextToken();
+    const first = this.#newState();
+    const last = quantifier === "*" ? first : this.#newState();
     first.next.push(term.first);
     if (last !== first) first.next.push(last);
     term.last.next.push(last);
     return { first, last };
   }
 
-  #take(): string | undefined {
-    this.#read += 1;
-    return this.#tokens[this.#read - 1];
+  #nextToken(): string | undefined {
+    this.#tokenIndex += 1;
+    return this.#tokens[this.#tokenIndex - 1];
   }
 
-  #state(atom?: RegExp): State {
-    this.#states += 1;
-    return { id: this.#states - 1, atom, next: [] };
+  #newState(atom?: RegExp): State {
+    this.#stateCount += 1;
+    return { id: this.#stateCount - 1, atom, next: [] };
   }
 }
 

@@ -1,28 +1,28 @@
 /** Compares globs by their text. An exact comparison takes exponential time, so the results are conservative. */
 import type { Glob } from "./glob.ts";
 
-/** A stored glob may begin with `./`, which means nothing. */
+/** A leading dot counts as a wildcard, because a stored glob may begin with `./`, which picomatch ignores. */
 const WILDCARD = /[*?[{!]|^\./;
 
 /** Reports whether `outer` certainly matches all that `inner` does. */
 export function covers(outer: Glob, { pattern }: Glob): boolean {
   if (outer.pattern === "**" || outer.pattern === pattern) return true;
   if (!WILDCARD.test(pattern)) return outer.matches(pattern);
-  const prefix = prefixOf(outer.pattern);
+  const prefix = literalPrefixOf(outer.pattern);
   const rest = outer.pattern.slice(prefix.length);
   if (rest === "*") return pattern.startsWith(prefix) && !/[/!]|\*\*/.test(pattern.slice(prefix.length));
-  const folder = prefixOf(pattern).split("/").slice(0, -1).join("/");
-  return /^[^!].*\/\*\*$/.test(outer.pattern) && folder !== "" && outer.matches(folder);
+  const directory = literalPrefixOf(pattern).split("/").slice(0, -1).join("/");
+  return /^[^!].*\/\*\*$/.test(outer.pattern) && directory !== "" && outer.matches(directory);
 }
 
 /** Returns `false` only if no name matches both. */
 export function mayOverlap(left: Glob, right: Glob): boolean {
   if (!WILDCARD.test(left.pattern)) return right.matches(left.pattern);
   if (!WILDCARD.test(right.pattern)) return left.matches(right.pattern);
-  const [one, other] = [prefixOf(left.pattern), prefixOf(right.pattern)];
+  const [one, other] = [literalPrefixOf(left.pattern), literalPrefixOf(right.pattern)];
   return one.startsWith(other) || other.startsWith(one);
 }
 
-function prefixOf(pattern: string): string {
+function literalPrefixOf(pattern: string): string {
   return pattern.split(WILDCARD, 1)[0] ?? "";
 }

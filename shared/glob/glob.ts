@@ -10,14 +10,14 @@ import { checkedString } from "../yaml/fields.ts";
 import { BoundedRegex } from "./bounded-regex.ts";
 import { GLOB_CHARACTERS, type GlobKind, globProblem } from "./syntax.ts";
 
-/** `matches` takes time bounded by pattern × name. */
+/** `matches` takes at most O(pattern length × name length). */
 export type Glob = { readonly pattern: string; readonly matches: (name: string) => boolean };
 
 const OPTIONS = { dot: true, windows: false, strictBrackets: true };
-/** With one wildcard, as most globs have, backtracking keeps the bound too, and is faster. */
+/** Globs with at most one wildcard. V8's backtracking engine stays within that time bound for them, and is faster. */
 const SIMPLE = /^!?[\w./-]*(?:\*\*?[\w./-]*)?$/;
 const NEGATION = /^\^\(\?!(.*)\)\.\*\$$/;
-/** What picomatch puts between a dot and a star, by which `{v1.*,v2}` would miss the tag `v1.`. */
+/** Lookaheads that picomatch puts between a dot and a star. They would make `{v1.*,v2}` miss the tag `v1.`. */
 const CHECKS_AFTER_DOT = /(?<=\\\.)(?:\(\?!\\\.\{0,1\}\(\?:\\\/\|\$\)\)|\(\?=\.\))+/g;
 
 export function compileGlob(pattern: string): Glob {

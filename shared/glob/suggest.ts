@@ -37,7 +37,7 @@ export function suggestTagGlob(pattern: string, tags: readonly string[]): string
     pattern.replace(/^v\*/, "[0-9]*").replace(/^v(?=[\d[])/, ""),
     `v${pattern}`,
     ...(rest === "" ? [`${pattern}*`] : []),
-    // Any one letter is a single edit away from any other.
+    // Skip very short prefixes, for which almost any tag is within one edit.
     ...(nearest === undefined || start.length < 3 ? [] : [`${nearest}${rest}`]),
   ];
   return firstMatching(candidates.values(), tags, "tag");

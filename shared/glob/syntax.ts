@@ -45,23 +45,23 @@ function acceptedSpellings({ spellings = [] }: Fault, kind: GlobKind, correction
 
 function faultOf(pattern: string, kind: GlobKind): Fault | undefined {
   if (!GLOB_CHARACTERS[kind].test(pattern)) return { why: `no ${kind} has such a name` };
-  if (!pattern.startsWith("!")) return faultOfPositive(pattern, kind);
+  if (!pattern.startsWith("!")) return faultOfUnnegated(pattern, kind);
   if (pattern === "!**" || (pattern === "!*" && kind === "tag")) return { why: "that matches nothing" };
-  const fault = faultOfPositive(pattern.slice(1), kind);
+  const fault = faultOfUnnegated(pattern.slice(1), kind);
   return fault && { ...fault, spellings: (fault.spellings ?? []).map((spelling) => `!${spelling}`) };
 }
 
-function faultOfPositive(glob: string, kind: GlobKind): Fault | undefined {
+function faultOfUnnegated(glob: string, kind: GlobKind): Fault | undefined {
   const fault = classFault(glob, kind) ?? punctuationFault(glob);
   if (fault !== undefined) return fault;
   const alternatives = expandBraces(kind === "tag" ? glob : glob.replaceAll(NONEMPTY_GLOBSTAR, NONEMPTY));
   if (alternatives === undefined) return { why: `its braces make more than ${ALTERNATIVES_MAX} alternatives` };
-  return deadAlternative(glob, alternatives, kind) ?? (kind === "tag" ? undefined : globstarFault(glob, alternatives));
+  return noMatchFault(glob, alternatives, kind) ?? (kind === "tag" ? undefined : globstarFault(glob, alternatives));
 }
 
 function classFault(glob: string, kind: GlobKind): Fault | undefined {
   if (glob.includes("[!")) return { why: "a class is negated with ^", spellings: [glob.replaceAll("[!", "[^")] };
-  if ((glob.match(CLASS) ?? []).every((one) => memberOf(one, kind) !== undefined)) return undefined;
+  if ((glob.match(CLASS) ?? []).every((one) => sampleOfClass(one, kind) !== undefined)) return undefined;
   return {
     why: "a class lists characters of a name and rising ranges, as in [a-z0-9_]",
     spellings: [glob.replaceAll(CLASS, (one) => one.replaceAll(",", ""))],
@@ -69,20 +69,20 @@ function classFault(glob: string, kind: GlobKind): Fault | undefined {
 }
 
 /** Returns a character that a well-formed class matches, if possible one that may stand anywhere in a name. */
-function memberOf(characterClass: string, kind: GlobKind): string | undefined {
-  const isRising = characterClass.matchAll(/(\w)-(\w)/g).every(([, low = "", high = ""]) => low <= high);
-  if (!isRising || !CLASS_MEMBERS.test(characterClass)) return undefined;
+function sampleOfClass(characterClass: string, kind: GlobKind): string | undefined {
+  const isAscending = characterClass.matchAll(/(\w)-(\w)/g).every(([, low = "", high = ""]) => low <= high);
+  if (!isAscending || !CLASS_MEMBERS.test(characterClass)) return undefined;
   return new RegExp(characterClass).exec(NAME_CHARACTERS[kind])?.[0];
 }
 
 function punctuationFault(glob: string): Fault | undefined {
-  const plain = glob.replaceAll(CLASS, "?");
-  if (plain.includes("^")) return regexFault(glob);
-  if (plain.includes("!")) return { why: '! negates only a whole glob, as in "!{a,b}"' };
-  if (plain.includes("***")) return { why: "*** has no meaning", spellings: [glob.replaceAll(/\*{3,}/g, "**")] };
+  const masked = glob.replaceAll(CLASS, "?");
+  if (masked.includes("^")) return regexFault(glob);
+  if (masked.includes("!")) return { why: '! negates only a whole glob, as in "!{a,b}"' };
+  if (masked.includes("***")) return { why: "*** has no meaning", spellings: [glob.replaceAll(/\*{3,}/g, "**")] };
 
   const commas: number[] = [];
-  for (const [mark] of plain.matchAll(/[{},]|\.\./g)) {
+  for (const [mark] of masked.matchAll(/[{},]|\.\./g)) {
     if (mark === "{") commas.push(0);
     else if (commas.length === 0) {
       if (mark === ",") return { why: "a list needs braces", spellings: [`{${glob}}`] };
@@ -95,7 +95,7 @@ function punctuationFault(glob: string): Fault | undefined {
       return { why: "braces need two or more alternatives", spellings: [glob.replaceAll(/\{([^{},]*)\}/g, "$1")] };
     }
   }
-  return commas.length > 0 || /[[\]]/.test(plain) ? { why: "a brace or bracket has no partner" } : undefined;
+  return commas.length > 0 || /[[\]]/.test(masked) ? { why: "a brace or bracket has no partner" } : undefined;
 }
 
 function regexFault(glob: string): Fault {
@@ -118,16 +118,16 @@ export function expandBraces(glob: string): readonly string[] | undefined {
   return current;
 }
 
-function deadAlternative(glob: string, alternatives: readonly string[], kind: GlobKind): Fault | undefined {
+function noMatchFault(glob: string, alternatives: readonly string[], kind: GlobKind): Fault | undefined {
   const isName = kind === "tag" ? isTag : isRepositoryName;
-  const samples = new Map(glob.match(CLASS)?.map((one) => [one, memberOf(one, kind)]));
-  const dead = alternatives.find(
+  const samples = new Map(glob.match(CLASS)?.map((one) => [one, sampleOfClass(one, kind)]));
+  const unmatchable = alternatives.find(
     (one) => !isName(one.replaceAll(/\[[^\]]*\]|[*%]+|\?/g, (wildcard) => samples.get(wildcard) ?? "0")),
   );
-  if (dead === undefined) return undefined;
-  if (/(?:^|[/_-])\.\*/.test(dead)) return regexFault(glob);
+  if (unmatchable === undefined) return undefined;
+  if (/(?:^|[/_-])\.\*/.test(unmatchable)) return regexFault(glob);
   return {
-    why: `no ${kind} can match ${quoted(dead.replaceAll(NONEMPTY, "**"))}`,
+    why: `no ${kind} can match ${quoted(unmatchable.replaceAll(NONEMPTY, "**"))}`,
     spellings: [glob.replaceAll(/^\.\/|\/(?=\/)|,(?=[,}])|(?<=\{),/g, "")],
   };
 }
@@ -135,9 +135,9 @@ function deadAlternative(glob: string, alternatives: readonly string[], kind: Gl
 function globstarFault(glob: string, alternatives: readonly string[]): Fault | undefined {
   const isPartial = (one: string): boolean => /[^/](?:\*\*|%)|(?:\*\*|%)[^/]/.test(one);
   if (alternatives.some(isPartial) || glob.includes("}**")) {
-    const crossing = glob.replaceAll(/(?<=[^/{,])\*\*/g, "*{,/**}").replaceAll(/\*\*(?=[^/},])/g, "**/*");
-    const within = glob.replaceAll(/(?<=[^/{,])\*\*|\*\*(?=[^/},])/g, "*");
-    return { why: "** must be a whole path component", spellings: [crossing, within] };
+    const multiComponent = glob.replaceAll(/(?<=[^/{,])\*\*/g, "*{,/**}").replaceAll(/\*\*(?=[^/},])/g, "**/*");
+    const singleComponent = glob.replaceAll(/(?<=[^/{,])\*\*|\*\*(?=[^/},])/g, "*");
+    return { why: "** must be a whole path component", spellings: [multiComponent, singleComponent] };
   }
   // Across a brace, picomatch lets `/**/*` match no component, and two stars do not make `**`.
   // Here a space marks such a brace, and `+` a single star.

@@ -1,4 +1,4 @@
-import { counter, gauge, histogram, type MetricTable, REQUEST_SECONDS } from "./metric.ts";
+import { counter, gauge, histogram, type MetricTable, REQUEST_BUCKETS } from "./metric.ts";
 
 export const BLOBS_METRICS = {
   meridian_blob_source_total: counter(
@@ -17,7 +17,7 @@ export const BLOBS_METRICS = {
   ),
   meridian_blob_fetch_duration_seconds: histogram(
     "Time from the first request for a blob until it is durable.",
-    REQUEST_SECONDS,
+    REQUEST_BUCKETS,
   ),
   meridian_blob_mismatches_total: counter(
     "Transfers whose bytes did not match the digest, by the region that sent them.",

@@ -1,10 +1,10 @@
-import { counter, gauge, histogram, type MetricTable, REQUEST_SECONDS } from "./metric.ts";
+import { counter, gauge, histogram, type MetricTable, REQUEST_BUCKETS } from "./metric.ts";
 
 export const HTTP_METRICS = {
   meridian_http_requests_total: counter("Requests answered.", ["method", "route", "code"]),
   meridian_http_request_duration_seconds: histogram(
     "Time from the headers of a request to the last byte of its response.",
-    REQUEST_SECONDS,
+    REQUEST_BUCKETS,
     ["method", "route"],
   ),
   meridian_http_in_flight_requests: gauge("Requests being answered.", ["listener"]),

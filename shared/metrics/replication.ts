@@ -1,4 +1,4 @@
-import { counter, gauge, histogram, type MetricTable, REPLICATION_SECONDS } from "./metric.ts";
+import { counter, gauge, histogram, type MetricTable, REPLICATION_BUCKETS } from "./metric.ts";
 
 export const REPLICATION_METRICS = {
   meridian_parked_origins: gauge(
@@ -25,7 +25,7 @@ export const REPLICATION_METRICS = {
   meridian_replication_pending_bytes: gauge("Bytes of own changes that the target has not acknowledged.", ["target"]),
   meridian_replication_delay_seconds: histogram(
     "Time from a change being written in the source's region until it is durable here.",
-    REPLICATION_SECONDS,
+    REPLICATION_BUCKETS,
     ["source"],
   ),
   meridian_replication_ops_total: counter("Changes committed here, by the region that wrote them.", ["source"]),

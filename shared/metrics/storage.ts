@@ -1,11 +1,11 @@
-import { BATCH_ITEMS, counter, gauge, histogram, type MetricTable, SYNC_SECONDS } from "./metric.ts";
+import { BATCH_BUCKETS, counter, FSYNC_BUCKETS, gauge, histogram, type MetricTable } from "./metric.ts";
 
 export const STORAGE_METRICS = {
   meridian_kv_commit_duration_seconds: histogram(
     "Time to write and sync one batch of the metadata store.",
-    SYNC_SECONDS,
+    FSYNC_BUCKETS,
   ),
-  meridian_kv_commit_turns: histogram("Turns of the writer that shared one synced batch.", BATCH_ITEMS),
+  meridian_kv_commit_turns: histogram("Turns of the writer that shared one synced batch.", BATCH_BUCKETS),
   meridian_blobs_lost: gauge(
     "Blobs that were found missing, corrupt or unreadable here, and are being fetched from other nodes.",
   ),
@@ -19,7 +19,7 @@ export const STORAGE_METRICS = {
     "When the scrubber's current or last round began, in seconds since 1970; 0 when there was none.",
   ),
   meridian_journal_checkpoints_total: counter("Times that the journal was compacted."),
-  meridian_disk_sync_duration_seconds: histogram("Time to commit a blob, until its name is durable.", SYNC_SECONDS),
+  meridian_disk_sync_duration_seconds: histogram("Time to commit a blob, until its name is durable.", FSYNC_BUCKETS),
   meridian_storage_reserve_bytes: gauge(
     "Bytes of disk space reserved for metadata; 0 after they were needed on a full disk.",
   ),

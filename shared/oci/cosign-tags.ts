@@ -16,7 +16,7 @@ export function isDigestTag(tag: string): boolean {
   return tag.replace(DIGEST_IN_TAG, "") === "";
 }
 
-/** Cosign keeps all signatures of an image as the layers of one manifest, so replacing it can remove some. */
+/** Whether `replacement` keeps all signatures of `replaced`. Cosign stores them as the layers of one manifest. */
 export function keepsEntries(replaced: Content, replacement: Content): boolean {
   return entriesOf(replaced).isSubsetOf(entriesOf(replacement));
 }

@@ -77,8 +77,8 @@ export function isExternal(descriptor: Descriptor): boolean {
 }
 
 /**
- * Parses the descriptor at the place `at`. Unknown fields are ignored; `null` and the empty string count as absent, as
- * in Go.
+ * Parses a descriptor. `at` is its JSON path, for errors. Unknown fields are ignored; `null` and the empty string count
+ * as absent, as in Go.
  * @throws {MalformedFieldError}
  */
 export function parseDescriptor(value: unknown, at: string): Descriptor {

@@ -21,7 +21,7 @@ export class ImageNameError extends Error {
   override readonly name = "ImageNameError";
 }
 
-/** Put before a name, it keeps a first part such as `a.b` from being read as the host. No repository has a colon. */
+/** A placeholder host. Prefixed to a name, it keeps a first component such as `a.b` from being parsed as the host. */
 export const ANY_HOST = "localhost:5000";
 
 const NAME_LENGTH_MAX = 1024;
@@ -52,7 +52,6 @@ export function parseImageName(text: string): ImageName {
   return { registry, repo, tag, digest };
 }
 
-/** Inverse of `parseImageName`. */
 export function formatImageName({ registry, repo, tag, digest }: ImageName): string {
   const host = registry === undefined ? "" : `${registry}/`;
   return `${host}${repo}${tag === undefined ? "" : `:${tag}`}${digest === undefined ? "" : `@${digest}`}`;

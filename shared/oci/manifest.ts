@@ -88,7 +88,7 @@ export type IndexManifest = ManifestFields & {
   readonly entries: readonly Descriptor[];
 };
 
-/** JSON of a type that this registry does not know: it needs nothing, and its descriptors count as `external`. */
+/** A manifest of an unknown media type. It requires no stored content: its descriptors count as `external`. */
 export type OpaqueManifest = ManifestFields & { readonly kind: "opaque" };
 
 export type Manifest = ImageManifest | IndexManifest | OpaqueManifest;
@@ -274,14 +274,14 @@ function readIndex(document: JsonObject, mediaType: string): IndexManifest {
   const entryValues = listAt(document, "manifests");
   checkDescriptorCount(entryValues.length);
   const entries = entryValues.map((value, index) => parseDescriptor(value, `manifests[${index}]`));
-  const held = entries.filter((entry) => !isExternal(entry)).filter(isSupported);
+  const required = entries.filter((entry) => !isExternal(entry)).filter(isSupported);
   return {
     kind: "index",
     mediaType,
     entries,
     blobs: [],
-    children: distinct(held.filter((entry) => isManifestMediaType(canonicalMediaType(entry.mediaType)))),
-    others: distinct(held.filter((entry) => !isManifestMediaType(canonicalMediaType(entry.mediaType)))),
+    children: distinct(required.filter((entry) => isManifestMediaType(canonicalMediaType(entry.mediaType)))),
+    others: distinct(required.filter((entry) => !isManifestMediaType(canonicalMediaType(entry.mediaType)))),
     external: distinct(entries.filter(isExternal)),
     ...readCommonFields(document, mediaType),
   };

@@ -10,7 +10,7 @@ const ALIASES: ReadonlyMap<string, readonly [architecture: string, variant?: str
   ["armel", ["arm", "v6"]],
 ]);
 
-/** Architectures whose variants are versions: what no variant means, and the 32-bit platform that they also run. */
+/** Architectures with versioned variants: the default variant, and the 32-bit platform that they can also run. */
 const FAMILIES: ReadonlyMap<string, { readonly baseline: string; readonly alsoRuns?: Omit<Platform, "os"> }> = new Map([
   ["amd64", { baseline: "v1", alsoRuns: { architecture: "386", variant: undefined } }],
   ["arm64", { baseline: "v8", alsoRuns: { architecture: "arm", variant: "v8" } }],
@@ -19,7 +19,7 @@ const FAMILIES: ReadonlyMap<string, { readonly baseline: string; readonly alsoRu
 /** Distance penalty for another architecture: more than for any variant of the same one. */
 const OTHER_ARCHITECTURE = 100;
 /** Armv9.0 includes Armv8.5, 9.1 includes 8.6, and so on. */
-const ARM9_LEAD = 5;
+const ARM9_MINOR_OFFSET = 5;
 
 /** Returns 0 for the same platform, more for an older one that still runs on `machine`, and infinity for any other. */
 export function platformDistance(machine: Platform, image: Platform): number {
@@ -34,7 +34,7 @@ export function platformDistance(machine: Platform, image: Platform): number {
   if (wanted.variant === offered.variant) return 0;
   const [ours, theirs] = [versionOf(wanted), versionOf(offered)];
   const distance = (ours.major - theirs.major) * 10 + ours.minor - theirs.minor;
-  return family !== undefined && distance >= 0 && theirs.minor <= ours.minor + ARM9_LEAD ? distance : Infinity;
+  return family !== undefined && distance >= 0 && theirs.minor <= ours.minor + ARM9_MINOR_OFFSET ? distance : Infinity;
 }
 
 function normalized(platform: Platform): Platform {

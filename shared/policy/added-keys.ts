@@ -45,7 +45,7 @@ const UNUSABLE_KEY =
 
 const REDUCED_NOTE = "# This release is too old for the cluster's policy. These are the rules that it can obey.\n";
 
-/** `document` is what the valid policy `text` says. */
+/** Returns the policy's text for each protocol version. `document` is the parsed form of the valid policy `text`. */
 export function storedTextOf(text: string, document: object): Pick<StoredPolicy, "text" | "extended" | "later"> {
   const dropped = new Map<string, number>();
   withoutAddedKeys(document, "", { protocol: 0, dropped });
@@ -83,9 +83,9 @@ function withoutAddedKeys(mapping: object, prefix: string, reduction: Reduction)
     if (!isJsonObject(value)) return value;
     const known = withoutAddedKeys(value, `${path}.`, reduction);
     if (Object.keys(value).every((key) => key in known)) return known;
-    // The rest of the rule would write to other repositories at the target.
+    // Drop the whole rule: without its new keys it would export to other repositories at the target.
     if (path === "exports[]") return undefined;
-    // Each key of an identity narrows it, so the rest would accept more.
+    // Each key of an identity narrows it, so without one it would accept more signers.
     return path === "security[].signedBy[]" ? UNUSABLE_KEY : known;
   };
   const kept: [string, unknown][] = [];
@@ -97,7 +97,7 @@ function withoutAddedKeys(mapping: object, prefix: string, reduction: Reduction)
     if (protocol === undefined || protocol <= reduction.protocol) kept.push([key, reduced]);
     else reduction.dropped.set(path, protocol);
   }
-  // An older node would enforce the rule. Its `match` stays, or a later rule would take its place.
+  // An older node would enforce a warn-only rule, so only its `match` is kept, which stops later rules from applying.
   const onlyWarns = prefix === "security[]." && "enforce" in mapping && mapping.enforce === false;
   const wouldEnforce = onlyWarns && kept.every(([key]) => key !== "enforce");
   return Object.fromEntries(wouldEnforce ? kept.filter(([key]) => key === "match") : kept);

@@ -45,11 +45,11 @@ export function modeOf(policy: Policy, repo: RepositoryName, tag: Tag | undefine
 }
 
 export type ImagePlacement = {
-  /** Has `copies` and `writeConcern`. */
+  /** The matching rule, which also gives `copies` and `writeConcern`. */
   readonly rule: ReplicationRule;
   readonly allowed: readonly Region[];
   readonly eager: readonly Region[];
-  /** At least what the write concern asks for, and at most the number of allowed regions. */
+  /** The required number of regions: at least the write concern's, and at most the number of allowed regions. */
   readonly minRegions: number;
 };
 

@@ -5,10 +5,10 @@ import { compileGlob } from "../glob/glob.ts";
 import type { RepositoryName } from "../oci/reference.ts";
 import type { Rule } from "./rule.ts";
 
-/** A scope of more globs becomes "all". */
+/** A scope with more globs than this is widened to "all". */
 const SCOPE_GLOBS_MAX = 64;
 
-/** Globs of repositories. */
+/** A set of repositories: all of them, or those that match any of the globs. */
 export type RepositoryScope = "all" | readonly string[];
 
 export type RuleFingerprint = { readonly match: string; readonly hash: string };
@@ -19,7 +19,7 @@ export type Fingerprint = { readonly global: string; readonly rules: readonly Ru
 /** Equal for sections that differ only in comments and layout. `hash` covers all of `rules`. */
 export type SectionFingerprint = { readonly hash: string; readonly rules: readonly RuleFingerprint[] };
 
-/** Takes parsed rules, which must consist of plain values, globs, maps, sets and keys. Each list has its own first match. */
+/** Hashes parsed rules: plain values, globs, maps, sets and crypto keys. Each list is a separate first-match list. */
 export function fingerprintOf(...lists: readonly (readonly Rule[])[]): SectionFingerprint {
   const rules = lists.flatMap((list, index) =>
     list.map((rule) => ({ match: rule.match.pattern, hash: hashOf({ ...rule, number: index }) })),

@@ -1,12 +1,12 @@
-/** Sentences of a plan that the command line and the console share. */
+/** Texts for `policy plan` results, shared by the CLI and the console. */
 import type { ExportPlanJson, PolicyPlanJson, RetentionPlanJson, RuleCoverageJson } from "../api/policies.ts";
 import { formatDuration, formatSize, pluralize } from "../format.ts";
 import { NOT_MEASURED } from "../status/throughput.ts";
 
 type OfKeptImages = NonNullable<RetentionPlanJson["rules"][number]["ofKeptImages"]>;
 
-/** Completes a sentence that begins with the rule. */
-export function describeTakenTags({ tags, first: { name, tag, keptAs }, byKeepLast }: OfKeptImages): string {
+/** Describes the tags that retention deletes from images that it keeps. The caller prefixes the rule's name. */
+export function describeDeletedTags({ tags, first: { name, tag, keptAs }, byKeepLast }: OfKeptImages): string {
   const remedy = byKeepLast ? "; keepLast counts tags, and keepImages keeps an image with all its tags" : "";
   return `takes ${pluralize(tags, "tag")} from images that stay, such as ${name}:${tag}, which is also ${keptAs}${remedy}`;
 }
@@ -15,14 +15,14 @@ export function describeClockJump({ byMs, until }: NonNullable<RetentionPlanJson
   return `this node was off for ${formatDuration(byMs)}, or its clock jumped ahead: that time counts towards ages by ${until} at the latest`;
 }
 
-/** Completes a sentence that begins with the rule. */
+/** Describes how many repositories and tags a rule matches. The caller prefixes the rule's name. */
 export function describeCoverage({ repositories, tags, partial }: RuleCoverageJson): string {
   const ofTags = tags === undefined ? "" : `${pluralize(tags, "tag")} in `;
   const amount = `${partial === true ? "at least " : ""}${ofTags}${pluralize(repositories, "repository")}`;
   return `covers ${amount}`;
 }
 
-/** Completes a sentence that begins with the rule. */
+/** Describes what an export rule would copy. The caller prefixes the rule's name. */
 export function describeExport({ to, images, toCopy, bytes, blocked, barred, problem }: ExportPlanJson): string {
   return [
     `would copy ${toCopy} of ${pluralize(images, "image")} to ${to}${toCopy === 0 ? "" : `, at most ${formatSize(bytes)}`}`,

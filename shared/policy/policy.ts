@@ -59,7 +59,7 @@ export type Policy = {
   readonly upstreams: readonly UpstreamRule[];
   /** Nothing can be pushed below these. Includes the prefixes of conflicting versions. */
   readonly upstreamPrefixes: readonly string[];
-  /** All that match apply. */
+  /** Every matching export rule applies, not only the first. */
   readonly exports: readonly ExportRule[];
 };
 
@@ -82,7 +82,7 @@ export function parsePolicy(document: PolicyDocument): Policy {
   };
 }
 
-/** Adds the hub of an edge, which gets every name that no upstream of the policy has. */
+/** Adds an edge's hub as the last upstream, which serves every repository that no other upstream covers. */
 export function withHub(policy: Policy, hub: UpstreamRule | undefined): Policy {
   if (hub === undefined) return policy;
   return {
@@ -140,7 +140,7 @@ export type PolicyView = {
   readonly unreadable: () => UnreadablePolicy | undefined;
   /** One sentence for each glob in force that a new policy may not have. */
   readonly refusedGlobs: () => readonly string[];
-  /** The version of the protocol that a node needs for the added keys in force; 0 if there are none. */
+  /** The lowest peer protocol version that understands all keys of the current policy; 0 if every version does. */
   readonly protocolMin: () => number;
   /** Calls `listener` after each change is durable. Returns the function that unsubscribes. */
   readonly onChange: (listener: () => void) => () => void;

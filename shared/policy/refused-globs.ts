@@ -11,13 +11,13 @@ const GLOB_KEYS: ReadonlyMap<string | number | undefined, GlobKind> = new Map([
 
 /** Finds globs that are invalid in a new policy, but tolerated in a stored one. */
 export function* refusedGlobs(document: PolicyDocument): Generator<Problem> {
-  // Aliases can repeat a glob many times.
-  const known = new Map<string, string | undefined>();
+  // Results are cached, because YAML aliases can repeat a glob many times.
+  const problemCache = new Map<string, string | undefined>();
   for (const [path, pattern] of stringsIn(document, [])) {
     const key = path.findLast((step) => Number.isNaN(Number(step)));
     const kind = GLOB_KEYS.get(key);
     if (kind === undefined) continue;
-    const message = known.getOrInsertComputed(`${kind} ${pattern}`, () => globProblem(pattern, kind));
+    const message = problemCache.getOrInsertComputed(`${kind} ${pattern}`, () => globProblem(pattern, kind));
     if (message !== undefined) yield { path, message };
   }
 }

@@ -84,12 +84,12 @@ function regionsBySection({ replication, neverRules, bandwidth }: Policy): Recor
   };
 }
 
-/** A name that begins like a region's may be that of a node or a zone, or the long form. */
+/** Guesses the intended region: by spelling, or by a common prefix, as when a node or zone was named instead. */
 function likelyRegion(name: string, regions: readonly string[]): string | undefined {
   return nearestTo(name, regions) ?? regions.find((region) => name.startsWith(region) || region.startsWith(name));
 }
 
-/** A region that the rule itself names counts even without members. */
+/** Reports a rule that allows too few regions. A region that the rule names counts even if it has no members. */
 function shortfallProblems(rule: ReplicationRule, path: KeyPath, regions: readonly Region[]): readonly Problem[] {
   const named = [...rule.regions.keys()].filter((name) => name !== OTHER_REGIONS);
   const allowed = allowedBy(rule, [...new Set([...regions, ...named])]);

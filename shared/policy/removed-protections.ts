@@ -95,17 +95,17 @@ function compareRules<Kind extends Rule>(
   lossesOf: Losses<Kind>,
 ): readonly RemovedProtectionJson[] {
   // For each new rule, the index of the first old rule that covers it. Later old rules never applied to its images.
-  const reach = new Map(after.map((next) => [next, before.findIndex((old) => includes(old, next))]));
+  const firstCovering = new Map(after.map((next) => [next, before.findIndex((old) => includes(old, next))]));
   return before.flatMap((old, index) => {
     if (before.slice(0, index).some((earlier) => includes(earlier, old))) return [];
     const last = after.findIndex((next) => includes(next, old));
     const partial = (last < 0 ? after : after.slice(0, last)).filter((next) => {
-      const reached = reach.get(next) ?? -1;
-      return (reached < 0 || reached >= index) && overlaps(old, next);
+      const coveringIndex = firstCovering.get(next) ?? -1;
+      return (coveringIndex < 0 || coveringIndex >= index) && overlaps(old, next);
     });
     const successors = [...partial, after[last]];
     const losses = successors
-      .flatMap((next) => [...new Set(lossesOf(old, next, next !== undefined && reach.get(next) === -1))])
+      .flatMap((next) => [...new Set(lossesOf(old, next, next !== undefined && firstCovering.get(next) === -1))])
       .filter((loss) => loss !== false);
     const subject = `${section} ${old.number === DEFAULT_RULE.number ? "default" : formatRule(ruleJson(old))}`;
     return Array.from(Map.groupBy(losses, String), ([loss, { length }]) => ({
@@ -193,7 +193,7 @@ const tagLosses: Losses<RetentionRule> = ({ keep: old, tags: counted }, next, is
     isWider && "tags that it left out can be deleted",
     old.last > 0 && !includesTags(counted, next.tags) && "keepLast counts other tags too",
     (old.images ?? 0) > 0 && !includesTags(counted, next.tags) && "keepImages counts the images of other tags too",
-    // The newest tags belong to at most as many images.
+    // Keeping the newest N images also keeps the newest N tags.
     Math.max(last, images) < old.last && `keepLast falls below ${old.last}`,
     images < (old.images ?? 0) && `keepImages falls below ${old.images}`,
     old.forMs !== undefined && forMs < old.forMs && `keepFor falls below ${formatDuration(old.forMs)}`,

@@ -15,14 +15,14 @@ import { OTHER_REGIONS } from "./sections/replication.ts";
 const STEPS_MAX = 60_000_000;
 const GLOB_WEIGHT = 8;
 const ALTERNATIVES_MAX = 16;
-const NAMED_MAX = 5;
+const LISTED_RULES_MAX = 5;
 
 export function shadowedRules({ document, bandwidth }: Policy): PolicyWarningJson[] {
-  const warnings = shadowedLinks(bandwidth);
+  const warnings = shadowedBandwidthRules(bandwidth);
   for (const section of IMAGE_SECTIONS) {
     const earlier = new EarlierRules();
-    for (const [index, written] of (document[section] ?? []).entries()) {
-      const rule = parseRule(written, index);
+    for (const [index, rawRule] of (document[section] ?? []).entries()) {
+      const rule = parseRule(rawRule, index);
       const by = earlier.add(rule);
       if (earlier.isExhausted) {
         warnings.push({
@@ -32,9 +32,9 @@ export function shadowedRules({ document, bandwidth }: Policy): PolicyWarningJso
         break;
       }
       // `never` applies regardless of rule order.
-      const modes = "regions" in written ? Object.values(written.regions ?? {}) : [];
+      const modes = "regions" in rawRule ? Object.values(rawRule.regions ?? {}) : [];
       const hasNever = modes.includes("never");
-      const isOnlyNever = hasNever && new Set(modes).size === 1 && Object.keys(written).length === 2;
+      const isOnlyNever = hasNever && new Set(modes).size === 1 && Object.keys(rawRule).length === 2;
       if (by.length === 0 || isOnlyNever) continue;
       warnings.push(warningOf(section, formatRule(ruleJson(rule)), by, hasNever ? ", except for its `never`" : ""));
     }
@@ -99,7 +99,7 @@ function alternativesOf(glob: Glob): readonly Glob[] {
     : patterns.map(compileGlob);
 }
 
-function shadowedLinks(rules: readonly BandwidthRule[]): PolicyWarningJson[] {
+function shadowedBandwidthRules(rules: readonly BandwidthRule[]): PolicyWarningJson[] {
   const section = "bandwidth";
   const links = rules.map((rule, index) => ({ ...rule, number: index + 1, minutes: minutesOf(rule) }));
   return links.flatMap(({ from, to, number, minutes }) => {
@@ -120,6 +120,6 @@ function shadowedLinks(rules: readonly BandwidthRule[]): PolicyWarningJson[] {
 }
 
 function warningOf(section: string, name: string, by: readonly number[], exception = ""): PolicyWarningJson {
-  const rules = by.length > NAMED_MAX ? "an earlier rule" : `rule ${by.join(" or ")}`;
+  const rules = by.length > LISTED_RULES_MAX ? "an earlier rule" : `rule ${by.join(" or ")}`;
   return { section, message: `${section} ${name} never applies${exception}: all that it matches meets ${rules} first` };
 }

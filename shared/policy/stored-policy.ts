@@ -17,12 +17,12 @@ const STORED_POLICY = Type.Object({
   version: Type.Integer({ minimum: 1 }),
   /** The text that every release reads. The text for the highest protocol is the original YAML, with comments. */
   text: Type.String(),
-  /** For protocol 3, whose nodes read it whatever its `protocol` says. */
+  /** The text for protocol 3. Nodes of that version read this field without checking its `protocol`. */
   extended: Type.Optional(EXTENSION),
-  /** For the protocols after 3, in rising order. */
+  /** The texts for protocols after 3, in ascending order. */
   later: Type.Optional(Type.Array(EXTENSION)),
   rollbackOf: Type.Optional(Type.Integer()),
-  /** History name of the version that was in force for its author. */
+  /** The `historyName` of the version that was current when this one was written. */
   parent: Type.Optional(Type.String()),
 });
 
@@ -44,16 +44,16 @@ export type PolicyVersion = StoredPolicy & Omit<Version, "value">;
 /** Returns the versions of a document of either collection, the winner first, each with its `text` as written. */
 export function policyVersionsOf(document: ClusterDocument<StoredPolicy> | undefined): readonly PolicyVersion[] {
   return (document?.versions ?? []).flatMap(({ value, ...written }) =>
-    value === undefined ? [] : [{ ...value, ...written, text: writtenTextOf(value) }],
+    value === undefined ? [] : [{ ...value, ...written, text: originalTextOf(value) }],
   );
 }
 
 /** Returns the original text, or the reduced one for this release if the policy uses keys of a later release. */
-export function writtenTextOf(stored: StoredPolicy): string {
+export function originalTextOf(stored: StoredPolicy): string {
   return extensionsOf(stored).findLast(({ protocol }) => protocol <= PROTOCOL_VERSION_MAX)?.text ?? stored.text;
 }
 
-/** In rising order of their protocols. */
+/** Returns the per-protocol texts, in ascending order of protocol. */
 export function extensionsOf({ extended, later = [] }: Pick<StoredPolicy, "extended" | "later">): readonly Extension[] {
   return extended === undefined ? later : [extended, ...later];
 }

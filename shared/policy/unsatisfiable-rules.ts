@@ -55,7 +55,7 @@ function regionsAllowedFor({ neverRules }: Policy, scope: Glob, regions: readonl
   return regions.filter((region) => barring.every((rule) => modeInRule(rule, region) !== "never"));
 }
 
-/** No image gets past the first matching rule without `tags`. */
+/** Returns the matching rules up to the first one without `tags`, which shadows all later rules. */
 function applicableRules({ replication }: Policy, scope: Glob): readonly ReplicationRule[] {
   const matching = replication.filter(({ match }) => covers(match, scope));
   const last = matching.findIndex(({ tags }) => tags === undefined);

@@ -7,9 +7,9 @@ type Upstream = Pick<UpstreamRule, "prefix" | "url">;
 const PUBLIC_REGISTRY =
   /^(?:(?:\w+\.)?gcr\.io|ghcr\.io|quay\.io|registry\.k8s\.io|public\.ecr\.aws|mcr\.microsoft\.com|nvcr\.io)$/;
 
-/** Whether `written` is a well-known registry, and so cannot be another name of a Meridian. */
-export function isPublicRegistry(written: string): boolean {
-  const host = written.toLowerCase().replace(/:443$/, "");
+/** Whether `rawHost` is a well-known public registry, and so cannot be an alias of a Meridian cluster. */
+export function isPublicRegistry(rawHost: string): boolean {
+  const host = rawHost.toLowerCase().replace(/:443$/, "");
   return isDockerHub(host) || PUBLIC_REGISTRY.test(host);
 }
 
@@ -22,13 +22,13 @@ export function servesDockerHub(upstream: Upstream): boolean {
  * Finds the upstream for the host in an image's original name. A prefix cannot hold a port, so the host of `url` counts
  * too, after all prefixes.
  */
-export function upstreamForHost<Rule extends Upstream>(rules: readonly Rule[], written: string): Rule | undefined {
-  const host = written.toLowerCase().replace(/:443$/, "");
+export function upstreamForHost<Rule extends Upstream>(rules: readonly Rule[], rawHost: string): Rule | undefined {
+  const host = rawHost.toLowerCase().replace(/:443$/, "");
   if (isDockerHub(host)) return rules.find(({ prefix }) => isDockerHub(prefix)) ?? rules.find(servesDockerHub);
   return rules.find(({ prefix }) => prefix === host) ?? rules.find((rule) => hostOf(rule) === host);
 }
 
-/** The host in the original names of the upstream's images. For a project that stands for no registry, it has a path. */
+/** Returns the host in the original names of the upstream's images. It may include the path of a project. */
 export function originalHostOf(upstream: Upstream): string {
   if (servesDockerHub(upstream)) return "docker.io";
   const { prefix, url } = upstream;

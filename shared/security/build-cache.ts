@@ -7,7 +7,7 @@ const CACHE_CONFIG = "application/vnd.buildkit.cacheconfig.v0";
 
 export type BuildCache = { readonly config: Descriptor; readonly layers: readonly Descriptor[] };
 
-/** Returns the parts of a manifest that claims to be a cache. The `Classifier` checks that claim. */
+/** Returns the config and layers of a manifest whose media types declare a build cache. The content is not verified. */
 export function buildCacheOf(manifest: Manifest | undefined): BuildCache | undefined {
   if (manifest?.kind === "image") {
     return manifest.config.mediaType === CACHE_CONFIG && !claimsImageConfig(manifest) ? manifest : undefined;

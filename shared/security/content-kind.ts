@@ -1,4 +1,4 @@
-/** Classifies a manifest by its media types. "Not an image" is trusted only once the `Classifier` has read it. */
+/** Classifies a manifest by its media types. A pusher can forge those, so gates also inspect the content. */
 import { JsonOutline } from "../encoding/json-outline.ts";
 import type { Descriptor } from "../oci/descriptor.ts";
 import { digestOf } from "../oci/digest.ts";
@@ -58,7 +58,7 @@ export function claimsImageConfig({ mediaType, config }: ImageManifest): boolean
   return mediaType === DOCKER_MANIFEST || isImageConfigMediaType(config.mediaType);
 }
 
-/** Docker's models have a `rootfs`, and often a tar of small files. Source: docker/model-runner, pkg/distribution/types. */
+/** Whether the types declare a Docker AI model, which has a `rootfs` like an image. Source: docker/model-runner. */
 export function claimsModel(manifest: ImageManifest): boolean {
   const isModelConfig = manifest.config.mediaType.startsWith("application/vnd.docker.ai.model.config.");
   return isModelConfig && !claimsImageConfig(manifest) && !manifest.layers.some(isFilesystemLayer);

@@ -19,7 +19,7 @@ const SIMPLE_SIGNING_ARTIFACT = "application/vnd.dev.cosign.artifact.sig.v1+json
 const BUNDLE = "application/vnd.dev.sigstore.bundle.v0.3+json";
 /** An attestation by the same key differs only in its predicate type, and must not count as a signature. */
 const SIGNATURE_PREDICATE = "https://sigstore.dev/cosign/sign/v1";
-/** With the payload, this bounds what one verification has to decode. */
+/** Together with the payload's size limit, this bounds what one verification has to decode. */
 const ANNOTATION_LENGTH_MAX = 64 * 1024;
 
 const SimpleSigningSchema = Type.Object({
@@ -64,7 +64,7 @@ export function isSignatureArtifact(artifactType: string): boolean {
   return artifactType === SIMPLE_SIGNING_ARTIFACT || isSignatureType(artifactType);
 }
 
-/** Some lists of referrers name no type, or that of the config. */
+/** Some registries list a referrer without an artifact type, or with its config's media type. */
 export function mayBeSignature(artifactType: string): boolean {
   return isSignatureArtifact(artifactType) || artifactType === "" || artifactType === OCI_EMPTY;
 }
@@ -121,7 +121,7 @@ function bundleClaim(bytes: Uint8Array, image: Digest): Claim | SignatureCheck {
     return { isValid: false, fault: "is malformed (a bundle must have exactly one signature)" };
   }
   const hasCertificate = isJsonObject(verificationMaterial) && !("publicKey" in verificationMaterial);
-  // Without other fields, so that the envelope that is verified is the one that was read here.
+  // Unknown fields are dropped, so that the library verifies the same envelope that was parsed here.
   const bundle = { mediaType, verificationMaterial, dsseEnvelope };
   return {
     isForImage: subjects.some(({ digest }) => digest[algorithmOf(image)] === hexOf(image)),

@@ -21,7 +21,7 @@ import type { SignerIdentity, Signers } from "./signers.ts";
 import { type Trust, trustOf } from "./trust-material.ts";
 import type { TrustedRoot } from "./trusted-root.ts";
 
-const SHOWN_LENGTH_MAX = 300;
+const QUOTED_LENGTH_MAX = 300;
 /**
  * The library verifies the chain again for each log entry and timestamp, and takes up to 5 ms for each KiB of crafted
  * ASN.1. cosign writes one of each, of a few KiB.
@@ -59,14 +59,14 @@ export function keylessFault(signature: KeylessSignature, { identities, trustedR
   if (trustedRoot === undefined) return "cannot be verified, because the policy has no trustedRoot";
   const signer = verifiedSigner(signature, trustedRoot);
   if (typeof signer === "string") return signer;
-  const named = identities.filter(({ identity }) => identity.matches(signer.identity));
-  const issued = named.filter(({ issuer }) => issuer === signer.issuer);
-  if (issued.length === 0) {
+  const sameIdentity = identities.filter(({ identity }) => identity.matches(signer.identity));
+  const sameIssuer = sameIdentity.filter(({ issuer }) => issuer === signer.issuer);
+  if (sameIssuer.length === 0) {
     const who = `${sanitize(signer.identity)} at ${sanitize(signer.issuer)}`;
-    return `is by another ${named.length === 0 ? "identity" : "issuer"} (${who})`;
+    return `is by another ${sameIdentity.length === 0 ? "identity" : "issuer"} (${who})`;
   }
   const source = signer.repository;
-  const isFromTrusted = issued.some(
+  const isFromTrusted = sameIssuer.some(
     ({ repository }) => repository === undefined || (source !== undefined && repository.matches(source)),
   );
   return isFromTrusted ? undefined : `is from another repository (${sanitize(source ?? "its certificate names none")})`;
@@ -151,7 +151,7 @@ function verifierFor(material: TrustMaterial, { verificationMaterial }: Bundle):
   return new Verifier({ ...material, tlogs }, { ctlogThreshold: Math.min(1, material.ctlogs.length) });
 }
 
-/** The first version of the bundle holds what the older format does: the log's signed promise, without a proof. */
+/** Converts cosign's older format to a v0.1 bundle, which needs only a signed entry timestamp, no inclusion proof. */
 function bundleOf({ payload, signature, certificate, logEntry }: KeylessSignature & { format: "simple" }): object {
   const entry = readSmallJson(LogEntrySchema, Buffer.from(logEntry ?? ""));
   const tlogEntries = (entry === undefined ? [] : [entry]).map(({ SignedEntryTimestamp, Payload }) => ({
@@ -181,5 +181,5 @@ function faultOf(error: VerificationError): string {
 
 /** The text comes from a pusher, and goes to terminals and into a header. */
 function sanitize(text: string): string {
-  return text.slice(0, SHOWN_LENGTH_MAX).replaceAll(/[^ -~]|["\\]/g, "?");
+  return text.slice(0, QUOTED_LENGTH_MAX).replaceAll(/[^ -~]|["\\]/g, "?");
 }

@@ -1,4 +1,4 @@
-/** Detects build provenance, which users mistake for a signature. It only affects an error text, so labels suffice. */
+/** Detects build provenance, which users mistake for a signature. Annotations suffice, as only a message changes. */
 import type { Manifest } from "../oci/manifest.ts";
 
 /** Where a Sigstore bundle's manifest, BuildKit's layers and those of `cosign attest` name the type of a statement. */

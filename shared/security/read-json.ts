@@ -4,18 +4,18 @@ import { parseJson } from "../encoding/json.ts";
 import { unlessInvalid } from "../unless.ts";
 
 /** Limits for a signature, which has about 100 values. Tens of thousands would stall the event loop. */
-const SMALL = { depthMax: 64, valuesMax: 2_000 };
+const LIMITS = { depthMax: 64, valuesMax: 2_000 };
 
 export function readJson<Schema extends TSchema>(schema: Schema, bytes: Uint8Array): Static<Schema> | undefined {
-  return unlessInvalid(() => matching(schema, JSON.parse(new TextDecoder().decode(bytes))));
+  return unlessInvalid(() => validate(schema, JSON.parse(new TextDecoder().decode(bytes))));
 }
 
 /** Like `readJson`, for the parts of a signature. */
 export function readSmallJson<Schema extends TSchema>(schema: Schema, bytes: Uint8Array): Static<Schema> | undefined {
-  return unlessInvalid(() => matching(schema, parseJson(bytes, SMALL.depthMax, SMALL.valuesMax)));
+  return unlessInvalid(() => validate(schema, parseJson(bytes, LIMITS.depthMax, LIMITS.valuesMax)));
 }
 
-function matching<Schema extends TSchema>(schema: Schema, json: unknown): Static<Schema> | undefined {
+function validate<Schema extends TSchema>(schema: Schema, json: unknown): Static<Schema> | undefined {
   const matches = (value: unknown): value is Static<Schema> => Check(schema, value);
   return matches(json) ? json : undefined;
 }

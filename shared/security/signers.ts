@@ -36,7 +36,7 @@ const IDENTITY = closedObject({
   repository: Type.Optional(identityGlobField("The URL of the source repository whose pipeline ran the workflow.")),
 });
 
-/** One schema with two types: for a union, the reader could not say which key of a mapping is wrong. */
+/** A PEM key or an identity. It is not a union schema, for which validation could not name the wrong key. */
 export const SIGNER = Type.Refine(
   Type.Unsafe<string | SignerIdentity>({ ...IDENTITY, type: ["string", "object"] }),
   (signer) => typeof signer !== "string" || parsePublicKey(signer) !== undefined,

@@ -25,9 +25,9 @@ export function gapsIn(report: TrivyReport): readonly ScanGap[] {
  * Whether scanning the SBOM equals scanning the image, with any database. Equal findings today are not enough: the SBOM
  * must preserve every field that advisories match on. `log` is the output of the image's scan.
  */
-export function survivesInSbom(ofImage: TrivyReport, ofSbom: TrivyReport, log: string): boolean {
+export function isSbomSufficient(ofImage: TrivyReport, ofSbom: TrivyReport, log: string): boolean {
   const family = ofImage.Metadata?.OS?.Family;
-  // Their advisories depend on the content sets of each layer.
+  // Red Hat's advisories depend on each layer's content sets (package repositories), which an SBOM omits.
   if (family === "redhat" || family === "centos") return false;
   // The release of Alpine's package repository overrides that of the system, and is in no report.
   if (family === "alpine" && !/\[alpine\] Detecting.*os_version="([^"]+)" repository="\1?"/.test(log)) return false;

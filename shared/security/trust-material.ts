@@ -25,11 +25,11 @@ export type Trust = {
 type Log = TrustedRoot["tlogs"][number];
 type Chain = TrustMaterial["certificateAuthorities"][number]["certChain"];
 
-const built = new WeakMap<TrustedRoot, Trust>();
+const trustCache = new WeakMap<TrustedRoot, Trust>();
 
-/** Builds it once for each parsed policy. @throws if the library cannot read the root. */
+/** The result is cached per parsed policy. @throws if the library cannot read the root. */
 export function trustOf(root: TrustedRoot): Trust {
-  return built.getOrInsertComputed(root, () => {
+  return trustCache.getOrInsertComputed(root, () => {
     const logs = { tlogs: root.tlogs.map(withSpkiKey), ctlogs: root.ctlogs?.map(withSpkiKey) };
     const certificates = root.certificateAuthorities.flatMap(({ certChain }) => certChain.certificates);
     return {

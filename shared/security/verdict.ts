@@ -35,7 +35,7 @@ const ResultSchema = Type.Object({
   ...ATTEMPT,
   counts: SeverityCountsSchema,
   ids: Type.Record(Type.Enum(SEVERITIES), Type.Array(Type.String())),
-  /** See `cluster/scanning/packed-findings.ts`. Absent if an older release wrote it. */
+  /** The encoded findings, and how many did not fit (`packed-findings.ts`). Absent in results of older releases. */
   findings: Type.Optional(Type.Object({ packed: Type.String(), omitted: Type.Integer() })),
   /** Digest of the findings. Reports differ even if their findings do not. */
   fingerprint: Type.String(),
@@ -45,7 +45,7 @@ const ResultSchema = Type.Object({
   gaps: Type.Optional(ScanGapsSchema),
   /** A rescan need not read the layers. */
   sbomSuffices: Type.Optional(Type.Boolean()),
-  /** Taken from another repository at the push. A scanner has yet to bring the report and the SBOM. */
+  /** The result was copied from another repository at push time. The report and the SBOM are still to be copied. */
   isInherited: Type.Optional(Type.Boolean()),
   /** The image was pushed without some layers, so the result does not apply to a complete copy. */
   isSparse: Type.Optional(Type.Boolean()),
@@ -86,7 +86,7 @@ export function verdictOf({ versions }: ClusterDocument<Verdict>): Verdict | und
     .toSorted((a, b) => qualityOf(b.result) - qualityOf(a.result))
     .toSorted((a, b) => databaseMs(b) - databaseMs(a));
   const hidesNothing = ({ result }: Verdict): boolean =>
-    result !== undefined && ranked.every((other) => gapHiding(result, other.result) === undefined);
+    result !== undefined && ranked.every((other) => maskingGap(result, other.result) === undefined);
   return ranked.find(hidesNothing) ?? ranked[0];
 }
 
@@ -94,17 +94,17 @@ export function verdictOf({ versions }: ClusterDocument<Verdict>): Verdict | und
  * Returns the gap through which `result` may have lost findings of `other`: a scanner without the Java index must not
  * clear what another has found in a JAR. Returns nothing if a new finding is more severe than all lost ones.
  */
-export function gapHiding(
+export function maskingGap(
   result: Pick<ScanResult, "ids" | "gaps">,
   other: ScanResult | undefined,
 ): ScanGap | undefined {
   const known = new Set(other?.gaps?.map(({ message }) => message));
-  const unread = result.gaps?.find(({ kind, message }) => kind === "partial" && !known.has(message));
-  if (unread === undefined || other === undefined) return undefined;
+  const newGap = result.gaps?.find(({ kind, message }) => kind === "partial" && !known.has(message));
+  if (newGap === undefined || other === undefined) return undefined;
   const found = new Set(Object.values(result.ids).flat());
   for (const severity of SEVERITIES) {
     const earlier = new Set(other.ids[severity]);
-    if (!earlier.isSubsetOf(found)) return unread;
+    if (!earlier.isSubsetOf(found)) return newGap;
     if (result.ids[severity].some((id) => !earlier.has(id))) return undefined;
   }
   return undefined;
@@ -124,10 +124,10 @@ export function isFinal({ gaps, isInherited }: ScanResult): boolean {
 }
 
 /** Whether the result from another repository has a newer database or higher quality, and is worse in neither. */
-export function isBetter(ofCopy: ScanResult, than: ScanResult | undefined): boolean {
-  const leads = [ofCopy.databaseMs - (than?.databaseMs ?? 0), qualityOf(ofCopy) - qualityOf(than)];
-  if (ofCopy.isSparse === true || gapHiding(ofCopy, than) !== undefined) return false;
-  return Math.min(...leads) >= 0 && Math.max(...leads) > 0;
+export function isBetter(candidate: ScanResult, current: ScanResult | undefined): boolean {
+  const advantages = [candidate.databaseMs - (current?.databaseMs ?? 0), qualityOf(candidate) - qualityOf(current)];
+  if (candidate.isSparse === true || maskingGap(candidate, current) !== undefined) return false;
+  return Math.min(...advantages) >= 0 && Math.max(...advantages) > 0;
 }
 
 function qualityOf(result: ScanResult | undefined): number {

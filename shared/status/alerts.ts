@@ -11,7 +11,7 @@ import { conflictAlerts, copyAlerts } from "./image-alerts.ts";
 import { balancerAlerts, memberAlerts } from "./member-alerts.ts";
 import { changeAlerts, policyAlerts, robotAlerts, workAlerts } from "./node-alerts.ts";
 
-/** The page of conflicts that an alert names. */
+/** The query for the tag conflicts that an alert lists: the first ten. */
 export const CONFLICTS_QUERY = { n: "10" } as const;
 
 export type ClusterFacts = {

@@ -7,7 +7,7 @@ export const RENEWAL_WORKER = "certificate-renewal";
 
 const DAY_MS = 86_400_000;
 const LEAF_NOTICE_MS_MAX = 14 * DAY_MS;
-/** A new CA has to reach every node and client before it signs. */
+/** The warning period is longer for a CA, because its successor must reach every node and client before it signs. */
 const CA_NOTICE_MS_MAX = 90 * DAY_MS;
 const ADVICE = {
   leaf: "renew it; with Meridian's own CA, run meridian cert create-node NODE --force",

@@ -48,14 +48,14 @@ export function* conflictAlerts(page: ConflictsJson | undefined): Iterable<Alert
   const imagesOf = (tags: readonly { readonly name: string; readonly tag: string }[]) =>
     Array.from(new Set(tags.map(({ name, tag }) => `${name}:${tag}`)), (image) => ({ image }));
   // The API lists overridden deletes after the last conflict.
-  const over = next === undefined ? "" : "more than ";
+  const prefix = next === undefined ? "" : "more than ";
   if (conflicts.length > 0) {
-    const summary = `${overruledDeletes.length === 0 ? over : ""}${pluralize(conflicts.length, "tag conflict")}`;
+    const summary = `${overruledDeletes.length === 0 ? prefix : ""}${pluralize(conflicts.length, "tag conflict")}`;
     const advice = "push again, or roll back, to choose which of the concurrent pushes stays";
     yield warning("tag-conflicts", summary, { advice, images: imagesOf(conflicts) });
   }
   if (overruledDeletes.length === 0) return;
-  yield warning("overruled-deletes", `${over}${pluralize(overruledDeletes.length, "overruled delete")}`, {
+  yield warning("overruled-deletes", `${prefix}${pluralize(overruledDeletes.length, "overruled delete")}`, {
     cause: "these images were tagged while another node deleted them, and stay",
     advice: "push the tag again, or delete it",
     images: imagesOf(overruledDeletes),

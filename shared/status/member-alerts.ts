@@ -1,6 +1,6 @@
 /** Alerts about the members, from what each reports and from the links between them. */
 import type { ClusterJson, LagJson, MemberJson } from "../api/cluster.ts";
-import { cannotText } from "../cluster/checked-operations.ts";
+import { describeInability } from "../cluster/checked-operations.ts";
 import { FIRST_PROTOCOL_WITH } from "../cluster/protocol-features.ts";
 import { formatDuration, pluralize } from "../format.ts";
 import { type Alert, critical, warning } from "./alert.ts";
@@ -70,17 +70,17 @@ function* reportAlerts({ node, writeRefusal: cause, failing = [], drained }: Mem
   if (cause !== undefined) yield critical("refuses-pushes", `${node} refuses pushes`, { node, cause });
   for (const { operation, reason, needsRestart } of failing) {
     // Skip the failure if the alert above already reports it.
-    if (cause === `it ${cannotText(operation)}: ${reason}`) continue;
+    if (cause === `it ${describeInability(operation)}: ${reason}`) continue;
     const restart = needsRestart ? { advice: "remove that cause; it needs a restart" } : {};
-    yield critical("operation-failing", `${node} ${cannotText(operation)}`, { node, cause: reason, ...restart });
+    yield critical("operation-failing", `${node} ${describeInability(operation)}`, { node, cause: reason, ...restart });
   }
   const advice = `meridian members undrain ${node} sends it traffic again`;
   if (drained === true) yield warning("drained", `${node} is drained`, { node, advice });
 }
 
-function* eventAlerts({ node, webhooks = [], lateEvents = [] }: MemberJson, whose: string): Iterable<Alert> {
+function* eventAlerts({ node, webhooks = [], lateEvents = [] }: MemberJson, ownerSuffix: string): Iterable<Alert> {
   for (const { endpoint, failures, waitingSince, error, rejected = 0 } of webhooks) {
-    const name = `webhook ${endpoint}${whose}`;
+    const name = `webhook ${endpoint}${ownerSuffix}`;
     const cause = `${error}; events wait since ${waitingSince} (attempts: ${failures})`;
     if (failures > 0) yield warning("webhook-failing", `${name} fails`, { node, cause });
     if (rejected === 0) continue;
@@ -90,10 +90,10 @@ function* eventAlerts({ node, webhooks = [], lateEvents = [] }: MemberJson, whos
   for (const { worker, delayMs } of lateEvents) {
     const webhook = webhooks.find((_, index) => worker === `webhook-${index + 1}`);
     if (webhook !== undefined && webhook.failures > 0) continue;
-    const own = worker === RESIDENT_EVENTS_WORKER ? "image.resident events" : "events";
+    const eventsLabel = worker === RESIDENT_EVENTS_WORKER ? "image.resident events" : "events";
     const [events, advice] =
       webhook === undefined
-        ? [own, `meridian status --verbose --node ${node} shows the worker ${worker}`]
+        ? [eventsLabel, `meridian status --verbose --node ${node} shows the worker ${worker}`]
         : [`events for webhook ${webhook.endpoint}`, "the endpoint has to answer faster, or subscribe to fewer events"];
     yield warning("late-events", `${events} of ${node} are ${formatDuration(delayMs)} late`, { node, advice });
   }
@@ -118,8 +118,8 @@ export function* balancerAlerts(members: readonly MemberJson[]): Iterable<Alert>
   for (const missing of Map.groupBy(entries, ({ program, region }) => `${program} ${region}`).values()) {
     const [{ node, program, region } = {}] = missing;
     const nodes = [...new Set(missing.map((entry) => entry.node))].toSorted();
-    const [whose, option] = region === "" ? ["", ""] : [` for ${region}`, ` --region ${region}`];
-    yield warning("missing-from-front", `the ${program} file in use${whose} lacks ${nodes.join(", ")}`, {
+    const [ownerSuffix, option] = region === "" ? ["", ""] : [` for ${region}`, ` --region ${region}`];
+    yield warning("missing-from-front", `the ${program} file in use${ownerSuffix} lacks ${nodes.join(", ")}`, {
       node: nodes.length === 1 ? node : undefined,
       advice: `write it again with meridian config front ${program}${option} and its other options, and reload ${program}`,
     });

@@ -1,4 +1,4 @@
-/** What is shown in place of a throughput, or of a time that would follow from it. */
+/** The placeholder for an unknown throughput, or for a time estimate that depends on one. */
 export const NOT_MEASURED = "not measured";
 
 export type LinkThroughput = {

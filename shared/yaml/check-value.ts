@@ -20,8 +20,8 @@ export type CheckedValue<Value> =
 export const PROBLEMS_MAX = 100;
 
 /** Returns the normalized value (see `normalize`) or its problems. Defaults are not filled in. */
-export function checkValue<Schema extends TSchema>(schema: Schema, written: unknown): CheckedValue<Static<Schema>> {
-  const value = normalize(schema, written);
+export function checkValue<Schema extends TSchema>(schema: Schema, raw: unknown): CheckedValue<Static<Schema>> {
+  const value = normalize(schema, raw);
   if (Check(schema, value)) return { kind: "valid", value };
   return { kind: "invalid", problems: problemsIn(schema, schema, value, []).take(PROBLEMS_MAX).toArray() };
 }
@@ -66,7 +66,7 @@ function nearestKey(root: XSchema, mapping: object, key: string): string | undef
   return sibling ?? elsewhere?.path.join(".");
 }
 
-/** One sentence for one value: its first error, or what the branches of a union would take. */
+/** Returns one message for a value: its first error, or the alternatives that a union accepts. */
 function explain(errors: readonly TLocalizedValidationError[], value: unknown): string {
   const [first] = errors;
   if (first !== undefined && !errors.some(({ keyword }) => keyword === "anyOf")) return reword(first, value);

@@ -11,7 +11,7 @@ import { resolveAliases } from "./resolve-aliases.ts";
 import { findSourceMistake } from "./source-text.ts";
 
 export const YAML_BYTES_MAX = 1024 * 1024;
-/** Must not rise: a node of an earlier release drops all rules of a policy with more. */
+/** This limit must not be raised: a node of an earlier release drops all rules of a policy with more aliases. */
 const ALIASES_MAX = 100;
 const TOO_MANY_ALIASES = `Excessive alias count: a value may appear ${ALIASES_MAX} times, fewer if it has aliases itself; repeat it under another anchor`;
 const SYNTAX_ERRORS_MAX = 10;
@@ -71,9 +71,9 @@ export function parseYaml(source: Uint8Array | string, sizeMax = Number.POSITIVE
       mistakeAt(pos[0], code === "MULTIPLE_DOCS" ? "a second document begins here; a file holds only one" : message),
     );
   if (mistakes.length > 0) return { kind: "invalid", mistakes };
-  const inTree = resolveAliases(document, sizeMax).slice(0, SYNTAX_ERRORS_MAX);
-  if (inTree.length > 0) {
-    return { kind: "invalid", mistakes: inTree.map(({ offset, message }) => mistakeAt(offset, message)) };
+  const treeMistakes = resolveAliases(document, sizeMax).slice(0, SYNTAX_ERRORS_MAX);
+  if (treeMistakes.length > 0) {
+    return { kind: "invalid", mistakes: treeMistakes.map(({ offset, message }) => mistakeAt(offset, message)) };
   }
 
   const locate = (problem: Problem): Mistake => mistakeAt(offsetOf(document, problem.path), describeProblem(problem));

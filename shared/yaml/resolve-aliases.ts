@@ -6,34 +6,34 @@ import { type Alias, type Document, isAlias, isCollection, isNode, isPair, isSca
 
 type TreeMistake = { readonly offset: number | undefined; readonly message: string };
 type Target = NonNullable<ReturnType<Alias["resolve"]>>;
-/** `size` includes what aliases bring in. */
+/** `size` is the node's size with its aliases expanded. */
 type Resolved = { readonly node?: Target; readonly size: number };
 
 /** Fixed size that each YAML node adds, besides its characters. */
 const NODE_SIZE = 8;
-const GROWTH_MAX = 100;
+const EXPANSION_FACTOR_MAX = 100;
 
 /** The document may be converted to values only if this finds no mistake. */
 export function resolveAliases(document: Document, sizeMax: number): readonly TreeMistake[] {
-  const walk = new Walk();
-  const { size } = walk.resolve(document.contents);
-  if (size <= Math.min(sizeMax, GROWTH_MAX * walk.writtenSize)) return walk.mistakes;
+  const resolver = new AliasResolver();
+  const { size } = resolver.resolve(document.contents);
+  if (size <= Math.min(sizeMax, EXPANSION_FACTOR_MAX * resolver.writtenSize)) return resolver.mistakes;
   return [
     { offset: undefined, message: "Excessive alias count: the document is too large once each alias is written out" },
   ];
 }
 
-/** Saves the library its search, but lets it count the use against `maxAliasCount`. */
+/** Binds an alias to its target, so that the library skips its search but still counts it against `maxAliasCount`. */
 function bind(alias: Alias, target: Target): void {
   const resolve = alias.resolve.bind(alias);
   alias.resolve = (document, context) =>
     context === undefined ? target : resolve(document, { ...context, aliasResolveCache: [target] });
 }
 
-class Walk {
+class AliasResolver {
   readonly mistakes: TreeMistake[] = [];
   writtenSize = 0;
-  /** `undefined` inside the anchor's own node. */
+  /** Resolved nodes by anchor name. An entry is `undefined` while the anchor's own node is being visited. */
   readonly #anchors = new Map<string, Required<Resolved> | undefined>();
 
   resolve(node: unknown): Resolved {
@@ -50,13 +50,13 @@ class Walk {
   }
 
   #resolveAlias(alias: Alias): Resolved {
-    const named = this.#anchors.get(alias.source);
-    if (named === undefined) {
+    const anchored = this.#anchors.get(alias.source);
+    if (anchored === undefined) {
       this.#report(alias, "Unresolved alias: no anchor of this name ends before it; quote a value that begins with *");
       return { size: NODE_SIZE };
     }
-    bind(alias, named.node);
-    return named;
+    bind(alias, anchored.node);
+    return anchored;
   }
 
   #resolveItems(items: readonly unknown[]): number {

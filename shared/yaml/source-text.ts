@@ -1,4 +1,4 @@
-/** Finds what the YAML parser would misread or overflow on. */
+/** Finds characters that the YAML parser would misread, and nesting that would overflow its stack. */
 import { CST, Lexer, Parser } from "yaml";
 
 import type { Mistake } from "./problem.ts";

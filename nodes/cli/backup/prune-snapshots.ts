@@ -7,7 +7,7 @@ import type { IncompleteImage } from "../../storage/backup/dumped-images.ts";
 import type { BackupDirectory, OpenSnapshot } from "./backup-directory.ts";
 import { barredIn, nameOf } from "./snapshot-gaps.ts";
 
-/** A snapshot that stays although `--keep` does not cover it. */
+/** A snapshot that is kept although it is older than the newest `--keep` snapshots. */
 export type Retained = {
   readonly snapshot: string;
   readonly reason: "history" | "content" | "damaged";
@@ -21,7 +21,7 @@ const DAMAGED: Loss = {
   reason: "damaged",
   detail: "it cannot be read, so any blob may be its own, and none was removed",
 };
-const FORGOTTEN: Loss = {
+const LOST_HISTORY: Loss = {
   reason: "history",
   detail: "it has changes that the node no longer knows, as after a wipe or a restore, or in another cluster",
 };
@@ -47,7 +47,7 @@ export async function pruneSnapshots(directory: BackupDirectory, keep: number, s
   return { removed, retained };
 }
 
-/** Returns `undefined` if one of `kept` replaces `earlier`, and else why the first of them does not. */
+/** Returns `undefined` if one of `kept` supersedes `earlier`; otherwise what `earlier` has and the first one lacks. */
 async function lossWithout(
   directory: BackupDirectory,
   earlier: OpenSnapshot,
@@ -63,7 +63,7 @@ async function lossWithout(
 }
 
 async function lossBetween(earlier: OpenSnapshot, later: OpenSnapshot): Promise<Loss | undefined> {
-  if (!(await later.images.includesChangesOf(earlier.images))) return FORGOTTEN;
+  if (!(await later.images.includesChangesOf(earlier.images))) return LOST_HISTORY;
   const image = await imageNeeding(earlier, later);
   return image && { reason: "content", detail: `it has parts of ${nameOf(image)} that the latest snapshot lacks` };
 }

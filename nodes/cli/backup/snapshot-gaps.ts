@@ -29,7 +29,7 @@ export async function barredIn(
   return (repo) => region !== undefined && isRegion(region) && !policy.isUnknown && isNever(policy, repo, region);
 }
 
-/** `files` are the blobs beside the metadata. */
+/** `files` are the digests of the blobs that the snapshot stores as files. */
 export async function gapsOf(
   images: DumpedImages,
   files: Pick<ReadonlySet<Digest>, "has">,

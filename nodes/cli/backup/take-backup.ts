@@ -94,12 +94,12 @@ async function copyState(run: BackupRun, id: string, name: string) {
 
   const images = await directory.images(name);
   const [stored, lost] = [await images.storedBlobs(), await images.lostBlobs()];
-  const ofNode = await gapsOf(images, stored, region);
-  const elsewhere = absentBlobs(ofNode.incomplete);
+  const localGaps = await gapsOf(images, stored, region);
+  const elsewhere = absentBlobs(localGaps.incomplete);
   const fetched = all ? lost.union(elsewhere) : lost;
   const { missing, ...copied } = await copyBlobs(run, id, fetched.union(stored), stored);
   const files = fetched.union(stored).difference(new Set(missing));
-  const gaps = fetched.size + missing.length === 0 ? ofNode : await gapsOf(images, files, region);
+  const gaps = fetched.size + missing.length === 0 ? localGaps : await gapsOf(images, files, region);
   return { region, metadata, images, elsewhere, fetched, missing, files, gaps, ...copied };
 }
 

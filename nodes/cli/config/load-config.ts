@@ -23,7 +23,7 @@ export type LoadedConfig = {
   readonly warnings: readonly string[];
 };
 
-/** An option of the command that sets a key, in place of its variable. */
+/** A command-line option that overrides the environment variable of a configuration key. */
 type Flag = { readonly name: string; readonly variable: string; readonly value: string | undefined };
 
 /** Reads the file `named`, else that of `MERIDIAN_CONFIG`, else none. @throws {CliError} with all the problems. */

@@ -2,7 +2,7 @@
 import { stringify } from "yaml";
 import { DOCKER_HUB, isDockerHub } from "../../../shared/oci/docker-hub.ts";
 
-/** `host` is the one in its images' original names. */
+/** `host` is the registry host in the original names of the upstream's images, such as docker.io. */
 export type MirroredUpstream = { readonly host: string; readonly prefix: string; readonly url: string };
 
 export type Mirrors = {
@@ -12,7 +12,7 @@ export type Mirrors = {
   readonly endpoints: readonly URL[];
   /** Origins of the endpoints that take no pushes. */
   readonly readOnly?: readonly string[];
-  /** At an edge: the fallback for the hub's images. It need not have the upstreams of the edge. */
+  /** At an edge: the hub's URL, a fallback for the hub's own images but not for the edge's upstreams. */
   readonly hub?: URL | undefined;
   /** At an edge: the prefix under which the hub caches `registry`. */
   readonly hubPrefix?: string | undefined;
@@ -76,7 +76,7 @@ function podman(mirrors: Mirrors): MirrorFile {
   return { path: "/etc/containers/registries.conf.d/meridian.conf", lines: [...ca, ...lines] };
 }
 
-/** podman sends no `ns`, but a location may have a path. */
+/** podman does not send containerd's `ns` query parameter, so the upstream's prefix goes into the location's path. */
 function podmanRegistry(registry: string, path: string, endpoints: readonly URL[]): readonly string[] {
   const location = ({ host, protocol }: URL): readonly string[] => [
     `location = ${quote(host + path)}`,
@@ -100,7 +100,7 @@ function k3s(all: Mirrors): MirrorFile {
   return { path: "/etc/rancher/k3s/registries.yaml", lines: [stringify({ mirrors, configs }).trimEnd()] };
 }
 
-/** Docker has mirrors for Docker Hub only. `endpoints` are mirror addresses, because it sends no `ns`. */
+/** Docker mirrors only Docker Hub, and does not name it in requests, so `endpoints` must be mirror listeners. */
 function docker({ endpoints }: Mirrors): MirrorFile {
   const settings = { "registry-mirrors": endpoints.map(({ origin }) => origin) };
   return { path: "/etc/docker/daemon.json", lines: [JSON.stringify(settings, undefined, 2)] };

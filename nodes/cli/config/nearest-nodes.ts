@@ -15,7 +15,7 @@ export type NodeAddress = {
   readonly readOnly?: boolean;
 };
 
-/** The same from every node, because `lag` has the round-trip times between all pairs. */
+/** The input for ordering regions. Any node gives the same order, as `lag` has the round-trip times of all pairs. */
 export type Distances = { readonly cluster: ClusterJson; readonly lag: LagJson };
 
 /** Nodes that are down or drained are included, because the files outlive an outage. */

@@ -34,10 +34,10 @@ export async function attachmentsOf(
   signal: AbortSignal,
 ): Promise<readonly AttachmentRef[]> {
   const attachments: AttachmentRef[] = [];
-  await forEachAbortable((await closureOf(image, signal)).manifests, signal, async ({ digest: subject }, limit) => {
-    for (const digest of await listReferrers(source, subject, findTag, limit)) attachments.push({ digest });
+  await forEachAbortable((await closureOf(image, signal)).manifests, signal, async ({ digest: subject }, abort) => {
+    for (const digest of await listReferrers(source, subject, findTag, abort)) attachments.push({ digest });
     for (const tag of COSIGN_SUFFIXES.map((suffix) => referrersTag(subject, suffix))) {
-      const found = await source.client.find(source.repo, byTag(tag), limit, "read");
+      const found = await source.client.find(source.repo, byTag(tag), abort, "read");
       if (found !== undefined) attachments.push({ digest: found.digest, tag });
     }
   });

@@ -1,4 +1,4 @@
-/** Copies whole repositories. An image that cannot be copied is reported, and does not stop the others. A rate limit does. */
+/** Copies whole repositories. A failed image is reported and skipped; only a rate limit ends the run early. */
 
 import { safeText } from "../../../shared/format.ts";
 import { isTag, type Tag } from "../../../shared/oci/reference.ts";
@@ -17,7 +17,7 @@ import {
 } from "../terminal/cli-error.ts";
 import { note, printResult, warn } from "../terminal/output.ts";
 import type { Session } from "../terminal/session.ts";
-import { renewNewerTags } from "./renew-newer-tags.ts";
+import { repushNewerTags } from "./renew-newer-tags.ts";
 import { type CopiedTag, isPerImageError, type RepositoryCopy } from "./repository-copy.ts";
 import { type BuiltTag, builtMsOf, oldestFirst } from "./tag-order.ts";
 
@@ -63,7 +63,7 @@ export class AllTagsCopy {
       left.delete(tag);
     }
     for (const tag of left) this.#left.tags.add(`${name}:${tag}`);
-    await this.#keepOwnTags(
+    await this.#repushTargetTags(
       repository,
       tags.filter((tag) => !left.has(tag)),
       dated.filter(({ tag }) => !left.has(tag)),
@@ -109,14 +109,18 @@ export class AllTagsCopy {
     return { dated: byName.flatMap((tag) => read.get(tag) ?? []), left, fatal };
   }
 
-  async #keepOwnTags(repository: RepositoryCopy, tags: readonly string[], dated: readonly BuiltTag[]): Promise<void> {
+  async #repushTargetTags(
+    repository: RepositoryCopy,
+    tags: readonly string[],
+    dated: readonly BuiltTag[],
+  ): Promise<void> {
     const { target } = repository;
     // Names such as `latest` and those of signatures sort last, whatever their age.
     const ordered = oldestFirst(dated);
     const newest = ordered.findLast(({ tag }) => /\d/.test(tag) && !tag.startsWith("sha256-")) ?? ordered.at(-1);
     if (newest === undefined) return;
     await this.#attempt(`the order of the tags in ${target.repo}`, async () => {
-      const left = await renewNewerTags(target, repository.overtakenBy(tags), newest, this.#session.signal);
+      const left = await repushNewerTags(target, repository.overtakenBy(tags), newest, this.#session.signal);
       warnOfOvertaken(this.#session, target.repo, left);
     });
   }

@@ -11,26 +11,26 @@ import { type BuiltTag, builtMsOf, oldestFirst } from "./tag-order.ts";
 export type TargetTag = { readonly tag: Tag; readonly digest: Digest; readonly pushedMs: number };
 
 /**
- * Pushes again the first of `own` that is newer than `newestCopied`, and all that were pushed after it, so that their
- * order stays. Returns the tags that it has not pushed.
+ * Re-pushes the first of `targetTags` that is newer than `newestCopied`, and all that were pushed after it, to preserve
+ * their order. Returns the tags that it has not pushed.
  */
-export async function renewNewerTags(
+export async function repushNewerTags(
   target: Repository,
-  own: readonly TargetTag[],
+  targetTags: readonly TargetTag[],
   newestCopied: BuiltTag,
   signal: AbortSignal,
 ): Promise<readonly Tag[]> {
   const { client, repo } = target;
-  const left: Tag[] = [];
+  const notPushed: Tag[] = [];
   let isNewer = false;
-  for (const { tag, digest } of own.toSorted((one, other) => one.pushedMs - other.pushedMs)) {
+  for (const { tag, digest } of targetTags.toSorted((one, other) => one.pushedMs - other.pushedMs)) {
     const image = await unlessUnreadable(readFromRegistry(imageIn(target, { digest }), signal, "inspect"));
     if (image !== undefined && !isNewer) {
       const builtMs = await unlessUnreadable(builtMsOf(image, signal));
       isNewer = oldestFirst([newestCopied, { tag, builtMs }])[0] === newestCopied;
     }
     if (image === undefined || !isNewer) {
-      left.push(tag);
+      notPushed.push(tag);
       continue;
     }
     // Retention may have removed the tag during the copy. If a client has moved it, it must not be moved back.
@@ -40,7 +40,7 @@ export async function renewNewerTags(
       await client.putManifest(repo, byTag(tag), { ...image.root, condition }, signal);
     }
   }
-  return left;
+  return notPushed;
 }
 
 async function unlessUnreadable<Result>(reading: Promise<Result>): Promise<Result | undefined> {

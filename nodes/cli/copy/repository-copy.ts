@@ -49,7 +49,7 @@ export class RepositoryCopy {
   /** Images whose attachments have been looked for. */
   readonly #visited = new Set<Digest>();
   readonly #copied = new Set<Digest>();
-  readonly #left = new Set<Digest>();
+  readonly #uncopied = new Set<Digest>();
   /** The target's tags before the copy. `#previousMs` is the last handled tag's push time; infinite after a push. */
   #before: ReadonlyMap<string, TargetTag> | undefined;
   #previousMs = 0;
@@ -67,7 +67,7 @@ export class RepositoryCopy {
   get referrers(): ReferrerCounts {
     const { client, repo } = this.source;
     const unknown = this.#hasWarnedOfAttachments ? { unknown: [`${client.host}/${repo}`] } : {};
-    return { copied: this.#copied.size, left: this.#left.size, ...unknown };
+    return { copied: this.#copied.size, left: this.#uncopied.size, ...unknown };
   }
 
   /** Sorts the tags that are missing at the target first, so that the rate limit is not spent on the others. */
@@ -75,9 +75,9 @@ export class RepositoryCopy {
     if (tags.length < 2) return tags;
     const listing = Array.fromAsync(this.target.client.tags(this.target.repo, this.#session.signal));
     // Ignore errors here: the copy itself reports them.
-    const held = new Set(await unlessFailing(Object.values(EXIT), listing));
+    const targetTags = new Set(await unlessFailing(Object.values(EXIT), listing));
     // Referrers tags go last too, because a target with the referrers API never stores them.
-    const rank = (tag: string): number => Number(held.has(tag) || isDigestTag(tag));
+    const rank = (tag: string): number => Number(targetTags.has(tag) || isDigestTag(tag));
     return tags.toSorted((one, other) => rank(one) - rank(other));
   }
 
@@ -208,7 +208,7 @@ export class RepositoryCopy {
       }
     } else if (!this.#hasWarnedOfAttachments) {
       // The image has been copied; a registry that cannot list attachments does not turn that into a failure.
-      await this.#countLeft(image).catch((cause: unknown) => {
+      await this.#countUncopied(image).catch((cause: unknown) => {
         if (!isUserError(cause)) throw cause;
         this.#warnOfAttachments(cause.message);
       });
@@ -225,9 +225,9 @@ export class RepositoryCopy {
     );
   }
 
-  async #countLeft(image: ImageReader): Promise<void> {
+  async #countUncopied(image: ImageReader): Promise<void> {
     for (const attachment of await this.#images.attachmentsOf(image)) {
-      if ((await this.#digestAtTarget(attachment)) !== attachment.digest) this.#left.add(attachment.digest);
+      if ((await this.#digestAtTarget(attachment)) !== attachment.digest) this.#uncopied.add(attachment.digest);
     }
   }
 
@@ -275,7 +275,7 @@ export class RepositoryCopy {
       progress,
       this.#session.signal,
     );
-    this.#left.delete(image.root.digest);
+    this.#uncopied.delete(image.root.digest);
     return transferred;
   }
 }

@@ -62,13 +62,13 @@ export class SourceImages {
   }
 
   async #manifestByTag(tag: Tag, digest: Digest | undefined): Promise<ManifestContent> {
-    const held =
+    const cached =
       digest === undefined
         ? undefined
         : ((await this.#manifests.get(digest)) ??
           (await this.#readAtTarget(digest)) ??
           (await this.#rebuiltList(tag, digest)));
-    const content = held ?? (await this.#source.client.manifest(this.#source.repo, byTag(tag), this.#signal, "read"));
+    const content = cached ?? (await this.#source.client.manifest(this.#source.repo, byTag(tag), this.#signal, "read"));
     this.#manifests.set(content.digest, Promise.resolve(content));
     return content;
   }

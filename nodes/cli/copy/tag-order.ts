@@ -56,6 +56,6 @@ export async function builtMsOf(image: ImageReader, signal: AbortSignal, depth =
     const json = isReadable ? tryParseJson(await buffer(image.blob(config, signal))) : undefined;
     if (isJsonObject(json) && typeof json["created"] === "string") times.push(Date.parse(json["created"]));
   }
-  const real = times.filter((atMs) => atMs >= BUILT_MS_MIN);
-  return real.length === 0 ? undefined : Math.max(...real);
+  const plausible = times.filter((atMs) => atMs >= BUILT_MS_MIN);
+  return plausible.length === 0 ? undefined : Math.max(...plausible);
 }

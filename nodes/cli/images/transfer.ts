@@ -46,8 +46,8 @@ export async function transferImage(
   try {
     const closure = await closureOf(reader, signal);
     const blobs = [...closure.blobs.values()];
-    await forEachAbortable(blobs, signal, async (descriptor, limit) => {
-      await copyBlob(descriptor, { reader, writer, progress }, limit);
+    await forEachAbortable(blobs, signal, async (descriptor, taskSignal) => {
+      await copyBlob(descriptor, { reader, writer, progress }, taskSignal);
     });
     for (const content of closure.manifests.slice(0, -1)) await writer.putManifest(content, signal);
     await writer.name(reader.root, signal);

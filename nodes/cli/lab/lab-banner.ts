@@ -6,7 +6,7 @@ import { LAB_COMMANDS } from "../../../cluster-sim/lab/lab-command.ts";
 import { WAN } from "../../../cluster-sim/lab/network.ts";
 import { packageFile } from "../../../shared/package-files.ts";
 import { LabAccess } from "./lab-access.ts";
-import { leadsToText } from "./lab-status-text.ts";
+import { describeBackends } from "./lab-status-text.ts";
 
 const LAUNCHER = fileURLToPath(packageFile("nodes/cli/meridian"));
 
@@ -18,7 +18,7 @@ export type Banner = {
   readonly dataDirectory: string;
   readonly isKept: boolean;
   readonly latency: "wan" | "none";
-  /** host:port */
+  /** host:port of the lab's control API. */
   readonly control: string;
   /** How far the ports were moved from the usual ones. */
   readonly portOffset: number;
@@ -95,7 +95,7 @@ function nodeLines(nodes: readonly Node[], access: LabAccess): readonly string[]
 function balancerLines(fronts: readonly FrontStatus[], access: LabAccess): readonly string[] {
   const lines = fronts.map(
     (balancer) =>
-      `  clients in ${balancer.region.padEnd(4)} ${access.urlOf(balancer.address).origin} → ${leadsToText(balancer)}`,
+      `  clients in ${balancer.region.padEnd(4)} ${access.urlOf(balancer.address).origin} → ${describeBackends(balancer)}`,
   );
   return lines.length === 0 ? [] : ["", ...lines];
 }

@@ -25,7 +25,7 @@ export function labStatusText({ nodes, links, fronts = [], load }: LabStatus): s
     link.bytesPerSecond === undefined ? "" : `${formatSize(link.bytesPerSecond)}/s`,
     stateOf(link),
   ]);
-  const balancerRows = fronts.map((balancer) => [balancer.region, balancer.address, leadsToText(balancer)]);
+  const balancerRows = fronts.map((balancer) => [balancer.region, balancer.address, describeBackends(balancer)]);
   const balancerText = balancerRows.length === 0 ? "" : `${formatTable(BALANCER_COLUMNS, balancerRows)}\n`;
   const loadText =
     load.acknowledged === 0
@@ -34,7 +34,7 @@ export function labStatusText({ nodes, links, fronts = [], load }: LabStatus): s
   return `${formatTable(NODE_COLUMNS, nodeRows)}\n${balancerText}${formatTable(LINK_COLUMNS, linkRows)}${loadText}`;
 }
 
-export function leadsToText({ leadsTo, health }: FrontStatus): string {
+export function describeBackends({ leadsTo, health }: FrontStatus): string {
   if (health === "silent") return "no node answers";
   return `${leadsTo.join(", ")}${health === "red" ? " (no check is green)" : ""}`;
 }

@@ -9,7 +9,7 @@ const POLL_PERIOD_MS = 200;
 
 type RegionState = ReplicationJson["regions"][number];
 
-/** Returns a summary. @throws {CliError} that names the regions that lack it after `waitMs`. */
+/** Returns a summary per region. @throws {CliError} that names the regions without the image after `waitMs`. */
 export async function awaitArrival(
   client: ManagementClient,
   { image, waitMs }: { readonly image: string; readonly waitMs: number },

@@ -22,12 +22,12 @@ export type Access = {
 export class ProbeClient implements HttpSender {
   readonly mayResume = false;
   readonly #access: Access;
-  readonly #onAnswer: (responder: RespondingNode) => void;
+  readonly #onResponse: (responder: RespondingNode) => void;
   readonly #authenticator: Authenticator;
 
-  constructor(access: Access, onAnswer: (responder: RespondingNode) => void) {
+  constructor(access: Access, onResponse: (responder: RespondingNode) => void) {
     this.#access = access;
-    this.#onAnswer = onAnswer;
+    this.#onResponse = onResponse;
     this.#authenticator = new Authenticator({
       send: async (request, signal) => {
         const response = await this.sendWithoutLogin(request, signal);
@@ -47,14 +47,14 @@ export class ProbeClient implements HttpSender {
 
   async sendWithoutLogin(request: HttpRequest, signal: AbortSignal): Promise<HttpResponse> {
     signal.throwIfAborted();
-    const late = new AbortController();
-    const abortLater = (): void => void setTimeout(() => late.abort(signal.reason), WRITE_GRACE_MS).unref();
+    const delayedAbort = new AbortController();
+    const abortLater = (): void => void setTimeout(() => delayedAbort.abort(signal.reason), WRITE_GRACE_MS).unref();
     signal.addEventListener("abort", abortLater);
     try {
       const once = { ...request, attemptsMax: 1 };
-      const response = await this.#access.http.send(once, request.method === "GET" ? signal : late.signal);
+      const response = await this.#access.http.send(once, request.method === "GET" ? signal : delayedAbort.signal);
       const responder = responderOf(response);
-      if (responder !== undefined) this.#onAnswer(responder);
+      if (responder !== undefined) this.#onResponse(responder);
       await expectFromNode(request, response);
       return response;
     } finally {

@@ -30,10 +30,10 @@ import { Watch, type WatchResult, watchedText } from "./watch.ts";
 type ProbeOptions = OutputOptions &
   HttpOptions & { readonly watch?: number; readonly wait: number; readonly size: number };
 
-/** Short, because a watch ends only when its requests at a hung node have failed. */
+/** Short, because `--watch` cannot finish until its requests to a hung node have timed out. */
 const IDLE_MS = 15_000;
 const WAIT_MS = 30_000;
-/** More than nginx takes by default, which is 1 MiB. */
+/** Larger than nginx's default body limit of 1 MiB, so that the probe detects that limit. */
 const LAYER_BYTES = 2 * 1024 * 1024;
 
 export function define(program: CliCommand, session: Session): void {

@@ -65,7 +65,7 @@ export class Steps {
       ["range", ["chunked-upload"], this.#range],
       ["manifest", ["chunked-upload", "whole-upload"], this.#manifest],
       ["api", ["node"], this.#api],
-      // Before the pull, which would make a copy in the region that answers it.
+      // This step precedes the pull, which would itself copy the image to the serving region.
       ["regions", ["manifest", "api"], this.#regions],
       ["pull", ["manifest"], this.#pull],
       ["health", ["node"], this.#health],

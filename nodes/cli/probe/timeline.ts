@@ -47,7 +47,7 @@ export type Summary = {
 /** A stretch of time in which one node kept answering. */
 type ActivePeriod = {
   readonly node: string;
-  /** Number of answers of other nodes since its last one, and the first of them. */
+  /** `missed` counts the responses from other nodes since this node's last one; `next` is the first of those. */
   missed: number;
   next: { readonly node: string; readonly atMs: number } | undefined;
   lastMs: number;

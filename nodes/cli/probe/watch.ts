@@ -34,7 +34,7 @@ export class Watch {
   readonly #startedMs = performance.now();
   readonly #printedMs = new Map<string, number>();
   /** The attempts in flight. */
-  readonly #open = new Set<{ readonly startedMs: number }>();
+  readonly #inFlight = new Set<{ readonly startedMs: number }>();
 
   constructor(deps: WatchDeps) {
     this.#deps = deps;
@@ -42,14 +42,14 @@ export class Watch {
 
   /** Resolves when the time is over or `interrupt` aborts, and the last attempts have ended. */
   async run(forMs: number, interrupt: AbortSignal): Promise<WatchResult> {
-    const broken = new AbortController();
-    const signal = AbortSignal.any([interrupt, broken.signal]);
+    const failed = new AbortController();
+    const signal = AbortSignal.any([interrupt, failed.signal]);
     setMaxListeners(0, signal);
     const running = new Set<Promise<void>>();
     const track = (attempt: Promise<void>): void => {
       const ended: Promise<void> = attempt
         .catch((cause: unknown) => {
-          if (!signal.aborted) broken.abort(cause);
+          if (!signal.aborted) failed.abort(cause);
         })
         .finally(() => running.delete(ended));
       running.add(ended);
@@ -60,9 +60,9 @@ export class Watch {
     } while (this.#nowMs() < forMs && !signal.aborted);
     const durationMs = this.#nowMs();
     await Promise.all(running);
-    broken.signal.throwIfAborted();
-    const [oldest] = this.#open;
-    const brokenOff = { count: this.#open.size, longestMs: durationMs - (oldest?.startedMs ?? durationMs) };
+    failed.signal.throwIfAborted();
+    const [oldest] = this.#inFlight;
+    const brokenOff = { count: this.#inFlight.size, longestMs: durationMs - (oldest?.startedMs ?? durationMs) };
     return { durationMs, ...this.#timeline.summary(), brokenOff };
   }
 
@@ -100,10 +100,10 @@ export class Watch {
 
   async #attempt(operation: Operation, act: (client: ProbeClient) => Promise<void>): Promise<void> {
     const begun = { operation, startedMs: this.#nowMs() };
-    this.#open.add(begun);
+    this.#inFlight.add(begun);
     const cause = (await errorOf(act(this.#client())))?.message;
     const endedMs = this.#nowMs();
-    this.#open.delete(begun);
+    this.#inFlight.delete(begun);
     this.#timeline.recordAttempt({ ...begun, endedMs, cause });
     if (cause === undefined || endedMs < (this.#printedMs.get(cause) ?? -Infinity) + REPEAT_MS) return;
     this.#printedMs.set(cause, endedMs);

@@ -65,7 +65,7 @@ export class ManagementClient {
     return this.#base.host;
   }
 
-  /** Makes a call whose response is JSON. @throws {Explained} */
+  /** Makes a call whose response is JSON. @throws {UserError} */
   async request<Of extends JsonEndpoint>(
     endpoint: Of,
     call: NoInfer<ApiCall<Of>>,
@@ -78,7 +78,7 @@ export class ManagementClient {
     throw badResponseError(response.url);
   }
 
-  /** Makes a call and returns its 2xx response, whose body the caller reads or discards. @throws {Explained} */
+  /** Makes a call and returns its 2xx response, whose body the caller reads or discards. @throws {UserError} */
   async stream<Of extends Endpoint>(
     endpoint: Of,
     call: NoInfer<ApiCall<Of>>,
@@ -110,7 +110,7 @@ export class ManagementClient {
 
   /** Retries while a load balancer picks nodes that cannot forward the request, or are too old to. */
   async #send(request: HttpRequest, isHarmless: boolean, signal: AbortSignal): Promise<HttpResponse> {
-    // Some balancers choose once for each connection.
+    // Retry on a new connection, because some load balancers pick a node per connection.
     const again = { ...request, headers: { ...request.headers, connection: "close" } };
     for (let attempt = 1; ; attempt += 1) {
       const response = await this.#http.send(attempt === 1 ? request : again, signal);

@@ -43,25 +43,25 @@ export async function findImage(
   http = httpClientFor(options, session),
 ): Promise<RegistryImage> {
   const [, named = text, shortDigest] = SHORT_DIGEST.exec(text) ?? [];
-  const typed = parseName(named);
-  const base = await resolveServer(typed.registry, options, session);
-  const isOfficial = isDockerHub(base.host) && !typed.repo.includes("/");
-  const repo = isOfficial ? parseRepositoryName(`library/${typed.repo}`) : typed.repo;
-  let { digest } = typed;
+  const parsed = parseName(named);
+  const base = await resolveServer(parsed.registry, options, session);
+  const isOfficial = isDockerHub(base.host) && !parsed.repo.includes("/");
+  const repo = isOfficial ? parseRepositoryName(`library/${parsed.repo}`) : parsed.repo;
+  let { digest } = parsed;
   if (shortDigest !== undefined) {
     const { expandDigest } = await import("./short-digest.ts");
-    digest = await expandDigest(shortDigest, { base, http, repo, tag: typed.tag }, session.signal);
+    digest = await expandDigest(shortDigest, { base, http, repo, tag: parsed.tag }, session.signal);
   }
-  return imageIn({ client: new RegistryClient(base, http), repo }, { tag: typed.tag, digest });
+  return imageIn({ client: new RegistryClient(base, http), repo }, { tag: parsed.tag, digest });
 }
 
 export function imageIn(
   { client, repo }: Repository,
   { tag, digest }: { readonly tag?: Tag | undefined; readonly digest?: Digest | undefined },
 ): RegistryImage {
-  const typed = { registry: registryNameOf(client.base), repo, tag, digest };
-  const reference = referenceOf(typed);
-  const name = { ...typed, tag: reference.kind === "tag" ? reference.tag : tag };
+  const parsed = { registry: registryNameOf(client.base), repo, tag, digest };
+  const reference = referenceOf(parsed);
+  const name = { ...parsed, tag: reference.kind === "tag" ? reference.tag : tag };
   const hasReference = tag !== undefined || digest !== undefined;
   return { client, host: client.host, repo, reference, hasReference, name, fullName: formatImageName(name) };
 }
@@ -89,10 +89,10 @@ export async function readFromRegistry(
   return readerOf(
     { client, repo },
     root,
-    async ({ digest }, reading) =>
+    async ({ digest }, readSignal) =>
       await manifests.getOrInsertComputed(
         digest,
-        async () => await client.manifest(repo, byDigest(digest), reading, purpose),
+        async () => await client.manifest(repo, byDigest(digest), readSignal, purpose),
       ),
   );
 }
@@ -105,15 +105,15 @@ export function readerOf(
   return {
     root,
     manifest,
-    blob: (descriptor, reading, onResume) => client.blob(repo, descriptor, reading, { onResume }),
-    has: async ({ digest, mediaType }, reading) =>
+    blob: (descriptor, readSignal, onResume) => client.blob(repo, descriptor, readSignal, { onResume }),
+    has: async ({ digest, mediaType }, readSignal) =>
       isManifestMediaType(mediaType)
-        ? (await client.find(repo, byDigest(digest), reading, "read")) !== undefined
-        : await client.hasBlob(repo, digest, reading),
+        ? (await client.find(repo, byDigest(digest), readSignal, "read")) !== undefined
+        : await client.hasBlob(repo, digest, readSignal),
     // Some registries fail when they are asked for a layer as a manifest.
-    holdsAsManifest: async ({ digest }, reading) =>
-      (client.isMeridian || !(await client.hasBlob(repo, digest, reading))) &&
-      (await client.find(repo, byDigest(digest), reading, "read")) !== undefined,
+    holdsAsManifest: async ({ digest }, readSignal) =>
+      (client.isMeridian || !(await client.hasBlob(repo, digest, readSignal))) &&
+      (await client.find(repo, byDigest(digest), readSignal, "read")) !== undefined,
     close: async () => await Promise.resolve(),
   };
 }

@@ -27,12 +27,12 @@ export async function expandDigest(
   const tags =
     tag === undefined ? (await Array.fromAsync(registry.tags(repo, signal, "inspect"))).filter(isTag) : [tag];
   const known = new Set<string>();
-  await forEachAbortable(tags, signal, async (each, limit) => {
+  await forEachAbortable(tags, signal, async (each, taskSignal) => {
     const history = await unlessFailing(
       [EXIT.notFound, EXIT.denied, EXIT.failed],
-      management.history(repo, each, limit),
+      management.history(repo, each, taskSignal),
     );
-    if (history === undefined) known.add((await registry.resolve(repo, byTag(each), limit)).digest);
+    if (history === undefined) known.add((await registry.resolve(repo, byTag(each), taskSignal)).digest);
     for (const { from = "", to = "" } of history?.moves ?? []) known.add(from).add(to);
   });
 

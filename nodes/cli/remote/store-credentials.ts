@@ -42,7 +42,7 @@ async function replaceEntry(host: string, entry: JsonObject | undefined, session
   if (path === undefined) throw dockerConfigError("HOME", "is not set");
   try {
     await mkdir(dirname(path), { recursive: true, mode: 0o700 });
-    // A file that is a symbolic link stays one.
+    // Write to the target of a symbolic link, so that the link is preserved.
     const target = await realpath(path).catch(() => path);
     await withFileLock(target, async () => {
       const config = await readConfig(target);

@@ -11,8 +11,8 @@ export async function readNewPassword(session: Session, isFromStdin: boolean | u
   const password = decodeSecret(await readInput(session, isFromStdin));
   if (password === undefined) throw usageError(`the password ${NOT_TEXT}`, "save it as UTF-8");
   if (password === "") throw noPassword();
-  const oddity = describeHiddenCharacters(password);
-  if (oddity !== undefined) warn(session, `the password ${oddity}; all of it counts`);
+  const problem = describeHiddenCharacters(password);
+  if (problem !== undefined) warn(session, `the password ${problem}; all of it counts`);
   return password;
 }
 
@@ -27,9 +27,9 @@ export async function readAcceptedPassword(
 ): Promise<string> {
   const bytes = await readInput(session, isFromStdin);
   const decoded = decodeSecret(bytes);
-  const literal = new TextDecoder().decode(bytes).replace(/\r?\n$/, "");
+  const legacyForm = new TextDecoder().decode(bytes).replace(/\r?\n$/, "");
   let denial: UserError | undefined;
-  for (const password of new Set([decoded ?? literal, literal])) {
+  for (const password of new Set([decoded ?? legacyForm, legacyForm])) {
     if (password === "") continue;
     try {
       await logIn(password);
@@ -40,8 +40,8 @@ export async function readAcceptedPassword(
     }
   }
   if (denial === undefined || decoded === "") throw noPassword();
-  const oddity = decoded === undefined ? NOT_TEXT : describeHiddenCharacters(decoded);
-  if (oddity !== undefined) warn(session, `the password ${oddity}`);
+  const problem = decoded === undefined ? NOT_TEXT : describeHiddenCharacters(decoded);
+  if (problem !== undefined) warn(session, `the password ${problem}`);
   throw denial;
 }
 

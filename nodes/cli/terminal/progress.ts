@@ -30,7 +30,6 @@ export function createProgress(session: Session, isQuiet: boolean | undefined): 
   return session.err.isTerminal ? new BarProgress(session) : new LineProgress(session);
 }
 
-/** Prints nothing. */
 export const SILENT_PROGRESS: TransferProgress = {
   start: () => ({ advance: () => undefined, restart: () => undefined, finish: () => undefined }),
   end: () => undefined,

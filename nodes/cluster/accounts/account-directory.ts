@@ -23,7 +23,7 @@ import { GROUP_MEMBERS, GROUPS, type GroupMember, identityOf } from "../../../sh
 import { type IssuerKey, type OidcRule, rulesIn, storedOidc } from "../../../shared/auth/oidc-rule.ts";
 import { passwordFileId, passwordFileRecord } from "../../../shared/auth/password-file.ts";
 import { Permissions } from "../../../shared/auth/permissions.ts";
-import { mergePerson, PEOPLE, type Person } from "../../../shared/auth/person.ts";
+import { mergeSsoUser, PEOPLE, type Person } from "../../../shared/auth/person.ts";
 import { sizeProblem, trimToFit } from "../../../shared/auth/publishable-providers.ts";
 import {
   type AccountRemoval,
@@ -203,7 +203,7 @@ export class AccountDirectory {
     document: ClusterDocument<Person>,
     removals: ClusterDocument<AccountRemoval> | undefined,
   ): Person | undefined {
-    return mergePerson(valuesInForce(this.#domainVersions(document), removals));
+    return mergeSsoUser(valuesInForce(this.#domainVersions(document), removals));
   }
 
   /** Returns the removals of an SSO user's account, under every name that the user has had. */

@@ -7,12 +7,12 @@ import {
   confirmationId,
   PEOPLE,
   type Person,
-  type PersonLogin,
-  personIdOf,
-  prunePerson,
+  pruneSsoUser,
+  type SsoLogin,
+  ssoUserIdOf,
   type VerifiedClaims,
 } from "../../../shared/auth/person.ts";
-import { personName } from "../../../shared/auth/person-name.ts";
+import { ssoUserName } from "../../../shared/auth/person-name.ts";
 import { type AccountRemoval, REMOVALS, seenRemovals } from "../../../shared/auth/removal.ts";
 import { isSeen, parseCausalToken } from "../../../shared/crdt/causal-token.ts";
 import type { ClusterDocument } from "../../../shared/crdt/document.ts";
@@ -41,7 +41,7 @@ export type RecordedLogin = {
 };
 
 /** `begunMs` is the time of the redirect to the identity provider. `id` is random unless it is given. */
-type LoginOptions = Pick<PersonLogin, "expiresMs" | "keyId" | "label"> & {
+type LoginOptions = Pick<SsoLogin, "expiresMs" | "keyId" | "label"> & {
   readonly begunMs: number;
   readonly id?: string;
 };
@@ -63,9 +63,9 @@ export class PersonLogins {
   /** Records a login durably. A person keeps the name from their first login. @throws {RegistryError} `DENIED` */
   async start({ label, ...claims }: VerifiedClaims, { begunMs, ...options }: LoginOptions): Promise<RecordedLogin> {
     const { metadata, directory, auditLog, clock, random } = this.#deps;
-    const personId = personIdOf(claims);
+    const personId = ssoUserIdOf(claims);
     const name =
-      directory.current.people.keys().find((known) => known.endsWith(personId)) ?? personName(label, personId);
+      directory.current.people.keys().find((known) => known.endsWith(personId)) ?? ssoUserName(label, personId);
     const id = options.id ?? Buffer.from(random.bytes(12)).toString("base64url");
     const nowMs = clock.wallMs();
 
@@ -85,7 +85,7 @@ export class PersonLogins {
         lastLoginMs: startedMs,
         logins: [...logins, { id, startedMs, ...options }],
       };
-      await transaction.putDocument(PEOPLE, name, prunePerson(next, this.#expiryPredicate()));
+      await transaction.putDocument(PEOPLE, name, pruneSsoUser(next, this.#expiryPredicate()));
       if (person !== undefined) return;
       const detail = `subject ${claims.subject} of ${claims.issuer}`;
       await auditLog.append(transaction, { action: "user.add", subject: name, detail });
@@ -105,7 +105,7 @@ export class PersonLogins {
    */
   async collect(
     request: string,
-    { sessionMs, ...options }: Pick<PersonLogin, "keyId" | "label"> & { readonly sessionMs: number },
+    { sessionMs, ...options }: Pick<SsoLogin, "keyId" | "label"> & { readonly sessionMs: number },
   ): Promise<RecordedLogin | undefined> {
     const { metadata, clock } = this.#deps;
     const confirmations = this.#confirmations(request);
@@ -146,7 +146,7 @@ export class PersonLogins {
 
   /** Ends the logins of somebody who may no longer log in. Writes nothing for a person who has none. */
   async endAllOf(claims: VerifiedClaims): Promise<void> {
-    const personId = personIdOf(claims);
+    const personId = ssoUserIdOf(claims);
     for (const [name, { logins }] of this.#deps.directory.current.people) {
       if (!name.endsWith(personId) || logins.every(({ isEnded }) => isEnded === true)) continue;
       await this.#endWhere(name, () => true);
@@ -174,7 +174,7 @@ export class PersonLogins {
     if (due.length === 0) return false;
     await metadata.transact(metadata.self.node, async (transaction) => {
       for (const [name] of due.slice(0, EXPIRED_PER_STEP)) {
-        await this.#update(transaction, name, (person) => prunePerson(person, isExpired));
+        await this.#update(transaction, name, (person) => pruneSsoUser(person, isExpired));
       }
     });
     return due.length > EXPIRED_PER_STEP;
@@ -187,7 +187,7 @@ export class PersonLogins {
   }
 
   /** Returns the browser confirmations of a CLI login. Two users can confirm one code at different nodes. */
-  #confirmations(request: string): readonly (PersonLogin & { readonly name: string })[] {
+  #confirmations(request: string): readonly (SsoLogin & { readonly name: string })[] {
     const id = confirmationId(request);
     return this.#deps.directory.current.people
       .entries()
@@ -195,7 +195,7 @@ export class PersonLogins {
       .toArray();
   }
 
-  async #endWhere(name: string, matches: (login: PersonLogin) => boolean): Promise<void> {
+  async #endWhere(name: string, matches: (login: SsoLogin) => boolean): Promise<void> {
     await this.#deps.metadata.transact(name, async (transaction) => {
       await transaction.useReserve();
       await this.#update(transaction, name, (person) => withEnded(person, matches));
@@ -218,7 +218,7 @@ export class PersonLogins {
   }
 }
 
-function withEnded(person: Person, matches: (login: PersonLogin) => boolean): Person {
+function withEnded(person: Person, matches: (login: SsoLogin) => boolean): Person {
   return { ...person, logins: person.logins.map((login) => (matches(login) ? { ...login, isEnded: true } : login)) };
 }
 

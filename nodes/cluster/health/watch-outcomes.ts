@@ -3,7 +3,7 @@ import type { FailingOperationJson } from "../../../shared/api/cluster.ts";
 import {
   CHECKED_OPERATIONS,
   type CheckedOperation,
-  cannotText,
+  describeInability,
   WRITING_OPERATIONS,
 } from "../../../shared/cluster/checked-operations.ts";
 import { BlobStoreUnavailableError, DiskFullError, TooManyFilesError } from "../../../shared/disk-errors.ts";
@@ -163,5 +163,5 @@ export class WatchOutcomes {
 }
 
 function describeFailure(failing: Failing | undefined): string | undefined {
-  return failing && `it ${cannotText(failing.operation)}: ${failing.reason}`;
+  return failing && `it ${describeInability(failing.operation)}: ${failing.reason}`;
 }

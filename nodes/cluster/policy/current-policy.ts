@@ -18,10 +18,10 @@ import type { UpstreamRule } from "../../../shared/policy/sections/upstreams.ts"
 import {
   ANY_POLICY,
   extensionsOf,
+  originalTextOf,
   POLICY,
   POLICY_NAME,
   revisionOf,
-  writtenTextOf,
 } from "../../../shared/policy/stored-policy.ts";
 import { PROBLEMS_MAX } from "../../../shared/yaml/check-value.ts";
 import { describeProblem } from "../../../shared/yaml/problem.ts";
@@ -88,7 +88,7 @@ export async function readPolicy(reader: Metadata["reader"]): Promise<Policy> {
 function snapshotOf(document: Snapshot["document"], lastReadable: readonly string[], hub?: UpstreamRule): Snapshot {
   const versions = (document?.versions ?? []).filter(({ value }) => value !== undefined);
   const stored = versions.map(({ value }) => value).filter(POLICY.isValue);
-  const texts = [...new Set(stored.map(writtenTextOf))];
+  const texts = [...new Set(stored.map(originalTextOf))];
   const { policies, problems } = readAll(texts);
   const problem = stored.length < versions.length ? "it is stored in an unknown form" : problems[0];
   if (problem !== undefined) policies.push(...readAll(lastReadable.filter((text) => !texts.includes(text))).policies);

@@ -7,9 +7,9 @@ import { parseManifest } from "../../../shared/oci/manifest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import { findingsIn, parseReport, SCAN_OUTPUT_BYTES_MAX } from "../../../shared/security/trivy-formats.ts";
 import {
-  gapHiding,
   isCurrent,
   isFinal,
+  maskingGap,
   type ScanAttachment,
   type ScanResult,
   summarize,
@@ -90,7 +90,7 @@ async function scan(context: Context, name: ScanTarget): Promise<ObtainedResult>
     gaps: [...gaps],
     sbomSuffices,
   };
-  const hidingGap = gapHiding(summary, last);
+  const hidingGap = maskingGap(summary, last);
   if (hidingGap !== undefined) throw new Error(hidingGap.message);
 
   // Trivy timestamps its output, so keep the old bytes while the findings are unchanged.

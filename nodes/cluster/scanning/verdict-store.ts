@@ -8,7 +8,7 @@ import { OCI_EMPTY, OCI_IMAGE_MANIFEST } from "../../../shared/oci/media-types.t
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import { CYCLONEDX, TRIVY_REPORT } from "../../../shared/security/content-kind.ts";
 import {
-  gapHiding,
+  maskingGap,
   SCANNER_ACTOR,
   type ScanAttachment,
   type ScanResult,
@@ -174,7 +174,7 @@ async function passToCopies(transaction: Transaction, image: ManifestName, resul
   const replaced: string[] = [];
   for (const copy of result.isSparse === true ? [] : await Array.fromAsync(copiesOf(transaction, image))) {
     const last = await storedVerdict(transaction, copy);
-    if ((last?.result?.databaseMs ?? 0) > result.databaseMs || gapHiding(result, last?.result) !== undefined) continue;
+    if ((last?.result?.databaseMs ?? 0) > result.databaseMs || maskingGap(result, last?.result) !== undefined) continue;
     await putVerdict(transaction, copy, { result: { ...result, isInherited: true } });
     replaced.push(...referrersOf(last));
   }

@@ -10,19 +10,19 @@
   import Problem from "../ui/problem.svelte";
 
   const PERMISSIONS: readonly Permission[] = ["pull", "push", "delete", "admin"];
-  const BLANK: GrantJson = { who: "", match: "", rights: ["pull"] };
+  const EMPTY_GRANT: GrantJson = { who: "", match: "", rights: ["pull"] };
 
   const { mayGrant }: { mayGrant: boolean } = $props();
   const query = new Query(() => call(ACCOUNTS_API.grants, { query: {} }));
   const action = new Action();
-  let draft = $state(structuredClone(BLANK));
+  let draft = $state(structuredClone(EMPTY_GRANT));
 
   const describe = ({ rights, match }: GrantJson) => `${rights.join(", ")} on ${match}`;
 
   async function add() {
     const grant = $state.snapshot(draft);
     const { warning } = await call(ACCOUNTS_API.grant, { json: grant });
-    draft = structuredClone(BLANK);
+    draft = structuredClone(EMPTY_GRANT);
     return `${grant.who} has ${describe(grant)}${warning === undefined ? "" : `; ${warning}`}`;
   }
 

@@ -4,7 +4,7 @@ import { EVENTS_API, type EventJson } from "../../../shared/api/events.ts";
 import { send, withQuery } from "./http.ts";
 import { refreshQueries, repeatWhileVisible } from "./refresh.ts";
 
-const KEPT_MAX = 50;
+const RECENT_EVENTS_MAX = 50;
 const RECONNECT_MS = 2_000;
 
 /** Follows the node's events while its component lives. It uses fetch, since EventSource cannot send a token. */
@@ -41,7 +41,7 @@ export class EventFeed {
   }
 
   #add(event: EventJson): void {
-    this.recent = [event, ...this.recent.filter(({ id }) => id !== event.id)].slice(0, KEPT_MAX);
+    this.recent = [event, ...this.recent.filter(({ id }) => id !== event.id)].slice(0, RECENT_EVENTS_MAX);
     refreshQueries();
   }
 }

@@ -60,7 +60,7 @@ export async function call<Of extends JsonEndpoint>(
 ): Promise<ResponseOf<Of>> {
   const { method } = endpoint;
   const { params, query = {}, json }: Input = input;
-  const limit = method === "GET" && { signal: AbortSignal.timeout(READ_TIMEOUT_MS) };
+  const timeout = method === "GET" && { signal: AbortSignal.timeout(READ_TIMEOUT_MS) };
   const content = json !== undefined && { headers: { "Content-Type": "application/json" }, body: JSON.stringify(json) };
-  return await jsonOf(await send(withQuery(pathOf(endpoint, params), query), { method, ...limit, ...content }));
+  return await jsonOf(await send(withQuery(pathOf(endpoint, params), query), { method, ...timeout, ...content }));
 }

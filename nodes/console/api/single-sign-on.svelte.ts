@@ -55,9 +55,9 @@ class SingleSignOn {
     }
   }
 
-  async #completeOrRetry(returned: BrowserFlowJson, page: string, purpose: Purpose): Promise<boolean> {
+  async #completeOrRetry(callback: BrowserFlowJson, page: string, purpose: Purpose): Promise<boolean> {
     try {
-      this.warning = (await this.#complete(returned, purpose)).warning ?? "";
+      this.warning = (await this.#complete(callback, purpose)).warning ?? "";
       history.replaceState(undefined, "", `/${page}`);
       return true;
     } catch (cause) {
@@ -69,17 +69,17 @@ class SingleSignOn {
     }
   }
 
-  async #complete(returned: BrowserFlowJson, purpose: Purpose): Promise<{ readonly warning?: string }> {
+  async #complete(callback: BrowserFlowJson, purpose: Purpose): Promise<{ readonly warning?: string }> {
     if (purpose.kind === "password") {
-      this.password = await call(SSO_API.newPassword, { json: { ...returned, label: purpose.label } });
+      this.password = await call(SSO_API.newPassword, { json: { ...callback, label: purpose.label } });
       return this.password;
     }
     if (purpose.kind === "terminal") {
-      const person = await call(SSO_API.confirmCode, { json: { ...returned, ...purpose.typed } });
+      const person = await call(SSO_API.confirmCode, { json: { ...callback, ...purpose.typed } });
       this.confirmed = { request: purpose.typed.request, name: person.name };
       return person;
     }
-    const login = await call(SSO_API.finishBrowser, { json: returned });
+    const login = await call(SSO_API.finishBrowser, { json: callback });
     localStorage.setItem(TOKEN_KEY, login.token);
     return login;
   }

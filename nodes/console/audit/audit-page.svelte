@@ -7,7 +7,7 @@
   import Heading from "../ui/heading.svelte";
   import Loaded from "../ui/loaded.svelte";
 
-  /** Long, because a filter may make the node read the entire log. */
+  /** The interval is long, because a filter may make the node read the entire log. */
   const REFRESH_MS = 15_000;
   const KINDS = ["access", "backup", "gc", "group", "key", "login", "member", "policy", "providers", "robot", "user"];
 
@@ -20,7 +20,7 @@
     REFRESH_MS,
   );
 
-  /** The fields show times in UTC, as the table does. */
+  /** Puts the form's filters into the URL. Its time fields are in UTC, like the table. */
   function filter(event: SubmitEvent & { currentTarget: HTMLFormElement }): void {
     event.preventDefault();
     const fields = [...new FormData(event.currentTarget)].map(([name, value]) => {

@@ -3,7 +3,7 @@
   import { SEVERITY_TONES } from "../ui/format.ts";
   import Time from "../ui/time.svelte";
 
-  const SHOWN_AT_FIRST = 8;
+  const INITIAL_ROWS = 8;
   const STATUSES: Record<string, string> = {
     pending: "Waiting for a scan",
     failed: "The scan failed",
@@ -16,7 +16,7 @@
   const counts: Record<string, number> = $derived(scan.counts ?? {});
   const gaps = $derived([...new Set(scan.gaps?.map(({ kind }) => GAPS[kind] ?? kind))]);
   const isComplete = $derived(scan.status === "scanned" && scan.gaps?.length === 0);
-  let shownMax = $state(SHOWN_AT_FIRST);
+  let rowsMax = $state(INITIAL_ROWS);
 </script>
 
 <div class="padded row">
@@ -46,7 +46,7 @@
       </tr>
     </thead>
     <tbody>
-      {#each findings.slice(0, shownMax) as finding}
+      {#each findings.slice(0, rowsMax) as finding}
         <tr>
           <td>
             {#if finding.url?.startsWith("https://")}
@@ -72,9 +72,9 @@
     </tbody>
   </table>
 {/if}
-{#if findings.length > shownMax}
+{#if findings.length > rowsMax}
   <div class="footer">
-    <button type="button" onclick={() => (shownMax = Infinity)}>Show all {findings.length}</button>
+    <button type="button" onclick={() => (rowsMax = Infinity)}>Show all {findings.length}</button>
   </div>
 {/if}
 

@@ -8,8 +8,8 @@
   const TAGS_SHOWN = 6;
 
   const { name, details }: { name: string; details: ImageDetailsJson } = $props();
-  let isUnfolded = $state(false);
-  const tags = $derived(isUnfolded ? details.tags : details.tags.slice(0, TAGS_SHOWN));
+  let isExpanded = $state(false);
+  const tags = $derived(isExpanded ? details.tags : details.tags.slice(0, TAGS_SHOWN));
 </script>
 
 {#snippet texts(title: string, entries: [string, string][])}
@@ -37,8 +37,8 @@
         none
       {/each}
       {#if details.tags.length > TAGS_SHOWN}
-        <button type="button" aria-expanded={isUnfolded} onclick={() => (isUnfolded = !isUnfolded)}>
-          {isUnfolded ? "Show fewer" : `Show ${details.tags.length - TAGS_SHOWN} more`}
+        <button type="button" aria-expanded={isExpanded} onclick={() => (isExpanded = !isExpanded)}>
+          {isExpanded ? "Show fewer" : `Show ${details.tags.length - TAGS_SHOWN} more`}
         </button>
       {/if}
     </dd>

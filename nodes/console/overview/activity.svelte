@@ -7,8 +7,8 @@
 
   const SHOWN_MAX = 6;
 
-  /** Other types come several times for each push, and would crowd these out. */
-  const PHRASES: Record<string, (data: EventData) => string> = {
+  /** Labels for the event types that are shown. Other types occur several times per push, and would hide these. */
+  const LABELS: Record<string, (data: EventData) => string> = {
     "tag.moved": ({ digest, region }) => `${digest === undefined ? "deleted" : "pushed"} in ${region}`,
     "tag.conflict": () => "has a conflict",
     "image.deleted": ({ region }) => `deleted in ${region}`,
@@ -17,19 +17,19 @@
   };
 
   const { events }: { events: readonly EventJson[] } = $props();
-  const shown = $derived(events.filter(({ type }) => type in PHRASES).slice(0, SHOWN_MAX));
+  const recent = $derived(events.filter(({ type }) => type in LABELS).slice(0, SHOWN_MAX));
 </script>
 
 <Card title="Activity">
   <ul class="list small">
-    {#each shown as { id, type, subject, time, data } (id)}
+    {#each recent as { id, type, subject, time, data } (id)}
       <li class="row">
         {#if data.repository}
           <a href={linkTo(subject)}>{shorten(subject)}</a>
         {:else}
           <strong>{subject}</strong>
         {/if}
-        <span class="grow">{PHRASES[type]?.(data)}</span>
+        <span class="grow">{LABELS[type]?.(data)}</span>
         <span class="muted"><Time at={time} /></span>
       </li>
     {:else}

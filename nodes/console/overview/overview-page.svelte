@@ -15,10 +15,10 @@
   const { isAdmin, events }: { isAdmin: boolean; events: readonly EventJson[] } = $props();
   const loader = new OverviewLoader();
   const overview = new Query(() => loader.load(isAdmin), 2_000);
-  const seen = $derived(overview.value?.cluster);
+  const view = $derived(overview.value?.cluster);
 </script>
 
-<Heading title="Overview">{seen ? `Cluster ${seen.cluster}, as ${seen.node} sees it` : "Asking every node…"}</Heading>
+<Heading title="Overview">{view ? `Cluster ${view.cluster}, as ${view.node} sees it` : "Asking every node…"}</Heading>
 <Loaded query={overview}>
   {#snippet children({ cluster, lag, conflicts, lab })}
     {#if cluster.members[0]?.repositories === 0}

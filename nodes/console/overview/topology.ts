@@ -10,7 +10,7 @@ import type { Tone } from "../ui/format.ts";
 export type LagJsonEntry = LagJson["entries"][number];
 export type State = { readonly label: string; readonly tone: Tone };
 
-/** In percent of the diagram. */
+/** A position, in percent of the diagram's width and height. */
 type Point = { readonly x: number; readonly y: number };
 export type DiagramRegion = Point & { readonly name: string; readonly members: readonly MemberJson[] };
 
@@ -81,19 +81,21 @@ export function linksOf(
 ): readonly Link[] {
   const from = (source: DiagramRegion, target: DiagramRegion) =>
     lag.filter((entry) => entry.sourceRegion === source.name && entry.targetRegion === target.name);
-  const weight = (entries: readonly LagJsonEntry[]) => sum(entries, "pendingBytes") + sum(entries, "pendingOps");
+  const backlogSize = (entries: readonly LagJsonEntry[]) => sum(entries, "pendingBytes") + sum(entries, "pendingOps");
   return regions.flatMap((one, index) =>
-    regions.slice(index + 1).map((other, skipped) => {
-      const [forth, back] = [from(one, other), from(other, one)];
+    regions.slice(index + 1).map((other, offset) => {
+      const [forward, back] = [from(one, other), from(other, one)];
       // Links between opposite regions all cross in the centre, where their labels would cover each other.
-      const share = regions.length > 2 && 2 * (skipped + 1) === regions.length ? 0.3 : 0.5;
+      const ratio = regions.length > 2 && 2 * (offset + 1) === regions.length ? 0.3 : 0.5;
       return {
         name: `${one.name} ⇄ ${other.name}`,
-        ...(weight(forth) >= weight(back) ? { source: one, target: other } : { source: other, target: one }),
-        labelAt: { x: one.x + (other.x - one.x) * share, y: one.y + (other.y - one.y) * share },
-        ...stateOfLink([...forth, ...back], lab),
-        backlog: backlogOf([...forth, ...back]),
-        ...throughputOf([...forth, ...back], one.name, other.name),
+        ...(backlogSize(forward) >= backlogSize(back)
+          ? { source: one, target: other }
+          : { source: other, target: one }),
+        labelAt: { x: one.x + (other.x - one.x) * ratio, y: one.y + (other.y - one.y) * ratio },
+        ...stateOfLink([...forward, ...back], lab),
+        backlog: backlogOf([...forward, ...back]),
+        ...throughputOf([...forward, ...back], one.name, other.name),
       };
     }),
   );
@@ -104,12 +106,12 @@ function throughputOf(
   one: string,
   other: string,
 ): Pick<Link, "throughput" | "throughputByDirection"> {
-  const [forth, back] = [throughputBetween(entries, one, other), throughputBetween(entries, other, one)];
-  const best = Math.max(forth ?? 0, back ?? 0);
+  const [forward, back] = [throughputBetween(entries, one, other), throughputBetween(entries, other, one)];
+  const best = Math.max(forward ?? 0, back ?? 0);
   return {
     throughput: best === 0 ? "" : rateText(best),
     throughputByDirection:
-      best === 0 ? NOT_MEASURED : `${one} → ${other} ${rateText(forth)}, ${other} → ${one} ${rateText(back)}`,
+      best === 0 ? NOT_MEASURED : `${one} → ${other} ${rateText(forward)}, ${other} → ${one} ${rateText(back)}`,
   };
 }
 

@@ -3,7 +3,7 @@
   import { pluralize } from "../../../shared/format.ts";
   import { shorten } from "../ui/format.ts";
 
-  const OPEN_IMAGES_MAX = 10;
+  const EXPANDED_IMAGES_MAX = 10;
   const GROUPS = [
     { outcome: "blocked", heading: "would newly block", tone: "bad" },
     { outcome: "warned", heading: "would warn of", tone: "warn" },
@@ -21,7 +21,7 @@
   <p class="footer">Security would newly block none of {all}.</p>
 {/if}
 {#each groups.filter(({ listed }) => listed.length > 0) as { outcome, heading, tone, listed } (outcome)}
-  <details class="footer note {tone}" open={listed.length <= OPEN_IMAGES_MAX}>
+  <details class="footer note {tone}" open={listed.length <= EXPANDED_IMAGES_MAX}>
     <summary>Security {heading} {plan[outcome]} of {all}</summary>
     {#each listed as { name, digest, tags, reason }}
       <p><code>{name}{tags.length > 0 ? `:${tags.join(", ")}` : `@${shorten(digest)}`}</code> – {reason}</p>

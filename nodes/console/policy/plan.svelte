@@ -5,15 +5,15 @@
   import {
     describeClockJump,
     describeCoverage,
+    describeDeletedTags,
     describeEstimate,
     describeExport,
-    describeTakenTags,
   } from "../../../shared/policy/plan-text.ts";
   import Card from "../ui/card.svelte";
   import { shorten } from "../ui/format.ts";
   import GatePlan from "./gate-plan.svelte";
 
-  const OPEN_RULES_MAX = 10;
+  const EXPANDED_RULES_MAX = 10;
 
   const { plan, children }: { plan: PolicyPlanJson; children: Snippet } = $props();
   const {
@@ -67,7 +67,7 @@
     <p class="footer note bad">Takes away a protection: {message}.</p>
   {/each}
   {#if coverage.length > 0}
-    <details class="footer" open={coverage.length <= OPEN_RULES_MAX}>
+    <details class="footer" open={coverage.length <= EXPANDED_RULES_MAX}>
       <summary>What each rule covers</summary>
       {#each coverage as one}
         {const { number, match, tags } = $derived(one.rule)}
@@ -100,7 +100,7 @@
       Retention of <code>{rule.match}</code> would delete {pluralize(tags, "tag")} and
       {pluralize(manifests, "manifest")} now, and {pluralize(manifestsLater, "manifest")} later.
       {#if ofKeptImages}
-        It {describeTakenTags(ofKeptImages)}.
+        It {describeDeletedTags(ofKeptImages)}.
       {/if}
       {#if pausedUntil}
         Some pulls are unknown, so it keeps everything until {new Date(pausedUntil).toLocaleString()}.

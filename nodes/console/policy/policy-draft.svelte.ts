@@ -4,7 +4,7 @@ import { apiErrorOf, call } from "../api/http.ts";
 
 const TEXT_KEY = "meridian.policy.text";
 const REVISION_KEY = "meridian.policy.revision";
-const CHECK_AFTER_MS = 500;
+const VALIDATE_DEBOUNCE_MS = 500;
 
 const TEMPLATE = `# The first rule that matches an image wins.
 replication:
@@ -41,7 +41,7 @@ export class PolicyDraft {
           () => this.#showMistakes(text, undefined),
           (cause: unknown) => this.#showMistakes(text, cause),
         );
-      }, CHECK_AFTER_MS);
+      }, VALIDATE_DEBOUNCE_MS);
       return () => clearTimeout(timer);
     });
     $effect(() => {

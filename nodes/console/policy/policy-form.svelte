@@ -8,7 +8,7 @@
   import { PolicyDraft } from "./policy-draft.svelte.ts";
   import Versions from "./versions.svelte";
 
-  const REPLACE = {
+  const CONFIRM = {
     title: "Replace your draft?",
     text: "Its changes were not applied, and will be lost.",
     button: "Replace",
@@ -21,7 +21,7 @@
   const former = $derived(policy.formerRegions ? `; formerly ${policy.formerRegions.join(", ")}` : "");
 
   function goBack(version: string) {
-    return action.run(() => draft.plan(version), draft.isEdited && !draft.planned?.version ? REPLACE : undefined);
+    return action.run(() => draft.plan(version), draft.isEdited && !draft.planned?.version ? CONFIRM : undefined);
   }
 </script>
 

@@ -14,12 +14,12 @@
   import { undeleteWarnings } from "./deletion.svelte.ts";
   import Pager from "./pager.svelte";
 
-  const MAY_BE_DONE =
+  const UNKNOWN_OUTCOME_WARNING =
     "The images may be back all the same. Check the list first, because another Undelete all may undo an earlier delete.";
 
   const { name }: { name: string } = $props();
   // Poll rarely, because the node reads the entire repository for each request.
-  const found = new Query(
+  const listing = new Query(
     () => call(DELETED_API.list, { params: { name }, query: { last: address.list.last } }),
     60_000,
   );
@@ -44,7 +44,7 @@
     try {
       return await restore();
     } catch (cause) {
-      if (!apiErrorOf(cause).isRefusal) warnings = [...warnings, MAY_BE_DONE];
+      if (!apiErrorOf(cause).isRefusal) warnings = [...warnings, UNKNOWN_OUTCOME_WARNING];
       throw cause;
     }
   }
@@ -68,7 +68,7 @@
   <Heading title="Deleted images">
     <a href="#/repositories">Repositories</a> / <a href={linkTo(name)}>{name}</a> / deleted
   </Heading>
-  {#if found.value?.images.length}
+  {#if listing.value?.images.length}
     <button type="button" disabled={action.isBusy} onclick={undeleteAll}>Undelete all</button>
   {/if}
 </div>
@@ -77,7 +77,7 @@
   <p class="note warn" role="status">{warning}</p>
 {/each}
 <div class="card">
-  <Loaded query={found}>
+  <Loaded query={listing}>
     {#snippet children({ images, next })}
       {#if images.length === 0}
         <p class="empty">

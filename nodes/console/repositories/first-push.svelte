@@ -5,7 +5,7 @@
 
   const { me }: { me: WhoAmIJson } = $props();
   const image = `${location.host}/hello:v1`;
-  const WAYS = [
+  const CLIENTS = [
     {
       title: "Without Docker",
       client: "meridian",
@@ -23,7 +23,7 @@
     {me.admin ? "It will appear here at once." : "Ask for a grant, or push to a name that yours cover."}
   </p>
   <div class="columns halves padded">
-    {#each WAYS as { title, client, commands } (client)}
+    {#each CLIENTS as { title, client, commands } (client)}
       <div class="stack tight">
         <h2>{title}</h2>
         {#each me.accounts ? [`login ${location.host} -u ${me.name}`, ...commands] : commands as command}

@@ -23,7 +23,7 @@
   const mayGroup = $derived(prefix === "" && address.list.text === "");
   const isGrouped = $derived(mayGroup && address.parameter("grouped") !== "false");
 
-  // Events announce pushes and deletes; the timer is for pulls and changed permissions.
+  // Pushes and deletes trigger a refresh through events. Polling picks up pulls and changed permissions.
   const found = new Query(async () => {
     const sort = parseOrder(orders, address.parameter("sort"));
     const query = { ...address.list, prefix, sort, grouped: isGrouped ? "true" : "false" } as const;

@@ -9,8 +9,8 @@
 
   const { entry, page }: { entry: CatalogEntryJson; page: CatalogJson } = $props();
   const { name, group, tags, firstTags = [], sizeBytes, lastPushed, lastPulled } = $derived(entry);
-  const shown = $derived(group?.firstNames ?? firstTags);
-  const more = $derived((group?.repositories ?? tags) - shown.length);
+  const previews = $derived(group?.firstNames ?? firstTags);
+  const more = $derived((group?.repositories ?? tags) - previews.length);
 </script>
 
 <tr>
@@ -24,7 +24,7 @@
   </td>
   <td class="contents">
     <div class="row muted small">
-      {#each shown as one (one)}
+      {#each previews as one (one)}
         <a class="badge" title={one} href={linkTo(group ? one : `${name}:${one}`)}>{one}</a>
       {:else}
         {pluralize(entry.manifests, "manifest")}

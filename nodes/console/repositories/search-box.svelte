@@ -1,14 +1,14 @@
 <script lang="ts">
   import { address } from "../state/address.svelte.ts";
 
-  const PAUSE_MS = 150;
+  const DEBOUNCE_MS = 150;
 
   const { label }: { label: string } = $props();
   let text = $derived(address.list.text);
   let input: HTMLInputElement;
 
   $effect(() => {
-    const timer = text === address.list.text ? undefined : setTimeout(() => address.search(text), PAUSE_MS);
+    const timer = text === address.list.text ? undefined : setTimeout(() => address.search(text), DEBOUNCE_MS);
     return () => clearTimeout(timer);
   });
 

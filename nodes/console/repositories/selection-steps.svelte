@@ -7,7 +7,7 @@
   type Props = { name: string; selection: ImageSelection; noun: "tag" | "image"; mayPush: boolean };
 
   const { name, selection, noun, mayPush }: Props = $props();
-  const chosen = $derived(pluralize(selection.images.size, noun));
+  const countText = $derived(pluralize(selection.images.size, noun));
   const immutable = $derived([...selection.images.values()].filter(({ isImmutable }) => isImmutable).length);
   const attachmentTags = $derived([...selection.images.keys()].filter((tag) => shortenTag(tag) !== tag).length);
   const short = (reference: string) => shortenTag(shorten(reference));
@@ -20,7 +20,7 @@
 </script>
 
 {#if selection.isConfirming}
-  <Dialog title="Delete {chosen} of {name}?" onclose={answer}>
+  <Dialog title="Delete {countText} of {name}?" onclose={answer}>
     <p><strong>{[...selection.images.keys()].map(short).join(", ")}</strong></p>
     <p class="muted">
       {noun === "tag"
@@ -38,7 +38,7 @@
     {/if}
     <form method="dialog" class="row end">
       <button type="submit">Cancel</button>
-      <button type="submit" class="bad" value="delete">Delete {chosen}</button>
+      <button type="submit" class="bad" value="delete">Delete {countText}</button>
     </form>
   </Dialog>
 {/if}

@@ -2,7 +2,7 @@
   import { address } from "../state/address.svelte.ts";
   import { directionOf, nextOrder, type Orders, parseOrder } from "./orders.ts";
 
-  /** Without `orders`, the list has one order only. */
+  /** If `orders` is undefined, the list cannot be sorted and the heading is plain text. */
   const { label, column, orders }: { label: string; column: string; orders: Orders | undefined } = $props();
 </script>
 

@@ -8,7 +8,7 @@ export type DataState = {
   readonly notice?: { readonly title: string; readonly text: string };
 };
 
-const NAMED_MAX = 4;
+const LISTED_NODES_MAX = 4;
 
 export function offlineState(host: string): DataState {
   const text = "What you see may be out of date. The console keeps trying, and every other node serves it too.";
@@ -30,6 +30,6 @@ export function dataStateOf({ node, state, stalenessMs, unreachable = [] }: Fres
 }
 
 function namesOf(nodes: readonly string[]): string {
-  const named = nodes.toSorted().slice(0, NAMED_MAX).join(", ");
-  return nodes.length > NAMED_MAX ? `${named} and ${nodes.length - NAMED_MAX} more` : named;
+  const named = nodes.toSorted().slice(0, LISTED_NODES_MAX).join(", ");
+  return nodes.length > LISTED_NODES_MAX ? `${named} and ${nodes.length - LISTED_NODES_MAX} more` : named;
 }

@@ -35,7 +35,7 @@ export class Action {
   isBusy = $state(false);
   error = $state("");
 
-  /** `work` returns the notice of its success, or an empty string. With a `question`, the user is asked first. */
+  /** `work` returns a success message to show, or an empty string. With a `question`, the user must confirm first. */
   async run(work: () => Promise<string>, question?: Question): Promise<void> {
     if (this.isBusy || (question !== undefined && !(await overlays.confirm(question)))) return;
     this.isBusy = true;

@@ -1,7 +1,7 @@
 import { type ApiError, apiErrorOf } from "../api/http.ts";
 import { repeatWhileVisible } from "../api/refresh.ts";
 
-const EVERY_MS = 4_000;
+const POLL_MS = 4_000;
 
 /** A value that stays current while its component lives. It also reloads when state that `load` reads changes. */
 export class Query<Value> {
@@ -9,7 +9,7 @@ export class Query<Value> {
   value = $state.raw<Value>();
   error = $state.raw<ApiError>();
 
-  constructor(load: () => Promise<Value>, everyMs = EVERY_MS, periodMsMin?: number) {
+  constructor(load: () => Promise<Value>, everyMs = POLL_MS, periodMsMin?: number) {
     $effect(() => repeatWhileVisible((signal) => this.#settle(load(), signal), everyMs, periodMsMin));
   }
 

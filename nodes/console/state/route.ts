@@ -22,14 +22,14 @@ const PLAIN_PAGES = [
 /** Strict, because the parts go into paths of the API and into commands to copy. */
 const IMAGE_PATH = /^\/repositories\/(([a-z0-9][\w.-]*(?:\/[a-z0-9][\w.-]*)*)(?::(\w[\w.-]*)|@\w+:[0-9a-f]+)?)$/;
 
-/** No part of a repository's name begins with an underscore. */
-const DELETED = "/_deleted";
+/** The path suffix of the deleted-images page. No component of a repository name begins with an underscore. */
+const DELETED_SUFFIX = "/_deleted";
 
 export function parseRoute(path: string): PageRoute {
   if (path === "" || path === "/") return { page: "overview" };
-  if (path.endsWith(DELETED)) {
-    const above = parseRoute(path.slice(0, -DELETED.length));
-    return above.page === "repository" ? { ...above, page: "deleted" } : { page: "unknown" };
+  if (path.endsWith(DELETED_SUFFIX)) {
+    const parent = parseRoute(path.slice(0, -DELETED_SUFFIX.length));
+    return parent.page === "repository" ? { ...parent, page: "deleted" } : { page: "unknown" };
   }
   const [, image, name, tag] = IMAGE_PATH.exec(path) ?? [];
   if (image === undefined || name === undefined) {
@@ -45,6 +45,6 @@ export function linkTo(target: string): string {
 
 /** Returns `undefined` if `name` cannot be that of a repository. */
 export function linkToDeleted(name: string): string | undefined {
-  const link = linkTo(name) + DELETED;
+  const link = linkTo(name) + DELETED_SUFFIX;
   return parseRoute(link.slice(1)).page === "deleted" ? link : undefined;
 }

@@ -1,7 +1,7 @@
 <script lang="ts">
   import type { Tone } from "./format.ts";
 
-  /** `share` is from 0 to 1. The figure must also be given as text. */
+  /** `share` is the filled fraction, from 0 to 1. For accessibility, the caller must also show the value as text. */
   const { share, tone = "info" }: { share: number; tone?: Tone } = $props();
 </script>
 

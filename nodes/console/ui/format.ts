@@ -1,4 +1,4 @@
-/** A class of `styles/theme.css`. Colour is never the only sign of a state. */
+/** A colour class of `styles/theme.css`. A state must always be shown by text as well. */
 export type Tone = "good" | "info" | "warn" | "bad" | "neutral";
 
 export const OUTCOMES = {

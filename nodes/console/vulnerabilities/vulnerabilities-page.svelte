@@ -6,13 +6,13 @@
 
   const THRESHOLDS = ["critical", "high", "medium", "low"] as const;
 
-  const given = $derived(new URLSearchParams(address.hash.slice(address.path.length + 1)));
+  const params = $derived(new URLSearchParams(address.hash.slice(address.path.length + 1)));
   const query = $derived({
-    id: given.get("id") ?? "",
-    package: given.get("package") ?? "",
-    severity: THRESHOLDS.find((severity) => severity === given.get("severity")),
-    match: given.get("match") ?? "",
-    last: given.get("last") ?? "",
+    id: params.get("id") ?? "",
+    package: params.get("package") ?? "",
+    severity: THRESHOLDS.find((severity) => severity === params.get("severity")),
+    match: params.get("match") ?? "",
+    last: params.get("last") ?? "",
   });
 
   function search(event: SubmitEvent & { currentTarget: HTMLFormElement }): void {

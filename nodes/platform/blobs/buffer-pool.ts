@@ -13,7 +13,7 @@ import { BLOB_READ_CHUNK_BYTES, READ_BUFFER_BYTES_MIN, READ_BUFFERS_BYTES_MAX } 
 /** Maximum number of buffers that are kept for reuse, which is 16 MiB. The others are left to the garbage collector. */
 const SPARE_BUFFERS_MAX = 64;
 /** Maximum share of the remaining budget that a new buffer takes. */
-const SHARE = 1 / 16;
+const BUDGET_FRACTION_MAX = 1 / 16;
 export const LARGE_BUFFER_BYTES = 1024 * 1024;
 /** Enough for eight readers. */
 export const LARGE_BUFFERS_MAX = 16;
@@ -51,9 +51,9 @@ export class BufferPool {
   }
 
   /** Swaps `buffer` for a larger one if that is available and worthwhile. No read or write may still be using it. */
-  grow(buffer: Buffer, leftBytes = 0): Buffer {
+  grow(buffer: Buffer, remainingBytes = 0): Buffer {
     if (buffer.length === LARGE_BUFFER_BYTES) return buffer;
-    if (leftBytes > LARGE_BUFFER_BYTES && this.#largeInUse < LARGE_BUFFERS_MAX) {
+    if (remainingBytes > LARGE_BUFFER_BYTES && this.#largeInUse < LARGE_BUFFERS_MAX) {
       this.release(buffer);
       this.#largeInUse += 1;
       return this.#spareLarge.pop() ?? Buffer.allocUnsafeSlow(LARGE_BUFFER_BYTES);
@@ -64,8 +64,8 @@ export class BufferPool {
   }
 
   #nextSize(): number {
-    const share = Math.max(0, READ_BUFFERS_BYTES_MAX - this.#bytesInUse) * SHARE;
-    if (share >= BLOB_READ_CHUNK_BYTES) return BLOB_READ_CHUNK_BYTES;
-    return Math.max(READ_BUFFER_BYTES_MIN, 2 ** Math.floor(Math.log2(Math.max(1, share))));
+    const allowedBytes = Math.max(0, READ_BUFFERS_BYTES_MAX - this.#bytesInUse) * BUDGET_FRACTION_MAX;
+    if (allowedBytes >= BLOB_READ_CHUNK_BYTES) return BLOB_READ_CHUNK_BYTES;
+    return Math.max(READ_BUFFER_BYTES_MIN, 2 ** Math.floor(Math.log2(Math.max(1, allowedBytes))));
   }
 }

@@ -21,16 +21,16 @@ const TEMPORARY_NAME = "new";
 export class ReserveFiles implements DiskReserve {
   readonly #root: string;
   readonly #directory: string;
-  readonly #held: Set<string>;
+  readonly #parts: Set<string>;
   /** Files that a crash has left unfinished. They are removed with the others, or when their names are needed. */
   readonly #unfinished: Set<string>;
   #freeBytes = 0;
   #totalBytes = 0;
 
-  private constructor(root: string, held: Set<string>, unfinished: Set<string>) {
+  private constructor(root: string, parts: Set<string>, unfinished: Set<string>) {
     this.#root = root;
     this.#directory = join(root, DIRECTORY);
-    this.#held = held;
+    this.#parts = parts;
     this.#unfinished = unfinished;
   }
 
@@ -40,18 +40,18 @@ export class ReserveFiles implements DiskReserve {
    */
   static async open(root: string): Promise<ReserveFiles> {
     const directory = join(root, DIRECTORY);
-    const held = new Set<string>();
+    const parts = new Set<string>();
     const unfinished = new Set<string>();
     try {
       await makeDirectory(directory);
       for (const name of await readdir(directory)) {
         const isPart = name !== TEMPORARY_NAME && (await stat(join(directory, name))).size === PART_BYTES;
-        (isPart ? held : unfinished).add(name);
+        (isPart ? parts : unfinished).add(name);
       }
     } catch {
       // A node works without a reserve. If the disk is full or failing, the next write reports that.
     }
-    const reserve = new ReserveFiles(root, held, unfinished);
+    const reserve = new ReserveFiles(root, parts, unfinished);
     await reserve.measure();
     return reserve;
   }
@@ -67,13 +67,13 @@ export class ReserveFiles implements DiskReserve {
 
   readonly totalBytes = (): number => this.#totalBytes;
 
-  readonly heldBytes = (): number => this.#held.size * PART_BYTES;
+  readonly heldBytes = (): number => this.#parts.size * PART_BYTES;
 
-  readonly isFullyAllocated = (): boolean => this.#held.size >= RESERVE_PARTS;
+  readonly isFullyAllocated = (): boolean => this.#parts.size >= RESERVE_PARTS;
 
   readonly release = async (partsKept = 0): Promise<void> => {
-    const names = [...this.#held.values().drop(partsKept), ...this.#unfinished];
-    for (const name of names) this.#held.delete(name);
+    const names = [...this.#parts.values().drop(partsKept), ...this.#unfinished];
+    for (const name of names) this.#parts.delete(name);
     this.#unfinished.clear();
     for (const name of names) {
       await withDiskErrors("releasing the reserve", () => rm(join(this.#directory, name), { force: true }));
@@ -82,10 +82,10 @@ export class ReserveFiles implements DiskReserve {
   };
 
   readonly take = async (): Promise<void> => {
-    const name = Array.from({ length: RESERVE_PARTS }, (_, index) => `${index}`).find((one) => !this.#held.has(one));
+    const name = Array.from({ length: RESERVE_PARTS }, (_, index) => `${index}`).find((one) => !this.#parts.has(one));
     if (name === undefined) return;
     const temporary = join(this.#directory, TEMPORARY_NAME);
-    // From here on these names belong to this process.
+    // This process now reuses these two file names, so they no longer count as leftovers of a crash.
     this.#unfinished.delete(TEMPORARY_NAME);
     this.#unfinished.delete(name);
     try {
@@ -100,7 +100,7 @@ export class ReserveFiles implements DiskReserve {
         await rename(temporary, join(this.#directory, name));
         await syncDirectory(this.#directory);
       });
-      this.#held.add(name);
+      this.#parts.add(name);
     } catch (cause) {
       await rm(temporary, { force: true }).catch(() => undefined);
       throw cause;

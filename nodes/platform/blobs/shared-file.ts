@@ -30,14 +30,14 @@ export class SharedFile {
   readonly #sender: FileSender;
   #references = 1;
 
-  /** The caller, which has opened `handle`, is the first user. */
+  /** The caller, which has opened `handle`, holds the first reference. */
   constructor(handle: FileHandle, pool: BufferPool, sender: FileSender) {
     this.handle = handle;
     this.#pool = pool;
     this.#sender = sender;
   }
 
-  /** Must be called once by each user. */
+  /** Drops one reference, and closes the file after the last. */
   async release(): Promise<void> {
     invariant(this.#references > 0, "a file is let go once by each of its users");
     this.#references -= 1;
@@ -54,16 +54,16 @@ export class SharedFile {
     this.#references += 1;
     let buffer = this.#pool.acquire();
     let spare = this.#pool.acquire();
-    let ahead = this.#fill(buffer, { start, end }, incoming);
+    let readAhead = this.#fill(buffer, { start, end }, incoming);
     try {
       for (let at = start; at < end; ) {
-        const chunk = await ahead;
+        const chunk = await readAhead;
         at += chunk.length;
         // The chunk is in `spare` now. What was there before has been consumed.
         [buffer, spare] = [this.#pool.grow(spare, end - at), buffer];
-        ahead = this.#fill(buffer, { start: at, end }, incoming);
+        readAhead = this.#fill(buffer, { start: at, end }, incoming);
         // A failed read-ahead throws when it is awaited; until then it must not be an unhandled rejection.
-        ahead.catch(() => undefined);
+        readAhead.catch(() => undefined);
         // A TLS connection keeps memory for its largest write until it closes, and readers have a time limit per chunk.
         for (let from = 0; from < chunk.length; from += BLOB_READ_CHUNK_BYTES) {
           yield chunk.subarray(from, from + BLOB_READ_CHUNK_BYTES);
@@ -71,7 +71,7 @@ export class SharedFile {
       }
     } finally {
       // The pending read-ahead must finish before its buffer returns to the pool.
-      await Promise.allSettled([ahead]);
+      await Promise.allSettled([readAhead]);
       this.#pool.release(buffer);
       this.#pool.release(spare);
       await this.release();
@@ -79,9 +79,9 @@ export class SharedFile {
   }
 
   /** See `Sendable.sendTo`. Holds a reference to the file until sendfile has finished. */
-  sendTo(span: ByteSpan, outlet: SendTarget): Promise<boolean | undefined> | undefined {
+  sendTo(span: ByteSpan, socket: SendTarget): Promise<boolean | undefined> | undefined {
     if (this.#references === 0) throw new Error("the file is closed");
-    const sending = this.#sender.send(this.handle.fd, span, outlet);
+    const sending = this.#sender.send(this.handle.fd, span, socket);
     return sending === undefined ? undefined : this.#keepOpenDuring(sending);
   }
 

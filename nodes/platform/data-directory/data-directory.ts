@@ -50,11 +50,11 @@ export type DataDirectory = {
   readonly close: () => Promise<void>;
 };
 
-const STORE = "meta";
+const STORE_DIRECTORY = "meta";
 /** This file exists while `meridian restore` is filling the data directory. */
 export const RESTORE_MARKER = "restore.incomplete";
-const HOLDER = "holder.json";
-const FORBIDDEN: ReadonlySet<string> = new Set(["EACCES", "EPERM"]);
+const LOCK_OWNER_FILE = "holder.json";
+const PERMISSION_ERRORS: ReadonlySet<string> = new Set(["EACCES", "EPERM"]);
 const CHOWN_HINT = "if another user restored it, make the node's user own all of it with chown -R";
 
 type StoreDeps = Required<Pick<JournaledKvDeps, "reserve" | "telemetry" | "isUsed">> & {
@@ -77,15 +77,15 @@ export async function openDataDirectory(
     }
     return await lockAndOpen(root, telemetry);
   } catch (cause) {
-    if (!(cause instanceof Error) || !FORBIDDEN.has(codeOf(cause) ?? "")) throw cause;
+    if (!(cause instanceof Error) || !PERMISSION_ERRORS.has(codeOf(cause) ?? "")) throw cause;
     throw new DataDirectoryError(`cannot use the data directory ${root}: ${cause.message}; ${CHOWN_HINT}`, { cause });
   }
 }
 
 async function lockAndOpen(root: string, telemetry: Telemetry): Promise<DataDirectory> {
   const format = await readFormat(root);
-  const hasSpares = (await stampAt(join(root, LEGACY_SPARES))) !== undefined;
-  const isUsed = format !== undefined || hasSpares;
+  const hasLegacySpares = (await stampAt(join(root, LEGACY_SPARES))) !== undefined;
+  const isUsed = format !== undefined || hasLegacySpares;
   const reserve = await ReserveFiles.open(root);
   const unreadable = new Notifier();
   const openKv = async (): Promise<JournaledKv> => await openStore(root, { reserve, telemetry, isUsed, unreadable });
@@ -100,12 +100,12 @@ async function lockAndOpen(root: string, telemetry: Telemetry): Promise<DataDire
     // Startup needs some free space too.
     await reserve.measure();
     if (reserve.freeBytes() < COMMIT_SPACE_BYTES) await reserve.release();
-    const holder = { pid: process.pid, since: new Date().toISOString() };
-    await withDiskErrors("a marker file", () => writeJson(root, HOLDER, holder));
-    const directory = join(root, STORE);
+    const lockOwner = { pid: process.pid, since: new Date().toISOString() };
+    await withDiskErrors("a marker file", () => writeJson(root, LOCK_OWNER_FILE, lockOwner));
+    const directory = join(root, STORE_DIRECTORY);
     await withDiskErrors("a marker file", () => markStarting(directory));
     await upgrade(root, format, kv, telemetry);
-    if (hasSpares) await removeLegacyCopy(root, LEGACY_SPARES);
+    if (hasLegacySpares) await removeLegacyCopy(root, LEGACY_SPARES);
     const disk = await FileDisk.open(root, reserve);
     return {
       kv,
@@ -132,7 +132,7 @@ async function makeRoot(root: string): Promise<void> {
       throw new DataDirectoryError(`the data directory ${root} ${why}`, { cause });
     }
     const why = codeOf(cause) ?? String(cause);
-    const hint = exists && FORBIDDEN.has(why) ? `; ${CHOWN_HINT}` : "";
+    const hint = exists && PERMISSION_ERRORS.has(why) ? `; ${CHOWN_HINT}` : "";
     throw new DataDirectoryError(`cannot write the data directory ${root}: ${why}${hint}`, { cause });
   }
 }
@@ -151,7 +151,7 @@ async function openStore(root: string, { unreadable, ...deps }: StoreDeps): Prom
     const files = { ...journal, list };
     const today = (): string => new Date().toISOString().slice(0, 10);
     const onDamaged = (): void => unreadable.notify();
-    const place = levelStoreAt(join(root, STORE), today, onDamaged, (logs) => logTornFiles(logs, telemetry));
+    const place = levelStoreAt(join(root, STORE_DIRECTORY), today, onDamaged, (logs) => logTornFiles(logs, telemetry));
     const startedMs = performance.now();
     const spares = legacySpares(root);
     const kv = await JournaledKv.open({ files, place, spares, random: systemRandom, onDamaged, ...deps });
@@ -184,7 +184,7 @@ function logRecovery(root: string, { report }: JournaledKv, telemetry: Telemetry
     telemetry.count("meridian_storage_errors_total", { operation: "open-store" });
     telemetry.log("error", "the metadata store was moved aside and rebuilt from the journal", {
       why: rebuilt,
-      place: join(root, STORE),
+      place: join(root, STORE_DIRECTORY),
     });
   }
   if (journalDamage !== undefined) {
@@ -201,7 +201,7 @@ function logRecovery(root: string, { report }: JournaledKv, telemetry: Telemetry
 }
 
 async function describeLockHolder(root: string): Promise<string> {
-  const holder = await readJson(root, HOLDER);
-  const pid = typeof holder === "object" ? holder["pid"] : undefined;
+  const lockOwner = await readJson(root, LOCK_OWNER_FILE);
+  const pid = typeof lockOwner === "object" ? lockOwner["pid"] : undefined;
   return typeof pid === "number" ? `another process (${pid})` : "another process";
 }

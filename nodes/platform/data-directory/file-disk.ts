@@ -26,10 +26,10 @@ export class FileDisk implements Disk {
   readonly reserve: DiskReserve;
   readonly #directories: BlobDirectories;
   readonly #pool = new BufferPool();
-  readonly #slots = new SlotPool();
-  readonly #lanes = new WriteLanes();
+  readonly #slotPool = new SlotPool();
+  readonly #writeLanes = new WriteLanes();
   readonly #sender = new FileSender();
-  /** Open staging files. Each has one writer, because a writer tracks the file's size in memory. */
+  /** Names of the open staging files. Each has one writer, because a writer tracks the file's size in memory. */
   readonly #openNames = new Set<StagingName>();
 
   private constructor(directories: BlobDirectories, reserve: DiskReserve) {
@@ -127,12 +127,12 @@ export class FileDisk implements Disk {
   dropSpareBuffers(): void {
     this.#pool.dropSpares();
     this.#sender.stopIfIdle();
-    if (this.#lanes.stopIfIdle()) this.#slots.dropSpares();
+    if (this.#writeLanes.stopIfIdle()) this.#slotPool.dropSpares();
   }
 
   /** Stops the worker threads. All staging files must be closed. */
   async close(): Promise<void> {
-    await Promise.all([this.#lanes.stop(), this.#sender.stop()]);
+    await Promise.all([this.#writeLanes.stop(), this.#sender.stop()]);
   }
 
   readonly freeBytes = async (): Promise<number> => {
@@ -155,7 +155,7 @@ export class FileDisk implements Disk {
       size: Number(found.size),
       stamp: stampOf(found),
       read: (span) => file.read(span),
-      sendTo: (span, outlet) => file.sendTo(span, outlet),
+      sendTo: (span, target) => file.sendTo(span, target),
       close,
     };
   }
@@ -163,7 +163,7 @@ export class FileDisk implements Disk {
   #stagingOf(name: StagingName, handle: FileHandle, size: number): Staging {
     this.#openNames.add(name);
     const onEnd = (): void => void this.#openNames.delete(name);
-    const deps = { directories: this.#directories, slots: this.#slots, lanes: this.#lanes, onEnd };
+    const deps = { directories: this.#directories, slots: this.#slotPool, lanes: this.#writeLanes, onEnd };
     return new FileStaging(name, new SharedFile(handle, this.#pool, this.#sender), deps, size);
   }
 }

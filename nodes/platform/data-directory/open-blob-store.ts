@@ -53,7 +53,7 @@ export async function openBlobStore(
   const isMarked = (await isRecorded(config.data, location)) || isReadOnly;
   const onMarked = async (): Promise<void> =>
     await withDiskErrors(FILE, () => writeJson(config.data, FILE, { location }));
-  // The SDK takes long to load.
+  // Imported lazily, because the AWS SDK is slow to load.
   const driver = await import("../s3/s3-blob-store.ts");
   const bucket = new driver.S3BlobStore({ config: s3, prefix, telemetry, isMarked, onMarked });
   const migrating = (await isEmpty(files)) ? undefined : new MigratingBlobStore(files, bucket);

@@ -1,4 +1,3 @@
-/** Reads and writes the small JSON files of a data directory. */
 import { join } from "node:path";
 
 import { isJsonObject, type JsonObject } from "../../../shared/encoding/json.ts";
@@ -13,7 +12,7 @@ export async function readJson(directory: string, name: string): Promise<JsonObj
   return isJsonObject(value) ? value : "damaged";
 }
 
-/** Writes atomically and durably. */
+/** Writes the file atomically and durably. */
 export async function writeJson(directory: string, name: string, value: object): Promise<void> {
   await writeAtomically(directory, name, Buffer.from(`${JSON.stringify(value)}\n`));
 }

@@ -21,7 +21,7 @@ const PAGE_BYTES = 4096;
 
 export class FileJournal implements JournalFiles {
   readonly #directory: string;
-  readonly #gaps = new Set<string>();
+  readonly #damaged = new Set<string>();
 
   private constructor(directory: string) {
     this.#directory = directory;
@@ -51,9 +51,10 @@ export class FileJournal implements JournalFiles {
     }
   };
 
-  readonly read = (name: string): AsyncIterable<Uint8Array> => chunksOf(this.#path(name), () => this.#gaps.add(name));
+  readonly read = (name: string): AsyncIterable<Uint8Array> =>
+    chunksOf(this.#path(name), () => this.#damaged.add(name));
 
-  readonly hasGaps = (name: string): boolean => this.#gaps.has(name);
+  readonly hasGaps = (name: string): boolean => this.#damaged.has(name);
 
   readonly truncate = async (name: string, size: number): Promise<void> => {
     await truncate(this.#path(name), size);

@@ -8,7 +8,7 @@ const BYTE_VALUES = 256;
 const TABLE = buildTables();
 const MASK_DELTA = 0xa282ead8;
 
-/** Computes all tables, one after the other. */
+/** Computes the eight lookup tables, concatenated in one array. */
 function buildTables(): Int32Array {
   const tables = new Int32Array(SLICES * BYTE_VALUES);
   for (let value = 0; value < BYTE_VALUES; value += 1) {

@@ -73,16 +73,16 @@ export async function validRecords(path: string): Promise<Log> {
   let at = 0;
   while (at + HEADER_BYTES <= bytes.length) {
     const end = at + HEADER_BYTES + bytes.readUInt16LE(at + 4);
-    const typed = bytes.subarray(at + HEADER_BYTES - 1, end);
-    if (end > bytes.length || bytes.readUInt32LE(at) !== maskCrc(crc32c(typed))) {
+    const typeAndPayload = bytes.subarray(at + HEADER_BYTES - 1, end);
+    if (end > bytes.length || bytes.readUInt32LE(at) !== maskCrc(crc32c(typeAndPayload))) {
       validPrefix ??= records.length;
       fragments = undefined;
       at += BLOCK_BYTES - (at % BLOCK_BYTES);
       continue;
     }
-    const type = typed.readUInt8(0);
+    const type = typeAndPayload.readUInt8(0);
     if (type === FULL || type === FIRST) fragments = [];
-    fragments?.push(typed.subarray(1));
+    fragments?.push(typeAndPayload.subarray(1));
     if (fragments !== undefined && (type === FULL || type === LAST)) {
       records.push(Buffer.concat(fragments));
       fragments = undefined;

@@ -6,7 +6,7 @@ import { VarintReader } from "./level-tables.ts";
 
 const DELETED_TABLE = 6;
 const NEW_TABLE = 7;
-/** What follows each tag. The numbers come first; those of a table begin with its level and its own number. */
+/** How many varints, then strings, follow each tag. A table's first two varints are its level and file number. */
 const FIELDS: ReadonlyMap<number, { readonly numbers: number; readonly strings: number }> = new Map([
   [1, { numbers: 0, strings: 1 }], // comparator
   [2, { numbers: 1, strings: 0 }], // log

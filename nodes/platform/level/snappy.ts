@@ -1,8 +1,8 @@
 import { uncompress } from "snappyjs";
 
-/** The densest element is a copy of 64 bytes, written in three. */
+/** Snappy's highest compression ratio: a 3-byte copy element expands to 64 bytes. */
 const EXPANSION_MAX = 22;
-/** LevelDB never writes a literal whose length takes four bytes. */
+/** The tag byte of a literal with a four-byte length, which LevelDB never writes. */
 const LONGEST_LITERAL = 0xfc;
 
 /** Decompresses a block of a table. Source: google/snappy, format_description.txt. @throws when it is malformed. */

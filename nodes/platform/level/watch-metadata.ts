@@ -27,7 +27,7 @@ export function watchMetadata({ kv, workers, timers, telemetry }: WatchMetadataD
     retryMs: () => METADATA_CHECK_MS,
     work: async (signal) => {
       const pause = async (): Promise<void> => await timers.sleep(METADATA_CHECK_PAUSE_MS, signal);
-      // Rows first: reading repairs them from the journal, which must not be rewritten from an incomplete store.
+      // Check rows first: reads repair them from the journal, before that is rewritten from the store.
       const wrong = await wrongCounters(new StoredView(kv), pause);
       if (wrong.length === 0) await kv.checkJournal(pause);
       else reportWrongCounters(wrong, telemetry);

@@ -32,12 +32,12 @@ export async function readAuthorization(file: string): Promise<string> {
 export async function readSigners(file: string, log: Telemetry["log"]): Promise<readonly Webhook[]> {
   try {
     const bytes = await readSecretFile(file);
-    const [decoded, literal] = [decodeSecret(bytes)?.trim(), bytes.toString().trim()];
-    if (literal === "") throw new Error(`${file} is empty`);
-    const signers = [...new Set([decoded ?? literal, literal])].flatMap((key) => signerOf(key) ?? []);
+    const [decoded, asUtf8] = [decodeSecret(bytes)?.trim(), bytes.toString().trim()];
+    if (asUtf8 === "") throw new Error(`${file} is empty`);
+    const signers = [...new Set([decoded ?? asUtf8, asUtf8])].flatMap((key) => signerOf(key) ?? []);
     if (signers.length === 0) throw new Error(`${file} has no valid base64 after whsec_`);
 
-    const problem = decoded === literal ? describeHiddenCharacters(literal) : "is not UTF-8";
+    const problem = decoded === asUtf8 ? describeHiddenCharacters(asUtf8) : "is not UTF-8";
     if (problem !== undefined) log("warn", "the receiver may read a webhook secret differently", { file, problem });
     return signers;
   } catch (cause) {

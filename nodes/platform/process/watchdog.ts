@@ -29,7 +29,7 @@ export function startWatchdog({ blockedMsMax, log }: WatchdogOptions): Watchdog 
   const data: WatchdogData = { beats, tickMs, ticksMax: STEPS, blockedMsMax };
   const worker = new Worker(threadFile("watchdog-thread"), { workerData: data, execArgv: [] });
   worker.unref();
-  // For example when descriptors have run out. The node itself is still healthy.
+  // The thread can fail to start, as when file descriptors have run out. The node itself is still healthy.
   worker.on("error", (cause) => log("error", "the node runs without its watchdog", { problem: String(cause) }));
   const heartbeat = setInterval(() => Atomics.add(beats, 0, 1), tickMs / 2);
   heartbeat.unref();

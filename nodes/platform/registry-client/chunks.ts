@@ -10,9 +10,9 @@ export class BodyLimit {
   refusedBytes = Number.POSITIVE_INFINITY;
 }
 
-/** Returns a chunk size below `refusedBytes` that meets the minimum in the upload's first response, if any does. */
-export function chunkBytesFor(started: HttpResponse, refusedBytes: number): number | undefined {
-  const minimum = Number(/^[0-9]+$/.exec(started.header("oci-chunk-min-length") ?? "")?.[0] ?? 0);
+/** Returns a chunk size below `refusedBytes` that meets the registry's `OCI-Chunk-Min-Length`, if there is one. */
+export function chunkBytesFor(startResponse: HttpResponse, refusedBytes: number): number | undefined {
+  const minimum = Number(/^[0-9]+$/.exec(startResponse.header("oci-chunk-min-length") ?? "")?.[0] ?? 0);
   const powerOfTwoBelow = 2 ** (Math.ceil(Math.log2(refusedBytes)) - 1);
   const bytes = Math.max(Math.min(powerOfTwoBelow, CHUNK_BYTES.usual), CHUNK_BYTES.least, minimum);
   return bytes < refusedBytes && bytes <= CHUNK_BYTES.most ? bytes : undefined;

@@ -22,7 +22,7 @@ import { exhaustedWindowMs } from "./http/rate-limit.ts";
 import { Transport, type TransportOptions } from "./http/transport.ts";
 
 export type HttpClientOptions = TransportOptions & {
-  /** Without it, challenges are not answered. */
+  /** Looks up a host's credentials. If it is absent, authentication challenges are not answered. */
   readonly credentials?: FindCredentials;
   /** The default for requests without their own `attemptsMax`. */
   readonly attemptsMax?: number;

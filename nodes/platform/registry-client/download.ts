@@ -18,7 +18,7 @@ export type DownloadOptions = {
   readonly onResume?: (() => void) | undefined;
 };
 
-type Opened = { readonly response: HttpResponse; readonly start: number };
+type OpenResponse = { readonly response: HttpResponse; readonly start: number };
 
 type Download = DownloadOptions & {
   readonly size: number;
@@ -31,11 +31,11 @@ export async function* download(
   { size, get, onResume, from = 0, failuresMax = FAILURES_MAX }: Download,
   signal: AbortSignal,
 ): AsyncGenerator<Uint8Array> {
-  let first: Opened | undefined = await reopen(get, from);
+  let first: OpenResponse | undefined = await reopen(get, from);
   const { url } = first.response;
   let [offset, failures] = [from, 0];
   while (true) {
-    let broken: UnreachableError | undefined;
+    let connectionError: UnreachableError | undefined;
     failures += 1;
     try {
       const { response, start } = first ?? (await reopen(get, offset));
@@ -49,11 +49,11 @@ export async function* download(
       if (response.status === 200 && response.header("content-length") !== undefined) return;
     } catch (cause) {
       if (!(cause instanceof UnreachableError) || signal.aborted) throw cause;
-      broken = cause;
+      connectionError = cause;
     }
     if (offset >= size) return;
     if (failures === failuresMax) {
-      throw broken ?? protocolFailure(url, `the blob ends after ${offset} of ${size} bytes`);
+      throw connectionError ?? protocolFailure(url, `the blob ends after ${offset} of ${size} bytes`);
     }
     if (failures > 0) await sleep(backoffMs(RETRY, failures), undefined, { signal });
     onResume?.();
@@ -61,7 +61,7 @@ export async function* download(
 }
 
 /** Returns a response that starts at `offset` or before it. */
-async function reopen(get: Download["get"], offset: number): Promise<Opened> {
+async function reopen(get: Download["get"], offset: number): Promise<OpenResponse> {
   if (offset > 0) {
     const response = await get({ range: `bytes=${offset}-` }, [200, 206, 400, 416, 501]);
     const [, first, last] = /^bytes (\d+)-(\d+)\//i.exec(response.header("content-range") ?? "") ?? [];

@@ -5,7 +5,7 @@ import { type HttpResponse, protocolFailure, resolveLink } from "./http/message.
 import { readLists } from "./http/read-lists.ts";
 
 const PAGE_ENTRIES = 1000;
-/** A registry may shorten pages to a limit of its own, which is a round number. */
+/** A page whose length is a multiple of this may have been cut at the registry's own limit, so more may follow. */
 const ROUND_ENTRIES = 10;
 
 /** @throws {RemoteError} unless the response has one of `statuses`. */

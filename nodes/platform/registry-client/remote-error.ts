@@ -1,4 +1,4 @@
-/** The command line has an exit code of the same name for each. */
+/** The CLI has an exit code of the same name for each of these kinds. */
 export const FAILURE_KINDS = ["failed", "usage", "notFound", "denied", "conflict", "timedOut", "unreachable"] as const;
 export type FailureKind = (typeof FAILURE_KINDS)[number];
 

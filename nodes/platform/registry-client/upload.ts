@@ -33,7 +33,7 @@ const TOO_LARGE = 413;
 const COMMON_LIMIT_BYTES = 2 ** 20;
 
 type Upload = BlobOffer & {
-  /** The repository's `blobs/`. */
+  /** The URL of the repository's `blobs/` path. */
   readonly blobs: URL;
   readonly from: RepositoryName | undefined;
   readonly expect: CheckedSend;
@@ -60,7 +60,7 @@ export async function uploadBlob(upload: Upload, signal: AbortSignal): Promise<B
   }
 }
 
-/** Each attempt has a session of its own: the last one may hold a part of the bytes, or be closed. */
+/** Each attempt opens a new upload session, because the previous one may hold partial data or be closed. */
 async function send(upload: Upload, signal: AbortSignal): Promise<BlobArrival> {
   const { descriptor, limit } = upload;
   let tooLarge: TooLarge | undefined;

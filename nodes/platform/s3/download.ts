@@ -21,9 +21,9 @@ export class Download {
   readonly #body: Readable;
   readonly #pieces: AsyncIterator<Buffer>;
   readonly #end: number;
-  #at: number;
+  #offset: number;
   #piece: Buffer = Buffer.alloc(0);
-  #pieceAt = 0;
+  #pieceOffset = 0;
   #chunk: Buffer | undefined;
 
   private constructor(body: Readable, { start, end }: ByteSpan, head: ObjectHead | undefined) {
@@ -31,7 +31,7 @@ export class Download {
     // An error that comes before the first read is thrown by that read.
     this.#body = body.on("error", () => undefined);
     this.#pieces = body[Symbol.asyncIterator]();
-    this.#at = start;
+    this.#offset = start;
     this.#end = end;
   }
 
@@ -50,7 +50,7 @@ export class Download {
   }
 
   continuesWith({ start, end }: ByteSpan): boolean {
-    return start === this.#at && end <= this.#end;
+    return start === this.#offset && end <= this.#end;
   }
 
   /**
@@ -58,50 +58,50 @@ export class Download {
    * because forwarding each costs more than copying it. Large pieces are forwarded without a copy.
    */
   async next(end: number): Promise<Uint8Array> {
-    if (this.#pieceAt === this.#piece.length) await this.#nextPiece();
-    const bytes = Math.min(this.#piece.length - this.#pieceAt, end - this.#at, BLOB_READ_CHUNK_BYTES);
+    if (this.#pieceOffset === this.#piece.length) await this.#nextPiece();
+    const bytes = Math.min(this.#piece.length - this.#pieceOffset, end - this.#offset, BLOB_READ_CHUNK_BYTES);
     if (bytes < ZERO_COPY_BYTES_MIN) return await this.#coalesce(end);
-    this.#pieceAt += bytes;
-    this.#at += bytes;
-    return this.#piece.subarray(this.#pieceAt - bytes, this.#pieceAt);
+    this.#pieceOffset += bytes;
+    this.#offset += bytes;
+    return this.#piece.subarray(this.#pieceOffset - bytes, this.#pieceOffset);
   }
 
   /** Stops at a multiple of the chunk size, so that chunk boundaries do not depend on network timing. */
   async #coalesce(end: number): Promise<Uint8Array> {
-    this.#chunk ??= Buffer.allocUnsafeSlow(Math.min(BLOB_READ_CHUNK_BYTES, this.#end - this.#at));
+    this.#chunk ??= Buffer.allocUnsafeSlow(Math.min(BLOB_READ_CHUNK_BYTES, this.#end - this.#offset));
     const chunk = this.#chunk.subarray(
       0,
-      Math.min(end - this.#at, BLOB_READ_CHUNK_BYTES - (this.#at % BLOB_READ_CHUNK_BYTES)),
+      Math.min(end - this.#offset, BLOB_READ_CHUNK_BYTES - (this.#offset % BLOB_READ_CHUNK_BYTES)),
     );
     let filled = 0;
     try {
       while (filled < chunk.length) {
-        if (this.#pieceAt === this.#piece.length) await this.#nextPiece();
-        const copied = this.#piece.copy(chunk, filled, this.#pieceAt);
-        this.#pieceAt += copied;
+        if (this.#pieceOffset === this.#piece.length) await this.#nextPiece();
+        const copied = this.#piece.copy(chunk, filled, this.#pieceOffset);
+        this.#pieceOffset += copied;
         filled += copied;
       }
     } catch (cause) {
       // Return the bytes received so far; the next call throws.
       if (filled === 0) throw cause;
     }
-    this.#at += filled;
+    this.#offset += filled;
     return chunk.subarray(0, filled);
   }
 
   close(): void {
     // Reading the body to its end lets the connection be reused.
-    if (this.#at === this.#end) this.#pieces.next().catch(() => undefined);
+    if (this.#offset === this.#end) this.#pieces.next().catch(() => undefined);
     else this.#body.destroy();
   }
 
   async #nextPiece(): Promise<void> {
     // Free the buffer only if no other piece shares it.
     if (this.#piece.length === this.#piece.buffer.byteLength) freeMemory(this.#piece.buffer);
-    this.#pieceAt = this.#piece.length;
+    this.#pieceOffset = this.#piece.length;
     const next = await this.#pieces.next();
     if (next.done === true) throw new Error("the response ended early");
     this.#piece = next.value;
-    this.#pieceAt = 0;
+    this.#pieceOffset = 0;
   }
 }

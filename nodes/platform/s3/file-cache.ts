@@ -46,7 +46,7 @@ export class FileCache implements DiskCache {
   constructor(deps: FileCacheDeps) {
     this.#deps = deps;
     this.#bytesMax = deps.bytesMax;
-    this.#report();
+    this.#updateSizeGauge();
   }
 
   readonly bytes = (): number => this.#copies.values().reduce((sum, copy) => sum + copy.writtenBytes, 0);
@@ -57,7 +57,7 @@ export class FileCache implements DiskCache {
     this.#copies.delete(digest);
     this.#copies.set(digest, copy);
     const blob = await copy.open();
-    if (blob !== undefined) this.#count("hit");
+    if (blob !== undefined) this.#countPull("hit");
     return blob;
   };
 
@@ -68,7 +68,7 @@ export class FileCache implements DiskCache {
   ): Promise<StoredBlob | undefined> => {
     const copy = await this.#mutex.run(async () => {
       const known = this.#copies.get(digest);
-      if (known !== undefined) this.#count("joined");
+      if (known !== undefined) this.#countPull("joined");
       return known ?? (await this.#admit(digest, source));
     });
     return await (copy?.follow(signal) ?? source.bypass({ start: 0, end: source.size }));
@@ -88,7 +88,7 @@ export class FileCache implements DiskCache {
       for (const copy of new Set(this.#dropped)) await this.#drop(copy);
       const budget = await this.#budget();
       // A file that is being read keeps its space until it is closed, so those go last.
-      const { idle, busy } = this.#byUse();
+      const { idle, busy } = this.#groupByUse();
       await this.#shrink([...idle, ...busy], budget, COPIES_MAX);
     });
   };
@@ -102,9 +102,9 @@ export class FileCache implements DiskCache {
 
   async #admit(digest: Digest, source: CacheSource): Promise<CachedCopy | undefined> {
     const bytesLeft = (await this.#budget()) - source.size;
-    const { idle, busy } = this.#byUse();
+    const { idle, busy } = this.#groupByUse();
     const fits = totalSize(busy) <= bytesLeft && busy.filter((copy) => !copy.isComplete).length < FILLS_MAX;
-    this.#count(fits ? "filled" : "bypassed");
+    this.#countPull(fits ? "filled" : "bypassed");
     if (!fits) return undefined;
 
     await this.#shrink(idle, bytesLeft, COPIES_MAX - 1);
@@ -115,19 +115,19 @@ export class FileCache implements DiskCache {
       onFailed: (cause) => this.#reportFailure(digest, cause),
     });
     this.#copies.set(digest, copy);
-    this.#report();
+    this.#updateSizeGauge();
     return copy;
   }
 
   /** Returns the byte budget for all copies. Downloads in progress count at their full size. */
   async #budget(): Promise<number> {
-    // Taken first, so that bytes which are written meanwhile do not count twice.
+    // Read before the free space, so that bytes which are written meanwhile do not count twice.
     const ownBytes = this.bytes();
     const freeBytes = await this.#deps.files.freeBytes().catch(() => Number.NEGATIVE_INFINITY);
     return Math.min(this.#bytesMax, (freeBytes + ownBytes - CACHE_FREE_BYTES_MIN) / 2) - totalSize(this.#dropped);
   }
 
-  #byUse(): Record<"idle" | "busy", readonly CachedCopy[]> {
+  #groupByUse(): Record<"idle" | "busy", readonly CachedCopy[]> {
     const { idle = [], busy = [] } = Object.groupBy(this.#copies.values(), (copy) => (copy.isIdle ? "idle" : "busy"));
     return { idle, busy };
   }
@@ -144,7 +144,7 @@ export class FileCache implements DiskCache {
     if (this.#copies.get(copy.digest) === copy) this.#copies.delete(copy.digest);
     const isRetry = this.#dropped.has(copy);
     this.#dropped.add(copy);
-    this.#report();
+    this.#updateSizeGauge();
     try {
       await copy.discard();
       this.#dropped.delete(copy);
@@ -159,11 +159,11 @@ export class FileCache implements DiskCache {
     log("warn", "a copy in the disk cache was given up", { digest, problem: String(cause) });
   }
 
-  #count(result: "hit" | "filled" | "joined" | "bypassed"): void {
+  #countPull(result: "hit" | "filled" | "joined" | "bypassed"): void {
     this.#deps.telemetry.count("meridian_s3_cache_pulls_total", { result });
   }
 
-  #report(): void {
+  #updateSizeGauge(): void {
     this.#deps.telemetry.set("meridian_s3_cache_bytes", NO_LABELS, totalSize(this.#copies.values()));
   }
 }

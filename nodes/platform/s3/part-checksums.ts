@@ -34,7 +34,7 @@ export class PartChecksums {
       for await (const chunk of this.#source.read(span)) {
         part.update(chunk);
         this.#blobHash.update(chunk);
-        // Chunks that come from memory would follow each other without a pause.
+        // Yield to the event loop, which chunks that come from memory would otherwise block.
         await nextTurn();
       }
       if (span.end === this.#source.size && this.#blobHash.digest("hex") !== hexOf(this.#digest)) {

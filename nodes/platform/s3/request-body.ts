@@ -12,7 +12,7 @@ export class RequestBody extends Readable {
   constructor(chunks: AsyncIterable<Uint8Array>) {
     super();
     this.#chunks = chunks;
-    // A request that never gets a connection does not report on its writes.
+    // A request that never gets a connection never calls its write callbacks, so settle the pending write here.
     this.once("close", () => this.#onWritten(false));
   }
 
@@ -23,7 +23,7 @@ export class RequestBody extends Readable {
     return target;
   }
 
-  /** The request reports a failure of its connection itself. */
+  /** Stops silently if a write fails, because the HTTP request reports its own connection errors. */
   async #writeTo(target: NodeJS.WritableStream): Promise<void> {
     for await (const chunk of this.#chunks) {
       if (this.destroyed) return;

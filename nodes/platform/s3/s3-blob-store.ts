@@ -46,7 +46,7 @@ export class S3BlobStore implements BlobStore {
   readonly #writer: ObjectWriter;
   #connecting: Promise<void> | undefined;
 
-  /** Makes no request: a node starts during an outage too. */
+  /** Makes no request, so that a node can start during an S3 outage. */
   constructor(options: S3BlobStoreOptions) {
     this.#options = options;
     this.#bucket = new Bucket(options.config, options.telemetry);

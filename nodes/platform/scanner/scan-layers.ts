@@ -9,7 +9,7 @@ import { parseReport, type TrivyReport } from "../../../shared/security/trivy-fo
 import type { ScannedImage } from "../../ports/scanner.ts";
 import { listedId, rewriteWithLayers, writeLayout } from "./write-layout.ts";
 
-/** Trivy ignores the case of these extensions, but not that of a pattern. */
+/** Matches JAR, WAR, EAR and PAR files. Trivy detects them in any case, but its globs are case-sensitive. */
 const SKIP_JAVA = "--skip-files=**/*.[jJwWeEpP][aA][rR]";
 const NO_JAVA_INDEX = "Unable to initialize the Java DB";
 const BAD_LAYER =
@@ -33,19 +33,19 @@ export async function scanLayers(
 ): Promise<{ readonly report: TrivyReport; readonly log: string; readonly gaps: readonly ScanGap[] }> {
   await writeLayout(layout, image);
   const unread = new Set(image.absentLayers);
-  let isRelisted = unread.size > 0;
+  let isRewritten = unread.size > 0;
   let skipsJava = false;
   for (;;) {
     const layers = image.layers.filter(({ digest }) => !unread.has(digest));
     const digests = new Map<string | undefined, string>(layers.map(({ digest }) => [listedId(digest), digest]));
-    if (isRelisted) await rewriteWithLayers(layout, layers);
+    if (isRewritten) await rewriteWithLayers(layout, layers);
     try {
       const { stdout, stderr } = await run(skipsJava ? [SKIP_JAVA] : []);
       const report = parseReport(stdout);
-      if (isRelisted || hasReadAll(report, layers)) {
+      if (isRewritten || hasReadAll(report, layers)) {
         return { report, log: stderr.toString(), gaps: gapsOf([...unread], skipsJava) };
       }
-      isRelisted = true;
+      isRewritten = true;
     } catch (cause) {
       const message = messageOf(cause);
       const bad = BAD_LAYER.exec(message)?.[1];
@@ -53,7 +53,7 @@ export async function scanLayers(
       if (!skipsJava && message.includes(NO_JAVA_INDEX)) {
         onNoJavaIndex();
         skipsJava = true;
-      } else if (!isRelisted && (bad !== undefined || BAD_LAYER_LIST.test(message))) isRelisted = true;
+      } else if (!isRewritten && (bad !== undefined || BAD_LAYER_LIST.test(message))) isRewritten = true;
       else if (badDigest !== undefined && digests.size > 1) unread.add(badDigest);
       else throw cause;
     }

@@ -11,7 +11,7 @@ import { promisify } from "node:util";
 import type { TrivyConfig } from "../../../shared/config/sections/scanner.ts";
 import { hexOf } from "../../../shared/oci/digest.ts";
 import { messageOf } from "../../../shared/oci/errors.ts";
-import { gapsIn, survivesInSbom } from "../../../shared/security/trivy-coverage.ts";
+import { gapsIn, isSbomSufficient } from "../../../shared/security/trivy-coverage.ts";
 import {
   databaseTimeIn,
   encodeWithout,
@@ -26,7 +26,7 @@ import { codeOf } from "../system/system-error.ts";
 import { scanLayers, type TrivyOutput } from "./scan-layers.ts";
 
 const SCAN_FLAGS = [
-  // A download replaces files that other scans are reading.
+  // Scans never update the databases, because a download replaces files that other scans are reading.
   "--skip-db-update",
   "--skip-java-db-update",
   "--offline-scan",
@@ -44,8 +44,8 @@ const JAVA_RETRY_MS = 60 * 60_000;
 export class Trivy implements Scanner {
   readonly #config: TrivyConfig;
   readonly #http = new HttpClient(process.env);
-  readonly #work: string;
-  readonly #cache: string;
+  readonly #workDir: string;
+  readonly #cacheDir: string;
   readonly #telemetry: Pick<Telemetry, "log">;
   /** The Java index is large, so it is downloaded only after a scan has needed it ("missed"). */
   #javaIndex: "unused" | "missed" | "used" = "unused";
@@ -53,15 +53,15 @@ export class Trivy implements Scanner {
 
   private constructor(config: TrivyConfig, data: string, telemetry: Pick<Telemetry, "log">) {
     this.#config = { skipDbUpdate: process.env["TRIVY_SKIP_DB_UPDATE"] === "true", ...config };
-    this.#work = resolve(data, "scanner", "work");
-    this.#cache = resolve(config.cacheDir ?? process.env["TRIVY_CACHE_DIR"] ?? join(data, "scanner", "cache"));
+    this.#workDir = resolve(data, "scanner", "work");
+    this.#cacheDir = resolve(config.cacheDir ?? process.env["TRIVY_CACHE_DIR"] ?? join(data, "scanner", "cache"));
     this.#telemetry = telemetry;
   }
 
   /** Removes what a crash has left in the data directory. */
   static async open(config: TrivyConfig, data: string, telemetry: Pick<Telemetry, "log">): Promise<Trivy> {
     const trivy = new Trivy(config, data, telemetry);
-    await rm(trivy.#work, { recursive: true, force: true });
+    await rm(trivy.#workDir, { recursive: true, force: true });
     return trivy;
   }
 
@@ -69,7 +69,7 @@ export class Trivy implements Scanner {
     const isJavaUsed =
       this.#javaIndex !== "unused" ||
       this.#config.javaDbRepository !== undefined ||
-      existsSync(join(this.#cache, "java-db"));
+      existsSync(join(this.#cacheDir, "java-db"));
     if (isJavaUsed) this.#javaIndex = "used";
     const builtMs = await this.#refreshAdvisories(signal);
     if (isJavaUsed) await this.#refreshJavaIndex(signal);
@@ -97,12 +97,12 @@ export class Trivy implements Scanner {
       signal,
     );
     // An SBOM that Trivy cannot read back only means that rescans need the layers.
-    const ofSbom = gaps.length > 0 ? undefined : await this.#reportOf(sbom, signal).catch(() => undefined);
+    const sbomReport = gaps.length > 0 ? undefined : await this.#reportOf(sbom, signal).catch(() => undefined);
     return {
       report: encodeWithout(report, ...NOT_REPORTED),
       gaps: [...gaps, ...gapsIn(report)],
       sbom,
-      sbomSuffices: ofSbom !== undefined && survivesInSbom(report, ofSbom, log),
+      sbomSuffices: sbomReport !== undefined && isSbomSufficient(report, sbomReport, log),
     };
   }
 
@@ -159,8 +159,8 @@ export class Trivy implements Scanner {
   /** Returns the database's build time, or the file's ctime if the metadata has none. */
   async #localDatabaseTime(): Promise<number | undefined> {
     try {
-      const { ctimeMs } = await stat(join(this.#cache, "db", "trivy.db"));
-      return databaseTimeIn(await readFile(join(this.#cache, "db", "metadata.json"))) ?? Math.floor(ctimeMs);
+      const { ctimeMs } = await stat(join(this.#cacheDir, "db", "trivy.db"));
+      return databaseTimeIn(await readFile(join(this.#cacheDir, "db", "metadata.json"))) ?? Math.floor(ctimeMs);
     } catch (cause) {
       if (codeOf(cause) === "ENOENT") return undefined;
       throw cause;
@@ -169,8 +169,8 @@ export class Trivy implements Scanner {
 
   /** Trivy runs in a directory of its own, where no `trivy.yaml` or `.trivyignore` can hide findings. */
   async #newWorkDirectory(): Promise<AsyncDisposable & { readonly path: string }> {
-    await mkdir(this.#work, { recursive: true });
-    return await mkdtempDisposable(join(this.#work, "run-"));
+    await mkdir(this.#workDir, { recursive: true });
+    return await mkdtempDisposable(join(this.#workDir, "run-"));
   }
 
   async #run(args: readonly string[], directory: string, signal: AbortSignal): Promise<TrivyOutput> {
@@ -197,7 +197,7 @@ export class Trivy implements Scanner {
   #environment(): Record<string, string> {
     const { dbRepository, javaDbRepository, server } = this.#config;
     return {
-      TRIVY_CACHE_DIR: this.#cache,
+      TRIVY_CACHE_DIR: this.#cacheDir,
       // Trivy reports some detections only in its log.
       TRIVY_QUIET: "false",
       TRIVY_NO_PROGRESS: "true",

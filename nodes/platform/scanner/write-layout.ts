@@ -13,7 +13,7 @@ export async function writeLayout(directory: string, { manifest, blobs, read }: 
   await writeFile(join(directory, "oci-layout"), JSON.stringify({ imageLayoutVersion: "1.0.0" }));
 }
 
-/** Replaces the layout's image by one of these layers. Trivy detects compression itself, and verifies no `diff_ids`. */
+/** Rewrites the layout's image to have only these layers. Trivy detects compression, and verifies no `diff_ids`. */
 export async function rewriteWithLayers(directory: string, layers: ScannedImage["layers"]): Promise<void> {
   const rootfs = { type: "layers", diff_ids: layers.map(({ digest }) => listedId(digest)) };
   const config = Buffer.from(JSON.stringify({ rootfs }));
@@ -30,7 +30,7 @@ export async function rewriteWithLayers(directory: string, layers: ScannedImage[
   await writeManifest(directory, OCI_IMAGE_MANIFEST, Buffer.from(JSON.stringify(manifest)));
 }
 
-/** Trivy knows only SHA-256, so other layers are listed under a made-up one, which no pushed content can have. */
+/** Returns a layer's ID for Trivy, which knows only SHA-256. A SHA-512 digest is truncated, and cannot collide. */
 export function listedId(digest: string): string {
   return digest.replace(/^sha512:(.{64}).*/, "sha256:$1");
 }

@@ -47,19 +47,19 @@ export class FileSender {
     this.#library ??= { functions: cFunctions(SIGNATURES) };
     if (this.#library.functions === undefined || this.#inFlight >= SENDFILE_TRANSFERS_MAX) return undefined;
     const { dup, shutdown } = this.#library.functions;
-    const [kept, connection] = [dup(socket), dup(socket)];
-    if (kept < 0 || connection < 0) {
+    const [controlFd, connection] = [dup(socket), dup(socket)];
+    if (controlFd < 0 || connection < 0) {
       // Too many open files.
-      for (const descriptor of [kept, connection]) if (descriptor >= 0) closeSync(descriptor);
+      for (const descriptor of [controlFd, connection]) if (descriptor >= 0) closeSync(descriptor);
       return undefined;
     }
     this.#lastId += 1;
     const request = { id: this.#lastId, connection, file, span, idleMs };
-    const end = (): void => void shutdown(kept, SHUT_RDWR);
+    const end = (): void => void shutdown(controlFd, SHUT_RDWR);
     this.#inFlight += 1;
     return this.#shutDownOnFailure(this.#submit(request), { end, signal }).finally(() => {
       this.#inFlight -= 1;
-      closeSync(kept);
+      closeSync(controlFd);
     });
   }
 

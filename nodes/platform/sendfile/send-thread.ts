@@ -23,7 +23,7 @@ export const SENDFILE = { sendfile64: { arguments: ["i32", "i32", "pointer", "u6
 
 /** Maximum bytes per turn, so that a client that reads as fast as the kernel sends does not block the others. */
 const SLICE_BYTES = 1024 * 1024;
-const PROBE_BYTES = 4 * 1024;
+const COPY_BYTES = 4 * 1024;
 
 /** Sends up to `bytes` of the file from offset `at` on. Returns how many, or -1. */
 type SendFile = (request: SendRequest, at: number, bytes: number) => number;
@@ -32,14 +32,14 @@ class Transfer {
   readonly #request: SendRequest;
   readonly #sendFile: SendFile;
   readonly #socket: Socket;
-  readonly #probe = Buffer.allocUnsafeSlow(PROBE_BYTES);
-  #at: number;
+  readonly #copyBuffer = Buffer.allocUnsafeSlow(COPY_BYTES);
+  #offset: number;
   #failure: SendReply["failure"];
 
   constructor(request: SendRequest, sendFile: SendFile) {
     this.#request = request;
     this.#sendFile = sendFile;
-    this.#at = request.span.start;
+    this.#offset = request.span.start;
     this.#socket = new Socket({ fd: request.connection, readable: false, writable: true });
     this.#socket.on("timeout", () => this.#socket.destroy());
     // The reply reports a broken connection as an incomplete send.
@@ -50,10 +50,10 @@ class Transfer {
   readonly sendNext = (): void => {
     const { span } = this.#request;
     if (this.#socket.destroyed) return;
-    const moved = this.#sendFile(this.#request, this.#at, Math.min(SLICE_BYTES, span.end - this.#at));
-    this.#at += Math.max(0, moved);
-    if (this.#at === span.end) this.#socket.destroy();
-    else if (moved > 0) setImmediate(this.sendNext);
+    const sentBytes = this.#sendFile(this.#request, this.#offset, Math.min(SLICE_BYTES, span.end - this.#offset));
+    this.#offset += Math.max(0, sentBytes);
+    if (this.#offset === span.end) this.#socket.destroy();
+    else if (sentBytes > 0) setImmediate(this.sendNext);
     else this.#sendByCopy();
   };
 
@@ -61,14 +61,14 @@ class Transfer {
   #sendByCopy(): void {
     const { file, span, idleMs } = this.#request;
     try {
-      const bytes = readSync(file, this.#probe, 0, Math.min(PROBE_BYTES, span.end - this.#at), this.#at);
-      if (bytes === 0) throw new Error(`the file ends at ${this.#at}, before what was asked for`);
+      const bytes = readSync(file, this.#copyBuffer, 0, Math.min(COPY_BYTES, span.end - this.#offset), this.#offset);
+      if (bytes === 0) throw new Error(`the file ends at ${this.#offset}, before what was asked for`);
       this.#socket.setTimeout(idleMs);
-      this.#socket.write(this.#probe.subarray(0, bytes), (error) => {
+      this.#socket.write(this.#copyBuffer.subarray(0, bytes), (error) => {
         if (error !== null && error !== undefined) return;
         this.#socket.setTimeout(0);
-        this.#at += bytes;
-        if (this.#at === span.end) this.#socket.destroy();
+        this.#offset += bytes;
+        if (this.#offset === span.end) this.#socket.destroy();
         else this.sendNext();
       });
     } catch (cause) {
@@ -79,7 +79,7 @@ class Transfer {
 
   #reply(): void {
     const { id, span } = this.#request;
-    const reply: SendReply = { id, isComplete: this.#at === span.end, failure: this.#failure };
+    const reply: SendReply = { id, isComplete: this.#offset === span.end, failure: this.#failure };
     // oxlint-disable-next-line unicorn/require-post-message-target-origin -- Node's message ports know no origin
     parentPort?.postMessage(reply);
   }

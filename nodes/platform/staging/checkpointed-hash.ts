@@ -23,7 +23,6 @@ export class CheckpointedHash {
     this.#hash = createHash(algorithm);
   }
 
-  /** Number of bytes hashed so far. */
   get length(): number {
     return this.#length;
   }

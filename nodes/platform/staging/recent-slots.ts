@@ -11,7 +11,7 @@ import { UPLOAD_SLOTS_MAX } from "../../../shared/limits.ts";
 import type { Slot, SlotPool } from "./slot-pool.ts";
 
 const KEPT_SLOTS_MAX = 2;
-/** Number of slots in use, for all files, above which none is kept. */
+/** If more slots than this are in use across all files, written slots are released at once. */
 const BUSY_SLOTS = UPLOAD_SLOTS_MAX / 4;
 
 type Piece = { readonly slot: Slot; readonly start: number; readonly end: number; isWritten: boolean };
@@ -20,7 +20,7 @@ export class RecentSlots {
   readonly #pool: SlotPool;
   /** Ordered by file offset. */
   #pieces: readonly Piece[] = [];
-  #isFollowed = false;
+  #hasReader = false;
 
   constructor(pool: SlotPool) {
     this.#pool = pool;
@@ -36,24 +36,24 @@ export class RecentSlots {
     const piece = this.#pieces.find((other) => other.slot === slot);
     invariant(piece !== undefined, "what was written was sent");
     piece.isWritten = true;
-    const isKept = this.#isFollowed && this.#pool.inUse <= BUSY_SLOTS;
+    const isKept = this.#hasReader && this.#pool.inUse <= BUSY_SLOTS;
     const written = this.#pieces.filter((other) => other.isWritten);
-    this.#giveBack(written.slice(0, isKept ? -KEPT_SLOTS_MAX : written.length));
+    this.#release(written.slice(0, isKept ? -KEPT_SLOTS_MAX : written.length));
   }
 
   /** The slot could not be written: its bytes are gone. */
   failed(slot: Slot): void {
-    this.#giveBack(this.#pieces.filter((other) => other.slot === slot));
+    this.#release(this.#pieces.filter((other) => other.slot === slot));
   }
 
   /** Releases the written slots. Those in flight are released when their writes finish. */
   forget(): void {
-    this.#giveBack(this.#pieces.filter(({ isWritten }) => isWritten));
+    this.#release(this.#pieces.filter(({ isWritten }) => isWritten));
   }
 
   /** Records that the file has a reader, so that some written slots are kept from now on. */
   follow(): void {
-    this.#isFollowed = true;
+    this.#hasReader = true;
   }
 
   /** Copies bytes from offset `at` of the file on, at most to the end of their slot. @returns how many; 0 for none. */
@@ -63,7 +63,7 @@ export class RecentSlots {
     return copyOf(piece.slot, target, at - piece.start, piece.end - piece.start);
   }
 
-  #giveBack(pieces: readonly Piece[]): void {
+  #release(pieces: readonly Piece[]): void {
     if (pieces.length === 0) return;
     this.#pieces = this.#pieces.filter((piece) => !pieces.includes(piece));
     for (const { slot } of pieces) this.#pool.give(slot);

@@ -7,7 +7,7 @@
  */
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { TimerQueue } from "../../../shared/collections/timer-queue.ts";
-import { sleepBy } from "../../../shared/sleep.ts";
+import { sleepWithTimer } from "../../../shared/sleep.ts";
 import type { Timer, Timers } from "../../ports/timers.ts";
 
 const NATIVE_DELAY_MS_MAX = 2 ** 31 - 1;
@@ -28,7 +28,7 @@ export class SystemTimers implements Timers {
   };
 
   readonly sleep = async (delayMs: number, signal?: AbortSignal): Promise<void> => {
-    await sleepBy(this.after, delayMs, signal);
+    await sleepWithTimer(this.after, delayMs, signal);
   };
 
   readonly yieldIfDue = (): Promise<void> | undefined => {

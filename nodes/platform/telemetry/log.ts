@@ -53,7 +53,7 @@ function wrapLogger(logger: Logger, flush: () => void): Log {
   };
 }
 
-/** pino would write both keys, and a parser keeps only the last. A line's own `node` becomes `otherNode`. */
+/** Renames fields that collide with the logger's bound fields (`node` to `otherNode`), to avoid duplicate JSON keys. */
 function withoutClashes(fields: LogFields, bound: LogFields): LogFields {
   if (!Object.keys(bound).some((name) => name in fields)) return fields;
   const renamed = (name: string): string =>

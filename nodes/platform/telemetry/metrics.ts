@@ -20,7 +20,7 @@ const NANOSECONDS_PER_MS = 1e6;
 const MISNAMED_GAUGES = /^(# TYPE nodejs_active_\w+_total) gauge$/gm;
 
 export class Metrics implements Omit<Telemetry, "log"> {
-  /** Not the global one, so that two nodes in one process do not share it. */
+  /** A private registry, so that two nodes in one process do not share prom-client's global one. */
   readonly #registry = new Registry();
   readonly #counters = new Map<string, Counter>();
   readonly #gauges = new Map<string, Gauge>();
@@ -60,7 +60,6 @@ export class Metrics implements Omit<Telemetry, "log"> {
     return { contentType: this.#registry.contentType, body };
   }
 
-  /** Stops measuring. */
   close(): void {
     this.#eventLoop?.disable();
   }

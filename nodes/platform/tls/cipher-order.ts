@@ -2,7 +2,7 @@ import { constants } from "node:crypto";
 import process from "node:process";
 import tls from "node:tls";
 
-/** Ten rounds instead of the fourteen of AES-256, which Node prefers. For TLS 1.2 its list has AES-128 first already. */
+/** AES-128 takes 10 rounds; AES-256, Node's first choice in TLS 1.3, takes 14. For TLS 1.2 AES-128 is first already. */
 const FASTEST = "TLS_AES_128_GCM_SHA256";
 const OPTION = /--tls[-_]cipher[-_]list/;
 

@@ -4,7 +4,7 @@ import { keyOf } from "../registry-client/auth/docker-config.ts";
 /** `depth` counts the parts of the key's path. */
 export type AuthEntry = { readonly key: string; readonly depth: number };
 
-/** Returns the key with the longest path that covers `remote`. */
+/** Returns the key with the longest path that covers `remote`, the repository's name at `host`. */
 export function closestEntry(keys: readonly string[], host: string, remote: string): AuthEntry | undefined {
   const entries = keys.flatMap((key): readonly AuthEntry[] => {
     const address = key.replace(/^https?:\/\//, "");

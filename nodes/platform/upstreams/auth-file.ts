@@ -89,11 +89,11 @@ export class AuthFile {
     return (helper === undefined ? undefined : await this.#cachedHelperResult(helper, host, ageMsMax)) ?? inline;
   }
 
-  /** A helper comes first, unless the key in `auths` has a longer path. */
+  /** A credential helper takes precedence, unless the matching key in `auths` has a longer path. */
   #sourcesFor(host: string, remote: string): { readonly key: string | undefined; readonly helper: string | undefined } {
     const [auths, helpers] = [objectOf(this.#config["auths"]), objectOf(this.#config["credHelpers"])];
-    const filled = Object.keys(auths).filter((key) => credentialsIn(objectOf(auths[key])) !== undefined);
-    const [inline, named] = [closestEntry(filled, host, remote), closestEntry(Object.keys(helpers), host, remote)];
+    const usable = Object.keys(auths).filter((key) => credentialsIn(objectOf(auths[key])) !== undefined);
+    const [inline, named] = [closestEntry(usable, host, remote), closestEntry(Object.keys(helpers), host, remote)];
     const helper = named === undefined ? this.#config["credsStore"] : helpers[named.key];
     const isFirst = (inline?.depth ?? 0) <= Math.max(0, named?.depth ?? 0);
     return { key: inline?.key, helper: isFirst && typeof helper === "string" && helper !== "" ? helper : undefined };

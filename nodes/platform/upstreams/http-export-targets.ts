@@ -22,7 +22,7 @@ const LOCATIONS_MAX = 10_000;
 /** A learned request size limit expires, because the limit may be raised and chunked uploads are slower. */
 const BODY_LIMIT_TTL_MS = 60 * 60_000;
 /** Shown instead of the response text, which may echo credentials. ECR sends the first two codes. */
-const MEANINGS: Readonly<Record<string, string>> = {
+const ERROR_EXPLANATIONS: Readonly<Record<string, string>> = {
   NAME_UNKNOWN: "the repository does not exist there; create it",
   TAG_INVALID: "the tag may be immutable there",
   PRECONDITION: "the tag may be immutable there",
@@ -36,12 +36,12 @@ const MEANINGS: Readonly<Record<string, string>> = {
 export class HttpExportTargets implements ExportTargets {
   readonly #dialer = new Dialer(undefined, IDLE_MS);
   readonly #sessions: LRUCache<string, UpstreamSession>;
-  /** For the other hosts to which a registry sends an upload. They get no credentials. */
+  /** Sessions without credentials, for the other hosts to which a registry redirects an upload. */
   readonly #anonymous: LRUCache<string, UpstreamSession>;
   /** By registry and blob, a repository from which it can be mounted. */
   readonly #locations = new LRUCache<string, RepositoryName>({ max: LOCATIONS_MAX });
   /** Serialises the read-modify-write of referrers fallback tags, per repository. */
-  readonly #listEdits = new LRUCache<string, Mutex>({ max: LOCATIONS_MAX, memoMethod: () => new Mutex() });
+  readonly #tagLocks = new LRUCache<string, Mutex>({ max: LOCATIONS_MAX, memoMethod: () => new Mutex() });
   readonly #bodyLimits = new LRUCache<string, BodyLimit>({
     max: SESSIONS_MAX,
     ttl: BODY_LIMIT_TTL_MS,
@@ -102,17 +102,17 @@ export class HttpExportTargets implements ExportTargets {
   async listAsReferrer(target: ExportTarget, manifest: UpstreamManifest, signal: AbortSignal): Promise<void> {
     const list = async (client: RegistryClient) =>
       await listAsReferrer({ client, repo: target.remote }, manifest, signal);
-    await this.#listEdits.memo(`${target.url}/${target.remote}`).run(async () => await this.#withClient(target, list));
+    await this.#tagLocks.memo(`${target.url}/${target.remote}`).run(async () => await this.#withClient(target, list));
   }
 
   async close(): Promise<void> {
     await this.#dialer.close();
   }
 
-  async #withClient<Answer>(
+  async #withClient<Result>(
     { url, remote }: ExportTarget,
-    call: (client: RegistryClient) => Promise<Answer>,
-  ): Promise<Answer> {
+    call: (client: RegistryClient) => Promise<Result>,
+  ): Promise<Result> {
     const session = this.#sessions.memo(url);
     const send: HttpSender["send"] = async (request, signal) => {
       const chosen = request.url.origin === session.base.origin ? session : this.#anonymous.memo(request.url.origin);
@@ -140,5 +140,5 @@ function describeLogin(login: string | undefined): string {
 function describeCode(cause: unknown): string {
   if (cause instanceof RemoteError && cause.status === 413) return ": raise the limit on the size of uploads there";
   const [, code = ""] = /\(([A-Z_]+)\)$/.exec(cause instanceof Error ? cause.message : "") ?? [];
-  return MEANINGS[code] === undefined ? "" : ` ${code}: ${MEANINGS[code]}`;
+  return ERROR_EXPLANATIONS[code] === undefined ? "" : ` ${code}: ${ERROR_EXPLANATIONS[code]}`;
 }

@@ -224,10 +224,10 @@ export class HttpUpstreams implements Upstreams {
   }
 }
 
-async function withUpstreamErrors<Answer>(
+async function withUpstreamErrors<Result>(
   { url }: Pick<UpstreamSource, "url">,
-  call: Promise<Answer>,
-): Promise<Answer | undefined> {
+  call: Promise<Result>,
+): Promise<Result | undefined> {
   try {
     return await unlessRemoteFails(["notFound"], call);
   } catch (cause) {
@@ -235,7 +235,7 @@ async function withUpstreamErrors<Answer>(
   }
 }
 
-async function orFailure<Answer>(call: Promise<Answer>): Promise<Answer | UpstreamError> {
+async function orFailure<Result>(call: Promise<Result>): Promise<Result | UpstreamError> {
   try {
     return await call;
   } catch (cause) {

@@ -96,7 +96,7 @@ export class UpstreamSession {
     }
   }
 
-  /** Other credentials get another client, which has none of the old tokens. */
+  /** Each set of credentials gets its own client, so that tokens issued for other credentials are never reused. */
   #clientFor(credentials: Credentials | undefined): RegistryHttpClient {
     const key = JSON.stringify([credentials?.username, credentials?.secret]);
     const known = this.#clients.get(key);

@@ -8,8 +8,8 @@ import {
   type StoredAccount,
 } from "../../../shared/auth/account.ts";
 import { identityOf } from "../../../shared/auth/local-group.ts";
-import { PEOPLE, personIdOf } from "../../../shared/auth/person.ts";
-import { isPersonName } from "../../../shared/auth/person-name.ts";
+import { PEOPLE, ssoUserIdOf } from "../../../shared/auth/person.ts";
+import { isSsoUserName } from "../../../shared/auth/person-name.ts";
 import { REMOVALS, seenRemovals } from "../../../shared/auth/removal.ts";
 import type { Accounts } from "../../cluster/accounts.ts";
 import type { Clock } from "../../ports/clock.ts";
@@ -71,7 +71,7 @@ export class ManageAccounts {
 
   /** Revokes the account's grants as well. */
   async remove(actor: string, name: string, expected: StoredAccount["kind"]): Promise<void> {
-    if (expected === "user" && isPersonName(name)) return await removeSsoUser(this.#deps, actor, name);
+    if (expected === "user" && isSsoUserName(name)) return await removeSsoUser(this.#deps, actor, name);
     await this.#change(actor, { action: `${expected}.remove`, subject: name }, async (transaction, kind, after) => {
       if (name === ADMIN) throw conflict(`${ADMIN} cannot be removed; change its password instead`);
       expectKind(name, kind, expected);
@@ -94,7 +94,7 @@ export class ManageAccounts {
     const { metadata, accounts } = this.#deps;
     const name = entry.subject;
     accounts.expectReady();
-    if (isPersonName(name)) throw conflict(`${name} logs in by single sign-on, and has no password or token here`);
+    if (isSsoUserName(name)) throw conflict(`${name} logs in by single sign-on, and has no password or token here`);
     if (!isAccountName(name)) throw unknownAccount(name);
     await metadata.transact(actor, async (transaction) => {
       const removals = await transaction.document(REMOVALS, name);
@@ -124,7 +124,7 @@ async function removeSsoUser({ metadata, accounts }: Deps, actor: string, userNa
   const { people } = accounts.directory.current;
   const expected = people.get(userName);
   if (expected === undefined) throw unknownAccount(userName);
-  const id = personIdOf(expected);
+  const id = ssoUserIdOf(expected);
 
   await metadata.transact(actor, async (transaction) => {
     await transaction.useReserve();

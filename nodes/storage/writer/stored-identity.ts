@@ -1,7 +1,7 @@
 /** Loads and rotates the node's *origin*, the random id under which it numbers its ops, and counts its boots. */
 
 import type { ClusterId, NodeId, NodeIdentity, Origin, Region } from "../../../shared/cluster/identity.ts";
-import { inheritedDigits, parseOrigin } from "../../../shared/cluster/identity.ts";
+import { nextNoncePrefix, parseOrigin } from "../../../shared/cluster/identity.ts";
 import type { Hlc } from "../../../shared/crdt/hlc.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { Random } from "../../ports/random.ts";
@@ -43,7 +43,7 @@ export async function recordStart(
   const isOwn = last?.node === name.node && !isSuspect;
   const origin = isOwn ? last.origin : newOrigin(deps.random);
   // The nonce begins with digits of the previous boots' nonces, so that peers can trace the sequence of boots.
-  const inherited = isOwn ? inheritedDigits(last.nonce) : "";
+  const inherited = isOwn ? nextNoncePrefix(last.nonce) : "";
   const nonce = inherited + randomHex(deps.random).slice(inherited.length);
   const self: NodeIdentity = { ...name, origin, boot: (last?.boot ?? 0) + 1, nonce };
 

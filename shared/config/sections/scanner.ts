@@ -44,9 +44,9 @@ export const SCANNER = section({
       ),
     ),
   },
-  read: (written, report) => {
-    if (written.scanner === undefined) return {};
-    const scanner = { ...DEFAULTS, ...written.scanner };
+  read: (raw, report) => {
+    if (raw.scanner === undefined) return {};
+    const scanner = { ...DEFAULTS, ...raw.scanner };
     for (const key of ["timeout", "refresh"] as const) {
       const durationMs = millisecondsOf(scanner[key]);
       if (durationMs >= 1_000 && durationMs <= DURATION_MS_MAX) continue;

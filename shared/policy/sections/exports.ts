@@ -60,7 +60,7 @@ export function isExported(rule: ExportRule, upstreams: readonly UpstreamRule[],
   return !`${registryOf(rule.to)}/${exportedName(rule, repo) ?? ""}/`.startsWith(canonicalPrefix(source));
 }
 
-/** Says why the layers of the repository must stay in the cluster. No region is known for the target. */
+/** Explains why a `never` rule forbids the export. Any such rule does, because the target's region is unknown. */
 export function whyBarred(rule: ExportRule, neverRules: readonly Rule[], repo: RepositoryName): string | undefined {
   const never = rule.overridesNever ? undefined : neverRules.find(({ match }) => match.matches(repo));
   return never && `replication rule ${never.number} has a never; overrideNever lets its layers leave`;

@@ -28,7 +28,7 @@ export const RETENTION_RULE = closedObject({
 });
 
 export type RetentionRule = Rule & {
-  /** A tag stays if any of these holds; `undefined` when the rule deletes no tags. */
+  /** A tag is kept if it meets any of these conditions; `undefined` when the rule deletes no tags. */
   readonly keep:
     | {
         readonly images: number | undefined;
@@ -37,14 +37,14 @@ export type RetentionRule = Rule & {
         readonly tags: readonly Glob[];
       }
     | undefined;
-  /** Keeps tags and untagged manifests alike. */
+  /** Tags and untagged manifests are both kept for this long after their last pull. */
   readonly pulledForMs: number | undefined;
   readonly untaggedMs: number | undefined;
 };
 
 export function parseRetentionRule(rule: Static<typeof RETENTION_RULE>, index: number): RetentionRule {
   const { keepImages, keepLast, keepPulledFor, keepTags, untagged } = rule;
-  // Otherwise a new tag would be deleted before anybody could pull it.
+  // `keepPulledFor` alone implies `keepFor`. Otherwise a new tag would be deleted before anybody could pull it.
   const keepFor = rule.keepFor ?? ((keepImages ?? keepLast) === undefined ? keepPulledFor : undefined);
   const keep = {
     images: keepImages,

@@ -34,7 +34,7 @@ export const UPSTREAM_RULE = closedObject({
   ),
 });
 
-/** `match` covers everything below the prefix, but also the prefix itself: `upstreamOf` decides. */
+/** `match` also matches the bare prefix, which is not a cached repository, so use `upstreamOf` for lookups. */
 export type UpstreamRule = Rule & {
   /** Empty only for the hub of an edge, which covers every name and comes last. */
   readonly prefix: string;
@@ -45,7 +45,7 @@ export type UpstreamRule = Rule & {
   readonly tagTtlMs: number;
   readonly unusedForMs: number | undefined;
   readonly isDefault: boolean;
-  /** The first that matches a tag applies to it. */
+  /** The first rule that matches a tag applies to it. */
   readonly follow: readonly FollowRule[];
 };
 

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import type { RecordedLogin } from "../../../nodes/cluster/accounts/person-logins.ts";
-import { confirmationId, PERSON_LOGINS_MAX } from "../../../shared/auth/person.ts";
+import { confirmationId, SSO_LOGINS_MAX } from "../../../shared/auth/person.ts";
 import { Member, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { AUTH, accountsOf, credentialsOf } from "./secure-cluster.ts";
 
@@ -108,8 +108,8 @@ test("an ended login that has made room for others does not come back from beyon
 
   await duringCut(async () => {
     await logOut(eu, first);
-    for (let count = 0; count < PERSON_LOGINS_MAX; count += 1) await logIn(eu);
-    expect(accountsOf(eu).directory.current.people.get(first.name)?.logins).toHaveLength(PERSON_LOGINS_MAX);
+    for (let count = 0; count < SSO_LOGINS_MAX; count += 1) await logIn(eu);
+    expect(accountsOf(eu).directory.current.people.get(first.name)?.logins).toHaveLength(SSO_LOGINS_MAX);
     await logIn(ap);
   });
 

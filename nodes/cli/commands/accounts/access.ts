@@ -12,7 +12,7 @@ import type { Session } from "../../terminal/session.ts";
 import { formatTable, safeText } from "../../terminal/table.ts";
 import { addExamples, apiCommand } from "./api-command.ts";
 
-const WHO = "an account, group:NAME, or anonymous";
+const WHO_HELP = "an account, group:NAME, or anonymous";
 const PERMISSIONS_HELP = `some of ${PERMISSIONS.join(",")}`;
 
 export function define(program: CliCommand, session: Session): void {
@@ -61,7 +61,7 @@ export function define(program: CliCommand, session: Session): void {
 
 function defineChange(access: CliCommand, session: Session, action: "grant" | "revoke", description: string): void {
   apiCommand(access, action, description)
-    .argument("<who>", WHO)
+    .argument("<who>", WHO_HELP)
     .argument("<rights>", PERMISSIONS_HELP, parsePermissions)
     .argument("<glob>", "* stays within one path component, ** crosses them")
     .action(async (who: string, rights: Permission[], match: string, options: ServerOptions) => {
@@ -70,16 +70,16 @@ function defineChange(access: CliCommand, session: Session, action: "grant" | "r
         grantsTable(outcome.grants),
       );
       if (warning !== undefined) warn(session, safeText(warning));
-      const now = new Permissions(
+      const resulting = new Permissions(
         grants.flatMap((grant) => grant.rights.map((right) => ({ ...grant, right }))),
         [],
         new Map([[who, grants.flatMap((grant) => groupIn(grant.who) ?? [])]]),
       );
-      if (action === "grant" && rights.includes("push") && now.findCovering(who, "pull", match) === undefined) {
+      if (action === "grant" && rights.includes("push") && resulting.findCovering(who, "pull", match) === undefined) {
         warn(session, `${who} may not pull there, and most clients need that for a push`);
       }
       for (const right of action === "revoke" ? rights : []) {
-        const other = now.findCovering(who, right, match);
+        const other = resulting.findCovering(who, right, match);
         if (other !== undefined) {
           warn(session, `${who} keeps ${right} there by another grant: ${safeText(grantName(other))}`);
         } else if (!changed.includes(right)) warn(session, `${who} had no grant of ${right} on exactly ${match}`);
@@ -89,7 +89,7 @@ function defineChange(access: CliCommand, session: Session, action: "grant" | "r
 
 function defineTest(access: CliCommand, session: Session): void {
   apiCommand(access, "test", "Show what an account may do in a repository, and by which grant.")
-    .argument("<who>", WHO)
+    .argument("<who>", WHO_HELP)
     .argument("<rights>", `${PERMISSIONS_HELP}; exits with 4 unless it has them all`, parsePermissions)
     .argument("<repository>", "without a host")
     .action(async (who: string, wanted: Permission[], repository: string, options: ServerOptions) => {

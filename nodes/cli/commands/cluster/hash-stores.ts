@@ -11,19 +11,19 @@ const PROGRESS_EVERY_MS = 5_000;
 
 export type HashedStore = StoreCheckJson & { readonly blobs: number; readonly bytes: number };
 
-type Hashing = {
+type HashContext = {
   readonly client: ManagementClient;
   readonly show: (line: string) => void;
   readonly signal: AbortSignal;
 };
 
-export async function hashStores(hashing: Hashing): Promise<readonly HashedStore[]> {
+export async function hashStores(hashing: HashContext): Promise<readonly HashedStore[]> {
   const { members } = await hashing.client.cluster(hashing.signal);
   const nodes = members.flatMap(({ node, status }) => (status === "left" || status === "evicted" ? [] : (node ?? [])));
   return await Promise.all([...new Set(nodes)].map(async (node) => await hashStore(hashing, node)));
 }
 
-async function hashStore({ client, show, signal }: Hashing, node: string): Promise<HashedStore> {
+async function hashStore({ client, show, signal }: HashContext, node: string): Promise<HashedStore> {
   const sums = { blobs: 0, bytes: 0, faults: 0 };
   let shownAtMs = Number.NEGATIVE_INFINITY;
   let after: string | undefined;
@@ -34,8 +34,8 @@ async function hashStore({ client, show, signal }: Hashing, node: string): Promi
       after = page.next;
       if (after !== undefined && performance.now() - shownAtMs < PROGRESS_EVERY_MS) continue;
       shownAtMs = performance.now();
-      const share = after === undefined ? "done" : `about ${Math.floor(99 * positionOf(parseDigest(after)))}%`;
-      show(`${safeText(node)}: hashed ${pluralize(sums.blobs, "blob")} (${formatSize(sums.bytes)}), ${share}`);
+      const progress = after === undefined ? "done" : `about ${Math.floor(99 * positionOf(parseDigest(after)))}%`;
+      show(`${safeText(node)}: hashed ${pluralize(sums.blobs, "blob")} (${formatSize(sums.bytes)}), ${progress}`);
     } while (after !== undefined);
     return { node, state: "checked", ...sums };
   } catch (cause) {

@@ -191,7 +191,6 @@ async function leave(
 
 const ADMISSION_COLUMNS = ["TIME", "BY", "ACTION", "SUBJECT", "DETAIL"].map((title) => ({ title }));
 
-/** `members admit NODE --dry-run`. */
 async function reviewAdmission(node: string, options: ServerOptions, session: Session): Promise<void> {
   const client = await findServer(options, session);
   const value = await client.request(CLUSTER_API.reviewAdmission, { query: { node } }, session.signal);

@@ -48,6 +48,6 @@ export function replicationText({ image, digest, regions, copies, unheard }: Rep
   ]);
   const head = `${safeText(image)}  ${safeText(digest ?? "unknown")}\n\n`;
   const summary = copies === undefined ? "" : `\ncopies: ${safeText(describeCopies(copies))}\n`;
-  const missed = unheard.map((address) => `${safeText(alertSentence(neverAnsweredAlert(address)))}\n`);
-  return `${head}${formatTable(COLUMNS, rows)}${summary}${missed.join("")}`;
+  const unreachedLines = unheard.map((address) => `${safeText(alertSentence(neverAnsweredAlert(address)))}\n`);
+  return `${head}${formatTable(COLUMNS, rows)}${summary}${unreachedLines.join("")}`;
 }

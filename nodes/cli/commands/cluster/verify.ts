@@ -126,7 +126,6 @@ function valuesOf(values: readonly StoredValueJson[]): string {
     : values.map(({ value, node }) => `${abbreviate(value)} by ${node}`).join(", ");
 }
 
-/** Abbreviates a digest to 12 hex digits. */
 function abbreviate(value: string): string {
   return value.length > 20 ? value.slice(0, 19) : value;
 }

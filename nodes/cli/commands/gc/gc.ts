@@ -65,12 +65,12 @@ function defineAction(gc: CliCommand, { action, description, example }: Subcomma
       const cluster = await client.request(GC_API[action], call, session.signal);
       await printResult(session, options.format, { value: cluster, text: clusterText(cluster, action) });
 
-      const left = [
+      const uncollected = [
         ...cluster.nodes.filter(({ state }) => state !== "on").map(({ node }) => node),
         ...cluster.unreachable,
       ];
-      if (action !== "run" || left.length === 0) return;
-      const what = `garbage was not collected on ${left.join(", ")}`;
+      if (action !== "run" || uncollected.length === 0) return;
+      const what = `garbage was not collected on ${uncollected.join(", ")}`;
       throw new CliError({
         exitCode: EXIT.partial,
         what,

@@ -78,7 +78,7 @@ async function openTarget(location: FileLocation, { name }: RegistryImage): Prom
   if (location.kind === "oci-archive") {
     return await createArchive({ ...location, reference: location.reference ?? name.tag });
   }
-  // Docker takes no name without a tag.
+  // Docker rejects an image name that has no tag.
   const named = name.tag === undefined ? undefined : formatImageName({ ...name, digest: undefined });
   return await createArchive({ ...location, reference: location.reference ?? named });
 }

@@ -1,6 +1,6 @@
 import type { Command } from "commander";
 import { SSO_API } from "../../../../shared/api/sso.ts";
-import { isPersonName } from "../../../../shared/auth/person-name.ts";
+import { isSsoUserName } from "../../../../shared/auth/person-name.ts";
 import { isJsonObject } from "../../../../shared/encoding/json.ts";
 import { tryParseJson } from "../../../../shared/encoding/try-parse-json.ts";
 import { findCredentials } from "../../../platform/registry-client/auth/docker-config.ts";
@@ -38,7 +38,7 @@ export function define(program: Command, session: Session): void {
 /** Whether `login --sso` issued this password. Checks its claims, because it works with any user name. */
 function isRevocable(secret: string): boolean {
   const claims = tryParseJson(Buffer.from(/^mst_[\w-]+\.([\w-]+)\./.exec(secret)?.[1] ?? "", "base64url"));
-  return isJsonObject(claims) && typeof claims["sub"] === "string" && isPersonName(claims["sub"]);
+  return isJsonObject(claims) && typeof claims["sub"] === "string" && isSsoUserName(claims["sub"]);
 }
 
 /** Returns whether the login was valid until now. @throws {CliError} if it may not have been revoked. */

@@ -48,14 +48,14 @@ type BalancerOptions = ServerOptions & {
   readonly zone?: readonly string[];
 };
 
-/** The cluster as the clients of `region` should see it. */
-type Site = {
+/** The shared URL, the clients' region, and a function that orders the nodes by distance from a region. */
+type ClientView = {
   readonly shared: URL;
   readonly region: string;
   readonly nodesFrom: (region: string) => readonly NodeAddress[];
 };
 
-/** A file, and the nodes in it. */
+/** A generated configuration file, and the nodes that it lists. */
 type Listing = BalancerFile & { readonly nodes: readonly NodeAddress[] };
 
 export function defineBalancer(config: Command, session: Session): void {
@@ -94,15 +94,15 @@ export function defineBalancer(config: Command, session: Session): void {
 async function printFile(program: BalancerProgram, options: BalancerOptions, session: Session): Promise<void> {
   checkOptionsFor(program, options);
   const client = await findServer(options, session);
-  const measured = { cluster: await client.cluster(session.signal), lag: await client.lag(session.signal) };
-  const shared = options.shared ?? sharedOf(measured.cluster);
-  const addresses = distinctAddresses(nodeAddresses(measured.cluster, session), shared);
-  const region = options.region ?? measured.cluster.region;
+  const distances = { cluster: await client.cluster(session.signal), lag: await client.lag(session.signal) };
+  const shared = options.shared ?? sharedOf(distances.cluster);
+  const addresses = distinctAddresses(nodeAddresses(distances.cluster, session), shared);
+  const region = options.region ?? distances.cluster.region;
   const orders = new Map<string, readonly NodeAddress[]>();
   const nodesFrom = (from: string): readonly NodeAddress[] =>
     orders.getOrInsertComputed(from, () =>
       handleReadOnlyNodes(
-        nearestFirst(inRegions(addresses, from, options.regions), from, measured, session),
+        nearestFirst(inRegions(addresses, from, options.regions), from, distances, session),
         program,
         session,
       ),
@@ -163,25 +163,25 @@ function sharedOf({ shared, node }: ClusterJson): URL {
 
 /** Removes duplicates, as a region's nodes may share a load balancer. @throws {CliError} for an unusable address. */
 function distinctAddresses(nodes: readonly NodeAddress[], shared: URL): readonly NodeAddress[] {
-  return [...Map.groupBy(nodes, ({ url }) => url.origin).values()].flatMap((alike) => {
-    const names = alike.map(({ node }) => node).join(", ");
+  return [...Map.groupBy(nodes, ({ url }) => url.origin).values()].flatMap((sameOrigin) => {
+    const names = sameOrigin.map(({ node }) => node).join(", ");
     const hint = "set advertise.registry to an address of the node or its region, and advertise.shared to the one name";
-    for (const { url, region } of alike) {
+    for (const { url, region } of sameOrigin) {
       if (url.host === shared.host) throw usageError(`the shared name is also the address of ${names}`, hint);
-      if (region !== alike[0]?.region) {
+      if (region !== sameOrigin[0]?.region) {
         throw usageError(`${names} are in different regions, but all at ${url.origin}`, hint);
       }
       if (parseHostPort(hostPortOf(url)) === undefined) {
         throw usageError(`${url.host} of ${names} is no host name`, hint);
       }
     }
-    return alike.slice(0, 1);
+    return sameOrigin.slice(0, 1);
   });
 }
 
 async function proxyFile(
   program: "haproxy" | "nginx",
-  { shared, region, nodesFrom }: Site,
+  { shared, region, nodesFrom }: ClientView,
   options: BalancerOptions,
   session: Session,
 ): Promise<Listing> {
@@ -203,14 +203,14 @@ async function proxyFile(
   return { ...nginx({ ...proxyOf(nodes), nodes: nodes.map(withSingleAddress) }), nodes };
 }
 
-/** One address for each node, or a node with several would get more than its share. */
+/** Keeps one IP address per node, because nginx would send more traffic to a node with several. */
 function withSingleAddress({ addresses, ...node }: ResolvedNode): NodeAddress {
   const host = addresses.find(isIPv4) ?? addresses[0] ?? "";
   return { ...node, url: new URL(`${node.url.protocol}//${formatHostPort({ host, port: portOf(node.url) })}`) };
 }
 
 async function dnsFile(
-  { shared, region, nodesFrom }: Site,
+  { shared, region, nodesFrom }: ClientView,
   options: BalancerOptions,
   session: Session,
 ): Promise<Listing> {
@@ -282,8 +282,8 @@ function parsePath(text: string): string {
 function parseClients(list: string, earlier: readonly ClientSubnet[] = []): readonly ClientSubnet[] {
   const clients = [...earlier];
   for (const text of list.split(",")) {
-    const [, region = "", written = ""] = /^([^=]+)=(.*)$/.exec(text) ?? [];
-    const parsed = parseSubnet(written);
+    const [, region = "", cidr = ""] = /^([^=]+)=(.*)$/.exec(text) ?? [];
+    const parsed = parseSubnet(cidr);
     if (parsed === undefined) throw new InvalidArgumentError("Write REGION=SUBNET, such as eu=10.1.0.0/16.");
     const subnet = `${parsed.address}/${parsed.prefix}`;
     if (clients.some((other) => other.subnet === subnet)) throw new InvalidArgumentError(`${subnet} is given twice.`);

@@ -30,8 +30,8 @@ function defineCheck(config: Command, session: Session): void {
       examples([["meridian config check node.yaml", "exit code 1 and every mistake, with its line"]]),
     )
     .action(async (file: string, { format, quiet }: OutputOptions) => {
-      const { config: checked, warnings: ofKeys } = await loadConfig(file, session.environment);
-      const warnings = [...ofKeys, ...(await certificateWarnings(checked))];
+      const { config: checked, warnings: keyWarnings } = await loadConfig(file, session.environment);
+      const warnings = [...keyWarnings, ...(await certificateWarnings(checked))];
       for (const warning of warnings) note(session, quiet, `warning: ${warning}`);
       const value = { file, valid: true, node: checked.node, region: checked.region, warnings };
       await printResult(session, format, {

@@ -53,8 +53,8 @@ async function restore(dir: string, options: RestoreOptions, session: Session): 
     .finally(() => progress.end());
 
   const { snapshot, node, data, bytes, missing, damaged, incomplete, excluded, behind, forgotten } = result;
-  const isWhole = [damaged, incomplete, excluded, behind].every(({ length }) => length === 0);
-  const text = `restored snapshot ${snapshot} of ${node} into ${data}: metadata, small blobs, and ${formatSize(bytes)} of larger blobs${isWhole ? ", all verified" : ""}\n${describeGaps(result)}`;
+  const isComplete = [damaged, incomplete, excluded, behind].every(({ length }) => length === 0);
+  const text = `restored snapshot ${snapshot} of ${node} into ${data}: metadata, small blobs, and ${formatSize(bytes)} of larger blobs${isComplete ? ", all verified" : ""}\n${describeGaps(result)}`;
   await printResult(session, options.format, { value: result, text });
   if (missing.length > 0) {
     note(session, options.quiet, `blobs that the snapshot lacks: ${missing.length}; only other nodes can provide them`);

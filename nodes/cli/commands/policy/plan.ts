@@ -17,7 +17,7 @@ import type { Session } from "../../terminal/session.ts";
 import { alignRight, formatLines, formatTable, safeText } from "../../terminal/table.ts";
 import { PolicyClient } from "./policy-client.ts";
 import { retentionText } from "./retention.ts";
-import { upstreamTerms } from "./upstream-terms.ts";
+import { describeCaching } from "./upstream-terms.ts";
 import { warningsText } from "./warnings.ts";
 
 const RETENTION_ROWS_MAX = 10;
@@ -62,7 +62,7 @@ export function policyPlanText(plan: PolicyPlanJson): string {
   ].join("\n");
 }
 
-/** Returns one paragraph, or none. */
+/** Returns a paragraph that lists the removed protections, or an empty list if there are none. */
 export function removedText({
   removedProtections = [],
 }: Pick<PolicyPlanJson, "removedProtections">): readonly string[] {
@@ -76,7 +76,7 @@ function coverageLine(coverage: RuleCoverageJson): string {
 
 function upstreamLine(upstream: UpstreamJson): string {
   const name = `${upstream.prefix}${upstream.default ? " (default)" : ""}`;
-  return `upstream ${safeText(name)} caches ${safeText(upstream.url)}: ${upstreamTerms(upstream)}\n`;
+  return `upstream ${safeText(name)} caches ${safeText(upstream.url)}: ${describeCaching(upstream)}\n`;
 }
 
 function followText({ rule, match, remote, tags, toCopy, toPrune, copies, prunes, problem }: FollowPlanJson): string {

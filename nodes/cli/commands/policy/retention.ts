@@ -1,5 +1,5 @@
 import { POLICIES_API, type RetentionPlanJson } from "../../../../shared/api/policies.ts";
-import { describeClockJump, describeTakenTags } from "../../../../shared/policy/plan-text.ts";
+import { describeClockJump, describeDeletedTags } from "../../../../shared/policy/plan-text.ts";
 import { formatRule } from "../../../../shared/policy/rule.ts";
 import { type CliCommand, type Example, type ServerOptions, serverCommand } from "../../options.ts";
 import { printResult } from "../../terminal/output.ts";
@@ -57,7 +57,7 @@ export function retentionText(plan: RetentionPlanJson, rowsMax: number): string 
         : `unusedFor of ${upstream} deletes tags: ${tags}, manifests: ${manifests}`,
     ),
     ...rules.flatMap(({ rule, ofKeptImages }) =>
-      ofKeptImages === undefined ? [] : `! retention ${formatRule(rule)} ${describeTakenTags(ofKeptImages)}`,
+      ofKeptImages === undefined ? [] : `! retention ${formatRule(rule)} ${describeDeletedTags(ofKeptImages)}`,
     ),
     ...rules.flatMap(({ rule, upstream, pausedUntil }) =>
       pausedUntil === undefined

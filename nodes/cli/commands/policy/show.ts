@@ -21,11 +21,11 @@ export function defineShow(parent: CliCommand, session: Session): void {
     .action(async (selector: string | undefined, options: ServerOptions) => {
       const client = await PolicyClient.open(options, session);
       const { state } = client;
-      const shown = selector === undefined ? state.current : await client.version(selector);
-      const text = shown?.text ?? NO_POLICY;
-      if (shown !== undefined) note(session, options.quiet, `version ${shown.version}, ${authorText(shown)}`);
+      const selected = selector === undefined ? state.current : await client.version(selector);
+      const text = selected?.text ?? NO_POLICY;
+      if (selected !== undefined) note(session, options.quiet, `version ${selected.version}, ${authorText(selected)}`);
       await printResult(session, options.format, {
-        value: selector === undefined ? state : shown,
+        value: selector === undefined ? state : selected,
         text: session.out.isTerminal ? `${text.trimEnd().replaceAll(/[^\n\t]+/g, safeText)}\n` : text,
       });
       for (const loser of state.conflicts) {

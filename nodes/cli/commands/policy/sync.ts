@@ -40,11 +40,11 @@ export function define(program: CliCommand, session: Session): void {
       const value = await client.request(SYNC_API.run, { progress }, session.signal);
       await printResult(session, options.format, { value, text: syncText(value) });
 
-      const left = value.rules.filter(({ state }) => state !== "current").map(({ rule }) => rule);
-      if (left.length === 0) return;
+      const outdated = value.rules.filter(({ state }) => state !== "current").map(({ rule }) => rule);
+      if (outdated.length === 0) return;
       throw new CliError({
         exitCode: EXIT.partial,
-        what: `not up to date: ${left.join(", ")}`,
+        what: `not up to date: ${outdated.join(", ")}`,
         where: client.host,
         hint: "the cluster goes on trying; meridian sync status shows how far it is",
       });

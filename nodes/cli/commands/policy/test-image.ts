@@ -8,7 +8,7 @@ import { printResult } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
 import { formatTable, safeText } from "../../terminal/table.ts";
 import { PolicyClient } from "./policy-client.ts";
-import { upstreamTerms } from "./upstream-terms.ts";
+import { describeCaching } from "./upstream-terms.ts";
 
 const COLUMNS = ["REGION", "MODE"];
 
@@ -36,7 +36,7 @@ function copiesLine({ copies, copiesByRegion }: PolicyTestJson): string {
 
 function upstreamLines({ upstream }: PolicyTestJson): readonly string[] {
   if (upstream === undefined) return [];
-  const terms = upstream.allowed ? upstreamTerms(upstream) : "not fetched, because allow leaves it out";
+  const terms = upstream.allowed ? describeCaching(upstream) : "not fetched, because allow leaves it out";
   return [`upstream       ${upstream.name} at ${upstream.url}: ${terms}`];
 }
 

@@ -77,8 +77,8 @@ function mergePages(pages: readonly VulnerabilitiesJson[]): VulnerabilitiesJson 
   };
 }
 
-function rowsOf(image: AffectedImageJson, withoutPull: string): readonly (readonly string[])[] {
-  const { platform = "-", findings, moreFindings, lastPulled = withoutPull } = image;
+function rowsOf(image: AffectedImageJson, noPullLabel: string): readonly (readonly string[])[] {
+  const { platform = "-", findings, moreFindings, lastPulled = noPullLabel } = image;
   const rows = findings.map((finding) => [
     finding.ignored === true ? `${finding.severity} (ignored)` : finding.severity,
     finding.id,

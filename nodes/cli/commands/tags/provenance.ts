@@ -35,17 +35,17 @@ export async function tagsOfManifest(
 
 /** Looks at the manifest's annotations, then at the first image of an index, then at the labels of the config. */
 export async function findSource(image: RegistryImage, manifest: Manifest, signal: AbortSignal): Promise<ImageSource> {
-  const limit = AbortSignal.any([signal, AbortSignal.timeout(CONFIG_TIMEOUT_MS)]);
+  const deadline = AbortSignal.any([signal, AbortSignal.timeout(CONFIG_TIMEOUT_MS)]);
   let revision: string | undefined;
   let url: string | undefined;
   try {
-    for await (const labels of labelSets(image, manifest, limit)) {
+    for await (const labels of labelSets(image, manifest, deadline)) {
       revision ??= firstText(labels, SOURCE_KEYS.revision);
       url ??= firstText(labels, SOURCE_KEYS.url);
       if (revision !== undefined && url !== undefined) break;
     }
   } catch (cause) {
-    if (signal.aborted || !(limit.aborted || isUserError(cause))) throw cause;
+    if (signal.aborted || !(deadline.aborted || isUserError(cause))) throw cause;
   }
   return { revision, url };
 }

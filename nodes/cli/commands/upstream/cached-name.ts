@@ -11,16 +11,16 @@ import { type CliError, usageError } from "../../terminal/cli-error.ts";
  * @throws {CliError} usage
  */
 export function cachedName(text: string, upstreams: readonly UpstreamJson[], host: string): ImageName {
-  const typed = parse(text);
-  const { registry, repo } = typed;
-  const whole = registry === undefined || registry === host ? repo : `${registry}/${repo}`;
-  const hasPrefix = upstreams.some(({ prefix }) => whole.startsWith(`${prefix}/`) || (prefix === "" && whole === repo));
-  const origin =
+  const parsed = parse(text);
+  const { registry, repo } = parsed;
+  const path = registry === undefined || registry === host ? repo : `${registry}/${repo}`;
+  const hasPrefix = upstreams.some(({ prefix }) => path.startsWith(`${prefix}/`) || (prefix === "" && path === repo));
+  const upstream =
     registry === undefined
       ? (upstreamForHost(upstreams, "docker.io") ?? upstreams.find((one) => one.default))
       : upstreamForHost(upstreams, registry);
-  const name = hasPrefix ? canonicalName(upstreams, whole) : origin && canonicalName(upstreams, repo, origin);
-  if (name !== undefined && isRepositoryName(name)) return { ...typed, registry: undefined, repo: name };
+  const name = hasPrefix ? canonicalName(upstreams, path) : upstream && canonicalName(upstreams, repo, upstream);
+  if (name !== undefined && isRepositoryName(name)) return { ...parsed, registry: undefined, repo: name };
   const prefixes = upstreams.length === 0 ? "none" : upstreams.map(upstreamName).join(", ");
   throw usage(`no upstream of ${host} has this name; its upstreams: ${prefixes}`);
 }

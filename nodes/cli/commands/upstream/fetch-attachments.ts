@@ -1,4 +1,4 @@
-/** Pulls the signatures and other attachments of some manifests through the cache, which also learns which are absent. */
+/** Pulls the attachments of some manifests through the upstream cache, which also records which are absent. */
 import { COSIGN_SUFFIXES } from "../../../../shared/oci/cosign-tags.ts";
 import type { Digest } from "../../../../shared/oci/digest.ts";
 import type { ImageName } from "../../../../shared/oci/image-name.ts";
@@ -31,21 +31,21 @@ export async function fetchAttachments(
   };
 
   const names: ImageName[] = [];
-  await forEachAbortable([...subjects], signal, async (subject, limit) => {
+  await forEachAbortable([...subjects], signal, async (subject, taskSignal) => {
     for (const suffix of COSIGN_SUFFIXES) {
       names.push({ ...image, tag: referrersTag(subject, suffix), digest: undefined });
     }
     const listing = listReferrers(
       { client, repo },
       subject,
-      async (tag) => await client.manifest(repo, byTag(tag), limit),
-      limit,
+      async (tag) => await client.manifest(repo, byTag(tag), taskSignal),
+      taskSignal,
     );
     for (const digest of (await attempt(listing)) ?? []) names.push({ ...image, tag: undefined, digest });
   });
   const attachments: Attachment[] = [];
-  await forEachAbortable(names, signal, async (name, limit) => {
-    const fetched = await attempt(fetchPlatforms(name, { ...options, platforms: [ALL_PLATFORMS] }, limit));
+  await forEachAbortable(names, signal, async (name, taskSignal) => {
+    const fetched = await attempt(fetchPlatforms(name, { ...options, platforms: [ALL_PLATFORMS] }, taskSignal));
     if (fetched !== undefined) attachments.push({ name, fetched });
   });
   return { attachments, problem };

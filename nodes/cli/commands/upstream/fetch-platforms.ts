@@ -1,4 +1,4 @@
-/** Pulls the manifests of an image through the cache, which makes the cluster fetch them and counts as their use. */
+/** Pulls an image's manifests through the upstream cache, so that the cluster fetches them and marks them as used. */
 import { INDEX_DEPTH_MAX } from "../../../../shared/limits.ts";
 import type { Digest } from "../../../../shared/oci/digest.ts";
 import type { ImageName } from "../../../../shared/oci/image-name.ts";
@@ -12,7 +12,7 @@ import { CliError, EXIT } from "../../terminal/cli-error.ts";
 
 export const ALL_PLATFORMS = "all";
 /** BuildKit's link from an attestation to its image. Docker pulls the two together. */
-const ATTESTED = "vnd.docker.reference.digest";
+const SUBJECT_ANNOTATION = "vnd.docker.reference.digest";
 const STALE_WARNING = /served from the cache[^"]*/;
 
 export type FetchOptions = {
@@ -24,9 +24,9 @@ export type FetchOptions = {
 
 export type FetchedImage = {
   readonly digest: Digest;
-  /** The manifests that name layers. */
+  /** Digests of the single-platform image manifests. */
   readonly images: ReadonlySet<Digest>;
-  /** The manifests that were read, with the indexes. */
+  /** Digests of all manifests that were read, including OCI indexes. */
   readonly manifests: ReadonlySet<Digest>;
   /** Why the upstream did not confirm the tag. */
   readonly staleWarning: string | undefined;
@@ -38,9 +38,9 @@ export async function fetchPlatforms(
   signal: AbortSignal,
 ): Promise<FetchedImage> {
   let staleWarning: string | undefined;
-  const send: HttpSender["send"] = async (request, limit) => {
+  const send: HttpSender["send"] = async (request, callSignal) => {
     const headers = { ...request.headers, ...(isRefresh ? { "cache-control": "no-cache" } : {}) };
-    const response = await http.send({ ...request, headers }, limit);
+    const response = await http.send({ ...request, headers }, callSignal);
     staleWarning ??= STALE_WARNING.exec(response.header("warning") ?? "")?.[0];
     return response;
   };
@@ -48,9 +48,9 @@ export async function fetchPlatforms(
   if (isRefresh) client.intendPush(name.repo);
   const source = await readFromRegistry(imageIn({ client, repo: name.repo }, name), signal);
   const manifests = new Set([source.root.digest]);
-  const manifest: ImageReader["manifest"] = async (descriptor, limit) => {
+  const manifest: ImageReader["manifest"] = async (descriptor, callSignal) => {
     manifests.add(descriptor.digest);
-    return await source.manifest(descriptor, limit);
+    return await source.manifest(descriptor, callSignal);
   };
   const reader = { ...source, manifest };
 
@@ -61,7 +61,7 @@ export async function fetchPlatforms(
   }
   const wanted: ReadonlySet<string | undefined> = new Set(images);
   for (const child of manifestIn(reader.root).children) {
-    if (wanted.has(child.annotations?.[ATTESTED])) images.add((await reader.manifest(child, signal)).digest);
+    if (wanted.has(child.annotations?.[SUBJECT_ANNOTATION])) images.add((await reader.manifest(child, signal)).digest);
   }
   return { digest: reader.root.digest, images, manifests, staleWarning };
 }

@@ -86,8 +86,8 @@ async function warm(texts: readonly string[], options: WarmOptions, session: Ses
 async function prepare(options: WarmOptions, session: Session): Promise<WarmContext> {
   const { platform: platforms = [ownPlatform()], timeout: timeoutMs } = options;
   for (const platform of platforms) if (platform !== ALL_PLATFORMS) parsePlatform(platform);
-  const wire = { ...options, timeout: IDLE_MS_DEFAULT };
-  const [base, http] = [await resolveServer(options.server, wire, session), httpClientFor(wire, session)];
+  const httpOptions = { ...options, timeout: IDLE_MS_DEFAULT };
+  const [base, http] = [await resolveServer(options.server, httpOptions, session), httpClientFor(httpOptions, session)];
   const api = new ManagementClient(base, http);
   const regions = parseRegions(options.regions);
   if (regions !== "all") await expectRegions(api, regions, session.signal);

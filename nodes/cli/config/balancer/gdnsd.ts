@@ -4,7 +4,7 @@ import { BACKEND_LIST_PARAMETER } from "../../../../shared/cluster/backend-list.
 import { type BalancerFile, byRegion, CHECK_PATH, LIVE_PATH } from "./balancer.ts";
 import type { ResolvedNode } from "./node-names.ts";
 
-/** The least that gdnsd allows by default. */
+/** The lowest TTL that gdnsd allows by default. */
 const TTL_SECONDS = 5;
 const CHECK = { intervalSeconds: 2, timeoutSeconds: 1, failures: 2 };
 const FAILOVER_SECONDS = CHECK.intervalSeconds * CHECK.failures + CHECK.timeoutSeconds + TTL_SECONDS;
@@ -13,7 +13,7 @@ export type Dns = {
   /** The host name that clients type. */
   readonly name: string;
   readonly nodes: readonly ResolvedNode[];
-  /** For each subnet of clients, the regions by distance. The narrowest that matches counts. */
+  /** For each client subnet, the regions from nearest to farthest. The longest matching prefix wins. */
   readonly subnets: ReadonlyMap<string, readonly string[]>;
   /** A port at which every node answers plain HTTP, because gdnsd's checks have no TLS. */
   readonly checkPort: number;
@@ -52,8 +52,8 @@ export function gdnsd({ name, nodes, subnets, checkPort, listen, list }: Dns): B
     "  resources => { meridian => {",
     "    map => regions",
     "    dcmap => {",
-    ...regions.map(([region, own]) => `      ${region} => ${datacenter(own, "green")}`),
-    ...regions.map(([region, own]) => `      ${lastResortName(region)} => ${datacenter(own, "live")}`),
+    ...regions.map(([region, group]) => `      ${region} => ${datacenter(group, "green")}`),
+    ...regions.map(([region, group]) => `      ${lastResortName(region)} => ${datacenter(group, "live")}`),
     "    }",
     "  } }",
     "} }",
@@ -70,7 +70,7 @@ function lastResortName(region: string): string {
 function datacenter(nodes: readonly ResolvedNode[], service: string): string {
   const addresses = [...new Set(nodes.flatMap((node) => node.addresses))];
   const families = Map.groupBy(addresses, (address) => (isIPv6(address) ? "addrs_v6" : "addrs_v4"));
-  const lists = [...families].map(([key, own]) => `${key} => [${own.join(", ")}]`);
+  const lists = [...families].map(([key, group]) => `${key} => [${group.join(", ")}]`);
   return `{ plugin => multifo, service_types => ${service}, up_thresh => 0.001, ${lists.join(", ")} }`;
 }
 

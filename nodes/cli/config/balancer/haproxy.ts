@@ -89,7 +89,7 @@ function backendLines({ name, own, backups }: Backend, proxy: Haproxy): readonly
   const isOwnRegion = own[0] === proxy.nodes[0];
   // The interval also limits a check's handshakes, which take several round trips. A fallback may be the last region
   // that works, and slow under its new load.
-  const distant = "inter 2s fastinter 2s fall 3";
+  const remoteChecks = "inter 2s fastinter 2s fall 3";
   return [
     "",
     `backend ${name}`,
@@ -101,8 +101,8 @@ function backendLines({ name, own, backups }: Backend, proxy: Haproxy): readonly
     "  # 404 comes from releases up to 0.2.0, which answer this check only on the ops port.",
     "  http-check expect error-status L7OKC status 200,404",
     "  default-server check inter 1s fastinter 500ms fall 2 rise 2 on-marked-down shutdown-sessions",
-    ...own.map((node) => (isOwnRegion ? serverLine(node, proxy) : `${serverLine(node, proxy)} ${distant}`)),
-    ...backups.map((node) => `${serverLine(node, proxy)} ${distant} backup`),
+    ...own.map((node) => (isOwnRegion ? serverLine(node, proxy) : `${serverLine(node, proxy)} ${remoteChecks}`)),
+    ...backups.map((node) => `${serverLine(node, proxy)} ${remoteChecks} backup`),
   ];
 }
 

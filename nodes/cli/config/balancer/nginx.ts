@@ -82,9 +82,9 @@ export function nginx({ shared, nodes, listen, certPath, caPath, list }: Proxy):
 }
 
 function upstream(name: string, nodes: readonly NodeAddress[], onFailure: string): readonly string[] {
-  const servers = byRegion(nodes).flatMap(([, own], rank) => {
+  const servers = byRegion(nodes).flatMap(([, regionNodes], rank) => {
     const role = rank === 0 ? "" : ` backup weight=${BACKUP_WEIGHTS[rank - 1] ?? 1}`;
-    return own.map(({ node, url }) => `  server ${hostPortOf(url)} ${onFailure}${role}; # ${node}`);
+    return regionNodes.map(({ node, url }) => `  server ${hostPortOf(url)} ${onFailure}${role}; # ${node}`);
   });
   return [`upstream ${name} {`, `  zone ${name} 1m;`, ...servers, "}", ""];
 }

@@ -16,7 +16,7 @@ export type ImageFile = {
 };
 
 export type ImageFiles = {
-  /** As the user gave it. */
+  /** The path of the directory or archive, as the user typed it. */
   readonly path: string;
   readonly has: (name: string) => Promise<boolean>;
   /** @throws {CliError} when there is no such file. */

@@ -14,8 +14,8 @@ export type ImageChoice = {
 export function imagesMatching(images: readonly ImageChoice[], reference: string | undefined): readonly ImageChoice[] {
   if (reference === undefined) return distinct(images);
   const exact = images.filter(({ names, digest }, at) => [...names, digest, `@${at}`].includes(reference));
-  const alike = images.filter(({ names }) => names.map(familiarName).includes(familiarName(reference)));
-  return distinct(exact.length > 0 ? exact : alike);
+  const normalized = images.filter(({ names }) => names.map(familiarName).includes(familiarName(reference)));
+  return distinct(exact.length > 0 ? exact : normalized);
 }
 
 /** @throws {CliError} unless the location means exactly one of `images`. */
@@ -38,12 +38,12 @@ export function pickImage(images: readonly ImageChoice[], { kind, path, referenc
   });
 }
 
-/** An image with several tags is listed once for each. */
+/** Removes duplicates: an archive lists an image once for each of its tags. */
 function distinct(images: readonly ImageChoice[]): readonly ImageChoice[] {
   return [...new Map(images.map((image) => [image.digest ?? image, image])).values()];
 }
 
-/** Leaves out what Docker and Podman add to a short name. */
+/** Removes the default host, `library/` and `:latest`, which Docker and Podman add to a short name. */
 function familiarName(name: string): string {
   return name.replace(/^(?:(?:index\.)?docker\.io\/|localhost\/)?(?:library\/)?/, "").replace(/:latest$/, "");
 }

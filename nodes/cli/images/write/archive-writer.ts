@@ -44,7 +44,7 @@ class ArchiveWriter implements ImageWriter {
     this.#tempPath = tempPath;
     this.#file = file;
     this.#saved = withFileFailure(location.path, file.writeFile(Readable.from(this.#tar)));
-    // The next call reports a failure.
+    // Avoid an unhandled rejection: the next method call awaits this promise and throws its error.
     this.#saved.catch(() => undefined);
   }
 
@@ -126,7 +126,7 @@ function annotationsFor({ kind, reference }: FileLocation): JsonObject | undefin
   return { [FULL_NAME]: hasHost ? name : inHub, [REF_NAME]: name.slice(name.lastIndexOf(":") + 1) };
 }
 
-/** Docker loads no name without a tag. */
+/** Adds `:latest` if needed, because `docker load` rejects a name without a tag. */
 function withTag(name: string): string {
   return /:[^/]+$/.test(name) ? name : `${name}:latest`;
 }

@@ -43,7 +43,7 @@ export async function createOciLayout(directory: string, reference: string | und
       await putManifest(root);
       await withIndexLock(async () => await addToIndex(directory, root, reference));
     },
-    // Complete blobs that nothing names yet do no harm, and the next attempt finds them.
+    // There is nothing to undo: unreferenced complete blobs are harmless, and the next attempt reuses them.
     discard: async () => await Promise.resolve(),
   };
 }

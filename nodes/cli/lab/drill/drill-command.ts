@@ -38,7 +38,7 @@ export async function drillCommand(file: string, options: DrillOptions, session:
   const { format, quiet, report } = options;
   const running = options.fresh === true ? undefined : await findLab(session);
   const drill = await readDrill(file, running?.nodes);
-  // A path that cannot be written should not be noticed only after the drill.
+  // Check now that the report can be written, and not after the drill has run.
   if (report !== undefined) await withFileFailure(report, appendFile(report, ""));
 
   await using cleanup = new AsyncDisposableStack();
@@ -97,7 +97,6 @@ function summaryOf(result: DrillResult): string {
   return `\n${formatTable(columnsOf(REGION_COLUMNS), regionRows(result))}\n${clients}${rules}${figures.join("")}${lost === "" ? "" : `Lost:\n${lost}`}`;
 }
 
-/** Columns of figures are aligned to the right. */
 function columnsOf(names: readonly string[]): readonly Column[] {
   return names.map((name, index) =>
     index === 0 || name === "Served by" ? name.toUpperCase() : alignRight(name.toUpperCase()),

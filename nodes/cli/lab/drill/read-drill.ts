@@ -21,12 +21,12 @@ export type Drill = {
   /** The topology to start if the drill needs its own lab. */
   readonly regions: readonly string[];
   readonly nodes: readonly NamedNode[];
-  /** As YAML. */
+  /** The policy to apply before the drill, as YAML. */
   readonly policy: string | undefined;
   readonly steps: readonly DrillStep[];
 };
 
-/** A drill without a topology is for the `running` nodes, if there are any. @throws {CliError} */
+/** A drill without a topology uses the nodes of the `running` lab, if there is one. @throws {CliError} */
 export async function readDrill(file: string, running: readonly NamedNode[] | undefined): Promise<Drill> {
   const document = readYaml(await readYamlSource(file), DrillFileSchema);
   if (document.kind === "invalid") throw invalid(file, document.mistakes);

@@ -26,7 +26,7 @@ export async function runDrill(drill: Drill, deps: DrillDeps, onStep: DrillTarge
   const clientRegions = clientRegionsOf(drill.steps);
   if (clientRegions.length > 0) {
     await lab.setClients(clientRegions, signal);
-    // Also after Ctrl-C. A lab that does not answer has no clients to stop, and must not hide why the drill ended.
+    // This also runs after Ctrl-C. Errors are ignored, so that they do not hide why the drill ended.
     cleanup.defer(
       async () => await lab.setClients([], AbortSignal.timeout(CLIENTS_STOP_MS_MAX)).catch(() => undefined),
     );

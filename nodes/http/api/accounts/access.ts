@@ -3,7 +3,7 @@ import type { Grant } from "../../../../shared/auth/account.ts";
 import { ANONYMOUS, PERMISSIONS } from "../../../../shared/auth/caller.ts";
 import { granteeOf, groupIn } from "../../../../shared/auth/group.ts";
 import { isWithin, type Permissions } from "../../../../shared/auth/permissions.ts";
-import { isPersonName } from "../../../../shared/auth/person-name.ts";
+import { isSsoUserName } from "../../../../shared/auth/person-name.ts";
 import { PAGE_ENTRIES_DEFAULT } from "../../../../shared/limits.ts";
 import { RegistryError } from "../../../../shared/oci/errors.ts";
 import { parseRepositoryName } from "../../../../shared/oci/reference.ts";
@@ -28,7 +28,7 @@ export const ACCESS_ROUTES: readonly Route[] = [
       name: caller.name,
       accounts: accounts.phase !== "off",
       admin: caller.isClusterAdmin(),
-      ...(isPersonName(caller.name) ? { sso: true } : {}),
+      ...(isSsoUserName(caller.name) ? { sso: true } : {}),
       ...groupsJson(caller, accounts.directory.current.rights),
       grants: grantsJson(usableGrants(caller, accounts.directory.current.rights)),
     }),

@@ -22,7 +22,7 @@ import type { Credentials } from "./credentials.ts";
 import { fetchToken, type Token, type TokenRequest } from "./token.ts";
 
 /** Bounds the token cache: a node's client is long-lived, and may access any number of repositories. */
-const TOKENS = { max: 1_000, ttl: 3_600_000 };
+const TOKEN_CACHE = { max: 1_000, ttl: 3_600_000 };
 
 export type FindCredentials = (host: string) => Promise<Credentials | undefined>;
 
@@ -46,7 +46,7 @@ type Rejection = { readonly authorization: string | undefined; readonly scopes: 
 
 export class Authenticator {
   readonly #deps: Deps;
-  /** By origin. */
+  /** Keyed by the registry's URL origin. */
   readonly #states = new Map<string, Promise<AuthState>>();
 
   constructor(deps: Deps) {
@@ -87,7 +87,7 @@ export class Authenticator {
       this.#deps.onNotice?.(`continuing without a login: ${cause.message}`);
       return undefined;
     });
-    if (credentials === undefined) return { credentials, challenge: undefined, tokens: new LRUCache(TOKENS) };
+    if (credentials === undefined) return { credentials, challenge: undefined, tokens: new LRUCache(TOKEN_CACHE) };
     const ping = { method: "GET", url: new URL("/v2/", url) } as const;
     let response = await this.#deps.send({ ...ping, attemptsMax: 1 }, signal);
     // A failed ping does not mean anonymous access. A failing Meridian gets the real request, for its better error.
@@ -97,7 +97,7 @@ export class Authenticator {
       if (isFailing(response)) throw await failureOf(ping, response);
     }
     response.discard();
-    return { credentials, challenge: challengeIn(response, url), tokens: new LRUCache(TOKENS) };
+    return { credentials, challenge: challengeIn(response, url), tokens: new LRUCache(TOKEN_CACHE) };
   }
 
   async #authorization(

@@ -28,16 +28,16 @@ export type TokenRequest = {
   readonly credentials: Credentials | undefined;
 };
 
-/** The token service does not understand the request. Quay's knows no scopes but `pull`, `push` and `*` of a repository. */
+/** The token service rejected the requested scope. Quay accepts only `pull`, `push` and `*` on a repository. */
 export class ScopeError extends RemoteError {}
 
 /** @throws {RemoteError} */
-export async function fetchToken(send: Send, wanted: TokenRequest, signal: AbortSignal): Promise<Token> {
-  const request = requestFor(wanted);
+export async function fetchToken(send: Send, tokenRequest: TokenRequest, signal: AbortSignal): Promise<Token> {
+  const request = requestFor(tokenRequest);
   const response = await send({ ...request, isRepeatable: true }, signal);
   if (response.status === 401 || response.status === 403) {
     response.discard();
-    const { registry, credentials } = wanted;
+    const { registry, credentials } = tokenRequest;
     const problem =
       credentials === undefined ? "requires a login" : `refused the credentials of ${credentials.username}`;
     throw new RemoteError({

@@ -1,9 +1,8 @@
-/** Requests and responses, as the registry client sees them. */
 import { RemoteError } from "../remote-error.ts";
 
-/** The server has not executed the request. */
+/** Statuses that mean that the server has not executed the request. */
 export const BUSY_STATUSES: readonly number[] = [429, 503];
-/** The server may or may not have executed the request. */
+/** Statuses after which the server may or may not have executed the request. */
 export const FAULT_STATUSES: readonly number[] = [500, 502, 504];
 
 export type Body =
@@ -32,7 +31,7 @@ export type HttpRequest = {
 
 /** The body must be read to its end or discarded, or the connection stays in use. */
 export type HttpResponse = {
-  /** After redirects. */
+  /** The final URL, after redirects. */
   readonly url: URL;
   readonly status: number;
   /** The connection broke at an earlier attempt, which the server may have executed. */

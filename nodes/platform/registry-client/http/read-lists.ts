@@ -3,7 +3,7 @@ import type { JsonObject } from "../../../../shared/encoding/json.ts";
 import { type EntryReaders, JsonOutline } from "../../../../shared/encoding/json-outline.ts";
 import { type HttpResponse, protocolFailure } from "./message.ts";
 
-/** Some registries send everything at once, whatever the page size. */
+/** The limit is high, because some registries ignore the page size and send the entire list. */
 const BYTES_MAX = 64 * 1024 * 1024;
 
 /**

@@ -1,7 +1,7 @@
 /** Turns an HTTP error response into an error that the user can act on. */
 
 import { API_PREFIX, PATHS } from "../../../../shared/api/endpoint.ts";
-import { isPersonName } from "../../../../shared/auth/person-name.ts";
+import { isSsoUserName } from "../../../../shared/auth/person-name.ts";
 import { isJsonArray, isJsonObject, type JsonObject, parseJson } from "../../../../shared/encoding/json.ts";
 import { formatDuration, safeText } from "../../../../shared/format.ts";
 import { MANIFEST_JSON_DEPTH_MAX } from "../../../../shared/limits.ts";
@@ -152,7 +152,7 @@ function classify(
 }
 
 export function loginHint(url: URL, refusedName = ""): string {
-  if (isPersonName(refusedName)) return `log in again: meridian login ${addressOf(url)} --sso`;
+  if (isSsoUserName(refusedName)) return `log in again: meridian login ${addressOf(url)} --sso`;
   return `log in with an account that has access: meridian login ${addressOf(url)}`;
 }
 

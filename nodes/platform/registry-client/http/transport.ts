@@ -46,7 +46,7 @@ export class Transport {
     const { url, method } = request;
     const { idleMs, environment = {}, closesConnections = false } = this.#options;
     const proxy = proxyFor(url, environment);
-    const explain = (cause: unknown): unknown =>
+    const mapError = (cause: unknown): unknown =>
       signal.aborted ? signal.reason : networkFailure(cause, request, { idleMs, proxy });
     const dispatcher = this.#agents.dispatcherFor(url, proxy, request.connection);
     const target = { origin: url.origin, path: `${url.pathname}${url.search}`, method, headers: headersOf(request) };
@@ -59,9 +59,9 @@ export class Transport {
         // Without `reset: false`, undici closes the connection after every HEAD.
         const data = await dispatcher.request({ ...target, ...pipelined, body, signal, reset: closesConnections });
         this.#connected.set(url.origin, true);
-        return { ...responseOf(url, data, explain), isResent };
+        return { ...responseOf(url, data, mapError), isResent };
       } catch (cause) {
-        if (isResent || !mayResend || !isConnectionReset(cause)) throw explain(cause);
+        if (isResent || !mayResend || !isConnectionReset(cause)) throw mapError(cause);
       }
     }
   }
@@ -90,8 +90,8 @@ async function openBody(body: Body | undefined): Promise<Readable | Uint8Array |
   return stream;
 }
 
-function responseOf(url: URL, data: Dispatcher.ResponseData, explain: (cause: unknown) => unknown): HttpResponse {
-  const body = chunksOf(data.body, explain);
+function responseOf(url: URL, data: Dispatcher.ResponseData, mapError: (cause: unknown) => unknown): HttpResponse {
+  const body = chunksOf(data.body, mapError);
   return {
     url,
     status: data.statusCode,
@@ -107,12 +107,12 @@ function responseOf(url: URL, data: Dispatcher.ResponseData, explain: (cause: un
 
 async function* chunksOf(
   body: AsyncIterable<Uint8Array>,
-  explain: (cause: unknown) => unknown,
+  mapError: (cause: unknown) => unknown,
 ): AsyncGenerator<Uint8Array> {
   try {
     for await (const chunk of body) yield chunk;
   } catch (cause) {
-    throw explain(cause);
+    throw mapError(cause);
   }
 }
 

@@ -5,7 +5,7 @@ import { PROTOCOL_VERSION_MAX } from "../../../../shared/limits.ts";
 import { ADDED_KEYS, storedTextOf } from "../../../../shared/policy/added-keys.ts";
 import { POLICY_SCHEMA } from "../../../../shared/policy/policy.ts";
 import { readPolicy } from "../../../../shared/policy/read-policy.ts";
-import { writtenTextOf } from "../../../../shared/policy/stored-policy.ts";
+import { originalTextOf } from "../../../../shared/policy/stored-policy.ts";
 import { parseYaml } from "../../../../shared/yaml/read-yaml.ts";
 
 /** What nodes of protocol 2 read. This list never changes. */
@@ -66,7 +66,7 @@ test("a release of protocol 3 finds the keys that it knows, and no retention, wh
 test("of the texts of a later release, this one reads the last that it can obey", () => {
   const later = [4, PROTOCOL_VERSION_MAX + 1].map((protocol) => ({ text: `for ${protocol}`, keys: [], protocol }));
 
-  expect(writtenTextOf({ version: 1, text: "for 2", later })).toBe("for 4");
+  expect(originalTextOf({ version: 1, text: "for 2", later })).toBe("for 4");
 });
 
 test.each([
