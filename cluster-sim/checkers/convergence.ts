@@ -19,7 +19,7 @@ import { type Digest, digestOf } from "../../shared/oci/digest.ts";
 import { RegistryError } from "../../shared/oci/errors.ts";
 import { type Manifest, parseManifest } from "../../shared/oci/manifest.ts";
 import type { RepositoryName } from "../../shared/oci/reference.ts";
-import { isNever } from "../../shared/policy/evaluate.ts";
+import { bansRegion } from "../../shared/policy/evaluate.ts";
 import type { Policy } from "../../shared/policy/policy.ts";
 import { type NodeHost, reportOf } from "../host/node-host.ts";
 import type { Findings } from "../model/findings.ts";
@@ -278,7 +278,7 @@ export class Convergence {
 
   async #pullBlob(what: string, node: Node, repo: RepositoryName, digest: Digest): Promise<void> {
     const { world, oracle, findings } = this.#deps;
-    const isBarred = isNever(this.#deps.policy(), repo, node.self.region);
+    const isBarred = bansRegion(this.#deps.policy(), repo, node.self.region);
     const isRemoved = oracle.isBlobRemoved(repo, digest);
     const ending = new AbortController();
     const timer = world.after(PULL_MS_MAX, () => ending.abort(new Error("no end in time")));

@@ -14,7 +14,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { parseRegion } from "../../shared/cluster/identity.ts";
 import { parseRepositoryName } from "../../shared/oci/reference.ts";
-import { isNever } from "../../shared/policy/evaluate.ts";
+import { bansRegion } from "../../shared/policy/evaluate.ts";
 import { DEFAULT_POLICY, type Policy } from "../../shared/policy/policy.ts";
 import type { FrontStatus } from "./front/front.ts";
 import type { Lab, LabNode } from "./lab.ts";
@@ -265,7 +265,7 @@ export class Load {
   }
 
   #isAllowed({ repository }: ImageName, region: string): boolean {
-    return !isNever(this.#policy, parseRepositoryName(repository), parseRegion(region));
+    return !bansRegion(this.#policy, parseRepositoryName(repository), parseRegion(region));
   }
 
   async #push({ destination, region, registry, client }: Route, name: ImageName, isForPulls: boolean): Promise<void> {

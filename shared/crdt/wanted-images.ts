@@ -7,7 +7,7 @@ import { isListedVersion, type ListedVersion } from "./listed-version.ts";
 
 const DIGEST = Type.Unsafe<Digest>(Type.Refine(Type.String(), (text) => isDigest(text)));
 
-const WantSchema = Type.Object({
+const DesiredStateSchema = Type.Object({
   /** Absent in a tombstone, whose version keeps a lagging upstream node from bringing the image back. */
   digest: Type.Optional(DIGEST),
   version: Type.Optional(Type.Unsafe<ListedVersion>(Type.Refine(Type.String(), (text) => isListedVersion(text)))),
@@ -20,10 +20,10 @@ const WantSchema = Type.Object({
   /** A rollback moved the tag away before the image was fully copied. */
   isWithdrawn: Type.Optional(Type.Boolean()),
 });
-export type Want = Static<typeof WantSchema>;
+export type DesiredState = Static<typeof DesiredStateSchema>;
 
-export const WANTED_IMAGES = defineCollection("wanted-images", WantSchema);
+export const WANTED_IMAGES = defineCollection("wanted-images", DesiredStateSchema);
 
-export function wantName(repo: RepositoryName, reference: Tag | Digest | ""): string {
+export function desiredKey(repo: RepositoryName, reference: Tag | Digest | ""): string {
   return `${repo} ${reference}`;
 }

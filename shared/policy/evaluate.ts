@@ -23,7 +23,7 @@ export function hasWriteConcern(policy: Policy, repo: RepositoryName): boolean {
 }
 
 /** Reports whether any rule bars the repository from the region. The order of the rules does not matter. */
-export function isNever(policy: Policy, repo: RepositoryName, region: Region): boolean {
+export function bansRegion(policy: Policy, repo: RepositoryName, region: Region): boolean {
   return neverRuleFor(policy, repo, region) !== undefined;
 }
 
@@ -37,11 +37,11 @@ export function isRestricted(policy: Policy, region: Region): boolean {
 }
 
 export function allowedRegions(policy: Policy, repo: RepositoryName, regions: readonly Region[]): readonly Region[] {
-  return regions.filter((region) => !isNever(policy, repo, region));
+  return regions.filter((region) => !bansRegion(policy, repo, region));
 }
 
 export function modeOf(policy: Policy, repo: RepositoryName, tag: Tag | undefined, region: Region): ReplicationMode {
-  return isNever(policy, repo, region) ? "never" : modeInRule(ruleFor(policy, repo, tag), region);
+  return bansRegion(policy, repo, region) ? "never" : modeInRule(ruleFor(policy, repo, tag), region);
 }
 
 export type ImagePlacement = {

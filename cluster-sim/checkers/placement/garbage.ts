@@ -5,7 +5,7 @@
  */
 import { type Digest, digestOf } from "../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
-import { isNever } from "../../../shared/policy/evaluate.ts";
+import { bansRegion } from "../../../shared/policy/evaluate.ts";
 import type { Policy } from "../../../shared/policy/policy.ts";
 import type { NodeHost } from "../../host/node-host.ts";
 import { imageWith, manifestsIn } from "../../model/images.ts";
@@ -98,10 +98,10 @@ export class Garbage {
         const naming = oracle
           .linked()
           .filter(({ digest }) => imageWith(digest).blobs.some((bytes) => digestOf(bytes) === blob));
-        return repos.length === 0 && naming.every(({ repo }) => isNever(policy, repo, host.region));
+        return repos.length === 0 && naming.every(({ repo }) => bansRegion(policy, repo, host.region));
       }
       const isBarredAt = ({ region }: NodeHost): boolean =>
-        [...repos, ...relinked].every((repo) => isNever(policy, repo, region));
+        [...repos, ...relinked].every((repo) => bansRegion(policy, repo, region));
       return isBarredAt(host) && hosts.some((other) => !other.isGone && !isBarredAt(other));
     };
     const blobs = [...this.#everStored].filter((blob) => host.holdsBlob(blob) && isUnwanted(blob));

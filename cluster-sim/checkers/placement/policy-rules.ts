@@ -6,7 +6,7 @@ import { type Version, winnerOf } from "../../../shared/crdt/register.ts";
 import { type Digest, digestOf } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Reference, RepositoryName } from "../../../shared/oci/reference.ts";
-import { isNever } from "../../../shared/policy/evaluate.ts";
+import { bansRegion } from "../../../shared/policy/evaluate.ts";
 import { DEFAULT_POLICY, mergeConflicting, type Policy, parsePolicy } from "../../../shared/policy/policy.ts";
 import { POLICY_NAME } from "../../../shared/policy/stored-policy.ts";
 import type { NodeHost } from "../../host/node-host.ts";
@@ -68,7 +68,7 @@ export class PolicyRules {
 
   /** Reports whether some version of the policy explains a 403 at this node. */
   mayDeny({ region }: NodeHost, repo: RepositoryName): boolean {
-    return this.#policies.values().some((policy) => isNever(policy, repo, region));
+    return this.#policies.values().some((policy) => bansRegion(policy, repo, region));
   }
 
   /** To be called before a client's request. A node that has yet to get the policy cannot refuse what is sent to it. */

@@ -2,7 +2,7 @@
 import { isRegion } from "../../../shared/cluster/identity.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
-import { isNever } from "../../../shared/policy/evaluate.ts";
+import { bansRegion } from "../../../shared/policy/evaluate.ts";
 import { readPolicy } from "../../cluster/policy/current-policy.ts";
 import type { DumpedImages, IncompleteImage, MissingPart } from "../../storage/backup/dumped-images.ts";
 
@@ -26,7 +26,7 @@ export async function barredIn(
   region: string | undefined,
 ): Promise<(repo: RepositoryName) => boolean> {
   const policy = await readPolicy(images.reader);
-  return (repo) => region !== undefined && isRegion(region) && !policy.isUnknown && isNever(policy, repo, region);
+  return (repo) => region !== undefined && isRegion(region) && !policy.isUnknown && bansRegion(policy, repo, region);
 }
 
 /** `files` are the digests of the blobs that the snapshot stores as files. */

@@ -1,6 +1,6 @@
 /** Compares where images are with where a policy wants them. The census and `policy plan` add up its findings. */
 import { BloomFilter } from "../../../shared/collections/bloom-filter.ts";
-import { isNever } from "../../../shared/policy/evaluate.ts";
+import { bansRegion } from "../../../shared/policy/evaluate.ts";
 import type { Policy } from "../../../shared/policy/policy.ts";
 import { type CopyCount, countCopies, type ImageTargets, replicasOf, targetsOf } from "../../protocol/image-targets.ts";
 import type { Ring } from "../../protocol/placement.ts";
@@ -54,7 +54,7 @@ export class Survey {
         const held = image.blobs.map(({ digest }) => holders(digest));
         // A part that is deleted, not yet replicated or unverified at its upstream counts as having no holder.
         if (defectOf(image) !== undefined || (await images.unverifiedBlobs(image)).size > 0) held.push([]);
-        const isInNeverRegion = held.flat().some(({ region }) => isNever(policy, image.repo, region));
+        const isInNeverRegion = held.flat().some(({ region }) => bansRegion(policy, image.repo, region));
         const forbidden = isInNeverRegion ? await this.#forbidden(image, holders) : [];
         const missing = this.#missing(image, targets, holders);
         yield { ...countCopies(ring, targets, held), image, targets, holders, missing, forbidden, isInNeverRegion };
@@ -87,10 +87,10 @@ export class Survey {
     const { policy, images } = this.#scope;
     const copies: BlobCopy[] = [];
     for (const blob of blobs) {
-      const barred = holders(blob.digest).filter(({ region }) => isNever(policy, repo, region));
+      const barred = holders(blob.digest).filter(({ region }) => bansRegion(policy, repo, region));
       const repos = barred.length === 0 ? [] : await images.repositoriesWith(blob.digest);
       for (const holder of barred) {
-        if (repos.every((other) => isNever(policy, other, holder.region))) copies.push(this.#copy(blob, holder));
+        if (repos.every((other) => bansRegion(policy, other, holder.region))) copies.push(this.#copy(blob, holder));
       }
     }
     return copies;

@@ -4,7 +4,7 @@ import { FOLLOW_TAIL_MS } from "../../../shared/limits.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
-import { isNever, possibleRules } from "../../../shared/policy/evaluate.ts";
+import { bansRegion, possibleRules } from "../../../shared/policy/evaluate.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
 import { bandwidthLimitAt } from "../../../shared/policy/sections/bandwidth.ts";
 import type { Clock } from "../../ports/clock.ts";
@@ -137,7 +137,7 @@ export class OfferUploads implements UploadObserver {
     const sent = { sinceMs: clock.monotonicMs(), bytes: 0 };
     for await (const chunk of pacer.inBackground(upload.bytes.read(signal), region, signal)) {
       signal.throwIfAborted();
-      if (isNever(policy.current(), upload.repo, region)) throw new RegistryError("DENIED", { region });
+      if (bansRegion(policy.current(), upload.repo, region)) throw new RegistryError("DENIED", { region });
       yield chunk;
       sent.bytes += chunk.length;
       if (this.#isTooFarBehind(upload, sent)) return;

@@ -8,7 +8,7 @@ import type { SyncReport, SyncRule } from "../../../shared/api/sync.ts";
 import type { NodeIdentity } from "../../../shared/cluster/identity.ts";
 import { invariant } from "../../../shared/invariant.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
-import { isNever } from "../../../shared/policy/evaluate.ts";
+import { bansRegion } from "../../../shared/policy/evaluate.ts";
 import { type Fingerprint, fingerprintOf } from "../../../shared/policy/fingerprint.ts";
 import type { Policy } from "../../../shared/policy/policy.ts";
 import { type ExportRule, isExported } from "../../../shared/policy/sections/exports.ts";
@@ -297,7 +297,7 @@ class ExportOwners {
   }
 
   isOwn(policy: Policy, repo: RepositoryName): boolean {
-    const allowed = this.#candidates.filter(({ region }) => !isNever(policy, repo, region));
+    const allowed = this.#candidates.filter(({ region }) => !bansRegion(policy, repo, region));
     return ownersOf({ kind: "repository", ring: this.#ring, repo }, allowed)[0] === this.#self.node;
   }
 }

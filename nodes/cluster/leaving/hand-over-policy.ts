@@ -8,7 +8,7 @@ import type { NodeId, Region } from "../../../shared/cluster/identity.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
-import { isNever, isRestricted, neverRuleFor } from "../../../shared/policy/evaluate.ts";
+import { bansRegion, isRestricted, neverRuleFor } from "../../../shared/policy/evaluate.ts";
 import { expectKnown, type PolicyView } from "../../../shared/policy/policy.ts";
 import { formatRule, ruleJson } from "../../../shared/policy/rule.ts";
 import { replicasOf, targetsOf } from "../../protocol/image-targets.ts";
@@ -54,7 +54,7 @@ export class HandOverPolicy {
     return regions.filter((region) =>
       repos.size === 0
         ? region === this.#deps.metadata.self.region || !isRestricted(policy, region)
-        : repos.values().some((repo) => !isNever(policy, repo, region)),
+        : repos.values().some((repo) => !bansRegion(policy, repo, region)),
     );
   }
 

@@ -5,7 +5,7 @@ import { InvariantError } from "../../../shared/invariant.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
-import { isNever } from "../../../shared/policy/evaluate.ts";
+import { bansRegion } from "../../../shared/policy/evaluate.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
 import type { HoldRequest } from "../../ports/peers.ts";
 import type { Timers } from "../../ports/timers.ts";
@@ -72,7 +72,7 @@ export class HoldImage {
   #expectReplica({ repo }: HoldRequest): void {
     const { metadata, policy } = this.#deps;
     const { region } = metadata.self;
-    if (isNever(policy.current(), repo, region)) {
+    if (bansRegion(policy.current(), repo, region)) {
       throw new RegistryError("DENIED", { region }, { message: `the policy keeps ${repo} out of ${region}` });
     }
     if (!canKeepData(metadata)) {

@@ -7,7 +7,7 @@
  */
 
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
-import { isNever } from "../../../shared/policy/evaluate.ts";
+import { bansRegion } from "../../../shared/policy/evaluate.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
 import { RESIDENT_EVENTS_WORKER } from "../../../shared/status/late-events.ts";
 import type { Clock } from "../../ports/clock.ts";
@@ -116,7 +116,7 @@ export class ResidentEvents {
     // A cached index is announced with its first platform.
     const nonEmpty = page.filter(({ cachedAtMs, ownBlobs }) => cachedAtMs === undefined || ownBlobs.length > 0);
     const candidates = await images.unannounced(
-      nonEmpty.filter(({ repo }) => !isNever(policy.current(), repo, self.region)),
+      nonEmpty.filter(({ repo }) => !bansRegion(policy.current(), repo, self.region)),
     );
     const remoteMembers = otherMembers(directory, membership).filter(({ region }) => region !== self.region);
     const inventory = new Inventory(

@@ -6,7 +6,7 @@ import type { NodeId } from "../../../shared/cluster/identity.ts";
 import { type ClusterMember, isInCluster } from "../../../shared/cluster/member.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
-import { isNever } from "../../../shared/policy/evaluate.ts";
+import { bansRegion } from "../../../shared/policy/evaluate.ts";
 import type { Policy } from "../../../shared/policy/policy.ts";
 import { ownersOf } from "../../protocol/placement.ts";
 
@@ -22,7 +22,7 @@ export function scannersFor(
   policy: Policy,
   repo: RepositoryName,
 ): readonly ClusterMember[] {
-  return members.filter((member) => hasScanner(member) && !isNever(policy, repo, member.region));
+  return members.filter((member) => hasScanner(member) && !bansRegion(policy, repo, member.region));
 }
 
 /** Returns the live scanners, the owner first. Each failed attempt passes the image on to the next. */

@@ -5,7 +5,7 @@
 import { NO_LABELS } from "../../../shared/api/metrics.ts";
 import { isSupported } from "../../../shared/oci/descriptor.ts";
 import { messageOf } from "../../../shared/oci/errors.ts";
-import { isNever } from "../../../shared/policy/evaluate.ts";
+import { bansRegion } from "../../../shared/policy/evaluate.ts";
 import { type Fingerprint, fingerprintOf } from "../../../shared/policy/fingerprint.ts";
 import { TRIVY_REPORT } from "../../../shared/security/content-kind.ts";
 import { distinct } from "../../storage/images/images.ts";
@@ -88,7 +88,7 @@ export class ScanWatcher {
 
   async #updateJob(name: ManifestName): Promise<void> {
     const { metadata, policy } = this.#deps;
-    const isBarred = isNever(policy.current(), name.repo, metadata.self.region);
+    const isBarred = bansRegion(policy.current(), name.repo, metadata.self.region);
     const job = isBarred ? undefined : await jobFor(metadata.reader, name, this.#lastBuiltMs ?? 0);
     if (job === undefined) this.#subscription.pending.delete(name);
     else this.#subscription.pending.add(name);

@@ -3,7 +3,7 @@ import type { Region } from "../../../shared/cluster/identity.ts";
 import { isFromUpstream } from "../../../shared/crdt/register.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
-import { isNever } from "../../../shared/policy/evaluate.ts";
+import { bansRegion } from "../../../shared/policy/evaluate.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
 import type { ReplicationMode } from "../../../shared/policy/sections/replication.ts";
 import { upstreamOf } from "../../../shared/policy/sections/upstreams.ts";
@@ -51,7 +51,7 @@ export async function withPlacement(
     ((await isEmptyCachedIndex(graph, digest)) ?? (isCached && maxPartCount(answers, digest) === 1));
   const levels = isCached || isEmptyIndex ? withAllPlatforms(state, answers, isEmptyIndex) : state.regions;
   const regions = levels.map((one): PlacedRegion => {
-    if (isNever(policy.current(), repo, one.region)) return asNeverRegion(one);
+    if (bansRegion(policy.current(), repo, one.region)) return asNeverRegion(one);
     const isTarget = roots.length > 0 && map.isEnforced && targets.regions.includes(one.region);
     const why = isTarget && one.level === "pullable" ? pendingReason(one.region, answers) : one.why;
     return { ...one, why, mode: targets.eager.includes(one.region) ? "eager" : "lazy", isTarget };

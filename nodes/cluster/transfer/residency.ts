@@ -7,7 +7,7 @@ import { isInCluster } from "../../../shared/cluster/member.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
-import { allowedRegions, isNever } from "../../../shared/policy/evaluate.ts";
+import { allowedRegions, bansRegion } from "../../../shared/policy/evaluate.ts";
 import { expectKnown, type PolicyView } from "../../../shared/policy/policy.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { Membership } from "../membership/membership.ts";
@@ -27,7 +27,7 @@ export class Residency {
 
   /** Reports whether this node's region may handle the blobs of `repo`. */
   allows(repo: RepositoryName): boolean {
-    return !isNever(this.#deps.policy.current(), repo, this.#deps.metadata.self.region);
+    return !bansRegion(this.#deps.policy.current(), repo, this.#deps.metadata.self.region);
   }
 
   /** @throws {RegistryError} `DENIED` with the regions that serve `repo`, unless this node's region is one of them. */
@@ -50,10 +50,10 @@ export class Residency {
     if (policy.neverRules.length === 0) return false;
     if (policy.isUnknown) return true;
 
-    let isBarred = wantedFor !== undefined && isNever(policy, wantedFor, region);
+    let isBarred = wantedFor !== undefined && bansRegion(policy, wantedFor, region);
     if (wantedFor !== undefined && !isBarred && (await reader.linksBlob(wantedFor, digest))) return false;
     for await (const repo of reader.repositoriesOfBlob(digest)) {
-      if (!isNever(policy, repo, region)) return false;
+      if (!bansRegion(policy, repo, region)) return false;
       isBarred = true;
     }
     return isBarred;

@@ -9,7 +9,7 @@
  */
 import type { NodeId } from "../../../shared/cluster/identity.ts";
 import { supports } from "../../../shared/cluster/protocol-features.ts";
-import { isNever } from "../../../shared/policy/evaluate.ts";
+import { bansRegion } from "../../../shared/policy/evaluate.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
 import type { UpstreamRepository } from "../../../shared/policy/sections/upstreams.ts";
 import type { Timers } from "../../ports/timers.ts";
@@ -103,7 +103,9 @@ export class PeerRoutes {
     const { directory, policy, metadata } = this.#deps;
     const capable = directory
       .reachable()
-      .filter(({ nodeInfo }) => supports(nodeInfo, "askUpstream") && !isNever(policy.current(), repo, nodeInfo.region));
+      .filter(
+        ({ nodeInfo }) => supports(nodeInfo, "askUpstream") && !bansRegion(policy.current(), repo, nodeInfo.region),
+      );
     const remembered = capable.filter(({ nodeInfo }) => nodeInfo.node === this.#relays.get(rule.url));
     const isNear = ({ nodeInfo }: ReachablePeer): boolean => nodeInfo.region === metadata.self.region;
     const ordered = [...remembered, ...capable.filter((peer) => !isNear(peer)), ...capable.filter(isNear)];

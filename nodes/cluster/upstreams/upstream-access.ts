@@ -11,7 +11,7 @@ import { UNAVAILABLE_RETRY_AFTER_SECONDS } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { messageOf, RegistryError } from "../../../shared/oci/errors.ts";
 import { parseRepositoryName, type Reference, type RepositoryName, type Tag } from "../../../shared/oci/reference.ts";
-import { isNever } from "../../../shared/policy/evaluate.ts";
+import { bansRegion } from "../../../shared/policy/evaluate.ts";
 import { expectKnown, type Policy } from "../../../shared/policy/policy.ts";
 import {
   cachedAs,
@@ -333,7 +333,7 @@ export class UpstreamAccess {
       expectFollowed(current);
       throw denied(`the policy does not allow ${current.remote} from the upstream ${current.rule.prefix}`);
     }
-    if (isNever(policy, repo, region)) {
+    if (bansRegion(policy, repo, region)) {
       throw denied(`the replication policy does not allow ${repo} in region ${region}`);
     }
     return current;

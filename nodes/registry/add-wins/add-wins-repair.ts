@@ -18,7 +18,7 @@ import { nameInScope } from "../../../shared/crdt/register-kinds.ts";
 import { VersionVector } from "../../../shared/crdt/version-vector.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
 import { messageOf, RegistryError } from "../../../shared/oci/errors.ts";
-import { isNever } from "../../../shared/policy/evaluate.ts";
+import { bansRegion } from "../../../shared/policy/evaluate.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
 import { otherMembers } from "../../cluster/membership/other-members.ts";
 import { type MemberSources, outdatedMembers } from "../../cluster/membership/outdated-members.ts";
@@ -203,7 +203,7 @@ export class AddWinsRepair {
    */
   #content({ repo }: PartKey): DeletedContent {
     const { askPeers: peers, policy, metadata } = this.#deps;
-    const scope = isNever(policy.current(), repo, metadata.self.region) ? undefined : repo;
+    const scope = bansRegion(policy.current(), repo, metadata.self.region) ? undefined : repo;
     const askPeers: DeletedContentDeps["askPeers"] = {
       everybody: async (_, digests, signal) => await peers.everybody(scope, digests, signal),
       withoutPins: peers.withoutPins.bind(peers),

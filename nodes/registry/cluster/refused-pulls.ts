@@ -4,7 +4,7 @@ import type { PolicyWarningJson } from "../../../shared/api/policies.ts";
 import type { NodeId, Region } from "../../../shared/cluster/identity.ts";
 import { isBelievedAlive, isInCluster } from "../../../shared/cluster/member.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
-import { isNever, neverRuleFor } from "../../../shared/policy/evaluate.ts";
+import { bansRegion, neverRuleFor } from "../../../shared/policy/evaluate.ts";
 import type { Policy, PolicyView } from "../../../shared/policy/policy.ts";
 import { describeRefusedPulls } from "../../../shared/status/refused-pulls.ts";
 import type { Drain } from "../../cluster/membership/drain.ts";
@@ -38,7 +38,7 @@ export class RefusedPulls {
     const drainedRegions = regionsOf(drained).filter((region) => !serving.includes(region));
     if (drainedRegions.length === 0) return [];
     return await this.#find(policy, (repo) =>
-      isVisible(repo) && drainedRegions.some((region) => !isNever(policy, repo, region)) ? serving : [],
+      isVisible(repo) && drainedRegions.some((region) => !bansRegion(policy, repo, region)) ? serving : [],
     );
   }
 
@@ -46,7 +46,7 @@ export class RefusedPulls {
   async warningsOf(before: Policy, after: Policy): Promise<PolicyWarningJson[]> {
     if (before === after || before.isUnknown) return [];
     const regions = regionsOf(this.#deps.membership.members().filter(({ status }) => isInCluster(status)));
-    const refused = await this.#find(after, (repo) => regions.filter((region) => !isNever(before, repo, region)));
+    const refused = await this.#find(after, (repo) => regions.filter((region) => !bansRegion(before, repo, region)));
     const removed = before.upstreams.filter((old) => !after.upstreams.some(({ prefix }) => prefix === old.prefix));
     return [
       ...refused.map((one) => ({ section: "replication", message: `with this change, ${describeRefusedPulls(one)}` })),

@@ -5,7 +5,7 @@
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
 import { wallMsOf } from "../../../shared/crdt/hlc.ts";
 import { winnerOf } from "../../../shared/crdt/register.ts";
-import { WANTED_IMAGES, type Want, wantName } from "../../../shared/crdt/wanted-images.ts";
+import { type DesiredState, desiredKey, WANTED_IMAGES } from "../../../shared/crdt/wanted-images.ts";
 import { type Digest, isDigest } from "../../../shared/oci/digest.ts";
 import type { Tag } from "../../../shared/oci/reference.ts";
 import { firstMatch } from "../../../shared/policy/rule.ts";
@@ -136,7 +136,7 @@ export class Comparison {
       const [stored, version] = [this.#desired.all.get(name), listing.versions?.get(name)];
       if (digest === stored?.digest && (version === undefined || version === stored?.version)) return;
       if (digest === undefined) return this.#desired.set(name, undefined);
-      const listed: Want = {
+      const listed: DesiredState = {
         digest,
         ...(version === undefined ? {} : { version, url: from.rule.url }),
         ...(subject === undefined ? {} : { subject }),
@@ -183,7 +183,7 @@ export class Comparison {
     } = this.#deps;
     const { from, rule } = this.scope;
     const { repo } = from;
-    const [state] = (await reader.document(WANTED_IMAGES, wantName(repo, name))).versions;
+    const [state] = (await reader.document(WANTED_IMAGES, desiredKey(repo, name))).versions;
     if (state === undefined) return false;
     const localWrite = winnerOf(
       await reader.register(

@@ -1,6 +1,6 @@
 /** Buffers the desired state (`Want`) of a repository's followed tags and digests, and writes it in batches. */
 import { Mutex } from "../../../shared/collections/mutex.ts";
-import { WANTED_IMAGES, type Want, wantName } from "../../../shared/crdt/wanted-images.ts";
+import { type DesiredState, desiredKey, WANTED_IMAGES } from "../../../shared/crdt/wanted-images.ts";
 import { type Digest, isDigest } from "../../../shared/oci/digest.ts";
 import { isTag, type RepositoryName, type Tag } from "../../../shared/oci/reference.ts";
 import type { Timers } from "../../ports/timers.ts";
@@ -16,9 +16,9 @@ type Deps = { readonly metadata: Metadata; readonly timers: Timers };
 export class DesiredStates {
   readonly #deps: Deps;
   readonly #repo: RepositoryName;
-  readonly #states = new Map<Tag | Digest, Want>();
+  readonly #states = new Map<Tag | Digest, DesiredState>();
   /** The previously stored value of each entry that has unsaved changes. */
-  readonly #unsaved = new Map<Tag | Digest, Want | undefined>();
+  readonly #unsaved = new Map<Tag | Digest, DesiredState | undefined>();
   readonly #saves = new Mutex();
 
   constructor(deps: Deps, repo: RepositoryName) {
@@ -26,19 +26,19 @@ export class DesiredStates {
     this.#repo = repo;
   }
 
-  get all(): ReadonlyMap<Tag | Digest, Want> {
+  get all(): ReadonlyMap<Tag | Digest, DesiredState> {
     return this.#states;
   }
 
   async load(): Promise<void> {
-    const prefix = wantName(this.#repo, "");
+    const prefix = desiredKey(this.#repo, "");
     for await (const { name, value } of this.#deps.metadata.reader.documents(WANTED_IMAGES, { prefix })) {
       const reference = name.slice(prefix.length);
       if (value !== undefined && (isTag(reference) || isDigest(reference))) this.#states.set(reference, value);
     }
   }
 
-  set(name: Tag | Digest, state: Want | undefined): void {
+  set(name: Tag | Digest, state: DesiredState | undefined): void {
     this.#unsaved.getOrInsert(name, this.#states.get(name));
     if (state === undefined) this.#states.delete(name);
     else this.#states.set(name, state);
@@ -55,7 +55,7 @@ export class DesiredStates {
     });
   }
 
-  async #write(batch: readonly (readonly [Tag | Digest, Want | undefined])[]): Promise<void> {
+  async #write(batch: readonly (readonly [Tag | Digest, DesiredState | undefined])[]): Promise<void> {
     const { metadata } = this.#deps;
     await metadata.transact(metadata.self.node, async (transaction) => {
       // Use the disk reserve: on a full disk, the deletes that free space depend on these writes.
@@ -63,7 +63,7 @@ export class DesiredStates {
       for (const [name, before] of batch) {
         // Skip an entry that another writer has changed since it was loaded: its value may be newer than this one.
         if ((await desiredStateOf(transaction, this.#repo, name))?.version !== before?.version) continue;
-        const [key, state] = [wantName(this.#repo, name), this.#states.get(name)];
+        const [key, state] = [desiredKey(this.#repo, name), this.#states.get(name)];
         await (state === undefined
           ? transaction.deleteDocument(WANTED_IMAGES, key)
           : transaction.putDocument(WANTED_IMAGES, key, state));

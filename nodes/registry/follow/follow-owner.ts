@@ -8,7 +8,7 @@ import type { ClusterMember } from "../../../shared/cluster/member.ts";
 import { supports } from "../../../shared/cluster/protocol-features.ts";
 import { mayOverlap } from "../../../shared/glob/compare.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
-import { isNever } from "../../../shared/policy/evaluate.ts";
+import { bansRegion } from "../../../shared/policy/evaluate.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
 import type { UpstreamRule } from "../../../shared/policy/sections/upstreams.ts";
 import type { WatchDisk } from "../../cluster/health/watch-disk.ts";
@@ -50,7 +50,7 @@ export class FollowOwner {
   }
 
   owns(repo: RepositoryName): boolean {
-    return this.#isFirst(({ region }) => !isNever(this.#deps.policy.current(), repo, region));
+    return this.#isFirst(({ region }) => !bansRegion(this.#deps.policy.current(), repo, region));
   }
 
   /** Whether this node may own any of the upstream's repositories. */

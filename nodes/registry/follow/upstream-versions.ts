@@ -4,7 +4,7 @@
  */
 import { wallMsOf } from "../../../shared/crdt/hlc.ts";
 import { hasSeen, type ListedVersion } from "../../../shared/crdt/listed-version.ts";
-import type { Want } from "../../../shared/crdt/wanted-images.ts";
+import type { DesiredState } from "../../../shared/crdt/wanted-images.ts";
 import { type Digest, isDigest } from "../../../shared/oci/digest.ts";
 import type { Tag } from "../../../shared/oci/reference.ts";
 import { desiredStateOf } from "../upstreams/followed-tags.ts";
@@ -13,8 +13,8 @@ import { type FollowedRepository, historyAtUpstream, type ListingDeps, withUpstr
 type ListedChange = {
   readonly from: FollowedRepository;
   readonly name: Tag | Digest;
-  readonly stored: Want | undefined;
-  readonly listed: Want;
+  readonly stored: DesiredState | undefined;
+  readonly listed: DesiredState;
 };
 
 export async function isOutdated(deps: ListingDeps, change: ListedChange, signal: AbortSignal): Promise<boolean> {

@@ -1,7 +1,7 @@
 /** A pull never writes a followed tag: it records a desired state (`Want`), which the follower then copies. */
 
 import { UPSTREAM_ACTOR_PREFIX } from "../../../shared/crdt/register.ts";
-import { WANTED_IMAGES, type Want, wantName } from "../../../shared/crdt/wanted-images.ts";
+import { type DesiredState, desiredKey, WANTED_IMAGES } from "../../../shared/crdt/wanted-images.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
 import { followRuleOf, type UpstreamRepository, upstreamName } from "../../../shared/policy/sections/upstreams.ts";
@@ -13,8 +13,8 @@ export async function desiredStateOf(
   reader: MetadataReader,
   repo: RepositoryName,
   name: Tag | Digest,
-): Promise<Want | undefined> {
-  return (await reader.document(WANTED_IMAGES, wantName(repo, name))).value;
+): Promise<DesiredState | undefined> {
+  return (await reader.document(WANTED_IMAGES, desiredKey(repo, name))).value;
 }
 
 export function isInFollowedRepository({ rule, remote }: UpstreamRepository): boolean {
@@ -44,6 +44,6 @@ export async function notePulledTag(
   await metadata.transact(UPSTREAM_ACTOR_PREFIX + upstreamName(rule), async (transaction) => {
     const desired = await desiredStateOf(transaction, repo, tag);
     if (desired?.version !== undefined && desired.digest !== digest) return;
-    await transaction.putDocument(WANTED_IMAGES, wantName(repo, tag), { ...desired, digest, isPulled: true });
+    await transaction.putDocument(WANTED_IMAGES, desiredKey(repo, tag), { ...desired, digest, isPulled: true });
   });
 }

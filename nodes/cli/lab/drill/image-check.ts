@@ -3,7 +3,7 @@ import { parseRegion } from "../../../../shared/cluster/identity.ts";
 import { forEachConcurrently } from "../../../../shared/collections/for-each-concurrently.ts";
 import { messageOf } from "../../../../shared/oci/errors.ts";
 import { parseRepositoryName } from "../../../../shared/oci/reference.ts";
-import { isNever } from "../../../../shared/policy/evaluate.ts";
+import { bansRegion } from "../../../../shared/policy/evaluate.ts";
 import type { Policy } from "../../../../shared/policy/policy.ts";
 import type { DrillDeps, Recorder } from "./recorder.ts";
 
@@ -40,7 +40,7 @@ export class ImageCheck {
     const unchecked = acknowledged.filter((push) => !this.#outcomes.has(push));
     await forEachConcurrently(unchecked, PULLS_AT_ONCE, async (push) => {
       const repo = parseRepositoryName(push.repository);
-      const allowed = survivors.filter(({ region }) => !isNever(this.#policy, repo, parseRegion(region)));
+      const allowed = survivors.filter(({ region }) => !bansRegion(this.#policy, repo, parseRegion(region)));
       const registries = allowed.map(({ registry }) => registry);
       this.#outcomes.set(push, await this.#pull(push, registries));
     });

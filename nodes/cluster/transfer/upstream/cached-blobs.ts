@@ -5,7 +5,7 @@ import { wallMsOf } from "../../../../shared/crdt/hlc.ts";
 import { isFromUpstream, type Version } from "../../../../shared/crdt/register.ts";
 import type { Digest } from "../../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../../shared/oci/reference.ts";
-import { isNever } from "../../../../shared/policy/evaluate.ts";
+import { bansRegion } from "../../../../shared/policy/evaluate.ts";
 import type { PolicyView } from "../../../../shared/policy/policy.ts";
 import { type UpstreamRepository, upstreamOf } from "../../../../shared/policy/sections/upstreams.ts";
 import type { Ports } from "../../../ports/ports.ts";
@@ -53,7 +53,7 @@ export class CachedBlobs {
     const { policy, metadata, isRescue = false } = this.#deps;
     const from = upstreamOf(policy.current().upstreams, repo);
     if (from === undefined || isRescue || !from.rule.allow.matches(from.remote)) return undefined;
-    return isNever(policy.current(), repo, metadata.self.region) ? undefined : from;
+    return bansRegion(policy.current(), repo, metadata.self.region) ? undefined : from;
   }
 
   /** Returns one entry for each size that is claimed, so that a wrong manifest does not break the others. */

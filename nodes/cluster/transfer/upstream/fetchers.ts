@@ -12,7 +12,7 @@ import { supports } from "../../../../shared/cluster/protocol-features.ts";
 import { HOLDER_SEARCH_TIMEOUT_MS } from "../../../../shared/limits.ts";
 import type { Digest } from "../../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../../shared/oci/reference.ts";
-import { isNever } from "../../../../shared/policy/evaluate.ts";
+import { bansRegion } from "../../../../shared/policy/evaluate.ts";
 import type { PolicyView } from "../../../../shared/policy/policy.ts";
 import { upstreamOf } from "../../../../shared/policy/sections/upstreams.ts";
 import type { Ports } from "../../../ports/ports.ts";
@@ -99,7 +99,7 @@ export class Fetchers {
   }
 
   #peersFor({ from }: CachedBlob): readonly ReachablePeer[] {
-    return this.#peers().filter(({ nodeInfo }) => !isNever(this.#deps.policy.current(), from.repo, nodeInfo.region));
+    return this.#peers().filter(({ nodeInfo }) => !bansRegion(this.#deps.policy.current(), from.repo, nodeInfo.region));
   }
 
   #peers(): readonly ReachablePeer[] {
